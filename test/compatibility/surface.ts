@@ -13,6 +13,7 @@ import type * as program from '../../cmd/program.ts';
 import type * as errors from '../../src/errors.ts';
 import type { OpenApiDocument } from '../../src/http/openapi/openapi.ts';
 import type * as index from '../../src/index.ts';
+import type * as kit from '../../src/kit/index.ts';
 
 /** Parts by name of the thing, as in `kvorum/client LockOptions`. A `?` marks an optional part. */
 export type Surface = ReadonlyMap<string, ReadonlySet<string>>;
@@ -20,6 +21,7 @@ export type Surface = ReadonlyMap<string, ReadonlySet<string>>;
 const ENTRIES = {
   kvorum: 'src/index.ts',
   'kvorum/client': 'src/client/index.ts',
+  'kvorum/kit': 'src/kit/index.ts',
   'kvorum/testing': 'src/testing/index.ts',
 };
 
@@ -29,12 +31,14 @@ export async function surfaceOf(root: string): Promise<Surface> {
   const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-surface-'));
   try {
     const { startNode } = (await load(ENTRIES.kvorum)) as typeof index;
+    const { service } = (await load(ENTRIES['kvorum/kit'])) as typeof kit;
     const { ERRORS } = (await load('src/errors.ts')) as typeof errors;
     const { buildProgram } = (await load('cmd/program.ts')) as typeof program;
     const context = { environment: {}, workingDirectory: home, knownKeys: new Set<string>(), rawArguments: () => [] };
     return new Map([
       ...exportsOf(root, home),
       ...(await servedBy(startNode, path.join(home, 'n1'))),
+      ...metricsIn(await service('surface').registry.metrics()),
       ...commandsOf(buildProgram(context), ''),
       ...Object.entries(ERRORS).map(
         ([code, { status, retryable }]) =>
@@ -105,14 +109,15 @@ async function servedBy(startNode: typeof index.startNode, dataDir: string): Pro
   try {
     const metrics = await (await fetch(`${node.url}/metrics`)).text();
     const document = (await (await fetch(`${node.url}/openapi.json`)).json()) as OpenApiDocument;
-    return [
-      ...[...metrics.matchAll(/^# TYPE (kvorum_\S+) (\S+)$/gm)].map(
-        ([, name = '', kind = '']): [string, Set<string>] => [`metric ${name}`, new Set([kind])],
-      ),
-      ...routesOf(document),
-    ];
+    return [...metricsIn(metrics), ...routesOf(document)];
   } finally {
     await node.close();
+  }
+}
+
+function* metricsIn(exposition: string): Generator<[string, Set<string>]> {
+  for (const [, name = '', kind = ''] of exposition.matchAll(/^# TYPE (kvorum_\S+) (\S+)$/gm)) {
+    yield [`metric ${name}`, new Set([kind])];
   }
 }
 

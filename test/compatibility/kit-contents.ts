@@ -1,0 +1,71 @@
+/** Services whose stored state has one example of everything that `kvorum/kit` keeps. */
+import path from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { z } from 'zod';
+
+import type { Client } from '../../src/client/index.ts';
+import type * as kit from '../../src/kit/index.ts';
+
+/** Services of one version of the kit, on the databases in one directory. */
+export interface Shop {
+  readonly orders: kit.Service;
+  readonly accounting: kit.Service;
+  readonly checkout: kit.Flow<{ id: string }, string>;
+  readonly rules: kit.Setting<{ vat: number }>;
+  /** Steps and undos that this process has executed. */
+  readonly executed: string[];
+  /** Publishes a sale once. Each repetition resolves with the first `answer`. */
+  sell(order: string, answer: string): Promise<string>;
+  /** Orders that the subscriber has booked. */
+  booked(): unknown[];
+  close(): Promise<void>;
+}
+
+/** Declares the services, by calls that every release of the kit has. Starts none of them. */
+export function openShop(version: typeof kit, cluster: Client, home: string): Shop {
+  const { NonRetryableError, service, sqlite, topic } = version;
+  const events = topic('sales', { sold: z.object({ order: z.string() }) }, { key: 'order' });
+  const books = new DatabaseSync(path.join(home, 'accounting.db'));
+  books.exec('create table if not exists sales (order_id text) strict');
+  const accounting = service('accounting', { cluster, db: sqlite(books) });
+  accounting.on(events.sold, async ({ data }, tx) => {
+    await tx.query('insert into sales values ($1)', [data.order]);
+  });
+
+  const database = new DatabaseSync(path.join(home, 'orders.db'));
+  const orders = service('orders', { cluster, db: sqlite(database), publishes: [events] });
+  const executed: string[] = [];
+  const checkout = orders.flow('checkout', async (run, { id }: { id: string }) => {
+    const charge = (): string => `receipt ${executed.push(`charge ${id}`)}`;
+    const undo = (): void => void executed.push(`refund ${id}`);
+    const receipt = await run.step('charge', charge, { undo });
+    const packed = await run.waitFor('packed', { timeout: '300d', schema: z.object({ parcel: z.int().nullable() }) });
+    const parcel = packed?.data.parcel ?? null;
+    if (parcel === null) throw new NonRetryableError('sold out');
+    return `${receipt}, parcel ${parcel}`;
+  });
+  return {
+    orders,
+    accounting,
+    checkout,
+    executed,
+    rules: orders.setting('rules', z.object({ vat: z.int() }), { vat: 1 }),
+    async sell(order, answer) {
+      const publish = (tx: kit.Transaction): string => {
+        tx.publish(events.sold, { order });
+        return answer;
+      };
+      return await orders.tx(publish, { once: order });
+    },
+    booked: () =>
+      books
+        .prepare('select order_id from sales order by order_id')
+        .all()
+        .map((row) => row['order_id']),
+    async close() {
+      await Promise.all([orders.close(), accounting.close()]);
+      books.close();
+      database.close();
+    },
+  };
+}

@@ -1,0 +1,66 @@
+/**
+ * Writes the state of services with a released version of the kit, for released-kit-data.test.ts:
+ *
+ *     node test/compatibility/record-kit-data.ts COMMIT
+ *
+ * fixtures/kit/COMMIT.tar.gz contains the node's directory and the databases as a power failure
+ * leaves them. fixtures/kit/COMMIT.json has the time of the recording.
+ */
+import { execFileSync } from 'node:child_process';
+import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { pathToFileURL } from 'node:url';
+
+import type * as index from '../../src/index.ts';
+import type * as kit from '../../src/kit/index.ts';
+import { until } from '../integration/until.ts';
+import { releasedVersion } from '../processes/released-version.ts';
+import { openShop } from './kit-contents.ts';
+
+const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
+const LOCK_FILES = new Set(['LOCK', 'kvorum.pid']);
+
+const [commit = ''] = process.argv.slice(2);
+const released = releasedVersion(commit);
+if (released === null) throw new Error(`the history has no commit ${JSON.stringify(commit)}`);
+const load = async (file: string): Promise<unknown> =>
+  await import(pathToFileURL(path.join(path.dirname(released.entry), '..', file)).href);
+const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-record-'));
+try {
+  const { startNode } = (await load('src/index.ts')) as typeof index;
+  const running = path.join(home, 'running');
+  const node = await startNode({ dataDir: path.join(running, 'node') });
+  const cluster = node.client();
+  await cluster.put('kit/s/orders/s/rules', '{"vat":21}');
+  const shop = openShop((await load('src/kit/index.ts')) as typeof kit, cluster, running);
+  const { orders, accounting, checkout, executed } = shop;
+  await Promise.all([orders.start(), accounting.start()]);
+
+  await shop.sell('booked', 'first answer');
+  await until(() => shop.booked().length === 1, { what: 'the sale is booked' });
+  await accounting.close();
+  await shop.sell('in the topic', 'first answer');
+  for (const [position, id] of ['waits', 'fails', 'finished'].entries()) {
+    await orders.startRun(checkout, id, { id });
+    await until(() => executed.length > position, { what: `${id} is charged` });
+  }
+  await orders.send(checkout, 'finished', 'packed', { parcel: 1 });
+  await orders.execute(checkout, 'finished', { id: 'finished' });
+  await orders.send(checkout, 'not started', 'packed', { parcel: 2 });
+  await shop.sell('in the outbox', 'first answer');
+
+  // Opening and closing the lock file here would release the node's lock on it.
+  const killed = path.join(home, 'killed');
+  cpSync(running, killed, { recursive: true, filter: (file) => !LOCK_FILES.has(path.basename(file)) });
+  const recorded = { recordedMs: Date.now() };
+  await shop.close();
+  await cluster.close();
+  await node.close();
+  mkdirSync(FIXTURES, { recursive: true });
+  execFileSync('tar', ['-czf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', killed, '.']);
+  writeFileSync(path.join(FIXTURES, `${commit}.json`), `${JSON.stringify(recorded, null, 2)}\n`);
+} finally {
+  rmSync(home, { recursive: true, force: true });
+  released.remove();
+}

@@ -1,0 +1,50 @@
+/** Services continue from the state that a released version of the kit has stored. */
+import { execFileSync } from 'node:child_process';
+import { globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
+
+import { startNode } from '../../src/index.ts';
+import * as kit from '../../src/kit/index.ts';
+import { openShop } from './kit-contents.ts';
+
+const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
+const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
+
+test.each(COMMITS)(
+  'runs, messages, events, results and settings of version %s continue with this version',
+  async (commit) => {
+    const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-released-'));
+    onTestFinished(() => rmSync(home, { recursive: true, force: true }));
+    execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
+    const { recordedMs } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
+      recordedMs: number;
+    };
+    // Waits, results and rows of the outbox expire by the wall clock.
+    vi.useFakeTimers({ toFake: ['Date'], now: recordedMs, shouldAdvanceTime: true });
+    onTestFinished(() => void vi.useRealTimers());
+
+    const node = await startNode({ dataDir: path.join(home, 'node') });
+    onTestFinished(async () => await node.close());
+    const cluster = node.client();
+    onTestFinished(async () => await cluster.close());
+    const shop = openShop(kit, cluster, home);
+    onTestFinished(async () => await shop.close());
+    const { orders, accounting, checkout } = shop;
+    await Promise.all([orders.start(), accounting.start()]);
+    const resultOf = async (id: string): Promise<string> => await orders.execute(checkout, id, { id });
+
+    expect(shop.rules.value).toEqual({ vat: 21 });
+    expect(await shop.sell('booked', 'second answer')).toBe('first answer');
+    expect(await resultOf('finished')).toBe('receipt 3, parcel 1');
+    await orders.send(checkout, 'waits', 'packed', { parcel: 7 });
+    expect(await resultOf('waits')).toBe('receipt 1, parcel 7');
+    await orders.send(checkout, 'fails', 'packed', { parcel: null });
+    await expect(resultOf('fails')).rejects.toThrow('sold out');
+    expect(await resultOf('not started')).toBe('receipt 2, parcel 2');
+    expect(shop.executed).toEqual(['refund fails', 'charge not started']);
+    await expect.poll(() => shop.booked()).toEqual(['booked', 'in the outbox', 'in the topic']);
+  },
+  60_000,
+);
