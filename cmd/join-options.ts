@@ -1,5 +1,5 @@
 /** Options of `kvorum start` for a node that joins a running cluster. */
-import type { NodeOptions } from '../src/node/types/kvorum-node.ts';
+import type { NodeOptions } from '../src/api/kvorum-node.ts';
 import { UsageError } from './exit.ts';
 import { option, type Options, type Values } from './options.ts';
 import { addresses, filePath, nodeName, oneOf, reachableAddress, text } from './parse.ts';

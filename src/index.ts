@@ -27,7 +27,7 @@ import { startIsolated } from './isolate/isolated-node.ts';
 import { restrictNode } from './node/api/access/restricted-node.ts';
 import { openNode } from './node/create-node.ts';
 import { realPlatform } from './node/platform/real-platform.ts';
-import type { KvorumNode, NodeOptions as Options } from './node/types/kvorum-node.ts';
+import type { KvorumNode, NodeOptions as Options } from './api/kvorum-node.ts';
 
 export { ERRORS, KvorumError, type ErrorCode, type KvorumErrorOptions, type Outcome } from './errors.ts';
 export type { Condition, KeyEntry, KvEntry } from './kv/types.ts';
@@ -79,7 +79,7 @@ export type {
   Value,
   WriteOptions,
   Written,
-} from './node/types/kvorum-node.ts';
+} from './api/kvorum-node.ts';
 export type {
   AcquireOptions,
   Barriers,
@@ -108,7 +108,7 @@ export type {
   WatchBatch,
   WatchEvent,
   WatchOptions,
-} from './node/types/coordination.ts';
+} from './api/coordination.ts';
 export type { Once } from './machine/types.ts';
 export type { Span, SpanContext, TraceContext, Tracer } from './tracing.ts';
 

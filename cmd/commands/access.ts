@@ -1,7 +1,7 @@
 /** `kvorum access apply | show | token | revoke | check` */
 import { KvorumError } from '../../src/errors.ts';
 import { checkSecrets, secretsIn } from '../../src/node/platform/secrets.ts';
-import type { AccessAnswer } from '../../src/node/types/access.ts';
+import type { AccessAnswer } from '../../src/api/access.ts';
 import type { NewAccessToken } from '../../src/transport/handshake/access-token.ts';
 import type { Request } from '../client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';

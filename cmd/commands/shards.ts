@@ -1,5 +1,5 @@
 /** `kvorum shards create | list | watch | owner | run | move | pause | resume | delete` */
-import type { ShardMap, ShardSpaceInfo } from '../../src/node/types/shards.ts';
+import type { ShardMap, ShardSpaceInfo } from '../../src/api/shards.ts';
 import type { Request } from '../client.ts';
 import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';

@@ -1,14 +1,7 @@
 /** `kvorum start`: one node in the foreground. */
 import module from 'node:module';
 
-import type {
-  HttpOptions,
-  KvorumNode,
-  Limits,
-  NodeOptions,
-  StoreOptions,
-  Timing,
-} from '../../src/node/types/kvorum-node.ts';
+import type { HttpOptions, KvorumNode, Limits, NodeOptions, StoreOptions, Timing } from '../../src/api/kvorum-node.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { CONFIG_OPTION, type CommandDeclaration } from '../command.ts';
 import { EXIT, reportError, UsageError, type ExitCode } from '../exit.ts';

@@ -1,6 +1,6 @@
 /** `kvorum doctor --deep`: lets each node read its files, and reports damage. */
 import { KvorumError } from '../../src/errors.ts';
-import type { DiskCheckReport } from '../../src/node/types/disk-check.ts';
+import type { DiskCheckReport } from '../../src/api/disk-check.ts';
 import type { Connection } from '../client.ts';
 import { download } from '../download.ts';
 import { newestOf } from '../output/cluster-view.ts';

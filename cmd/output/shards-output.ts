@@ -1,5 +1,5 @@
 /** Shard maps as text. */
-import type { ShardInstance, ShardMap, ShardOwner, ShardSpaceInfo, ShardUpdate } from '../../src/node/types/shards.ts';
+import type { ShardInstance, ShardMap, ShardOwner, ShardSpaceInfo, ShardUpdate } from '../../src/api/shards.ts';
 import { printableName } from './lock-output.ts';
 import { printable, table } from './output.ts';
 import { showDuration } from '../parse.ts';

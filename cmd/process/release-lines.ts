@@ -1,7 +1,7 @@
 /**
  * Finds the lines by which a worker releases shards. All other output passes through, byte by byte.
  */
-import type { ShardOwnership } from '../../src/node/types/shards.ts';
+import type { ShardOwnership } from '../../src/api/shards.ts';
 
 const RELEASE = /^released (\d{1,5}) (\d{1,16})\r?$/;
 /** Beginning of a line that may still become a release. */

@@ -7,7 +7,7 @@
 import type { Readable, Writable } from 'node:stream';
 
 import type { Shard } from '../../src/client/index.ts';
-import type { ShardOwnership } from '../../src/node/types/shards.ts';
+import type { ShardOwnership } from '../../src/api/shards.ts';
 import type { ExitCode } from '../exit.ts';
 import { ProcessTree } from './process-tree.ts';
 import { ReleaseLines, type Sifted } from './release-lines.ts';

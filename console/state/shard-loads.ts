@@ -1,5 +1,5 @@
 /** Load of shards and instances, and the owners that a shard has had. */
-import type { PastShardOwner } from '../../src/node/types/inspect.ts';
+import type { PastShardOwner } from '../../src/api/inspect.ts';
 
 /** Units of work per second by shard; null: unknown. */
 export type Loads = readonly (number | null)[];

@@ -2,12 +2,7 @@
  * Measurements of the members over time. Members send whole series once, and then the values of
  * each second. The clocks of members differ, so the series are aligned at their ends.
  */
-import type {
-  ClusterStats,
-  MemberStats as ReportedStats,
-  StatsColumn,
-  StatsValues,
-} from '../../src/node/types/inspect.ts';
+import type { ClusterStats, MemberStats as ReportedStats, StatsColumn, StatsValues } from '../../src/api/inspect.ts';
 
 /** The compiler compares this list with the columns that members send. */
 const METRICS = Object.keys({

@@ -4,13 +4,8 @@
  */
 import type { ServiceSummary as CountedService } from '../../src/client/services/service-catalog.ts';
 import type { InstanceStatus } from '../../src/client/services/instance.ts';
-import type { LockInfo } from '../../src/node/types/coordination.ts';
-import type {
-  ClusterEvent as RecordedEvent,
-  LeaseSummary,
-  LockCounts,
-  LocksAnswer,
-} from '../../src/node/types/inspect.ts';
+import type { LockInfo } from '../../src/api/coordination.ts';
+import type { ClusterEvent as RecordedEvent, LeaseSummary, LockCounts, LocksAnswer } from '../../src/api/inspect.ts';
 
 export type { InstanceStatus, ServiceInstance } from '../../src/client/services/instance.ts';
 export type {
@@ -20,13 +15,8 @@ export type {
   ShardState,
 } from '../../src/client/shards/messages.ts';
 export type { ClusterInfo as Cluster, MemberInfo as Member } from '../../src/client/transport/api.ts';
-export type { LockHolder as Holder, LockInfo as Lock } from '../../src/node/types/coordination.ts';
-export type {
-  LeasesAnswer as LeaseList,
-  LeaseSummary,
-  LockSummary,
-  PastShardOwner,
-} from '../../src/node/types/inspect.ts';
+export type { LockHolder as Holder, LockInfo as Lock } from '../../src/api/coordination.ts';
+export type { LeasesAnswer as LeaseList, LeaseSummary, LockSummary, PastShardOwner } from '../../src/api/inspect.ts';
 
 /** The page needs the role `monitor`, so it gets the totals. */
 export type LockList = LocksAnswer & { readonly totals: LockCounts };

@@ -15,7 +15,7 @@ import type { FastifyInstance, HTTPMethods } from 'fastify';
 
 import { KvorumError } from '../errors.ts';
 import { isUnlimited } from '../node/api/access/caller-shares.ts';
-import type { KvorumNode } from '../node/types/kvorum-node.ts';
+import type { KvorumNode } from '../api/kvorum-node.ts';
 import { answerClientError } from './client-error.ts';
 import { connectionOf } from './connection.ts';
 import { docsPageOf } from './openapi/docs-page.ts';

@@ -4,7 +4,7 @@
  */
 import { createHash, timingSafeEqual } from 'node:crypto';
 
-import type { HttpOptions, Logger } from '../node/types/kvorum-node.ts';
+import type { HttpOptions, Logger } from '../api/kvorum-node.ts';
 import { trimText } from '../outside-text.ts';
 
 type TokenOption = NonNullable<HttpOptions['token']>;

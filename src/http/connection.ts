@@ -3,7 +3,7 @@ import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 
 import type { CallerShare } from '../node/api/access/caller-shares.ts';
-import type { Caller } from '../node/types/access.ts';
+import type { Caller } from '../api/access.ts';
 
 /** Reader of a request body that has not arrived completely. */
 export interface BodyReader {

@@ -6,7 +6,7 @@ import { lookup } from 'node:dns/promises';
 import { createServer } from 'node:net';
 import type { AddressInfo, Server } from 'node:net';
 
-import type { Logger } from '../node/types/kvorum-node.ts';
+import type { Logger } from '../api/kvorum-node.ts';
 
 /**
  * Returns the addresses to listen on. `localhost` has an IPv4 and an IPv6 address, and clients use

@@ -1,5 +1,5 @@
 /** Options and limits of the HTTP server. */
-import type { HttpOptions, Limits, Logger } from '../node/types/kvorum-node.ts';
+import type { HttpOptions, Limits, Logger } from '../api/kvorum-node.ts';
 import type { Tracer } from '../tracing.ts';
 
 export interface ServeOptions extends HttpOptions {

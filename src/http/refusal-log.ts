@@ -3,7 +3,7 @@
  */
 import { performance } from 'node:perf_hooks';
 
-import type { Logger } from '../node/types/kvorum-node.ts';
+import type { Logger } from '../api/kvorum-node.ts';
 
 const INTERVAL_MS = 60_000;
 

@@ -5,7 +5,7 @@ import { isIPv6 } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 
 import { KvorumError } from '../errors.ts';
-import type { KvorumNode, TlsOptions } from '../node/types/kvorum-node.ts';
+import type { KvorumNode, TlsOptions } from '../api/kvorum-node.ts';
 import { createApp } from './app.ts';
 import { addressesOf, closeServer, listenFurther } from './further-addresses.ts';
 import { isLoopbackHost } from '../hosts.ts';

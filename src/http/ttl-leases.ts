@@ -4,7 +4,7 @@ import { REAL_ENVIRONMENT, leaseNow } from '../client/environment.ts';
 import { SharedLeases } from '../client/locks/shared-leases.ts';
 import { KvorumError } from '../errors.ts';
 import { currentCaller } from '../node/platform/caller.ts';
-import type { KvorumNode } from '../node/types/kvorum-node.ts';
+import type { KvorumNode } from '../api/kvorum-node.ts';
 import { DEFAULT_TIMEOUT_MS } from './request/query.ts';
 
 export class TtlLeases {

@@ -9,8 +9,8 @@ import { withInfo } from '../node/platform/audit/audit-log.ts';
 import { METHOD } from '../node/remote/protocol.ts';
 import { RemoteNode } from '../node/remote/remote-node.ts';
 import { Requester } from '../node/remote/requester.ts';
-import type { Shards } from '../node/types/shards.ts';
-import type { AnswerHead, ClusterInfo, KvorumNode, Limits, NodeOptions, Readiness } from '../node/types/kvorum-node.ts';
+import type { Shards } from '../api/shards.ts';
+import type { AnswerHead, ClusterInfo, KvorumNode, Limits, NodeOptions, Readiness } from '../api/kvorum-node.ts';
 import { errorOf, joined, type FromWorker, type State, type ToWorker, type WorkerData } from './messages.ts';
 
 type Started = Extract<FromWorker, { type: 'started' }>;

@@ -3,7 +3,7 @@
  * frames (bytes); the other messages are defined here.
  */
 import { ERRORS, KvorumError, type ErrorCode } from '../errors.ts';
-import type { AnswerHead, ClusterInfo, Limits, NodeOptions, Readiness } from '../node/types/kvorum-node.ts';
+import type { AnswerHead, ClusterInfo, Limits, NodeOptions, Readiness } from '../api/kvorum-node.ts';
 
 /** Data with which the worker is started. */
 export interface WorkerData {

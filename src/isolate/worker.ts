@@ -5,7 +5,7 @@ import { realEnvironment } from '../node/platform/env.ts';
 import { ANSWER, METHOD, STATE_ID } from '../node/remote/protocol.ts';
 import { Session } from '../node/remote/session.ts';
 import { Turns } from '../node/remote/turns.ts';
-import type { KvorumNode, Logger } from '../node/types/kvorum-node.ts';
+import type { KvorumNode, Logger } from '../api/kvorum-node.ts';
 import {
   joined,
   plainError,

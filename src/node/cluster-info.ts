@@ -10,7 +10,7 @@ import type { UnhealthyMembers } from './inspect/member-status.ts';
 import type { Inspector } from './inspect/inspector.ts';
 import type { PeerDiscovery } from './dht/peer-discovery.ts';
 import type { Replica } from './replica/replica.ts';
-import type { ClusterInfo, MemberInfo } from './types/kvorum-node.ts';
+import type { ClusterInfo, MemberInfo } from '../api/kvorum-node.ts';
 import { ownVersions, versionsOf, type NodeVersions } from './types/versions.ts';
 
 export interface MemberSources {

@@ -2,7 +2,7 @@
 import { Agent } from './agent/agent.ts';
 import { Node } from './node.ts';
 import type { NodePlatform } from './joined-node.ts';
-import type { NodeOptions } from './types/kvorum-node.ts';
+import type { NodeOptions } from '../api/kvorum-node.ts';
 
 /** Opens the disk. `join` comes next. Rejects as `Node.open`. */
 export function openNode(options: NodeOptions, platform: NodePlatform): Promise<Node | Agent> {

@@ -21,17 +21,17 @@ import type {
   TxnRequest,
   Watch,
   WatchOptions,
-} from './types/coordination.ts';
+} from '../api/coordination.ts';
 import { ClockWatch } from './platform/clock-watch.ts';
 import { pendingGroups } from './api/pending-api.ts';
-import type { OwnDht } from './types/dht.ts';
+import type { OwnDht } from '../api/dht.ts';
 import { DhtApi } from './dht/dht-api.ts';
 import { ClusterStartup } from './membership/cluster-startup.ts';
 import { createJoinedNode, type JoinedNode, type NodePlatform } from './joined-node.ts';
 import { Loop } from './replica/loop.ts';
 import { MemberApi } from './membership/member-api.ts';
-import type { Members } from './types/members.ts';
-import type { Inspection } from './types/inspect.ts';
+import type { Members } from '../api/members.ts';
+import type { Inspection } from '../api/inspect.ts';
 import { describeCluster, type MemberSources } from './cluster-info.ts';
 import { registerMetrics } from './metrics.ts';
 import { resolveOptions, type ResolvedOptions } from './platform/options.ts';
@@ -42,13 +42,13 @@ import type { NodeServer } from './types/server.ts';
 import { Replica } from './replica/replica.ts';
 import { allowLogFiles } from '../storage/log-files/move-log.ts';
 import { stageRefusal } from './platform/starts.ts';
-import type { Shards } from './types/shards.ts';
-import type { DiskCheck, DiskCheckSource } from './types/disk-check.ts';
-import type { Snapshot, SnapshotSource } from './types/snapshot.ts';
+import type { Shards } from '../api/shards.ts';
+import type { DiskCheck, DiskCheckSource } from '../api/disk-check.ts';
+import type { Snapshot, SnapshotSource } from '../api/snapshot.ts';
 import { idsOf, type LastHello } from './peer-dispatcher.ts';
 import { openPeerPort, type PeerPort } from './peer-port.ts';
-import type { NodeAccess } from './types/access.ts';
-import type { AuditTrail } from './types/audit.ts';
+import type { NodeAccess } from '../api/access.ts';
+import type { AuditTrail } from '../api/audit.ts';
 import { pendingAccess } from './api/access/pending-access.ts';
 import { guardNode } from './api/access/guarded-node.ts';
 import { SecretUpdates } from './peers/secret-updates.ts';
@@ -72,7 +72,7 @@ import type {
   Value,
   WriteOptions,
   Written,
-} from './types/kvorum-node.ts';
+} from '../api/kvorum-node.ts';
 
 /** The only Raft group today. Its number is in every key and message, so that there can be more. */
 const GROUP = 1;

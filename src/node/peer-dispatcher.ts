@@ -16,7 +16,7 @@ import type { LinkPool } from './peers/links.ts';
 import type { SecretUpdates } from './peers/secret-updates.ts';
 import { type RemoteServer } from './remote/server.ts';
 import { isClient } from './peers/peer-kinds.ts';
-import type { Logger } from './types/kvorum-node.ts';
+import type { Logger } from '../api/kvorum-node.ts';
 import { versionsOf, type NodeVersions } from './types/versions.ts';
 
 /** Last Hello of a member. */

@@ -1,6 +1,6 @@
 /** Readiness of a node: one check for each condition, with the reason if it fails. */
 import type { Replica } from './replica/replica.ts';
-import type { Readiness } from './types/kvorum-node.ts';
+import type { Readiness } from '../api/kvorum-node.ts';
 
 export interface NodeState {
   readonly failure: Error | null;

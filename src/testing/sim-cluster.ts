@@ -14,14 +14,7 @@ import * as registrations from '../client/services/registration.ts';
 import { provideShardRuntime } from '../client/shards/runtime-loader.ts';
 import * as shardRuntime from '../client/shards/runtime.ts';
 import type { NodePlatform } from '../node/joined-node.ts';
-import type {
-  GossipTiming,
-  Limits,
-  NodeOptions,
-  PartialOptions,
-  StoreOptions,
-  Timing,
-} from '../node/types/kvorum-node.ts';
+import type { GossipTiming, Limits, NodeOptions, PartialOptions, StoreOptions, Timing } from '../api/kvorum-node.ts';
 import { MemoryNetwork, type MemoryNetworkOptions } from '../transport/memory-transport.ts';
 import type { HttpHandler } from './processes/http-network.ts';
 import { ProcessGroup, type PlannedCrash } from './processes/process-group.ts';

@@ -7,7 +7,7 @@ import type { Agent } from '../node/agent/agent.ts';
 import type { Node } from '../node/node.ts';
 import { openNode } from '../node/create-node.ts';
 import type { NodePlatform } from '../node/joined-node.ts';
-import type { KvorumNode, NodeOptions } from '../node/types/kvorum-node.ts';
+import type { KvorumNode, NodeOptions } from '../api/kvorum-node.ts';
 import { createRaft } from '../raft/raft.ts';
 import {
   MemoryDisk,

@@ -14,7 +14,7 @@ import type {
 } from '../client/transport/api.ts';
 import { NodeTransport } from '../client/transport/node-transport.ts';
 import type { ShardUpdate } from '../client/shards/messages.ts';
-import type { KvorumNode } from '../node/types/kvorum-node.ts';
+import type { KvorumNode } from '../api/kvorum-node.ts';
 import type { SimNode } from './sim-node.ts';
 
 export class SimTransport extends NodeTransport<KvorumNode> {

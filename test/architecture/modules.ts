@@ -33,17 +33,18 @@ export const MODULES: readonly Module[] = [
   { path: 'src/storage/', layer: 2 },
   { path: 'src/transport/', layer: 2 },
   { path: 'src/machine/', layer: 2, pure: true },
-  { path: 'src/node/', layer: 3 },
-  { path: 'src/client/stream/', layer: 3 },
-  { path: 'src/client/', layer: 3 },
-  { path: 'src/http/', layer: 4 },
-  { path: 'src/isolate/', layer: 4 },
-  { path: 'src/testing/', layer: 4 },
-  { path: 'src/kit/', layer: 4 },
-  { path: 'src/index.ts', layer: 4 },
-  { path: 'cmd/', layer: 5 },
-  { path: 'bench/', layer: 5 },
-  { path: 'console/', layer: 5 },
+  { path: 'src/api/', layer: 3 },
+  { path: 'src/node/', layer: 4 },
+  { path: 'src/client/stream/', layer: 4 },
+  { path: 'src/client/', layer: 4 },
+  { path: 'src/http/', layer: 5 },
+  { path: 'src/isolate/', layer: 5 },
+  { path: 'src/testing/', layer: 5 },
+  { path: 'src/kit/', layer: 5 },
+  { path: 'src/index.ts', layer: 5 },
+  { path: 'cmd/', layer: 6 },
+  { path: 'bench/', layer: 6 },
+  { path: 'console/', layer: 6 },
 ];
 
 /**
@@ -145,14 +146,14 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
 ];
 
 /**
- * Modules from which lower layers may import only the listed files: only layer 3 runs the Raft
+ * Modules from which lower layers may import only the listed files: only layer 4 runs the Raft
  * core.
  */
 export const VOCABULARY: readonly {
   readonly module: string;
   readonly below: number;
   readonly files: readonly string[];
-}[] = [{ module: 'src/raft/', below: 3, files: ['src/raft/types.ts', 'src/raft/configuration.ts'] }];
+}[] = [{ module: 'src/raft/', below: 4, files: ['src/raft/types.ts', 'src/raft/configuration.ts'] }];
 
 /**
  * npm packages in pure modules: deterministic, synchronous, no I/O. Everything else is refused

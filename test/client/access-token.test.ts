@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
 import { connect, type Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { accessOf, type NodeAccess } from '../../src/node/types/access.ts';
+import { accessOf, type NodeAccess } from '../../src/api/access.ts';
 
 const SECRET = 'correct horse battery';
 

@@ -7,9 +7,9 @@ import { expectTypeOf, test } from 'vitest';
 import type * as client from '../../src/client/transport/api.ts';
 import type { NodeShards } from '../../src/client/shards/node-shards.ts';
 import type { Once } from '../../src/machine/types.ts';
-import type { Barriers, Coordination, Elections, Leases, Locks } from '../../src/node/types/coordination.ts';
-import type { Shards } from '../../src/node/types/shards.ts';
-import type * as node from '../../src/node/types/kvorum-node.ts';
+import type { Barriers, Coordination, Elections, Leases, Locks } from '../../src/api/coordination.ts';
+import type { Shards } from '../../src/api/shards.ts';
+import type * as node from '../../src/api/kvorum-node.ts';
 
 type Answer<F extends (...args: never[]) => unknown> = Awaited<ReturnType<F>>;
 

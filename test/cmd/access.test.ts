@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { expect, onTestFinished, test } from 'vitest';
 
-import { accessOf } from '../../src/node/types/access.ts';
+import { accessOf } from '../../src/api/access.ts';
 import { parseAccessToken, verifyAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { startNode } from '../../src/index.ts';
 import { FakeNode } from './fake-node.ts';

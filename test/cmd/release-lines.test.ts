@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import { ReleaseLines } from '../../cmd/process/release-lines.ts';
-import type { ShardOwnership } from '../../src/node/types/shards.ts';
+import type { ShardOwnership } from '../../src/api/shards.ts';
 import * as fc from '../property.ts';
 
 /** Returns the output for all chunks in order. */

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 
 import { changesOf, rangesOf, showChanges, showShards, showSpace } from '../../cmd/output/shards-output.ts';
-import type { ShardInstance, ShardMap, ShardOwner } from '../../src/node/types/shards.ts';
+import type { ShardInstance, ShardMap, ShardOwner } from '../../src/api/shards.ts';
 import { serve, type Served } from '../http/wire.ts';
 import { inProcess, type Ended } from './in-process.ts';
 

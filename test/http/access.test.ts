@@ -10,7 +10,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 
 import { ROUTES } from '../../src/http/routes/routes.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { auditOf } from '../../src/node/types/audit.ts';
+import { auditOf } from '../../src/api/audit.ts';
 
 const PRINCIPALS = {
   any: {},

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import type { AccessPolicy } from '../../src/machine/access/policy.ts';
 import { CallerLimiter } from '../../src/node/api/access/caller-limiter.ts';
-import type { NodeAccess } from '../../src/node/types/access.ts';
+import type { NodeAccess } from '../../src/api/access.ts';
 import { FakeNode } from './fake-node.ts';
 import { eventually, serve, Wire, type Answer, type Served } from './wire.ts';
 

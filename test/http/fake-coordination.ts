@@ -20,8 +20,8 @@ import type {
   Locks,
   Watch,
   WatchBatch,
-} from '../../src/node/types/coordination.ts';
-import type { CallOptions } from '../../src/node/types/kvorum-node.ts';
+} from '../../src/api/coordination.ts';
+import type { CallOptions } from '../../src/api/kvorum-node.ts';
 
 /** Records a call, waits for the gate, and returns the scripted answer if there is one. */
 export type Enter = (method: string, args: readonly unknown[], options: CallOptions) => Promise<unknown>;

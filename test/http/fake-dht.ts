@@ -16,7 +16,7 @@ import type {
   DhtStep,
   OwnDht,
   Value,
-} from '../../src/node/types/kvorum-node.ts';
+} from '../../src/api/kvorum-node.ts';
 import type { Enter } from './fake-coordination.ts';
 
 const NOW = 1_800_000_000_000;

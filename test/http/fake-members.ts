@@ -12,7 +12,7 @@ import type {
   Members,
   NewMember,
   UpgradeAnswer,
-} from '../../src/node/types/kvorum-node.ts';
+} from '../../src/api/kvorum-node.ts';
 import { textOfMembers } from '../../src/node/membership/member-api.ts';
 import { Observation } from '../../src/node/api/observation.ts';
 import type { Enter } from './fake-coordination.ts';

@@ -17,7 +17,7 @@ import type {
   Watch,
   WatchOptions,
   Written,
-} from '../../src/node/types/coordination.ts';
+} from '../../src/api/coordination.ts';
 import type {
   AnswerHead,
   CallOptions,
@@ -35,7 +35,7 @@ import type {
   ReadOptions,
   Value,
   WriteOptions,
-} from '../../src/node/types/kvorum-node.ts';
+} from '../../src/api/kvorum-node.ts';
 import { decodeCursor, encodeCursor } from '../../src/node/api/cursor.ts';
 import { FakeCoordination, FakeWatch } from './fake-coordination.ts';
 import { FakeDht } from './fake-dht.ts';

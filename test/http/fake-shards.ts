@@ -18,8 +18,8 @@ import type {
   ShardSyncAnswer,
   ShardSyncRequest,
   ShardUpdate,
-} from '../../src/node/types/shards.ts';
-import type { CallOptions, Written } from '../../src/node/types/kvorum-node.ts';
+} from '../../src/api/shards.ts';
+import type { CallOptions, Written } from '../../src/api/kvorum-node.ts';
 import type { Enter } from './fake-coordination.ts';
 
 const NOW = 1_800_000_000_000;

@@ -5,7 +5,7 @@
 import { describe, expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
-import type { MutationOptions } from '../../src/node/types/coordination.ts';
+import type { MutationOptions } from '../../src/api/coordination.ts';
 import { serve } from './wire.ts';
 import type { Answer, Served } from './wire.ts';
 

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
-import type { ShardMap, ShardSyncAnswer } from '../../src/node/types/shards.ts';
+import type { ShardMap, ShardSyncAnswer } from '../../src/api/shards.ts';
 import { shardOf } from '../../src/shard/hash.ts';
 import { eventually, serve } from './wire.ts';
 import type { Answer, Served } from './wire.ts';

@@ -4,8 +4,8 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import { startHttp } from '../../src/http/server.ts';
-import type { NodeAccess } from '../../src/node/types/access.ts';
-import type { SnapshotSource } from '../../src/node/types/snapshot.ts';
+import type { NodeAccess } from '../../src/api/access.ts';
+import type { SnapshotSource } from '../../src/api/snapshot.ts';
 import { FakeNode } from './fake-node.ts';
 import { eventually, serve } from './wire.ts';
 

@@ -8,7 +8,7 @@ import type { TLSSocket } from 'node:tls';
 
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
-import type { AuditEvent, AuditTrail } from '../../src/node/types/audit.ts';
+import type { AuditEvent, AuditTrail } from '../../src/api/audit.ts';
 import type { ServeOptions } from '../../src/http/options.ts';
 import { startHttp, type HttpServer } from '../../src/http/server.ts';
 import { FakeNode } from './fake-node.ts';

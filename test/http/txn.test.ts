@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import type { KvEntry } from '../../src/kv/types.ts';
-import type { TxnRequest } from '../../src/node/types/coordination.ts';
+import type { TxnRequest } from '../../src/api/coordination.ts';
 import { serve } from './wire.ts';
 
 const entry = (key: string, value: string | Uint8Array): KvEntry => ({

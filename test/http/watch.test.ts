@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import type { KvEntry } from '../../src/kv/types.ts';
-import type { NodeAccess } from '../../src/node/types/access.ts';
-import type { WatchBatch, WatchOptions } from '../../src/node/types/coordination.ts';
+import type { NodeAccess } from '../../src/api/access.ts';
+import type { WatchBatch, WatchOptions } from '../../src/api/coordination.ts';
 import { FakeWatch } from './fake-coordination.ts';
 import { FakeNode } from './fake-node.ts';
 import { eventually, serve, Wire } from './wire.ts';

@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 
-import type { ShardMap, ShardUpdate } from '../../src/node/types/shards.ts';
+import type { ShardMap, ShardUpdate } from '../../src/api/shards.ts';
 import { kvorum } from '../cmd/cli.ts';
 import { Notes, type Running } from './cli-process.ts';
 import { Shell } from './cli-shell.ts';

@@ -7,7 +7,7 @@ import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, onTestFinished } from 'vitest';
 
 import { startBrowser } from '../../bench/browser.ts';
-import type { NodeAccess } from '../../src/node/types/access.ts';
+import type { NodeAccess } from '../../src/api/access.ts';
 import { FakeNode } from '../http/fake-node.ts';
 import { serve } from '../http/wire.ts';
 import type { Served } from '../http/wire.ts';

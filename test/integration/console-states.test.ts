@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
-import type { ClusterInfo, MemberInfo } from '../../src/node/types/kvorum-node.ts';
-import type { EventsOptions } from '../../src/node/types/inspect.ts';
+import type { ClusterInfo, MemberInfo } from '../../src/api/kvorum-node.ts';
+import type { EventsOptions } from '../../src/api/inspect.ts';
 import type { Served } from '../http/wire.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import { layoutFaults, quorumColours } from './console-layout.ts';

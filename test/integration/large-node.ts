@@ -8,7 +8,7 @@ import { RequestHandler } from '../../src/node/api/request-handler.ts';
 import { EntryTimes } from '../../src/node/inspect/entry-times.ts';
 import { InspectApi } from '../../src/node/inspect/inspect-api.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
-import type { ListOptions, ReadOptions } from '../../src/node/types/kvorum-node.ts';
+import type { ListOptions, ReadOptions } from '../../src/api/kvorum-node.ts';
 import { FakeNode } from '../http/fake-node.ts';
 import { Driver, put } from '../machine/harness.ts';
 

@@ -5,8 +5,8 @@ import { KvorumError } from '../../src/errors.ts';
 import { ROLES, type PrincipalRules, type Role } from '../../src/machine/access/policy.ts';
 import { guardNode } from '../../src/node/api/access/guarded-node.ts';
 import { runAs } from '../../src/node/platform/caller.ts';
-import { accessOf } from '../../src/node/types/access.ts';
-import type { KvorumNode } from '../../src/node/types/kvorum-node.ts';
+import { accessOf } from '../../src/api/access.ts';
+import type { KvorumNode } from '../../src/api/kvorum-node.ts';
 import { simCluster } from '../../src/testing/sim-cluster.ts';
 import * as fc from '../property.ts';
 

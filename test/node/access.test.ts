@@ -4,8 +4,8 @@ import { KvorumError } from '../../src/errors.ts';
 import { guardNode } from '../../src/node/api/access/guarded-node.ts';
 import { encodeCursor, type Cursor } from '../../src/node/api/cursor.ts';
 import { runAs } from '../../src/node/platform/caller.ts';
-import { accessOf, type NodeAccess } from '../../src/node/types/access.ts';
-import type { KvorumNode, ListAnswer, ListOptions } from '../../src/node/types/kvorum-node.ts';
+import { accessOf, type NodeAccess } from '../../src/api/access.ts';
+import type { KvorumNode, ListAnswer, ListOptions } from '../../src/api/kvorum-node.ts';
 import { simCluster, type SimCluster } from '../../src/testing/sim-cluster.ts';
 
 let cluster: SimCluster;

@@ -4,7 +4,7 @@ import { KvorumError } from '../../src/errors.ts';
 import { NodeAddresses } from '../../src/node/platform/addresses.ts';
 import { makeClusterMap, stageClusterMap } from '../../src/node/platform/cluster-map.ts';
 import { resolveOptions } from '../../src/node/platform/options.ts';
-import type { NodeOptions } from '../../src/node/types/kvorum-node.ts';
+import type { NodeOptions } from '../../src/api/kvorum-node.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 import type { Store } from '../../src/storage/types.ts';
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { resolveOptions } from '../../src/node/platform/options.ts';
-import type { NodeOptions } from '../../src/node/types/kvorum-node.ts';
+import type { NodeOptions } from '../../src/api/kvorum-node.ts';
 
 const secret = 'a secret of at least sixteen bytes';
 

@@ -8,8 +8,8 @@ import { peerIdFromPrivateKey } from '@libp2p/peer-id';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { accessOf } from '../../src/node/types/access.ts';
-import { auditOf } from '../../src/node/types/audit.ts';
+import { accessOf } from '../../src/api/access.ts';
+import { auditOf } from '../../src/api/audit.ts';
 import { parseAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { createJoinToken, parseJoinToken } from '../../src/transport/handshake/join-token.ts';
 import { agentKeyOf } from '../../src/transport/handshake/proof.ts';

@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, it, test } from 'vitest';
 
 import type { KvorumNode } from '../../src/index.ts';
-import { deletableRanges } from '../../src/node/types/reserved-keys.ts';
+import { deletableRanges } from '../../src/api/reserved-keys.ts';
 import { simCluster, type SimCluster } from '../../src/testing/index.ts';
 
 test.each([

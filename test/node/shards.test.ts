@@ -2,7 +2,7 @@
 import type { Registry } from 'prom-client';
 import { afterEach, describe, expect, it } from 'vitest';
 import { KvorumError, type KvorumNode } from '../../src/index.ts';
-import type { ShardSyncAnswer, ShardUpdate } from '../../src/node/types/shards.ts';
+import type { ShardSyncAnswer, ShardUpdate } from '../../src/api/shards.ts';
 import { simCluster, type SimCluster, type SimNode } from '../../src/testing/index.ts';
 
 let cluster: SimCluster;

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 
-import type { AccessAnswer } from '../../src/node/types/access.ts';
+import type { AccessAnswer } from '../../src/api/access.ts';
 import { callNode } from '../jepsen/http-client.ts';
 import type { Machine } from './site.ts';
 import type { Step, Week } from './week.ts';

@@ -3,7 +3,7 @@
  * a limited time; after that the outcome is unknown.
  */
 import { KvorumError } from '../../src/errors.ts';
-import type { KvorumNode } from '../../src/node/types/kvorum-node.ts';
+import type { KvorumNode } from '../../src/api/kvorum-node.ts';
 import type { SimCluster } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
 import type { Open } from './history.ts';

@@ -7,7 +7,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { KvorumError } from '../../src/errors.ts';
-import type { KvorumNode } from '../../src/node/types/kvorum-node.ts';
+import type { KvorumNode } from '../../src/api/kvorum-node.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
 import type { GroupApi } from '../../src/node/api/group-api.ts';
 import { TABLES } from '../../src/machine/tables.ts';

@@ -5,7 +5,7 @@
  */
 import { KvorumError } from '../../src/errors.ts';
 import type { Condition, KvEntry } from '../../src/kv/types.ts';
-import type { KvorumNode } from '../../src/node/types/kvorum-node.ts';
+import type { KvorumNode } from '../../src/api/kvorum-node.ts';
 import type { Random } from '../../src/testing/random.ts';
 import type { SimCluster } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';

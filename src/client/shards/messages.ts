@@ -1,6 +1,6 @@
 /**
  * Requests and answers of work sharding, as plain data. The embedded node has the same shapes
- * (src/node/types/shards.ts); the client repeats them because it has to work without a node.
+ * (src/api/shards.ts); the client repeats them because it has to work without a node.
  */
 
 export interface ShardSpaceSettings {

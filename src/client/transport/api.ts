@@ -5,7 +5,7 @@
  *
  * Every call rejects with a KvorumError, at the latest soon after `attempt.signal` is aborted. Its
  * `outcome` is `none` only if the node cannot have received the request. The types of members,
- * leases and locks repeat those of the embedded node (src/node/types/), because the client has to
+ * leases and locks repeat those of the embedded node (src/api/), because the client has to
  * work without a node.
  */
 

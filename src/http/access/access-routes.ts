@@ -1,7 +1,7 @@
 /** Routes for the access policy and its tokens. */
 import { KvorumError } from '../../errors.ts';
 import { currentCaller } from '../../node/platform/caller.ts';
-import type { AccessAnswer, NodeAccess } from '../../node/types/access.ts';
+import type { AccessAnswer, NodeAccess } from '../../api/access.ts';
 import { bodyParser, durationField, objectOf, required, textField } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
 import { conditionOf } from '../request/conditions.ts';

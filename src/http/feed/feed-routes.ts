@@ -10,7 +10,7 @@ import { invalidOption, text, TIMEOUT } from '../request/query.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { READS } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
-import type { NodeAccess } from '../../node/types/access.ts';
+import type { NodeAccess } from '../../api/access.ts';
 import type { ServerContext } from '../server-context.ts';
 import { feedHubOf, type FeedHub } from './feed-hub.ts';
 import { FeedSource, positionOf, type FeedStart, type Position, type Subscription } from './feed-source.ts';

@@ -1,5 +1,5 @@
 /** Recent events of the node, read once for all streams. Each stream has a position in them. */
-import type { ClusterEvent, KvorumNode } from '../../node/types/kvorum-node.ts';
+import type { ClusterEvent, KvorumNode } from '../../api/kvorum-node.ts';
 
 const POLL_MS = 250;
 const MAX_EVENTS = 1000;

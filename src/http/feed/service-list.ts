@@ -7,8 +7,8 @@ import type { KvEntry } from '../../kv/types.ts';
 import { needRange, needRole } from '../../machine/access/needs.ts';
 import type { Need } from '../../machine/access/policy.ts';
 import { currentCaller } from '../../node/platform/caller.ts';
-import type { NodeAccess } from '../../node/types/access.ts';
-import type { CallOptions, KvorumNode } from '../../node/types/kvorum-node.ts';
+import type { NodeAccess } from '../../api/access.ts';
+import type { CallOptions, KvorumNode } from '../../api/kvorum-node.ts';
 import { pagesOf, storedOf } from '../routes/service-feed.ts';
 
 export interface ServiceSummary {

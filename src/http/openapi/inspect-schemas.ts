@@ -2,7 +2,7 @@
 import type { TSchema } from 'typebox';
 import { Type } from 'typebox';
 
-import type { StatsColumn } from '../../node/types/inspect.ts';
+import type { StatsColumn } from '../../api/inspect.ts';
 import { count, id, nullable } from './schema-fields.ts';
 
 const COLUMNS: Readonly<Record<StatsColumn, string>> = {

@@ -1,6 +1,6 @@
 /** Builds the options of node calls from a request. */
-import type { MutationOptions } from '../../node/types/coordination.ts';
-import type { CallOptions } from '../../node/types/kvorum-node.ts';
+import type { MutationOptions } from '../../api/coordination.ts';
+import type { CallOptions } from '../../api/kvorum-node.ts';
 import type { RequestContext } from './request-context.ts';
 import { onceOf } from './idempotency.ts';
 import { DEFAULT_TIMEOUT_MS } from './query.ts';

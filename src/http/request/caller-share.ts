@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 
 import type { KvorumError } from '../../errors.ts';
 import type { CallerShare, CallerShares } from '../../node/api/access/caller-shares.ts';
-import type { Caller } from '../../node/types/access.ts';
+import type { Caller } from '../../api/access.ts';
 import type { Connection } from '../connection.ts';
 import type { RouteRules } from './route-rules.ts';
 

@@ -9,7 +9,7 @@ import type { ServerResponse } from 'node:http';
 import { performance } from 'node:perf_hooks';
 
 import { KvorumError } from '../../errors.ts';
-import type { Logger } from '../../node/types/kvorum-node.ts';
+import type { Logger } from '../../api/kvorum-node.ts';
 import { problemOf, reportable } from '../problem.ts';
 
 /** Source of the events of a stream. */

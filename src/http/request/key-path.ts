@@ -7,7 +7,7 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 
 import { KvorumError } from '../../errors.ts';
-import type { Key } from '../../node/types/kvorum-node.ts';
+import type { Key } from '../../api/kvorum-node.ts';
 import { decodePercent } from './percent.ts';
 
 export type KeyEncoding = 'utf8' | 'base64url';

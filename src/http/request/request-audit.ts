@@ -4,8 +4,8 @@ import type { IncomingMessage } from 'node:http';
 import { KvorumError } from '../../errors.ts';
 import { hasRefusedCall } from '../../node/api/access/audited-call.ts';
 import type { RequestOrigin } from '../../node/platform/caller.ts';
-import type { Caller } from '../../node/types/access.ts';
-import type { AuditTrail } from '../../node/types/audit.ts';
+import type { Caller } from '../../api/access.ts';
+import type { AuditTrail } from '../../api/audit.ts';
 
 export function originOf({ socket }: IncomingMessage, requestId: string): RequestOrigin {
   return { address: socket.remoteAddress ?? null, requestId };

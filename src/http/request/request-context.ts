@@ -9,12 +9,12 @@ import { performance } from 'node:perf_hooks';
 
 import { KvorumError } from '../../errors.ts';
 import type { Role } from '../../machine/access/policy.ts';
-import type { Written } from '../../node/types/coordination.ts';
+import type { Written } from '../../api/coordination.ts';
 import type { CallerShare } from '../../node/api/access/caller-shares.ts';
 import { runAs, runFrom, type RequestOrigin } from '../../node/platform/caller.ts';
 import { runInSpan } from '../../node/platform/current-span.ts';
-import type { Caller } from '../../node/types/access.ts';
-import type { AnswerHead, Key } from '../../node/types/kvorum-node.ts';
+import type { Caller } from '../../api/access.ts';
+import type { AnswerHead, Key } from '../../api/kvorum-node.ts';
 import type { Span } from '../../tracing.ts';
 import type { BodyParser } from './body.ts';
 import { enterShare, leaveShare } from './caller-share.ts';

@@ -6,7 +6,7 @@
  * - Caches: nothing is stored, unless `cache` says otherwise. Errors are never stored.
  * - Browsers: pages of other origins are refused (browser-guard.ts), unless `linkable` is set.
  */
-import type { Limits } from '../../node/types/kvorum-node.ts';
+import type { Limits } from '../../api/kvorum-node.ts';
 import type { SchemaName } from '../openapi/schemas.ts';
 
 export interface Content {

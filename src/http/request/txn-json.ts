@@ -10,8 +10,8 @@ import type {
   TxnCompare,
   TxnRequest,
   TxnRequestStep,
-} from '../../node/types/coordination.ts';
-import type { Key, Value } from '../../node/types/kvorum-node.ts';
+} from '../../api/coordination.ts';
+import type { Key, Value } from '../../api/kvorum-node.ts';
 import { invalidField, isId, join, objectOf, parseFields, textField } from './body.ts';
 import { entryJson } from './entry-json.ts';
 import { keyOfOption } from './key-path.ts';

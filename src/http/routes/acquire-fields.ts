@@ -1,7 +1,7 @@
 /**
  * Common parts of the routes for locks, elections and barriers, which all grant a token to a lease.
  */
-import type { AcquireOptions, HolderOf, LockAnswer } from '../../node/types/coordination.ts';
+import type { AcquireOptions, HolderOf, LockAnswer } from '../../api/coordination.ts';
 import { invalidField } from '../request/body.ts';
 import type { Open } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';

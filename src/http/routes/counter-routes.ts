@@ -1,5 +1,5 @@
 /** Routes of counters: /v1/counters. */
-import type { CounterAnswer } from '../../node/types/coordination.ts';
+import type { CounterAnswer } from '../../api/coordination.ts';
 import { bodyParser } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';

@@ -5,7 +5,7 @@ import { Type } from 'typebox';
 
 import { KvorumError } from '../../errors.ts';
 import { MAX_BODY_BYTES } from '../../node/dht/named-value.ts';
-import type { DhtPutOptions, DhtQueryOptions, DhtRecord, DhtReport } from '../../node/types/kvorum-node.ts';
+import type { DhtPutOptions, DhtQueryOptions, DhtRecord, DhtReport } from '../../api/kvorum-node.ts';
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
 import { parseDuration } from '../request/duration.ts';

@@ -1,7 +1,7 @@
 /** Routes of elections: /v1/elections. */
 import { Buffer } from 'node:buffer';
 
-import type { CampaignOptions, ElectionInfo } from '../../node/types/coordination.ts';
+import type { CampaignOptions, ElectionInfo } from '../../api/coordination.ts';
 import { bodyParser } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';

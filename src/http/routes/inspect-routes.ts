@@ -1,5 +1,5 @@
 /** Routes for dashboards: /v1/stats, /v1/events. */
-import type { EventsOptions, StatsOptions } from '../../node/types/kvorum-node.ts';
+import type { EventsOptions, StatsOptions } from '../../api/kvorum-node.ts';
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
 import { flag, integer, oneOf, TIMEOUT } from '../request/query.ts';

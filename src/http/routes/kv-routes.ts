@@ -14,7 +14,7 @@ import type {
   PutOptions,
   ReadOptions,
   WriteOptions,
-} from '../../node/types/kvorum-node.ts';
+} from '../../api/kvorum-node.ts';
 import { isId } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';

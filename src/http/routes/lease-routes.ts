@@ -1,5 +1,5 @@
 /** Routes of leases: /v1/leases. */
-import type { LeaseAnswer, LeaseInfo, Leases } from '../../node/types/coordination.ts';
+import type { LeaseAnswer, LeaseInfo, Leases } from '../../api/coordination.ts';
 import { bodyParser, isId } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';

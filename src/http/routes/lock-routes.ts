@@ -1,5 +1,5 @@
 /** Routes of locks, read/write locks and semaphores: /v1/locks. */
-import type { LockInfo, LockOptions, Locks } from '../../node/types/coordination.ts';
+import type { LockInfo, LockOptions, Locks } from '../../api/coordination.ts';
 import { bodyParser, invalidField } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';

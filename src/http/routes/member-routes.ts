@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { createHash } from 'node:crypto';
 
 import { textOfMembers } from '../../node/membership/member-api.ts';
-import type { JoinTokenOptions, MemberAnswer, MemberInfo, NewMember } from '../../node/types/kvorum-node.ts';
+import type { JoinTokenOptions, MemberAnswer, MemberInfo, NewMember } from '../../api/kvorum-node.ts';
 import { bodyParser } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';

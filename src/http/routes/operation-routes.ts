@@ -2,9 +2,9 @@
 import { createHash } from 'node:crypto';
 
 import { KvorumError } from '../../errors.ts';
-import { checksDisk } from '../../node/types/disk-check.ts';
-import type { DiskCheckReport } from '../../node/types/disk-check.ts';
-import { takesSnapshots } from '../../node/types/snapshot.ts';
+import { checksDisk } from '../../api/disk-check.ts';
+import type { DiskCheckReport } from '../../api/disk-check.ts';
+import { takesSnapshots } from '../../api/snapshot.ts';
 import { DOCS_STYLE } from '../openapi/docs-page.ts';
 import { callOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';

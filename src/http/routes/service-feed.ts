@@ -16,9 +16,9 @@ import type { KvEntry } from '../../kv/types.ts';
 import { needRange } from '../../machine/access/needs.ts';
 import { admitToShared, type Permission } from '../../node/api/access/permission.ts';
 import { runAs } from '../../node/platform/caller.ts';
-import { accessOf } from '../../node/types/access.ts';
-import type { Watch } from '../../node/types/coordination.ts';
-import type { CallOptions, KvorumNode, ListAnswer, ListOptions } from '../../node/types/kvorum-node.ts';
+import { accessOf } from '../../api/access.ts';
+import type { Watch } from '../../api/coordination.ts';
+import type { CallOptions, KvorumNode, ListAnswer, ListOptions } from '../../api/kvorum-node.ts';
 import type { EventSource } from '../request/event-stream.ts';
 
 const PAGE = 1000;

@@ -2,9 +2,9 @@
 import { createHash, randomBytes } from 'node:crypto';
 
 import type { Once } from '../../machine/types.ts';
-import type { MutationOptions, Written } from '../../node/types/coordination.ts';
-import type { Shards, ShardSpaceOptions } from '../../node/types/shards.ts';
-import type { CallOptions, KvorumNode } from '../../node/types/kvorum-node.ts';
+import type { MutationOptions, Written } from '../../api/coordination.ts';
+import type { Shards, ShardSpaceOptions } from '../../api/shards.ts';
+import type { CallOptions, KvorumNode } from '../../api/kvorum-node.ts';
 import { invalidField } from '../request/body.ts';
 import { invalidOption } from '../request/query.ts';
 

@@ -1,7 +1,7 @@
 /** Routes of shard spaces: /v1/shards. */
 import { Buffer } from 'node:buffer';
 
-import type { ShardJoinOptions, ShardSpaceOptions, ShardUpdate } from '../../node/types/shards.ts';
+import type { ShardJoinOptions, ShardSpaceOptions, ShardUpdate } from '../../api/shards.ts';
 import { MAX_SHARDS, shardOf } from '../../shard/hash.ts';
 import type { BodyOf } from '../request/body.ts';
 import { bodyParser, isId } from '../request/body.ts';

@@ -1,5 +1,5 @@
 /** Routes of transactions and compaction: /v1/txn, /v1/compact. */
-import type { TxnAnswer } from '../../node/types/coordination.ts';
+import type { TxnAnswer } from '../../api/coordination.ts';
 import { bodyParser } from '../request/body.ts';
 import { mutationOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';

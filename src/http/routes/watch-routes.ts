@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 
 import { KvorumError } from '../../errors.ts';
-import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../node/types/coordination.ts';
+import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../api/coordination.ts';
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
 import { entryJson } from '../request/entry-json.ts';

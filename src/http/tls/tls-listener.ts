@@ -10,7 +10,7 @@ import type { AddressInfo } from 'node:net';
 import { createServer, type Server } from 'node:tls';
 
 import { KvorumError } from '../../errors.ts';
-import type { Logger, TlsOptions } from '../../node/types/kvorum-node.ts';
+import type { Logger, TlsOptions } from '../../api/kvorum-node.ts';
 import { closeServer } from '../further-addresses.ts';
 import { checkPair, readPair, whyInvalid, type CertificatePair, type Validity } from './certificate.ts';
 

@@ -12,13 +12,13 @@ import type {
   TxnRequest,
   Watch,
   WatchOptions,
-} from '../types/coordination.ts';
+} from '../../api/coordination.ts';
 import { checkMs, checkTimeout, MAX_TIMEOUT_MS } from '../api/request-handler.ts';
 import { pendingGroups, type Patience } from '../api/pending-api.ts';
-import type { Inspection } from '../types/inspect.ts';
-import type { Members } from '../types/members.ts';
+import type { Inspection } from '../../api/inspect.ts';
+import type { Members } from '../../api/members.ts';
 import type { RemoteNode } from '../remote/remote-node.ts';
-import type { Shards } from '../types/shards.ts';
+import type { Shards } from '../../api/shards.ts';
 import type {
   CallOptions,
   DeleteAnswer,
@@ -33,7 +33,7 @@ import type {
   Value,
   WriteOptions,
   Written,
-} from '../types/kvorum-node.ts';
+} from '../../api/kvorum-node.ts';
 
 export abstract class MemberCalls {
   readonly leases: Leases;

@@ -9,7 +9,7 @@ import type { NodeId } from '../../raft/types.ts';
 import type { GossipDriver } from '../gossip/driver.ts';
 import { decodeMetadata } from '../platform/metadata.ts';
 import type { NodeContext } from '../peers/node-context.ts';
-import type { ClusterInfo, MemberInfo } from '../types/kvorum-node.ts';
+import type { ClusterInfo, MemberInfo } from '../../api/kvorum-node.ts';
 import type { Upstream } from './upstream.ts';
 
 export interface AgentViewOptions extends Pick<NodeContext, 'env' | 'clusterId' | 'name' | 'links' | 'logger'> {

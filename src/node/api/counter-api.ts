@@ -1,7 +1,7 @@
 /** Calls for counters. */
 import { checkCount, checkName, typed, written, type RequestHandler } from './request-handler.ts';
-import type { CounterAnswer, Counters, MutationOptions, Written } from '../types/coordination.ts';
-import type { StateOptions } from '../types/calls.ts';
+import type { CounterAnswer, Counters, MutationOptions, Written } from '../../api/coordination.ts';
+import type { StateOptions } from '../../api/calls.ts';
 
 export class CounterApi implements Counters {
   readonly #calls: RequestHandler;

@@ -22,11 +22,11 @@ import type {
   LockAnswer,
   MutationOptions,
   Written,
-} from '../types/coordination.ts';
+} from '../../api/coordination.ts';
 import { lost } from './lock-api.ts';
 import type { LockWaits } from './lock-waits.ts';
 import { Observation } from './observation.ts';
-import type { CallOptions, StateOptions } from '../types/calls.ts';
+import type { CallOptions, StateOptions } from '../../api/calls.ts';
 
 const MAX_PARTIES = 10_000;
 

@@ -12,12 +12,12 @@ import type {
   Watch,
   WatchOptions,
   Written,
-} from '../types/coordination.ts';
+} from '../../api/coordination.ts';
 import { CounterApi } from './counter-api.ts';
 import { BarrierApi, ElectionApi } from './election-api.ts';
 import type { Environment } from '../platform/env.ts';
-import type { NodeAccess } from '../types/access.ts';
-import type { CallOptions } from '../types/calls.ts';
+import type { NodeAccess } from '../../api/access.ts';
+import type { CallOptions } from '../../api/calls.ts';
 import { HistoryCompactor } from './history-compactor.ts';
 import { KvApi } from './kv-api.ts';
 import { KEEPER_EVERY_MS, LeaseExpirer } from './lease-expirer.ts';
@@ -29,11 +29,11 @@ import { Renewals } from './renewals.ts';
 import type { Replica } from '../replica/replica.ts';
 import { TxnApi } from './txn-api.ts';
 import { SettingsReconciler } from './settings-reconciler.ts';
-import type { Shards } from '../types/shards.ts';
+import type { Shards } from '../../api/shards.ts';
 import { ShardFeed } from './shards/feed.ts';
 import { ShardKeeper } from './shards/keeper.ts';
 import { ShardApi, type ReportLoads } from './shards/shard-api.ts';
-import type { Limits, StoreOptions } from '../types/kvorum-node.ts';
+import type { Limits, StoreOptions } from '../../api/kvorum-node.ts';
 import { WatchHub } from './watch-hub.ts';
 
 export interface GroupApiOptions {

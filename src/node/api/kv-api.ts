@@ -14,7 +14,7 @@ import {
   type Done,
 } from './request-handler.ts';
 import { decodeCursor, encodeCursor, type Cursor } from './cursor.ts';
-import { deletableRanges, writableKey } from '../types/reserved-keys.ts';
+import { deletableRanges, writableKey } from '../../api/reserved-keys.ts';
 import type {
   DeleteAnswer,
   GetAnswer,
@@ -27,7 +27,7 @@ import type {
   ReadOptions,
   Value,
   WriteOptions,
-} from '../types/kvorum-node.ts';
+} from '../../api/kvorum-node.ts';
 
 const DEFAULT_LIST_LIMIT = 100;
 const MAX_LIST_LIMIT = 1000;

@@ -13,11 +13,11 @@ import {
   written,
   type RequestHandler,
 } from './request-handler.ts';
-import type { LeaseAnswer, LeaseInfo, Leases, MutationOptions, Written } from '../types/coordination.ts';
+import type { LeaseAnswer, LeaseInfo, Leases, MutationOptions, Written } from '../../api/coordination.ts';
 import { VisibleDetails } from './access/visible-details.ts';
 import type { Lessor } from './lessor.ts';
 import type { Renewals } from './renewals.ts';
-import type { CallOptions, StateOptions } from '../types/calls.ts';
+import type { CallOptions, StateOptions } from '../../api/calls.ts';
 
 /** Limit on the keys shown for a lease, and on the leases in one list. */
 const MAX_SHOWN = 1000;

@@ -23,7 +23,7 @@ import {
   type RequestHandler,
   type Done,
 } from './request-handler.ts';
-import type { AcquireOptions, LockAnswer } from '../types/coordination.ts';
+import type { AcquireOptions, LockAnswer } from '../../api/coordination.ts';
 import type { WaitResult, LockWaits } from './lock-waits.ts';
 import type { Renewals } from './renewals.ts';
 

@@ -23,9 +23,9 @@ import type {
   Locks,
   MutationOptions,
   Written,
-} from '../types/coordination.ts';
+} from '../../api/coordination.ts';
 import type { Renewals } from './renewals.ts';
-import type { CallOptions, StateOptions } from '../types/calls.ts';
+import type { CallOptions, StateOptions } from '../../api/calls.ts';
 
 const MAX_PERMITS = 10_000;
 const MAX_DELAY_MS = 3_600_000;

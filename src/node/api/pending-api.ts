@@ -2,7 +2,7 @@
  * Call groups whose calls go to an object that may not exist yet: a node that has not joined its
  * cluster, or the member that serves an agent.
  */
-import { buildGroups, callGroup, type CallGroups } from '../types/group-calls.ts';
+import { buildGroups, callGroup, type CallGroups } from '../../api/group-calls.ts';
 
 /** Time that the caller allows: the timeout of the call, and the time in a queue. */
 export interface Patience {

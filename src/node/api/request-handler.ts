@@ -16,8 +16,8 @@ import { currentSpan } from '../platform/current-span.ts';
 import type { Environment } from '../platform/env.ts';
 import type { AccessGate } from './access/access-gate.ts';
 import type { Replica } from '../replica/replica.ts';
-import type { Caller } from '../types/access.ts';
-import type { CallOptions, Key, Limits, ReadOptions, Value } from '../types/kvorum-node.ts';
+import type { Caller } from '../../api/access.ts';
+import type { CallOptions, Key, Limits, ReadOptions, Value } from '../../api/kvorum-node.ts';
 
 export const DEFAULT_TIMEOUT_MS = 4000;
 export const MAX_TIMEOUT_MS = 60_000;

@@ -22,9 +22,9 @@ import type {
   TxnCompare,
   TxnRequest,
   TxnRequestStep,
-} from '../types/coordination.ts';
+} from '../../api/coordination.ts';
 
-import { expandDeletes, mergeDeletes, writableKey } from '../types/reserved-keys.ts';
+import { expandDeletes, mergeDeletes, writableKey } from '../../api/reserved-keys.ts';
 import { checkSpace } from './shards/shard-api.ts';
 
 /** Limit on the conditions, and on the steps of one branch. */

@@ -16,7 +16,7 @@ import { RangeIndex } from '../../kv/range-index.ts';
 import type { ByteKey, Change, KeyRange } from '../../kv/types.ts';
 import type { Machine } from '../../machine/machine.ts';
 import { checkCount, invalid, type RequestHandler } from './request-handler.ts';
-import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../types/coordination.ts';
+import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../api/coordination.ts';
 
 /** Limit on cached revisions. Many watches read the same revision at about the same time. */
 const RECENT_REVISIONS = 1024;

@@ -8,8 +8,8 @@ import { snapshotFile } from '../../storage/snapshot-file/snapshot-writer.ts';
 import type { StateSnapshot, StateStore } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { Replica } from '../replica/replica.ts';
-import type { CallOptions } from '../types/calls.ts';
-import type { Snapshot } from '../types/snapshot.ts';
+import type { CallOptions } from '../../api/calls.ts';
+import type { Snapshot } from '../../api/snapshot.ts';
 
 /** Limits the disk space that open iterators keep from being freed. */
 const MAX_EXPORTS = 4;

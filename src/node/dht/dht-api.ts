@@ -15,8 +15,8 @@ import type {
   DhtReport,
   DhtStep,
   OwnDht,
-} from '../types/dht.ts';
-import type { Value } from '../types/kvorum-node.ts';
+} from '../../api/dht.ts';
+import type { Value } from '../../api/kvorum-node.ts';
 import { decodeNodeRecord } from './node-record.ts';
 import type { DhtDriver, DriverQuery, QueryOutcome } from './driver.ts';
 import { decodeNamedValue, MAX_BODY_BYTES } from './named-value.ts';

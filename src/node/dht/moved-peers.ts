@@ -7,7 +7,7 @@ import { KvorumError } from '../../errors.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { LinkPool } from '../peers/links.ts';
-import type { Logger } from '../types/kvorum-node.ts';
+import type { Logger } from '../../api/kvorum-node.ts';
 import { decodeNodeRecord } from './node-record.ts';
 import type { DhtDriver } from './driver.ts';
 import { decodeNamedValue } from './named-value.ts';

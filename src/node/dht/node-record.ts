@@ -4,7 +4,7 @@
  */
 import type { MemberRole } from '../../gossip/index.ts';
 import { LIMITS } from '../../dht/index.ts';
-import type { NodeCard } from '../types/dht.ts';
+import type { NodeCard } from '../../api/dht.ts';
 import { isAddress } from '../platform/options.ts';
 
 const MAX_HTTP_CHARS = 512;

@@ -3,9 +3,9 @@
  * until the node ends.
  */
 import { KvorumError } from '../../errors.ts';
-import type { NodeCard } from '../types/dht.ts';
+import type { NodeCard } from '../../api/dht.ts';
 import type { Environment } from '../platform/env.ts';
-import type { Logger } from '../types/kvorum-node.ts';
+import type { Logger } from '../../api/kvorum-node.ts';
 import { encodeNodeRecord } from './node-record.ts';
 import type { DhtDriver, QueryOutcome } from './driver.ts';
 

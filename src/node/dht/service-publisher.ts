@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { KvorumError } from '../../errors.ts';
 import type { Environment } from '../platform/env.ts';
-import type { Logger } from '../types/kvorum-node.ts';
+import type { Logger } from '../../api/kvorum-node.ts';
 import type { DhtDriver } from './driver.ts';
 import { MAX_BODY_BYTES } from './named-value.ts';
 

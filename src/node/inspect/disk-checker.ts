@@ -2,8 +2,8 @@
 import { KvorumError } from '../../errors.ts';
 import type { CheckedPart, Store } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
-import type { CallOptions } from '../types/calls.ts';
-import type { DiskCheck, DiskCheckReport } from '../types/disk-check.ts';
+import type { CallOptions } from '../../api/calls.ts';
+import type { DiskCheck, DiskCheckReport } from '../../api/disk-check.ts';
 
 /**
  * The check pauses nine times as long as it has worked. So it uses at most a tenth of the disk and

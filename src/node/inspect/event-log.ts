@@ -3,7 +3,7 @@
  * does not push out the last election. Events get their final form when they are read, because most
  * of them never are.
  */
-import type { ClusterEvent, EventKind } from '../types/inspect.ts';
+import type { ClusterEvent, EventKind } from '../../api/inspect.ts';
 
 /** Limits on the events of each kind, 1,000 in all. */
 const CAPACITY: Readonly<Record<EventKind, number>> = { leader: 200, member: 200, service: 300, lock: 300 };

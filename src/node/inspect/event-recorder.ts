@@ -6,7 +6,7 @@ import type { Effect } from '../../machine/types.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { decodeOwner } from '../api/request-handler.ts';
 import type { Replica } from '../replica/replica.ts';
-import type { EventKind } from '../types/inspect.ts';
+import type { EventKind } from '../../api/inspect.ts';
 import type { EventLog } from './event-log.ts';
 import { registryEvents } from './registry-events.ts';
 import type { ShardHistory } from './shard-history.ts';

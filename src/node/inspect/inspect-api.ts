@@ -8,7 +8,7 @@ import type { Lessor } from '../api/lessor.ts';
 import { ownerOfLease } from '../api/lease-api.ts';
 import { checkCount, checkLeaseId, invalid, type RequestHandler } from '../api/request-handler.ts';
 import { checkSpace, noSpace } from '../api/shards/shard-api.ts';
-import type { CallOptions, Key } from '../types/calls.ts';
+import type { CallOptions, Key } from '../../api/calls.ts';
 import type {
   ClusterStats,
   EventsAnswer,
@@ -25,7 +25,7 @@ import type {
   PastShardOwner,
   StatsOptions,
   VersionsOptions,
-} from '../types/inspect.ts';
+} from '../../api/inspect.ts';
 import type { EntryTimes } from './entry-times.ts';
 import { EVENT_KINDS, type EventLog } from './event-log.ts';
 import type { EventRecorder } from './event-recorder.ts';

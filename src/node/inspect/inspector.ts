@@ -4,7 +4,7 @@ import type { Lessor } from '../api/lessor.ts';
 import { RequestHandler } from '../api/request-handler.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Replica } from '../replica/replica.ts';
-import type { Limits } from '../types/kvorum-node.ts';
+import type { Limits } from '../../api/kvorum-node.ts';
 import { VERSION, versionsOf } from '../types/versions.ts';
 import { InspectApi } from './inspect-api.ts';
 import { EntryTimes } from './entry-times.ts';

@@ -3,7 +3,7 @@ import type { LockState } from '../../lock/lock-state.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import { decodeOwner } from '../api/request-handler.ts';
 import type { EntryTimes } from './entry-times.ts';
-import type { LocksAnswer, LocksOptions, LockSummary } from '../types/inspect.ts';
+import type { LocksAnswer, LocksOptions, LockSummary } from '../../api/inspect.ts';
 
 /** Names that a single page looks at. */
 const MAX_VISITED = 10_000;

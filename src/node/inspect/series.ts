@@ -1,5 +1,5 @@
 /** Ring buffer of the last steps of measured values. */
-import { STATS_COLUMNS, type StatsColumn, type StatsSeries, type StatsValues } from '../types/inspect.ts';
+import { STATS_COLUMNS, type StatsColumn, type StatsSeries, type StatsValues } from '../../api/inspect.ts';
 
 const WIDTH = STATS_COLUMNS.length;
 

@@ -3,7 +3,7 @@
  * not part of the replicated state, because nothing depends on them.
  */
 import type { EndedOwnership, ShardEffect } from '../../shard/types.ts';
-import type { PastShardOwner } from '../types/inspect.ts';
+import type { PastShardOwner } from '../../api/inspect.ts';
 
 /** Limit for all spaces together: about 2 MB. The oldest ones are dropped first. */
 const MAX_ENDED = 20_000;

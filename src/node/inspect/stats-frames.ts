@@ -3,7 +3,7 @@
  * because an older node closes the link for an unknown frame.
  */
 import { FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
-import { STATS_COLUMNS } from '../types/inspect.ts';
+import { STATS_COLUMNS } from '../../api/inspect.ts';
 import type { ReportedStatus } from './member-status.ts';
 import type { Row } from './series.ts';
 

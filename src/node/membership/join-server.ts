@@ -14,7 +14,7 @@ import { contactsOf, decodeJoin, encodeJoined } from './join-frames.ts';
 import type { Invitation, JoinFrame } from './join-frames.ts';
 import { joinRoleOf } from './join-frames.ts';
 import type { MemberChangeHandler } from './member-change-handler.ts';
-import type { AuditTrail } from '../types/audit.ts';
+import type { AuditTrail } from '../../api/audit.ts';
 import { isFirstRelease, VERSION } from '../types/versions.ts';
 
 export interface JoinServerOptions {

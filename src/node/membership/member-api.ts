@@ -4,7 +4,7 @@ import { KvorumError } from '../../errors.ts';
 import { createJoinToken } from '../../transport/handshake/join-token.ts';
 import { memberId } from '../../transport/libp2p/peer-id.ts';
 import { checkTimeout, invalid, unexpected } from '../api/request-handler.ts';
-import type { CallOptions } from '../types/calls.ts';
+import type { CallOptions } from '../../api/calls.ts';
 import { isJoinRole } from './join-frames.ts';
 import type { Newcomer } from './change-plan.ts';
 import type { MemberChanged, MemberOperation } from './member-frames.ts';
@@ -16,7 +16,7 @@ import type {
   Members,
   NewMember,
   UpgradeAnswer,
-} from '../types/members.ts';
+} from '../../api/members.ts';
 import { Observation } from '../api/observation.ts';
 import { isAddress, isName } from '../platform/options.ts';
 

@@ -8,7 +8,7 @@ import type { NodeId } from '../../raft/types.ts';
 import { isU64 } from '../../transport/handshake/hello.ts';
 import { decodeError, FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 import type { Newcomer } from './change-plan.ts';
-import type { MemberAnswer } from '../types/members.ts';
+import type { MemberAnswer } from '../../api/members.ts';
 
 export { FRAME } from '../peers/frame-kinds.ts';
 

@@ -18,8 +18,8 @@ import { MemberReconciler } from './member-reconciler.ts';
 import { MemberChangeHandler } from './member-change-handler.ts';
 import type { Replica } from '../replica/replica.ts';
 import { MemberConnections } from './member-connections.ts';
-import type { AuditTrail } from '../types/audit.ts';
-import type { Limits } from '../types/kvorum-node.ts';
+import type { AuditTrail } from '../../api/audit.ts';
+import type { Limits } from '../../api/kvorum-node.ts';
 import { versionsOf } from '../types/versions.ts';
 
 export interface MemberManagerOptions extends NodeContext {

@@ -13,7 +13,7 @@ import type { Environment } from '../platform/env.ts';
 import { openIdentity, type Identity } from '../platform/identity.ts';
 import type { ResolvedOptions } from '../platform/options.ts';
 import { processId, type Platform } from '../platform/platform.ts';
-import type { AuditTrail } from '../types/audit.ts';
+import type { AuditTrail } from '../../api/audit.ts';
 import type { NodeServer } from '../types/server.ts';
 import { ownVersions } from '../types/versions.ts';
 import { LinkPool, type LinkPoolOptions } from './links.ts';

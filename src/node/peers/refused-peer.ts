@@ -1,7 +1,7 @@
 /** Refused peers in the audit log. */
 import { ERRORS, type ErrorCode } from '../../errors.ts';
 import type { PeerRefusal } from '../../transport/types.ts';
-import type { AuditEvent } from '../types/audit.ts';
+import type { AuditEvent } from '../../api/audit.ts';
 import { isAgent, isClient } from './peer-kinds.ts';
 
 /** Returns null if the peer is only to come again later, or to ask another member. */

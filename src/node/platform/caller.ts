@@ -4,7 +4,7 @@
  * program that embeds it, and may do everything.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Caller } from '../types/access.ts';
+import type { Caller } from '../../api/access.ts';
 
 const callers = new AsyncLocalStorage<Caller | null>();
 

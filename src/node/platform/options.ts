@@ -18,7 +18,7 @@ import type {
   PartialOptions,
   StoreOptions,
   Timing,
-} from '../types/kvorum-node.ts';
+} from '../../api/kvorum-node.ts';
 
 export const DEFAULT_LIMITS: Limits = {
   maxKeyBytes: 4 * 1024,

@@ -7,10 +7,10 @@ import type { Registry } from 'prom-client';
 import type { createRaft } from '../../raft/raft.ts';
 import type { Store } from '../../storage/types.ts';
 import type { Credential, Transport, TransportHandlers } from '../../transport/types.ts';
-import type { AuditTrail } from '../types/audit.ts';
+import type { AuditTrail } from '../../api/audit.ts';
 import type { AuditLogOptions } from './audit/audit-log.ts';
 import type { Environment } from './env.ts';
-import type { Logger } from '../types/kvorum-node.ts';
+import type { Logger } from '../../api/kvorum-node.ts';
 
 /** Returns an id that no earlier or later process has, nor one on a copy of the data directory. */
 export function processId({ env, pid }: Pick<Platform, 'env' | 'pid'>): string {

@@ -5,10 +5,10 @@
  */
 import type { Once } from '../../machine/types.ts';
 import { invalid } from '../api/request-handler.ts';
-import type { HolderOf, KeySpan, TxnCompare, TxnRequest, TxnRequestStep } from '../types/coordination.ts';
-import type { ArgumentKind, ArgumentTypes, OptionsKind } from '../types/group-calls.ts';
-import type { ShardOwnership, ShardSyncRequest } from '../types/shards.ts';
-import type { Key, NewMember, Value, WriteOptions } from '../types/kvorum-node.ts';
+import type { HolderOf, KeySpan, TxnCompare, TxnRequest, TxnRequestStep } from '../../api/coordination.ts';
+import type { ArgumentKind, ArgumentTypes, OptionsKind } from '../../api/group-calls.ts';
+import type { ShardOwnership, ShardSyncRequest } from '../../api/shards.ts';
+import type { Key, NewMember, Value, WriteOptions } from '../../api/kvorum-node.ts';
 
 /** The same limit as in the HTTP API. */
 const MAX_CONTENT_TYPE_LENGTH = 256;

@@ -5,7 +5,7 @@
 import { KvorumError, type ErrorCode, ERRORS } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
 import { pack, unpack } from '../../msgpack.ts';
-import type { WatchBatch, WatchEvent } from '../types/coordination.ts';
+import type { WatchBatch, WatchEvent } from '../../api/coordination.ts';
 import { malformed } from './protocol.ts';
 
 export function encodeEntry(entry: KvEntry): unknown[] {

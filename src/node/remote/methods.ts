@@ -3,8 +3,8 @@
  * makes the call, encodes the answer. Calls in groups follow from `GROUP_CALLS`.
  */
 import type { KeyEntry, KvEntry } from '../../kv/types.ts';
-import type { KvorumNode, ListAnswer } from '../types/kvorum-node.ts';
-import { callGroup, GROUP_CALLS, type CallSpec } from '../types/group-calls.ts';
+import type { KvorumNode, ListAnswer } from '../../api/kvorum-node.ts';
+import { callGroup, GROUP_CALLS, type CallSpec } from '../../api/group-calls.ts';
 import * as args from './arguments.ts';
 import { encodeEntry } from './entries.ts';
 import { METHOD } from './protocol.ts';

@@ -14,8 +14,8 @@ import type {
   TxnRequest,
   Watch,
   WatchOptions,
-} from '../types/coordination.ts';
-import { buildGroups, type AnyCall, type CallGroups, type CallSpec } from '../types/group-calls.ts';
+} from '../../api/coordination.ts';
+import { buildGroups, type AnyCall, type CallGroups, type CallSpec } from '../../api/group-calls.ts';
 import type {
   CallOptions,
   ClusterInfo,
@@ -36,9 +36,9 @@ import type {
   Value,
   WriteOptions,
   Written,
-} from '../types/kvorum-node.ts';
-import type { Inspection } from '../types/inspect.ts';
-import type { Shards } from '../types/shards.ts';
+} from '../../api/kvorum-node.ts';
+import type { Inspection } from '../../api/inspect.ts';
+import type { Shards } from '../../api/shards.ts';
 import { encodeArgument, encodeCondition, encodeOnce, encodeOptions } from './arguments.ts';
 import { decodeEntry, decodePrev } from './entries.ts';
 import { malformed, METHOD } from './protocol.ts';

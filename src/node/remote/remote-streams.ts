@@ -3,7 +3,7 @@
  * read.
  */
 import { KvorumError } from '../../errors.ts';
-import type { Watch, WatchBatch, WatchEvent } from '../types/coordination.ts';
+import type { Watch, WatchBatch, WatchEvent } from '../../api/coordination.ts';
 import { decodeBatchPart, type BatchPart } from './entries.ts';
 import { malformed, METHOD, STREAM_BATCHES, STREAM_BYTES } from './protocol.ts';
 import type { Requester, StreamSink } from './requester.ts';

@@ -9,8 +9,8 @@ import type { Channel, Hello, Peer, PeerCredential, AdmissionResult } from '../.
 import { CallerShares, isUnlimited, type CallerShare } from '../api/access/caller-shares.ts';
 import { runAs, runFrom, type RequestOrigin } from '../platform/caller.ts';
 import type { Environment } from '../platform/env.ts';
-import type { Caller, NodeAccess } from '../types/access.ts';
-import type { AuditTrail } from '../types/audit.ts';
+import type { Caller, NodeAccess } from '../../api/access.ts';
+import type { AuditTrail } from '../../api/audit.ts';
 import type { RemoteTarget } from './methods.ts';
 import { Session } from './session.ts';
 import { Turns } from './turns.ts';

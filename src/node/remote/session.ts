@@ -7,7 +7,7 @@ import type { KvEntry } from '../../kv/types.ts';
 import type { Tracer } from '../../tracing.ts';
 import { invalid } from '../api/request-handler.ts';
 import { runInSpan } from '../platform/current-span.ts';
-import type { PutOptions, ReadOptions, WriteOptions } from '../types/kvorum-node.ts';
+import type { PutOptions, ReadOptions, WriteOptions } from '../../api/kvorum-node.ts';
 import * as args from './arguments.ts';
 import { encodeEntry, encodeError, encodePrev } from './entries.ts';
 import { METHODS, type Method, type RemoteTarget } from './methods.ts';

@@ -3,7 +3,7 @@
  * left out if they are null or false.
  */
 import { pack, unpack } from '../../msgpack.ts';
-import type { ShardInstance, ShardMap, ShardOwner, ShardUpdate } from '../types/shards.ts';
+import type { ShardInstance, ShardMap, ShardOwner, ShardUpdate } from '../../api/shards.ts';
 import { malformed, trimmed } from './protocol.ts';
 
 /** Encoded maps. The node gives the same object to all watchers, so each is encoded once. */

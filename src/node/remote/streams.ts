@@ -2,7 +2,7 @@
  * Streams at the node's end. An item is taken from the source only while there is credit, and room
  * to send it.
  */
-import type { Watch, WatchBatch } from '../types/coordination.ts';
+import type { Watch, WatchBatch } from '../../api/coordination.ts';
 import { encodeBatch } from './entries.ts';
 import { ANSWER } from './protocol.ts';
 

@@ -1,5 +1,5 @@
 /** Options of a node's Raft core. */
-import type { Limits, Timing } from '../types/kvorum-node.ts';
+import type { Limits, Timing } from '../../api/kvorum-node.ts';
 
 export function raftOptions(timing: Timing, limits: Limits) {
   const ticks = (ms: number): number => Math.max(1, Math.round(ms / timing.tickMs));

@@ -1,7 +1,7 @@
 /** An agent whose member hangs: no caller waits longer than its time-out. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
-import type { KvorumNode } from '../../../src/node/types/kvorum-node.ts';
+import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 

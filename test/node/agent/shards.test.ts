@@ -1,7 +1,7 @@
 /** An agent offers shard spaces as a member does: a member serves each call. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import type { ShardMap, ShardUpdate } from '../../../src/node/types/shards.ts';
+import type { ShardMap, ShardUpdate } from '../../../src/api/shards.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 

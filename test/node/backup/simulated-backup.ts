@@ -1,6 +1,6 @@
 /** Saves and restores snapshots of simulated clusters. */
 import { createClusterFrom, type NewCluster, type Origin } from '../../../src/node/backup/new-cluster.ts';
-import type { SnapshotSource } from '../../../src/node/types/snapshot.ts';
+import type { SnapshotSource } from '../../../src/api/snapshot.ts';
 import { MemoryDisk, openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import { SnapshotReader } from '../../../src/storage/snapshot-file/snapshot-reader.ts';
 import { SimCluster, type SimNode } from '../../../src/testing/index.ts';

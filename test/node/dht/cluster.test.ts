@@ -3,7 +3,7 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { FEATURE_LEVEL } from '../../../src/machine/feature-level.ts';
 import { encodeDht } from '../../../src/node/dht/frames.ts';
 import { ownVersions } from '../../../src/node/types/versions.ts';
-import type { NodeCard, NodeDht } from '../../../src/node/types/kvorum-node.ts';
+import type { NodeCard, NodeDht } from '../../../src/api/kvorum-node.ts';
 import { simCluster, type SimCluster, type SimClusterOptions } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { parseJoinToken } from '../../../src/transport/handshake/join-token.ts';

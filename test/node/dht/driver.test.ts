@@ -3,7 +3,7 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { encodeNodeRecord } from '../../../src/node/dht/node-record.ts';
 import { decodeDht, encodeDht } from '../../../src/node/dht/frames.ts';
 import { dhtIdOf, keyOf } from '../../../src/node/dht/names.ts';
-import type { NodeCard } from '../../../src/node/types/kvorum-node.ts';
+import type { NodeCard } from '../../../src/api/kvorum-node.ts';
 import type { Contact, DhtMessage, SignedRecord } from '../../../src/dht/index.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { seededKey } from '../../../src/testing/seeded-key.ts';

@@ -2,7 +2,7 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { createClient } from '../../../src/client/client.ts';
 import { text } from '../../../src/client/codec.ts';
 import { EmbeddedTransport } from '../../../src/client/transport/embedded-transport.ts';
-import type { DhtRecord, NodeDht } from '../../../src/node/types/kvorum-node.ts';
+import type { DhtRecord, NodeDht } from '../../../src/api/kvorum-node.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/sim-cluster.ts';
 import { Peers, type TestPeer } from './peers.ts';
 

@@ -1,6 +1,6 @@
 /** Gossip of whole nodes: the health of members in /v1/cluster, and its independence of Raft. */
 import { afterEach, expect, test } from 'vitest';
-import type { MemberInfo } from '../../../src/node/types/kvorum-node.ts';
+import type { MemberInfo } from '../../../src/api/kvorum-node.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
 
 /** The default protocol period. */

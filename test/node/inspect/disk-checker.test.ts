@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { DiskChecker } from '../../../src/node/inspect/disk-checker.ts';
-import type { DiskCheckReport } from '../../../src/node/types/disk-check.ts';
+import type { DiskCheckReport } from '../../../src/api/disk-check.ts';
 import type { CheckedPart } from '../../../src/storage/types.ts';
 
 const PARTS = 200;

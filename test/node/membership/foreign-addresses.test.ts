@@ -1,6 +1,6 @@
 /** Members whose options name a node of another cluster. Whole nodes, on virtual time. */
 import { afterEach, expect, test, vi } from 'vitest';
-import type { Logger } from '../../../src/node/types/kvorum-node.ts';
+import type { Logger } from '../../../src/api/kvorum-node.ts';
 import { simCluster, SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 

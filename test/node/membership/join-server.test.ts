@@ -9,7 +9,7 @@ import { JoinServer } from '../../../src/node/membership/join-server.ts';
 import { decodeJoined, encodeJoin, type JoinedFrame, type JoinRole } from '../../../src/node/membership/join-frames.ts';
 import type { MemberOperation } from '../../../src/node/membership/member-frames.ts';
 import type { MemberChangeHandler } from '../../../src/node/membership/member-change-handler.ts';
-import type { AuditEvent } from '../../../src/node/types/audit.ts';
+import type { AuditEvent } from '../../../src/api/audit.ts';
 import { ownVersions } from '../../../src/node/types/versions.ts';
 import { TOKEN_CLOCK_TOLERANCE_MS } from '../../../src/transport/handshake/join-token.ts';
 import { PROTOCOL_VERSION } from '../../../src/transport/limits.ts';

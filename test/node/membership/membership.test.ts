@@ -3,7 +3,7 @@
  * disk and network.
  */
 import { afterEach, describe, expect, test } from 'vitest';
-import type { MemberInfo } from '../../../src/node/types/kvorum-node.ts';
+import type { MemberInfo } from '../../../src/api/kvorum-node.ts';
 import { simCluster, type SimCluster, type SimClusterOptions } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 

@@ -1,6 +1,6 @@
 /** The secret of a running cluster is changed, on virtual time. */
 import { afterEach, expect, test } from 'vitest';
-import type { NodeOptions } from '../../../src/node/types/kvorum-node.ts';
+import type { NodeOptions } from '../../../src/api/kvorum-node.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 

@@ -14,8 +14,8 @@ import { DIRECT_AUDIT, groupAudit, type AuditRule } from '../../../src/node/api/
 import { DIRECT_RULES, GROUP_RULES, type CallRule } from '../../../src/node/api/access/guarded-node.ts';
 import { createDialer, type Dialer } from '../../../src/node/remote/dialer.ts';
 import { RemoteNode } from '../../../src/node/remote/remote-node.ts';
-import { accessOf } from '../../../src/node/types/access.ts';
-import { auditOf } from '../../../src/node/types/audit.ts';
+import { accessOf } from '../../../src/api/access.ts';
+import { auditOf } from '../../../src/api/audit.ts';
 import {
   callGroup,
   GROUP_CALLS,
@@ -24,7 +24,7 @@ import {
   type CallGroups,
   type CallSpec,
   type DirectCall,
-} from '../../../src/node/types/group-calls.ts';
+} from '../../../src/api/group-calls.ts';
 
 const SECRET = 'a secret of sixteen bytes or more';
 const PLANTED = 'a planted value';

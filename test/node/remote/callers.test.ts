@@ -10,7 +10,7 @@ import { encodeFrame, METHOD, REQUESTS } from '../../../src/node/remote/protocol
 import { RemoteNode } from '../../../src/node/remote/remote-node.ts';
 import { Requester } from '../../../src/node/remote/requester.ts';
 import { RemoteServer } from '../../../src/node/remote/server.ts';
-import type { CallerLimits } from '../../../src/node/types/caller-limits.ts';
+import type { CallerLimits } from '../../../src/api/caller-limits.ts';
 import type { Hello, Peer, PeerCredential } from '../../../src/transport/types.ts';
 
 test.each([

@@ -6,8 +6,8 @@ import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
 import { RemoteNode } from '../../../src/node/remote/remote-node.ts';
 import { Requester } from '../../../src/node/remote/requester.ts';
 import { RemoteServer } from '../../../src/node/remote/server.ts';
-import { accessOf } from '../../../src/node/types/access.ts';
-import type { KvorumNode } from '../../../src/node/types/kvorum-node.ts';
+import { accessOf } from '../../../src/api/access.ts';
+import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { Peer } from '../../../src/transport/types.ts';
 

@@ -8,7 +8,7 @@ import { KvorumError } from '../../../src/errors.ts';
 import { startNode } from '../../../src/index.ts';
 import type { KvorumNode } from '../../../src/index.ts';
 import { ANSWERS, encodeFrame, METHOD, REQUESTS } from '../../../src/node/remote/protocol.ts';
-import { GROUP_CALLS } from '../../../src/node/types/group-calls.ts';
+import { GROUP_CALLS } from '../../../src/api/group-calls.ts';
 import { Requester } from '../../../src/node/remote/requester.ts';
 import { Session } from '../../../src/node/remote/session.ts';
 import * as fc from '../../property.ts';

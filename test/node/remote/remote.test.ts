@@ -7,7 +7,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { startNode } from '../../../src/index.ts';
 import type { KvorumError, KvorumNode } from '../../../src/index.ts';
 import { MAX_INFLIGHT, STREAM_BATCHES } from '../../../src/node/remote/protocol.ts';
-import { GROUP_CALLS } from '../../../src/node/types/group-calls.ts';
+import { GROUP_CALLS } from '../../../src/api/group-calls.ts';
 import type { RemoteNode } from '../../../src/node/remote/remote-node.ts';
 import { wireTo } from './wire.ts';
 import type { Wire } from './wire.ts';

@@ -5,8 +5,8 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 
 import { KvorumError } from '../../../src/errors.ts';
-import { GROUP_CALLS } from '../../../src/node/types/group-calls.ts';
-import type { ShardUpdate } from '../../../src/node/types/shards.ts';
+import { GROUP_CALLS } from '../../../src/api/group-calls.ts';
+import type { ShardUpdate } from '../../../src/api/shards.ts';
 import { FakeNode } from '../../http/fake-node.ts';
 import { wireTo } from './wire.ts';
 import type { Wire } from './wire.ts';

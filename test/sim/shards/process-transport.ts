@@ -3,7 +3,7 @@ import type { Attempt, ClusterInfo, Stream } from '../../../src/client/transport
 import { NodeTransport } from '../../../src/client/transport/node-transport.ts';
 import type { ShardUpdate } from '../../../src/client/shards/messages.ts';
 import { KvorumError } from '../../../src/errors.ts';
-import type { KvorumNode } from '../../../src/node/types/kvorum-node.ts';
+import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
 import type { SimCluster } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import type { ServiceProcess } from './service-process.ts';

@@ -5,7 +5,7 @@
  */
 import type { HistoryOperation } from '../../../src/checker/history.ts';
 import { check } from '../../../src/checker/index.ts';
-import type { CounterAnswer } from '../../../src/node/types/coordination.ts';
+import type { CounterAnswer } from '../../../src/api/coordination.ts';
 import type { Once } from '../../../src/machine/types.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import { History, type Open } from '../history.ts';

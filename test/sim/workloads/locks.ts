@@ -6,8 +6,8 @@
  */
 import { check } from '../../../src/checker/index.ts';
 import { KvorumError } from '../../../src/errors.ts';
-import type { LockAnswer } from '../../../src/node/types/coordination.ts';
-import type { KvorumNode } from '../../../src/node/types/kvorum-node.ts';
+import type { LockAnswer } from '../../../src/api/coordination.ts';
+import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { History, type Open } from '../history.ts';

@@ -5,7 +5,7 @@
  */
 import { check } from '../../../src/checker/index.ts';
 import type { KvEntry } from '../../../src/kv/types.ts';
-import type { TxnAnswer, TxnCompare, TxnRequest, TxnRequestStep } from '../../../src/node/types/coordination.ts';
+import type { TxnAnswer, TxnCompare, TxnRequest, TxnRequestStep } from '../../../src/api/coordination.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import type { Answered } from '../asking.ts';
 import { History } from '../history.ts';

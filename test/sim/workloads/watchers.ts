@@ -5,8 +5,8 @@
  * the log.
  */
 import { KvorumError } from '../../../src/errors.ts';
-import type { WatchBatch, WatchEvent, WatchOptions } from '../../../src/node/types/coordination.ts';
-import type { KvorumNode } from '../../../src/node/types/kvorum-node.ts';
+import type { WatchBatch, WatchEvent, WatchOptions } from '../../../src/api/coordination.ts';
+import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
 import type { Random } from '../../../src/testing/random.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import type { LogRules } from '../log-rules.ts';

@@ -17,8 +17,8 @@ import {
   verifyAccessToken,
 } from '../../../transport/handshake/access-token.ts';
 import { currentCaller, runAs } from '../../platform/caller.ts';
-import type { AccessAnswer, Caller, NodeAccess } from '../../types/access.ts';
-import type { CallOptions } from '../../types/calls.ts';
+import type { AccessAnswer, Caller, NodeAccess } from '../../../api/access.ts';
+import type { CallOptions } from '../../../api/calls.ts';
 import type { AccessGate } from './access-gate.ts';
 import { CallerLimiter } from './caller-limiter.ts';
 import { checkMs, invalid, type RequestHandler } from '../request-handler.ts';

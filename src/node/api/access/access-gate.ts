@@ -5,7 +5,7 @@
  */
 import { KvorumError } from '../../../errors.ts';
 import type { AccessRules, Need, Principal } from '../../../machine/access/policy.ts';
-import type { AccessRefusal, Caller } from '../../types/access.ts';
+import type { AccessRefusal, Caller } from '../../../api/access.ts';
 import { currentCaller } from '../../platform/caller.ts';
 
 /** Limit on remembered reasons. Further ones are not listed. */

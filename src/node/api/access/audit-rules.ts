@@ -2,8 +2,8 @@
  * Audit rule of each call: when it is recorded, and the key or name that it is about. The types
  * demand a row for each call. Values are never taken from the arguments.
  */
-import type { KeySpan, TxnAnswer, TxnRequest, TxnRequestStep, WatchOptions } from '../../types/coordination.ts';
-import type { NodeAccess } from '../../types/access.ts';
+import type { KeySpan, TxnAnswer, TxnRequest, TxnRequestStep, WatchOptions } from '../../../api/coordination.ts';
+import type { NodeAccess } from '../../../api/access.ts';
 import {
   GROUP_CALLS,
   type ArgumentKind,
@@ -11,8 +11,8 @@ import {
   type CallGroups,
   type CallSpec,
   type DirectCall,
-} from '../../types/group-calls.ts';
-import type { Key, ListOptions } from '../../types/kvorum-node.ts';
+} from '../../../api/group-calls.ts';
+import type { Key, ListOptions } from '../../../api/kvorum-node.ts';
 
 /**
  * `always`: each call is recorded, whatever its outcome. `writes`: only if the audit log has all

@@ -1,9 +1,9 @@
 /** Records calls over the network in the audit log, whichever way they came. */
 import { KvorumError } from '../../../errors.ts';
 import { currentCaller, currentOrigin, type RequestOrigin } from '../../platform/caller.ts';
-import type { AuditTrail } from '../../types/audit.ts';
-import type { Watch } from '../../types/coordination.ts';
-import type { AnyCall } from '../../types/group-calls.ts';
+import type { AuditTrail } from '../../../api/audit.ts';
+import type { Watch } from '../../../api/coordination.ts';
+import type { AnyCall } from '../../../api/group-calls.ts';
 import type { AuditRule } from './audit-rules.ts';
 
 /** Origins of refused calls. */

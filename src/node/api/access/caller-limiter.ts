@@ -17,7 +17,7 @@ import {
   type Limited,
   type LimitReason,
   type Usage,
-} from '../../types/caller-limits.ts';
+} from '../../../api/caller-limits.ts';
 
 export interface CallerLimiterOptions {
   /** Monotonic clock in milliseconds. */

@@ -6,10 +6,10 @@ import { needKey, needName, needRange, needRole } from '../../../machine/access/
 import type { Need, Role } from '../../../machine/access/policy.ts';
 import { bytesToKey, prefixEnd, textToKey } from '../../../kv/keys.ts';
 import type { ByteKey } from '../../../kv/types.ts';
-import { accessOf, type NodeAccess } from '../../types/access.ts';
-import { auditOf, type AuditTrail } from '../../types/audit.ts';
-import type { CallOptions } from '../../types/calls.ts';
-import type { Watch, WatchOptions } from '../../types/coordination.ts';
+import { accessOf, type NodeAccess } from '../../../api/access.ts';
+import { auditOf, type AuditTrail } from '../../../api/audit.ts';
+import type { CallOptions } from '../../../api/calls.ts';
+import type { Watch, WatchOptions } from '../../../api/coordination.ts';
 import {
   buildGroups,
   callGroup,
@@ -17,8 +17,8 @@ import {
   type AnyCall,
   type CallGroups,
   type DirectCall,
-} from '../../types/group-calls.ts';
-import type { Key, KvorumNode, ListOptions } from '../../types/kvorum-node.ts';
+} from '../../../api/group-calls.ts';
+import type { Key, KvorumNode, ListOptions } from '../../../api/kvorum-node.ts';
 import { currentCaller } from '../../platform/caller.ts';
 import { decodeCursor } from '../cursor.ts';
 import { ACCESS_AUDIT, DIRECT_AUDIT, groupAudit } from './audit-rules.ts';

@@ -1,5 +1,5 @@
 /** Access calls of a node that may not have joined its cluster yet. */
-import type { NodeAccess } from '../../types/access.ts';
+import type { NodeAccess } from '../../../api/access.ts';
 
 export function pendingAccess(
   current: () => NodeAccess | null,

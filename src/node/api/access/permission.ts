@@ -4,8 +4,8 @@
  */
 import type { Need } from '../../../machine/access/policy.ts';
 import { currentCaller, runAs } from '../../platform/caller.ts';
-import type { Caller, NodeAccess } from '../../types/access.ts';
-import type { CallOptions } from '../../types/calls.ts';
+import type { Caller, NodeAccess } from '../../../api/access.ts';
+import type { CallOptions } from '../../../api/calls.ts';
 
 export class Permission {
   readonly #access: NodeAccess;

@@ -3,9 +3,9 @@ import { KvorumError } from '../../../errors.ts';
 import { needName } from '../../../machine/access/needs.ts';
 import { PRINCIPAL_NAME } from '../../../machine/access/policy.ts';
 import { runAs } from '../../platform/caller.ts';
-import { accessOf, type Caller } from '../../types/access.ts';
-import { buildGroups, callGroup, GROUP_CALLS, type AnyCall, type CallGroups } from '../../types/group-calls.ts';
-import type { KvorumNode } from '../../types/kvorum-node.ts';
+import { accessOf, type Caller } from '../../../api/access.ts';
+import { buildGroups, callGroup, GROUP_CALLS, type AnyCall, type CallGroups } from '../../../api/group-calls.ts';
+import type { KvorumNode } from '../../../api/kvorum-node.ts';
 import { DIRECT_RULES, guardNode } from './guarded-node.ts';
 
 /** Throws ERR_INVALID_ARGUMENT for a name that no principal can have, and without a policy. */

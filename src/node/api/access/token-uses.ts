@@ -2,7 +2,7 @@
  * Remembers when each principal last used a token of each secret. An operator can delete an old
  * secret when all services have new tokens.
  */
-import type { OldSecretUse } from '../../types/access.ts';
+import type { OldSecretUse } from '../../../api/access.ts';
 
 /** Time after which a use is forgotten: jobs that run once a week are still listed. */
 const KEEP_MS = 8 * 86_400_000;

@@ -7,7 +7,7 @@ import { needKey, needName, needRole, needsOfLease } from '../../../machine/acce
 import { keyOfService, type AccessRules, type Need } from '../../../machine/access/policy.ts';
 import type { Lease } from '../../../kv/leases.ts';
 import { currentCaller } from '../../platform/caller.ts';
-import type { ClusterEvent } from '../../types/inspect.ts';
+import type { ClusterEvent } from '../../../api/inspect.ts';
 
 const OPERATE = needRole('operate');
 const MONITOR = needRole('monitor');

@@ -3,7 +3,7 @@ import type { Machine } from '../../../machine/machine.ts';
 import { DEFAULT_SETTINGS, type ShardTable } from '../../../shard/shard-table.ts';
 import type { Instance, Space } from '../../../shard/space.ts';
 import type { Shard } from '../../../shard/types.ts';
-import type { ShardInstance, ShardOwner, ShardOwnership, ShardSpaceInfo, ShardUpdate } from '../../types/shards.ts';
+import type { ShardInstance, ShardOwner, ShardOwnership, ShardSpaceInfo, ShardUpdate } from '../../../api/shards.ts';
 
 /**
  * Limit on the cached updates of a space. Its followers mostly ask for the same updates. One of

@@ -5,7 +5,7 @@ import { KvorumError } from '../../../errors.ts';
 import { isShardCount, MAX_SHARDS, MIN_SHARDS } from '../../../shard/hash.ts';
 import type { SettingsChange, SyncOfInstance } from '../../../machine/shard-operations.ts';
 import { currentCaller } from '../../platform/caller.ts';
-import type { CallOptions, MutationOptions, Written } from '../../types/calls.ts';
+import type { CallOptions, MutationOptions, Written } from '../../../api/calls.ts';
 import {
   checkCount,
   checkLeaseId,
@@ -29,7 +29,7 @@ import type {
   ShardSyncAnswer,
   ShardSyncRequest,
   ShardUpdate,
-} from '../../types/shards.ts';
+} from '../../../api/shards.ts';
 import { TurnBatch } from '../turn-batch.ts';
 import { infoOf, type ShardFeed } from './feed.ts';
 

@@ -6,8 +6,8 @@ import type { Stats } from 'node:fs';
 import { appendFile, open, stat } from 'node:fs/promises';
 
 import type { ErrorCode } from '../../../errors.ts';
-import type { AuditEvent, AuditTrail } from '../../types/audit.ts';
-import type { Logger } from '../../types/kvorum-node.ts';
+import type { AuditEvent, AuditTrail } from '../../../api/audit.ts';
+import type { Logger } from '../../../api/kvorum-node.ts';
 import { RefusalLimiter } from './refusal-limiter.ts';
 
 export interface AuditLogOptions {

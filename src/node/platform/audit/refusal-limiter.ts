@@ -3,7 +3,7 @@
  * cause refusals, as fast as it likes, and must not fill the disk. Pure: the audit log has the
  * timer.
  */
-import type { AuditEvent } from '../../types/audit.ts';
+import type { AuditEvent } from '../../../api/audit.ts';
 
 /** Refusals of the same call, with the same error code, to the same caller. */
 interface Group {

@@ -1,7 +1,7 @@
 /** Keys that belong to Kvorum itself, such as the registrations of services. */
-import { KvorumError } from '../../errors.ts';
-import type { ByteKey, KeyRange, TxnResponse, TxnStep } from '../../kv/types.ts';
-import { ACCESS_KEY } from '../../machine/access/policy.ts';
+import { KvorumError } from '../errors.ts';
+import type { ByteKey, KeyRange, TxnResponse, TxnStep } from '../kv/types.ts';
+import { ACCESS_KEY } from '../machine/access/policy.ts';
 
 const START = '_kvorum/';
 /** First key after all keys that begin with START. */

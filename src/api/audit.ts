@@ -1,5 +1,5 @@
 /** Audit trail: the events that operators must be able to trace to a caller. */
-import type { ErrorCode } from '../../errors.ts';
+import type { ErrorCode } from '../errors.ts';
 
 /** Event in the audit log. Never has a value, a token or a secret. */
 export interface AuditEvent {

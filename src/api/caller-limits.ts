@@ -1,6 +1,6 @@
 /** Limits of each caller under an access policy. */
-import type { KvorumError } from '../../errors.ts';
-import type { Principal } from '../../machine/access/policy.ts';
+import type { KvorumError } from '../errors.ts';
+import type { Principal } from '../machine/access/policy.ts';
 
 export const LIMIT_REASONS = ['rate', 'requests', 'connections'] as const;
 export type LimitReason = (typeof LIMIT_REASONS)[number];

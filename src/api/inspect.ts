@@ -2,15 +2,15 @@
  * Types of `node.inspect`: read-only calls for dashboards and for the web console. They answer from
  * the state of the called node, so they work without a leader and cost the leader nothing.
  */
-import type { VersionEntry } from '../../kv/types.ts';
-import type { LockCounts } from '../../lock/lock-totals.ts';
-import type { LockKind, LockMode } from '../../lock/types.ts';
-import type { OwnershipEnd } from '../../shard/types.ts';
+import type { VersionEntry } from '../kv/types.ts';
+import type { LockCounts } from '../lock/lock-totals.ts';
+import type { LockKind, LockMode } from '../lock/types.ts';
+import type { OwnershipEnd } from '../shard/types.ts';
 import type { CallOptions, Key, StateOptions } from './calls.ts';
 import type { LockHolder } from './coordination.ts';
 
-export type { LockCounts } from '../../lock/lock-totals.ts';
-export type { OwnershipEnd } from '../../shard/types.ts';
+export type { LockCounts } from '../lock/lock-totals.ts';
+export type { OwnershipEnd } from '../shard/types.ts';
 
 /** Measured values of a member, in the order in which members send them. */
 export const STATS_COLUMNS = [

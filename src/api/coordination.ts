@@ -5,8 +5,8 @@
  * Every call that takes a name rejects ERR_INVALID_ARGUMENT if the name is empty or longer than 512
  * bytes. Further errors of every call: see `KvorumNode`.
  */
-import type { ByteKey, CompareOperator, KeyEntry, KvEntry } from '../../kv/types.ts';
-import type { LockKind, LockMode } from '../../lock/types.ts';
+import type { ByteKey, CompareOperator, KeyEntry, KvEntry } from '../kv/types.ts';
+import type { LockKind, LockMode } from '../lock/types.ts';
 import type { CallOptions, Key, MutationOptions, StateOptions, Value, Written } from './calls.ts';
 import type { Shards } from './shards.ts';
 

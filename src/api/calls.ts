@@ -1,5 +1,5 @@
 /** Types that all calls of a node share. */
-import type { Once } from '../../machine/types.ts';
+import type { Once } from '../machine/types.ts';
 
 /** A key: text (UTF-8) or bytes. */
 export type Key = string | Uint8Array;

@@ -2,18 +2,18 @@
  * Types of the embedded node: options of `startNode()` and the node that it returns. The HTTP API
  * offers the same calls.
  */
-import type { StoreSettings } from '../../kv/settings.ts';
-import type { Folder } from '../../kv/folders.ts';
-import type { Condition, KeyEntry, KvEntry } from '../../kv/types.ts';
-import type { Tracer } from '../../tracing.ts';
+import type { StoreSettings } from '../kv/settings.ts';
+import type { Folder } from '../kv/folders.ts';
+import type { Condition, KeyEntry, KvEntry } from '../kv/types.ts';
+import type { Tracer } from '../tracing.ts';
 import type { CallOptions, Key, MutationOptions, Value, Written } from './calls.ts';
 import type { Coordination } from './coordination.ts';
 import type { OwnDht } from './dht.ts';
 import type { Inspection } from './inspect.ts';
 import type { MemberInfo, Members } from './members.ts';
 
-export type { Folder } from '../../kv/folders.ts';
-export type { StoreSettings } from '../../kv/settings.ts';
+export type { Folder } from '../kv/folders.ts';
+export type { StoreSettings } from '../kv/settings.ts';
 export type { CallOptions, Key, MutationOptions, StateOptions, Value, Written } from './calls.ts';
 export type {
   DhtCost,

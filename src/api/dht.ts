@@ -1,6 +1,6 @@
 /** The DHT of a cluster for its users. Its results are hints. */
-import type { Outcome, QueryCost, QueryStep, StoreRefusal } from '../../dht/index.ts';
-import type { MemberRole } from '../../gossip/index.ts';
+import type { Outcome, QueryCost, QueryStep, StoreRefusal } from '../dht/index.ts';
+import type { MemberRole } from '../gossip/index.ts';
 import type { CallOptions, Value } from './calls.ts';
 
 export type DhtOutcome = Outcome;
