@@ -1,4 +1,5 @@
 /** `kvorum lock NAME [-- COMMAND …]`, `kvorum lock --inspect | --list | --break [NAME]` */
+import { MAX_LOCK_DELAY_MS } from '../../src/api/limits.ts';
 import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
@@ -22,8 +23,8 @@ export const ACQUIRE_OPTIONS = {
   ...HOLDING_OPTIONS,
   delay: option({
     flags: '--delay <duration>',
-    description: 'lock delay: time without a new holder after one was lost (default: 0s)',
-    parse: duration(0, 24 * 3_600_000),
+    description: 'lock delay: time without a new holder after one was lost, up to 1h (default: 0s)',
+    parse: duration(0, MAX_LOCK_DELAY_MS),
     fallback: 0,
     callOnly: true,
   }),

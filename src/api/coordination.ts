@@ -203,7 +203,7 @@ export interface LockOptions extends AcquireOptions {
    * name must give the same number.
    */
   readonly permits?: number | undefined;
-  /** Lock delay: time without a new grant after a holder was lost. Default 0. */
+  /** Lock delay: time without a new grant after a holder was lost. Default 0, at most 1 h. */
   readonly delayMs?: number | undefined;
 }
 

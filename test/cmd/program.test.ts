@@ -137,6 +137,7 @@ describe('usage errors: exit code 2, one line with the error, one line with the 
     [['put', 'a', 'b', '--once', 'ü'], {}, '--once: "ü" is not 1 to 255 printable ASCII'],
     [['watch', '--from', '0'], {}, '--from: "0" is not a whole number from 1'],
     [['watch', '--filter', 'puts'], {}, '--filter: "puts" is not one of put, delete'],
+    [['lock', 'a', '--delay', '61m'], {}, '--delay: "61m" is not a duration from 0ms to 1h'],
     [['lock', 'a', '--ttl', '10ms'], {}, '--ttl: "10ms" is not a duration from 1s to 24h'],
     [['lock', 'a', '--wait', 'soon'], {}, '--wait: "soon" is neither a duration'],
     [['lock', 'a', '--mode', 'exclusive'], {}, '--mode: "exclusive" is not one of read, write'],

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 
+import { MAX_LOCK_DELAY_MS } from '../../src/api/limits.ts';
 import { DEFAULT_TUNING } from '../../src/dht/tuning.ts';
 import { DEFAULT_SETTINGS, LIMITS } from '../../src/gossip/index.ts';
 import { DEDUP_LIMITS, KEEP_KEYS_MS } from '../../src/kv/dedup-table.ts';
@@ -30,6 +31,7 @@ const EXPECTED: Readonly<Record<string, string>> = {
   leases: count(machine.MAX_LEASES),
   'locks in use, with all their waiters': count(machine.MAX_LOCK_RECORDS),
   'waiters for one name': count(machine.MAX_QUEUE),
+  'lock delay': `${MAX_LOCK_DELAY_MS / HOUR_MS} h`,
   counters: count(machine.MAX_COUNTERS),
   'idempotency keys': count(DEDUP_LIMITS.maxKeys),
   'memory of keys and sessions: about 240 bytes a key, 440 an unanswered write': size(DEDUP_LIMITS.maxBytes),

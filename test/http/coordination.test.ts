@@ -243,7 +243,7 @@ test.each<[string, string, object]>([
   ['permits', '/v1/locks/a/acquire', { permits: 0 }],
   ['permits', '/v1/locks/a/acquire', { permits: '2' }],
   ['delay', '/v1/locks/a/acquire', { delay: '-1s' }],
-  ['delay', '/v1/locks/a/acquire', { delay: '25h' }],
+  ['delay', '/v1/locks/a/acquire', { delay: '61m' }],
   ['lease', '/v1/locks/a/renew', {}],
   ['token', '/v1/locks/a/renew', { token: 0 }],
   ['token', '/v1/locks/a/renew', { token: 1, lease: '41' }],

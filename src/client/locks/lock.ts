@@ -12,7 +12,7 @@ export interface LockOptions extends AcquireOptions {
   readonly mode?: LockMode | undefined;
   /**
    * Lock delay: how long the cluster grants the lock to nobody after a holder was lost. It does not
-   * apply after a release. Default 0.
+   * apply after a release. Default 0, at most '1h'.
    */
   readonly delay?: Duration | undefined;
 }

@@ -1,4 +1,5 @@
 /** Fields of request bodies. They parse the bodies, and describe them in the OpenAPI document. */
+import { MAX_LOCK_DELAY_MS } from '../../api/limits.ts';
 import {
   choiceField,
   durationField,
@@ -100,7 +101,7 @@ export const ACQUIRE_LOCK = {
     'write',
   ]),
   permits: integerField('Number of permits of a semaphore, of which the caller gets one', 1),
-  delay: durationField('Lock delay: time without a new holder after one was lost', 0, MAX_TTL_MS, '0s'),
+  delay: durationField('Lock delay: time without a new holder after one was lost', 0, MAX_LOCK_DELAY_MS, '0s'),
 };
 
 export const HOLDER = { lease: holderLease, token };

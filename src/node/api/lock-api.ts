@@ -1,4 +1,5 @@
 /** Calls for locks, read/write locks and semaphores. */
+import { MAX_LOCK_DELAY_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { HolderRef } from '../../lock/types.ts';
 import { VisibleDetails } from './access/visible-details.ts';
@@ -28,7 +29,6 @@ import type { Renewals } from './renewals.ts';
 import type { CallOptions, StateOptions } from '../../api/calls.ts';
 
 const MAX_PERMITS = 10_000;
-const MAX_DELAY_MS = 3_600_000;
 const MAX_SHOWN = 1000;
 
 export class LockApi implements Locks {
@@ -54,7 +54,7 @@ export class LockApi implements Locks {
         kind: permits === undefined ? 'lock' : 'semaphore',
         mode: mode === 'read' ? 'read' : 'write',
         limit: permits === undefined ? 1 : checkCount('permits', permits, 1, MAX_PERMITS),
-        delayMs: Math.round(checkMs('delayMs', options.delayMs, 0, MAX_DELAY_MS, 0)),
+        delayMs: Math.round(checkMs('delayMs', options.delayMs, 0, MAX_LOCK_DELAY_MS, 0)),
         value: null,
       },
       options,
