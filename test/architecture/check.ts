@@ -1,11 +1,13 @@
 /**
  * `npm run architecture`: prints every place in src/, cmd/, bench/ and console/ that breaks an
- * architecture rule, and comments in all sources that are too wide or hide their subject.
+ * architecture rule, comments in all sources that are too wide or hide their subject, and test
+ * files whose name does not say their kind.
  */
 import { globSync, readFileSync } from 'node:fs';
 import { join, sep } from 'node:path';
 import { checkComments, MAX_CLAUSES } from './comments.ts';
 import { checkModules, unusedDependencies, type Manifest } from './rules.ts';
+import { misnamedTests } from './test-kinds.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const declared = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
@@ -40,5 +42,11 @@ const faults = tooMany ? [...wide, ...clauses] : wide;
 for (const { file, line, message } of faults) console.error(`${file}:${line}  comment  ${message}`);
 if (tooMany) console.error(`\n${clauses.length} of ${sentences} sentences in comments begin with a clause`);
 
-if (violations.length > 0 || faults.length > 0) process.exitCode = 1;
+const misnamed = misnamedTests(read('{test,examples}/**/*.ts'));
+for (const { file, expectedName, imports } of misnamed) {
+  const reason = imports.length === 0 ? 'it imports no node, socket or process' : `it imports ${imports.join(' → ')}`;
+  console.error(`${file}:1  test-kind  rename it to ${expectedName}: ${reason}`);
+}
+
+if (violations.length > 0 || faults.length > 0 || misnamed.length > 0) process.exitCode = 1;
 else console.log(`architecture: ${sources.size} files keep to the layers`);

@@ -1,5 +1,5 @@
 /**
- * Writes a data directory with a released version, for released-data.test.ts:
+ * Writes a data directory with a released version, for released-data.process.test.ts:
  *
  *     node test/compatibility/record-data.ts COMMIT
  *

@@ -1,5 +1,6 @@
 /**
- * Writes the state of services with a released version of the kit, for released-kit-data.test.ts:
+ * Writes the state of services with a released version of the kit, for
+ * released-kit-data.process.test.ts:
  *
  *     node test/compatibility/record-kit-data.ts COMMIT
  *

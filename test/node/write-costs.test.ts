@@ -1,7 +1,7 @@
 /**
  * Holds the frames and synced writes that an operation costs, so that no change adds one unnoticed.
  * The cluster runs on virtual time, so the counts are the same in every run. Socket writes for the
- * frames of a turn: test/transport/noise-framing.test.ts.
+ * frames of a turn: test/transport/noise-framing.cluster.test.ts.
  */
 import { describe, expect, test } from 'vitest';
 import { MemoryCluster, type MemoryNode } from './memory-cluster.ts';

@@ -1,6 +1,6 @@
 /**
- * Process that shim.test.ts runs under the shim. It executes each line of its standard input, and
- * answers with a line.
+ * Process that shim.process.test.ts runs under the shim. It executes each line of its standard
+ * input, and answers with a line.
  */
 import {
   appendFileSync,

@@ -361,7 +361,7 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
   ['GET', '/v1/dht/lookup/{key}', '/v1/dht/lookup/a', undefined, 200],
   ['GET', '/v1/dht/nodes/{id}', '/v1/dht/nodes/102', undefined, 200],
   ['GET', '/v1/dht/nodes/{id}', '/v1/dht/nodes/7', undefined, 404],
-  // The fake node is an agent. test/cmd/doctor-deep.test.ts asks a member.
+  // The fake node is an agent. test/cmd/doctor-deep.cluster.test.ts asks a member.
   ['GET', '/v1/disk-check', '/v1/disk-check', undefined, 404],
 ];
 
@@ -390,7 +390,7 @@ test('requests and answers match their schemas', async () => {
     'GET /v1/cluster/watch',
     'GET /v1/feed',
   ];
-  // test/http/access.test.ts calls them, because they need a node with a policy.
+  // test/http/access.cluster.test.ts calls them, because they need a node with a policy.
   const ofAccess = json
     .filter(({ path }) => path.startsWith('/v1/access'))
     .map(({ method, path }) => `${method} ${path}`);
