@@ -151,13 +151,16 @@ export interface LeaseInfo {
   readonly locks: readonly string[];
 }
 
+export interface GrantOptions extends MutationOptions {
+  /** 1,000 to 86,400,000. Default 15,000. */
+  readonly ttlMs?: number | undefined;
+  /** Any JSON up to 4 KiB; `get` returns it. */
+  readonly owner?: unknown;
+}
+
 export interface Leases {
-  /**
-   * Grants a lease. `ttlMs`: 1,000 to 86,400,000, default 15,000. `owner`: any JSON up to 4 KiB.
-   */
-  grant(
-    options?: MutationOptions & { readonly ttlMs?: number | undefined; readonly owner?: unknown },
-  ): Promise<LeaseAnswer>;
+  /** Grants a lease. */
+  grant(options?: GrantOptions): Promise<LeaseAnswer>;
   /** Renews the lease for its full TTL. Rejects ERR_LEASE_NOT_FOUND if it has ended. */
   renew(id: string, options?: CallOptions): Promise<LeaseAnswer>;
   /**
@@ -279,6 +282,7 @@ export interface CampaignOptions extends AcquireOptions {
 export interface ElectionInfo {
   readonly name: string;
   readonly leader: { readonly lease: string; readonly owner: unknown } | null;
+  /** Last proclaimed value. */
   readonly value: string | null;
   readonly token: number | null;
 }
@@ -308,16 +312,19 @@ export interface Elections {
   ): AsyncIterableIterator<ElectionInfo> & { close(): void };
 }
 
+export interface BarrierInfo {
+  readonly name: string;
+  readonly parties: number;
+  readonly entered: number;
+}
+
 export interface Barriers {
   /**
    * Waits until `parties` callers have entered. All of them then pass with the same token, and the
    * barrier closes again. Rejects ERR_LOCK_HELD (`details.entered`) when the wait is over.
    */
   enter(name: string, options: AcquireOptions & { readonly parties: number }): Promise<LockAnswer>;
-  get(
-    name: string,
-    options?: CallOptions,
-  ): Promise<{ readonly name: string; readonly parties: number; readonly entered: number }>;
+  get(name: string, options?: CallOptions): Promise<BarrierInfo>;
 }
 
 export interface CounterAnswer extends Written {

@@ -365,9 +365,9 @@ export interface ListAnswer {
 
 export interface ClusterInfo {
   readonly clusterId: string;
-  /** Name of this node. */
+  /** Name of the responding node. */
   readonly name: string;
-  /** Name of the leader, null if this node knows none. */
+  /** Name of the leader, null if the responding node knows none. */
   readonly leader: string | null;
   readonly term: number;
   readonly revision: number;

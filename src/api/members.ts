@@ -7,6 +7,7 @@ export interface MemberInfo {
   readonly peerId: string;
   readonly role: 'voter' | 'learner' | 'agent';
   readonly addresses: readonly string[];
+  /** URL of its HTTP API for clients; null if it has none, or only its own machine reaches it. */
   readonly http: string | null;
   readonly pid: number | null;
   /**

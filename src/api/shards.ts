@@ -7,33 +7,37 @@
  */
 import type { CallOptions, MutationOptions, Written } from './calls.ts';
 
-export interface ShardSpaceOptions {
+export interface ShardSpaceSettings {
   /** Longest time for the release of a shard. Default 10,000. */
-  readonly drainTimeoutMs?: number | undefined;
+  readonly drainTimeoutMs: number;
   /**
    * Time that an instance must be in the space before it gets shards, and that balancing waits for.
    * Default 3,000.
    */
-  readonly stabilizationMs?: number | undefined;
+  readonly stabilizationMs: number;
   /**
    * Largest part of the shards that balancing drains at the same time, above 0 and up to 1. Default
    * 0.1.
    */
-  readonly maxMovingRatio?: number | undefined;
+  readonly maxMovingRatio: number;
   /** True stops balancing. Unowned shards are assigned all the same. */
-  readonly paused?: boolean | undefined;
+  readonly paused: boolean;
 }
 
-export interface ShardSpaceInfo {
+/** Some settings of a space. An absent setting has its default, or stays as it is. */
+export type ShardSpaceOptions = { readonly [K in keyof ShardSpaceSettings]?: ShardSpaceSettings[K] | undefined };
+
+export interface ShardCreateOptions extends MutationOptions, ShardSpaceOptions {
+  /** Number of shards: a power of two from 64 to 16,384. Default 256. */
+  readonly shards?: number | undefined;
+}
+
+export interface ShardSpaceInfo extends ShardSpaceSettings {
   readonly space: string;
   /** Number of shards; 0: there is no such space. */
   readonly shards: number;
   /** Number of the last change to the space. Only grows. */
   readonly version: number;
-  readonly drainTimeoutMs: number;
-  readonly stabilizationMs: number;
-  readonly maxMovingRatio: number;
-  readonly paused: boolean;
 }
 
 export interface ShardInstance {
@@ -160,10 +164,7 @@ export interface Shards {
    * Creates the space, unless it exists with the same number of shards (`created` false; settings
    * stay). Rejects ERR_INVALID_ARGUMENT for another number of shards.
    */
-  create(
-    space: string,
-    options?: MutationOptions & ShardSpaceOptions & { readonly shards?: number | undefined },
-  ): Promise<Written & { readonly created: boolean }>;
+  create(space: string, options?: ShardCreateOptions): Promise<Written & { readonly created: boolean }>;
   /** Changes settings of the space. Rejects ERR_NOT_FOUND. */
   configure(space: string, settings: ShardSpaceOptions, options?: MutationOptions): Promise<Written>;
   /**

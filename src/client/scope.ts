@@ -8,7 +8,7 @@ import type {
   Attempt,
   ByteKey,
   ClientTransport,
-  Compare,
+  TxnCompare,
   ElectionInfo,
   Key,
   KeySpan,
@@ -18,7 +18,7 @@ import type {
   RawKeyEntry,
   Stream,
   TxnAnswerStep,
-  TxnStep,
+  TxnRequestStep,
 } from './transport/api.ts';
 import { base64url, byteKeyOf, byteKeyOfText, checkedBound, checkedKey, utf8 } from './bytes.ts';
 import type { Calls, RunOptions, Send } from './calls/caller.ts';
@@ -260,13 +260,13 @@ class Scope {
     };
   }
 
-  compare = (compare: Compare): Compare => {
+  compare = (compare: TxnCompare): TxnCompare => {
     if (compare.target === 'token') return { ...compare, lock: this.name(compare.lock) };
     if (compare.target === 'shard') return { ...compare, space: this.name(compare.space) };
     return { ...compare, key: this.key(compare.key) };
   };
 
-  step = (step: TxnStep): TxnStep => {
+  step = (step: TxnRequestStep): TxnRequestStep => {
     if ('put' in step) return { put: { ...step.put, key: this.key(step.put.key) } };
     if ('get' in step) return { get: { key: this.key(step.get.key) } };
     if ('range' in step) return { range: { ...step.range, ...this.span(step.range) } };

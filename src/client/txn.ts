@@ -10,14 +10,14 @@
  * if (!succeeded) console.log('there are', responses[0].entry?.value);
  */
 import type {
-  Compare,
+  TxnCompare,
   CompareOperator,
   Key,
   KeySpan,
   TxnAnswer,
   TxnAnswerStep,
   TxnRequest,
-  TxnStep,
+  TxnRequestStep,
 } from './transport/api.ts';
 import { checkedBound, checkedSpan, deletedSpan } from './bytes.ts';
 import { encoded } from './codec.ts';
@@ -34,7 +34,7 @@ import { invalidOption } from './invalid-option.ts';
  * compares the bytes.
  */
 export type Guard<I = string> =
-  | Exclude<Compare, { readonly target: 'value' }>
+  | Exclude<TxnCompare, { readonly target: 'value' }>
   | { readonly target: 'value'; readonly key: Key; readonly operator: CompareOperator; readonly value: I };
 
 /** Compares the value of a key, by the order of bytes. For a missing key, only `isNot` holds. */
@@ -302,11 +302,11 @@ function checkList(name: string, list: readonly object[], field: string, example
   throw invalidOption(name, `must be a list such as [${example}], with the functions of 'kvorum/client'`);
 }
 
-async function compareOf<I>(guard: Guard<I>, codec: Codec<unknown, I>): Promise<Compare> {
+async function compareOf<I>(guard: Guard<I>, codec: Codec<unknown, I>): Promise<TxnCompare> {
   return guard.target === 'value' ? { ...guard, value: await encoded(codec, guard.value) } : guard;
 }
 
-async function stepOf<I>(operation: Operation<I>, codec: Codec<unknown, I>): Promise<TxnStep> {
+async function stepOf<I>(operation: Operation<I>, codec: Codec<unknown, I>): Promise<TxnRequestStep> {
   switch (operation.type) {
     case 'put': {
       const { key, lease: id, prev, contentType = codec.contentType } = operation;

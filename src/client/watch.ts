@@ -3,7 +3,7 @@
  * fail.
  */
 import { KvorumError } from '../errors.ts';
-import type { Key, RawBatch, RawEvent, WatchRequest } from './transport/api.ts';
+import type { Key, RawBatch, WatchEvent, WatchRequest } from './transport/api.ts';
 import { bytesOfByteKey, checkBounds, checkedSpan, textOfByteKey } from './bytes.ts';
 import type { RunOptions } from './calls/caller.ts';
 import type { Codec } from './codec.ts';
@@ -242,7 +242,7 @@ async function batchOf<V>({ revision, events }: RawBatch, codec: Codec<V, never>
 }
 
 async function eventOf<V>(
-  { type, entry, prev }: RawEvent,
+  { type, entry, prev }: WatchEvent,
   codec: Codec<V, never>,
 ): Promise<PutEvent<V> | DeleteEvent<V>> {
   const before = prev === undefined ? {} : { prev: await entryOrNull(prev, codec) };

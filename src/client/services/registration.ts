@@ -3,7 +3,7 @@
  * restored if the lease is lost.
  */
 import { KvorumError } from '../../errors.ts';
-import type { Compare, RawEntry, TxnStep } from '../transport/api.ts';
+import type { TxnCompare, RawEntry, TxnRequestStep } from '../transport/api.ts';
 import { Backoff } from '../calls/backoff.ts';
 import type { RunOptions } from '../calls/caller.ts';
 import type { ClientContext } from '../client-context.ts';
@@ -404,7 +404,7 @@ export class RegistrationHandle implements Registration {
    * Applies `step` only if the entry still belongs to this registration. Returns false if it does
    * not, or changes at the same time.
    */
-  async #whileOwn(step: TxnStep, run?: RunOptions): Promise<boolean> {
+  async #whileOwn(step: TxnRequestStep, run?: RunOptions): Promise<boolean> {
     if (this.#given === null) {
       return this.#txn({ target: 'lease', key: this.#key, operator: '=', value: this.lease }, step, run);
     }
@@ -412,7 +412,7 @@ export class RegistrationHandle implements Registration {
     return this.#isOwn(current) && this.#txn(this.#unchanged(current), step, run);
   }
 
-  #unchanged(entry: RawEntry | null): Compare {
+  #unchanged(entry: RawEntry | null): TxnCompare {
     return { target: 'modRevision', key: this.#key, operator: '=', value: entry?.modRevision ?? 0 };
   }
 
@@ -452,11 +452,11 @@ export class RegistrationHandle implements Registration {
     return (this.#given ?? this.#own)?.signal.aborted ?? true;
   }
 
-  #put(value: string, lease: string): TxnStep {
+  #put(value: string, lease: string): TxnRequestStep {
     return { put: { key: this.#key, value, contentType: CONTENT_TYPE, lease } };
   }
 
-  async #txn(guard: Compare, step: TxnStep, run: RunOptions = { signal: this.signal }): Promise<boolean> {
+  async #txn(guard: TxnCompare, step: TxnRequestStep, run: RunOptions = { signal: this.signal }): Promise<boolean> {
     const request = { if: [guard], then: [step], else: [] };
     // The session numbers the write, so a delayed retry does not overwrite a later report.
     const { succeeded } = await this.#context.caller.run('write', run, (transport, attempt) =>

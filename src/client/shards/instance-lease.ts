@@ -15,7 +15,7 @@ import type {
   ShardInstanceRequest,
   ShardOwnership,
   ShardsJoinAnswer,
-  ShardsSyncAnswer,
+  ShardSyncAnswer,
   ShardsSyncRequest,
 } from './messages.ts';
 
@@ -186,7 +186,7 @@ export class InstanceLease {
     if (this.#isSyncDue) this.#syncWithin(0);
   }
 
-  async #sync(transport: ClientTransport, attempt: Attempt): Promise<ShardsSyncAnswer> {
+  async #sync(transport: ClientTransport, attempt: Attempt): Promise<ShardSyncAnswer> {
     const isLeaving = this.#isLeaving;
     const released = this.#someReleases();
     const loads = this.#options.takeLoads();
@@ -225,7 +225,7 @@ async function sync(
   transport: ClientTransport,
   request: ShardsSyncRequest,
   attempt: Attempt,
-): Promise<ShardsSyncAnswer> {
+): Promise<ShardSyncAnswer> {
   try {
     return await transport.shardsSync(request, attempt);
   } catch (error) {

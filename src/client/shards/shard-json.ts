@@ -1,4 +1,5 @@
 /** JSON of the HTTP API below `/v1/shards`. Its answers have the client's own shapes. */
+import type { ShardSpaceOptions } from '../../api/shards.ts';
 import { array, malformed, number, string } from '../transport/wire-json.ts';
 import type { Json } from '../transport/wire-json.ts';
 import type {
@@ -6,12 +7,11 @@ import type {
   ShardsJoinAnswer,
   ShardsJoinRequest,
   ShardSpaceInfo,
-  ShardSpaceSettings,
-  ShardsSyncAnswer,
+  ShardSyncAnswer,
   ShardUpdate,
 } from './messages.ts';
 
-export function settingsJson(settings: Partial<ShardSpaceSettings>): Json {
+export function settingsJson(settings: ShardSpaceOptions): Json {
   const { drainTimeoutMs, stabilizationMs, maxMovingRatio, paused } = settings;
   return { drainTimeout: drainTimeoutMs, stabilizationTime: stabilizationMs, maxMovingRatio, paused };
 }
@@ -27,10 +27,10 @@ export function joinAnswer(json: Json): ShardsJoinAnswer {
   return json as unknown as ShardsJoinAnswer;
 }
 
-export function syncAnswer(json: Json): ShardsSyncAnswer {
+export function syncAnswer(json: Json): ShardSyncAnswer {
   for (const name of ['ttlMs', 'version']) number(json, name);
   for (const name of ['owned', 'draining']) array(json, name);
-  return json as unknown as ShardsSyncAnswer;
+  return json as unknown as ShardSyncAnswer;
 }
 
 export function spaceInfo(json: Json): ShardSpaceInfo {

@@ -4,35 +4,48 @@
  * Repetition, sessions and handles are built on top.
  *
  * Every call rejects with a KvorumError, at the latest soon after `attempt.signal` is aborted. Its
- * `outcome` is `none` only if the node cannot have received the request. The types of members,
- * leases and locks repeat those of the embedded node (src/api/), because the client has to
- * work without a node.
+ * `outcome` is `none` only if the node cannot have received the request.
+ *
+ * Answers have the types of a node's calls (src/api/). This file adds only the types that differ.
  */
 
+import type { CallOptions, Key, StateOptions, Value, Written } from '../../api/calls.ts';
+import type {
+  BarrierInfo,
+  ElectionInfo,
+  KeySpan,
+  LeaseAnswer as NodeLeaseAnswer,
+  LeaseInfo,
+  LockAnswer,
+  LockInfo,
+  LockOptions,
+  TxnAnswer,
+  TxnAnswerStep,
+  TxnCompare,
+  TxnRequestStep,
+  WatchBatch,
+  WatchEvent,
+} from '../../api/coordination.ts';
+import type { ClusterInfo, DeleteAnswer, ListAnswer, ListOptions, PutAnswer } from '../../api/kvorum-node.ts';
+import type { MemberInfo, UpgradeAnswer } from '../../api/members.ts';
+import type { ShardMap, ShardSpaceInfo, ShardSyncAnswer, ShardUpdate } from '../../api/shards.ts';
 import type { ByteKey, CompareOperator, Condition, KeyEntry, KvEntry } from '../../kv/types.ts';
 import type { Once } from '../../machine/types.ts';
 import type {
   ShardsLeaveRequest,
-  ShardMap,
   ShardsConfigureRequest,
   ShardsCreateRequest,
   ShardsJoinAnswer,
   ShardsJoinRequest,
   ShardsMoveRequest,
-  ShardSpaceInfo,
-  ShardsSyncAnswer,
   ShardsSyncRequest,
-  ShardUpdate,
 } from '../shards/messages.ts';
 
-export type { ByteKey, CompareOperator, Condition, Once };
+export type { BarrierInfo, ByteKey, ClusterInfo, CompareOperator, Condition, DeleteAnswer, ElectionInfo, Key, KeySpan };
+export type { LeaseInfo, ListAnswer, LockInfo, MemberInfo, Once, PutAnswer, TxnAnswer, TxnAnswerStep, TxnCompare };
+export type { TxnRequestStep, UpgradeAnswer, Value, WatchEvent };
 export type RawKeyEntry = KeyEntry;
 export type RawEntry = KvEntry;
-
-/** A key: text (UTF-8) or bytes. */
-export type Key = string | Uint8Array;
-/** A value on its way to a node: text (UTF-8) or bytes. */
-export type Value = string | Uint8Array;
 
 /** One attempt of a call. */
 export interface Attempt {
@@ -47,9 +60,6 @@ export interface Attempt {
   readonly once: Once | null;
 }
 
-/** Keys with a prefix (empty: all), or in [start, end); end null: no upper bound. */
-export type KeySpan = { readonly prefix: Key } | { readonly start: Key; readonly end: Key | null };
-
 export interface PutRequest {
   readonly key: Key;
   readonly value: Value;
@@ -59,12 +69,6 @@ export interface PutRequest {
   readonly condition?: Condition | undefined;
 }
 
-export interface PutAnswer {
-  readonly revision: number;
-  readonly created: boolean;
-  readonly prev?: RawEntry | null;
-}
-
 export interface GetRequest {
   readonly key: Key;
   readonly revision?: number | undefined;
@@ -72,7 +76,7 @@ export interface GetRequest {
 }
 
 /** `linearizable`: never older than any earlier answer. `stale`: the state of the node, at once. */
-export type Consistency = 'linearizable' | 'stale';
+export type Consistency = NonNullable<StateOptions['consistency']>;
 
 export interface GetAnswer {
   readonly entry: RawEntry | null;
@@ -84,81 +88,12 @@ export interface DeleteRequest {
   readonly condition?: Condition | undefined;
 }
 
-export interface DeleteAnswer {
-  readonly revision: number;
-  readonly deleted: number;
-  readonly prev?: RawEntry | null;
-}
-
-export interface ListRequest {
-  readonly prefix?: Key | undefined;
-  readonly start?: Key | undefined;
-  readonly end?: Key | undefined;
-  readonly limit?: number | undefined;
-  readonly cursor?: string | undefined;
-  readonly keysOnly?: boolean | undefined;
-  readonly countOnly?: boolean | undefined;
-  readonly revision?: number | undefined;
-  readonly consistency?: Consistency | undefined;
-}
-
-export interface ListAnswer {
-  readonly revision: number;
-  readonly entries: readonly (RawEntry | RawKeyEntry)[];
-  readonly count: number;
-  readonly nextCursor: string | null;
-}
-
-export type Compare =
-  | {
-      readonly target: 'version' | 'createRevision' | 'modRevision';
-      readonly key: Key;
-      readonly operator: CompareOperator;
-      readonly value: number;
-    }
-  | { readonly target: 'lease'; readonly key: Key; readonly operator: CompareOperator; readonly value: string | null }
-  | { readonly target: 'value'; readonly key: Key; readonly operator: CompareOperator; readonly value: Value }
-  | { readonly target: 'token'; readonly lock: string; readonly operator: CompareOperator; readonly value: number }
-  | {
-      readonly target: 'shard';
-      readonly space: string;
-      readonly shard: number;
-      readonly operator: '=';
-      /** Shard token of the owner. */
-      readonly value: number;
-    };
-
-export type TxnStep =
-  | {
-      readonly put: {
-        readonly key: Key;
-        readonly value: Value;
-        readonly contentType: string;
-        readonly lease?: string | undefined;
-        readonly prev?: boolean | undefined;
-      };
-    }
-  | { readonly delete: { readonly key: Key; readonly prev?: boolean | undefined } | KeySpan }
-  | { readonly get: { readonly key: Key } }
-  | { readonly range: KeySpan & { readonly limit?: number | undefined; readonly keysOnly?: boolean | undefined } };
+export type ListRequest = Omit<ListOptions, keyof CallOptions | 'sizes' | 'delimiter'>;
 
 export interface TxnRequest {
-  readonly if: readonly Compare[];
-  readonly then: readonly TxnStep[];
-  readonly else: readonly TxnStep[];
-}
-
-export type TxnAnswerStep =
-  | { readonly put: { readonly prev?: RawEntry | null } }
-  | { readonly delete: { readonly deleted: number; readonly prev?: RawEntry | null } }
-  | { readonly get: RawEntry | null }
-  | { readonly range: { readonly entries: readonly (RawEntry | RawKeyEntry)[]; readonly count: number } };
-
-export interface TxnAnswer {
-  readonly revision: number;
-  readonly succeeded: boolean;
-  /** In the order of the steps that were carried out. */
-  readonly responses: readonly TxnAnswerStep[];
+  readonly if: readonly TxnCompare[];
+  readonly then: readonly TxnRequestStep[];
+  readonly else: readonly TxnRequestStep[];
 }
 
 export interface WatchRequest {
@@ -177,16 +112,7 @@ export interface WatchRequest {
   readonly idleMs: number;
 }
 
-export interface RawEvent {
-  readonly type: 'put' | 'delete';
-  readonly entry: RawEntry;
-  readonly prev?: RawEntry | null;
-}
-
-/** Changes of one revision. Without events: everything up to `revision` was delivered. */
-export interface RawBatch {
-  readonly revision: number;
-  readonly events: readonly RawEvent[];
+export interface RawBatch extends WatchBatch {
   /** Position for a later stream; null if the node did not tell it. */
   readonly position: string | null;
 }
@@ -202,22 +128,7 @@ export interface Stream<T> {
   close(): void;
 }
 
-export interface LeaseAnswer {
-  readonly id: string;
-  readonly ttlMs: number;
-}
-
-export interface LeaseInfo {
-  readonly id: string;
-  readonly ttlMs: number;
-  /** Remaining time, as far as the answering node knows. */
-  readonly remainingMs: number;
-  readonly owner: unknown;
-  /** Up to 1000 keys on this lease, in order. */
-  readonly keys: readonly ByteKey[];
-  /** Names of the locks, elections and others that the lease holds or waits for. */
-  readonly locks: readonly string[];
-}
+export type LeaseAnswer = Omit<NodeLeaseAnswer, keyof Written>;
 
 /** With an existing lease, or with a new one of `ttlMs` that ends with the release. */
 export interface GrantRequest {
@@ -233,7 +144,7 @@ export interface GrantRequest {
   readonly owner?: unknown;
 }
 
-export type LockMode = 'exclusive' | 'read' | 'write';
+export type LockMode = NonNullable<LockOptions['mode']>;
 
 export interface AcquireRequest extends GrantRequest {
   readonly mode?: LockMode | undefined;
@@ -249,108 +160,12 @@ export interface EnterRequest extends GrantRequest {
   readonly parties: number;
 }
 
-export interface Grant {
-  readonly name: string;
-  /** Fencing token: larger than that of every earlier holder of the name. */
-  readonly token: number;
-  readonly lease: string;
-  readonly ttlMs: number;
-}
+export type Grant = Omit<LockAnswer, keyof Written>;
 
 /** A holder, by its token. */
 export interface HolderRequest {
   readonly name: string;
   readonly token: number;
-}
-
-export interface LockInfo {
-  readonly name: string;
-  readonly kind: 'lock' | 'semaphore' | 'election' | 'barrier';
-  /** Permits of a semaphore, parties of a barrier, otherwise 1. */
-  readonly limit: number;
-  readonly holders: readonly {
-    readonly token: number;
-    readonly lease: string;
-    readonly mode: 'read' | 'write';
-    readonly owner: unknown;
-    /** Milliseconds since the epoch, by the cluster's clock. */
-    readonly since: number;
-  }[];
-  /** In order of arrival. */
-  readonly queue: readonly { readonly lease: string; readonly mode: 'read' | 'write'; readonly owner: unknown }[];
-}
-
-export interface ElectionInfo {
-  readonly name: string;
-  readonly leader: { readonly lease: string; readonly owner: unknown } | null;
-  /** Last proclaimed value. */
-  readonly value: string | null;
-  readonly token: number | null;
-}
-
-export interface BarrierInfo {
-  readonly name: string;
-  readonly parties: number;
-  readonly entered: number;
-}
-
-export interface MemberInfo {
-  readonly id: string;
-  readonly name: string;
-  readonly peerId: string;
-  readonly role: 'voter' | 'learner' | 'agent';
-  readonly addresses: readonly string[];
-  /**
-   * URL at which clients reach its HTTP API. Null: it has none, or only its own machine reaches it.
-   */
-  readonly http: string | null;
-  readonly pid: number | null;
-  /**
-   * `suspect`: the member has not answered lately; it may be slow, cut off or gone. `unreachable`:
-   * it has left, or is considered dead.
-   */
-  readonly health: 'alive' | 'suspect' | 'unreachable';
-  readonly matchIndex: number | null;
-  readonly appliedIndex: number | null;
-  /** Metadata given by its owner; null for none. */
-  readonly metadata: Readonly<Record<string, string>> | null;
-  readonly incarnation: number | null;
-  /**
-   * Version of the member's software. Null if the member does not tell it, or was not linked yet.
-   * Absent, like the next two fields, if a node of the first release answers.
-   */
-  readonly version?: string | null;
-  /** Highest feature level that the member supports. */
-  readonly featureLevel?: number | null;
-  /** Oldest and newest version of the peer protocol that the member speaks. */
-  readonly protocols?: readonly [oldest: number, newest: number] | null;
-  /** Start of the process, milliseconds since the epoch; null if it was not reported. */
-  readonly startedMs?: number | null;
-  /** Network round trip to the leader; null on the leader, or if it was not reported. */
-  readonly roundTripMs?: number | null;
-}
-
-/** The cluster, as the answering node knows it. */
-export interface ClusterInfo {
-  readonly clusterId: string;
-  /** Name of the node that answered. */
-  readonly name: string;
-  /** Name of the leader, null for none. */
-  readonly leader: string | null;
-  readonly term: number;
-  readonly revision: number;
-  readonly members: readonly MemberInfo[];
-  /** Feature level of the cluster. Absent if a node of the first release answers. */
-  readonly featureLevel?: number;
-  /** Begin of the leadership, milliseconds since the epoch; null without a leader. */
-  readonly leaderSinceMs?: number | null;
-}
-
-export interface UpgradeAnswer {
-  /** Feature level of the cluster after the call. */
-  readonly featureLevel: number;
-  /** False: the upgrade was finished before. */
-  readonly changed: boolean;
 }
 
 export interface ClientTransport {
@@ -429,7 +244,7 @@ export interface ClientTransport {
     attempt: Attempt,
   ): Promise<Stream<ShardUpdate>>;
   shardsJoin(request: ShardsJoinRequest, attempt: Attempt): Promise<ShardsJoinAnswer>;
-  shardsSync(request: ShardsSyncRequest, attempt: Attempt): Promise<ShardsSyncAnswer>;
+  shardsSync(request: ShardsSyncRequest, attempt: Attempt): Promise<ShardSyncAnswer>;
   /** `left` false: the instance is gone already. */
   shardsLeave(request: ShardsLeaveRequest, attempt: Attempt): Promise<{ readonly left: boolean }>;
   shardsMove(request: ShardsMoveRequest, attempt: Attempt): Promise<void>;

@@ -47,7 +47,7 @@ import type {
   ShardsJoinRequest,
   ShardsMoveRequest,
   ShardSpaceInfo,
-  ShardsSyncAnswer,
+  ShardSyncAnswer,
   ShardsSyncRequest,
   ShardUpdate,
 } from '../shards/messages.ts';
@@ -338,7 +338,7 @@ export class FetchTransport implements ClientTransport {
     return joinAnswer(await this.#post(`${spacePath(space)}/instances`, joinJson(request), attempt));
   }
 
-  async shardsSync(request: ShardsSyncRequest, attempt: Attempt): Promise<ShardsSyncAnswer> {
+  async shardsSync(request: ShardsSyncRequest, attempt: Attempt): Promise<ShardSyncAnswer> {
     const { space, name, ...sync } = request;
     const path = `${spacePath(space)}/instances/${segment(name)}/sync`;
     return syncAnswer(await this.#post(path, sync, attempt));

@@ -2,6 +2,11 @@
  * Transport to a node as an object: the embedded node, or a remote one behind a binary stream. Both
  * have the same calls, with the types of `api.ts`.
  */
+import type { CallOptions, MutationOptions } from '../../api/calls.ts';
+import type { AcquireOptions, Watch } from '../../api/coordination.ts';
+import type { KvorumNode, PutOptions, ReadOptions, WriteOptions } from '../../api/kvorum-node.ts';
+import type { Members } from '../../api/members.ts';
+import type { Shards } from '../../api/shards.ts';
 import { KvorumError } from '../../errors.ts';
 import type {
   AcquireRequest,
@@ -10,7 +15,6 @@ import type {
   CampaignRequest,
   ClientTransport,
   ClusterInfo,
-  Condition,
   DeleteAnswer,
   DeleteRequest,
   ElectionInfo,
@@ -18,7 +22,6 @@ import type {
   GetAnswer,
   GetRequest,
   HolderRequest,
-  Key,
   KeySpan,
   LeaseAnswer,
   LeaseInfo,
@@ -26,18 +29,15 @@ import type {
   ListRequest,
   LockInfo,
   MemberInfo,
-  Once,
   PutAnswer,
   PutRequest,
   RawBatch,
-  RawEvent,
   Grant,
   GrantRequest,
   Stream,
   TxnAnswer,
   TxnRequest,
   UpgradeAnswer,
-  Value,
   WatchRequest,
 } from './api.ts';
 import { base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, bytesOfByteKey } from '../bytes.ts';
@@ -50,123 +50,19 @@ import type {
   ShardsJoinRequest,
   ShardsMoveRequest,
   ShardSpaceInfo,
-  ShardsSyncAnswer,
+  ShardSyncAnswer,
   ShardsSyncRequest,
   ShardUpdate,
 } from '../shards/messages.ts';
-import { shardsOf } from '../shards/node-shards.ts';
-import type { NodeShards } from '../shards/node-shards.ts';
-
-interface Call {
-  readonly timeoutMs?: number | undefined;
-  readonly signal?: AbortSignal | undefined;
-}
-
-interface Mutation extends Call {
-  readonly once?: Once | undefined;
-}
-
-interface Write extends Mutation {
-  readonly condition?: Condition | undefined;
-  readonly prev?: boolean | undefined;
-}
-
-interface NodeGrantRequest extends Mutation {
-  readonly lease?: string | undefined;
-  readonly ttlMs?: number | undefined;
-  readonly waitMs?: number | undefined;
-  readonly keepPlace?: boolean | undefined;
-  readonly owner?: unknown;
-}
-
-interface NodeWatch {
-  /** All changes before this revision were delivered, or came before the watch. */
-  readonly position: number;
-  next(): Promise<IteratorResult<{ readonly revision: number; readonly events: readonly RawEvent[] }>>;
-  close(): void;
-}
 
 /** Calls of a node that a client uses. */
-export interface NodeCalls {
-  put(
-    key: Key,
-    value: Value,
-    options?: Write & { contentType?: string | undefined; lease?: string | undefined },
-  ): Promise<PutAnswer>;
-  get(
-    key: Key,
-    options?: Call & { consistency?: 'linearizable' | 'stale' | undefined; revision?: number | undefined },
-  ): Promise<GetAnswer>;
-  delete(key: Key, options?: Write): Promise<DeleteAnswer>;
-  deleteRange(range: KeySpan, options?: Mutation): Promise<DeleteAnswer>;
-  list(options?: Call & ListRequest): Promise<ListAnswer>;
-  /** The node checks the steps. Their types differ only in optional fields. */
-  txn(
-    request: {
-      if?: readonly unknown[] | undefined;
-      then?: readonly unknown[] | undefined;
-      else?: readonly unknown[] | undefined;
-    },
-    options?: Mutation,
-  ): Promise<TxnAnswer>;
-  compact(revision: number, options?: Mutation): Promise<{ readonly compactedRevision: number }>;
-  watch(
-    options?: Call & {
-      key?: Key | undefined;
-      prefix?: Key | undefined;
-      start?: Key | undefined;
-      end?: Key | null | undefined;
-      from?: number | undefined;
-      prev?: boolean | undefined;
-      filter?: 'put' | 'delete' | undefined;
-    },
-  ): Promise<NodeWatch>;
-  readonly leases: {
-    grant(options?: Mutation & { ttlMs?: number | undefined; owner?: unknown }): Promise<LeaseAnswer>;
-    renew(id: string, options?: Call): Promise<LeaseAnswer>;
-    revoke(id: string, options?: Mutation): Promise<unknown>;
-    get(id: string, options?: Call): Promise<LeaseInfo>;
-    list(options?: Call & { after?: string | undefined }): Promise<readonly LeaseInfo[]>;
-  };
-  readonly locks: {
-    acquire(
-      name: string,
-      options?: NodeGrantRequest & {
-        mode?: 'exclusive' | 'read' | 'write' | undefined;
-        permits?: number | undefined;
-        delayMs?: number | undefined;
-      },
-    ): Promise<Grant>;
-    renew(name: string, holder: { token: number }, options?: Call): Promise<{ readonly ttlMs: number }>;
-    release(name: string, holder: { token: number }, options?: Mutation): Promise<{ readonly released: boolean }>;
-    get(name: string, options?: Call): Promise<LockInfo>;
-    list(options?: Call & { prefix?: string | undefined; after?: string | undefined }): Promise<readonly LockInfo[]>;
-    break(name: string, options?: Mutation): Promise<{ readonly broken: number }>;
-    breakHolder(name: string, holder: { token: number }, options?: Mutation): Promise<{ readonly broken: number }>;
-  };
-  readonly elections: {
-    campaign(name: string, options?: NodeGrantRequest & { value?: string | undefined }): Promise<Grant>;
-    proclaim(name: string, said: { token: number; value: string }, options?: Mutation): Promise<unknown>;
-    resign(name: string, holder: { token: number }, options?: Mutation): Promise<{ readonly resigned: boolean }>;
-    get(name: string, options?: Call): Promise<ElectionInfo>;
-    observe(name: string, options?: Call): AsyncIterator<ElectionInfo> & { close(): void };
-  };
-  readonly barriers: {
-    enter(name: string, options: NodeGrantRequest & { parties: number }): Promise<Grant>;
-    get(name: string, options?: Call): Promise<BarrierInfo>;
-  };
-  readonly members: {
-    list(options?: Call): Promise<readonly MemberInfo[]>;
-    watch(options?: Call): AsyncIterator<readonly MemberInfo[]> & { close(): void };
-    upgrade(options?: Call): Promise<UpgradeAnswer>;
-  };
-  readonly counters: {
-    add(name: string, delta?: number, options?: Mutation): Promise<{ readonly value: number }>;
-    get(name: string, options?: Call): Promise<{ readonly value: number }>;
-    delete(name: string, options?: Mutation): Promise<{ readonly deleted: boolean }>;
-  };
+export interface NodeCalls
+  extends
+    Pick<KvorumNode, 'put' | 'get' | 'delete' | 'deleteRange' | 'list' | 'txn' | 'compact' | 'watch'>,
+    Pick<KvorumNode, 'leases' | 'locks' | 'elections' | 'barriers' | 'counters'> {
+  readonly members: Pick<Members, 'list' | 'watch' | 'upgrade'>;
   /** Absent in nodes of earlier versions. */
-  readonly shards?: NodeShards | undefined;
+  readonly shards?: Shards | undefined;
 }
 
 type Open<T> = { -readonly [K in keyof T]: T[K] };
@@ -197,10 +93,7 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
 
   put(request: PutRequest, attempt: Attempt): Promise<PutAnswer> {
     const { key, value, contentType, lease, prev, condition } = request;
-    const options: Open<Write> & { contentType: string; lease?: string | undefined } = {
-      timeoutMs: attempt.timeoutMs,
-      contentType,
-    };
+    const options: Open<PutOptions> = { timeoutMs: attempt.timeoutMs, contentType };
     if (attempt.once !== null) options.once = attempt.once;
     if (lease !== undefined) options.lease = lease;
     if (prev !== undefined) options.prev = prev;
@@ -209,20 +102,14 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
   }
 
   get({ key, revision, consistency }: GetRequest, attempt: Attempt): Promise<GetAnswer> {
-    const options: {
-      timeoutMs: number;
-      revision?: number | undefined;
-      consistency?: 'linearizable' | 'stale' | undefined;
-    } = {
-      timeoutMs: attempt.timeoutMs,
-    };
+    const options: Open<ReadOptions> = { timeoutMs: attempt.timeoutMs };
     if (revision !== undefined) options.revision = revision;
     if (consistency !== undefined) options.consistency = consistency;
     return this.on(attempt, (node) => node.get(key, options));
   }
 
   delete({ key, prev, condition }: DeleteRequest, attempt: Attempt): Promise<DeleteAnswer> {
-    const options: Open<Write> = mutation(attempt);
+    const options: Open<WriteOptions> = mutation(attempt);
     if (prev !== undefined) options.prev = prev;
     if (condition !== undefined) options.condition = condition;
     return this.on(attempt, (node) => node.delete(key, options));
@@ -428,7 +315,7 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     return this.#onShards(attempt, (shards) => shards.join(space, { ...mutation(attempt), ...options }));
   }
 
-  shardsSync(request: ShardsSyncRequest, attempt: Attempt): Promise<ShardsSyncAnswer> {
+  shardsSync(request: ShardsSyncRequest, attempt: Attempt): Promise<ShardSyncAnswer> {
     const { space, name: _, ...sync } = request;
     return this.#onShards(attempt, (shards) => shards.sync(space, sync, call(attempt)));
   }
@@ -442,21 +329,24 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     await this.#onShards(attempt, (shards) => shards.move(space, { shard, to }, mutation(attempt)));
   }
 
-  #onShards<T>(attempt: Attempt, action: (shards: NodeShards) => Promise<T>): Promise<T> {
-    return this.on(attempt, async (node) => action(shardsOf(node)));
+  #onShards<T>(attempt: Attempt, action: (shards: Shards) => Promise<T>): Promise<T> {
+    return this.on(attempt, async ({ shards }) => {
+      if (shards !== undefined) return action(shards);
+      throw new KvorumError('ERR_NOT_FOUND', 'this version of the node has no shard spaces: upgrade it');
+    });
   }
 }
 
-function call({ timeoutMs }: Attempt): { timeoutMs: number } {
+function call({ timeoutMs }: Attempt): CallOptions {
   return { timeoutMs };
 }
 
-function mutation({ timeoutMs, once }: Attempt): { timeoutMs: number; once?: Once | undefined } {
+function mutation({ timeoutMs, once }: Attempt): MutationOptions {
   return once === null ? { timeoutMs } : { timeoutMs, once };
 }
 
 /** These calls may wait in a queue, so an abort is passed on to the node. */
-function grant({ lease, waitMs, keepPlace, owner }: GrantRequest, attempt: Attempt): NodeGrantRequest {
+function grant({ lease, waitMs, keepPlace, owner }: GrantRequest, attempt: Attempt): AcquireOptions {
   return {
     ...mutation(attempt),
     ...(typeof lease === 'string' ? { lease } : { ttlMs: lease.ttlMs }),
@@ -469,11 +359,11 @@ function grant({ lease, waitMs, keepPlace, owner }: GrantRequest, attempt: Attem
 
 /** A watch whose first batch is empty and tells where the watch begins. */
 class WatchSource implements Stream<RawBatch> {
-  readonly #watch: NodeWatch;
+  readonly #watch: Watch;
   readonly #group: number;
   #begun = false;
 
-  constructor(watch: NodeWatch, group: number) {
+  constructor(watch: Watch, group: number) {
     this.#watch = watch;
     this.#group = group;
   }

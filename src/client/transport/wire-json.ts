@@ -1,16 +1,16 @@
 /** Converts between the JSON of the HTTP API and the types of the client. */
 import { KvorumError } from '../../errors.ts';
 import type {
-  Compare,
+  TxnCompare,
   Key,
   KeySpan,
   RawBatch,
   RawEntry,
-  RawEvent,
+  WatchEvent,
   RawKeyEntry,
   TxnAnswerStep,
   TxnRequest,
-  TxnStep,
+  TxnRequestStep,
   Value,
 } from './api.ts';
 import { base64, base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, textOf, tidyKey, utf8 } from '../bytes.ts';
@@ -115,7 +115,7 @@ export function batchOfJson(json: Json, position: string | null): RawBatch {
   return { revision: number(json, 'revision'), events: array(json, 'events').map(eventOfJson), position };
 }
 
-function eventOfJson(value: unknown): RawEvent {
+function eventOfJson(value: unknown): WatchEvent {
   const json = object(value, 'an event');
   const type = json['type'];
   if (type !== 'put' && type !== 'delete') throw malformed('an event is neither put nor delete');
@@ -163,7 +163,7 @@ export function txnJson(request: TxnRequest): Json {
   };
 }
 
-function compareJson(compare: Compare): Json {
+function compareJson(compare: TxnCompare): Json {
   const { target, operator: op } = compare;
   if (target === 'token') return { lock: compare.lock, target, op, value: compare.value };
   if (target === 'shard') {
@@ -176,7 +176,7 @@ function compareJson(compare: Compare): Json {
     : { ...key, target, op, value: compare.value };
 }
 
-function stepJson(step: TxnStep): Json {
+function stepJson(step: TxnRequestStep): Json {
   if ('put' in step) {
     const { key, value, contentType, lease, prev } = step.put;
     return { put: { ...keyJson('key', key), ...valueJson(value), contentType, lease, prev } };

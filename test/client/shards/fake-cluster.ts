@@ -10,7 +10,7 @@ import type {
   ShardOwnership,
   ShardsJoinRequest,
   ShardState,
-  ShardsSyncAnswer,
+  ShardSyncAnswer,
   ShardsSyncRequest,
   ShardUpdate,
 } from '../../../src/client/shards/messages.ts';
@@ -186,7 +186,7 @@ export class FakeCluster {
     member.cancelExpiry = this.#time.after(member.ttlMs, () => this.end(member.info.lease));
   }
 
-  #sync({ lease, seenVersion, released, leaving = false }: ShardsSyncRequest): ShardsSyncAnswer {
+  #sync({ lease, seenVersion, released, leaving = false }: ShardsSyncRequest): ShardSyncAnswer {
     const member = this.#members.get(lease);
     if (member === undefined) throw new KvorumError('ERR_LEASE_NOT_FOUND', `no lease ${lease}`);
     this.#renew(member);
