@@ -65,7 +65,11 @@ cat > "$root/steps.sh" <<'END'
 export PATH=/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin
 cd /root
 openssl rand -base64 32 > secret
-echo '{ "auditLog": "/var/log/kvorum/audit.log" }' > kvorum.json
+configure() {
+  echo "{ \"auditLog\": \"/var/log/kvorum/audit.log\", \"listen\": \"$1:7201\", \"advertise\": \"machine-1:7201\" }"
+}
+configure 0.0.0.0 > kvorum.json
+echo '127.0.1.1 machine-1' >> /etc/hosts
 unit=/opt/kvorum/ops/systemd
 install -D -m 644 "$unit/kvorum.sysusers" /etc/sysusers.d/kvorum.conf && systemd-sysusers &> /dev/null
 install -m 644 "$unit/kvorum.service" /etc/systemd/system/
@@ -73,10 +77,16 @@ install -m 600 -o kvorum secret /etc/kvorum.secret
 install -m 644 kvorum.json /etc/kvorum.json
 systemctl daemon-reload && systemctl start kvorum
 
-ready() { for _ in {1..200}; do curl -sf http://127.0.0.1:7101/readyz > /dev/null && return; sleep 0.2; done; }
 shown() { systemctl show kvorum --value --property "$1"; }
+ready() {
+  until curl -sf http://127.0.0.1:7101/readyz > /dev/null; do
+    if [ "$(shown SubState)" = auto-restart ]; then echo "ended with status $(shown ExecMainStatus)" && exit; fi
+    sleep 0.2
+  done
+}
 ready
-echo "started: $(systemctl is-active kvorum)"
+echo "started on 0.0.0.0: $(systemctl is-active kvorum)"
+echo "peer port: $(ss -Hltn 'sport = 7201' | awk '{ print $4 }')"
 echo "written: $(kvorum put a 1)"
 kvorum del --prefix a > /dev/null
 pid=$(shown MainPID)
@@ -85,10 +95,11 @@ echo "capabilities: $(sed -n 's/^CapBnd:\s*//p' "/proc/$pid/status")"
 echo "audit log: $(stat -c '%U %a' /var/log/kvorum/audit.log)"
 echo "data directory: $(stat -c '%U %a' /var/lib/kvorum)"
 echo "writes to /etc: $(nsenter --target "$pid" --mount touch /etc/x 2> /dev/null && echo yes || echo no)"
+configure machine-1 > /etc/kvorum.json
 kill -KILL "$pid"
-while [ "$(shown NRestarts)" = 0 ]; do sleep 0.2; done
+while [ "$(shown NRestarts)" = 0 ] || [ "$(shown SubState)" = auto-restart ]; do sleep 0.2; done
 ready
-echo "after SIGKILL: $(systemctl is-active kvorum)"
+echo "after SIGKILL, on a host name: $(systemctl is-active kvorum)"
 systemctl stop kvorum
 echo "stopped: $(shown Result) $(shown ExecMainStatus)"
 END

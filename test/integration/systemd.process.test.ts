@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 
 const NAMESPACES = ['--mount', '--net', '--pid', '--cgroup', '--ipc', '--uts', '--fork', '--kill-child'];
 
-test('systemd starts, restarts and stops the service, which can write only to its directories', (context) => {
+test('systemd runs the service on 0.0.0.0 and on a host name, and lets it write only to its directories', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'kvorum-systemd-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const script = join(import.meta.dirname, 'systemd-machine.sh');
@@ -17,14 +17,15 @@ test('systemd starts, restarts and stops the service, which can write only to it
     context.skip();
   }
   expect(stdout.trimEnd().split('\n')).toEqual([
-    'started: active',
+    'started on 0.0.0.0: active',
+    'peer port: 0.0.0.0:7201',
     'written: revision 1 (created)',
     'user: kvorum',
     'capabilities: 0000000000000000',
     'audit log: kvorum 600',
     'data directory: kvorum 700',
     'writes to /etc: no',
-    'after SIGKILL: active',
+    'after SIGKILL, on a host name: active',
     'stopped: success 0',
   ]);
 }, 150_000);
