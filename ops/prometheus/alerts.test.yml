@@ -166,6 +166,54 @@ tests:
               summary: The audit log of n1 lacks events
               description: The node could not write them. Check the disk, and the owner of the file.
 
+  - name: the first refusals alert although their series did not exist before
+    interval: 1m
+    input_series:
+      - {
+          series: 'kvorum_peer_refused_total{job="kvorum", instance="n1", code="ERR_WRONG_SECRET"}',
+          values: '_x5 1x20',
+        }
+      - {
+          series: 'kvorum_peer_refused_total{job="kvorum", instance="n2", code="ERR_WRONG_SECRET"}',
+          values: '_x5 0x20',
+        }
+      - series: 'kvorum_http_requests_total{job="kvorum", instance="n1", method="GET", route="/v1/kv/{key}", status="401"}'
+        values: '_x5 15x20'
+      - series: 'kvorum_http_requests_total{job="kvorum", instance="n1", method="PUT", route="/v1/kv/{key}", status="401"}'
+        values: '_x5 15x20'
+    alert_rule_test:
+      - { eval_time: 4m, alertname: KvorumRefusedPeers, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: KvorumRefusedPeers
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum, instance: n1, code: ERR_WRONG_SECRET }
+            exp_annotations:
+              summary: n1 has refused a peer with a wrong secret
+              description: A node has an old secret, or a stranger dials the peer port.
+      - { eval_time: 21m, alertname: KvorumRefusedPeers, exp_alerts: [] }
+      - { eval_time: 4m, alertname: KvorumRefusedCallers, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: KvorumRefusedCallers
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum, instance: n1, status: '401' }
+            exp_annotations:
+              summary: n1 has refused 30 requests with status 401
+              description: >-
+                401: a caller has an old token, or guesses tokens. 403: a caller lacks a permission, or is a web page of
+                another origin. The audit log and the log of the node name the callers.
+      - { eval_time: 11m, alertname: KvorumRefusedCallers, exp_alerts: [] }
+
+  - name: old refusals do not alert again after failed scrapes
+    interval: 1m
+    input_series:
+      - series: 'kvorum_peer_refused_total{job="kvorum", instance="n1", code="ERR_WRONG_SECRET"}'
+        values: '1x19 stale _x19 1x10'
+      - series: 'kvorum_http_requests_total{job="kvorum", instance="n1", method="GET", route="/v1/kv/{key}", status="401"}'
+        values: '30x19 stale _x19 30x10'
+    alert_rule_test:
+      - { eval_time: 42m, alertname: KvorumRefusedPeers, exp_alerts: [] }
+      - { eval_time: 42m, alertname: KvorumRefusedCallers, exp_alerts: [] }
+
   - name: a follower receives nothing for a while, then catches up
     interval: 1m
     input_series:

@@ -106,7 +106,12 @@ groups:
           description: 'Time left: {{ $value | humanizeDuration }}. Replace the files of --tls-cert and --tls-key.'
 
       - alert: KvorumRefusedPeers
-        expr: increase(kvorum_peer_refused_total{code="ERR_WRONG_SECRET"}[15m]) > 0
+        # increase() misses the events before the first scrape of a series. So a new series counts with
+        # its whole value. A series is not new after a gap of less than an hour.
+        expr: >-
+          (kvorum_peer_refused_total{code="ERR_WRONG_SECRET"}
+          unless last_over_time(kvorum_peer_refused_total[1h] offset 15m)
+          or increase(kvorum_peer_refused_total{code="ERR_WRONG_SECRET"}[15m])) > 0
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} has refused a peer with a wrong secret'
@@ -121,9 +126,11 @@ groups:
           description: 'The limit is {{ $labels.reason }}.'
 
       - alert: KvorumRefusedCallers
-        # A person with a wrong token gives up sooner.
+        # A person with a wrong token gives up sooner. A new series counts as in KvorumRefusedPeers.
         expr: >-
-          sum by (job, instance, status) (increase(kvorum_http_requests_total{status=~"401|403"}[5m])) > 20
+          sum by (job, instance, status) (kvorum_http_requests_total{status=~"401|403"}
+          unless last_over_time(kvorum_http_requests_total{status=~"401|403"}[1h] offset 5m)
+          or increase(kvorum_http_requests_total{status=~"401|403"}[5m])) > 20
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} has refused {{ $value | humanize }} requests with status {{ $labels.status }}'

@@ -18,6 +18,12 @@ export const NO_ROUTE = '(none)';
 /** Status in the metrics if the client has disconnected before the answer. It is never sent. */
 export const STATUS_HUNG_UP = 499;
 
+/**
+ * Statuses of refused callers. Their series begin at 0, because Prometheus sees an increase only
+ * from a value that it has scraped.
+ */
+const REFUSED_STATUSES = ['401', '403'];
+
 interface Series {
   readonly status: number;
   count: number;
@@ -205,6 +211,7 @@ export class HttpMetrics {
       collect() {
         this.reset();
         for (const { labels, series } of routes) {
+          for (const status of REFUSED_STATUSES) this.inc({ ...labels, status }, 0);
           for (const { status, count } of series) this.inc({ ...labels, status: String(status) }, count);
         }
       },

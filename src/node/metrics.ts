@@ -25,6 +25,20 @@ export interface MetricsSources {
   readonly transport: Transport;
 }
 
+/**
+ * Usual codes of refused peers. Their series begin at 0, because Prometheus sees an increase only
+ * from a value that it has scraped.
+ */
+const NO_REFUSALS = {
+  ERR_WRONG_SECRET: 0,
+  ERR_BAD_TOKEN: 0,
+  ERR_UNAUTHENTICATED: 0,
+  ERR_FORBIDDEN: 0,
+  ERR_WRONG_CLUSTER: 0,
+  ERR_WRONG_PROTOCOL: 0,
+  ERR_OVERLOADED: 0,
+};
+
 /** Registers Kvorum's metrics, all named `kvorum_…`, in `registry`. */
 export function registerMetrics(registry: Registry, sources: MetricsSources): void {
   const { comparison, lastBackup, replica, services, store, transport, remote } = sources;
@@ -131,7 +145,8 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
     registers,
     collect: () => {
       refused.reset();
-      for (const [code, count] of Object.entries(transport.stats().refused)) refused.inc({ code }, count);
+      const counts = { ...NO_REFUSALS, ...transport.stats().refused };
+      for (const [code, count] of Object.entries(counts)) refused.inc({ code }, count);
     },
   });
   const limited: Counter = new Counter({

@@ -66,6 +66,17 @@ test('docs/metrics.md advises alerts only on metrics that exist', () => {
   for (const [name] of readPage('docs/metrics.md').matchAll(/\bkvorum_[a-z_]+/gu)) expect([...names]).toContain(name);
 });
 
+test.each([
+  'kvorum_peer_refused_total{code="ERR_WRONG_SECRET"}',
+  'kvorum_http_requests_total{method="PUT",route="/v1/kv/{key}",status="401"}',
+  'kvorum_http_requests_total{method="GET",route="/metrics",status="403"}',
+  'kvorum_http_shed_total{reason="requests"}',
+  'kvorum_audit_lost_total',
+])('a counter of an alert is 0 before its first event: %s', async (series) => {
+  const text = await (await fetch(`${node.url}/metrics`)).text();
+  expect(text.split('\n')).toContain(`${series} 0`);
+});
+
 test('a running node serves every metric of docs/metrics.md, with its type and labels', async () => {
   const text = await (await fetch(`${node.url}/metrics`)).text();
   const served = Array.from(text.matchAll(/^# TYPE (kvorum_\w+) (\w+)$/gmu), ([, name, type]) => `${name} ${type}`);
