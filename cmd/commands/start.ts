@@ -341,6 +341,8 @@ Flags take precedence over the environment, and the environment over the file.`,
 async function runNode(values: StartValues, given: ReadonlyMap<string, string>): Promise<ExitCode> {
   const options = nodeOptions(values);
   limitYoungGeneration();
+  const { refuseNestedDirectory } = await import('../process/nested-directory.ts');
+  if (values.dataDir !== undefined) refuseNestedDirectory(values.dataDir);
   const { createLogger } = await import('./log.ts');
   const { askWhenStdinEnds, listenForStop } = await import('../process/shutdown.ts');
   const format = values.logFormat ?? (process.stderr.isTTY ? 'text' : 'json');

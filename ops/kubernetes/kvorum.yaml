@@ -55,6 +55,8 @@ spec:
         runAsNonRoot: true
         runAsUser: 1000
         fsGroup: 1000
+        # Otherwise each mount opens all files of the node to the group.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
@@ -75,6 +77,9 @@ spec:
               value: kvorum-0=kvorum-0.kvorum:7201,kvorum-1=kvorum-1.kvorum:7201,kvorum-2=kvorum-2.kvorum:7201
             - name: KVORUM_JOIN
               value: kvorum-0.kvorum:7201,kvorum-1.kvorum:7201,kvorum-2.kvorum:7201
+            # The root of the volume belongs to root, so the node cannot make it private. Keep /data
+            # for volumes that have their data there.
+            - { name: KVORUM_DATA_DIR, value: /data/node }
             - { name: KVORUM_LISTEN, value: '0.0.0.0:7201' }
             - { name: KVORUM_ADVERTISE, value: '$(KVORUM_NAME).kvorum:7201' }
             - { name: KVORUM_HTTP, value: '0.0.0.0:7101' }

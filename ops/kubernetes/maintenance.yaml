@@ -11,11 +11,15 @@ spec:
     runAsNonRoot: true
     runAsUser: 1000
     fsGroup: 1000
+    fsGroupChangePolicy: OnRootMismatch
     seccompProfile: { type: RuntimeDefault }
   containers:
     - name: kvorum
       image: kvorum
       command: [sleep, infinity]
+      env:
+        # The same value as in kvorum.yaml.
+        - { name: KVORUM_DATA_DIR, value: /data/node }
       securityContext:
         allowPrivilegeEscalation: false
         capabilities: { drop: [ALL] }

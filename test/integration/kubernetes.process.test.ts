@@ -2,15 +2,15 @@
  * The StatefulSet of ops/kubernetes without Kubernetes: a process for each pod, with the
  * environment of its container. The DNS names of the pods become ports on loopback.
  */
-import { spawn, type ChildProcess } from 'node:child_process';
+import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 
-import { cleanEnvironment, ENTRY } from '../cmd/cli.ts';
+import { cleanEnvironment, ENTRY, kvorum } from '../cmd/cli.ts';
 import { freePorts } from '../processes/ports.ts';
 import { retryingFetch } from './retries.ts';
 import { until } from './until.ts';
@@ -20,10 +20,13 @@ interface Variable {
   readonly value?: string;
 }
 
+interface PodSpec {
+  readonly securityContext: { readonly fsGroupChangePolicy?: string };
+  readonly containers: readonly { readonly args: readonly string[]; readonly env: readonly Variable[] }[];
+}
+
 interface StatefulSet {
-  readonly spec: {
-    readonly template: { readonly spec: { readonly containers: { args: string[]; env: Variable[] }[] } };
-  };
+  readonly spec: { readonly template: { readonly spec: PodSpec } };
 }
 
 const MANIFEST = path.join(import.meta.dirname, '../../ops/kubernetes/kvorum.yaml');
@@ -32,7 +35,9 @@ const TOKEN = 'a-token-of-the-test';
 
 let directory: string;
 let ports: readonly number[];
-let container: StatefulSet['spec']['template']['spec']['containers'][number];
+let spec: PodSpec;
+/** Standard error of all pods. */
+let log: string;
 const pods = new Map<number, ChildProcess>();
 
 beforeEach(async () => {
@@ -44,10 +49,12 @@ beforeEach(async () => {
     (document) => document.toJS() as { kind: string },
   );
   const set = documents.find(({ kind }) => kind === 'StatefulSet') as unknown as StatefulSet;
-  container = set.spec.template.spec.containers[0]!;
+  spec = set.spec.template.spec;
+  log = '';
 });
 
-afterEach(async () => {
+afterEach(async ({ task }) => {
+  if (task.result?.state === 'fail') console.log(log);
   await Promise.all([...pods.keys()].map((pod) => kill(pod)));
   rmSync(directory, { recursive: true });
 });
@@ -60,16 +67,35 @@ function local(value: string, pod: number): string {
       const port = ports[Number(other ?? pod) + (kind === '71' ? 0 : PODS)];
       return `127.0.0.1:${port}`;
     })
-    .replace('/secrets/', `${directory}/`);
+    .replace('/secrets/', `${directory}/`)
+    .replace(/^\/data\b/u, volumeOf(pod));
+}
+
+const volumeOf = (pod: number): string => path.join(directory, `data-${pod}`);
+
+/** Gives the group access to a volume, as the kubelet does for `fsGroup`. */
+function mount(pod: number): void {
+  if (existsSync(volumeOf(pod)) && spec.securityContext.fsGroupChangePolicy === 'OnRootMismatch') return;
+  mkdirSync(volumeOf(pod), { recursive: true });
+  execFileSync('chmod', ['-R', 'g+rwX', volumeOf(pod)]);
+}
+
+function environmentOf(pod: number): Record<string, string> {
+  // The first value is that of the image.
+  const variables: readonly Variable[] = [{ name: 'KVORUM_DATA_DIR', value: '/data' }, ...spec.containers[0]!.env];
+  return Object.fromEntries(
+    variables.map(({ name, value }) => [name, value === undefined ? `kvorum-${pod}` : local(value, pod)]),
+  );
 }
 
 function start(pod: number): void {
-  const dataDir = path.join(directory, `data-${pod}`);
-  mkdirSync(dataDir, { recursive: true });
-  const env = container.env.map(({ name, value }) => [name, value === undefined ? `kvorum-${pod}` : local(value, pod)]);
-  const child = spawn(process.execPath, [ENTRY, ...container.args], {
-    env: cleanEnvironment({ ...(Object.fromEntries(env) as Record<string, string>), KVORUM_DATA_DIR: dataDir }),
-    stdio: ['ignore', 'ignore', 'inherit'],
+  mount(pod);
+  const child = spawn(process.execPath, [ENTRY, ...spec.containers[0]!.args], {
+    env: cleanEnvironment(environmentOf(pod)),
+    stdio: ['ignore', 'ignore', 'pipe'],
+  });
+  child.stderr.setEncoding('utf8').on('data', (text: string) => {
+    log += text;
   });
   pods.set(pod, child);
 }
@@ -127,7 +153,7 @@ test('pods form a cluster together, join it when it is scaled, and come back wit
   expect(await voters()).toEqual(all);
 
   await kill(1);
-  rmSync(path.join(directory, 'data-1'), { recursive: true });
+  rmSync(volumeOf(1), { recursive: true });
   start(1);
   await until(async () => (await fetch(`${url(1)}/livez`).catch(() => null))?.ok === true, {
     what: 'kvorum-1 waits',
@@ -139,7 +165,7 @@ test('pods form a cluster together, join it when it is scaled, and come back wit
   expect(await voters()).toEqual(all);
 });
 
-test('pods with new volumes join a recovered member, also if it is not the first one', async () => {
+test('pods with new volumes join any recovered member, and no pod warns of the modes of its volume', async () => {
   for (const pod of [0, 1, 2]) start(pod);
   await ready(0, 1, 2);
   expect((await call(0, 'PUT', '/v1/kv/a', 'value')).status).toBe(200);
@@ -148,8 +174,8 @@ test('pods with new volumes join a recovered member, also if it is not the first
   });
   const { clusterId } = (await (await call(2, 'GET', '/v1/cluster')).json()) as { readonly clusterId: string };
   for (const pod of [0, 1, 2]) await kill(pod);
-  for (const pod of [0, 1]) rmSync(path.join(directory, `data-${pod}`), { recursive: true });
-  const recovery = ['recover', '--data-dir', path.join(directory, 'data-2'), '--lost', 'kvorum-0,kvorum-1'];
+  for (const pod of [0, 1]) rmSync(volumeOf(pod), { recursive: true });
+  const recovery = ['recover', '--data-dir', environmentOf(2)['KVORUM_DATA_DIR']!, '--lost', 'kvorum-0,kvorum-1'];
   const recovered = spawn(process.execPath, [ENTRY, ...recovery, '--yes', clusterId], {
     env: cleanEnvironment({}),
     stdio: ['ignore', 'ignore', 'inherit'],
@@ -160,4 +186,12 @@ test('pods with new volumes join a recovered member, also if it is not the first
   await ready(0, 1, 2);
   for (const pod of [0, 1, 2]) expect(await (await call(pod, 'GET', '/v1/kv/a')).text()).toBe('value');
   await until(async () => (await voters()).length === 3, { what: 'three voters' });
+  expect(log).not.toContain('other users');
+});
+
+test('a pod whose data is in the root of its volume does not start without that data', async () => {
+  mkdirSync(path.join(volumeOf(0), 'db'), { recursive: true });
+  writeFileSync(path.join(volumeOf(0), 'kvorum.json'), '{"kvorum":"data","format":3}');
+  const { code, stderr } = await kvorum(spec.containers[0]!.args, { env: environmentOf(0) });
+  expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining(`use --data-dir ${volumeOf(0)},`) });
 });
