@@ -150,7 +150,8 @@ export async function attempt(connection: Connection, endpoint: URL, request: Re
     outgoing.on('socket', (socket) => {
       // Before the end of a TLS handshake no request was sent.
       const event = endpoint.protocol === 'https:' ? 'secureConnect' : 'connect';
-      connected = event === 'connect' && !socket.connecting;
+      connected = outgoing.reusedSocket || (event === 'connect' && !socket.connecting);
+      if (connected) return;
       socket.once(event, () => {
         connected = true;
         clearTimeout(connectTimer);

@@ -1,16 +1,15 @@
 /** `kvorum access apply | show | token | revoke | check` */
 import { KvorumError } from '../../src/errors.ts';
-import { checkSecrets, secretsIn } from '../../src/node/platform/secrets.ts';
 import type { AccessAnswer } from '../../src/api/access.ts';
 import type { NewAccessToken } from '../../src/transport/handshake/access-token.ts';
-import type { Request } from '../client.ts';
+import type { Connection, Request } from '../client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
 import { option, type Options, type Values } from '../options.ts';
 import { printable, write, writeJson } from '../output/output.ts';
 import { duration, filePath, integer, type Parse } from '../parse.ts';
-import { readSecret } from './secret.ts';
+import type { TokenIssuer } from '../token-issuer.ts';
 
 type ClientValues = Values<typeof CLIENT_OPTIONS>;
 
@@ -19,7 +18,7 @@ const MAX_POLICY_BYTES = 512 * 1024;
 const PERMISSIONS = ['read', 'write', 'monitor', 'operate', 'admin'] as const;
 
 async function ask<T>(
-  values: ClientValues,
+  connection: Connection,
   request: Omit<Request, 'body'> & { readonly json?: unknown; readonly ifRevision?: number | undefined },
 ): Promise<T> {
   const { call, jsonOf } = await import('../client.ts');
@@ -29,7 +28,7 @@ async function ask<T>(
   if (ifRevision === 0) headers['if-none-match'] = '*';
   else if (ifRevision !== undefined) headers['if-match'] = `"${ifRevision}"`;
   const body = json === undefined ? {} : { body: Buffer.from(JSON.stringify(json), 'utf8') };
-  return jsonOf(await call(connectionOf(values), { ...rest, headers, ...body, repeatable: true })) as T;
+  return jsonOf(await call(connection, { ...rest, headers, ...body, repeatable: true })) as T;
 }
 
 async function show(values: ClientValues, answer: AccessAnswer): Promise<ExitCode> {
@@ -54,6 +53,42 @@ async function show(values: ClientValues, answer: AccessAnswer): Promise<ExitCod
   return EXIT.ok;
 }
 
+const clusterId: Parse<string> = (value) => {
+  if (/^[1-9]\d{0,19}$/u.test(value.trim())) return value.trim();
+  throw new Error('is no cluster id, which is a number: `kvorum status -o json` shows it as clusterId');
+};
+
+/** Options of a command that can use the cluster secret. */
+function secretOptions(description: string) {
+  return {
+    secretFile: option({
+      flags: '--secret-file <file>',
+      description,
+      parse: filePath,
+      fallback: undefined,
+      callOnly: true,
+    }),
+    cluster: option({
+      flags: '--cluster <id>',
+      description: 'with --secret-file: id of the cluster, if no node can be asked for it',
+      parse: clusterId,
+      fallback: undefined,
+      callOnly: true,
+    }),
+  } satisfies Options;
+}
+
+/** Returns null without `--secret-file`. */
+async function issuerOf(values: ClientValues & Values<ReturnType<typeof secretOptions>>): Promise<TokenIssuer | null> {
+  const { secretFile, cluster } = values;
+  if (secretFile === undefined) {
+    if (cluster !== undefined) throw new UsageError('--cluster needs --secret-file');
+    return null;
+  }
+  const { TokenIssuer } = await import('../token-issuer.ts');
+  return await TokenIssuer.open(secretFile, cluster ?? connectionOf(values));
+}
+
 const APPLY_OPTIONS = {
   ifRevision: option({
     flags: '--if-revision <n>',
@@ -62,6 +97,7 @@ const APPLY_OPTIONS = {
     fallback: undefined,
     callOnly: true,
   }),
+  ...secretOptions('act as an admin of the policy, with the secret of the cluster in place of a token'),
   ...CLIENT_OPTIONS,
 } satisfies Options;
 
@@ -73,7 +109,10 @@ const apply: CommandDeclaration<typeof APPLY_OPTIONS> = {
     'While it has "enforce": false, calls that it does not allow are only counted: see `kvorum access show`.',
   args: [['<FILE>', 'JSON file, or - for standard input']],
   options: APPLY_OPTIONS,
-  examples: [['kvorum access apply access.json', '']],
+  examples: [
+    ['kvorum access apply access.json', 'with the token of an admin, or the HTTP token'],
+    ['kvorum access apply access.json --secret-file /etc/kvorum.secret', 'without a token'],
+  ],
   run: async ({ args: [file = '-'], values }) => {
     const { readFile } = await import('node:fs/promises');
     const { parseJsonFile, readStandardInput } = await import('../input.ts');
@@ -85,8 +124,11 @@ const apply: CommandDeclaration<typeof APPLY_OPTIONS> = {
     } catch (error) {
       throw new UsageError(`${file}: ${(error as Error).message}`);
     }
-    const { ifRevision } = values;
-    return await show(values, await ask(values, { method: 'PUT', path: '/v1/access', json: policy, ifRevision }));
+    const request = { method: 'PUT', path: '/v1/access', json: policy, ifRevision: values.ifRevision } as const;
+    const connection = connectionOf(values);
+    const send = (token: string | undefined): Promise<AccessAnswer> => ask({ ...connection, token }, request);
+    const issuer = await issuerOf(values);
+    return await show(values, await (issuer === null ? send(connection.token) : issuer.asAdmin(policy, send)));
   },
 };
 
@@ -97,12 +139,7 @@ const showPolicy: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   args: [],
   options: CLIENT_OPTIONS,
   examples: [['kvorum access show', '']],
-  run: async ({ values }) => await show(values, await ask(values, { method: 'GET', path: '/v1/access' })),
-};
-
-const clusterId: Parse<string> = (value) => {
-  if (/^[1-9]\d{0,19}$/u.test(value.trim())) return value.trim();
-  throw new Error('is no cluster id, which is a number: `kvorum status -o json` shows it as clusterId');
+  run: async ({ values }) => await show(values, await ask(connectionOf(values), { method: 'GET', path: '/v1/access' })),
 };
 
 const TOKEN_OPTIONS = {
@@ -113,20 +150,7 @@ const TOKEN_OPTIONS = {
     fallback: undefined,
     callOnly: true,
   }),
-  secretFile: option({
-    flags: '--secret-file <file>',
-    description: 'make the token here, with the secret of the cluster: works without a leader',
-    parse: filePath,
-    fallback: undefined,
-    callOnly: true,
-  }),
-  cluster: option({
-    flags: '--cluster <id>',
-    description: 'with --secret-file: id of the cluster, if no node can be asked for it',
-    parse: clusterId,
-    fallback: undefined,
-    callOnly: true,
-  }),
+  ...secretOptions('make the token here, with the secret of the cluster: works without a leader'),
   ...CLIENT_OPTIONS,
 } satisfies Options;
 
@@ -143,15 +167,15 @@ const token: CommandDeclaration<typeof TOKEN_OPTIONS> = {
     ['kvorum access token root --secret-file /etc/kvorum.secret', 'while the cluster has no leader'],
   ],
   run: async ({ args: [name = ''], values }) => {
-    const { ttl, secretFile, cluster } = values;
-    if (cluster !== undefined && secretFile === undefined) throw new UsageError('--cluster needs --secret-file');
+    const { ttl } = values;
+    const issuer = await issuerOf(values);
     const made =
-      secretFile === undefined
-        ? await ask<NewAccessToken>(values, {
+      issuer === null
+        ? await ask<NewAccessToken>(connectionOf(values), {
             ...{ method: 'POST', path: '/v1/access/tokens' },
             json: { name, ...(ttl !== undefined && { ttl }) },
           })
-        : await makeToken(name, secretFile, values);
+        : issuer.issue(name, ttl);
     if (values.output === 'json') {
       await writeJson(made);
       return EXIT.ok;
@@ -161,30 +185,6 @@ const token: CommandDeclaration<typeof TOKEN_OPTIONS> = {
     return EXIT.ok;
   },
 };
-
-/** Makes a token with the secret, as members do. */
-async function makeToken(name: string, file: string, values: Values<typeof TOKEN_OPTIONS>): Promise<NewAccessToken> {
-  const { DEFAULT_TOKEN_TTL_MS, newAccessToken } = await import('../../src/transport/handshake/access-token.ts');
-  const { PRINCIPAL_NAME } = await import('../../src/machine/access/policy.ts');
-  if (!PRINCIPAL_NAME.test(name)) throw new UsageError(`${JSON.stringify(name)} is no name of a principal`);
-  const text = readSecret(file, {});
-  checkSecrets(text);
-  const [secret = ''] = [text].flat().flatMap(secretsIn);
-  const id = values.cluster ?? (await clusterOf(values));
-  const expiresMs = Date.now() + (values.ttl ?? DEFAULT_TOKEN_TTL_MS);
-  return newAccessToken(secret, { clusterId: id, name, expiresMs });
-}
-
-/** Asks a node for the id of its cluster. It answers without a leader, too. */
-async function clusterOf(values: ClientValues): Promise<string> {
-  try {
-    return (await ask<{ readonly clusterId: string }>(values, { method: 'GET', path: '/v1/cluster' })).clusterId;
-  } catch (error) {
-    if (!KvorumError.is(error)) throw error;
-    const advice = 'the token needs the id of the cluster: pass it as --cluster';
-    throw new KvorumError(error.code, `${error.message}; ${advice}`, { cause: error });
-  }
-}
 
 const revoke: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   name: 'revoke',
@@ -196,7 +196,7 @@ const revoke: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   examples: [['kvorum access revoke 9f86d081884c7d65', '']],
   run: async ({ args: [id = ''], values }) => {
     const path = `/v1/access/tokens/${encodeURIComponent(id)}`;
-    const revoked = await ask<{ readonly id: string }>(values, { method: 'DELETE', path });
+    const revoked = await ask<{ readonly id: string }>(connectionOf(values), { method: 'DELETE', path });
     if (values.output === 'json') await writeJson(revoked);
     else await write(`revoked ${revoked.id}\n`);
     return EXIT.ok;
@@ -219,7 +219,7 @@ const check: CommandDeclaration<typeof CLIENT_OPTIONS> = {
     if (permission === undefined) throw new UsageError(`PERMISSION must be one of ${PERMISSIONS.join(', ')}`);
     const isKey = permission === 'read' || permission === 'write';
     if (isKey !== (key !== undefined)) throw new UsageError(`${permission} ${isKey ? 'needs a key' : 'takes no key'}`);
-    const { policy } = await ask<AccessAnswer>(values, { method: 'GET', path: '/v1/access' });
+    const { policy } = await ask<AccessAnswer>(connectionOf(values), { method: 'GET', path: '/v1/access' });
     const { AccessRules } = await import('../../src/machine/access/policy.ts');
     const { needName } = await import('../../src/machine/access/needs.ts');
     const need = isKey ? needName(permission, key ?? '') : { role: permission };

@@ -1,4 +1,4 @@
-/** Tests access tokens in the command line: made without a leader, and used at a peer port. */
+/** Tests access control in the command line: the first policy, and tokens made with the secret. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -34,16 +34,18 @@ test.each([
   expect(claims.expiresMs - Date.now()).toBeGreaterThan(3_500_000);
 });
 
-test('the id of the cluster is that of a node that answers', async () => {
+test('the id of the cluster and the time are those of a node that answers', async () => {
   const node = await FakeNode.start();
   onTestFinished(async () => await node.close());
   node.failure = ({ path: asked }, response) => {
     if (asked !== '/v1/cluster') return false;
+    response.setHeader('date', 'Sat, 01 Jan 2000 00:00:00 GMT');
     response.end(JSON.stringify({ clusterId: '88', leader: null }));
     return true;
   };
   const args = ['access', 'token', 'root', '--secret-file', secretFile(SECRET), '--endpoints', node.url];
-  expect(parseAccessToken((await inProcess(args)).stdout.trim())?.claims.clusterId).toBe('88');
+  const { stdout } = await inProcess([...args, '--ttl', '1d']);
+  expect(parseAccessToken(stdout.trim())?.claims).toMatchObject({ clusterId: '88', expiresMs: Date.UTC(2000, 0, 2) });
 });
 
 test.each([
@@ -74,6 +76,44 @@ test('commands that hold or watch something use a peer port with an access token
   expect(held).toMatchObject({ code: 0, stderr: '' });
   const refused = await inProcess(['lock', 'stock/1', ...options, '--', 'true']);
   expect(refused.stderr).toMatch(/orders may not write stock\/1/u);
+});
+
+const ADMIN = { roles: ['admin'] };
+
+/** Starts a node with a secret and without a policy. */
+async function startWithSecret() {
+  const secret = secretFile(SECRET);
+  const node = await startNode({ dataDir: path.join(path.dirname(secret), 'data'), secret: SECRET, http: { port: 0 } });
+  onTestFinished(async () => await node.close());
+  const run = (...args: string[]) => inProcess([...args, '--endpoints', node.url!]);
+  const apply = (principals: object, ...options: string[]) =>
+    run('access', 'apply', secretFile(JSON.stringify({ enforce: true, principals })), ...options);
+  return { secret, run, apply, policy: () => accessOf(node)!.policy() };
+}
+
+test('the cluster secret applies the first policy, and replaces it', async () => {
+  const { secret, apply, policy } = await startWithSecret();
+  const wrongSecret = ['--secret-file', secretFile('the secret of another cluster')];
+  expect((await apply({ root: ADMIN })).stderr).toContain('kvorum access apply FILE --secret-file SECRET');
+  expect((await apply({ root: ADMIN }, ...wrongSecret)).stderr).toMatch(/check that .* has its secret/u);
+  expect((await apply({ orders: {} }, '--secret-file', secret)).stderr).toContain('needs an admin in the policy');
+  expect(policy()).toBeNull();
+
+  expect(await apply({ root: ADMIN }, '--secret-file', secret)).toMatchObject({ code: 0, stderr: '' });
+  expect((await apply({ root: ADMIN }, ...wrongSecret)).stderr).toMatch(/check that .* has its secret/u);
+  expect((await apply({ ann: ADMIN }, '--secret-file', secret)).stderr).toContain('keep one of its admins');
+  expect(await apply({ ann: ADMIN, root: ADMIN }, '--secret-file', secret)).toMatchObject({ code: 0, stderr: '' });
+  expect(policy()).toEqual({ enforce: true, principals: { ann: ADMIN, root: ADMIN } });
+});
+
+test('a token that was made with the secret applies the first policy', async () => {
+  const { secret, run, apply } = await startWithSecret();
+  const { stdout } = await run('access', 'token', 'root', '--secret-file', secret);
+  const token = ['--http-token-file', secretFile(stdout)];
+  expect((await run('access', 'show', ...token)).stdout).toContain('There is no access policy');
+  expect((await run('put', 'a', '1', ...token)).stderr).toContain('apply the first policy');
+  expect(await apply({ root: ADMIN }, ...token)).toMatchObject({ code: 0, stderr: '' });
+  expect(await run('put', 'a', '1', ...token)).toMatchObject({ code: 0, stderr: '' });
 });
 
 test('other commands name the HTTP API that they need', async () => {

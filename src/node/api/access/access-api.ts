@@ -111,7 +111,7 @@ export class AccessApi implements NodeAccess {
       }
       const isAdmin = caller === null || policy.principals[caller.name]?.roles?.includes('admin') === true;
       if (policy.enforce && !isAdmin) {
-        const message = `this policy would lock out its sender: give ${caller.name} the role admin, or use the cluster secret`;
+        const message = `this policy would lock out its sender: give ${caller.name} the role admin, or use \`kvorum access apply FILE --secret-file SECRET\``;
         throw new KvorumError('ERR_FORBIDDEN', message, { details: { principal: caller.name, permission: 'admin' } });
       }
       return { policy, revoked: record?.revoked ?? {} };
@@ -219,10 +219,13 @@ export class AccessApi implements NodeAccess {
     this.#options.gate.check(needs);
   }
 
-  /** Refuses also while other refusals are only counted: a token outlives that time. */
+  /**
+   * Refuses also while other refusals are only counted: a token outlives that time. Called after a
+   * confirmed read. If there is no policy then, the caller's token was made with the secret.
+   */
   #checkAdmin(): void {
     const caller = currentCaller();
-    this.check(ADMIN);
+    this.check(this.policy() === null ? [] : ADMIN);
     if (caller === null) return;
     const reason = this.explain(caller.name, ADMIN);
     if (reason !== null)

@@ -109,9 +109,10 @@ function ended({ name, tokenId }: Principal, how: string): KvorumError {
   return new KvorumError('ERR_FORBIDDEN', `the token ${tokenId} of ${name} ${how}`, { details: { principal: name } });
 }
 
-/** Tokens are created under a policy, so this node lags. */
+/** Either this node lags, or the token was made with the secret before the first policy. */
 function unknownPolicy(): KvorumError {
-  return new KvorumError('ERR_OVERLOADED', 'this node has not received the access policy yet; retry soon');
+  const advice = 'retry soon, or apply the first policy with `kvorum access apply`';
+  return new KvorumError('ERR_OVERLOADED', `this node has no access policy yet, which a token needs: ${advice}`);
 }
 
 export function forbidden({ name }: Principal, need: Need, reason: string): KvorumError {
