@@ -35,6 +35,9 @@ const MAX_SERIES_MS = 100;
 /** Prepared statements that are kept. */
 const MAX_STATEMENTS = 200;
 
+/** Savepoint of each transaction in a group. No savepoint of the user must have this name. */
+const SAVEPOINT = 'kvorum_group_member';
+
 /** Result codes of SQLite: the low byte of `errcode`. */
 const BUSY = [5, 6];
 const CONSTRAINT = 19;
@@ -229,14 +232,14 @@ class SqliteDatabase implements Database {
   }
 
   async #savepoint<T>(work: () => T | Promise<T>): Promise<T> {
-    this.#db.exec('savepoint kit');
+    this.#db.exec(`savepoint ${SAVEPOINT}`);
     try {
       const result = await work();
       if (!this.#db.isTransaction) throw rolledBack();
-      this.#db.exec('release kit');
+      this.#db.exec(`release ${SAVEPOINT}`);
       return result;
     } catch (error) {
-      if (this.#db.isTransaction) this.#db.exec('rollback to kit; release kit');
+      if (this.#db.isTransaction) this.#db.exec(`rollback to ${SAVEPOINT}; release ${SAVEPOINT}`);
       throw error;
     }
   }

@@ -10,6 +10,7 @@ import { checkPart, shardOf } from '../keys.ts';
 import { outgoingEvent } from '../topic/topic.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { StoredEvent } from '../types.ts';
+import { SavepointMarks } from './savepoint-marks.ts';
 import type { FlowItem, InvalidationItem, StartableFlow, Transaction } from './types.ts';
 
 /** Largest input of a run, data of a message and list of invalidated keys, as JSON. */
@@ -35,17 +36,24 @@ export class OutgoingTransaction implements Transaction {
   readonly #sql: Sql;
   readonly #envelope: Envelope;
   readonly #rows: OutgoingRow[] = [];
-  /** Keys by cache; null for all keys. */
+  readonly #marks: SavepointMarks;
+  /** Keys by cache; null for all keys. They outlast a rollback: a cache just loads them again. */
   readonly #invalidated = new Map<Cache<unknown>, Set<string> | null>();
   #isWritten = false;
 
   constructor(sql: Sql, envelope: Envelope) {
     this.#sql = sql;
     this.#envelope = envelope;
+    this.#marks = new SavepointMarks(sql, envelope.dialect);
+  }
+
+  /** Whether a transaction may have a savepoint, to which further statements could return. */
+  static hasSavepoints(tx: Transaction): boolean {
+    return #marks in tx && tx.#marks.isUsed;
   }
 
   query<Row = Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<QueryResult<Row>> {
-    return this.#sql.query<Row>(text, values);
+    return this.#marks.query<Row>(text, values, this.#rows.length);
   }
 
   publish<Input>(event: EventType<Input, unknown>, data: NoInfer<Input>): void {
@@ -88,7 +96,8 @@ export class OutgoingTransaction implements Transaction {
   /** Writes the rows of the outbox. Must be the last statement of the transaction. */
   async write(): Promise<number> {
     this.#isWritten = true;
-    const rows = [...this.#rows, ...Array.from(this.#invalidated, invalidationRow)];
+    const items = this.#marks.isUsed ? await this.#marks.remaining(this.#rows) : this.#rows;
+    const rows = [...items, ...Array.from(this.#invalidated, invalidationRow)];
     await insertRows(this.#sql, this.#envelope, rows);
     return rows.length;
   }

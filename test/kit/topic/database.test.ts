@@ -142,3 +142,21 @@ test('events cost no commits in the cluster but the report of positions', async 
   // 20 for the publisher, and one report in each 5 s.
   expect((await revision()) - before).toBeLessThanOrEqual(22);
 });
+
+test('a handler cannot return to the savepoint of the event before it', async () => {
+  const process = new SimProcess(cluster);
+  const connection = connect();
+  const service = process.service('billing', {
+    db: sqlite(connection, { environment: process.environment }),
+    onError: (error) => errors.push((error as Error).message),
+  });
+  service.on(orderEvents.paid, async ({ data: { order, n } }, tx) => {
+    await tx.query(n === 1 ? 'savepoint gift' : 'rollback to gift');
+    await tx.query('insert into effect values ($1, $2)', [order, n]);
+  });
+  await cluster.run(service.start());
+  await cluster.run(publisher.publish(orderEvents.paid, { order: 'a', n: 1 }, { order: 'a', n: 2 }));
+  await cluster.until(() => errors.length > 0, 'the failure of the second event');
+  expect(errors[0]).toContain('no such savepoint');
+  expect(connect().prepare('select n from effect').all()).toEqual([{ n: 1 }]);
+});

@@ -3,7 +3,7 @@ import { afterEach, expect, test } from 'vitest';
 import { z } from 'zod';
 
 import { topic } from '../../../src/kit/index.ts';
-import type { Cache, Database, Service } from '../../../src/kit/index.ts';
+import type { Cache, Database, Service, Transaction } from '../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../src/kit/keys.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
@@ -11,6 +11,35 @@ import { simService } from '../sim.ts';
 import { publishedData } from '../topic/published.ts';
 
 const counts = topic('counts', { changed: z.object({ item: z.string(), count: z.int() }) }, { key: 'item' });
+
+/** A number publishes that count. `fail` stands for a statement that fails. */
+type Steps = readonly (number | string)[];
+
+const SAVEPOINTS: readonly (readonly [name: string, steps: Steps, remaining: readonly number[]])[] = [
+  ['a savepoint', [1, 'savepoint a', 2, 'rollback to savepoint a', 3], [1, 3]],
+  ['a failed statement', ['savepoint a', 1, 'fail', 2, 'rollback to a', 3], [3]],
+  ['a release', ['savepoint a', 1, 'release a', 2], [1, 2]],
+  ['an inner savepoint', ['savepoint a', 1, 'savepoint b', 2, 'rollback to b', 3], [1, 3]],
+  ['an outer savepoint', [1, 'savepoint a', 2, 'savepoint b', 3, 'release b', 4, 'rollback to a', 5], [1, 5]],
+  ['a savepoint, twice', ['savepoint a', 1, 'rollback to a', 2, 'rollback to a', 3], [3]],
+  ['the newer of one name', ['savepoint a', 1, 'savepoint a', 2, 'rollback to a', 3], [1, 3]],
+  ['the older of one name', ['savepoint a', 1, 'savepoint a', 2, 'release a', 'rollback to a', 3], [3]],
+  ['another spelling', [1, '/* x */ SAVEPOINT Gift', 2, 'Rollback Transaction To "gift"', 3], [1, 3]],
+  ['one of several statements', [1, 'savepoint a; fail', 2, 'rollback to a; savepoint b', 3, 'rollback to b'], [1]],
+  ['a string', ['savepoint a', 1, "select 'rollback to a'", 2], [1, 2]],
+];
+
+async function perform(tx: Transaction, item: string, steps: Steps, isAwaited: boolean): Promise<void> {
+  for (const step of steps) {
+    if (typeof step === 'number') {
+      tx.publish(counts.changed, { item, count: step });
+      continue;
+    }
+    const statement = tx.query(step.replace('fail', "insert into item values ('a', 0)"));
+    const checked = step.includes('fail') ? statement.catch(() => undefined) : statement;
+    if (isAwaited) await checked;
+  }
+}
 
 export interface SuiteDatabase {
   /** Opens the database as another process would. */
@@ -110,6 +139,43 @@ export function transactionSuite({ open, settle }: SuiteDatabase): void {
       await run(cluster.advance(10));
     }
   }
+
+  test('events vanish with the return to a savepoint before them', async () => {
+    const [stock] = await start(31);
+    const expected: Record<string, readonly number[]> = {};
+    for (const [name, steps, remaining] of SAVEPOINTS) {
+      for (const isAwaited of [true, false]) {
+        const item = isAwaited ? name : `${name}, without await`;
+        expected[item] = remaining;
+        await run(stock.tx((tx) => perform(tx, item, steps, isAwaited)));
+      }
+    }
+    expect(await published(Object.values(expected).flat().length)).toEqual(expected);
+  });
+
+  test('starts and messages vanish with the return to a savepoint', async () => {
+    const [stock] = await start(32);
+    const flow = { name: 'order' };
+    const transaction = stock.tx(async (tx) => {
+      await tx.query('savepoint a');
+      tx.start(flow, 'undone', null);
+      tx.send(flow, 'undone', 'paid');
+      await tx.query('rollback to a');
+    });
+    await run(transaction);
+    expect((await run(database.query('select body from kit_outbox'))).rows).toEqual([]);
+  });
+
+  test('a transaction that fails is undone completely, whatever its savepoints are called', async () => {
+    const [stock] = await start(33);
+    const transaction = stock.tx(async (tx) => {
+      await tx.query('delete from item');
+      await tx.query('savepoint kit');
+      throw new Error('undone');
+    });
+    await expect(run(transaction)).rejects.toThrow('undone');
+    expect((await run(database.query('select id from item'))).rowCount).toBe(2);
+  });
 
   test('events of one item are published in the order of the commits on all instances', async () => {
     const pair = await start(1);

@@ -5,6 +5,7 @@
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
+import { OutgoingTransaction } from '../../tx/outgoing.ts';
 import type { Transaction } from '../../tx/types.ts';
 import type { ShardWork } from '../../types.ts';
 import { ParkedQueues } from './parked-queues.ts';
@@ -221,6 +222,8 @@ export class ShardSubscriber implements ShardWork {
       let { position } = events[0]!;
       for (const event of events) {
         if (event !== events[0] && context.environment.now() >= until) break;
+        // A return to the savepoint of an earlier handler would undo the work of that handler.
+        if (OutgoingTransaction.hasSavepoints(tx)) break;
         ({ position } = event);
         const { key, event: name } = event.event;
         if (isSkipped(name)) continue;
