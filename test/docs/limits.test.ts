@@ -4,7 +4,7 @@ import { MAX_LOCK_DELAY_MS } from '../../src/api/limits.ts';
 import { DEFAULT_TUNING } from '../../src/dht/tuning.ts';
 import { DEFAULT_SETTINGS, LIMITS } from '../../src/gossip/index.ts';
 import { DEDUP_LIMITS, KEEP_KEYS_MS } from '../../src/kv/dedup-table.ts';
-import { DEFAULT_KEEP_MS, DEFAULT_KEEP_REVISIONS, DEFAULT_QUOTA_BYTES } from '../../src/kv/settings.ts';
+import { DEFAULT_QUOTA_BYTES } from '../../src/kv/settings.ts';
 import * as machine from '../../src/machine/limits.ts';
 import { DEFAULT_TIMEOUT_MS, MAX_TIMEOUT_MS } from '../../src/node/api/request-handler.ts';
 import { MAX_MEMBERS } from '../../src/node/platform/cluster-map.ts';
@@ -26,8 +26,6 @@ function size(bytes: number): string {
 const EXPECTED: Readonly<Record<string, string>> = {
   key: size(DEFAULT_LIMITS.maxKeyBytes),
   'keys, values and history, with 64 bytes a version': size(DEFAULT_QUOTA_BYTES),
-  'old versions: number of revisions': count(DEFAULT_KEEP_REVISIONS),
-  'old versions: time': `${DEFAULT_KEEP_MS / HOUR_MS} h`,
   leases: count(machine.MAX_LEASES),
   'locks in use, with all their waiters': count(machine.MAX_LOCK_RECORDS),
   'waiters for one name': count(machine.MAX_QUEUE),

@@ -49,7 +49,7 @@ const program = new Command('npm run mutants --')
   .option('--committed', 'copy the last commit instead of the working tree', false)
   .option('--resume <file>', 'write each verdict into this file, and leave out those that it has')
   .option('--json', 'print JSON', false)
-  .option('--markdown', 'print the table for docs/reports/seeded-defects.md', false)
+  .option('--markdown', 'print the results as a Markdown table', false)
   .showHelpAfterError('(--help says more)')
   .parse();
 const flags = program.opts<Flags>();

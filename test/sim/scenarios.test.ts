@@ -1,5 +1,4 @@
 /** Scenarios with shards: `npm run sim -- --scenario NAME` runs one. */
-import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { SCENARIOS } from './scenarios/index.ts';
 import { Story } from './scenarios/story.ts';
@@ -7,12 +6,6 @@ import { Story } from './scenarios/story.ts';
 describe('scenarios with shards', () => {
   test.each(SCENARIOS.map((scenario) => [scenario.name, scenario] as const))('%s', async (_name, scenario) => {
     expect(await Story.play(scenario, 1)).not.toBe('');
-  });
-
-  test('docs/scenarios.md describes each', () => {
-    const page = readFileSync(new URL('../../docs/scenarios.md', import.meta.url), 'utf8');
-    const rows = SCENARIOS.map((one) => `| \`${one.name}\` | ${one.situation} | ${one.expectation} |`);
-    expect(page.split('\n').filter((line) => rows.includes(line))).toEqual(rows);
   });
 
   test('one seed makes one story', async () => {

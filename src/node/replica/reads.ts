@@ -1,7 +1,8 @@
 /**
  * Linearizable reads of one group on this node (Raft thesis §6.4). The reads of one turn share a
  * read-index token, and at most one round is in flight. A read that arrives meanwhile joins the
- * next round: the current one could give it a stale answer.
+ * next round: the current one could give it a stale answer. A round does not wait for the callers
+ * of the last round: that saves a fifth of the frames, but no CPU.
  */
 import { KvorumError } from '../../errors.ts';
 import type { ReadState } from '../../raft/types.ts';

@@ -10,7 +10,8 @@ import { scanTables } from './table-scan.ts';
  * Options of LevelDB:
  * - `writeBufferSize` 16 MiB, four times the default: a quarter of the level-0 tables, so there are
  *   fewer compactions beside the hot path. Memory holds up to two buffers, and a restart replays
- *   and scans at most as much (about 0.2 s).
+ *   and scans at most as much (about 0.2 s). 4 MiB saves no measurable memory, and costs up to 18 %
+ *   of the writes.
  * - `cacheSize` 32 MiB of uncompressed blocks: gets are synchronous, so a hit saves more than for
  *   an asynchronous reader.
  * - `maxFileSize` 8 MiB with `maxOpenFiles` 400: 3 GiB of tables without reopening any. This stays

@@ -3,6 +3,16 @@
  * blocked in lock-step. The threshold experiment blocks them once, and measures the time until they
  * are declared dead. The interval experiment blocks them repeatedly, and counts the other agents
  * that are declared dead.
+ *
+ * Each loop of a blocked agent stops just before its next send. Received messages wait, and timers
+ * continue. A false positive is a member that declares dead a member that was never blocked. "At
+ * healthy members" counts only accusers that were never blocked themselves.
+ *
+ * Assumptions that are not in the paper: a blocked agent buffers 256 packets, as a socket does, and
+ * takes `processingMs` for each packet afterwards. The detection of stalls (`stallMs`) is off.
+ *
+ * The result depends most on `processingMs`. Nearly all false positives of Lifeguard come from
+ * agents that run for 1 ms between two blocks: they rarely reach the suspicion to refute.
  */
 import type { GossipSettings } from '../../../src/gossip/types.ts';
 import { Random } from '../../../src/testing/random.ts';
