@@ -2,12 +2,7 @@ import { existsSync, globSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
-import { readPage, ROOT } from './pages.ts';
-
-const PAGES = ['README.md', 'CONTRIBUTING.md', ...globSync('docs/**/*.md', { cwd: ROOT })]
-  .map((page) => page.replaceAll(path.sep, '/'))
-  // Its links are placeholders.
-  .filter((page) => page !== 'docs/adr/template.md');
+import { PAGES, readPage, ROOT } from './pages.ts';
 
 const withoutCode = (markdown: string): string => markdown.replaceAll(/^ *```.*?^ *```$/gmsu, '');
 

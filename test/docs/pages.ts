@@ -1,10 +1,15 @@
 /**
  * Tables, headings and links of the pages in docs/, for the tests that compare them with the code.
  */
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 export const ROOT = path.join(import.meta.dirname, '../..');
+
+export const PAGES = ['README.md', 'CONTRIBUTING.md', ...globSync('{docs,examples}/**/*.md', { cwd: ROOT })]
+  .map((page) => page.replaceAll(path.sep, '/'))
+  // Its links are placeholders.
+  .filter((page) => page !== 'docs/adr/template.md');
 
 /** `page`: relative to the repository, such as `docs/limits.md`. */
 export function readPage(page: string): string {
