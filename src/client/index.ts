@@ -22,6 +22,8 @@
  * }
  * await client.close();
  */
+import './runtime-check.ts';
+
 export { connect } from './connect.ts';
 export { Client } from './client.ts';
 export type { DeleteResult, Page, PutResult } from './client.ts';

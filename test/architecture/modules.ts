@@ -22,6 +22,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/msgpack.ts', layer: 0, pure: true },
   { path: 'src/node-version.ts', layer: 1 },
   { path: 'src/outside-text.ts', layer: 0, pure: true },
+  { path: 'src/supported-node.ts', layer: 0, pure: true },
   { path: 'src/tracing.ts', layer: 0, pure: true },
   { path: 'src/raft/', layer: 1, pure: true },
   { path: 'src/gossip/', layer: 1, pure: true },

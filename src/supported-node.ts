@@ -1,0 +1,20 @@
+/** Decides whether a version of Node.js is supported. */
+
+/** Oldest supported version, as in `engines` of package.json. */
+const OLDEST = [22, 18] as const;
+
+/** The parts of `process` that name the runtime. */
+export interface Runtime {
+  /** Bundlers for browsers may provide a `process` without versions. */
+  readonly versions?: { readonly node?: string; readonly bun?: string; readonly deno?: string };
+  readonly execPath?: string;
+}
+
+/** Returns the message for a Node.js that is too old, and null for any other runtime. */
+export function oldNodeMessage({ versions, execPath }: Runtime = {}): string | null {
+  // Bun and Deno name a version of Node.js that they resemble.
+  if (versions?.node === undefined || versions.bun !== undefined || versions.deno !== undefined) return null;
+  const [major = 0, minor = 0] = versions.node.split('.').map(Number);
+  if (major > OLDEST[0] || (major === OLDEST[0] && minor >= OLDEST[1])) return null;
+  return `Node ${OLDEST.join('.')} or newer is needed; this is v${versions.node} (${execPath})`;
+}
