@@ -20,6 +20,8 @@ import {
   MAX_WINDOW_BYTES,
 } from '../limits.ts';
 import { findListenHosts } from '../listen-hosts.ts';
+import { hostInternals } from './host-internals.ts';
+import { openPeerStore } from './peer-store.ts';
 import { quietNoise } from './quiet-noise.ts';
 import type { SocketGuard } from './socket-guard.ts';
 
@@ -127,7 +129,9 @@ export async function createHost(
     // Disabled: it would open a new stream every ten seconds and close connections of peers that
     // are merely busy.
     connectionMonitor: { enabled: false },
+    services: { internals: hostInternals },
   });
+  await openPeerStore(libp2p);
   await serve(libp2p);
   try {
     await libp2p.start();
@@ -135,12 +139,7 @@ export async function createHost(
     throw listen === null ? error : listenError(error, listen);
   }
   if (listen === null) return { libp2p, address: '' };
-  const { host, port } = parseAddress(listen);
-  const bound = libp2p
-    .getMultiaddrs()[0]
-    ?.getComponents()
-    .find((component) => component.name === 'tcp')?.value;
-  return { libp2p, address: formatAddress(host, bound === undefined ? port : Number(bound)) };
+  return { libp2p, address: formatAddress(parseAddress(listen).host, libp2p.services.internals.boundPort()) };
 }
 
 async function listenAddresses(listen: string, waiting: Parameters<typeof findListenHosts>[1]): Promise<string[]> {

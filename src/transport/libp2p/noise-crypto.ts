@@ -4,15 +4,15 @@
  * the 22 µs of a message of 3 KB (Node 24.21). With key objects OpenSSL is faster from a few
  * hundred bytes on.
  */
-import { createSecretKey, type KeyObject } from 'node:crypto';
+import { createSecretKey, getCiphers, type KeyObject } from 'node:crypto';
 import type { ICryptoInterface } from '@libp2p/noise';
 import { asCrypto, defaultCrypto, nodeCrypto } from '@libp2p/noise/crypto';
 
 /**
  * Minimum size for OpenSSL. libp2p's WebAssembly takes 4 µs for 300 bytes and 10 µs for 1,000;
- * OpenSSL takes 6.5 µs for both.
+ * OpenSSL takes 6.5 µs for both. Bun lacks the cipher, so WebAssembly takes all sizes there.
  */
-const OPENSSL_FROM_BYTES = 500;
+const OPENSSL_FROM_BYTES = getCiphers().includes('chacha20-poly1305') ? 500 : Infinity;
 
 const keys = new WeakMap<Uint8Array, KeyObject>();
 
