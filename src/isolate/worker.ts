@@ -45,7 +45,7 @@ async function run(port: MessagePort, { options, log }: WorkerData): Promise<voi
     });
   } catch (error) {
     post({ type: 'refused', error: plainError(error) });
-    port.close();
+    port.unref();
     return;
   }
   session = serve(port, node);
@@ -100,8 +100,8 @@ function serve(port: MessagePort, node: KvorumNode): Session {
             await closing;
           } finally {
             clearInterval(watcher);
-            // Closes the port after the answer was sent. Then nothing keeps this thread alive.
-            setImmediate(() => port.close());
+            // Lets this thread end after the answer was sent. On Deno the port has no `close`.
+            setImmediate(() => port.unref());
           }
           return null;
         },

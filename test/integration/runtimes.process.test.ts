@@ -1,0 +1,70 @@
+/**
+ * Runs the client, the kit and an embedded node on Bun and Deno. Their peer is a node on Node.js.
+ * Each program checks its results, and must end by itself after `close`.
+ */
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
+
+import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { report } from './report.ts';
+import { BUN, DENO, type Runtime } from './runtimes/runtimes.ts';
+
+/** Time after which a program is killed. Below the timeout of a test, so no process is left. */
+const TIMEOUT_MS = 50_000;
+const secret = randomBytes(32).toString('hex');
+const folder = mkdtempSync(join(tmpdir(), 'kvorum-runtimes-'));
+
+afterAll(() => rmSync(folder, { recursive: true, force: true }));
+
+async function startPeer(): Promise<EmbeddedNode> {
+  const dataDir = mkdtempSync(join(folder, 'peer-'));
+  const node = await startNode({ dataDir, listen: '127.0.0.1:0', http: { port: 0 }, secret });
+  onTestFinished(() => node.close());
+  return node;
+}
+
+/** Returns the output of a program. Rejects if the program fails or does not end. */
+function run(runtime: Runtime, program: string, ...args: string[]): Promise<{ stdout: string; stderr: string }> {
+  const file = join(import.meta.dirname, 'runtimes', program);
+  return promisify(execFile)(runtime.command!, [...runtime.flags, file, ...args], {
+    cwd: mkdtempSync(join(folder, 'program-')),
+    env: { PATH: process.env['PATH'], NO_COLOR: '1', ...runtime.environment(folder) },
+    timeout: TIMEOUT_MS,
+    killSignal: 'SIGKILL',
+  });
+}
+
+const CLOSED = { stdout: 'closed\n', stderr: '' };
+
+for (const runtime of [BUN, DENO]) {
+  if (runtime.command === null) report(`skipped: ${runtime.name} is not in the PATH, and .ci/run has not installed it`);
+
+  describe.skipIf(runtime.command === null)(`on ${runtime.name}`, () => {
+    test('a client over HTTP writes, watches and locks, and the process ends after close', async () => {
+      const peer = await startPeer();
+      expect(await run(runtime, 'client-program.ts', peer.url!)).toEqual(CLOSED);
+      expect((await peer.client().get('stock'))?.value).toBe('2');
+    });
+
+    test('a client over kvorum:// writes, watches and locks, and the process ends after close', async () => {
+      const peer = await startPeer();
+      expect(await run(runtime, 'client-program.ts', `kvorum://${peer.address}`, secret)).toEqual(CLOSED);
+      expect((await peer.client().get('stock'))?.value).toBe('2');
+    });
+
+    test('a service completes a transaction, an event and a run, and the process ends after close', async () => {
+      expect(await run(runtime, 'kit-program.ts')).toEqual(CLOSED);
+    });
+
+    test('a node joins, serves HTTP and restarts in a worker thread, and the process ends after close', async () => {
+      const peer = await startPeer();
+      expect(await run(runtime, 'node-program.ts', peer.address, secret)).toEqual(CLOSED);
+      expect((await peer.client().get('from-guest'))?.value).toHaveLength(180_000);
+    });
+  });
+}
