@@ -1,9 +1,11 @@
 /**
- * Table of the calls that a node offers in groups, such as `node.locks.acquire()`. The layers that
- * only pass calls on are built from it: calls that wait until the node has joined
- * (api/pending-api.ts), and both ends of the protocol for remote callers (remote/). The compiler
- * checks each row against the signature of its call.
+ * The call table: one row for each call that a node offers in a group, such as
+ * `node.locks.acquire()`. The layers that only pass calls on are built from it: calls that wait
+ * until the node has joined (node/api/pending-api.ts), both ends of the binary protocol
+ * (node/remote/), and the transports of the client (regular-calls.ts). The compiler checks each row
+ * against the signature of its call.
  */
+import type { Written } from './calls.ts';
 import type { Barriers, Counters, Elections, HolderOf, Leases, Locks } from './coordination.ts';
 import type { NodeDht } from './dht.ts';
 import type { Key, KvorumNode, NewMember, Value } from './kvorum-node.ts';
@@ -87,10 +89,39 @@ type KindsOf<P extends readonly unknown[]> = { readonly [I in keyof P]: KindOf<P
 /** Kinds that fit the arguments of a call. */
 type Takes<F> = F extends (...args: infer P) => unknown ? KindsOf<WithoutLast<Required<P>>> : readonly ArgumentKind[];
 
+/** Fields of a JSON answer, with their types. A nested shape stands for an object or null. */
+export interface AnswerShape {
+  readonly [field: string]: keyof JsonTypes | 'json' | AnswerShape;
+}
+
+interface JsonTypes {
+  readonly text: string;
+  readonly number: number;
+  readonly flag: boolean;
+  readonly list: readonly unknown[];
+  readonly textOrNull: string | null;
+  readonly numberOrNull: number | null;
+}
+
+type JsonTypeOf<T> = unknown extends T
+  ? 'json'
+  : [T] extends [JsonTypes[keyof JsonTypes]]
+    ? { [K in keyof JsonTypes]: [T] extends [JsonTypes[K]] ? K : never }[keyof JsonTypes]
+    : ShapeOf<NonNullable<T>>;
+
+type ShapeOf<A> = { readonly [K in keyof A]: JsonTypeOf<A[K]> };
+
+/** Shape that fits the answer of a call. */
+type Returns<F> = F extends (...args: never[]) => Promise<infer A> ? ShapeOf<Omit<A, keyof Written>> : AnswerShape;
+
 export interface CallSpec<F = unknown> {
   /** Number of the method in the protocol for remote callers. A number is never used again. */
   readonly number: number;
   readonly takes: Takes<F>;
+  /**
+   * The binary protocol drops unknown options. So an option that an older node must not ignore
+   * needs a call of its own: with a token as an option of `locks.break`, all holders would lose.
+   */
   readonly options: OptionsKind;
   /**
    * `waits`: the call can take long, so an abort is passed on. `streams`: it returns an iterator.
@@ -101,40 +132,159 @@ export interface CallSpec<F = unknown> {
   readonly answer?: 'shardMap' | 'dhtRecord' | 'dhtRecords';
   /** An option that is required, and travels as an argument. */
   readonly lifted?: 'name';
+  /** Method and path of a regular call. Absent: no route, or a request built by hand. */
+  readonly http?: `${'GET' | 'POST' | 'DELETE'} /v1/${string}`;
+  /** Fields of the JSON answer of a regular call. */
+  readonly returns?: Returns<F>;
 }
+
+const LEASE = { id: 'text', ttlMs: 'number' } as const;
+const GRANT = { name: 'text', token: 'number', lease: 'text', ttlMs: 'number' } as const;
+const COUNTER = { name: 'text', value: 'number' } as const;
 
 export const GROUP_CALLS = {
   leases: {
-    grant: { number: 32, takes: [], options: 'grant' },
-    renew: { number: 33, takes: ['lease'], options: 'call' },
-    revoke: { number: 34, takes: ['lease'], options: 'mutation' },
+    grant: {
+      number: 32,
+      takes: [],
+      options: 'grant',
+      http: 'POST /v1/leases',
+      returns: LEASE,
+    },
+    renew: {
+      number: 33,
+      takes: ['lease'],
+      options: 'call',
+      http: 'POST /v1/leases/{id}/renew',
+      returns: LEASE,
+    },
+    revoke: {
+      number: 34,
+      takes: ['lease'],
+      options: 'mutation',
+      http: 'DELETE /v1/leases/{id}',
+      returns: { deleted: 'number' },
+    },
     get: { number: 35, takes: ['lease'], options: 'state' },
     list: { number: 36, takes: [], options: 'after' },
   },
   locks: {
-    acquire: { number: 48, takes: ['name'], options: 'lock', kind: 'waits' },
-    renew: { number: 49, takes: ['name', 'holder'], options: 'call' },
-    release: { number: 50, takes: ['name', 'holder'], options: 'mutation' },
-    get: { number: 51, takes: ['name'], options: 'state' },
+    acquire: {
+      number: 48,
+      takes: ['name'],
+      options: 'lock',
+      kind: 'waits',
+      http: 'POST /v1/locks/{name}/acquire',
+      returns: GRANT,
+    },
+    renew: {
+      number: 49,
+      takes: ['name', 'holder'],
+      options: 'call',
+      http: 'POST /v1/locks/{name}/renew',
+      returns: { ttlMs: 'number' },
+    },
+    release: {
+      number: 50,
+      takes: ['name', 'holder'],
+      options: 'mutation',
+      http: 'POST /v1/locks/{name}/release',
+      returns: { released: 'flag' },
+    },
+    get: {
+      number: 51,
+      takes: ['name'],
+      options: 'state',
+      http: 'GET /v1/locks/{name}',
+      returns: { name: 'text', kind: 'text', limit: 'number', holders: 'list', queue: 'list' },
+    },
     list: { number: 52, takes: [], options: 'after' },
-    break: { number: 53, takes: ['name'], options: 'mutation' },
-    breakHolder: { number: 54, takes: ['name', 'holderToken'], options: 'mutation' },
+    break: {
+      number: 53,
+      takes: ['name'],
+      options: 'mutation',
+      http: 'DELETE /v1/locks/{name}',
+      returns: { broken: 'number' },
+    },
+    breakHolder: {
+      number: 54,
+      takes: ['name', 'holderToken'],
+      options: 'mutation',
+      http: 'DELETE /v1/locks/{name}',
+      returns: { broken: 'number' },
+    },
   },
   elections: {
-    campaign: { number: 64, takes: ['name'], options: 'campaign', kind: 'waits' },
-    proclaim: { number: 65, takes: ['name', 'proclamation'], options: 'mutation' },
-    resign: { number: 66, takes: ['name', 'holderToken'], options: 'mutation' },
-    get: { number: 67, takes: ['name'], options: 'state' },
+    campaign: {
+      number: 64,
+      takes: ['name'],
+      options: 'campaign',
+      kind: 'waits',
+      http: 'POST /v1/elections/{name}/campaign',
+      returns: GRANT,
+    },
+    proclaim: {
+      number: 65,
+      takes: ['name', 'proclamation'],
+      options: 'mutation',
+      http: 'POST /v1/elections/{name}/proclaim',
+      returns: {},
+    },
+    resign: {
+      number: 66,
+      takes: ['name', 'holderToken'],
+      options: 'mutation',
+      http: 'POST /v1/elections/{name}/resign',
+      returns: { resigned: 'flag' },
+    },
+    get: {
+      number: 67,
+      takes: ['name'],
+      options: 'state',
+      http: 'GET /v1/elections/{name}',
+      returns: { name: 'text', leader: { lease: 'text', owner: 'json' }, value: 'textOrNull', token: 'numberOrNull' },
+    },
     observe: { number: 68, takes: ['name'], options: 'call', kind: 'streams' },
   },
   barriers: {
-    enter: { number: 80, takes: ['name'], options: 'enter', kind: 'waits' },
-    get: { number: 81, takes: ['name'], options: 'call' },
+    enter: {
+      number: 80,
+      takes: ['name'],
+      options: 'enter',
+      kind: 'waits',
+      http: 'POST /v1/barriers/{name}/enter',
+      returns: GRANT,
+    },
+    get: {
+      number: 81,
+      takes: ['name'],
+      options: 'call',
+      http: 'GET /v1/barriers/{name}',
+      returns: { name: 'text', parties: 'number', entered: 'number' },
+    },
   },
   counters: {
-    add: { number: 96, takes: ['name', 'delta'], options: 'mutation' },
-    get: { number: 97, takes: ['name'], options: 'state' },
-    delete: { number: 98, takes: ['name'], options: 'mutation' },
+    add: {
+      number: 96,
+      takes: ['name', 'delta'],
+      options: 'mutation',
+      http: 'POST /v1/counters/{name}/add',
+      returns: COUNTER,
+    },
+    get: {
+      number: 97,
+      takes: ['name'],
+      options: 'state',
+      http: 'GET /v1/counters/{name}',
+      returns: COUNTER,
+    },
+    delete: {
+      number: 98,
+      takes: ['name'],
+      options: 'mutation',
+      http: 'DELETE /v1/counters/{name}',
+      returns: { deleted: 'flag' },
+    },
   },
   members: {
     add: { number: 112, takes: ['newMember'], options: 'call', kind: 'waits' },

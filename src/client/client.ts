@@ -342,7 +342,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * ERR_LEASE_NOT_FOUND.
    */
   async revoke(id: string, options: CallOptions = {}): Promise<void> {
-    await this.#write(options, (transport, attempt) => transport.leaseRevoke(id, attempt));
+    await this.#write(options, (transport, attempt) => transport.call('leases', 'revoke', [id], attempt));
   }
 
   /**

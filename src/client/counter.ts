@@ -17,9 +17,8 @@ export class Counter {
    * ERR_INVALID_ARGUMENT if the new value would not be a safe integer.
    */
   async add(delta = 1, options: CallOptions = {}): Promise<number> {
-    const { name } = this;
     const { value } = await this.#context.run('write', options, (transport, attempt) =>
-      transport.counterAdd({ name, delta }, attempt),
+      transport.call('counters', 'add', [this.name, delta], attempt),
     );
     return value;
   }
@@ -27,7 +26,7 @@ export class Counter {
   /** Reads the value; 0 for a counter that does not exist. */
   async get(options: Omit<CallOptions, 'once'> = {}): Promise<number> {
     const { value } = await this.#context.run('read', options, (transport, attempt) =>
-      transport.counterGet(this.name, attempt),
+      transport.call('counters', 'get', [this.name], attempt),
     );
     return value;
   }
@@ -35,7 +34,7 @@ export class Counter {
   /** Deletes the counter, so that its value is 0 again. Resolves with false if it did not exist. */
   async delete(options: CallOptions = {}): Promise<boolean> {
     const { deleted } = await this.#context.run('write', options, (transport, attempt) =>
-      transport.counterDelete(this.name, attempt),
+      transport.call('counters', 'delete', [this.name], attempt),
     );
     return deleted;
   }

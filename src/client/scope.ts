@@ -3,13 +3,13 @@
  * and shard spaces) that begins with a prefix. A scoped transport adds the prefix to every request
  * and removes it from every answer. So no other part of the client has to know the scope.
  */
+import { regularSpec } from '../api/regular-calls.ts';
 import { KvorumError } from '../errors.ts';
 import type {
   Attempt,
   ByteKey,
   ClientTransport,
   TxnCompare,
-  ElectionInfo,
   Key,
   KeySpan,
   LeaseInfo,
@@ -326,26 +326,25 @@ type CallsWith<F> = {
  * rejection.
  */
 function scopedTransport(to: ClientTransport, scope: Scope): ClientTransport {
-  const named = <R extends { readonly name: string }>(request: R): R => ({
-    ...request,
-    name: scope.name(request.name),
-  });
   const inSpace = <R extends { readonly space: string }>(request: R): R => ({
     ...request,
     space: scope.name(request.space),
   });
-  const renamed =
-    (rename: (request: never) => never) =>
-    <M extends CallsWith<{ readonly name: string } | { readonly space: string }>>(method: M): ClientTransport[M] =>
-      (async (request: never, attempt: Attempt) =>
-        (to[method] as Call<never, unknown>)(rename(request), attempt)) as never;
-  const byName = renamed(named);
-  const bySpace = renamed(inSpace);
-  const election = (info: ElectionInfo): ElectionInfo => scope.named(info);
+  const bySpace = <M extends CallsWith<{ readonly space: string }>>(method: M): ClientTransport[M] =>
+    (async (request: never, attempt: Attempt) =>
+      (to[method] as Call<never, unknown>)(inSpace(request), attempt)) as never;
   return {
     endpoint: to.endpoint,
     get servedBy() {
       return to.servedBy;
+    },
+    call: async (group, method, args, attempt) => {
+      const { takes, returns } = regularSpec(group, method);
+      const scoped = [...args].map((argument, at) =>
+        takes[at] === 'name' ? scope.name(argument as string) : argument,
+      );
+      const answer = await to.call(group, method, scoped as never, attempt);
+      return 'name' in returns ? scope.named(answer as typeof answer & { readonly name: string }) : answer;
     },
     put: async (request, attempt) => scope.conditional(to.put({ ...request, key: scope.key(request.key) }, attempt)),
     get: async (request, attempt) => {
@@ -386,33 +385,16 @@ function scopedTransport(to: ClientTransport, scope: Scope): ClientTransport {
     upgrade: to.upgrade.bind(to),
     close: () => to.close(),
 
-    leaseGrant: to.leaseGrant.bind(to),
-    leaseRenew: to.leaseRenew.bind(to),
-    leaseRevoke: to.leaseRevoke.bind(to),
     leaseGet: async (id, attempt) => scope.lease(await to.leaseGet(id, attempt)),
     leaseList: async (after, attempt) => (await to.leaseList(after, attempt)).map((lease) => scope.lease(lease)),
 
-    lockAcquire: async (request, attempt) => scope.named(await to.lockAcquire(named(request), attempt)),
-    lockRenew: byName('lockRenew'),
-    lockRelease: byName('lockRelease'),
-    lockGet: async (name, attempt) => scope.named(await to.lockGet(scope.name(name), attempt)),
     lockList: async ({ prefix, after }, attempt) => {
       const request = { prefix: scope.prefix + prefix, after: after === null ? null : scope.prefix + after };
       return (await to.lockList(request, attempt)).map((lock) => scope.named(lock));
     },
-    lockBreak: byName('lockBreak'),
 
-    electionCampaign: async (request, attempt) => scope.named(await to.electionCampaign(named(request), attempt)),
-    electionProclaim: byName('electionProclaim'),
-    electionResign: byName('electionResign'),
-    electionGet: async (name, attempt) => election(await to.electionGet(scope.name(name), attempt)),
-    electionObserve: async (request, attempt) => mapped(to.electionObserve(named(request), attempt), election),
-
-    barrierEnter: async (request, attempt) => scope.named(await to.barrierEnter(named(request), attempt)),
-    barrierGet: async (name, attempt) => scope.named(await to.barrierGet(scope.name(name), attempt)),
-    counterAdd: byName('counterAdd'),
-    counterGet: async (name, attempt) => to.counterGet(scope.name(name), attempt),
-    counterDelete: async (name, attempt) => to.counterDelete(scope.name(name), attempt),
+    electionObserve: async ({ name, idleMs }, attempt) =>
+      mapped(to.electionObserve({ name: scope.name(name), idleMs }, attempt), (info) => scope.named(info)),
 
     shardsCreate: bySpace('shardsCreate'),
     shardsConfigure: bySpace('shardsConfigure'),

@@ -1,4 +1,5 @@
 /** Transport whose answers the test defines, and which records all requests. */
+import { transportRequestOf, type RequestName } from '../../src/testing/processes/transport-request.ts';
 import type { Attempt, ClientTransport, Once, Stream } from '../../src/client/transport/api.ts';
 import { createClient } from '../../src/client/client.ts';
 import type { Client } from '../../src/client/client.ts';
@@ -14,7 +15,7 @@ import { FakeTime } from './fake-time.ts';
 // Virtual time does not wait for a file.
 provideRegistrations(registrations);
 
-export type Method = Exclude<keyof ClientTransport, 'endpoint' | 'servedBy' | 'close'>;
+export type Method = RequestName;
 
 export interface Asked {
   readonly method: Method;
@@ -82,9 +83,10 @@ export class FakeTransport {
     }
     return async (...args: unknown[]) => {
       const attempt = args.at(-1) as Attempt;
+      const { method, request } = transportRequestOf(name, args);
       const asked: Asked = {
-        method: name,
-        request: args.length > 1 ? args[0] : undefined,
+        method,
+        request,
         once: attempt.once,
         timeoutMs: attempt.timeoutMs,
         at: this.#time.now(),
@@ -92,8 +94,8 @@ export class FakeTransport {
         attempt,
       };
       this.asked.push(asked);
-      const answer = this.#answers.get(name)?.shift() ?? this.#always.get(name);
-      if (answer === undefined) throw new Error(`the test has no answer to ${name}`);
+      const answer = this.#answers.get(method)?.shift() ?? this.#always.get(method);
+      if (answer === undefined) throw new Error(`the test has no answer to ${method}`);
       return answer(asked);
     };
   }

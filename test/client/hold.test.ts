@@ -42,9 +42,8 @@ describe('a lock', () => {
     expect(made.node.of('lockAcquire').map(({ request }) => request)).toEqual([
       {
         name: 'orders/42',
-        lease: { ttlMs: 20_000 },
+        ttlMs: 20_000,
         waitMs: 5000,
-        keepPlace: false,
         owner: { pid: 7 },
         mode: 'write',
         permits: undefined,
@@ -183,7 +182,7 @@ describe('a lock', () => {
     const reason = new Error('enough');
     stop.abort(reason);
     expect(await failure(made.time.until(waiting))).toBe(reason);
-    expect(made.node.of('leaseRevoke').map(({ request }) => request)).toContain('600');
+    expect(made.node.of('leaseRevoke').map(({ request }) => request)).toContainEqual({ lease: '600' });
   });
 
   test('is not requested again at once after an immediate answer that it is held', async () => {
@@ -429,7 +428,7 @@ describe('a lease', () => {
     await made.time.pass(60_000);
     lease.guard();
     await made.time.until(lease.close());
-    expect(made.node.of('leaseRevoke').map(({ request }) => request)).toEqual(['600']);
+    expect(made.node.of('leaseRevoke').map(({ request }) => request)).toEqual([{ lease: '600' }]);
     expect(made.time.pending).toBe(0);
   });
 

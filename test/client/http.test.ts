@@ -212,15 +212,10 @@ describe('requests', () => {
     [
       'acquire with a lease made for it',
       (node) =>
-        node.lockAcquire(
-          {
-            name: 'orders/42',
-            lease: { ttlMs: 15_000 },
-            waitMs: 5000,
-            keepPlace: false,
-            mode: 'read',
-            owner: { pid: 1 },
-          },
+        node.call(
+          'locks',
+          'acquire',
+          ['orders/42', { ttlMs: 15_000, waitMs: 5000, owner: { pid: 1 }, mode: 'read' }],
           attempt(),
         ),
       { name: 'orders/42', token: 4, lease: '7', ttlMs: 15_000 },
@@ -232,42 +227,37 @@ describe('requests', () => {
     ],
     [
       'acquire with a lease that there is',
-      (node) =>
-        node.lockAcquire({ name: 'l', lease: '7', waitMs: 0, keepPlace: false, permits: 3, delayMs: 100 }, attempt()),
+      (node) => node.call('locks', 'acquire', ['l', { lease: '7', permits: 3, delayMs: 100 }], attempt()),
       { name: 'l', token: 4, lease: '7', ttlMs: 15_000 },
       { body: '{"lease":"7","permits":3,"delay":100}' },
     ],
     [
       'release',
-      (node) => node.lockRelease({ name: 'l', token: 4 }, attempt()),
+      (node) => node.call('locks', 'release', ['l', { token: 4 }], attempt()),
       { released: true },
       { method: 'POST', url: 'http://n1:7101/v1/locks/l/release?timeout=3000', body: '{"token":4}' },
     ],
     [
       'grant',
-      (node) => node.leaseGrant({ ttlMs: 15_000 }, attempt()),
+      (node) => node.call('leases', 'grant', [{ ttlMs: 15_000 }], attempt()),
       { id: '7', ttlMs: 15_000 },
       { method: 'POST', url: 'http://n1:7101/v1/leases?timeout=3000', body: '{"ttl":15000}' },
     ],
     [
       'renew',
-      (node) => node.leaseRenew('7', attempt()),
+      (node) => node.call('leases', 'renew', ['7'], attempt()),
       { id: '7', ttlMs: 15_000 },
       { method: 'POST', url: 'http://n1:7101/v1/leases/7/renew?timeout=3000', body: '{}' },
     ],
     [
       'revoke',
-      (node) => node.leaseRevoke('7', attempt()),
+      (node) => node.call('leases', 'revoke', ['7'], attempt()),
       { revision: 9, deleted: 0 },
       { method: 'DELETE', url: 'http://n1:7101/v1/leases/7?timeout=3000' },
     ],
     [
       'campaign',
-      (node) =>
-        node.electionCampaign(
-          { name: 'e', lease: { ttlMs: 1000 }, waitMs: 60_000, keepPlace: false, value: 'me' },
-          attempt(),
-        ),
+      (node) => node.call('elections', 'campaign', ['e', { ttlMs: 1000, waitMs: 60_000, value: 'me' }], attempt()),
       { name: 'e', token: 4, lease: '7', ttlMs: 1000 },
       {
         url: 'http://n1:7101/v1/elections/e/campaign?timeout=3000',
@@ -276,7 +266,8 @@ describe('requests', () => {
     ],
     [
       'enter',
-      (node) => node.barrierEnter({ name: 'b', lease: '7', waitMs: 10, keepPlace: true, parties: 3 }, attempt()),
+      (node) =>
+        node.call('barriers', 'enter', ['b', { lease: '7', waitMs: 10, keepPlace: true, parties: 3 }], attempt()),
       { name: 'b', token: 4, lease: '7', ttlMs: 1000 },
       {
         url: 'http://n1:7101/v1/barriers/b/enter?timeout=3000',
@@ -285,7 +276,7 @@ describe('requests', () => {
     ],
     [
       'add',
-      (node) => node.counterAdd({ name: 'c', delta: -2 }, attempt()),
+      (node) => node.call('counters', 'add', ['c', -2], attempt()),
       { name: 'c', value: 3 },
       { url: 'http://n1:7101/v1/counters/c/add?timeout=3000', body: '{"delta":-2}' },
     ],
@@ -324,7 +315,9 @@ describe('requests', () => {
     expect(await failure(node.get({ key: '' }, attempt()))).toMatchObject({ code: 'ERR_BAD_KEY' });
     expect(await failure(node.get({ key: '\ud800' }, attempt()))).toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
     for (const name of ['', '.', '..']) {
-      expect(await failure(node.lockGet(name, attempt()))).toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
+      expect(await failure(node.call('locks', 'get', [name], attempt()))).toMatchObject({
+        code: 'ERR_INVALID_ARGUMENT',
+      });
     }
     expect(sent).toHaveLength(0);
   });
@@ -387,10 +380,15 @@ describe('answers', () => {
       { id: '7', ttlMs: 1000, remainingMs: 900, owner: null, keys: ['\xc3\xa4', '\xff'], locks: ['l'] },
     ]);
     expect(await node.lockList({ prefix: 'l', after: null }, attempt())).toEqual([lock]);
-    expect(await node.electionGet('e', attempt())).toEqual({
+    expect(await node.call('elections', 'get', ['e'], attempt())).toEqual({
       ...{ name: 'e', leader: { lease: '7', owner: { pid: 1 } }, value: 'me', token: 4 },
     });
-    expect(await node.electionGet('e', attempt())).toEqual({ name: 'e', leader: null, value: null, token: null });
+    expect(await node.call('elections', 'get', ['e'], attempt())).toEqual({
+      name: 'e',
+      leader: null,
+      value: null,
+      token: null,
+    });
     expect(sent.map(({ url }) => new URL(url).search)).toEqual([
       '?after=6&timeout=3000',
       '?prefix=l&timeout=3000',

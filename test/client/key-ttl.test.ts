@@ -42,7 +42,12 @@ test('puts for the longest TTL share a lease, which each of them renews first', 
   const [lease, ...others] = leasesOf(made.node.of('put'));
   expect(new Set(others)).toEqual(new Set([lease]));
   expect(granted(made)).toEqual([86_400_000]);
-  expect(made.node.of('leaseRenew').map(({ request }) => request)).toEqual([lease, lease, lease, lease]);
+  expect(made.node.of('leaseRenew').map(({ request }) => request)).toEqual([
+    { lease },
+    { lease },
+    { lease },
+    { lease },
+  ]);
 });
 
 test('the lease is neither renewed nor revoked, also when the client is closed', async () => {
@@ -52,7 +57,7 @@ test('the lease is neither renewed nor revoked, also when the client is closed',
   await made.time.pass(60_000);
   await made.time.until(made.client.close());
   const touched = [...made.node.of('leaseRenew'), ...made.node.of('leaseRevoke')].map(({ request }) => request);
-  expect(touched).not.toContain(lease);
+  expect(touched).not.toContainEqual({ lease });
 });
 
 test('a later put without `ttl` has no lease', async () => {

@@ -287,7 +287,7 @@ describe('signals and closing', () => {
     expect(await failure(read)).toMatchObject({ code: 'ERR_CLOSED' });
     await time.until(closed);
     expect(await failure(client.get('d'))).toMatchObject({ code: 'ERR_CLOSED', outcome: 'none' });
-    expect(node.of('leaseRevoke').map(({ request }) => request)).toEqual(['900']);
+    expect(node.of('leaseRevoke').map(({ request }) => request)).toEqual([{ lease: '900' }]);
     expect(node.closed).toBe(true);
     expect(time.pending).toBe(0);
     await client.close();

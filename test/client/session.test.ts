@@ -244,7 +244,7 @@ describe('kept alive', () => {
     const { node, time, client } = await opened();
     await time.pass(60_000);
     expect(node.of('leaseRenew')).toHaveLength(3);
-    expect(node.of('leaseRenew')[0]).toMatchObject({ request: '900', at: 21_000 });
+    expect(node.of('leaseRenew')[0]).toMatchObject({ request: { lease: '900' }, at: 21_000 });
     await time.until(client.put('b', '1'));
     expect(sessionsOf(node)).toBe(1);
   });

@@ -1,4 +1,4 @@
-/** `kvorum/client` loads only its own files and those of the lowest layer, and stays small. */
+/** `kvorum/client` loads few files beside its own, and stays small. */
 import { readFileSync } from 'node:fs';
 import { stripTypeScriptTypes } from 'node:module';
 import { dirname, join, relative } from 'node:path';
@@ -62,11 +62,18 @@ function graph(): Map<string, string> {
   return files;
 }
 
-test('outside of src/client only errors.ts and the parsers of hosts and typed text are loaded', () => {
+test('outside of src/client only the call table, errors and two parsers are loaded', () => {
   const outside = [...graph().keys()]
     .map((file) => relative(ROOT, file))
     .filter((file) => !file.startsWith('src/client/'));
-  expect(outside.toSorted()).toEqual(['src/errors.ts', 'src/hosts.ts', 'src/outside-text.ts']);
+  // Not src/api/fields.ts, which has the texts of the OpenAPI document.
+  expect(outside.toSorted()).toEqual([
+    'src/api/group-calls.ts',
+    'src/api/regular-calls.ts',
+    'src/errors.ts',
+    'src/hosts.ts',
+    'src/outside-text.ts',
+  ]);
 });
 
 /** Globals that are used if they exist. The file also works without them. */

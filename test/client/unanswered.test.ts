@@ -114,7 +114,7 @@ test('a lease that is made after its caller gave up is revoked', async () => {
   late.abort();
   await failure(asked);
   await made.time.pass(100);
-  expect(requests(made.node.of('leaseRevoke'))).toEqual(['901']);
+  expect(requests(made.node.of('leaseRevoke'))).toEqual([{ lease: '901' }]);
 });
 
 describe('the cluster is away', () => {
@@ -175,7 +175,7 @@ describe('a long wait outlasts an outage', () => {
     const made = granting();
     let lease = 600;
     made.node.always('leaseGrant', ({ request }) => ({ id: String(lease++), ...(request as { ttlMs: number }) }));
-    made.node.always('leaseRenew', ({ request }) => ({ id: request as string, ttlMs: 15_000 }));
+    made.node.always('leaseRenew', ({ request }) => ({ id: (request as { lease: string }).lease, ttlMs: 15_000 }));
     return made;
   }
 
@@ -208,7 +208,7 @@ describe('a long wait outlasts an outage', () => {
     lock.guard();
     const [first, second] = made.node.of('lockAcquire').map(({ request }) => (request as { lease: string }).lease);
     expect(second).not.toBe(first);
-    expect(requests(made.node.of('leaseRevoke'))).toContain(first);
+    expect(requests(made.node.of('leaseRevoke'))).toContainEqual({ lease: first });
   });
 
   test('the end of a lease of the caller is reported', async () => {

@@ -27,7 +27,7 @@ test('withLock holds the lock while the function runs, and returns its result', 
     }),
   );
   expect(result).toBe(42);
-  expect(made.node.of('lockAcquire')[0]!.request).toMatchObject({ lease: { ttlMs: 20_000 }, waitMs: 5000 });
+  expect(made.node.of('lockAcquire')[0]!.request).toMatchObject({ ttlMs: 20_000, waitMs: 5000 });
   expect(made.node.of('lockRelease')).toHaveLength(1);
   expect(await made.time.until(made.client.withLock('orders', () => 'no options'))).toBe('no options');
 });

@@ -72,6 +72,40 @@ test.each([
   expect(all.filter(({ ends }) => ends !== 1)).toEqual([]);
 });
 
+test('kvorum: the spans of regular calls keep their released names', async () => {
+  const tracer = new MemoryTracer();
+  const client = connect(`kvorum://${follower.address}`, { secret: SECRET, tracer });
+  try {
+    const lease = await client.lease();
+    const lock = await client.lock('traced', { lease });
+    await client.locks.get('traced');
+    await client.locks.break('traced', { token: lock.token + 1 });
+    await client.locks.break('unused');
+    await lock.release();
+    const term = await client.election('elected').campaign({ lease });
+    await term.proclaim('value');
+    await client.election('elected').leader();
+    await term.resign();
+    await client.barrier('passed', 1).enter({ lease });
+    await client.barrier('passed', 1).look();
+    await client.counter('traced').add();
+    await client.counter('traced').get();
+    await client.counter('traced').delete();
+    await client.shards('traced').create();
+  } finally {
+    await client.close();
+  }
+  // Renewals and the check of the cluster depend on the time.
+  const names = new Set(tracer.spans.map(({ name }) => name).filter((name) => !/Renew$|cluster$/u.test(name)));
+  expect([...names]).toEqual(
+    [
+      ...['leaseGrant', 'lockAcquire', 'lockGet', 'lockBreak', 'lockRelease'],
+      ...['electionCampaign', 'electionProclaim', 'electionGet', 'electionResign', 'barrierEnter', 'barrierGet'],
+      ...['counterAdd', 'counterGet', 'counterDelete', 'shardsCreate', 'leaseRevoke'],
+    ].map((name) => `kvorum ${name}`),
+  );
+});
+
 test('a request without a trace gets no span', async () => {
   const before = tracers.follower.spans.length;
   const client = connect(follower.url!);

@@ -6,6 +6,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import * as z from 'zod';
 
+import { transportRequestOf } from '../../src/testing/processes/transport-request.ts';
 import { createClient } from '../../src/client/client.ts';
 import { text } from '../../src/client/codec.ts';
 import type { Client } from '../../src/client/index.ts';
@@ -35,7 +36,8 @@ function counted<T extends object>(target: T): T {
       const member: unknown = Reflect.get(target, name, target);
       if (typeof member !== 'function') return member;
       return (...args: unknown[]): unknown => {
-        counts[String(name)] = (counts[String(name)] ?? 0) + 1;
+        const { method } = transportRequestOf(String(name), args);
+        counts[method] = (counts[method] ?? 0) + 1;
         return Reflect.apply(member, target, args);
       };
     },

@@ -316,7 +316,7 @@ export class Caller {
             },
             (transport, attempt) => {
               sentAt = this.environment.now();
-              return transport.leaseGrant({ ttlMs, owner }, attempt);
+              return transport.call('leases', 'grant', [{ ttlMs, owner }], attempt);
             },
           );
           this.#sessionFailure = null;
@@ -333,7 +333,7 @@ export class Caller {
           { internal: true, timeoutMs: Math.max(1, deadline - this.environment.now()) },
           (transport, attempt) => {
             sentAt = this.environment.now();
-            return transport.leaseRenew(id, attempt);
+            return transport.call('leases', 'renew', [id], attempt);
           },
         );
         return { ttlMs, sentAt };
@@ -341,7 +341,7 @@ export class Caller {
       revoke: async (id) => {
         try {
           await this.run('idempotent', { internal: true, timeoutMs: REVOKE_TIMEOUT_MS }, (transport, attempt) =>
-            transport.leaseRevoke(id, attempt),
+            transport.call('leases', 'revoke', [id], attempt),
           );
         } catch {
           // The lease expires instead.

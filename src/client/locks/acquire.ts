@@ -125,13 +125,12 @@ interface FreshGrant {
  */
 export function acquire<H extends HoldHandle>(
   context: ClientContext,
-  name: string,
   options: AcquireOptions,
   calls: HoldCalls,
   Handle: new (...parts: ConstructorParameters<typeof HoldHandle>) => H,
 ): Promise<H> {
   return context.runWithCleanup(async (addCleanup) => {
-    const { grant, life, ownLease } = await acquireFresh(context, name, options, calls, addCleanup);
+    const { grant, life, ownLease } = await acquireFresh(context, options, calls, addCleanup);
     const lease = ownLease ?? options.lease ?? null;
     const lostWith = lease !== null && typeof lease === 'object' ? lease : null;
     return new Handle(context, calls, grant, life, lostWith, ownLease);
@@ -163,14 +162,9 @@ export async function whileHeld<H extends Hold, T>(
 }
 
 /** Waits for a grant that is not held afterwards: enters a barrier. */
-export function passBarrier(
-  context: ClientContext,
-  name: string,
-  options: AcquireOptions,
-  calls: GrantCalls,
-): Promise<Grant> {
+export function passBarrier(context: ClientContext, options: AcquireOptions, calls: GrantCalls): Promise<Grant> {
   return context.runWithCleanup(async (addCleanup) => {
-    const { grant, ownLease } = await waitForGrant(context, name, options, calls, addCleanup);
+    const { grant, ownLease } = await waitForGrant(context, options, calls, addCleanup);
     await ownLease?.close();
     return grant;
   });
@@ -178,12 +172,11 @@ export function passBarrier(
 
 async function acquireFresh(
   context: ClientContext,
-  name: string,
   options: AcquireOptions,
   calls: HoldCalls,
   addCleanup: AddCleanup,
 ): Promise<FreshGrant> {
-  const { grant, sentAt, ownLease } = await waitForGrant(context, name, options, calls, addCleanup);
+  const { grant, sentAt, ownLease } = await waitForGrant(context, options, calls, addCleanup);
   const { ttlMs } = grant;
   const { lease, once } = options;
   const holder = ownLease ?? (lease instanceof LeaseHandle ? lease : null);
@@ -225,7 +218,6 @@ interface WaitResult {
 
 async function waitForGrant(
   context: ClientContext,
-  name: string,
   options: AcquireOptions,
   calls: GrantCalls,
   addCleanup: AddCleanup,
@@ -251,11 +243,16 @@ async function waitForGrant(
           ownLease ??= await openLease(context, { ...options, ...once });
           hasAnswered = true;
         }
-        const lease = given ?? ownLease?.id ?? { ttlMs };
-        const request = { name, lease, waitMs: turnMs, keepPlace: ownLease !== null, owner };
+        const lease = given ?? ownLease?.id;
+        const request: GrantRequest = {
+          ...(lease === undefined ? { ttlMs } : { lease }),
+          ...(turnMs > 0 && { waitMs: turnMs }),
+          ...(ownLease !== null && { keepPlace: true }),
+          owner,
+        };
         const run = { ...runOptions({ ...options, ...onceOf(options, turn) }), waitMs: turnMs };
         let sentAt = Infinity;
-        const undoing = typeof lease === 'string' ? {} : releaseUnanswered(context, addCleanup, request, ttlMs, calls);
+        const undoing = lease === undefined ? releaseUnanswered(context, addCleanup, request, ttlMs, calls) : {};
         const grant = await caller.run('write', { ...run, ...undoing }, (transport, attempt) => {
           // An earlier attempt may have been granted the lock, so the TTL counts from the first
           // one.
@@ -303,7 +300,7 @@ function releaseUnanswered(
 ): RunOptions {
   if (calls.release === undefined) return {};
   // The shortened wait removes the waiter from the queue.
-  const shortened = { ...request, waitMs: Math.min(1, request.waitMs) };
+  const shortened = request.waitMs === undefined ? request : { ...request, waitMs: 1 };
   return undoUnanswered<Grant>(context, addCleanup, {
     ttlMs,
     ask: (transport, attempt) => calls.acquire(transport, shortened, attempt),

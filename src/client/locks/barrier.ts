@@ -29,11 +29,11 @@ export class Barrier {
     const { name, parties } = this;
     const { token } = await passBarrier(
       this.#context,
-      name,
       { ...options, wait },
       {
         what: `barrier ${JSON.stringify(name)}`,
-        acquire: (transport, request, attempt) => transport.barrierEnter({ ...request, parties }, attempt),
+        acquire: (transport, request, attempt) =>
+          transport.call('barriers', 'enter', [name, { ...request, parties }], attempt),
       },
     );
     return { token };
@@ -41,6 +41,8 @@ export class Barrier {
 
   /** Reads how many parties the barrier expects, and how many have entered. */
   look(options: CallOptions = {}): Promise<BarrierInfo> {
-    return this.#context.run('read', options, (transport, attempt) => transport.barrierGet(this.name, attempt));
+    return this.#context.run('read', options, (transport, attempt) =>
+      transport.call('barriers', 'get', [this.name], attempt),
+    );
   }
 }

@@ -34,7 +34,7 @@ class TermHandle extends HoldHandle implements Term {
     this.guard();
     const { name, token } = this;
     await this.context.run('write', options, (transport, attempt) =>
-      transport.electionProclaim({ name, token, value }, attempt),
+      transport.call('elections', 'proclaim', [name, { token, value }], attempt),
     );
   }
 
@@ -68,17 +68,20 @@ export class Election {
     const { name } = this;
     const calls: HoldCalls = {
       what: `election ${JSON.stringify(name)}`,
-      acquire: (transport, request, attempt) => transport.electionCampaign({ ...request, value }, attempt),
+      acquire: (transport, request, attempt) =>
+        transport.call('elections', 'campaign', [name, { ...request, value }], attempt),
       // Renews by token, not by lease: an operator may have broken the election and kept the lease.
-      renew: (transport, { token }, attempt) => transport.lockRenew({ name, token }, attempt),
-      release: (transport, { token }, attempt) => transport.electionResign({ name, token }, attempt),
+      renew: (transport, { token }, attempt) => transport.call('locks', 'renew', [name, { token }], attempt),
+      release: (transport, { token }, attempt) => transport.call('elections', 'resign', [name, { token }], attempt),
     };
-    return acquire(this.#context, name, { ...options, wait }, calls, TermHandle);
+    return acquire(this.#context, { ...options, wait }, calls, TermHandle);
   }
 
   /** Reads the current leader and its value. */
   leader(options: CallOptions = {}): Promise<ElectionInfo> {
-    return this.#context.run('read', options, (transport, attempt) => transport.electionGet(this.name, attempt));
+    return this.#context.run('read', options, (transport, attempt) =>
+      transport.call('elections', 'get', [this.name], attempt),
+    );
   }
 
   /**

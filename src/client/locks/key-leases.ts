@@ -45,7 +45,9 @@ export class KeyLeases {
         renew: (lease) =>
           withErrorOutcome(
             'none',
-            caller.run('idempotent', remaining(), (transport, attempt) => transport.leaseRenew(lease, attempt)),
+            caller.run('idempotent', remaining(), (transport, attempt) =>
+              transport.call('leases', 'renew', [lease], attempt),
+            ),
           ),
       },
       (lease) => write(lease, remaining()),
@@ -55,7 +57,7 @@ export class KeyLeases {
   async #grant(ttlMs: number, run: RunOptions): Promise<string> {
     const { owner } = this.#caller.options;
     const lease = await this.#caller.run('write', run, (transport, attempt) =>
-      transport.leaseGrant({ ttlMs, owner }, attempt),
+      transport.call('leases', 'grant', [{ ttlMs, owner }], attempt),
     );
     return lease.id;
   }

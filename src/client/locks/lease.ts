@@ -69,7 +69,9 @@ export class LeaseHandle implements Lease {
       lostCode: 'ERR_LEASE_NOT_FOUND',
       ...life,
       renew: (deadline, signal) =>
-        context.renew(this.ttlMs, deadline, signal, (transport, attempt) => transport.leaseRenew(id, attempt)),
+        context.renew(this.ttlMs, deadline, signal, (transport, attempt) =>
+          transport.call('leases', 'renew', [id], attempt),
+        ),
       onEnd: () => {
         if (this.#closing === null) context.untrack(this);
       },
@@ -111,7 +113,9 @@ export class LeaseHandle implements Lease {
     this.#life.end(new KvorumError('ERR_LEASE_NOT_FOUND', `lease ${this.id} was closed`));
     try {
       if (!this.#life.isGone)
-        await releaseOrExpire(this.#context, endsBy, (transport, attempt) => transport.leaseRevoke(this.id, attempt));
+        await releaseOrExpire(this.#context, endsBy, (transport, attempt) =>
+          transport.call('leases', 'revoke', [this.id], attempt),
+        );
     } finally {
       this.#context.untrack(this);
     }
@@ -180,9 +184,10 @@ export function openLease(context: ClientContext, options: LeaseOptions): Promis
     const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL);
     const { owner = context.caller.options.owner } = options;
     let sentAt = Infinity;
-    const ask: Send<LeaseAnswer> = (transport, attempt) => transport.leaseGrant({ ttlMs, owner }, attempt);
+    const ask: Send<LeaseAnswer> = (transport, attempt) =>
+      transport.call('leases', 'grant', [{ ttlMs, owner }], attempt);
     const undo = ({ id }: LeaseAnswer, endsBy: number): Promise<void> =>
-      releaseOrExpire(context, endsBy, (transport, attempt) => transport.leaseRevoke(id, attempt));
+      releaseOrExpire(context, endsBy, (transport, attempt) => transport.call('leases', 'revoke', [id], attempt));
     const run = { ...runOptions(options), ...undoUnanswered(context, addCleanup, { ttlMs, ask, undo }) };
     const answer = await context.caller.run('write', run, (transport, attempt) => {
       // An earlier attempt may have granted the lease, so the TTL counts from the first one.

@@ -56,11 +56,12 @@ export async function acquireLock(
   const delayMs = delay === undefined ? undefined : durationMs('delay', delay);
   const calls: HoldCalls = {
     what: `${permits === undefined ? 'lock' : 'semaphore'} ${JSON.stringify(name)}`,
-    acquire: (transport, request, attempt) => transport.lockAcquire({ ...request, mode, permits, delayMs }, attempt),
-    renew: (transport, { token }, attempt) => transport.lockRenew({ name, token }, attempt),
-    release: (transport, { token }, attempt) => transport.lockRelease({ name, token }, attempt),
+    acquire: (transport, request, attempt) =>
+      transport.call('locks', 'acquire', [name, { ...request, mode, permits, delayMs }], attempt),
+    renew: (transport, { token }, attempt) => transport.call('locks', 'renew', [name, { token }], attempt),
+    release: (transport, { token }, attempt) => transport.call('locks', 'release', [name, { token }], attempt),
   };
-  return acquire(context, name, options, calls, LockHandle);
+  return acquire(context, options, calls, LockHandle);
 }
 
 /** Inspects and breaks locks, semaphores, elections and barriers of all clients. */
@@ -73,7 +74,7 @@ export class Locks {
 
   /** Reads the holders and the queue of a lock. Both are empty if the name is not in use. */
   get(name: string, options: CallOptions = {}): Promise<LockInfo> {
-    return this.#context.run('read', options, (transport, attempt) => transport.lockGet(name, attempt));
+    return this.#context.run('read', options, (transport, attempt) => transport.call('locks', 'get', [name], attempt));
   }
 
   /** Lists the locks in use, ordered by name: up to 1000 after the name `after`. */
@@ -91,8 +92,11 @@ export class Locks {
    * `token`: only the holder with this fencing token loses the lock, if it still holds it.
    */
   async break(name: string, options: CallOptions & { readonly token?: number | undefined } = {}): Promise<number> {
+    const { token } = options;
     const { broken } = await this.#context.run('write', options, (transport, attempt) =>
-      transport.lockBreak({ name, token: options.token }, attempt),
+      token === undefined
+        ? transport.call('locks', 'break', [name], attempt)
+        : transport.call('locks', 'breakHolder', [name, { token }], attempt),
     );
     return broken;
   }

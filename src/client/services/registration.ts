@@ -338,7 +338,7 @@ export class RegistrationHandle implements Registration {
   async #isLeaseKept(lease: string): Promise<boolean> {
     try {
       await this.#context.caller.run('idempotent', { signal: this.signal }, (transport, attempt) =>
-        transport.leaseRenew(lease, attempt),
+        transport.call('leases', 'renew', [lease], attempt),
       );
       return true;
     } catch (error) {

@@ -1,5 +1,6 @@
 /** Requests of work sharding for a transport: the arguments of a node's calls, with the space. */
-import type { MutationOptions, Written } from '../../api/calls.ts';
+import type { OwnOptions } from '../../api/regular-calls.ts';
+import type { Written } from '../../api/calls.ts';
 import type {
   ShardCreateOptions,
   ShardJoinAnswer,
@@ -20,7 +21,7 @@ export type {
   ShardUpdate,
 } from '../../api/shards.ts';
 
-export interface ShardsCreateRequest extends Omit<ShardCreateOptions, keyof MutationOptions> {
+export interface ShardsCreateRequest extends OwnOptions<ShardCreateOptions> {
   readonly space: string;
 }
 
@@ -28,7 +29,7 @@ export interface ShardsConfigureRequest extends ShardSpaceOptions {
   readonly space: string;
 }
 
-export interface ShardsJoinRequest extends Omit<ShardJoinOptions, keyof MutationOptions> {
+export interface ShardsJoinRequest extends OwnOptions<ShardJoinOptions> {
   readonly space: string;
 }
 

@@ -9,8 +9,11 @@
  * Answers have the types of a node's calls (src/api/). This file adds only the types that differ.
  */
 
+import type { CallGroups } from '../../api/group-calls.ts';
+import type { AnswerOf, ArgumentsOf, Group, OwnOptions, RegularMethod } from '../../api/regular-calls.ts';
 import type { CallOptions, Key, StateOptions, Value, Written } from '../../api/calls.ts';
 import type {
+  AcquireOptions,
   BarrierInfo,
   ElectionInfo,
   KeySpan,
@@ -130,43 +133,12 @@ export interface Stream<T> {
 
 export type LeaseAnswer = Omit<NodeLeaseAnswer, keyof Written>;
 
-/** With an existing lease, or with a new one of `ttlMs` that ends with the release. */
-export interface GrantRequest {
-  readonly name: string;
-  readonly lease: string | { readonly ttlMs: number };
-  /** Longest wait in the queue, in addition to the `timeoutMs` of the attempt; at most 60,000. */
-  readonly waitMs: number;
-  /**
-   * Keeps the position in the queue after the wait, while the lease lives. A repeated request with
-   * the lease continues the wait.
-   */
-  readonly keepPlace: boolean;
-  readonly owner?: unknown;
-}
+/** Options that locks, elections and barriers have in common. */
+export type GrantRequest = OwnOptions<AcquireOptions>;
 
 export type LockMode = NonNullable<LockOptions['mode']>;
 
-export interface AcquireRequest extends GrantRequest {
-  readonly mode?: LockMode | undefined;
-  readonly permits?: number | undefined;
-  readonly delayMs?: number | undefined;
-}
-
-export interface CampaignRequest extends GrantRequest {
-  readonly value?: string | undefined;
-}
-
-export interface EnterRequest extends GrantRequest {
-  readonly parties: number;
-}
-
 export type Grant = Omit<LockAnswer, keyof Written>;
-
-/** A holder, by its token. */
-export interface HolderRequest {
-  readonly name: string;
-  readonly token: number;
-}
 
 export interface ClientTransport {
   /** Endpoint of this connection, for messages, and to find the leader among several. */
@@ -179,6 +151,14 @@ export interface ClientTransport {
    */
   announce?(service: string, instance: string, said: string | null): void;
 
+  /** Makes a regular call of the call table, with the arguments that it has on a node. */
+  call<G extends Group, M extends RegularMethod<G>>(
+    group: G,
+    method: M,
+    args: ArgumentsOf<CallGroups[G][M]>,
+    attempt: Attempt,
+  ): Promise<AnswerOf<CallGroups[G][M]>>;
+
   put(request: PutRequest, attempt: Attempt): Promise<PutAnswer>;
   get(request: GetRequest, attempt: Attempt): Promise<GetAnswer>;
   delete(request: DeleteRequest, attempt: Attempt): Promise<DeleteAnswer>;
@@ -189,47 +169,21 @@ export interface ClientTransport {
   /** Resolves when the watch is open. `attempt` ends then. */
   watch(request: WatchRequest, attempt: Attempt): Promise<Stream<RawBatch>>;
 
-  leaseGrant(request: { readonly ttlMs: number; readonly owner?: unknown }, attempt: Attempt): Promise<LeaseAnswer>;
-  leaseRenew(id: string, attempt: Attempt): Promise<LeaseAnswer>;
-  leaseRevoke(id: string, attempt: Attempt): Promise<void>;
   leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo>;
   /** In the order of their ids, up to 1000 after `after` (null: from the first). */
   leaseList(after: string | null, attempt: Attempt): Promise<readonly LeaseInfo[]>;
 
-  lockAcquire(request: AcquireRequest, attempt: Attempt): Promise<Grant>;
-  lockRenew(request: HolderRequest, attempt: Attempt): Promise<{ readonly ttlMs: number }>;
-  lockRelease(request: HolderRequest, attempt: Attempt): Promise<{ readonly released: boolean }>;
-  lockGet(name: string, attempt: Attempt): Promise<LockInfo>;
   /** In the order of their names, up to 1000 after `after`. */
   lockList(
     request: { readonly prefix: string; readonly after: string | null },
     attempt: Attempt,
   ): Promise<readonly LockInfo[]>;
-  /** `token`: that of the only holder that loses the lock. Absent: all holders lose it. */
-  lockBreak(
-    request: { readonly name: string; readonly token?: number | undefined },
-    attempt: Attempt,
-  ): Promise<{ readonly broken: number }>;
 
-  electionCampaign(request: CampaignRequest, attempt: Attempt): Promise<Grant>;
-  electionProclaim(request: HolderRequest & { readonly value: string }, attempt: Attempt): Promise<void>;
-  electionResign(request: HolderRequest, attempt: Attempt): Promise<{ readonly resigned: boolean }>;
-  electionGet(name: string, attempt: Attempt): Promise<ElectionInfo>;
   /** The current state, then each change. */
   electionObserve(
     request: { readonly name: string; readonly idleMs: number },
     attempt: Attempt,
   ): Promise<Stream<ElectionInfo>>;
-
-  barrierEnter(request: EnterRequest, attempt: Attempt): Promise<Grant>;
-  barrierGet(name: string, attempt: Attempt): Promise<BarrierInfo>;
-
-  counterAdd(
-    request: { readonly name: string; readonly delta: number },
-    attempt: Attempt,
-  ): Promise<{ readonly value: number }>;
-  counterGet(name: string, attempt: Attempt): Promise<{ readonly value: number }>;
-  counterDelete(name: string, attempt: Attempt): Promise<{ readonly deleted: boolean }>;
 
   /** `created` false: the space existed with the same number of shards, and keeps its settings. */
   shardsCreate(request: ShardsCreateRequest, attempt: Attempt): Promise<{ readonly created: boolean }>;

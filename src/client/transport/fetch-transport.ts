@@ -1,22 +1,25 @@
 /** Transport that uses the HTTP API through `fetch`, in any runtime that has it. */
+import { type CallGroups, GROUP_CALLS } from '../../api/group-calls.ts';
+import {
+  type AnswerOf,
+  type ArgumentsOf,
+  type Group,
+  type RegularMethod,
+  regularSpec,
+} from '../../api/regular-calls.ts';
+import { answerOf, type Query, queryOf, requestOf, segment } from './http-call.ts';
 import type {
-  AcquireRequest,
   Attempt,
-  BarrierInfo,
-  CampaignRequest,
   ClientTransport,
   ClusterInfo,
   Condition,
   DeleteAnswer,
   DeleteRequest,
   ElectionInfo,
-  EnterRequest,
   GetAnswer,
   GetRequest,
-  HolderRequest,
   Key,
   KeySpan,
-  LeaseAnswer,
   LeaseInfo,
   ListAnswer,
   ListRequest,
@@ -25,8 +28,6 @@ import type {
   PutAnswer,
   PutRequest,
   RawBatch,
-  Grant,
-  GrantRequest,
   Stream,
   TxnAnswer,
   TxnRequest,
@@ -97,6 +98,17 @@ export class FetchTransport implements ClientTransport {
 
   get servedBy(): string | null {
     return this.#link.servedBy;
+  }
+
+  async call<G extends Group, M extends RegularMethod<G>>(
+    group: G,
+    method: M,
+    args: ArgumentsOf<CallGroups[G][M]>,
+    attempt: Attempt,
+  ): Promise<AnswerOf<CallGroups[G][M]>> {
+    const spec = regularSpec(group, method);
+    const answer = await this.#link.call(requestOf(spec, args), attempt);
+    return answerOf(spec.returns, answer) as AnswerOf<CallGroups[G][M]>;
   }
 
   async put({ key, value, contentType, lease, prev, condition }: PutRequest, attempt: Attempt): Promise<PutAnswer> {
@@ -187,21 +199,6 @@ export class FetchTransport implements ClientTransport {
     });
   }
 
-  async leaseGrant(
-    { ttlMs, owner }: { readonly ttlMs: number; readonly owner?: unknown },
-    attempt: Attempt,
-  ): Promise<LeaseAnswer> {
-    return leaseAnswer(await this.#post('/v1/leases', { ttl: ttlMs, owner }, attempt));
-  }
-
-  async leaseRenew(id: string, attempt: Attempt): Promise<LeaseAnswer> {
-    return leaseAnswer(await this.#post(`${leasePath(id)}/renew`, {}, attempt));
-  }
-
-  async leaseRevoke(id: string, attempt: Attempt): Promise<void> {
-    await this.#delete(leasePath(id), attempt);
-  }
-
   async leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo> {
     return leaseInfo(await this.#get(leasePath(id), attempt));
   }
@@ -209,24 +206,6 @@ export class FetchTransport implements ClientTransport {
   async leaseList(after: string | null, attempt: Attempt): Promise<readonly LeaseInfo[]> {
     const answer = await this.#get(`/v1/leases${queryOf({ after })}`, attempt);
     return array(answer, 'leases').map((lease) => leaseInfo(object(lease, 'a lease')));
-  }
-
-  async lockAcquire(request: AcquireRequest, attempt: Attempt): Promise<Grant> {
-    const { mode, permits, delayMs } = request;
-    const body = { ...grantRequestJson(request), mode, permits, delay: delayMs };
-    return grantOf(await this.#post(`${lockPath(request.name)}/acquire`, body, attempt));
-  }
-
-  async lockRenew({ name, token }: HolderRequest, attempt: Attempt): Promise<{ readonly ttlMs: number }> {
-    return { ttlMs: number(await this.#post(`${lockPath(name)}/renew`, { token }, attempt), 'ttlMs') };
-  }
-
-  async lockRelease({ name, token }: HolderRequest, attempt: Attempt): Promise<{ readonly released: boolean }> {
-    return { released: boolean(await this.#post(`${lockPath(name)}/release`, { token }, attempt), 'released') };
-  }
-
-  async lockGet(name: string, attempt: Attempt): Promise<LockInfo> {
-    return lockInfo(await this.#get(lockPath(name), attempt));
   }
 
   async lockList(
@@ -238,33 +217,6 @@ export class FetchTransport implements ClientTransport {
     return array(answer, 'locks').map((lock) => lockInfo(object(lock, 'a lock')));
   }
 
-  async lockBreak(
-    { name, token }: { readonly name: string; readonly token?: number | undefined },
-    attempt: Attempt,
-  ): Promise<{ readonly broken: number }> {
-    return { broken: number(await this.#delete(lockPath(name) + queryOf({ token }), attempt), 'broken') };
-  }
-
-  async electionCampaign(request: CampaignRequest, attempt: Attempt): Promise<Grant> {
-    const body = { ...grantRequestJson(request), value: request.value };
-    return grantOf(await this.#post(`${electionPath(request.name)}/campaign`, body, attempt));
-  }
-
-  async electionProclaim(
-    { name, token, value }: HolderRequest & { readonly value: string },
-    attempt: Attempt,
-  ): Promise<void> {
-    await this.#post(`${electionPath(name)}/proclaim`, { token, value }, attempt);
-  }
-
-  async electionResign({ name, token }: HolderRequest, attempt: Attempt): Promise<{ readonly resigned: boolean }> {
-    return { resigned: boolean(await this.#post(`${electionPath(name)}/resign`, { token }, attempt), 'resigned') };
-  }
-
-  async electionGet(name: string, attempt: Attempt): Promise<ElectionInfo> {
-    return electionInfo(await this.#get(electionPath(name), attempt));
-  }
-
   electionObserve(
     { name, idleMs }: { readonly name: string; readonly idleMs: number },
     attempt: Attempt,
@@ -272,32 +224,6 @@ export class FetchTransport implements ClientTransport {
     return this.#stream(`${electionPath(name)}/observe`, null, idleMs, attempt, ({ data }) =>
       electionInfo(jsonOf(data)),
     );
-  }
-
-  async barrierEnter(request: EnterRequest, attempt: Attempt): Promise<Grant> {
-    const body = { ...grantRequestJson(request), parties: request.parties };
-    return grantOf(await this.#post(`${barrierPath(request.name)}/enter`, body, attempt));
-  }
-
-  async barrierGet(name: string, attempt: Attempt): Promise<BarrierInfo> {
-    const answer = await this.#get(barrierPath(name), attempt);
-    return { name: string(answer, 'name'), parties: number(answer, 'parties'), entered: number(answer, 'entered') };
-  }
-
-  async counterAdd(
-    { name, delta }: { readonly name: string; readonly delta: number },
-    attempt: Attempt,
-  ): Promise<{ readonly value: number }> {
-    return { value: number(await this.#post(`${counterPath(name)}/add`, { delta }, attempt), 'value') };
-  }
-
-  async counterGet(name: string, attempt: Attempt): Promise<{ readonly value: number }> {
-    return { value: number(await this.#get(counterPath(name), attempt), 'value') };
-  }
-
-  async counterDelete(name: string, attempt: Attempt): Promise<{ readonly deleted: boolean }> {
-    const answer = await this.#delete(counterPath(name), attempt);
-    return { deleted: boolean(answer, 'deleted') };
   }
 
   async shardsCreate(
@@ -417,17 +343,6 @@ export class FetchTransport implements ClientTransport {
 
 // --- requests -----------------------------------------------------------------
 
-type Query = Readonly<Record<string, string | number | boolean | null | undefined>>;
-
-/** Leaves out null and undefined. Returns '' without parameters. */
-function queryOf(query: Query): string {
-  const parts: string[] = [];
-  for (const [name, value] of Object.entries(query)) {
-    if (value !== undefined && value !== null) parts.push(`${name}=${encodeURIComponent(String(value))}`);
-  }
-  return parts.length === 0 ? '' : `?${parts.join('&')}`;
-}
-
 /**
  * Path of a key that no URL parser or proxy changes. A key that one could change (`.` and `..`, a
  * leading slash, `//`), or that is not UTF-8, is sent as base64url.
@@ -446,33 +361,14 @@ function boundsJson(start: Key | undefined, end: Key | null | undefined): Query 
   return spanJson({ start: start ?? '', end: end ?? null });
 }
 
-/** One path segment. The API has no way to write a name of one or two dots. */
-function segment(name: string): string {
-  // A missing name would be the text "undefined".
-  if ((name ?? '') === '' || name === '.' || name === '..') {
-    throw new KvorumError('ERR_INVALID_ARGUMENT', `a name must not be ${JSON.stringify(name)}`);
-  }
-  bytesOf(name);
-  return encodeURIComponent(name);
-}
-
 const leasePath = (id: string): string => `/v1/leases/${segment(id)}`;
-const lockPath = (name: string): string => `/v1/locks/${segment(name)}`;
 const electionPath = (name: string): string => `/v1/elections/${segment(name)}`;
-const barrierPath = (name: string): string => `/v1/barriers/${segment(name)}`;
-const counterPath = (name: string): string => `/v1/counters/${segment(name)}`;
 const spacePath = (name: string): string => `/v1/shards/${segment(name)}`;
 
 function conditionHeaders(condition: Condition | undefined): Readonly<Record<string, string>> {
   if (condition === undefined) return {};
   if (condition.type === 'absent') return { 'if-none-match': '*' };
   return { 'if-match': condition.type === 'exists' ? '*' : `"${condition.revision}"` };
-}
-
-function grantRequestJson({ lease, waitMs, keepPlace, owner }: GrantRequest): Json {
-  const wait = waitMs || undefined;
-  if (typeof lease !== 'string') return { ttl: lease.ttlMs, wait, owner };
-  return { lease, wait, keepPlace: keepPlace || undefined, owner };
 }
 
 // --- answers -----------------------------------------------------------------
@@ -492,19 +388,6 @@ function deleteAnswer(answer: Json): DeleteAnswer {
   return { revision: number(answer, 'revision'), deleted: number(answer, 'deleted'), ...prevOf(answer) };
 }
 
-function leaseAnswer(answer: Json): LeaseAnswer {
-  return { id: string(answer, 'id'), ttlMs: number(answer, 'ttlMs') };
-}
-
-function grantOf(answer: Json): Grant {
-  return {
-    name: string(answer, 'name'),
-    token: number(answer, 'token'),
-    lease: string(answer, 'lease'),
-    ttlMs: number(answer, 'ttlMs'),
-  };
-}
-
 function leaseInfo(json: Json): LeaseInfo {
   return {
     id: string(json, 'id'),
@@ -519,10 +402,7 @@ function leaseInfo(json: Json): LeaseInfo {
 }
 
 function lockInfo(json: Json): LockInfo {
-  string(json, 'name');
-  array(json, 'holders');
-  array(json, 'queue');
-  return json as unknown as LockInfo;
+  return answerOf(GROUP_CALLS.locks.get.returns, json) as LockInfo;
 }
 
 function memberList(json: Json): readonly MemberInfo[] {
@@ -535,12 +415,5 @@ function memberList(json: Json): readonly MemberInfo[] {
 }
 
 function electionInfo(json: Json): ElectionInfo {
-  const { leader } = json;
-  const shown = (leader ?? null) === null ? null : object(leader, 'leader');
-  return {
-    name: string(json, 'name'),
-    leader: shown === null ? null : { lease: string(shown, 'lease'), owner: shown['owner'] ?? null },
-    value: stringOrNull(json, 'value'),
-    token: (json['token'] ?? null) === null ? null : number(json, 'token'),
-  };
+  return answerOf(GROUP_CALLS.elections.get.returns, json) as ElectionInfo;
 }

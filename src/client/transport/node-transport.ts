@@ -2,28 +2,30 @@
  * Transport to a node as an object: the embedded node, or a remote one behind a binary stream. Both
  * have the same calls, with the types of `api.ts`.
  */
+import { callGroup, type CallGroups } from '../../api/group-calls.ts';
+import {
+  type AnswerOf,
+  type ArgumentsOf,
+  type Group,
+  type RegularMethod,
+  regularSpec,
+} from '../../api/regular-calls.ts';
 import type { CallOptions, MutationOptions } from '../../api/calls.ts';
-import type { AcquireOptions, Watch } from '../../api/coordination.ts';
+import type { Watch } from '../../api/coordination.ts';
 import type { KvorumNode, PutOptions, ReadOptions, WriteOptions } from '../../api/kvorum-node.ts';
 import type { Members } from '../../api/members.ts';
 import type { Shards } from '../../api/shards.ts';
 import { KvorumError } from '../../errors.ts';
 import type {
-  AcquireRequest,
   Attempt,
-  BarrierInfo,
-  CampaignRequest,
   ClientTransport,
   ClusterInfo,
   DeleteAnswer,
   DeleteRequest,
   ElectionInfo,
-  EnterRequest,
   GetAnswer,
   GetRequest,
-  HolderRequest,
   KeySpan,
-  LeaseAnswer,
   LeaseInfo,
   ListAnswer,
   ListRequest,
@@ -32,8 +34,6 @@ import type {
   PutAnswer,
   PutRequest,
   RawBatch,
-  Grant,
-  GrantRequest,
   Stream,
   TxnAnswer,
   TxnRequest,
@@ -89,6 +89,21 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     const node = await this.reach();
     attempt.signal.throwIfAborted();
     return action(node);
+  }
+
+  call<G extends Group, M extends RegularMethod<G>>(
+    group: G,
+    method: M,
+    args: ArgumentsOf<CallGroups[G][M]>,
+    attempt: Attempt,
+  ): Promise<AnswerOf<CallGroups[G][M]>> {
+    const { takes, kind } = regularSpec(group, method);
+    const given: unknown[] = [...args];
+    const options: Open<MutationOptions> = { ...(given[takes.length] as object | undefined), ...mutation(attempt) };
+    // An abort takes a waiting caller out of the queue.
+    if (kind === 'waits') options.signal = attempt.signal;
+    given[takes.length] = options;
+    return this.on(attempt, (node) => callGroup(node, group, method, given) as Promise<AnswerOf<CallGroups[G][M]>>);
   }
 
   put(request: PutRequest, attempt: Attempt): Promise<PutAnswer> {
@@ -157,21 +172,6 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     });
   }
 
-  leaseGrant(
-    { ttlMs, owner }: { readonly ttlMs: number; readonly owner?: unknown },
-    attempt: Attempt,
-  ): Promise<LeaseAnswer> {
-    return this.on(attempt, (node) => node.leases.grant({ ...mutation(attempt), ttlMs, owner }));
-  }
-
-  leaseRenew(id: string, attempt: Attempt): Promise<LeaseAnswer> {
-    return this.on(attempt, (node) => node.leases.renew(id, call(attempt)));
-  }
-
-  async leaseRevoke(id: string, attempt: Attempt): Promise<void> {
-    await this.on(attempt, (node) => node.leases.revoke(id, mutation(attempt)));
-  }
-
   leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo> {
     return this.on(attempt, (node) => node.leases.get(id, call(attempt)));
   }
@@ -180,65 +180,11 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     return this.on(attempt, (node) => node.leases.list({ ...call(attempt), ...(after !== null && { after }) }));
   }
 
-  lockAcquire(request: AcquireRequest, attempt: Attempt): Promise<Grant> {
-    const { mode, permits, delayMs } = request;
-    const options = {
-      ...grant(request, attempt),
-      ...(mode !== undefined && { mode }),
-      ...(permits !== undefined && { permits }),
-      ...(delayMs !== undefined && { delayMs }),
-    };
-    return this.on(attempt, (node) => node.locks.acquire(request.name, options));
-  }
-
-  lockRenew({ name, token }: HolderRequest, attempt: Attempt): Promise<{ readonly ttlMs: number }> {
-    return this.on(attempt, (node) => node.locks.renew(name, { token }, call(attempt)));
-  }
-
-  lockRelease({ name, token }: HolderRequest, attempt: Attempt): Promise<{ readonly released: boolean }> {
-    return this.on(attempt, (node) => node.locks.release(name, { token }, mutation(attempt)));
-  }
-
-  lockGet(name: string, attempt: Attempt): Promise<LockInfo> {
-    return this.on(attempt, (node) => node.locks.get(name, call(attempt)));
-  }
-
   lockList(
     { prefix, after }: { readonly prefix: string; readonly after: string | null },
     attempt: Attempt,
   ): Promise<readonly LockInfo[]> {
     return this.on(attempt, (node) => node.locks.list({ ...call(attempt), prefix, ...(after !== null && { after }) }));
-  }
-
-  lockBreak(
-    { name, token }: { readonly name: string; readonly token?: number | undefined },
-    attempt: Attempt,
-  ): Promise<{ readonly broken: number }> {
-    const options = mutation(attempt);
-    return this.on(attempt, ({ locks }) =>
-      token === undefined ? locks.break(name, options) : locks.breakHolder(name, { token }, options),
-    );
-  }
-
-  electionCampaign(request: CampaignRequest, attempt: Attempt): Promise<Grant> {
-    const { name, value } = request;
-    const options = { ...grant(request, attempt), ...(value !== undefined && { value }) };
-    return this.on(attempt, (node) => node.elections.campaign(name, options));
-  }
-
-  async electionProclaim(
-    { name, token, value }: HolderRequest & { readonly value: string },
-    attempt: Attempt,
-  ): Promise<void> {
-    await this.on(attempt, (node) => node.elections.proclaim(name, { token, value }, mutation(attempt)));
-  }
-
-  electionResign({ name, token }: HolderRequest, attempt: Attempt): Promise<{ readonly resigned: boolean }> {
-    return this.on(attempt, (node) => node.elections.resign(name, { token }, mutation(attempt)));
-  }
-
-  electionGet(name: string, attempt: Attempt): Promise<ElectionInfo> {
-    return this.on(attempt, (node) => node.elections.get(name, call(attempt)));
   }
 
   electionObserve(
@@ -258,30 +204,6 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
 
   membersWatch(_request: { readonly idleMs: number }, attempt: Attempt): Promise<Stream<readonly MemberInfo[]>> {
     return this.on(attempt, (node) => Promise.resolve(streamOf(node.members.watch(call(attempt)))));
-  }
-
-  barrierEnter(request: EnterRequest, attempt: Attempt): Promise<Grant> {
-    const { name, parties } = request;
-    return this.on(attempt, (node) => node.barriers.enter(name, { ...grant(request, attempt), parties }));
-  }
-
-  barrierGet(name: string, attempt: Attempt): Promise<BarrierInfo> {
-    return this.on(attempt, (node) => node.barriers.get(name, call(attempt)));
-  }
-
-  counterAdd(
-    { name, delta }: { readonly name: string; readonly delta: number },
-    attempt: Attempt,
-  ): Promise<{ readonly value: number }> {
-    return this.on(attempt, (node) => node.counters.add(name, delta, mutation(attempt)));
-  }
-
-  counterGet(name: string, attempt: Attempt): Promise<{ readonly value: number }> {
-    return this.on(attempt, (node) => node.counters.get(name, call(attempt)));
-  }
-
-  counterDelete(name: string, attempt: Attempt): Promise<{ readonly deleted: boolean }> {
-    return this.on(attempt, (node) => node.counters.delete(name, mutation(attempt)));
   }
 
   shardsCreate({ space, ...options }: ShardsCreateRequest, attempt: Attempt): Promise<{ readonly created: boolean }> {
@@ -343,18 +265,6 @@ function call({ timeoutMs }: Attempt): CallOptions {
 
 function mutation({ timeoutMs, once }: Attempt): MutationOptions {
   return once === null ? { timeoutMs } : { timeoutMs, once };
-}
-
-/** These calls may wait in a queue, so an abort is passed on to the node. */
-function grant({ lease, waitMs, keepPlace, owner }: GrantRequest, attempt: Attempt): AcquireOptions {
-  return {
-    ...mutation(attempt),
-    ...(typeof lease === 'string' ? { lease } : { ttlMs: lease.ttlMs }),
-    ...(waitMs > 0 && { waitMs }),
-    ...(keepPlace && { keepPlace }),
-    ...(owner !== undefined && { owner }),
-    signal: attempt.signal,
-  };
 }
 
 /** A watch whose first batch is empty and tells where the watch begins. */

@@ -1,7 +1,7 @@
 /** ProcessGroup has what the simulated processes of a cluster share: HTTP, files, crash points. */
 import type { DatabaseSync } from 'node:sqlite';
 
-import type { ClientTransport } from '../../client/transport/api.ts';
+import type { RequestName } from './transport-request.ts';
 import { HttpNetwork } from './http-network.ts';
 import { DatabaseFiles } from './process-database.ts';
 import type { ProcessSurroundings } from './process-runtime.ts';
@@ -10,7 +10,7 @@ import type { ProcessSurroundings } from './process-runtime.ts';
 const RESTART_MS = 1000;
 
 /** Requests that change the cluster. Renewals do not, since they are repeated for ever. */
-const WRITES: ReadonlySet<string> = new Set<keyof ClientTransport>([
+const WRITES: ReadonlySet<string> = new Set<RequestName>([
   ...(['put', 'delete', 'deleteRange', 'txn', 'compact', 'leaseGrant', 'leaseRevoke'] as const),
   ...(['lockAcquire', 'lockRelease', 'lockBreak', 'barrierEnter', 'counterAdd', 'counterDelete'] as const),
   ...(['electionCampaign', 'electionProclaim', 'electionResign'] as const),
@@ -72,7 +72,7 @@ export class ProcessGroup {
     this.#lastEffect = text;
   }
 
-  /** `method`: that of `ClientTransport`. */
+  /** `method`: that of `TransportRequest`. */
   noteRequest(method: string, request: unknown): void {
     if (!WRITES.has(method)) return;
     this.#effects++;

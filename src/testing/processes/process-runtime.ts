@@ -3,6 +3,7 @@
  * of the cluster. Everything that it waits for arrives as an event. So it can be paused between two
  * events, and nothing of it continues after its end.
  */
+import { transportRequestOf } from './transport-request.ts';
 import { createClient, type Client } from '../../client/client.ts';
 import { text } from '../../client/codec.ts';
 import type { ClientTransport } from '../../client/transport/api.ts';
@@ -27,7 +28,7 @@ export interface RuntimeHooks {
   readonly onArrival?: (() => void) | undefined;
   /** Called before each request leaves the process. May end the process, and so the request. */
   readonly onDeparture?: (() => void) | undefined;
-  /** Called when a request to the cluster leaves, with the method of `ClientTransport`. */
+  /** Called when a request to the cluster leaves, with the fields of `TransportRequest`. */
   readonly onRequest?: ((method: string, request: unknown) => void) | undefined;
   /** Changes or observes the connections to the nodes. */
   readonly connect?: ((transport: ClientTransport) => ClientTransport) | undefined;
@@ -156,7 +157,8 @@ export class ProcessRuntime {
           }
           const delivered = new Promise<void>((resolve) => {
             this.depart(() => {
-              this.#hooks.onRequest?.(String(name), args[0]);
+              const { method, request } = transportRequestOf(String(name), args);
+              this.#hooks.onRequest?.(method, request);
               this.#deliver(resolve);
             });
           });

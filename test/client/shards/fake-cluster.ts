@@ -76,7 +76,10 @@ export class FakeCluster {
     node.always('shardsSync', ({ request }) => this.#sync(request as ShardsSyncRequest));
     node.always('shardsLeave', ({ request }) => this.leave(request as ShardsLeaveRequest));
     node.always('shardsGet', () => this.map);
-    node.always('leaseRevoke', ({ request }) => (request === WRITE_SESSION ? undefined : this.end(request as string)));
+    node.always('leaseRevoke', ({ request }) => {
+      const { lease } = request as { lease: string };
+      if (lease !== WRITE_SESSION) this.end(lease);
+    });
     node.always('shardsWatch', () => {
       this.#published = this.version;
       const stream = new FakeStream<ShardUpdate>().push({ ...this.map, since: null, left: [] });
