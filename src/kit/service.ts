@@ -39,6 +39,7 @@ import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';
 import { InstanceRegistration } from './registration.ts';
 import type { RegistryEntry } from './registration.ts';
+import { ServiceClock } from './service-clock.ts';
 import type { Setting } from './setting/setting.ts';
 import { Settings } from './setting/settings.ts';
 import { ShardHost } from './shard-host.ts';
@@ -172,9 +173,10 @@ export class Service implements AsyncDisposable {
     this.#options = options;
     const clientOf = (): Client => this.#client;
     const instanceOf = (): ShardInstance | null => this.#shards.instance;
+    const clock = new ServiceClock(options.environment ?? REAL_KIT_ENVIRONMENT);
     this.#context = {
       service: name,
-      environment: options.environment ?? REAL_KIT_ENVIRONMENT,
+      environment: clock.environment,
       database: options.db ?? null,
       keys: new ServiceKeys(name),
       get client() {
@@ -186,6 +188,7 @@ export class Service implements AsyncDisposable {
       metrics: new KitMetrics(),
       report: (error, context) => this.#report(error, context),
     };
+    clock.registerGauge(this.#context.metrics);
     const capacity = new RunCapacity(this.#context, options.maxRuns);
     this.#settings = new Settings(this.#context);
     this.#transactions = new TransactionPart(
@@ -196,6 +199,7 @@ export class Service implements AsyncDisposable {
       },
       capacity,
       durationMs('outboxRetention', options.outboxRetention ?? OUTBOX_RETENTION_MS),
+      () => clock.isSet,
     );
     const { transactions } = this.#transactions;
     this.#flows = new Flows(
@@ -216,7 +220,7 @@ export class Service implements AsyncDisposable {
       ...[this.#settings, this.#httpClients, this.#rateLimits, this.#caches],
       ...[catalogue, this.#transactions, this.#flows, this.#subscriptions],
     ];
-    this.#shards = new ShardHost(this.#context, this.#parts);
+    this.#shards = new ShardHost(this.#context, this.#parts, clock);
     this.#readiness = new Readiness(this.#context);
   }
 

@@ -1,6 +1,7 @@
 /** Membership in the shard space of the service. Runs the parts of the service on each shard. */
 import type { EndOfShard, Shard, ShardInstance } from '../client/index.ts';
 import { SHARDS } from './keys.ts';
+import type { ServiceClock } from './service-clock.ts';
 import type { KitContext, ServicePart, ShardWork } from './types.ts';
 
 /** Time after which the shards of a killed instance get new owners. */
@@ -17,9 +18,12 @@ export interface ShardHostOptions {
 export class ShardHost {
   readonly #context: KitContext;
   readonly #parts: readonly ServicePart[];
+  readonly #clock: ServiceClock | undefined;
   #instance: ShardInstance | null = null;
 
-  constructor(context: KitContext, parts: readonly ServicePart[]) {
+  /** `clock` gets the times of the cluster, the first before any shard. */
+  constructor(context: KitContext, parts: readonly ServicePart[], clock?: ServiceClock) {
+    this.#clock = clock;
     this.#context = context;
     this.#parts = parts;
   }
@@ -38,6 +42,7 @@ export class ShardHost {
       ttl: LEASE_TTL,
       drainTimeout: DRAIN_TIMEOUT,
       onAcquire: (shard) => this.#acquire(shard),
+      onClock: (reading) => this.#clock?.set(reading),
       onError: (error, { step, shard }) =>
         this.#context.report(error, { part: shard === null ? step : `shard ${shard.number}: ${step}` }),
     });

@@ -23,6 +23,7 @@ export interface KitErrorContext {
 /** Context that the parts of a service share. */
 export interface KitContext {
   readonly service: string;
+  /** Its `wallNow` is the time of the cluster: see `ServiceClock`. */
   readonly environment: KitEnvironment;
   /** Null for a service without a database. */
   readonly database: Database | null;

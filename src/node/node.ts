@@ -162,7 +162,7 @@ export class Node implements KvorumNode, SnapshotSource, DiskCheckSource {
         this.#serving(({ members }) => members.call(operation, timeoutMs, signal)),
       secret: () => this.#runtime.credentials.tokenSecret,
       clusterId: () => this.clusterId,
-      wallTime: () => this.#runtime.env.wallTime(),
+      wallTime: () => this.#runtime.clock.now(),
       random: () => this.#runtime.env.random(),
     });
     this.access = pendingAccess(
@@ -358,6 +358,7 @@ export class Node implements KvorumNode, SnapshotSource, DiskCheckSource {
     const { admission, memory } = await this.#openPeerPort();
     const map = await this.#startup.enter(this.#runtime.transport);
     const replica = await this.#openReplica(map.clusterId);
+    this.#tickClock(replica);
     this.#loop.add(replica);
     const joined = createJoinedNode({
       group: GROUP,
@@ -391,11 +392,12 @@ export class Node implements KvorumNode, SnapshotSource, DiskCheckSource {
   }
 
   #openReplica(clusterId: string): Promise<Replica> {
-    const { env, identity, store, transport } = this.#runtime;
+    const { clock, env, identity, store, transport } = this.#runtime;
     const { limits, timing, tracer } = this.#options;
     return Replica.open({
       tracer,
       env,
+      wallTime: () => clock.now(),
       group: GROUP,
       id: identity.id,
       clusterId,
@@ -442,6 +444,7 @@ export class Node implements KvorumNode, SnapshotSource, DiskCheckSource {
     const stopNoting = env.every(NOTE_EVERY_MS, () => {
       if (this.#failure === null && notes.tick(env.now())) this.#commitLater();
       inspector.tick();
+      this.#tickClock(replica);
       this.#secrets.tick(env.now());
       this.#secrets.hangUpFormer(env.now(), (id) => replica.machine.members.some((member) => member.id === id));
     });
@@ -472,6 +475,11 @@ export class Node implements KvorumNode, SnapshotSource, DiskCheckSource {
     this.#runtime.store.commit(sync, (error) => {
       if (error !== null) this.#loop.fail(error);
     });
+  }
+
+  #tickClock({ core, machine }: Replica): void {
+    const otherVoters = core.status().configuration.voters.filter((id) => id !== this.id);
+    this.#runtime.clock.tick({ otherVoters, time: machine.time });
   }
 
   #checkClock(): void {

@@ -7,6 +7,7 @@ import type { NodeId } from '../raft/types.ts';
 import type { Channel, PeerCredential, PeerEvent, Transport } from '../transport/types.ts';
 import { type AgentGate } from './peers/agent-gate.ts';
 import { isAgent } from './peers/peer-kinds.ts';
+import type { ClusterClock } from './peers/cluster-clock.ts';
 import type { CopyReports } from './peers/copy-reports.ts';
 import { dropStranger, isOfAnother, type ClusterStartup } from './membership/cluster-startup.ts';
 import { decodeAnswers, decodePropose, decodeStored } from './replica/forwarding.ts';
@@ -33,6 +34,7 @@ export interface PeerDispatcherOptions {
   readonly logger: Logger;
   readonly startup: ClusterStartup;
   readonly agents: AgentGate;
+  readonly clock: ClusterClock;
   readonly copies: CopyReports;
   readonly secrets: SecretUpdates;
   /** Serves callers that are not members. */
@@ -70,6 +72,7 @@ export class PeerDispatcher {
     // An agent is a peer that also calls.
     const calls = !agents.has(from) || (channel === 'client' && frame[0] === FRAME.requests);
     if (calls && remote.has(from)) return remote.frame(from, channel, frame);
+    if (channel === 'client' && this.#options.clock.frame(from, frame)) return;
     if (startup.frame(from, channel, frame)) return;
     const joined = this.#options.joined();
     // A peer that joined earlier may speak about the group before this node has opened it. It
@@ -129,6 +132,7 @@ export class PeerDispatcher {
         else {
           transport().prepare(peer.id, 'raft');
           this.#options.copies.peerUp(peer);
+          this.#options.clock.peerUp(peer.id, said);
         }
         joined?.replica.peersLinked(idsOf(transport()));
         joined?.members.peerUp();

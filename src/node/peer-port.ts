@@ -44,7 +44,7 @@ export interface PeerPort {
 /** Rejects with ERR_ADDRESS_IN_USE, or with ERR_CONFIG if this machine lacks the address. */
 export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> {
   const { agents, group, joined, remote, runtime, secrets, lastHellos, startup } = options;
-  const { env, store } = runtime;
+  const { clock, env, store } = runtime;
   const { logger, name } = runtime.options;
   const memory = new PeerHistory(store.node);
   const remembered = (): void => {
@@ -75,7 +75,7 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     judgeCaller: (hello, credential) => remote.judge(hello, credential),
   });
   const dispatcher = new PeerDispatcher({
-    ...{ name, logger, startup, agents, copies, secrets, remote, lastHellos, joined },
+    ...{ name, logger, startup, agents, clock, copies, secrets, remote, lastHellos, joined },
     transport: () => runtime.transport,
     links: () => runtime.links,
     hasFailed: options.hasFailed,

@@ -117,6 +117,7 @@ export class MemoryNode {
     });
     this.replica = await Replica.open({
       env,
+      wallTime: () => env.wallTime(),
       group: 1,
       id: this.id,
       clusterId: CLUSTER,

@@ -12,6 +12,7 @@ import { KeepAlive } from '../locks/keep-alive.ts';
 import { releaseOrExpire } from '../locks/lease.ts';
 import type { Holding } from './local-map.ts';
 import type {
+  ClockReading,
   ShardInstanceRequest,
   ShardOwnership,
   ShardsJoinAnswer,
@@ -28,6 +29,8 @@ export interface InstanceLeaseOptions {
   update(holding: Holding): boolean;
   /** Returns the loads to report; null if they are unknown, or as last reported. */
   takeLoads(): Rates | null;
+  /** Gets the times of each answer that arrives within the TTL. */
+  onClock(reading: ClockReading): void;
   /** The lease was lost, or has ended because the instance left. Called once. */
   onEnd(): void;
 }
@@ -66,7 +69,7 @@ export class InstanceLease {
    * released shards to this instance again.
    */
   #isLeaving = false;
-  /** Difference of the state-machine time of the last sync to `leaseNow`. Null before it. */
+  /** Difference of the clock of the cluster to `leaseNow`. Null until an answer has a time. */
   #clusterLeadMs: number | null = null;
 
   constructor(context: ClientContext, answer: ShardsJoinAnswer, options: InstanceLeaseOptions) {
@@ -94,6 +97,8 @@ export class InstanceLease {
         options.onEnd();
       },
     });
+    const { time } = answer;
+    if (time !== undefined) this.#readClock({ ...answer, time }, sentAt);
   }
 
   get ttlMs(): number {
@@ -201,7 +206,7 @@ export class InstanceLease {
       if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
       throw new KvorumError('ERR_LEASE_NOT_FOUND', error.message, { cause: error });
     });
-    this.#clusterLeadMs = answer.time - sentAt;
+    this.#readClock(answer, sentAt);
     for (const { shard, token } of released) if (this.#releases.get(shard) === token) this.#releases.delete(shard);
     if (released.length === MAX_RELEASES) this.#syncWithin(0);
     this.update(answer);
@@ -209,6 +214,13 @@ export class InstanceLease {
     const isEmpty = answer.owned.length === 0 && answer.draining.length === 0;
     if (isLeaving && isEmpty) this.#syncWithin(CONFIRM_AFTER_MS);
     return answer;
+  }
+
+  /** Ignores an answer that is older than the TTL, for example after a pause of the process. */
+  #readClock(reading: ClockReading, sentAt: number): void {
+    if (this.#context.leaseNow() - sentAt > this.ttlMs) return;
+    this.#clusterLeadMs = (reading.clockMs ?? reading.time) - sentAt;
+    this.#options.onClock(reading);
   }
 
   #someReleases(): readonly ShardOwnership[] {

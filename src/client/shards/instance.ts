@@ -11,7 +11,7 @@ import { isTransient } from '../calls/retry.ts';
 import { InstanceLease } from './instance-lease.ts';
 import { shardOfKey } from './key-hash.ts';
 import { MapFeed } from './map-feed.ts';
-import type { ShardsJoinAnswer, ShardsJoinRequest } from './messages.ts';
+import type { ClockReading, ShardsJoinAnswer, ShardsJoinRequest } from './messages.ts';
 import { NotOwnerError } from './not-owner.ts';
 import { OwnedShards } from './owned-shards.ts';
 import type { OwnershipOptions } from './ownership.ts';
@@ -32,8 +32,8 @@ export interface ShardInstance extends AsyncDisposable {
    */
   readonly isAlive: boolean;
   /**
-   * Wall clock of the cluster in milliseconds since 1970, as of the last renewal of the lease. Null
-   * before the first renewal.
+   * Clock of the cluster in milliseconds since 1970: the median of the voters' clocks, as of the
+   * last renewal of the lease. With nodes of earlier releases, null before the first renewal.
    */
   readonly clusterTime: number | null;
   /** Shards that this instance works on, in order. */
@@ -70,6 +70,7 @@ export interface ShardInstance extends AsyncDisposable {
 
 export interface InstanceOptions extends ShardFunctions {
   readonly request: ShardsJoinRequest;
+  readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }
 
 /** TTL of an instance whose request has none. */
@@ -185,6 +186,7 @@ export class InstanceHandle implements ShardInstance {
     const lease = new InstanceLease(this.#context, answer, {
       ...{ space: request.space, name: request.name, sentAt },
       update: (holding) => this.#shards.update(holding, lease, options),
+      onClock: (reading) => this.#options.onClock?.(reading),
       takeLoads: () => this.#meter.take(),
       onEnd: () => this.#leaseEnded(lease),
     });

@@ -7,6 +7,7 @@ import type {
   ShardJoinOptions,
   ShardOwnership,
   ShardSpaceOptions,
+  ShardSyncAnswer,
   ShardSyncRequest,
 } from '../../api/shards.ts';
 
@@ -34,6 +35,9 @@ export interface ShardsJoinRequest extends OwnOptions<ShardJoinOptions> {
 }
 
 export type ShardsJoinAnswer = Omit<ShardJoinAnswer, keyof Written>;
+
+/** Times of the cluster in the answer to a join or a sync. */
+export type ClockReading = Pick<ShardSyncAnswer, 'time' | 'clockMs'>;
 
 /** Names an instance. HTTP paths contain the name; the lease decides. */
 export interface ShardInstanceRequest {

@@ -6,7 +6,7 @@ import type { Duration } from '../duration.ts';
 import type { ClientEnvironment } from '../environment.ts';
 import type { CallOptions } from '../options.ts';
 import { randomId } from '../random-id.ts';
-import type { ShardsJoinRequest, ShardSpaceSettings } from './messages.ts';
+import type { ClockReading, ShardsJoinRequest, ShardSpaceSettings } from './messages.ts';
 import type { EndOfShard, ReportError, Shard } from './shard.ts';
 
 interface JoinSettings extends Omit<CallOptions, 'once'> {
@@ -29,6 +29,8 @@ interface JoinSettings extends Omit<CallOptions, 'once'> {
   readonly shards?: number | undefined;
   /** Called when a function of yours fails, or a join after a loss. Default: a process warning. */
   readonly onError?: ReportError | undefined;
+  /** @internal Gets the times of the cluster: before the first shard, and at each renewal. */
+  readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }
 
 interface AcquireShards {

@@ -23,7 +23,7 @@ export async function joinSpace(
   const request = joinRequest(space, options, environment);
   const { timeout, signal } = options;
   const run = runOptions({ ...(timeout !== undefined && { timeout }), ...(signal !== undefined && { signal }) });
-  const instance = new InstanceHandle(context, { request, ...functions });
+  const instance = new InstanceHandle(context, { request, ...functions, onClock: options.onClock });
   await instance.join(run);
   return instance;
 }

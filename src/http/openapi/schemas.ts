@@ -19,6 +19,16 @@ import {
   JoinToken,
 } from './cluster-schemas.ts';
 import { ACCESS_SCHEMAS } from './access-schemas.ts';
+import {
+  DhtLookup,
+  DhtNode,
+  DhtPeer,
+  DhtProviders,
+  DhtPutAnswer,
+  DhtSearch,
+  DhtStep,
+  DhtValue,
+} from './dht-schemas.ts';
 import { INSPECT_SCHEMAS } from './inspect-schemas.ts';
 import { count, id, nullable, revision } from './schema-fields.ts';
 import { SERVICE_SCHEMAS } from './service-schemas.ts';
@@ -359,6 +369,11 @@ const shardToken = Type.Integer({
 });
 const spaceVersion = count('Number of the last change to the space. Only grows');
 
+const stateTime = count('State-machine time. Milliseconds since the epoch');
+const clockMs = Type.Optional(
+  count("Clock of the cluster, the median of the voters' clocks. Milliseconds since the epoch"),
+);
+
 const shardSpaceFields = {
   space: Type.String({ description: 'Name' }),
   shards: count('Number of shards; 0: there is no such space'),
@@ -456,13 +471,16 @@ const ShardJoinAnswer = Type.Object({
   shards: count('Number of shards of the space'),
   version: spaceVersion,
   drainTimeoutMs: count('Longest time for the release of a shard'),
+  time: Type.Optional(stateTime),
+  clockMs,
 });
 
 const ownerships = (description: string) => Type.Array(Type.Object({ shard, token: shardToken }), { description });
 
 const ShardSyncAnswer = Type.Object({
   ttlMs: count('TTL of the lease'),
-  time: count('State-machine time. Milliseconds since the epoch'),
+  time: stateTime,
+  clockMs,
   version: count('Space version of both lists. Ignore lists that are older than what you know'),
   owned: ownerships('Shards that the instance owns and works on'),
   draining: ownerships('Shards that the instance owns and has to release'),
@@ -474,100 +492,7 @@ const ShardMoveAnswer = Type.Object({ moved: Type.Literal(true) });
 
 const ShardPauseAnswer = Type.Object({ paused: Type.Boolean({ description: 'Whether balancing is stopped' }) });
 
-// --- the DHT -------------------------------------------------------------------------------------
-
-const position = (description: string) => Type.String({ pattern: '^[0-9a-f]{64}$', description });
-const addresses = Type.Array(Type.String({ description: 'HOST:PORT of the peer port' }));
-const ms = (description: string) => Type.Number({ minimum: 0, description });
-
-export const DhtPeer = Type.Object({
-  id: nullable(id('Id of the node; null for a peer id that no node can have')),
-  peerId: Type.String({ description: 'libp2p peer id' }),
-  name: Type.String(),
-  addresses,
-  position: position('SHA-256 of its peer id'),
-});
-
-export const DhtStep = Type.Object(
-  {
-    step: Type.Integer({ minimum: 1, description: 'In the order in which requests ended' }),
-    path: count('Which of the disjoint paths'),
-    peer: Type.Ref('#/components/schemas/DhtPeer'),
-    distance: Type.Integer({
-      minimum: -1,
-      maximum: 255,
-      description: 'Highest bit in which it differs from the target',
-    }),
-    asked: Type.Enum(['Ping', 'FindNode', 'FindRecords', 'Store']),
-    outcome: Type.Enum(['answered', 'timeout', 'failed', 'refused']),
-    contacts: count('Number of contacts that the peer returned'),
-    fresh: count('Number of these contacts that were new to the path'),
-    records: count('Number of records that the peer returned'),
-    rttMs: ms('Duration of the request'),
-  },
-  { description: 'One request' },
-);
-
-const searchFields = {
-  target: position('SHA-256 of the name that was looked for'),
-  outcome: Type.Enum(['complete', 'exhausted', 'deadline', 'alone'], {
-    description:
-      'complete: the closest nodes have answered; exhausted, deadline: the search ended before that; alone: no node answered',
-  }),
-  cost: Type.Object({
-    requests: count('Number of requests'),
-    failures: count('Number of requests without an answer'),
-    hops: count('Number of hops to the closest node; 0: no node answered'),
-    elapsedMs: ms('Duration of the whole search'),
-  }),
-  closest: Type.Array(Type.Ref('#/components/schemas/DhtPeer'), {
-    description: 'Up to 20 that answered, closest first',
-  }),
-  steps: Type.Optional(Type.Array(Type.Ref('#/components/schemas/DhtStep'), { description: 'Only with trace' })),
-};
-
-export const DhtSearch = Type.Object(searchFields, { description: 'Result and cost of a search' });
-
-const dhtRecordFields = {
-  value: Type.String({ description: 'In the encoding of encoding' }),
-  encoding: Type.Enum(['utf8', 'base64'], { description: 'utf8 whenever the value is valid UTF-8' }),
-  seq: count('Sequence number: the record with the highest wins'),
-  notAfterMs: count('Expiry: milliseconds since the epoch'),
-  node: id('Node that signed the record'),
-  peerId: Type.String({ description: 'libp2p peer id of that node' }),
-};
-
-export const DhtValue = Type.Object({ key: Type.String(), ...dhtRecordFields, ...searchFields });
-
-export const DhtPutAnswer = Type.Object({
-  key: Type.String(),
-  seq: count('Sequence number of the value'),
-  stored: count('Number of nodes that store the value. 0: a newer value exists'),
-  refused: Type.Object(
-    {},
-    { additionalProperties: true, description: 'Number of nodes that refused the value, by reason' },
-  ),
-  ...searchFields,
-});
-
-export const DhtProviders = Type.Object({
-  name: Type.String(),
-  providers: Type.Array(Type.Object(dhtRecordFields)),
-  ...searchFields,
-});
-
-export const DhtLookup = Type.Object({ key: Type.String(), ...searchFields });
-
-export const DhtNode = Type.Object({
-  node: Type.Object({
-    id: id('Member id'),
-    name: Type.String(),
-    role: Type.Enum(['voter', 'learner', 'agent']),
-    addresses,
-    http: nullable(Type.String({ description: 'URL of its HTTP API' })),
-  }),
-  ...searchFields,
-});
+// --- all parts -----------------------------------------------------------------------------------
 
 export const DeletedAnswer = Type.Object({ deleted: Type.Boolean({ description: 'False: it did not exist' }) });
 

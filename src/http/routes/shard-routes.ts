@@ -191,9 +191,13 @@ function joinSpace(context: RequestContext): void {
     if (ttl !== undefined) asked.ttlMs = ttl;
     if (drainTimeout !== undefined) asked.drainTimeoutMs = drainTimeout;
     self.settle(self.server.node.shards.join(space, asked), (_, answer) => {
-      const { lease, ttlMs, shards, version, drainTimeoutMs } = answer;
+      const { lease, ttlMs, shards, version, drainTimeoutMs, time, clockMs } = answer;
       rememberInstance(self.server.node, lease, name);
-      self.sendWritten(201, JSON.stringify({ name, lease, ttlMs, shards, version, drainTimeoutMs }), answer);
+      self.sendWritten(
+        201,
+        JSON.stringify({ name, lease, ttlMs, shards, version, drainTimeoutMs, time, clockMs }),
+        answer,
+      );
     });
   });
 }
@@ -209,8 +213,8 @@ function syncInstance(context: RequestContext): void {
     const synced = checkLeaseName(node, { space, name, lease: request.lease }, options).then(() =>
       node.shards.sync(space, request, options),
     );
-    self.settle(synced, (_, { ttlMs, time, version, owned, draining }) =>
-      self.sendJson(200, JSON.stringify({ ttlMs, time, version, owned, draining })),
+    self.settle(synced, (_, { ttlMs, time, clockMs, version, owned, draining }) =>
+      self.sendJson(200, JSON.stringify({ ttlMs, time, clockMs, version, owned, draining })),
     );
   });
 }

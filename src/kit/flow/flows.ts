@@ -9,7 +9,6 @@ import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { runSchedule } from './flow-schedule.ts';
 import type { ScheduledFlow } from './flow-schedule.ts';
-import { withClusterClock } from './cluster-clock.ts';
 import type { DeclaredFlow } from './run/run-types.ts';
 import { JournalMemory } from './journal-memory.ts';
 import { findRun, sendMessage, startRun } from './requests.ts';
@@ -57,12 +56,11 @@ export class Flows implements ServicePart {
 
   /** `transaction` runs the transactions of `run.tx`. Null for a service without a database. */
   constructor(
-    given: KitContext,
+    context: KitContext,
     transaction: RunTransaction | null,
     maxJournalBytes?: number,
-    capacity: RunCapacity = new RunCapacity(given),
+    capacity: RunCapacity = new RunCapacity(context),
   ) {
-    const context = withClusterClock(given);
     this.#context = context;
     this.#transaction = transaction;
     this.#capacity = capacity;

@@ -2,7 +2,7 @@
 import { pause } from '../../client/environment.ts';
 import type { Database } from '../database/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
-import { deleteDone } from './done.ts';
+import { dateDone, deleteDone } from './done.ts';
 import { deletePublished, noteDeletion } from './outbox.ts';
 
 const DAY_MS = 86_400_000;
@@ -50,8 +50,9 @@ export class Cleaner implements ShardWork {
         const before = Math.min(published, (now - this.#retentionMs) * 1000);
         // First, so that a relay never misses a deletion.
         await noteDeletion(this.#database, service, before);
-        await this.#delete((limit) => deletePublished(this.#database, service, before, limit));
-        await this.#delete((limit) => deleteDone(this.#database, service, now - DONE_RETENTION_MS, limit));
+        await this.#inBatches((limit) => deletePublished(this.#database, service, before, limit));
+        await this.#inBatches((limit) => dateDone(this.#database, service, now, limit));
+        await this.#inBatches((limit) => deleteDone(this.#database, service, now - DONE_RETENTION_MS, limit));
       } catch (error) {
         // Old rows do no harm until the next attempt.
         if (!signal.aborted) this.#context.report(error, { part: 'deletion of old rows' });
@@ -59,8 +60,8 @@ export class Cleaner implements ShardWork {
     }
   }
 
-  async #delete(deleteBatch: (limit: number) => Promise<number>): Promise<void> {
-    while (!this.#end.signal.aborted && (await deleteBatch(BATCH_ROWS)) === BATCH_ROWS) {
+  async #inBatches(batch: (limit: number) => Promise<number>): Promise<void> {
+    while (!this.#end.signal.aborted && (await batch(BATCH_ROWS)) === BATCH_ROWS) {
       await pause(this.#context.environment, BATCH_PAUSE_MS, this.#end.signal);
     }
   }

@@ -7,6 +7,12 @@ import type { Sql } from '../database/types.ts';
 const MAX_KEY_BYTES = 512;
 
 /**
+ * Time of a row that was stored before the instance knew the time of the cluster. The clock of a
+ * machine that has just booted may be months behind. The cleaner dates the row.
+ */
+export const UNDATED = Number.MAX_SAFE_INTEGER;
+
+/**
  * Kind of a key: of a request, of a step, or of an event in the cluster's outbox. Keys that clients
  * choose must not meet the others.
  */
@@ -48,6 +54,16 @@ export async function insertDone(
 /** Stores the result, as JSON, in the transaction that has inserted the row. */
 export async function storeResult(sql: Sql, { service, key }: DoneKey, result: string): Promise<void> {
   await sql.query('update kit_done set result = $3 where service = $1 and key = $2', [service, key, result]);
+}
+
+/** Gives a time to up to `limit` rows that have none. Returns their number. */
+export async function dateDone(sql: Sql, service: string, now: number, limit: number): Promise<number> {
+  const { rowCount } = await sql.query(
+    `update kit_done set at = $2 where service = $1 and key in (
+  select key from kit_done where service = $1 and at = $3 limit $4)`,
+    [service, now, UNDATED, limit],
+  );
+  return rowCount;
 }
 
 /** Deletes up to `limit` rows that were stored before a time. Returns their number. */

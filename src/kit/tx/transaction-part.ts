@@ -22,12 +22,19 @@ export class TransactionPart implements ServicePart {
   readonly #outboxRetentionMs: number;
   #relay: Relay | null = null;
 
-  constructor(context: KitContext, items: FlowItems, capacity: StartCapacity, outboxRetentionMs: number) {
+  /** `isClockSet`: see `Transactions`. */
+  constructor(
+    context: KitContext,
+    items: FlowItems,
+    capacity: StartCapacity,
+    outboxRetentionMs: number,
+    isClockSet?: () => boolean,
+  ) {
     this.#context = context;
     this.#items = items;
     this.#capacity = capacity;
     this.#outboxRetentionMs = outboxRetentionMs;
-    this.transactions = new Transactions(context, () => this.#relay?.wake());
+    this.transactions = new Transactions(context, () => this.#relay?.wake(), isClockSet);
     if (context.database !== null) void new OutboxGauge(context, context.database);
   }
 

@@ -11,7 +11,7 @@ import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { KitContext } from '../types.ts';
-import { doneKey, insertDone, storeResult } from './done.ts';
+import { doneKey, insertDone, storeResult, UNDATED } from './done.ts';
 import type { DoneKey } from './done.ts';
 import { EventBatches } from './event-batches.ts';
 import { OutgoingTransaction } from './outgoing.ts';
@@ -39,14 +39,17 @@ const OUTCOME_TIMEOUT_MS = 10_000;
 export class Transactions {
   readonly #context: KitContext;
   readonly #onOutgoing: () => void;
+  readonly #isClockSet: () => boolean;
   /** Null before the first event that is published alone. */
   #batches: EventBatches | null = null;
 
   /**
    * `onOutgoing` is called when a transaction has added rows to the outbox: after its commit, or on
-   * SQLite before it, where later transactions of the process see the rows.
+   * SQLite before it, where later transactions of the process see the rows. `isClockSet`: whether
+   * the cluster has reported its time.
    */
-  constructor(context: KitContext, onOutgoing: () => void) {
+  constructor(context: KitContext, onOutgoing: () => void, isClockSet = (): boolean => true) {
+    this.#isClockSet = isClockSet;
     this.#context = context;
     this.#onOutgoing = onOutgoing;
   }
@@ -112,7 +115,8 @@ export class Transactions {
       async (sql) => {
         [sent, outgoing] = [0, null];
         const at = Math.floor(environment.wallNow());
-        const earlier = key === null ? null : await insertDone(sql, key, at);
+        const doneAt = this.#isClockSet() ? at : UNDATED;
+        const earlier = key === null ? null : await insertDone(sql, key, doneAt);
         if (earlier !== null) return earlier.result as T;
         const tx = new OutgoingTransaction(sql, { service, dialect, at, trace });
         let value = await work(tx);

@@ -73,10 +73,7 @@ export class GroupApi implements Coordination {
   constructor(options: GroupApiOptions) {
     const { replica, env, limits, warn } = options;
     this.#options = options;
-    const gate = new AccessGate(
-      () => replica.machine.access,
-      () => env.wallTime(),
-    );
+    const gate = new AccessGate(() => replica.machine.access, replica.clock.wallTime);
     const calls = new RequestHandler(replica, env, limits, options.timer, gate);
     const background = new RequestHandler(replica, env, limits, null, gate);
     this.access = new AccessApi({ calls, gate, clusterId: options.clusterId, secrets: options.secrets });
@@ -100,7 +97,7 @@ export class GroupApi implements Coordination {
     this.barriers = new BarrierApi(calls, acquisition);
     this.counters = new CounterApi(calls);
     this.#shardFeed = new ShardFeed(() => replica.machine);
-    this.shards = new ShardApi(background, this.#shardFeed, this.#closed.signal, options.reportLoads);
+    this.shards = new ShardApi(background, replica.clock, this.#shardFeed, this.#closed.signal, options.reportLoads);
     this.#shardKeeper = new ShardKeeper({
       calls: background,
       clock: replica.clock,

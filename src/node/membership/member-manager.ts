@@ -78,7 +78,7 @@ export class MemberManager {
       secret: () => options.secret(),
       peer: (id) => transport.peer(id),
       featureLevel: () => replica.machine.featureLevel,
-      wallTime: () => env.wallTime(),
+      wallTime: replica.clock.wallTime,
       send: (to, parts) => transport.send(to, 'client', parts),
       audit: options.audit,
     });

@@ -24,6 +24,7 @@ export const FRAME = {
   secret: 14,
   digest: 15,
   shardLoads: 16,
+  clock: 17,
 } as const;
 
 export function packFrame(kind: number, body: readonly unknown[]): Uint8Array[] {

@@ -16,6 +16,7 @@ import { processId, type Platform } from '../platform/platform.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 import type { NodeServer } from '../types/server.ts';
 import { ownVersions } from '../types/versions.ts';
+import { ClusterClock } from './cluster-clock.ts';
 import { LinkPool, type LinkPoolOptions } from './links.ts';
 import type { NodeContext } from './node-context.ts';
 import { refusalEvent } from './refused-peer.ts';
@@ -31,6 +32,7 @@ export class PeerRuntime {
   readonly credentials: Credentials;
   readonly addresses: NodeAddresses;
   readonly audit: AuditTrail | null;
+  readonly clock: ClusterClock;
   /** The HTTP API, once it is served. */
   server: NodeServer | null = null;
   #transport: Transport | null = null;
@@ -68,6 +70,7 @@ export class PeerRuntime {
     this.store = store;
     this.identity = identity;
     this.process = process;
+    this.clock = new ClusterClock(platform.env, () => this.transport);
     this.credentials = new Credentials(store, options);
     this.addresses = new NodeAddresses(options, store);
     const { auditLog, logger, name } = options;
@@ -120,7 +123,7 @@ export class PeerRuntime {
         listen,
         privateKey: this.identity.privateKey,
         credential: () => this.credentials.current(),
-        wallTime: () => this.env.wallTime(),
+        wallTime: () => this.clock.now(),
         logger,
         signal,
         handlers: { ...handlers, refused: (refusal) => this.#recordRefusal(refusal) },
@@ -162,6 +165,7 @@ export class PeerRuntime {
       extra: {
         ...ownVersions(this.supportedLevel),
         ...receivesSecret(this.credentials),
+        ...this.clock.hello,
         process: this.process,
         ...extra,
       },

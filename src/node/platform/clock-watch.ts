@@ -1,16 +1,16 @@
 /**
  * Warns when the wall clock of this machine jumps, or differs from that of the cluster. Safety
- * never depends on wall clocks. But idempotency keys and lock delays end by the time that the
- * leader stamps into entries.
+ * never depends on wall clocks. But idempotency keys and lock delays end by the clock of the
+ * cluster, which is wrong if most voters' clocks are.
  */
 
 /** Machines with NTP differ by less than a tenth of a second. */
-const TOLERANCE_MS = 5000;
+export const CLOCK_TOLERANCE_MS = 5000;
 
 /** Interval of warnings about a lasting difference. */
 const REPEAT_MS = 3_600_000;
 
-const EFFECT = 'idempotency keys may be forgotten too early or too late';
+const EFFECT = 'if most voters have wrong clocks, idempotency keys are forgotten too early or too late';
 
 export class ClockWatch {
   /** Wall clock minus monotonic clock. */
@@ -31,12 +31,12 @@ export class ClockWatch {
     this.#offsetMs = offsetMs;
     const isFresh = this.#stateMs !== null && stateMs > this.#stateMs;
     this.#stateMs = stateMs;
-    if (Math.abs(jumpMs) >= TOLERANCE_MS) {
+    if (Math.abs(jumpMs) >= CLOCK_TOLERANCE_MS) {
       const direction = jumpMs > 0 ? 'ahead' : 'back';
       return `the clock of this machine jumped ${seconds(jumpMs)} s ${direction}: ${EFFECT}`;
     }
     const behindMs = stateMs - wallMs;
-    if (!isFresh || Math.abs(behindMs) < TOLERANCE_MS || monotonicMs - this.#warnedMs < REPEAT_MS) return null;
+    if (!isFresh || Math.abs(behindMs) < CLOCK_TOLERANCE_MS || monotonicMs - this.#warnedMs < REPEAT_MS) return null;
     this.#warnedMs = monotonicMs;
     const difference = `${seconds(behindMs)} s ${behindMs > 0 ? 'behind' : 'ahead of'}`;
     return `the clock of this machine is ${difference} the time of the cluster: ${EFFECT}; synchronize all clocks`;

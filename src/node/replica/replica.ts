@@ -49,6 +49,8 @@ export interface ReplicaLimits {
 
 export interface ReplicaOptions {
   readonly env: Environment;
+  /** Clock of the cluster, in milliseconds since the epoch. */
+  readonly wallTime: () => number;
   readonly group: GroupId;
   readonly id: NodeId;
   readonly clusterId: string;
@@ -151,7 +153,7 @@ export class Replica {
     this.#env = options.env;
     this.#store = options.store;
     this.#machine = machine;
-    this.clock = new StateClock(options.env, () => this.#machine.time);
+    this.clock = new StateClock(options.env, options.wallTime, () => this.#machine.time);
     const { log, state } = options.store;
     const initial: InitialState = {
       hardState: log.hardState,

@@ -1,12 +1,14 @@
 /**
- * Clock for the time stamps of log entries: the leader's wall clock, but never behind state-machine
- * time. If the wall clock is behind, because it was set back or an earlier leader's ran ahead, time
- * continues from the state's at the pace of the monotonic clock. Otherwise lock delays and other
- * deadlines in state-machine time would wait until the wall clock has caught up.
+ * Clock for the time stamps of log entries: the clock of the cluster, but never behind
+ * state-machine time. If the clock of the cluster was set back, time continues from the state's at
+ * the pace of the monotonic clock. Otherwise lock delays and other deadlines in state-machine time
+ * would wait until the clock has caught up.
  */
 import type { Environment } from '../platform/env.ts';
 
 export class StateClock {
+  /** Clock of the cluster, in milliseconds since the epoch. Unlike `now`, it can go back. */
+  readonly wallTime: () => number;
   readonly #env: Environment;
   readonly #stateTime: () => number;
   /** State-machine time at the monotonic time `#since`. */
@@ -14,7 +16,8 @@ export class StateClock {
   #since = 0;
 
   /** `stateTime`: state-machine time, in milliseconds since the epoch. */
-  constructor(env: Environment, stateTime: () => number) {
+  constructor(env: Environment, wallTime: () => number, stateTime: () => number) {
+    this.wallTime = wallTime;
     this.#env = env;
     this.#stateTime = stateTime;
   }
@@ -29,6 +32,6 @@ export class StateClock {
       this.#since = monotonic;
       time = state;
     }
-    return Math.max(this.#env.wallTime(), time);
+    return Math.max(this.wallTime(), time);
   }
 }

@@ -18,6 +18,9 @@ export class ProcessClock {
   readonly #run: (task: () => void) => void;
   readonly #timers = new Set<Timer>();
   #skippedMs = 0;
+  /** Lead of the wall clock, and the sum of its jumps forward. */
+  #offsetMs = 0;
+  #forwardMs = 0;
 
   /** `run`: runs the task of each timer. */
   constructor(process: VirtualProcess, run: (task: () => void) => void) {
@@ -26,8 +29,8 @@ export class ProcessClock {
     this.environment = {
       now: () => this.#now(),
       // Leases do not end in a time that is skipped, as if they were renewed all the time.
-      leaseNow: () => process.now(),
-      wallNow: () => process.wallTime() + this.#skippedMs,
+      leaseNow: () => process.now() + this.#forwardMs,
+      wallNow: () => process.wallTime() + this.#skippedMs + this.#offsetMs,
       random: () => process.random(),
       after: (delayMs, task) => this.#after(delayMs, task),
     };
@@ -40,6 +43,12 @@ export class ProcessClock {
       timer.cancel();
       this.#set(timer);
     }
+  }
+
+  /** Moves the wall clock alone. As with the real clocks, leases take a jump forward for sleep. */
+  jump(ms: number): void {
+    this.#offsetMs += ms;
+    this.#forwardMs += Math.max(0, ms);
   }
 
   #now(): number {

@@ -18,6 +18,8 @@ export interface SimProcessOptions {
    * SQLite file for the option `db` of the services. The process opens a connection of its own.
    */
   readonly db?: DatabaseSync | undefined;
+  /** Lead of its wall clock; negative for a clock that is behind. Default 0. */
+  readonly clockOffsetMs?: number | undefined;
 }
 
 /** Network of a simulated process. */
@@ -72,6 +74,7 @@ export class SimProcess<App> {
   readonly #file: string | null;
   readonly #sqlite: Parameters<typeof openDatabase>[2] | null;
   readonly #calls = new Set<OpenCall<App>>();
+  #clockOffsetMs: number;
   #runtime: ProcessRuntime | null = null;
   #app: { readonly value: App } | null = null;
   /** Cancels the planned start; null without one. */
@@ -81,12 +84,13 @@ export class SimProcess<App> {
   constructor(
     group: ProcessGroup,
     main: SimProcessMain<App>,
-    { name = `process ${group.processes.length + 1}`, db }: SimProcessOptions,
+    { name = `process ${group.processes.length + 1}`, db, clockOffsetMs = 0 }: SimProcessOptions,
     sqlite: Parameters<typeof openDatabase>[2] | null,
   ) {
     this.name = name;
     this.#group = group;
     this.#main = main;
+    this.#clockOffsetMs = clockOffsetMs;
     this.#file = db === undefined ? null : fileOf(db);
     this.#sqlite = sqlite;
     group.processes.push(this);
@@ -104,6 +108,7 @@ export class SimProcess<App> {
       onRequest: (method, request) => this.#group.noteRequest(method, request),
     });
     runtime.clock.skip(this.#group.skippedMs);
+    runtime.clock.jump(this.#clockOffsetMs);
     this.#runtime = runtime;
     this.state = 'starting';
     this.starts++;
@@ -149,6 +154,15 @@ export class SimProcess<App> {
 
   resume(): void {
     this.#runtime?.resume();
+  }
+
+  /**
+   * Sets its wall clock forward, or back with a negative number, now and for all later starts. A
+   * jump forward looks like sleep to the process, so a long one ends its leases.
+   */
+  jumpClock(ms: number): void {
+    this.#clockOffsetMs += ms;
+    this.#runtime?.clock.jump(ms);
   }
 
   /** Cuts the process off from the cluster. Its database and HTTP continue. */

@@ -38,8 +38,8 @@ export const kit = inArea('kit', [
     name: 'transaction-without-stored-result',
     file: 'src/kit/tx/transactions.ts',
     about: 'A repeated transaction takes effect once: kit_done has the result of the first one.',
-    find: 'key === null ? null : await insertDone(sql, key, at);',
-    replace: 'key === null || at > 0 ? null : await insertDone(sql, key, at);',
+    find: 'key === null ? null : await insertDone(sql, key, doneAt);',
+    replace: 'key === null || at > 0 ? null : await insertDone(sql, key, doneAt);',
   },
 ]);
 

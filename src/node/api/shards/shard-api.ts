@@ -5,6 +5,7 @@ import { KvorumError } from '../../../errors.ts';
 import { isShardCount, MAX_SHARDS, MIN_SHARDS } from '../../../shard/hash.ts';
 import type { SettingsChange, SyncOfInstance } from '../../../machine/shard-operations.ts';
 import { currentCaller } from '../../platform/caller.ts';
+import type { StateClock } from '../../replica/state-clock.ts';
 import type { CallOptions, MutationOptions, Written } from '../../../api/calls.ts';
 import {
   checkCount,
@@ -67,12 +68,20 @@ type Synced = { readonly ttlMs: number; readonly version: number; readonly time:
 
 export class ShardApi implements Shards {
   readonly #calls: RequestHandler;
+  readonly #clock: StateClock;
   readonly #feed: ShardFeed;
   readonly #closed: AbortSignal;
   readonly #reportLoads: ReportLoads;
   readonly #syncs: TurnBatch<SyncOfInstance, Synced>;
 
-  constructor(calls: RequestHandler, feed: ShardFeed, closed: AbortSignal, reportLoads: ReportLoads) {
+  constructor(
+    calls: RequestHandler,
+    clock: StateClock,
+    feed: ShardFeed,
+    closed: AbortSignal,
+    reportLoads: ReportLoads,
+  ) {
+    this.#clock = clock;
     this.#reportLoads = reportLoads;
     this.#calls = calls;
     this.#feed = feed;
@@ -178,6 +187,8 @@ export class ShardApi implements Shards {
       shards: result.shards,
       version: result.version,
       drainTimeoutMs: result.drainTimeoutMs,
+      time: this.#clock.now(),
+      clockMs: this.#clock.wallTime(),
     };
   }
 
@@ -208,11 +219,12 @@ export class ShardApi implements Shards {
     }
     await this.#reached(space, synced.version, Math.min(timeoutMs, CATCH_UP_MS));
     const { ttlMs, time } = synced;
+    const clockMs = this.#clock.wallTime();
     const local = this.#feed.table.get(space);
-    if (local === undefined) return { ttlMs, time, version: 0, owned: [], draining: [] };
+    if (local === undefined) return { ttlMs, time, clockMs, version: 0, owned: [], draining: [] };
     const shards = this.#feed.shardsOf(local, Number(lease));
     if (loads !== null) this.#reportLoads(Number(lease), loadsOf([...shards.owned, ...shards.draining], loads));
-    return { ttlMs, time, version: local.record.version, ...shards };
+    return { ttlMs, time, clockMs, version: local.record.version, ...shards };
   }
 
   /**
