@@ -10,6 +10,7 @@ import { KitMetrics } from '../../src/kit/health/metrics.ts';
 import { Readiness } from '../../src/kit/health/readiness.ts';
 import { FailingSteps } from '../../src/kit/flow/run/failing-steps.ts';
 import { registerRunGauges } from '../../src/kit/flow/run/run-gauges.ts';
+import { ServiceClock } from '../../src/kit/service-clock.ts';
 import { registerTopicGauges } from '../../src/kit/topic/publisher/topic-observer.ts';
 import { registerGauges } from '../../src/kit/topic/subscriber/subscriber-gauges.ts';
 import { OutboxGauge } from '../../src/kit/tx/outbox-gauge.ts';
@@ -38,6 +39,7 @@ function registered(): Registry {
   void new FailingSteps({ metrics } as never, new Map());
   void new Readiness({ metrics } as never);
   void new OutboxGauge({ metrics } as never, {} as never);
+  new ServiceClock({} as never).registerGauge(metrics);
   return Registry.merge([node.registry as Registry, metrics.registry]);
 }
 
