@@ -25,3 +25,36 @@ test('a wrong expression or time zone is refused, with its text', () => {
     expect(() => parseSchedule(cron, zone)).toThrow(cron);
   }
 });
+
+/** Returns the times of a schedule in the 26 hours after a time, as HH:MM in UTC. */
+function timesAfter(start: string, cron: string, zone: string): string[] {
+  const schedule = parseSchedule(cron, zone);
+  const begin = Date.parse(start);
+  const end = begin + 26 * 3_600_000;
+  const times: number[] = [];
+  for (let time = schedule.next(begin)!; time <= end; time = schedule.next(time)!) times.push(time);
+  // An owner that takes over at any time finds the same times.
+  for (let now = begin; now <= end; now += 30 * 60_000) {
+    expect(schedule.last(begin, now)).toBe(times.findLast((time) => time <= now) ?? null);
+  }
+  return times.map((time) => new Date(time).toISOString().slice(11, 16));
+}
+
+test.each([
+  ['0 2,14 * * *', '2026-03-28T22:00Z', 'Europe/Berlin', ['01:00', '12:00', '00:00']],
+  ['0 2,14 * * *', '2026-10-24T22:00Z', 'Europe/Berlin', ['00:00', '13:00']],
+  ['0,30 2 * * *', '2026-03-28T21:00Z', 'Europe/Berlin', ['01:00']],
+  ['0,30 2 * * *', '2026-10-24T22:00Z', 'Europe/Berlin', ['00:00', '00:30']],
+  ['30 1-3 * * *', '2026-10-24T22:00Z', 'Europe/Berlin', ['23:30', '00:30', '02:30']],
+  ['0 0,30 2,3 * * *', '2026-03-28T21:00Z', 'Europe/Berlin', ['01:00', '01:30']],
+  // The gap begins at midnight.
+  ['0 0,12 * * *', '2026-09-06T00:00Z', 'America/Santiago', ['04:00', '15:00']],
+  // Clocks go back by half an hour.
+  ['45 1,13 * * *', '2026-04-04T12:00Z', 'Australia/Lord_Howe', ['14:45', '03:15']],
+])('each time of day in %s occurs once when the clocks change after %s in %s', (cron, start, zone, expected) => {
+  expect(timesAfter(start, cron, zone)).toEqual(expected);
+});
+
+test.each(['2026-03-28T22:00Z', '2026-10-24T22:00Z'])('an interval keeps its pace in the night after %s', (start) => {
+  expect(timesAfter(start, '15 * * * *', 'Europe/Berlin')).toHaveLength(26);
+});

@@ -14,13 +14,16 @@ export interface Schedule {
  * Parses a cron expression of five or six fields, for example `0 3 * * *`. Throws
  * ERR_INVALID_ARGUMENT.
  *
+ * When summer time begins or ends, a time of day without `*` or a step occurs once: a skipped time
+ * at the end of the gap, a repeated time in its first hour. Other expressions are intervals.
+ *
  * @example
  * parseSchedule('0 3 * * *', 'Europe/Berlin').next(Date.now());
  */
 export function parseSchedule(cron: string, timeZone = 'UTC'): Schedule {
   let times: Cron;
   try {
-    times = new Cron(cron.trim(), { timezone: timeZone, paused: true });
+    times = new Cron(cron.trim(), { timezone: timeZone, paused: true, fixedTimeRule: 'no-wildcard' });
     times.nextRun(new Date(0));
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
