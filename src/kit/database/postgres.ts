@@ -46,6 +46,18 @@ const IDLE_IN_TRANSACTION = '25P03';
  * a replica.
  */
 const UNAVAILABLE = /^(?:08|53|57P0|25006)/u;
+/** SQLSTATE of the server. Five-letter codes of Node.js, such as EPIPE, are none. */
+const SQLSTATE = /^(?!E[A-Z]{4})[0-9A-Z]{5}$/u;
+/**
+ * SQLSTATE that leaves the outcome of a commit open: connection errors, also those of a proxy; the
+ * end of the session; "statement completion unknown".
+ */
+const OUTCOME_OPEN = /^(?:08|57P|25P0[34]|40003)/u;
+/**
+ * SQLSTATE of a failure of the statement or of the whole server: insufficient resources, system
+ * errors, internal errors.
+ */
+const SERVER_FAILURE = /^(?:53|58|XX)/u;
 /** Errors of the connection, from Node.js. */
 const NETWORK = /^(?:ECONN|EPIPE|ETIMEDOUT|EHOST|ENET|ENOTFOUND|EAI_AGAIN)/u;
 /** Errors of `pg` and `pg-pool` without a code. */
@@ -209,8 +221,7 @@ async function commit(connection: PostgresConnection): Promise<void> {
   try {
     ({ command } = await connection.query('commit'));
   } catch (error) {
-    // The server has refused the commit, for example because of a deferred constraint.
-    if ((error as { readonly severity?: unknown }).severity === 'ERROR') throw error;
+    if (await isRefusedCommit(error, connection)) throw error;
     throw new KvorumError(
       'ERR_UNAVAILABLE',
       'the connection to the database was lost during the commit, which may have taken effect or not',
@@ -219,6 +230,17 @@ async function commit(connection: PostgresConnection): Promise<void> {
   }
   // PostgreSQL answers a commit after a failed statement with a rollback, not with an error.
   if (command !== 'COMMIT') throw new KvorumError('ERR_INTERNAL', `the database answered the commit with ${command}`);
+}
+
+/**
+ * Whether the server has refused the commit, for example because of a deferred constraint. SQLSTATE
+ * decides: the server translates the message and the severity.
+ */
+async function isRefusedCommit(error: unknown, connection: PostgresConnection): Promise<boolean> {
+  const code = codeOf(error);
+  if (!SQLSTATE.test(code) || OUTCOME_OPEN.test(code)) return false;
+  // A server that fails may have written the commit. It then ends the session.
+  return !SERVER_FAILURE.test(code) || (await rolledBack(connection));
 }
 
 /** Returns whether the connection can be used again. */
@@ -252,7 +274,8 @@ function resultOf(result: PostgresResult | readonly PostgresResult[]): QueryResu
 function isOutage(error: unknown): error is object {
   if (KvorumError.is(error)) return error.code === 'ERR_UNAVAILABLE';
   const code = codeOf(error);
-  return UNAVAILABLE.test(code) || NETWORK.test(code) || (error instanceof Error && LOST.test(error.message));
+  if (code === '') return error instanceof Error && LOST.test(error.message);
+  return UNAVAILABLE.test(code) || NETWORK.test(code);
 }
 
 /** SQLSTATE or code of Node.js; empty if the error has none. */

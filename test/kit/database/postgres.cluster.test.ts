@@ -5,7 +5,9 @@ import type { AddressInfo } from 'node:net';
 import pg from 'pg';
 import { expect, test } from 'vitest';
 
+import type { KvorumError } from '../../../src/errors.ts';
 import { postgres } from '../../../src/kit/index.ts';
+import type { Database } from '../../../src/kit/index.ts';
 
 function message(type: string, body: Buffer): Buffer {
   const length = Buffer.alloc(4);
@@ -48,4 +50,40 @@ test('an error that the function of a transaction throws is no outage of the dat
   expect(database.isUnavailable(hook)).toBe(false);
   await expect(database.transaction((sql) => sql.query('select lost'))).rejects.toBe(lost);
   expect(database.isUnavailable(lost)).toBe(true);
+});
+
+/** Returns a database whose first commit fails with `error`. `isEnding`: the session ends, too. */
+function failingAtCommit(error: Error, isEnding: boolean): Database {
+  let commits = 0;
+  const query = (text: string): Promise<{ rows: never[]; rowCount: number; command: string }> => {
+    if (text === 'commit' && ++commits === 1) return Promise.reject(error);
+    if (isEnding && commits > 0) return Promise.reject(new Error('Connection terminated unexpectedly'));
+    return Promise.resolve({ rows: [], rowCount: 0, command: 'COMMIT' });
+  };
+  const emitter = { on: () => undefined, off: () => undefined, listenerCount: () => 1 };
+  const connection = { ...emitter, query, release: () => undefined };
+  return postgres({ ...emitter, query, connect: (callback) => callback(undefined, connection) });
+}
+
+test.each([
+  ['40001', 'FEHLER', false, 'repeated'],
+  ['40P01', 'ERREUR', false, 'repeated'],
+  ['23503', 'FEHLER', false, 'refused'],
+  ['23505', 'ОШИБКА', true, 'refused'],
+  ['P0001', 'FEHLER', false, 'refused'],
+  ['XX000', 'FEHLER', false, 'refused'],
+  ['53100', 'PANIK', true, 'unknown'],
+  ['57P01', 'FATAL', true, 'unknown'],
+  ['08006', 'ERROR', false, 'unknown'],
+  ['40003', 'ERROR', false, 'unknown'],
+  ['EPIPE', undefined, true, 'unknown'],
+])('a commit that fails with %s (%s, end of the session: %s) is %s', async (code, severity, isEnding, expected) => {
+  // A trigger may choose any text.
+  const failure = Object.assign(new Error('Connection terminated'), { code, severity });
+  const database = failingAtCommit(failure, isEnding);
+  const outcome = await database
+    .transaction(() => Promise.resolve('repeated'))
+    .catch((error: unknown) => (error === failure ? 'refused' : (error as KvorumError).outcome));
+  expect(outcome).toBe(expected);
+  expect(database.isUnavailable(failure)).toBe(false);
 });
