@@ -139,6 +139,11 @@ export class ServiceKeys {
     return this.settings + encodeURIComponent(name);
   }
 
+  /** Last valid value of a setting that this service reads, after an invalid one was stored. */
+  fallback(service: string, setting: string): string {
+    return `${this.prefix}fallback/${joined(service, setting)}`;
+  }
+
   /** Open circuit breakers of HTTP clients, by client and instance. */
   get breakers(): string {
     return `${this.prefix}b/`;

@@ -12,6 +12,9 @@ interface Stored {
 type Listener = (value: Uint8Array | null) => void;
 
 export class SettingStore {
+  /** The start of the service no longer waits for the settings of this store. */
+  hasStarted = false;
+  readonly #stopped = new AbortController();
   readonly #watch: KeyWatch;
   readonly #stored = new Map<string, Stored>();
   readonly #listeners = new Map<string, Set<Listener>>();
@@ -25,7 +28,12 @@ export class SettingStore {
     return this.#watch.start();
   }
 
+  get stopped(): AbortSignal {
+    return this.#stopped.signal;
+  }
+
   stop(): Promise<void> {
+    this.#stopped.abort();
     return this.#watch.stop();
   }
 

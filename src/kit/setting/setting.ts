@@ -1,10 +1,19 @@
 /** A value with a schema that all instances share and see changes of. */
 import type { StandardSchema } from '../../client/index.ts';
 import { textOf, utf8 } from '../../client/bytes.ts';
+import { Backoff } from '../../client/calls/backoff.ts';
+import { isTransient } from '../../client/calls/retry.ts';
+import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
+import { lastValidValue } from './last-valid-value.ts';
 import { Percentage } from './percent.ts';
 import type { SettingStore } from './setting-store.ts';
+
+interface Parsed<Value> {
+  readonly json: string;
+  readonly value: Value;
+}
 
 /**
  * A setting of a service.
@@ -20,15 +29,21 @@ export class Setting<Value, Input = Value> {
   readonly #schema: StandardSchema<Input, Value>;
   readonly #store: SettingStore;
   readonly #key: string;
-  readonly #initial: { readonly json: string; readonly value: Value };
+  readonly #fallbackKey: string;
+  readonly #initial: Parsed<Value>;
   readonly #listeners = new Set<(value: Value) => void>();
-  #current: { readonly json: string; readonly value: Value };
+  #current: Parsed<Value>;
+  /** The current value follows from a valid state of the key. */
+  #isKnown = false;
+  /** Stored value that does not match the schema, until its replacement is found. */
+  #invalidValue: Uint8Array | null = null;
+  #isSearching = false;
 
   /** @internal Use `service.setting`. */
   constructor(
     context: KitContext,
     store: SettingStore,
-    names: { readonly name: string; readonly key: string },
+    names: { readonly name: string; readonly key: string; readonly fallbackKey: string },
     schema: StandardSchema<Input, Value>,
     initial: Input,
   ) {
@@ -37,6 +52,7 @@ export class Setting<Value, Input = Value> {
     this.#store = store;
     this.name = names.name;
     this.#key = names.key;
+    this.#fallbackKey = names.fallbackKey;
     this.#initial = this.#parse(jsonOf(this.name, initial));
     this.#current = this.#initial;
     store.subscribe(this.#key, (stored) => this.#update(stored));
@@ -44,8 +60,8 @@ export class Setting<Value, Input = Value> {
 
   /**
    * Current value. The initial one before the service has started, and while no value is stored. If
-   * a stored value does not match the schema, the last valid one stays in use, and `onError` of the
-   * service reports the problem.
+   * a stored value does not match the schema, all instances use the last valid one, and `onError`
+   * of the service reports the problem.
    */
   get value(): Value {
     return this.#current.value;
@@ -67,15 +83,64 @@ export class Setting<Value, Input = Value> {
     return () => void this.#listeners.delete(listener);
   }
 
+  /**
+   * @internal Replaces an invalid stored value by the last valid one. Rejects with ERR_CONFIG if
+   * that is lost.
+   */
+  async replaceInvalid(): Promise<void> {
+    for (let invalid = this.#invalidValue; invalid !== null; invalid = this.#invalidValue) {
+      const json = await lastValidValue(this.#context, {
+        ...{ key: this.#key, fallbackKey: this.#fallbackKey },
+        isValid: (text) => this.#isValid(text),
+        inUse: this.#isKnown ? { json: this.#current === this.#initial ? null : this.#current.json } : undefined,
+      });
+      // The key may have changed meanwhile.
+      if (this.#invalidValue === invalid) this.#use(json === null ? this.#initial : this.#parse(json));
+    }
+  }
+
   #update(stored: Uint8Array | null): void {
-    const { json: before } = this.#current;
+    let parsed: Parsed<Value>;
     try {
-      this.#current = stored === null ? this.#initial : this.#parse(textOf(stored) ?? '');
+      parsed = stored === null ? this.#initial : this.#parse(textOf(stored) ?? '');
     } catch (error) {
       this.#report(error);
+      this.#invalidValue = stored;
+      // During the start, `Settings` waits for the replacement.
+      if (this.#store.hasStarted) void this.#searchValid();
       return;
     }
-    if (this.#current.json === before) return;
+    this.#use(parsed);
+  }
+
+  /** Repeats `replaceInvalid` while the cluster does not answer. Never rejects. */
+  async #searchValid(): Promise<void> {
+    if (this.#isSearching) return;
+    this.#isSearching = true;
+    const { environment } = this.#context;
+    const { stopped } = this.#store;
+    const backoff = new Backoff(environment);
+    while (this.#invalidValue !== null && !stopped.aborted) {
+      try {
+        await this.replaceInvalid();
+      } catch (error) {
+        if (stopped.aborted) break;
+        if (!KvorumError.is(error) || !isTransient(error)) {
+          this.#report(error);
+          break;
+        }
+        await pause(environment, backoff.next(), stopped);
+      }
+    }
+    this.#isSearching = false;
+  }
+
+  #use(parsed: Parsed<Value>): void {
+    const { json: before } = this.#current;
+    this.#current = parsed;
+    this.#isKnown = true;
+    this.#invalidValue = null;
+    if (parsed.json === before) return;
     for (const listener of this.#listeners) {
       try {
         listener(this.#current.value);
@@ -89,8 +154,17 @@ export class Setting<Value, Input = Value> {
     this.#context.report(error, { part: `setting ${this.name}` });
   }
 
+  #isValid(text: string): boolean {
+    try {
+      this.#parse(text);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
   /** Validates JSON text. Throws ERR_INVALID_ARGUMENT. */
-  #parse(text: string): { readonly json: string; readonly value: Value } {
+  #parse(text: string): Parsed<Value> {
     let input: unknown;
     try {
       input = JSON.parse(text);

@@ -9,6 +9,8 @@ export class Settings implements ServicePart {
   readonly #context: KitContext;
   /** By service. All settings of a service share one watch. */
   readonly #stores = new Map<string, SettingStore>();
+  /** Settings that `start` has to check. */
+  readonly #unchecked: Pick<Setting<unknown>, 'replaceInvalid'>[] = [];
   #isStarted = false;
 
   constructor(context: KitContext) {
@@ -26,18 +28,25 @@ export class Settings implements ServicePart {
     const own = rest.length === 0 ? name : checkPart('name', rest.join('/'));
     const keys = new ServiceKeys(service);
     const store = this.#storeOf(service, keys);
-    return new Setting<SchemaOutput<S>, SchemaInput<S>>(
+    const setting = new Setting<SchemaOutput<S>, SchemaInput<S>>(
       this.#context,
       store,
-      { name, key: keys.setting(own) },
+      { name, key: keys.setting(own), fallbackKey: this.#context.keys.fallback(service, own) },
       schema,
       initial,
     );
+    if (!store.hasStarted) this.#unchecked.push(setting);
+    return setting;
   }
 
+  /** Rejects with ERR_CONFIG if a stored value is invalid, and the last valid one is lost. */
   async start(): Promise<void> {
     this.#isStarted = true;
-    await Promise.all([...this.#stores.values()].map((store) => store.start()));
+    const stores = [...this.#stores.values()];
+    await Promise.all(stores.map((store) => store.start()));
+    // From now on, each setting follows later changes by itself.
+    for (const store of stores) store.hasStarted = true;
+    await Promise.all(this.#unchecked.map((setting) => setting.replaceInvalid()));
   }
 
   async stop(): Promise<void> {
@@ -49,6 +58,7 @@ export class Settings implements ServicePart {
     if (known !== undefined) return known;
     const store = new SettingStore(this.#context, keys.settings);
     this.#stores.set(service, store);
+    store.hasStarted = this.#isStarted;
     if (this.#isStarted) store.start().catch((error: unknown) => this.#context.report(error, { part: 'settings' }));
     return store;
   }
