@@ -158,6 +158,7 @@ export class Service implements AsyncDisposable {
   readonly #transactions: TransactionPart;
   readonly #subscriptions: Subscriptions;
   readonly #publisher: ClusterPublisher;
+  readonly #catalogue: Catalogue;
   #connection: Connection | null = null;
   #registration: InstanceRegistration | null = null;
   #starting: Promise<void> | null = null;
@@ -215,10 +216,10 @@ export class Service implements AsyncDisposable {
       this.#transactions.transactions.run(work, settings),
     );
     this.#publisher = new ClusterPublisher(this.#context);
-    const catalogue = new Catalogue(this.#context, options.publishes ?? []);
+    this.#catalogue = new Catalogue(this.#context, options.publishes ?? []);
     this.#parts = [
       ...[this.#settings, this.#httpClients, this.#rateLimits, this.#caches],
-      ...[catalogue, this.#transactions, this.#flows, this.#subscriptions],
+      ...[this.#catalogue, this.#transactions, this.#flows, this.#subscriptions],
     ];
     this.#shards = new ShardHost(this.#context, this.#parts, clock);
     this.#readiness = new Readiness(this.#context);
@@ -436,6 +437,7 @@ export class Service implements AsyncDisposable {
   on<Output>(event: EventType<never, Output>, handler: EventHandler<Output>, options: HandlerOptions = {}): void {
     checkOptions('on', options, HANDLER_OPTIONS);
     this.#subscriptions.on(event, handler, options);
+    this.#catalogue.addSubscribed(event);
   }
 
   /**

@@ -9,7 +9,8 @@ import { TopicKeys } from '../keys.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import type { JsonSchema } from './event-schema.ts';
 import { checkRemovedEvents, withVersion } from './removed-events.ts';
-import { breakingChanges } from './schema-change.ts';
+import { breakingChanges, isEquivalent } from './schema/schema-change.ts';
+import { mistakesOf } from './schema/schema-mistakes.ts';
 import { readTopic, registrationOf } from './topic-list.ts';
 import type { TopicSchema } from './topic-list.ts';
 import { addOwnTopic } from './publisher/own-topics.ts';
@@ -25,6 +26,7 @@ export type AnyTopic = Readonly<Record<string, EventType<never, unknown>>>;
 export class Catalogue implements ServicePart {
   readonly #context: KitContext;
   readonly #topics: readonly TopicDefinition[];
+  readonly #subscribed: EventType<never, unknown>[] = [];
   readonly #observers = new Set<TopicObserver>();
 
   constructor(context: KitContext, topics: readonly AnyTopic[]) {
@@ -33,7 +35,14 @@ export class Catalogue implements ServicePart {
     registerTopicGauges(context, this.#observers);
   }
 
+  /** Adds an event whose schema `start` checks. */
+  addSubscribed(event: EventType<never, unknown>): void {
+    this.#subscribed.push(event);
+  }
+
   async start(): Promise<void> {
+    const published = this.#topics.flatMap(({ events }) => [...events.values()]);
+    for (const { schema } of [...published, ...this.#subscribed]) schema.check();
     for (const topic of this.#topics) {
       await this.#register(topic);
       warnOfUnchecked(topic);
@@ -111,7 +120,11 @@ function nextSchema(topic: TopicDefinition, service: string, stored: TopicSchema
     // An earlier version is accepted, so that a rollback works.
     if (versions.some((known) => isDeepStrictEqual(known, version))) continue;
     const newest = versions.at(-1) ?? null;
-    if (newest !== null && version !== null) changes.push(...breakingChanges(event, newest, version));
+    if (newest !== null && version !== null) {
+      if (versions.slice(0, -1).some((known) => known !== null && isEquivalent(known, version))) continue;
+      const found = breakingChanges(event, newest, version);
+      if (found.length > 0 && !isCorrection(newest, version)) changes.push(...found);
+    }
     events[event] = [...versions, version];
   }
   if (changes.length === 0) {
@@ -123,6 +136,11 @@ function nextSchema(topic: TopicDefinition, service: string, stored: TopicSchema
       'A new version may only add optional fields. For other changes, use a new event or topic.',
     { details: { topic: name, changes } },
   );
+}
+
+/** Whether a version corrects a mistyped schema, which an earlier release has registered. */
+function isCorrection(before: JsonSchema, after: JsonSchema): boolean {
+  return mistakesOf(before).length > 0 && mistakesOf(after).length === 0;
 }
 
 /** Warns of events whose schemas have no JSON form: a breaking change of them is not found. */

@@ -3,11 +3,10 @@ import { Compile } from 'typebox/schema';
 
 import type { SchemaInput, SchemaIssue, SchemaOutput, SchemaResult, StandardSchema } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
+import { mistakesOf } from './schema/schema-mistakes.ts';
+import type { JsonSchema } from './schema/schema-tree.ts';
 
-/** JSON Schema as an object, for example `{ type: 'object', required: ['order'] }`. */
-export interface JsonSchema {
-  readonly [keyword: string]: unknown;
-}
+export type { JsonSchema };
 
 /** Schema of an event: a Standard Schema (zod, valibot, arktype) or plain JSON Schema. */
 export type EventSchema = StandardSchema | JsonSchema;
@@ -41,6 +40,8 @@ const PARTIAL: ReadonlyMap<string, object> = new Map<string, object>([
 ]);
 
 export interface CompiledSchema {
+  /** Throws ERR_INVALID_ARGUMENT, which names each mistake of a JSON Schema. */
+  check(): void;
   /** Returns the output of the schema. Throws ERR_INVALID_ARGUMENT, which names `what`. */
   validate(what: string, data: unknown): unknown;
   /** Null if the schema has no JSON form, so that its changes cannot be checked. */
@@ -49,7 +50,8 @@ export interface CompiledSchema {
 
 export function compileSchema(what: string, schema: EventSchema): CompiledSchema {
   if (isStandard(schema)) {
-    return { validate: (name, data) => approved(name, schema['~standard'].validate(data)), json: jsonOf(schema) };
+    const validate = (name: string, data: unknown): unknown => approved(name, schema['~standard'].validate(data));
+    return { check: () => undefined, validate, json: jsonOf(schema) };
   }
   if (typeof schema !== 'object' || schema === null || Array.isArray(schema)) {
     throw invalid(`${what} needs a schema: zod, valibot, arktype or JSON Schema`);
@@ -60,8 +62,18 @@ export function compileSchema(what: string, schema: EventSchema): CompiledSchema
   } catch (error) {
     throw invalid(`the JSON Schema of ${what} is not valid: ${(error as Error).message}`, { cause: error });
   }
+  let mistakes: readonly string[] | null = null;
+  const check = (): void => {
+    mistakes ??= mistakesOf(schema);
+    if (mistakes.length === 0) return;
+    const list = mistakes.map((mistake) => `\n- ${mistake}`).join('');
+    throw invalid(`the JSON Schema of ${what} is not valid:${list}`, { details: { mistakes } });
+  };
   return {
+    check,
     validate(name, data) {
+      // `start` does not know a topic that the service publishes without the option `publishes`.
+      check();
       if (validator.Check(data)) return data;
       const [, errors] = validator.Errors(data);
       const issues = errors.map(({ message, instancePath }) => ({ message, path: instancePath.split('/').slice(1) }));
