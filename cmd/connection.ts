@@ -1,6 +1,7 @@
 /** Options of all commands that send requests to a cluster. */
 import { readFileSync } from 'node:fs';
 
+import { MAX_TIMEOUT_MS } from '../src/api/limits.ts';
 import { KvorumError } from '../src/errors.ts';
 import { CONFIG_OPTION } from './command.ts';
 import { UsageError } from './exit.ts';
@@ -23,7 +24,7 @@ export const CLIENT_OPTIONS = {
   timeout: option({
     flags: '--timeout <duration>',
     description: 'how long to wait for an answer, at most 60s',
-    parse: duration(1, 60_000),
+    parse: duration(1, MAX_TIMEOUT_MS),
     fallback: 4000,
     shown: '4s',
     group: 'Connection:',

@@ -1,4 +1,5 @@
 /** Holds a lock, leadership or a registration while a command runs. */
+import { DEFAULT_TTL_MS, MAX_TTL_MS, MIN_TTL_MS } from '../src/api/limits.ts';
 import type { Hold } from '../src/client/index.ts';
 import { KvorumError } from '../src/errors.ts';
 import { EXIT, reportError, type ExitCode } from './exit.ts';
@@ -13,8 +14,8 @@ export const HOLDING_OPTIONS = {
   ttl: option({
     flags: '--ttl <duration>',
     description: 'time to live of the lease, after which it expires if this process is killed or cut off: 1s to 24h',
-    parse: duration(1000, 24 * 3_600_000),
-    fallback: 15_000,
+    parse: duration(MIN_TTL_MS, MAX_TTL_MS),
+    fallback: DEFAULT_TTL_MS,
     shown: '15s',
     callOnly: true,
   }),

@@ -1,4 +1,5 @@
 /** `kvorum dht get | put | providers | lookup` */
+import { MAX_PATHS, MAX_RECORD_TTL_MS, MIN_TTL_MS } from '../../src/api/limits.ts';
 import type { Answer, Connection, Request } from '../client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
@@ -19,7 +20,7 @@ const SEARCH_OPTIONS = {
     flags: '--paths <n>',
     description:
       'number of disjoint paths, 1 to 8: more paths cost more requests and tolerate more lying peers (default: 1)',
-    parse: integer(1, 8),
+    parse: integer(1, MAX_PATHS),
     fallback: undefined,
     callOnly: true,
   }),
@@ -74,7 +75,7 @@ const PUT_OPTIONS = {
   ttl: option({
     flags: '--ttl <duration>',
     description: 'time until the value expires, 1s to 48h; it is not renewed automatically (default: 24h)',
-    parse: duration(1000, 48 * 3_600_000),
+    parse: duration(MIN_TTL_MS, MAX_RECORD_TTL_MS),
     fallback: undefined,
     callOnly: true,
   }),

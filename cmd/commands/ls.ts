@@ -1,4 +1,5 @@
 /** `kvorum ls [PREFIX]` */
+import { MAX_PAGE } from '../../src/api/limits.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
@@ -18,7 +19,7 @@ const OPTIONS = {
   limit: option({
     flags: '--limit <n>',
     description: 'maximum number of keys to show; with --all: per request',
-    parse: integer(1, 1000),
+    parse: integer(1, MAX_PAGE),
     fallback: undefined,
     shown: '100',
     callOnly: true,

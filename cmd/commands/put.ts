@@ -1,4 +1,5 @@
 /** `kvorum put KEY [VALUE|-]` */
+import { MAX_TTL_MS, MIN_TTL_MS } from '../../src/api/limits.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION, ONCE_OPTION } from '../connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
@@ -61,7 +62,7 @@ const OPTIONS = {
   ttl: option({
     flags: '--ttl <duration>',
     description: 'delete the key after this time unless it is put again: 1s to 24h',
-    parse: duration(1000, 24 * 3_600_000),
+    parse: duration(MIN_TTL_MS, MAX_TTL_MS),
     fallback: undefined,
     callOnly: true,
   }),

@@ -1,4 +1,5 @@
 /** `kvorum service register | list | watch | deregister` */
+import { MAX_WEIGHT } from '../../src/api/limits.ts';
 import type { HealthCheck, Registration, ServiceInstance, ServiceSummary } from '../../src/client/index.ts';
 import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
@@ -46,7 +47,7 @@ const REGISTER_OPTIONS = {
   weight: option({
     flags: '--weight <n>',
     description: 'share of the requests, relative to the other instances: 1 to 1000',
-    parse: integer(1, 1000),
+    parse: integer(1, MAX_WEIGHT),
     fallback: 1,
     shown: '1',
     callOnly: true,

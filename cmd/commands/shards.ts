@@ -1,4 +1,5 @@
 /** `kvorum shards create | list | watch | owner | run | move | pause | resume | delete` */
+import { MAX_SHARD_DURATION_MS } from '../../src/api/limits.ts';
 import type { ShardMap, ShardSpaceInfo } from '../../src/api/shards.ts';
 import type { Request } from '../client.ts';
 import { withClient } from '../cluster-client.ts';
@@ -15,7 +16,6 @@ import { run } from '../process/shards-run.ts';
 import { Signals } from '../process/signals.ts';
 
 const SPACE: readonly [string, string] = ['<SPACE>', 'name of the shard space'];
-const MAX_DURATION_MS = 3_600_000;
 
 type ClientValues = Values<typeof CLIENT_OPTIONS>;
 
@@ -41,7 +41,7 @@ const CREATE_OPTIONS = {
   drainTimeout: option({
     flags: '--drain-timeout <duration>',
     description: 'longest time for the release of a shard (default: 10s)',
-    parse: duration(0, MAX_DURATION_MS),
+    parse: duration(0, MAX_SHARD_DURATION_MS),
     fallback: undefined,
     callOnly: true,
   }),
@@ -49,7 +49,7 @@ const CREATE_OPTIONS = {
     flags: '--stabilization-time <duration>',
     description:
       'time that an instance must be there before it gets shards, and that balancing waits for (default: 3s)',
-    parse: duration(0, MAX_DURATION_MS),
+    parse: duration(0, MAX_SHARD_DURATION_MS),
     fallback: undefined,
     callOnly: true,
   }),

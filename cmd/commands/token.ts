@@ -1,4 +1,5 @@
 /** `kvorum token create` */
+import { MAX_JOIN_TOKEN_MS, MIN_TTL_MS } from '../../src/api/limits.ts';
 import type { Member } from '../output/cluster-view.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
@@ -7,7 +8,6 @@ import { option, type Options } from '../options.ts';
 import { write, writeJson } from '../output/output.ts';
 import { duration, oneOf } from '../parse.ts';
 
-const MAX_TTL_MS = 30 * 86_400_000;
 /** Members in the join command. One is enough; the others are for when it is down. */
 const MAX_JOIN_ADDRESSES = 3;
 
@@ -17,7 +17,7 @@ const OPTIONS = {
   ttl: option({
     flags: '--ttl <duration>',
     description: 'time until the token expires: 1s to 720h (default: 1h)',
-    parse: duration(1000, MAX_TTL_MS),
+    parse: duration(MIN_TTL_MS, MAX_JOIN_TOKEN_MS),
     fallback: undefined,
     callOnly: true,
   }),

@@ -1,6 +1,13 @@
 /** `kvorum shards run SPACE -- COMMAND …`: the parent of a worker process that works on shards. */
 import { setTimeout as delay } from 'node:timers/promises';
 
+import {
+  DEFAULT_INSTANCE_TTL_MS,
+  MAX_SHARD_DURATION_MS,
+  MAX_TTL_MS,
+  MAX_WEIGHT,
+  MIN_TTL_MS,
+} from '../../src/api/limits.ts';
 import type { Shard, ShardInstance, ShardJoinOptions, ShardSpace } from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { withClient } from '../cluster-client.ts';
@@ -40,7 +47,7 @@ const OPTIONS = {
   weight: option({
     flags: '--weight <n>',
     description: 'share of the shards, relative to the other instances: 1 to 1000',
-    parse: integer(1, 1000),
+    parse: integer(1, MAX_WEIGHT),
     fallback: 1,
     shown: '1',
     callOnly: true,
@@ -48,15 +55,15 @@ const OPTIONS = {
   ttl: option({
     flags: '--ttl <duration>',
     description: 'if this process is killed or cut off, its shards get other owners after this time: 1s to 24h',
-    parse: duration(1000, 24 * 3_600_000),
-    fallback: 5000,
+    parse: duration(MIN_TTL_MS, MAX_TTL_MS),
+    fallback: DEFAULT_INSTANCE_TTL_MS,
     shown: '5s',
     callOnly: true,
   }),
   drainTimeout: option({
     flags: '--drain-timeout <duration>',
     description: 'longest time in which the worker releases a shard (default: that of the space)',
-    parse: duration(0, 3_600_000),
+    parse: duration(0, MAX_SHARD_DURATION_MS),
     fallback: undefined,
     callOnly: true,
   }),

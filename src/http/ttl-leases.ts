@@ -1,11 +1,11 @@
 /** Leases for keys that are put with a TTL: each principal shares its own between its puts. */
+import { DEFAULT_TIMEOUT_MS } from '../api/limits.ts';
 import { withErrorOutcome } from '../client/calls/retry.ts';
 import { REAL_ENVIRONMENT, leaseNow } from '../client/environment.ts';
 import { SharedLeases } from '../client/locks/shared-leases.ts';
 import { KvorumError } from '../errors.ts';
 import { currentCaller } from '../node/platform/caller.ts';
 import type { KvorumNode } from '../api/kvorum-node.ts';
-import { DEFAULT_TIMEOUT_MS } from './request/query.ts';
 
 export class TtlLeases {
   readonly #node: KvorumNode;

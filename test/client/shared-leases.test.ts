@@ -1,7 +1,8 @@
 /** Simulates puts with a TTL on a cluster that only knows leases of up to 24 h. */
 import { describe, expect, test } from 'vitest';
 
-import { MAX_TTL_MS, SharedLeases } from '../../src/client/locks/shared-leases.ts';
+import { MAX_TTL_MS } from '../../src/api/limits.ts';
+import { SharedLeases } from '../../src/client/locks/shared-leases.ts';
 import type { LeaseCalls } from '../../src/client/locks/shared-leases.ts';
 import { KvorumError } from '../../src/errors.ts';
 

@@ -62,23 +62,26 @@ function graph(): Map<string, string> {
   return files;
 }
 
-test('outside of src/client only the call table, errors and two parsers are loaded', () => {
+test('outside of src/client only the call table, limits and four small modules are loaded', () => {
   const outside = [...graph().keys()]
     .map((file) => relative(ROOT, file))
     .filter((file) => !file.startsWith('src/client/'));
   // Not src/api/fields.ts, which has the texts of the OpenAPI document.
   expect(outside.toSorted()).toEqual([
     'src/api/group-calls.ts',
+    'src/api/limits.ts',
     'src/api/regular-calls.ts',
     'src/errors.ts',
     'src/hosts.ts',
     'src/outside-text.ts',
+    'src/supported-node.ts',
   ]);
 });
 
 /** Globals that are used if they exist. The file also works without them. */
 const OPTIONAL_GLOBALS: Readonly<Record<string, string>> = {
   'src/client/warning.ts': 'process',
+  'src/client/runtime-check.ts': 'process',
   'src/client/from-environment.ts': 'process',
 };
 

@@ -1,12 +1,11 @@
 import { expect, test } from 'vitest';
 
-import { MAX_LOCK_DELAY_MS } from '../../src/api/limits.ts';
+import { DEFAULT_TIMEOUT_MS, MAX_LOCK_DELAY_MS, MAX_TIMEOUT_MS } from '../../src/api/limits.ts';
 import { DEFAULT_TUNING } from '../../src/dht/tuning.ts';
 import { DEFAULT_SETTINGS, LIMITS } from '../../src/gossip/index.ts';
 import { DEDUP_LIMITS, KEEP_KEYS_MS } from '../../src/kv/dedup-table.ts';
 import { DEFAULT_QUOTA_BYTES } from '../../src/kv/settings.ts';
 import * as machine from '../../src/machine/limits.ts';
-import { DEFAULT_TIMEOUT_MS, MAX_TIMEOUT_MS } from '../../src/node/api/request-handler.ts';
 import { MAX_MEMBERS } from '../../src/node/platform/cluster-map.ts';
 import { DEFAULT_LIMITS } from '../../src/node/platform/options.ts';
 import { MAX_FRAME_BYTES, MAX_INFLIGHT, MAX_STREAMS } from '../../src/node/remote/protocol.ts';

@@ -2,6 +2,7 @@
  * Acquisition of locks, semaphores, elections and barriers: a client waits in a queue, and holds
  * the grant by a lease. Each grant has a fencing token.
  */
+import { DEFAULT_TTL_MS, MAX_WAIT_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Attempt, ClientTransport, Grant, GrantRequest } from '../transport/api.ts';
 import { Backoff } from '../calls/backoff.ts';
@@ -12,7 +13,7 @@ import type { Duration } from '../duration.ts';
 import { invalidOption } from '../invalid-option.ts';
 import { KeepAlive } from './keep-alive.ts';
 import type { Renewal } from './keep-alive.ts';
-import { DEFAULT_TTL, releaseOrExpire, LeaseHandle, openLease, undoUnanswered } from './lease.ts';
+import { releaseOrExpire, LeaseHandle, openLease, undoUnanswered } from './lease.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { Lease } from './lease.ts';
 import type { CallOptions } from '../options.ts';
@@ -90,8 +91,6 @@ export interface Hold extends AsyncDisposable {
   close(): Promise<void>;
 }
 
-/** Longest wait that a node accepts in one request. */
-const MAX_WAIT_MS = 60_000;
 /**
  * Part of the TTL that must remain when `acquire` returns. Otherwise the client renews the lease
  * first.
@@ -224,7 +223,7 @@ async function waitForGrant(
 ): Promise<WaitResult> {
   const { caller } = context;
   const { owner = caller.options.owner, signal } = options;
-  const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL);
+  const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL_MS);
   const waitMs = durationMs('wait', options.wait ?? 0, { endless: true });
   const until = context.now() + waitMs;
   const given = typeof options.lease === 'object' ? options.lease.id : options.lease;

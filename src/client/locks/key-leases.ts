@@ -2,13 +2,12 @@
  * Leases for keys with a TTL (`put` with `ttl`). The client does not renew them for its own sake,
  * and they outlive it.
  */
+import { MAX_TTL_MS, MIN_TTL_MS } from '../../api/limits.ts';
 import type { Calls, RunOptions } from '../calls/caller.ts';
 import { leaseNow } from '../environment.ts';
 import { invalidOption } from '../invalid-option.ts';
 import { withErrorOutcome } from '../calls/retry.ts';
-import { MAX_TTL_MS, SharedLeases } from './shared-leases.ts';
-
-const MIN_TTL_MS = 1000;
+import { SharedLeases } from './shared-leases.ts';
 
 export class KeyLeases {
   readonly #caller: Calls;

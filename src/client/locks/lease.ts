@@ -1,4 +1,5 @@
 /** Leases that renew themselves. */
+import { DEFAULT_TTL_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { LeaseAnswer } from '../transport/api.ts';
 import type { RunOptions, Send } from '../calls/caller.ts';
@@ -51,8 +52,6 @@ export interface Lease extends AsyncDisposable {
    */
   close(): Promise<void>;
 }
-
-export const DEFAULT_TTL: Duration = '15s';
 
 export class LeaseHandle implements Lease {
   readonly id: string;
@@ -181,7 +180,7 @@ export function undoUnanswered<T>(
 /** Grants a lease. Rejects as every write. */
 export function openLease(context: ClientContext, options: LeaseOptions): Promise<LeaseHandle> {
   return context.runWithCleanup(async (addCleanup) => {
-    const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL);
+    const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL_MS);
     const { owner = context.caller.options.owner } = options;
     let sentAt = Infinity;
     const ask: Send<LeaseAnswer> = (transport, attempt) =>

@@ -5,10 +5,8 @@
  * A put takes any lease that ends in that last eighth. So the ends of the leases keep a distance,
  * and there are few hundred at most, however many puts and different TTLs there are.
  */
+import { MAX_TTL_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
-
-/** Longest TTL of a lease, and so of a key. */
-export const MAX_TTL_MS = 86_400_000;
 
 export interface LeaseCalls {
   /** Grants a lease that other puts will share. */

@@ -3,6 +3,7 @@
  * value and a lease. So instances have all properties of keys: they can be watched, are written
  * once, and disappear with their lease.
  */
+import { MAX_NAME_BYTES, MAX_WEIGHT } from '../../api/limits.ts';
 import { invalidOption } from '../invalid-option.ts';
 import { textOf, utf8 } from '../bytes.ts';
 
@@ -12,14 +13,11 @@ import { textOf, utf8 } from '../bytes.ts';
  */
 export const SERVICES_PREFIX = '_kvorum/services/';
 
-/** Maximum size of the name of a service, and of the id of an instance. */
-export const MAX_NAME_BYTES = 512;
 export const MAX_ADDRESS_BYTES = 512;
 export const MAX_VERSION_BYTES = 128;
 export const MAX_NOTE_BYTES = 512;
 /** Maximum size of the metadata as JSON. */
 export const MAX_METADATA_BYTES = 4096;
-export const MAX_WEIGHT = 1000;
 /** Maximum number of instances in a service: each reader keeps all of them in memory. */
 export const MAX_INSTANCES = 10_000;
 

@@ -2,6 +2,7 @@
  * Registration of a service instance: kept by a lease, updated when its status changes, and
  * restored if the lease is lost.
  */
+import { DEFAULT_TTL_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { TxnCompare, RawEntry, TxnRequestStep } from '../transport/api.ts';
 import { Backoff } from '../calls/backoff.ts';
@@ -9,7 +10,7 @@ import type { RunOptions } from '../calls/caller.ts';
 import type { ClientContext } from '../client-context.ts';
 import { durationMs } from '../duration.ts';
 import type { Duration } from '../duration.ts';
-import { DEFAULT_TTL, openLease } from '../locks/lease.ts';
+import { openLease } from '../locks/lease.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { Lease, LeaseHandle } from '../locks/lease.ts';
 import type { CallOptions } from '../options.ts';
@@ -170,7 +171,7 @@ export class RegistrationHandle implements Registration {
     this.#key = instanceKey(name, instance);
     const since = environment.wallNow?.();
     this.#record = { address, version, weight, metadata, node, since: since && Math.floor(since) };
-    this.#ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL);
+    this.#ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL_MS);
     this.#given = lease;
     checkRecord({ ...this.#record, ...this.#reported });
     this.#check = startCheck(environment, check, address, checker, (finding) => {

@@ -1,4 +1,5 @@
 /** An instance of a service in a shard space, from `join` to `close`. */
+import { DEFAULT_INSTANCE_TTL_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import { Backoff } from '../calls/backoff.ts';
 import { RateMeter } from '../calls/rate-meter.ts';
@@ -73,8 +74,6 @@ export interface InstanceOptions extends ShardFunctions {
   readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }
 
-/** TTL of an instance whose request has none. */
-const DEFAULT_TTL_MS = 5000;
 /**
  * Maximum number of calls that wait for a shard. The instance refuses more, and their callers try
  * again.
@@ -202,7 +201,7 @@ export class InstanceHandle implements ShardInstance {
    */
   #ask(run: RunOptions): Promise<{ readonly answer: ShardsJoinAnswer; readonly sentAt: number }> {
     const { request } = this.#options;
-    const { space, name, ttlMs = DEFAULT_TTL_MS } = request;
+    const { space, name, ttlMs = DEFAULT_INSTANCE_TTL_MS } = request;
     return this.#context.runWithCleanup(async (addCleanup) => {
       const ask = (transport: ClientTransport, attempt: Attempt): Promise<ShardsJoinAnswer> =>
         transport.shardsJoin(request, attempt);

@@ -1,4 +1,5 @@
 /** Options of shard spaces, and their validation. */
+import { MAX_TTL_MS, MAX_WEIGHT, MIN_TTL_MS } from '../../api/limits.ts';
 import type { KvorumError } from '../../errors.ts';
 import { invalidOption } from '../invalid-option.ts';
 import { durationMs } from '../duration.ts';
@@ -64,9 +65,6 @@ export interface ShardSpaceOptions {
   /** Largest part of the shards that balancing drains at a time, up to 1. Default 0.1. */
   readonly maxMovingRatio?: number | undefined;
 }
-
-const MIN_TTL_MS = 1000;
-const MAX_TTL_MS = 86_400_000;
 
 export function invalid(option: string, expected: string): KvorumError {
   return invalidOption(option, `must be ${expected}`);
@@ -147,8 +145,8 @@ export function joinRequest(
     ...given('address', options.address, (value) => checkText('address', value)),
     ...given('appVersion', options.version, (value) => checkText('version', value)),
     ...given('weight', weight, (value) => {
-      if (Number.isInteger(value) && value >= 1 && value <= 1000) return value;
-      throw invalid('weight', 'a whole number from 1 to 1000');
+      if (Number.isInteger(value) && value >= 1 && value <= MAX_WEIGHT) return value;
+      throw invalid('weight', `a whole number from 1 to ${MAX_WEIGHT}`);
     }),
     ...given('drainTimeoutMs', options.drainTimeout, (value) => durationMs('drainTimeout', value)),
   };

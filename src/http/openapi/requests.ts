@@ -1,5 +1,19 @@
 /** Fields of request bodies. They parse the bodies, and describe them in the OpenAPI document. */
-import { MAX_LOCK_DELAY_MS } from '../../api/limits.ts';
+import {
+  DEFAULT_PAGE,
+  MAX_CONTENT_TYPE_LENGTH,
+  MAX_INSTANCE_BYTES,
+  MAX_JOIN_TOKEN_MS,
+  MAX_LOCK_DELAY_MS,
+  MAX_NAME_BYTES,
+  MAX_PAGE,
+  MAX_SHARD_DURATION_MS,
+  MAX_TEXT_BYTES,
+  MAX_TTL_MS,
+  MAX_WAIT_MS,
+  MAX_WEIGHT,
+  MIN_TTL_MS,
+} from '../../api/limits.ts';
 import {
   choiceField,
   durationField,
@@ -19,30 +33,23 @@ import {
 import {
   MAX_ADDRESS_BYTES,
   MAX_METADATA_BYTES,
-  MAX_NOTE_BYTES as MAX_STATUS_NOTE_BYTES,
+  MAX_NOTE_BYTES,
   MAX_VERSION_BYTES,
-  MAX_WEIGHT,
   STATUSES,
 } from '../../client/services/instance.ts';
 
-export const MIN_TTL_MS = 1000;
-export const MAX_TTL_MS = 86_400_000;
-export const MAX_WAIT_MS = 60_000;
-/** Maximum size of an owner (as JSON) and of the value of an election leader, in bytes. */
-export const MAX_NOTE_BYTES = 4096;
 /** Maximum length of the name of a node, in bytes. Ids are shorter. */
 const MAX_MEMBER_BYTES = 63;
 /** Above the length of a peer id, which has 52 characters. */
 const MAX_PEER_ID_BYTES = 128;
 /** Host names have up to 253 characters; the rest is for the port. */
 const MAX_PEER_ADDRESS_BYTES = 261;
-const MAX_JOIN_TOKEN_MS = 30 * 86_400_000;
 
 const ttl = durationField('Time to live of the lease unless it is renewed', MIN_TTL_MS, MAX_TTL_MS, '15s');
-const owner = jsonField('Description of the holder, shown to other clients', MAX_NOTE_BYTES);
+const owner = jsonField('Description of the holder, shown to other clients', MAX_TEXT_BYTES);
 const token = integerField('Fencing token of the holder', 1);
 const holderLease = idField('Lease of the holder');
-const value = textField('Value that the leader publishes to observers', { maxBytes: MAX_NOTE_BYTES });
+const value = textField('Value that the leader publishes to observers', { maxBytes: MAX_TEXT_BYTES });
 
 export const TRANSFER = {
   to: textField('Name of the new leader; default: the most up-to-date voter', { minBytes: 1 }),
@@ -121,7 +128,7 @@ export const ADD = {
   delta: integerField('What to add; may be negative', Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER, { default: 1 }),
 };
 
-const note = textField('Reason for the status', { maxBytes: MAX_STATUS_NOTE_BYTES });
+const note = textField('Reason for the status', { maxBytes: MAX_NOTE_BYTES });
 
 export const REGISTER = {
   address: required(
@@ -145,10 +152,7 @@ export const REPORT = {
 
 // --- shard spaces --------------------------------------------------------------------------------
 
-/** Maximum size of the address, the version and the name of an instance together, in bytes. */
-const MAX_INSTANCE_BYTES = 1024;
 const MAX_SHARDS = 16_384;
-const MAX_SHARD_DURATION_MS = 3_600_000;
 
 const shards = numberChoiceField(
   'Number of shards. It cannot be changed later',
@@ -173,7 +177,7 @@ export const SHARD_SPACE = {
 };
 
 export const JOIN_SHARDS = {
-  name: textField('Name of the instance. Default: a random one', { minBytes: 1, maxBytes: 512 }),
+  name: textField('Name of the instance. Default: a random one', { minBytes: 1, maxBytes: MAX_NAME_BYTES }),
   address: textField('Address under which callers reach the instance', { minBytes: 1, maxBytes: MAX_INSTANCE_BYTES }),
   appVersion: textField('Application version, for example a commit hash', {
     minBytes: 1,
@@ -199,7 +203,9 @@ export const SYNC_SHARDS = {
 
 export const MOVE_SHARD = {
   shard: shardNumber,
-  to: required(textField('Name or lease of the instance that gets the shard', { minBytes: 1, maxBytes: 512 })),
+  to: required(
+    textField('Name or lease of the instance that gets the shard', { minBytes: 1, maxBytes: MAX_NAME_BYTES }),
+  ),
 };
 
 export const NOTHING = {};
@@ -217,7 +223,7 @@ export const TXN_PUT = {
   keyEncoding,
   value: required(textField('The value, in the encoding of encoding')),
   encoding,
-  contentType: textField('Media type, stored with the value', { minBytes: 1, maxBytes: 256 }),
+  contentType: textField('Media type, stored with the value', { minBytes: 1, maxBytes: MAX_CONTENT_TYPE_LENGTH }),
   lease: idField('Id of a lease: the key is deleted when it ends'),
   prev,
 };
@@ -239,6 +245,6 @@ export const TXN_RANGE = {
   start: textField('Start of the range, inclusive'),
   end,
   keyEncoding,
-  limit: integerField('Maximum number of entries', 1, 1000, { default: 100 }),
+  limit: integerField('Maximum number of entries', 1, MAX_PAGE, { default: DEFAULT_PAGE }),
   keysOnly: flagField('Leave out values and content types'),
 };

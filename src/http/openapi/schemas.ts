@@ -4,6 +4,7 @@
  */
 import { Type } from 'typebox';
 
+import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import type { ErrorCode } from '../../errors.ts';
 import { ERRORS } from '../../errors.ts';
 import type { BodySpec } from '../request/body.ts';
@@ -57,7 +58,6 @@ import {
   TXN_PUT,
   TXN_RANGE,
 } from './requests.ts';
-import { MAX_TXN_OPERATIONS } from '../request/txn-json.ts';
 
 const keyFields = {
   key: Type.String({ description: 'The key as text, or in the encoding of keyEncoding' }),

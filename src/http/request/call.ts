@@ -1,9 +1,9 @@
 /** Builds the options of node calls from a request. */
+import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import type { MutationOptions } from '../../api/coordination.ts';
 import type { CallOptions } from '../../api/kvorum-node.ts';
 import type { RequestContext } from './request-context.ts';
 import { onceOf } from './idempotency.ts';
-import { DEFAULT_TIMEOUT_MS } from './query.ts';
 
 /** Type without `readonly`, for options that are built step by step. */
 export type Open<T> = { -readonly [K in keyof T]: T[K] };

@@ -1,13 +1,10 @@
 /** Reads names and ids in request targets: one segment of percent-encoded UTF-8, decoded once. */
 import { Buffer } from 'node:buffer';
 
+import { MAX_NAME_BYTES, MAX_SPACE_BYTES } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import { invalidField, isId } from './body.ts';
 import { decodePercent } from './percent.ts';
-
-export const MAX_NAME_BYTES = 512;
-/** Limit for the name of a shard space. */
-export const MAX_SPACE_BYTES = 128;
 
 const TOO_LONG = `is longer than ${MAX_NAME_BYTES} bytes`;
 

@@ -7,6 +7,7 @@
 import type { TSchema } from 'typebox';
 import { Type } from 'typebox';
 
+import { MAX_TIMEOUT_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import { parseDuration, showDuration } from './duration.ts';
 import { decodePercent } from './percent.ts';
@@ -21,9 +22,6 @@ export interface Option<T> {
 export type QuerySpec = Readonly<Record<string, Option<unknown>>>;
 
 export type QueryOf<S extends QuerySpec> = { readonly [K in keyof S]?: ReturnType<S[K]['parse']> };
-
-export const MAX_TIMEOUT_MS = 60_000;
-export const DEFAULT_TIMEOUT_MS = 4000;
 
 const NOTHING = Object.freeze({});
 

@@ -1,6 +1,7 @@
 /** Parses transactions from JSON, and writes their answers. Schemas: requests.ts and schemas.ts. */
 import { Buffer } from 'node:buffer';
 
+import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { CompareOperator } from '../../kv/types.ts';
 import type {
@@ -18,9 +19,6 @@ import { keyOfOption } from './key-path.ts';
 import type { KeyEncoding } from './key-path.ts';
 import { checkName } from './name-path.ts';
 import { MOVE_SHARD, TXN_DELETE, TXN_GET, TXN_PUT, TXN_RANGE } from '../openapi/requests.ts';
-
-/** Limits the conditions of a transaction, and the operations of each branch. */
-export const MAX_TXN_OPERATIONS = 128;
 
 const OPERATORS: readonly CompareOperator[] = ['=', '!=', '<', '>'];
 const NUMERIC = ['version', 'createRevision', 'modRevision'] as const;

@@ -1,7 +1,8 @@
 /** Routes of the cluster: /v1/cluster. */
+import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import { bodyParser } from '../request/body.ts';
 import type { RequestContext } from '../request/request-context.ts';
-import { DEFAULT_TIMEOUT_MS, TIMEOUT } from '../request/query.ts';
+import { TIMEOUT } from '../request/query.ts';
 import { callOptions } from '../request/call.ts';
 import { NOTHING, TRANSFER } from '../openapi/requests.ts';
 import { JSON_BODY_ERRORS, jsonAnswer, TIMEOUT_QUERY } from '../request/route.ts';

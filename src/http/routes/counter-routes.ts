@@ -1,4 +1,5 @@
 /** Routes of counters: /v1/counters. */
+import { MAX_PAGE } from '../../api/limits.ts';
 import type { CounterAnswer } from '../../api/coordination.ts';
 import { bodyParser } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
@@ -19,7 +20,6 @@ import {
 import type { Route } from '../request/route.ts';
 
 const PREFIX = '/v1/counters/';
-const MAX_PAGE = 1000;
 const GET_QUERY = { consistency: CONSISTENCY, timeout: TIMEOUT };
 const LIST_QUERY = {
   prefix: text('Only names with this prefix'),

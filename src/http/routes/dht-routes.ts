@@ -3,6 +3,7 @@ import { isUtf8 } from 'node:buffer';
 
 import { Type } from 'typebox';
 
+import { MAX_PATHS, MAX_RECORD_TTL_MS, MIN_TTL_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import { MAX_BODY_BYTES } from '../../node/dht/named-value.ts';
 import type { DhtPutOptions, DhtQueryOptions, DhtRecord, DhtReport } from '../../api/kvorum-node.ts';
@@ -17,13 +18,15 @@ import type { Option } from '../request/query.ts';
 import { jsonAnswer, READS } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
 
-const MIN_TTL_MS = 1000;
-const MAX_TTL_MS = 48 * 3_600_000;
-
 const SEARCH_QUERY = {
-  paths: integer('Number of disjoint paths: more paths cost more requests and tolerate more lying peers', 1, 8, {
-    default: 1,
-  }),
+  paths: integer(
+    'Number of disjoint paths: more paths cost more requests and tolerate more lying peers',
+    1,
+    MAX_PATHS,
+    {
+      default: 1,
+    },
+  ),
   trace: flag('Report each request'),
   timeout: TIMEOUT,
 };
@@ -33,7 +36,7 @@ const TTL: Option<number> = {
   description: 'Time until the value expires, 1s to 48h: put it again before that',
   parse(value) {
     const ms = parseDuration(value);
-    if (ms === null || ms < MIN_TTL_MS || ms > MAX_TTL_MS) throw new Error('must be a duration from 1s to 48h');
+    if (ms === null || ms < MIN_TTL_MS || ms > MAX_RECORD_TTL_MS) throw new Error('must be a duration from 1s to 48h');
     return ms;
   },
 };

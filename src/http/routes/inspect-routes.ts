@@ -1,4 +1,5 @@
 /** Routes for dashboards: /v1/stats, /v1/events. */
+import { MAX_PAGE } from '../../api/limits.ts';
 import type { EventsOptions, StatsOptions } from '../../api/kvorum-node.ts';
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
@@ -18,11 +19,10 @@ function getStats(context: RequestContext): void {
   );
 }
 
-const MAX_EVENTS = 1000;
 const EVENTS_QUERY = {
   after: integer('next of the previous answer: only later events, the oldest first', 0, Number.MAX_SAFE_INTEGER),
   kind: oneOf('Only events of this kind', ['leader', 'member', 'service', 'lock'], { optional: true }),
-  limit: integer('Maximum number of events', 1, MAX_EVENTS, { default: MAX_EVENTS }),
+  limit: integer('Maximum number of events', 1, MAX_PAGE, { default: MAX_PAGE }),
   timeout: TIMEOUT,
 };
 

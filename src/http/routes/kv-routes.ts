@@ -1,4 +1,12 @@
 /** Routes of keys and values: /v1/kv. */
+import {
+  DEFAULT_PAGE,
+  DEFAULT_TIMEOUT_MS,
+  MAX_CONTENT_TYPE_LENGTH,
+  MAX_PAGE,
+  MAX_TTL_MS,
+  MIN_TTL_MS,
+} from '../../api/limits.ts';
 import { withErrorOutcome } from '../../client/calls/retry.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
@@ -23,17 +31,7 @@ import { asBuffer, DEFAULT_CONTENT_TYPE, entryJson, keyJson } from '../request/e
 import type { RequestContext } from '../request/request-context.ts';
 import { keyOfOption } from '../request/key-path.ts';
 import { ONCE_ANSWER_HEADERS, ONCE_ERRORS, ONCE_HEADERS, onceOf, REPLAYED } from '../request/idempotency.ts';
-import {
-  CONSISTENCY,
-  DEFAULT_TIMEOUT_MS,
-  duration,
-  flag,
-  integer,
-  invalidOption,
-  oneOf,
-  text,
-  TIMEOUT,
-} from '../request/query.ts';
+import { CONSISTENCY, duration, flag, integer, invalidOption, oneOf, text, TIMEOUT } from '../request/query.ts';
 import type { QueryOf } from '../request/query.ts';
 import type { Content } from '../request/route-rules.ts';
 import type { AnswerDoc, Route } from '../request/route.ts';
@@ -42,7 +40,6 @@ import type { ServerContext } from '../server-context.ts';
 export const ENTRY_TYPE = 'application/vnd.kvorum.entry+json';
 
 const JSON_TYPE = 'application/json';
-const MAX_CONTENT_TYPE_LENGTH = 256;
 
 const keyEncoding = oneOf('Encoding of the key (and of prefix, start, end, delimiter)', ['utf8', 'base64url']);
 const revision = integer('Read as of this revision', 1, Number.MAX_SAFE_INTEGER);
@@ -52,14 +49,14 @@ const GET_QUERY = {
   consistency: CONSISTENCY,
   revision,
   versions: flag('List the kept versions of the key instead of reading its value'),
-  limit: integer('With versions: maximum number of versions', 1, 1000, { default: 100 }),
+  limit: integer('With versions: maximum number of versions', 1, MAX_PAGE, { default: DEFAULT_PAGE }),
   keyEncoding,
   timeout: TIMEOUT,
 };
 const PUT_QUERY = {
   prev,
   lease: text('Id of a lease: the key is deleted when it ends'),
-  ttl: duration('The key is deleted after this time unless it is put again: 1s to 24h', 1000, 86_400_000),
+  ttl: duration('The key is deleted after this time unless it is put again: 1s to 24h', MIN_TTL_MS, MAX_TTL_MS),
   keyEncoding,
   timeout: TIMEOUT,
 };
@@ -74,7 +71,9 @@ const LIST_QUERY = {
   prefix: text('Only keys with this prefix'),
   start: text('Start of the range, inclusive'),
   end: text('End of the range, exclusive'),
-  limit: integer('Maximum number of entries per page; a page with large values has fewer', 1, 1000, { default: 100 }),
+  limit: integer('Maximum number of entries per page; a page with large values has fewer', 1, MAX_PAGE, {
+    default: DEFAULT_PAGE,
+  }),
   cursor: text('nextCursor of the previous page; the list stays at the revision of its first page'),
   keysOnly: flag('Leave out values and content types'),
   countOnly: flag('Leave out all entries'),

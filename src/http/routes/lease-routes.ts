@@ -1,4 +1,5 @@
 /** Routes of leases: /v1/leases. */
+import { MAX_PAGE } from '../../api/limits.ts';
 import type { LeaseAnswer, LeaseInfo, Leases } from '../../api/coordination.ts';
 import { bodyParser, isId } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
@@ -21,8 +22,6 @@ import {
 import type { Route } from '../request/route.ts';
 
 const PREFIX = '/v1/leases/';
-/** Limit of the node for a single call. */
-const MAX_PAGE = 1000;
 const GET_QUERY = { consistency: CONSISTENCY, timeout: TIMEOUT };
 const LIST_QUERY = {
   after: text('Only leases after this id: next of the previous page'),

@@ -1,4 +1,5 @@
 /** Routes of locks, read/write locks and semaphores: /v1/locks. */
+import { MAX_PAGE } from '../../api/limits.ts';
 import type { LockInfo, LockOptions, Locks } from '../../api/coordination.ts';
 import { bodyParser, invalidField } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
@@ -20,8 +21,6 @@ import {
 import type { Route } from '../request/route.ts';
 
 const PREFIX = '/v1/locks/';
-/** Limit of the node for a single call. */
-const MAX_PAGE = 1000;
 const KINDS = ['lock', 'semaphore', 'election', 'barrier'] as const;
 const BREAK_QUERY = {
   token: integer('Only the holder with this fencing token loses the lock', 1, Number.MAX_SAFE_INTEGER),

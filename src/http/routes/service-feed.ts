@@ -6,6 +6,7 @@
  */
 import { Buffer } from 'node:buffer';
 
+import { MAX_PAGE } from '../../api/limits.ts';
 import { textOfByteKey } from '../../client/bytes.ts';
 import { retryCompacted } from '../../client/calls/listing.ts';
 import { servicePrefix } from '../../client/services/instance.ts';
@@ -21,8 +22,6 @@ import type { Watch } from '../../api/coordination.ts';
 import type { CallOptions, KvorumNode, ListAnswer, ListOptions } from '../../api/kvorum-node.ts';
 import type { EventSource } from '../request/event-stream.ts';
 
-const PAGE = 1000;
-
 /**
  * Converts an entry for the client library. A key that is not UTF-8 becomes '', which is no
  * instance.
@@ -36,11 +35,11 @@ export async function* pagesOf(
   node: KvorumNode,
   options: Omit<ListOptions, 'limit' | 'cursor'>,
 ): AsyncGenerator<ListAnswer, undefined> {
-  let page = await node.list({ ...options, limit: PAGE });
+  let page = await node.list({ ...options, limit: MAX_PAGE });
   for (;;) {
     yield page;
     if (page.nextCursor === null) return undefined;
-    page = await node.list({ ...options, limit: PAGE, cursor: page.nextCursor });
+    page = await node.list({ ...options, limit: MAX_PAGE, cursor: page.nextCursor });
   }
 }
 

@@ -4,6 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 
+import { MAX_PAGE } from '../../api/limits.ts';
 import { encodeRecord, instanceKey, instanceOf } from '../../client/services/instance.ts';
 import type { InstanceRecord, InstanceStatus, ServiceInstance } from '../../client/services/instance.ts';
 import { KvorumError } from '../../errors.ts';
@@ -35,7 +36,6 @@ import { openServiceSource, readInstances, serviceJson, storedOf } from './servi
 
 const PREFIX = '/v1/services/';
 const CONTENT_TYPE = 'application/json';
-const MAX_PAGE = 1000;
 /** Maximum number of attempts if other writes to the same instance come first. */
 const MAX_TURNS = 5;
 

@@ -2,6 +2,7 @@
  * Calls of an agent that only a member can answer. Each has the signature of a node's call, and
  * waits no longer than its caller.
  */
+import { MAX_WAIT_MS } from '../../api/limits.ts';
 import type {
   Barriers,
   Counters,
@@ -13,7 +14,7 @@ import type {
   Watch,
   WatchOptions,
 } from '../../api/coordination.ts';
-import { checkMs, checkTimeout, MAX_TIMEOUT_MS } from '../api/request-handler.ts';
+import { checkMs, checkTimeout } from '../api/request-handler.ts';
 import { pendingGroups, type Patience } from '../api/pending-api.ts';
 import type { Inspection } from '../../api/inspect.ts';
 import type { Members } from '../../api/members.ts';
@@ -125,5 +126,5 @@ export abstract class MemberCalls {
 
 /** Returns the longest wait of a call. Throws as the member would. */
 function patienceMs({ timeoutMs, waitMs }: Patience = {}): number {
-  return checkTimeout(timeoutMs) + checkMs('waitMs', waitMs, 0, MAX_TIMEOUT_MS, 0);
+  return checkTimeout(timeoutMs) + checkMs('waitMs', waitMs, 0, MAX_WAIT_MS, 0);
 }

@@ -2,6 +2,7 @@
  * Calls for elections and barriers. An election is a lock with a value. A barrier is a lock that
  * opens when enough callers wait for it.
  */
+import { MAX_PARTIES } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { LockAcquirer } from './lock-acquirer.ts';
 import {
@@ -27,8 +28,6 @@ import { lost } from './lock-api.ts';
 import type { LockWaits } from './lock-waits.ts';
 import { Observation } from './observation.ts';
 import type { CallOptions, StateOptions } from '../../api/calls.ts';
-
-const MAX_PARTIES = 10_000;
 
 export class ElectionApi implements Elections {
   readonly #calls: RequestHandler;

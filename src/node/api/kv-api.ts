@@ -2,6 +2,7 @@
  * Puts, gets, deletes and lists of one group. Each call validates its arguments, proposes a command
  * or confirms a read, and maps the result to an answer or a KvorumError.
  */
+import { DEFAULT_PAGE, MAX_PAGE } from '../../api/limits.ts';
 import type { KeyRange } from '../../kv/types.ts';
 import {
   checkLeaseId,
@@ -29,8 +30,6 @@ import type {
   WriteOptions,
 } from '../../api/kvorum-node.ts';
 
-const DEFAULT_LIST_LIMIT = 100;
-const MAX_LIST_LIMIT = 1000;
 /**
  * Limit on the bytes of keys and values in one answer: a thousand values of the largest size would
  * be a gigabyte. The cursor continues the list.
@@ -101,9 +100,9 @@ export class KvApi {
   }
 
   async list(options: ListOptions = {}): Promise<ListAnswer> {
-    const limit = options.limit ?? DEFAULT_LIST_LIMIT;
-    if (!Number.isInteger(limit) || limit < 1 || limit > MAX_LIST_LIMIT) {
-      throw invalid(`limit must be a whole number from 1 to ${MAX_LIST_LIMIT}, not ${String(limit)}`);
+    const limit = options.limit ?? DEFAULT_PAGE;
+    if (!Number.isInteger(limit) || limit < 1 || limit > MAX_PAGE) {
+      throw invalid(`limit must be a whole number from 1 to ${MAX_PAGE}, not ${String(limit)}`);
     }
     const cursor = options.cursor === undefined ? null : decodeCursor(options.cursor);
     const bounds = cursor === null ? this.#bounds(options) : { start: cursor.start, end: cursor.end };

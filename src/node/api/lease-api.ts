@@ -1,4 +1,5 @@
 /** Calls for leases. */
+import { MAX_PAGE } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Lease } from '../../kv/leases.ts';
 import type { Coordinator } from '../../machine/coordinator.ts';
@@ -18,9 +19,6 @@ import { VisibleDetails } from './access/visible-details.ts';
 import type { Lessor } from './lessor.ts';
 import type { Renewals } from './renewals.ts';
 import type { CallOptions, StateOptions } from '../../api/calls.ts';
-
-/** Limit on the keys shown for a lease, and on the leases in one list. */
-const MAX_SHOWN = 1000;
 
 export class LeaseApi implements Leases {
   readonly #calls: RequestHandler;
@@ -75,7 +73,7 @@ export class LeaseApi implements Leases {
     await this.#calls.confirm(options);
     const { access, coordinator } = this.#calls.machine;
     const visible = VisibleDetails.by(access);
-    return coordinator.leases.list(after, MAX_SHOWN).map((lease) => {
+    return coordinator.leases.list(after, MAX_PAGE).map((lease) => {
       const info = this.#info(lease);
       return visible.hasOwnerOfLease(lease) ? info : { ...info, owner: null };
     });
@@ -89,7 +87,7 @@ export class LeaseApi implements Leases {
       ttlMs,
       remainingMs: this.#lessor.remainingMs(id, this.#calls.env.now()) ?? remainingMs,
       owner: ownerOfLease(lease, coordinator),
-      keys: kv.keysOf(id).slice(0, MAX_SHOWN),
+      keys: kv.keysOf(id).slice(0, MAX_PAGE),
       locks: coordinator.locks.namesOf(id),
     };
   }

@@ -5,6 +5,7 @@
  * and one more command cancels the wait. So the state machine alone decides who holds a lock,
  * whatever happens to this node.
  */
+import { MAX_WAIT_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { LockKind, LockMode } from '../../lock/types.ts';
 import type { Operation } from '../../machine/types.ts';
@@ -18,7 +19,6 @@ import {
   decodeOwner,
   encodeOwner,
   invalid,
-  MAX_TIMEOUT_MS,
   typed,
   type RequestHandler,
   type Done,
@@ -59,7 +59,7 @@ export class LockAcquirer {
 
   async acquire(given: string, wanted: LockRequest, options: AcquireOptions): Promise<LockAnswer> {
     const name = checkName(given);
-    const waitMs = checkMs('waitMs', options.waitMs, 0, MAX_TIMEOUT_MS, 0);
+    const waitMs = checkMs('waitMs', options.waitMs, 0, MAX_WAIT_MS, 0);
     const timeoutMs = checkTimeout(options.timeoutMs);
     const { env } = this.#calls;
     const deadline = env.now() + timeoutMs + waitMs;

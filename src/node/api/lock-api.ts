@@ -1,5 +1,5 @@
 /** Calls for locks, read/write locks and semaphores. */
-import { MAX_LOCK_DELAY_MS } from '../../api/limits.ts';
+import { MAX_LOCK_DELAY_MS, MAX_PAGE, MAX_PERMITS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { HolderRef } from '../../lock/types.ts';
 import { VisibleDetails } from './access/visible-details.ts';
@@ -27,9 +27,6 @@ import type {
 } from '../../api/coordination.ts';
 import type { Renewals } from './renewals.ts';
 import type { CallOptions, StateOptions } from '../../api/calls.ts';
-
-const MAX_PERMITS = 10_000;
-const MAX_SHOWN = 1000;
 
 export class LockApi implements Locks {
   readonly #calls: RequestHandler;
@@ -100,7 +97,7 @@ export class LockApi implements Locks {
     await this.#calls.confirm(options);
     const { access, coordinator } = this.#calls.machine;
     const visible = VisibleDetails.by(access);
-    return coordinator.locks.names(prefix, after ?? null, MAX_SHOWN).map((name) => {
+    return coordinator.locks.names(prefix, after ?? null, MAX_PAGE).map((name) => {
       const info = this.#info(name);
       return visible.hasOwnersOf(name) ? info : withoutOwners(info);
     });
@@ -137,7 +134,7 @@ export class LockApi implements Locks {
       }),
       queue: locks
         .queue(name)
-        .slice(0, MAX_SHOWN)
+        .slice(0, MAX_PAGE)
         .map(({ lease, mode, owner }) => ({ lease, mode, owner: decodeOwner(owner) })),
     };
   }

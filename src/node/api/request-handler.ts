@@ -2,6 +2,15 @@
  * Common part of all calls of a node: validates arguments, proposes a command or confirms a read,
  * and maps the result.
  */
+import {
+  DEFAULT_TIMEOUT_MS,
+  DEFAULT_TTL_MS,
+  MAX_NAME_BYTES,
+  MAX_TEXT_BYTES,
+  MAX_TIMEOUT_MS,
+  MAX_TTL_MS,
+  MIN_TTL_MS,
+} from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import { bytesToKey, prefixEnd, textToKey } from '../../kv/keys.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
@@ -19,13 +28,6 @@ import type { Replica } from '../replica/replica.ts';
 import type { Caller } from '../../api/access.ts';
 import type { CallOptions, Key, Limits, ReadOptions, Value } from '../../api/kvorum-node.ts';
 
-export const DEFAULT_TIMEOUT_MS = 4000;
-export const MAX_TIMEOUT_MS = 60_000;
-const MAX_NAME_BYTES = 512;
-const MAX_JSON_BYTES = 4096;
-const MIN_TTL_MS = 1000;
-const MAX_TTL_MS = 86_400_000;
-const DEFAULT_TTL_MS = 15_000;
 const MAX_ONCE_KEY = 255;
 
 const encoder = new TextEncoder();
@@ -108,7 +110,7 @@ export function decodeOwner(owner: unknown): unknown {
 export function checkText(name: string, text: string): string {
   if (typeof text !== 'string' || LONE_SURROGATE.test(text)) throw invalid(`${name} must be text`);
   const bytes = encoder.encode(text).length;
-  if (bytes > MAX_JSON_BYTES) throw invalid(`${name} has ${bytes} bytes, ${MAX_JSON_BYTES} are allowed`);
+  if (bytes > MAX_TEXT_BYTES) throw invalid(`${name} has ${bytes} bytes, ${MAX_TEXT_BYTES} are allowed`);
   return text;
 }
 

@@ -2,6 +2,7 @@
  * Transactions: validates a request, converts its keys to byte keys, and maps the result to the
  * public types.
  */
+import { DEFAULT_PAGE, MAX_PAGE, MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import type { Compare, CompareOperator, TxnResponse, TxnStep } from '../../kv/types.ts';
 import { checkTxn } from '../../kv/store.ts';
 import type { OwnedShard } from '../../machine/shard-operations.ts';
@@ -27,10 +28,6 @@ import type {
 import { expandDeletes, mergeDeletes, writableKey } from '../../api/reserved-keys.ts';
 import { checkSpace } from './shards/shard-api.ts';
 
-/** Limit on the conditions, and on the steps of one branch. */
-const MAX_OPERATIONS = 128;
-const DEFAULT_LIMIT = 100;
-const MAX_LIMIT = 1000;
 const OPERATORS: readonly CompareOperator[] = ['=', '!=', '<', '>'];
 
 export class TxnApi {
@@ -46,8 +43,8 @@ export class TxnApi {
     for (const name in others) throw invalid(`${name} is unknown; known fields are if, then, else`);
     for (const [name, list] of Object.entries({ if: compare, then, else: otherwise })) {
       if (!Array.isArray(list)) throw invalid(`${name} must be a list`);
-      if (list.length > MAX_OPERATIONS) {
-        throw invalid(`${name} has ${list.length} operations, ${MAX_OPERATIONS} are allowed`);
+      if (list.length > MAX_TXN_OPERATIONS) {
+        throw invalid(`${name} has ${list.length} operations, ${MAX_TXN_OPERATIONS} are allowed`);
       }
     }
     const plain = compare.filter((one) => one.target !== 'shard');
@@ -62,8 +59,7 @@ export class TxnApi {
     } as const;
     for (const steps of [operation.then, operation.otherwise]) {
       const asked = steps.reduce((sum, step) => sum + (step.type === 'range' ? step.limit : 0), 0);
-      if (asked > MAX_LIMIT)
-        throw invalid(`the ranges of one branch ask for ${asked} entries, ${MAX_LIMIT} are allowed`);
+      if (asked > MAX_PAGE) throw invalid(`the ranges of one branch ask for ${asked} entries, ${MAX_PAGE} are allowed`);
     }
     const fault = checkTxn(operation);
     if (fault !== null) throw invalid(fault);
@@ -121,9 +117,9 @@ export class TxnApi {
     }
     if ('get' in step) return { type: 'get', key: this.#calls.key(step.get.key) };
     if ('range' in step) {
-      const { limit = DEFAULT_LIMIT, keysOnly = false } = step.range;
+      const { limit = DEFAULT_PAGE, keysOnly = false } = step.range;
       const span: KeySpan = step.range;
-      return { type: 'range', ...this.#calls.span(span), limit: checkCount('limit', limit, 1, MAX_LIMIT), keysOnly };
+      return { type: 'range', ...this.#calls.span(span), limit: checkCount('limit', limit, 1, MAX_PAGE), keysOnly };
     }
     throw invalid('a step is one of put, delete, get and range');
   }

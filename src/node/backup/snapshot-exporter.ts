@@ -2,6 +2,7 @@
  * Exports the state of this member as snapshot files, while the member goes on working. The state
  * on disk is read by an iterator, so writes neither wait for the export nor change it.
  */
+import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import { KvorumError, invariant } from '../../errors.ts';
 import { decodeMeta, isMetaKey, keyBeforeMeta } from '../../machine/meta.ts';
 import { snapshotFile } from '../../storage/snapshot-file/snapshot-writer.ts';
@@ -14,8 +15,6 @@ import type { Snapshot } from '../../api/snapshot.ts';
 /** Limits the disk space that open iterators keep from being freed. */
 const MAX_EXPORTS = 4;
 const LOOK_MS = 10;
-/** As for every call. */
-const DEFAULT_TIMEOUT_MS = 4000;
 
 export interface SnapshotExporterOptions {
   readonly env: Environment;

@@ -1,5 +1,6 @@
 /** API of the DHT, `node.dht`: checks the arguments of callers, and adds the namespace to names. */
 import { Buffer } from 'node:buffer';
+import { MAX_PATHS, MAX_RECORD_TTL_MS, MIN_TTL_MS } from '../../api/limits.ts';
 import type { Contact, QueryStep, SignedRecord } from '../../dht/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkCount, checkMs, checkName, checkTimeout, invalid } from '../api/request-handler.ts';
@@ -23,10 +24,7 @@ import { decodeNamedValue, MAX_BODY_BYTES } from './named-value.ts';
 import type { ServicePublisher, Said } from './service-publisher.ts';
 import { keyOf, parseName } from './names.ts';
 
-const MAX_PATHS = 8;
-const MIN_TTL_MS = 1000;
 const DEFAULT_TTL_MS = 24 * 3_600_000;
-const MAX_TTL_MS = 48 * 3_600_000;
 /** Storing follows the search, and waits for slow nodes for this long. */
 const STORING_MS = 2000;
 
@@ -60,7 +58,7 @@ export class DhtApi implements OwnDht {
   async put(key: string, value: Value, options: DhtPutOptions = {}): Promise<DhtPutAnswer> {
     const name = userName(key);
     const body = checkValue(value);
-    const ttlMs = Math.round(checkMs('ttlMs', options.ttlMs, MIN_TTL_MS, MAX_TTL_MS, DEFAULT_TTL_MS));
+    const ttlMs = Math.round(checkMs('ttlMs', options.ttlMs, MIN_TTL_MS, MAX_RECORD_TTL_MS, DEFAULT_TTL_MS));
     const query = checkQuery(options);
     return await this.#serve(({ driver }) => put(driver, { name, body, ttlMs, republish: false }, query));
   }

@@ -1,4 +1,5 @@
 /** `node.inspect`: read-only calls for dashboards. */
+import { DEFAULT_PAGE, MAX_PAGE } from '../../api/limits.ts';
 import type { Space } from '../../shard/space.ts';
 import type { MemberRecord } from '../../machine/types.ts';
 import type { Environment } from '../platform/env.ts';
@@ -37,10 +38,6 @@ import { valuesOf } from './series.ts';
 import type { ShardHistory } from './shard-history.ts';
 import type { ShardLoads } from './shard-loads.ts';
 import type { StatsExchange } from './stats-exchange.ts';
-
-const MAX_EVENTS = 1000;
-const DEFAULT_PAGE = 100;
-const MAX_PAGE = 1000;
 
 export interface InspectApiOptions {
   readonly env: Pick<Environment, 'wallTime'>;
@@ -85,7 +82,7 @@ export class InspectApi implements Inspection {
   }
 
   // oxlint-disable-next-line typescript/require-await -- what it throws is a rejection
-  async events({ after, kind, limit = MAX_EVENTS, signal }: EventsOptions = {}): Promise<EventsAnswer> {
+  async events({ after, kind, limit = MAX_PAGE, signal }: EventsOptions = {}): Promise<EventsAnswer> {
     signal?.throwIfAborted();
     if (kind !== undefined && !EVENT_KINDS.includes(kind)) {
       throw invalid(`kind must be one of ${EVENT_KINDS.join(', ')}, not ${kind as string}`);
@@ -94,7 +91,7 @@ export class InspectApi implements Inspection {
     const events = log.read({
       after: after === undefined ? null : checkCount('after', after),
       kind: kind ?? null,
-      limit: checkCount('limit', limit, 1, MAX_EVENTS),
+      limit: checkCount('limit', limit, 1, MAX_PAGE),
     });
     const visible = this.#visible;
     return { events: events.map((event) => visible.event(event)), next: events.at(-1)?.id ?? after ?? log.lastId };

@@ -1,5 +1,6 @@
 /** `node.members`: validates arguments and requests membership changes from the leader. */
 import { peerIdFromString } from '@libp2p/peer-id';
+import { DEFAULT_JOIN_TOKEN_MS, MAX_JOIN_TOKEN_MS, MIN_TTL_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import { createJoinToken } from '../../transport/handshake/join-token.ts';
 import { memberId } from '../../transport/libp2p/peer-id.ts';
@@ -39,9 +40,6 @@ export interface MemberApiOptions {
 }
 
 const MAX_TEXT = 128;
-const DEFAULT_TOKEN_MS = 3_600_000;
-const MIN_TOKEN_MS = 1000;
-const MAX_TOKEN_MS = 30 * 86_400_000;
 const NONCE_BYTES = 16;
 
 export class MemberApi implements Members {
@@ -96,10 +94,10 @@ export class MemberApi implements Members {
   }
 
   // oxlint-disable-next-line typescript/require-await -- what it throws is a rejection
-  async createToken({ ttlMs = DEFAULT_TOKEN_MS, role }: JoinTokenOptions = {}): Promise<JoinToken> {
+  async createToken({ ttlMs = DEFAULT_JOIN_TOKEN_MS, role }: JoinTokenOptions = {}): Promise<JoinToken> {
     const options = this.#options;
-    if (!Number.isInteger(ttlMs) || ttlMs < MIN_TOKEN_MS || ttlMs > MAX_TOKEN_MS) {
-      throw invalid(`ttlMs must be a whole number from ${MIN_TOKEN_MS} to ${MAX_TOKEN_MS}, not ${String(ttlMs)}`);
+    if (!Number.isInteger(ttlMs) || ttlMs < MIN_TTL_MS || ttlMs > MAX_JOIN_TOKEN_MS) {
+      throw invalid(`ttlMs must be a whole number from ${MIN_TTL_MS} to ${MAX_JOIN_TOKEN_MS}, not ${String(ttlMs)}`);
     }
     if (role !== undefined && !isJoinRole(role))
       throw invalid(`role must be voter, learner or agent, not ${String(role)}`);

@@ -3,6 +3,7 @@
  * broken. So every value is checked for its type before it can enter a command, and the log. Ranges
  * and sizes are checked by the call itself, as for every caller.
  */
+import { MAX_CONTENT_TYPE_LENGTH } from '../../api/limits.ts';
 import type { Once } from '../../machine/types.ts';
 import { invalid } from '../api/request-handler.ts';
 import type { HolderOf, KeySpan, TxnCompare, TxnRequest, TxnRequestStep } from '../../api/coordination.ts';
@@ -10,8 +11,6 @@ import type { ArgumentKind, ArgumentTypes, OptionsKind } from '../../api/group-c
 import type { ShardOwnership, ShardSyncRequest } from '../../api/shards.ts';
 import type { Key, NewMember, Value, WriteOptions } from '../../api/kvorum-node.ts';
 
-/** The same limit as in the HTTP API. */
-const MAX_CONTENT_TYPE_LENGTH = 256;
 const OPERATORS = ['=', '!=', '<', '>'] as const;
 
 function wrong(what: string): Error {

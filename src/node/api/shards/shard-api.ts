@@ -1,8 +1,17 @@
 /**
  * Calls for work sharding: validates arguments, proposes commands, and reads maps from the state.
  */
+import {
+  DEFAULT_INSTANCE_TTL_MS,
+  MAX_INSTANCE_BYTES,
+  MAX_SHARD_DURATION_MS,
+  MAX_SPACE_BYTES,
+  MAX_TTL_MS,
+  MAX_WEIGHT,
+  MIN_TTL_MS,
+} from '../../../api/limits.ts';
 import { KvorumError } from '../../../errors.ts';
-import { isShardCount, MAX_SHARDS, MIN_SHARDS } from '../../../shard/hash.ts';
+import { DEFAULT_SHARDS, isShardCount, MAX_SHARDS, MIN_SHARDS } from '../../../shard/hash.ts';
 import type { SettingsChange, SyncOfInstance } from '../../../machine/shard-operations.ts';
 import { currentCaller } from '../../platform/caller.ts';
 import type { StateClock } from '../../replica/state-clock.ts';
@@ -34,14 +43,6 @@ import type {
 import { TurnBatch } from '../turn-batch.ts';
 import { infoOf, type ShardFeed } from './feed.ts';
 
-const MAX_SPACE_BYTES = 128;
-const MAX_METADATA_BYTES = 1024;
-const MAX_WEIGHT = 1000;
-const MIN_TTL_MS = 1000;
-const MAX_TTL_MS = 86_400_000;
-const DEFAULT_TTL_MS = 5000;
-const MAX_DURATION_MS = 3_600_000;
-const DEFAULT_SHARDS = 256;
 /** Limit on the instances in one command, and on waiting callers. */
 const MAX_SYNCS = 1024;
 const MAX_WAITING = 65_536;
@@ -170,13 +171,13 @@ export class ShardApi implements Shards {
       appVersion: checkTextOrNull('appVersion', appVersion),
       weight: checkCount('weight', weight, 1, MAX_WEIGHT),
       shards: shards === undefined ? null : checkShards(shards),
-      ttlMs: Math.round(checkMs('ttlMs', ttlMs, MIN_TTL_MS, MAX_TTL_MS, DEFAULT_TTL_MS)),
+      ttlMs: Math.round(checkMs('ttlMs', ttlMs, MIN_TTL_MS, MAX_TTL_MS, DEFAULT_INSTANCE_TTL_MS)),
       drainTimeoutMs: checkDuration('drainTimeoutMs', drainTimeoutMs),
     } as const;
     const bytes = encoder.encode(`${name}${address ?? ''}${appVersion ?? ''}`).length;
-    if (bytes > MAX_METADATA_BYTES) {
+    if (bytes > MAX_INSTANCE_BYTES) {
       throw invalid(
-        `name, address and appVersion of an instance have ${bytes} bytes together, ${MAX_METADATA_BYTES} are allowed`,
+        `name, address and appVersion of an instance have ${bytes} bytes together, ${MAX_INSTANCE_BYTES} are allowed`,
       );
     }
     const result = typed(await this.#calls.propose(operation, options), 'shardsJoined');
@@ -302,7 +303,7 @@ function checkShards(shards: number): number {
 }
 
 function checkDuration(name: string, given: number | undefined): number | null {
-  return given === undefined ? null : Math.round(checkMs(name, given, 0, MAX_DURATION_MS, 0));
+  return given === undefined ? null : Math.round(checkMs(name, given, 0, MAX_SHARD_DURATION_MS, 0));
 }
 
 function checkSettings(options: ShardSpaceOptions): SettingsChange {
