@@ -6,6 +6,8 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
+import { publishedDeclarations } from './declarations.ts';
+
 const root = join(import.meta.dirname, '..');
 const dist = join(root, 'dist');
 // Files whose source was removed must not get into a package.
@@ -13,9 +15,7 @@ rmSync(dist, { recursive: true, force: true });
 const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
 execFileSync(process.execPath, [compiler, '--project', join(root, 'tsconfig.build.json')], { stdio: 'inherit' });
 for (const file of globSync('**/*.d.ts', { cwd: dist }).map((name) => join(dist, name))) {
-  // tsc rewrites `./x.ts` in JavaScript only. Older compilers do not resolve it in declarations.
-  const declarations = readFileSync(file, 'utf8');
-  writeFileSync(file, declarations.replaceAll(/((?:from|import\()\s*['"]\.{1,2}\/[^'"]+)\.ts(['"])/g, '$1.js$2'));
+  writeFileSync(file, publishedDeclarations(readFileSync(file, 'utf8')));
 }
 for (const script of ['bundle-command.ts', 'build-console.ts']) {
   execFileSync(process.execPath, [join(root, 'scripts', script)], { stdio: 'inherit' });

@@ -1,22 +1,22 @@
 /**
  * `npm run test:package` tests the package as users get it. It packs the package, installs it in an
- * empty project, and runs it on the oldest supported Node and on the one of development: import,
- * require, types, `npx kvorum`. Then it installs the package with pnpm, with Yarn's Plug'n'Play,
- * and without optional dependencies, and the last commit from a git URL. It also runs publint and
- * attw, and measures the size of the installation. Needs the npm registry, and takes a few minutes.
+ * empty project, and runs it on each supported line of Node: import, require, `npx kvorum`. It
+ * checks the types (types.ts). Then it installs the package with pnpm, with Yarn's Plug'n'Play, and
+ * without optional dependencies, and the last commit from a git URL. It also runs publint and attw,
+ * and measures the size of the installation. Needs the npm registry, and takes a few minutes.
  */
-import { execFileSync, spawnSync } from 'node:child_process';
-import { lstatSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { spawnSync } from 'node:child_process';
+import { lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 
+import { checkTypes } from './types.ts';
+import { folder, makeProject, root, run, step, TIMEOUT_MS } from './workspace.ts';
+
 const OLDEST_NODE = '22.18.0';
+const NEWEST_NODE = '26';
 /** This version loads the modules, but lacks functions that they call. */
 const REFUSED_NODE = '20.19.0';
-const TIMEOUT_MS = 300_000;
-const root = join(import.meta.dirname, '..', '..');
 const bin = join(root, 'node_modules', '.bin');
-const folder = mkdtempSync(join(tmpdir(), 'kvorum-package-'));
 
 try {
   check();
@@ -60,21 +60,10 @@ function check(): void {
   run('npm', ['install', '--no-audit', '--no-fund', tarball], project);
 
   writePrograms(project);
-  for (const node of [installNode(OLDEST_NODE), process.execPath]) tryOn(node, project);
+  for (const node of [installNode(OLDEST_NODE), process.execPath, installNode(NEWEST_NODE)]) tryOn(node, project);
   refuseOn(installNode(REFUSED_NODE), project);
 
-  step('types');
-  const types = join(project, 'consumer.mts');
-  const compiler = ['--noEmit', '--strict', '--target', 'es2023', '--module', 'nodenext', '--skipLibCheck'];
-  const typeRoots = ['--types', 'node', '--typeRoots', join(root, 'node_modules', '@types')];
-  run('npm', ['install', '--no-audit', '--no-fund', 'zod'], project);
-  const tutorial = readFileSync(join(root, 'docs', 'kit.md'), 'utf8').matchAll(/^```ts\n([^]*?)^```/gm);
-  const parts = [...tutorial].map(([, code = ''], part) => {
-    const file = join(project, `kit-${part}.mts`);
-    writeFileSync(file, code);
-    return file;
-  });
-  run(join(bin, 'tsc'), ['--ignoreConfig', ...compiler, ...typeRoots, types, ...parts], project);
+  checkTypes(tarball);
 
   installWithPnpm(tarball);
   installWithYarn(tarball);
@@ -87,13 +76,6 @@ function check(): void {
     `package ${mib(pack.size)} packed, ${mib(pack.unpackedSize)} unpacked; ` +
       `installed with its dependencies: ${mib(installed.bytes)}, ${installed.packages} packages`,
   );
-}
-
-function makeProject(name: string, more: object = {}): string {
-  const project = join(folder, name);
-  mkdirSync(project);
-  writeFileSync(join(project, 'package.json'), JSON.stringify({ name, version: '1.0.0', private: true, ...more }));
-  return project;
 }
 
 /** Installs a version of Node, and returns the path of its program. */
@@ -160,7 +142,7 @@ function installFromGit(): void {
 
 /** An import on an old Node fails with a message that names its version. */
 function refuseOn(node: string, project: string): void {
-  for (const entry of ['kvorum', 'kvorum/testing']) {
+  for (const entry of ['kvorum', 'kvorum/client', 'kvorum/kit', 'kvorum/testing']) {
     step(`import ${entry} on Node ${REFUSED_NODE}`);
     const program = `import ${JSON.stringify(entry)}`;
     const { status, stderr } = spawnSync(node, ['--input-type=module', '--eval', program], {
@@ -175,38 +157,36 @@ function refuseOn(node: string, project: string): void {
 
 function writePrograms(project: string): void {
   const body = `
-    const node = await startNode({ dataDir: process.argv[2] });
+    const secret = crypto.randomUUID() + crypto.randomUUID();
+    const node = await startNode({ dataDir: process.argv[2], listen: '127.0.0.1:0', http: { port: 0 }, secret });
     const { revision } = await node.put('greeting', 'hello');
     const { entry } = await node.get('greeting');
     if (new TextDecoder().decode(entry.value) !== 'hello' || entry.modRevision !== revision) throw new Error('read something else');
+    for (const endpoint of [node.url, 'kvorum://' + node.address]) {
+      const client = connect(endpoint, { secret });
+      if ((await client.get('greeting')).value !== 'hello') throw new Error('read something else at ' + endpoint);
+      await client.close();
+    }
+    const orders = service('orders', { cluster: node.url });
+    const checkout = orders.flow('checkout', (run, total) => run.step('charge', () => total));
+    await orders.start();
+    if ((await orders.execute(checkout, 'order-1', 1290)) !== 1290) throw new Error('the run has another result');
+    await orders.close();
     await node.close();
     const cluster = await simCluster({ seed: 1 });
     await cluster.run(cluster.node('n1').call((one) => one.put('greeting', 'hello')));
     cluster.close();
     console.log(process.version, 'revision', revision);`;
-  writeFileSync(
-    join(project, 'esm.mjs'),
-    `import { startNode } from 'kvorum';\nimport { simCluster } from 'kvorum/testing';\n${body}\n`,
-  );
-  writeFileSync(
-    join(project, 'cjs.cjs'),
-    `const { startNode } = require('kvorum');\nconst { simCluster } = require('kvorum/testing');\n(async () => {${body}\n})();\n`,
-  );
-  writeFileSync(
-    join(project, 'consumer.mts'),
-    `import { startNode, type KvorumNode } from 'kvorum';
-import { check, simCluster } from 'kvorum/testing';
-const cluster = await simCluster({ seed: 1 });
-const verdict: 'ok' | 'bad' | 'unknown' = check([], { model: 'kv' }).verdict;
-const node: KvorumNode = await startNode({ name: 'n1' });
-const answer: { revision: number } = await node.put('key', new Uint8Array(1));
-// @ts-expect-error: a number is no value
-await node.put('key', 1);
-// @ts-expect-error: no such option
-await startNode({ nmae: 'n1' });
-export { answer, cluster, verdict };
-`,
-  );
+  const entries = Object.entries({
+    startNode: 'kvorum',
+    connect: 'kvorum/client',
+    service: 'kvorum/kit',
+    simCluster: 'kvorum/testing',
+  });
+  const imports = entries.map(([name, entry]) => `import { ${name} } from '${entry}';\n`).join('');
+  const requires = entries.map(([name, entry]) => `const { ${name} } = require('${entry}');\n`).join('');
+  writeFileSync(join(project, 'esm.mjs'), `${imports}${body}\n`);
+  writeFileSync(join(project, 'cjs.cjs'), `${requires}(async () => {${body}\n})();\n`);
 }
 
 function tryOn(node: string, project: string): void {
@@ -236,34 +216,4 @@ function weigh(project: string): { bytes: number; packages: number } {
   );
   // The first line is the project itself.
   return { bytes, packages: run('npm', ['ls', '--all', '--parseable'], project).trim().split('\n').length - 1 };
-}
-
-function step(name: string): void {
-  console.log(`• ${name}`);
-}
-
-/**
- * Returns the standard output of a program. Throws if the program fails, or if a Node program
- * writes to standard error.
- */
-function run(command: string, args: readonly string[], cwd: string, env: NodeJS.ProcessEnv = process.env): string {
-  const quiet = /[/\\]node$/.test(command);
-  const errors = join(folder, 'stderr');
-  writeFileSync(errors, '');
-  try {
-    const output = execFileSync('sh', ['-c', 'exec "$@" 2> "$0"', errors, command, ...args], {
-      cwd,
-      env,
-      encoding: 'utf8',
-      timeout: TIMEOUT_MS,
-      killSignal: 'SIGKILL',
-      stdio: ['ignore', 'pipe', 'inherit'],
-    });
-    const said = readFileSync(errors, 'utf8');
-    if (quiet && said !== '') throw new Error(`${command} ${args.join(' ')} is not silent: ${said}`);
-    return output;
-  } catch (error) {
-    console.error((error as { stdout?: string }).stdout ?? '', readFileSync(errors, 'utf8'));
-    throw error;
-  }
 }

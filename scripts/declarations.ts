@@ -1,0 +1,23 @@
+/**
+ * Adapts the declaration files of tsc to the projects of users. Such a project may have an older
+ * compiler, lack `@types/node`, or leave it out of the option `types`.
+ */
+
+const RELATIVE_IMPORT = /((?:from|import\(?)\s*['"]\.{1,2}\/[^'"]+)\.ts(['"])/g;
+/** A line of code, not of a comment, that imports a module of Node.js. */
+const NODE_IMPORT = /^(?!\s*\/?\*).*(?:from |import\()['"]node:.*$/gm;
+const DISPOSABLE = /\b(?:Async)?Disposable\b|\bSymbol\.(?:asyncDispose|dispose)\b/;
+/** Without `@types/node`, the compiler then takes the types of Node.js for `any`. */
+const OPTIONAL = '// @ts-ignore: @types/node is optional\n';
+
+/** Returns the content of a declaration file as it is published. */
+export function publishedDeclarations(emitted: string): string {
+  // tsc rewrites `./x.ts` in JavaScript only. Older compilers do not resolve it in declarations.
+  const resolvable = emitted.replaceAll(RELATIVE_IMPORT, '$1.js$2');
+  const body = resolvable.replaceAll(NODE_IMPORT, `${OPTIONAL}$&`);
+  return [
+    DISPOSABLE.test(body) ? '/// <reference lib="esnext.disposable" />\n' : '',
+    body === resolvable ? '' : `${OPTIONAL}/// <reference types="node" />\n`,
+    body,
+  ].join('');
+}

@@ -1,0 +1,94 @@
+/**
+ * Checks the published types with the newest two versions of TypeScript, with and without
+ * `@types/node`. The compiler also checks the declarations themselves, with one exception. The
+ * option `platform` of `kvorum/testing` has types of libp2p, which need `@types/node` and the DOM.
+ * If either is missing, that entry point is checked with `skipLibCheck`.
+ */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+
+import { makeProject, root, run, step } from './workspace.ts';
+
+const INSTALL = ['install', '--no-audit', '--no-fund', '--ignore-scripts'];
+const OPTIONS = ['--ignoreConfig', '--noEmit', '--strict', '--module', 'nodenext'];
+
+const PROGRAM = `import { startNode, type KvorumNode } from 'kvorum';
+import { connect } from 'kvorum/client';
+import { service } from 'kvorum/kit';
+const node: KvorumNode = await startNode({ name: 'n1' });
+const answer: { revision: number } = await node.put('key', new Uint8Array(1));
+// @ts-expect-error: a number is no value
+await node.put('key', 1);
+// @ts-expect-error: no such option
+await startNode({ nmae: 'n1' });
+await using client = connect('http://127.0.0.1:7101');
+await using orders = service('orders', { cluster: client });
+export { answer };
+`;
+
+const TEST_PROGRAM = `import { check, simCluster } from 'kvorum/testing';
+const cluster = await simCluster({ seed: 1 });
+const verdict: 'ok' | 'bad' | 'unknown' = check([], { model: 'kv' }).verdict;
+export { cluster, verdict };
+`;
+
+/** Fails if the types of Node.js have become `any`. */
+const NODE_TYPES_PROGRAM = `import { service } from 'kvorum/kit';
+// @ts-expect-error: a port is no server
+await service('orders').close({ server: 8080 });
+`;
+
+/** A project for browsers must not get the globals of Node.js through the client. */
+const BROWSER_PROGRAM = `export { connect } from 'kvorum/client';
+// @ts-expect-error: no such global
+process.exit();
+`;
+
+export function checkTypes(tarball: string): void {
+  const compilers = newestVersions(2).map((version) => ({ version, program: installCompiler(version) }));
+  step('install for the checks of types');
+  const project = makeProject('types-project');
+  run('npm', [...INSTALL, tarball, 'zod'], project);
+  const write = (name: string, code: string): string => {
+    writeFileSync(join(project, `${name}.mts`), code);
+    return `${name}.mts`;
+  };
+  const compile = (name: string, ...args: string[]): void => {
+    for (const { version, program } of compilers) {
+      step(`TypeScript ${version}: ${name}`);
+      run(program, [...OPTIONS, ...args], project);
+    }
+  };
+  const [program, testProgram] = [write('program', PROGRAM), write('test', TEST_PROGRAM)];
+  const tutorial = tutorialParts().map((code, part) => write(`kit-${part}`, code));
+
+  compile('without @types/node', program);
+  compile('kvorum/testing without @types/node', '--skipLibCheck', testProgram);
+
+  run('npm', [...INSTALL, '@types/node'], project);
+  compile('with @types/node', program, testProgram, write('node-types', NODE_TYPES_PROGRAM));
+  compile('with @types/node, for browsers', write('browser', BROWSER_PROGRAM));
+  const withoutDom = ['--types', 'node', '--target', 'es2023', '--lib', 'es2023'];
+  compile('with @types/node in `types`, without the DOM', ...withoutDom, program);
+  compile('kvorum/testing and the tutorial without the DOM', ...withoutDom, '--skipLibCheck', testProgram, ...tutorial);
+}
+
+/** Returns the newest minor versions of TypeScript, such as '7.1'. */
+function newestVersions(count: number): string[] {
+  const versions = JSON.parse(run('npm', ['view', 'typescript', 'versions', '--json'], root)) as string[];
+  const minors = new Set(versions.flatMap((version) => /^(\d+\.\d+)\.\d+$/.exec(version)?.[1] ?? []));
+  return [...minors].toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true })).slice(-count);
+}
+
+/** Installs a version of TypeScript, and returns the path of its compiler. */
+function installCompiler(version: string): string {
+  step(`install TypeScript ${version}`);
+  const home = makeProject(`typescript-${version}`);
+  run('npm', [...INSTALL, `typescript@${version}`], home);
+  return join(home, 'node_modules', '.bin', 'tsc');
+}
+
+function tutorialParts(): string[] {
+  const page = readFileSync(join(root, 'docs', 'kit.md'), 'utf8');
+  return [...page.matchAll(/^```ts\n([^]*?)^```/gm)].map(([, code = '']) => code);
+}
