@@ -3,6 +3,7 @@
  */
 import { Command, Option as CommanderOption } from 'commander';
 
+import { readVariable } from '../src/outside-text.ts';
 import { reportError, exitCodeOf, UsageError, type ExitCode } from './exit.ts';
 import { environmentName, option, resolveOptions, type Options, type Resolved, type Values } from './options.ts';
 import { text } from './parse.ts';
@@ -129,7 +130,7 @@ export function buildCommand<O extends Options>(
       resolved = resolveOptions(declaration.options, {
         flags,
         environment: context.environment,
-        configFile: flags['config']?.toString() ?? (context.environment['KVORUM_CONFIG'] || undefined),
+        configFile: flags['config']?.toString() ?? readVariable(context.environment, 'KVORUM_CONFIG'),
         knownKeys: context.knownKeys,
         workingDirectory: context.workingDirectory,
       });

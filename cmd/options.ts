@@ -7,8 +7,8 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { KvorumError } from '../src/errors.ts';
-import { cleanText, trimText } from '../src/outside-text.ts';
-import { parseJsonFile } from './input.ts';
+import { cleanText, readVariable } from '../src/outside-text.ts';
+import { parseJsonFile } from './json-reader.ts';
 import { filePath, type Parse } from './parse.ts';
 
 export interface Option<T> {
@@ -130,11 +130,8 @@ function findText(
   if (fromFlag !== undefined) return { text: String(fromFlag), source: flagName(key), inFile: false };
   if (declared.callOnly) return null;
   const variable = environmentName(key);
-  const fromEnvironment = sources.environment[variable];
-  // An empty variable counts as unset: compose files and unit files often cannot unset one.
-  if (fromEnvironment !== undefined && trimText(fromEnvironment).text !== '') {
-    return { text: fromEnvironment, source: variable, inFile: false };
-  }
+  const fromEnvironment = readVariable(sources.environment, variable);
+  if (fromEnvironment !== undefined) return { text: fromEnvironment, source: variable, inFile: false };
   if (Object.hasOwn(file, key)) {
     return { text: file[key] ?? '', source: `${sources.configFile}: "${key}"`, inFile: true };
   }

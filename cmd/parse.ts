@@ -7,7 +7,8 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { isWildcardHost } from '../src/hosts.ts';
-import { cleanText } from '../src/outside-text.ts';
+import { cleanText, completeEndpoint, splitList } from '../src/outside-text.ts';
+import { parseJsonText } from './json-reader.ts';
 
 export interface ParseContext {
   /** Base of relative paths: the working directory, or the directory of the config file. */
@@ -60,9 +61,13 @@ export function oneOf<const T extends string>(...choices: readonly T[]): Parse<T
 /** Any JSON. */
 export const json: Parse<unknown> = (value) => {
   try {
-    return JSON.parse(value) as unknown;
+    return parseJsonText(value);
   } catch (error) {
-    throw new Error('is not JSON (a string needs quotes: \'"text"\')', { cause: error });
+    const isWord = !/^\s*[[{"\d]/u.test(value);
+    const problem = isWord
+      ? `is not JSON (a string needs quotes: '"text"')`
+      : `has invalid ${(error as Error).message}`;
+    throw new Error(problem, { cause: error });
   }
 };
 
@@ -199,15 +204,10 @@ export const reachableUrl: Parse<string> = (value, context) => {
 
 const MAX_ADDRESSES = 64;
 
-/** Splits at commas, and at newlines as in a block of YAML. */
-function partsOf(value: string): string[] {
-  return value.split(/,\s*|\n/).map((part) => part.trim());
-}
-
 /** `HOST:PORT,HOST:PORT,…` */
 export const addresses: Parse<readonly string[]> = (value, context) => {
   const found = new Set<string>();
-  const parts = partsOf(value);
+  const parts = splitList(value);
   if (parts.length > MAX_ADDRESSES) throw new Error(`names more than ${MAX_ADDRESSES} addresses`);
   for (const part of parts) {
     try {
@@ -221,7 +221,7 @@ export const addresses: Parse<readonly string[]> = (value, context) => {
 
 /** `NAME,NAME,…` */
 export const hostNames: Parse<readonly string[]> = (value) => {
-  const names = partsOf(value);
+  const names = splitList(value);
   const wrong = names.find((name) => !/^[A-Za-z0-9_](?:[A-Za-z0-9._-]*[A-Za-z0-9.])?$/.test(name));
   if (wrong === undefined) return names;
   throw new Error(`is not a list of host names such as kvorum.internal (at "${wrong}")`);
@@ -250,7 +250,7 @@ export const nodeName: Parse<string> = (value) => {
 export const members: Parse<Readonly<Record<string, string>>> = (value, context) => {
   const found = new Map<string, string>();
   const parseAddress = hostPort({ minPort: 1 });
-  for (const part of partsOf(value)) {
+  for (const part of splitList(value)) {
     const at = part.indexOf('=');
     if (at < 0) throw new Error(`is not a list such as n1=10.0.0.1:7201,n2=10.0.0.2:7201 (at "${part}")`);
     const name = part.slice(0, at).trim();
@@ -282,8 +282,6 @@ export const metadata: Parse<Readonly<Record<string, string>>> = (value) => {
   return Object.fromEntries(found);
 };
 
-const DEFAULT_HTTP_PORT = 7101;
-
 /** `kvorum://` endpoints name the peer port of a node. */
 export function isPeerPort({ protocol }: URL): boolean {
   return protocol === 'kvorum:';
@@ -294,11 +292,10 @@ export function isPeerPort({ protocol }: URL): boolean {
  * the scheme otherwise.
  */
 export const endpoints: Parse<readonly URL[]> = (value) => {
-  const parts = partsOf(value).map((part) => cleanText(part).text);
+  const parts = splitList(value);
   if (parts.length > 64) throw new Error('names more than 64 endpoints');
   return parts.map((part) => {
-    const [, scheme] = /^([a-z][a-z0-9+.-]*):\/\//i.exec(part) ?? [];
-    const url = URL.parse(scheme === undefined ? `http://${part}` : part);
+    const url = URL.parse(completeEndpoint(part));
     if (url !== null && isPeerPort(url)) {
       if (/^kvorum:\/\/[^/?#@]+:\d+\/?$/iu.test(part)) return url;
       throw new Error(`has an endpoint without a peer port, such as kvorum://127.0.0.1:7201 (at "${part}")`);
@@ -306,8 +303,6 @@ export const endpoints: Parse<readonly URL[]> = (value) => {
     if (part === '' || url === null || !/^https?:$/.test(url.protocol) || url.search !== '' || url.hash !== '') {
       throw new Error(`is not a list of URLs such as http://127.0.0.1:7101,http://127.0.0.1:7102 (at "${part}")`);
     }
-    // URL omits the default port of the scheme, such as the port in "host:80".
-    if (scheme === undefined && !/:\d+(?:\/|$)/.test(part)) url.port = String(DEFAULT_HTTP_PORT);
     return url;
   });
 };

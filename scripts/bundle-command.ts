@@ -23,6 +23,8 @@ const bundle = await rolldown({
   input: { kvorum: join(root, 'cmd', 'kvorum.ts') },
   platform: 'node',
   external: NATIVE,
+  // The main file of this package loads its parts in a way that no bundler follows.
+  resolve: { alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' } },
   tsconfig: false,
 });
 rmSync(folder, { recursive: true, force: true });

@@ -1,6 +1,7 @@
 /**
- * Cleans text that people type, paste or save: files, environment variables, arguments. Editors,
- * shells and `.env` files add invisible characters.
+ * Reads text that people type, paste or save: files, environment variables, arguments. Editors,
+ * shells and `.env` files add invisible characters and quotes. Commands, `connect()` and services
+ * all read through these functions, so that each of them accepts the same text.
  */
 
 export interface CleanText {
@@ -23,6 +24,7 @@ const AT_END = new RegExp(`(?<!${INVISIBLE})${INVISIBLE}+$`, 'u');
  */
 const MISREAD_UTF16 = /^(?:\uFFFD\uFFFD)?(?:(?:[\x01-\x7F]\0)+|(?:\0[\x01-\x7F])+)$/u;
 const QUOTED = /^(["'])(.+)\1$|^[“„](.+)[”“]$|^‘(.+)’$/su;
+const DEFAULT_HTTP_PORT = 7101;
 
 /** Removes invisible characters at both ends, and the zeros of UTF-16 that was decoded as UTF-8. */
 export function trimText(raw: string): CleanText {
@@ -52,4 +54,36 @@ export function cleanText(raw: string): CleanText {
   // "a","b" has quotes at both ends, but they are not a pair.
   if (inner === undefined || inner.includes(text.charAt(0))) return { text, removed };
   return { text: trimText(inner).text, removed: [...removed, 'quotes'] };
+}
+
+/**
+ * Returns the text of an environment variable as it is. An empty variable counts as unset, also in
+ * quotes: compose files and unit files often cannot unset a variable.
+ */
+export function readVariable(
+  variables: Readonly<Record<string, string | undefined>>,
+  name: string,
+): string | undefined {
+  const raw = variables[name] ?? '';
+  return /^(?:""|'')?$/u.test(cleanText(raw).text) ? undefined : raw;
+}
+
+/** Splits at commas, and at line breaks as in YAML. The list or its parts may have quotes. */
+export function splitList(raw: string): string[] {
+  return cleanText(raw)
+    .text.split(/,\s*|\n/u)
+    .map((part) => cleanText(part).text);
+}
+
+/** Returns the bearer tokens of a text, one in each line. A line with `#` first is a comment. */
+export function splitTokens(raw: string): string[] {
+  const lines = cleanText(raw).text.split('\n');
+  return lines.map((line) => cleanText(line).text).filter((line) => line !== '' && !line.startsWith('#'));
+}
+
+/** Adds `http://` to an endpoint without a scheme, and then the default port if it has none. */
+export function completeEndpoint(endpoint: string): string {
+  if (endpoint === '' || endpoint.includes('://')) return endpoint;
+  const withPort = (host: string): string => (/:\d+$/u.test(host) ? host : `${host}:${DEFAULT_HTTP_PORT}`);
+  return `http://${endpoint.replace(/^[^/]*/u, withPort)}`;
 }

@@ -6,6 +6,8 @@ import type { Connection, Request } from '../client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
+import { readStandardInput } from '../input.ts';
+import { parseJsonFile } from '../json-reader.ts';
 import { option, type Options, type Values } from '../options.ts';
 import { printable, write, writeJson } from '../output/output.ts';
 import { duration, filePath, integer, type Parse } from '../parse.ts';
@@ -115,14 +117,13 @@ const apply: CommandDeclaration<typeof APPLY_OPTIONS> = {
   ],
   run: async ({ args: [file = '-'], values }) => {
     const { readFile } = await import('node:fs/promises');
-    const { parseJsonFile, readStandardInput } = await import('../input.ts');
     let policy: unknown;
     try {
       policy = parseJsonFile(
         file === '-' ? await readStandardInput('the policy', MAX_POLICY_BYTES) : await readFile(file),
       );
     } catch (error) {
-      throw new UsageError(`${file}: ${(error as Error).message}`);
+      throw new UsageError(`${file === '-' ? 'standard input' : file}: ${(error as Error).message}`);
     }
     const request = { method: 'PUT', path: '/v1/access', json: policy, ifRevision: values.ifRevision } as const;
     const connection = connectionOf(values);

@@ -6,7 +6,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 
 import { KvorumError } from '../../src/errors.ts';
 import { MAX_SECRETS } from '../../src/node/platform/secrets.ts';
-import { cleanText } from '../../src/outside-text.ts';
+import { cleanText, readVariable, splitTokens } from '../../src/outside-text.ts';
 
 /** The same number as of secrets. */
 const MAX_TOKENS = MAX_SECRETS;
@@ -31,12 +31,10 @@ export function readToken(file: string | undefined, environment: Environment): s
 
 /** Returns all HTTP bearer tokens, one per line without comments; undefined for none. */
 export function readTokens(file: string | undefined, environment: Environment): readonly string[] | undefined {
-  const text = cleaned(read('--http-token-file', file, 'KVORUM_HTTP_TOKEN', environment));
+  const text = read('--http-token-file', file, 'KVORUM_HTTP_TOKEN', environment);
   if (text === undefined) return undefined;
   const source = file === undefined ? 'KVORUM_HTTP_TOKEN' : `--http-token-file: ${file}`;
-  const lines = text.split(/\r?\n/u).map((line) => cleanText(line).text);
-  // No token begins with `#`. The first line of a list of secrets is a comment here.
-  const tokens = lines.filter((line) => line !== '' && !line.startsWith('#'));
+  const tokens = splitTokens(text);
   if (tokens.length === 0) throw new KvorumError('ERR_CONFIG', `${source}: has no token, only comments`);
   if (tokens.length > MAX_TOKENS) {
     throw new KvorumError('ERR_CONFIG', `${source}: has ${tokens.length} tokens, at most ${MAX_TOKENS} are allowed`);
@@ -128,10 +126,7 @@ function read(
   variable: string,
   environment: Environment,
 ): string | undefined {
-  if (file === undefined) {
-    const value = environment[variable] ?? '';
-    return cleanText(value).text === '' ? undefined : value;
-  }
+  if (file === undefined) return readVariable(environment, variable);
   let content: string;
   try {
     content = readFileSync(file, 'utf8');

@@ -2,7 +2,8 @@
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf, ONCE_OPTION } from '../connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { parseJsonFile, readStandardInput } from '../input.ts';
+import { readStandardInput } from '../input.ts';
+import { parseJsonFile } from '../json-reader.ts';
 import { option, type Options } from '../options.ts';
 import { printableKey, printableValue, write, writeJson, type JsonEntry } from '../output/output.ts';
 import { flag } from '../parse.ts';
@@ -88,7 +89,7 @@ function parse(content: Uint8Array, source: string): unknown {
   try {
     return parseJsonFile(content);
   } catch (error) {
-    throw new UsageError(`${source} is not JSON: ${(error as Error).message}`);
+    throw new UsageError(`${source}: ${(error as Error).message}`);
   }
 }
 

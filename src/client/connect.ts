@@ -1,7 +1,7 @@
 /** `connect()`: creates a client from endpoints and options. */
 import { KvorumError } from '../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../hosts.ts';
-import { cleanText, trimText } from '../outside-text.ts';
+import { splitList, splitTokens } from '../outside-text.ts';
 import type { ClientTransport, MemberInfo } from './transport/api.ts';
 import { createClient } from './client.ts';
 import type { Client } from './client.ts';
@@ -44,22 +44,23 @@ import { isStreamEndpoint, peerAddressOf, StreamEndpoints, streamEndpoint } from
 export function connect(endpoints?: string | readonly string[], given: ConnectOptions = {}): Client {
   const { endpoints: named, options } =
     endpoints === undefined ? fromEnvironment(given) : { endpoints, options: given };
-  const list = [named].flat().map((endpoint: unknown) => {
+  const texts = [named].flat().map((endpoint: unknown) => {
     // The message does not show the argument: it may be the options, with a token.
     if (typeof endpoint !== 'string') {
       throw new KvorumError('ERR_INVALID_ARGUMENT', 'connect() takes a URL or a list of URLs, and then the options');
     }
-    return cleanText(endpoint).text;
+    return endpoint;
   });
-  if (list.length === 0) throw new KvorumError('ERR_INVALID_ARGUMENT', 'connect() needs at least one endpoint');
+  if (texts.length === 0) throw new KvorumError('ERR_INVALID_ARGUMENT', 'connect() needs at least one endpoint');
+  // A caller may have split a variable in quotes at its commas.
+  const list = splitList(texts.join(','));
   const { fetch: send = globalFetch, environment = REAL_ENVIRONMENT, tracer } = options;
   const fetch: Fetch =
     tracer === undefined
       ? send
       : async (url, init) => (await import('./transport/traced-fetch.ts')).tracedFetch(tracer, send, url, init);
-  // A file with the token may end with a line break, which no header may contain, or have further
-  // tokens.
-  const token = typeof options.token === 'string' ? trimText(options.token).text.split(/\s/u)[0]! : null;
+  // A token file may have comments and further tokens.
+  const token = typeof options.token === 'string' ? (splitTokens(options.token)[0] ?? '').split(/\s/u)[0]! : null;
   const streams = [...new Set(list.filter(isStreamEndpoint))];
   const urls = [...new Set(list.filter((endpoint) => !isStreamEndpoint(endpoint)).map(baseUrlOf))];
   const peers = streams.length === 0 ? null : new StreamEndpoints({ ...options, token });

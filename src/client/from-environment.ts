@@ -1,6 +1,8 @@
-/** Options that `connect()` reads from the environment variables of the command line. */
+/** Options that `connect()` and services read from the variables of the command line. */
 import { KvorumError } from '../errors.ts';
+import { cleanText, completeEndpoint, readVariable, splitList, trimText } from '../outside-text.ts';
 import type { ConnectOptions } from './options.ts';
+import { isStreamEndpoint } from './transport/stream-endpoints.ts';
 
 interface Process {
   readonly env?: Readonly<Record<string, string | undefined>>;
@@ -8,41 +10,44 @@ interface Process {
   getBuiltinModule?(name: 'node:fs'): { readFileSync(path: string, encoding: 'utf8'): string };
 }
 
-const DEFAULT_PORT = 7101;
-
 /**
- * Reads endpoints and options from the environment. Explicit `options` take precedence. Throws
- * ERR_CONFIG, which names the variable.
+ * Reads endpoints and options from the environment. Explicit `options` and `given` endpoints take
+ * precedence. Throws ERR_CONFIG, which names the variable.
  */
-export function fromEnvironment(options: ConnectOptions): {
-  readonly endpoints: readonly string[];
-  readonly options: ConnectOptions;
-} {
+export function fromEnvironment(
+  options: ConnectOptions,
+  given?: string,
+): { readonly endpoints: readonly string[]; readonly options: ConnectOptions } {
   const { process } = globalThis as { readonly process?: Process };
-  const env = process?.env;
-  if (env === undefined) {
-    throw missing('no environment variables here: pass the endpoints');
-  }
-  // An empty variable counts as unset. White space around a value, or a byte order mark, is
-  // removed.
-  const read = (name: string): string | undefined => env[name]?.trim() || undefined;
+  const variables = process?.env ?? {};
+  const read = (name: string): string | undefined => cleanText(readVariable(variables, name) ?? '').text || undefined;
+  // The readers of tokens and secrets remove the quotes.
   const readSecret = (name: string): string | undefined => {
     const file = read(`${name}_FILE`);
-    if (file === undefined) return read(name);
+    if (file === undefined) return readVariable(variables, name)?.trim();
     try {
-      return process!.getBuiltinModule!('node:fs').readFileSync(file, 'utf8').trim() || undefined;
+      return trimText(process!.getBuiltinModule!('node:fs').readFileSync(file, 'utf8')).text || undefined;
     } catch (cause) {
       throw new KvorumError('ERR_CONFIG', `${name}_FILE: ${(cause as Error).message}`, { cause });
     }
   };
-  const endpoints = (read('KVORUM_ENDPOINTS') ?? '').split(',').map((part) => part.trim());
-  if (endpoints[0] === '') {
-    throw missing('pass endpoints, or set KVORUM_ENDPOINTS=http://10.0.0.1:7101');
+  const list = given ?? readVariable(variables, 'KVORUM_ENDPOINTS');
+  if (list === undefined) {
+    const message =
+      process?.env === undefined
+        ? 'no environment variables here: pass the endpoints'
+        : 'pass endpoints, or set KVORUM_ENDPOINTS=http://10.0.0.1:7101';
+    throw new KvorumError('ERR_CONFIG', message, { details: { variable: 'KVORUM_ENDPOINTS' } });
   }
-  const secret = readSecret('KVORUM_SECRET');
+  const endpoints = splitList(list).map(completeEndpoint);
+  // At a peer port the secret goes before a token, and has full access. So it must not replace an
+  // access token that the program has chosen.
+  const needsSecret =
+    options.secret === undefined && !options.token?.startsWith('kva') && endpoints.some(isStreamEndpoint);
+  const secret = needsSecret ? readSecret('KVORUM_SECRET') : undefined;
   const timeout = read('KVORUM_TIMEOUT');
   return {
-    endpoints: endpoints.map(urlOf),
+    endpoints,
     options: {
       ...options,
       timeout: options.timeout ?? (/^\d+$/u.test(timeout ?? '') ? Number(timeout) : timeout),
@@ -51,16 +56,4 @@ export function fromEnvironment(options: ConnectOptions): {
       secret: options.secret ?? (secret && (() => readSecret('KVORUM_SECRET') ?? secret)),
     },
   };
-}
-
-/**
- * Completes an endpoint as the command line does: `http://` may be omitted, and then the port, too.
- */
-function urlOf(endpoint: string): string {
-  if (endpoint.includes('://')) return endpoint;
-  return /:\d+$/u.test(endpoint) ? `http://${endpoint}` : `http://${endpoint}:${DEFAULT_PORT}`;
-}
-
-function missing(message: string): KvorumError {
-  return new KvorumError('ERR_CONFIG', message, { details: { variable: 'KVORUM_ENDPOINTS' } });
 }

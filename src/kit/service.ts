@@ -14,6 +14,7 @@ import { Backoff } from '../client/calls/backoff.ts';
 import { isTransient } from '../client/calls/retry.ts';
 import { durationMs } from '../client/duration.ts';
 import { REAL_ENVIRONMENT, sleep } from '../client/environment.ts';
+import { fromEnvironment } from '../client/from-environment.ts';
 import { warn } from '../client/warning.ts';
 import { KvorumError } from '../errors.ts';
 import type { Cache, CacheOptions } from './calls/cache.ts';
@@ -64,7 +65,10 @@ export interface ServiceOptions {
    * is given but undefined, and in production.
    */
   readonly cluster?: string | readonly string[] | Client | undefined;
-  /** Options of the connection to `cluster`, such as `token` and `secret`. */
+  /**
+   * Options of the connection to `cluster`. `token`, `secret` and `timeout` default to the
+   * environment variables that `connect()` reads.
+   */
   readonly connect?: ConnectOptions | undefined;
   /** Database of the service, the primary. Without it, everything works except `tx`. */
   readonly db?: Database | undefined;
@@ -527,7 +531,8 @@ export class Service implements AsyncDisposable {
     const { cluster, connect: options } = this.#options;
     if (cluster instanceof Client) return { client: cluster, close: () => Promise.resolve() };
     if (cluster !== undefined) {
-      const client = connect(cluster, options);
+      const read = fromEnvironment(options ?? {}, [cluster].flat().join(','));
+      const client = connect(read.endpoints, read.options);
       return { client, close: () => client.close() };
     }
     const { startNode } = await import('../index.ts');

@@ -1,11 +1,12 @@
-/** Tests `connect()` without endpoints. */
+/** Tests how `connect()` and services read the variables of the command line. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, expect, test, vi } from 'vitest';
+import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 
 import { fromEnvironment } from '../../src/client/from-environment.ts';
-import { connect } from '../../src/client/index.ts';
+import { connect, type ConnectOptions } from '../../src/client/index.ts';
+import { service } from '../../src/kit/index.ts';
 
 afterEach(() => {
   vi.unstubAllEnvs();
@@ -31,7 +32,7 @@ test('secrets may be in files', () => {
   const directory = mkdtempSync(join(tmpdir(), 'kvorum-environment-'));
   try {
     writeFileSync(join(directory, 'token'), 'from-a-file\n');
-    vi.stubEnv('KVORUM_ENDPOINTS', 'http://a:7101');
+    vi.stubEnv('KVORUM_ENDPOINTS', 'kvorum://a:7201');
     vi.stubEnv('KVORUM_HTTP_TOKEN', 'other');
     vi.stubEnv('KVORUM_HTTP_TOKEN_FILE', join(directory, 'token'));
     expect(fromEnvironment({}).options.token).toBe('from-a-file');
@@ -62,4 +63,74 @@ test('names the missing variable', () => {
   }
   vi.unstubAllGlobals();
   expect(error).toMatchObject({ code: 'ERR_CONFIG', message: expect.stringMatching(/pass the endpoints/u) });
+});
+
+/** Returns the origin and the credentials of the first request, which the node refuses. */
+async function firstRequest(act: (options: ConnectOptions) => Promise<unknown>): Promise<readonly unknown[]> {
+  const requests: (readonly unknown[])[] = [];
+  const fetch: ConnectOptions['fetch'] = (url, { headers }) => {
+    requests.push([new URL(url).origin, new Headers(headers).get('authorization')]);
+    return Promise.resolve(Response.json({ code: 'ERR_UNAUTHENTICATED', outcome: 'none' }, { status: 401 }));
+  };
+  await expect(act({ fetch })).rejects.toMatchObject({ code: 'ERR_UNAUTHENTICATED' });
+  return requests[0]!;
+}
+
+async function read(endpoints: string | readonly string[] | undefined, options: ConnectOptions): Promise<void> {
+  await using client = connect(endpoints, options);
+  await client.get('a');
+}
+
+function tokenFile(content: string | Uint8Array): string {
+  const directory = mkdtempSync(join(tmpdir(), 'kvorum-environment-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  writeFileSync(join(directory, 'token'), content);
+  return join(directory, 'token');
+}
+
+const ORIGIN = expect.stringMatching(/^http:\/\/[ab]:7101$/u) as string;
+
+test.each([
+  '"http://a:7101,http://b:7101"',
+  "'http://a:7101, http://b:7101'\r",
+  '"http://a:7101","http://b:7101"',
+  'http://a:7101\nhttp://b:7101\n',
+  '"a,b:7101"',
+])('connect() and services read an env file with quotes: KVORUM_ENDPOINTS=%j', async (endpoints) => {
+  vi.stubEnv('KVORUM_ENDPOINTS', endpoints);
+  vi.stubEnv('KVORUM_HTTP_TOKEN', '"token"');
+  vi.stubEnv('KVORUM_HTTP_TOKEN_FILE', '""');
+  vi.stubEnv('KVORUM_TIMEOUT', '"5s"');
+  expect(fromEnvironment({})).toMatchObject({
+    endpoints: ['http://a:7101', 'http://b:7101'],
+    options: { timeout: '5s' },
+  });
+  expect(await firstRequest((options) => read(undefined, options))).toEqual([ORIGIN, 'Bearer token']);
+  for (const cluster of [endpoints, endpoints.split(',')]) {
+    const request = await firstRequest((options) => service('orders', { cluster, connect: options }).start());
+    expect(request).toEqual([ORIGIN, 'Bearer token']);
+  }
+});
+
+test('connect() takes a variable in quotes that its caller has split, and sends no token of the environment', async () => {
+  vi.stubEnv('KVORUM_HTTP_TOKEN', 'token');
+  const endpoints = '"http://a:7101,http://b:7101"'.split(',');
+  expect(await firstRequest((options) => read(endpoints, options))).toEqual([ORIGIN, null]);
+});
+
+test.each([
+  ['comments and a second token', '# since May\r\n"token"\r\nformer\r\n'],
+  ['UTF-16', Buffer.from('\uFEFFtoken\r\n', 'utf16le')],
+])('a service reads KVORUM_HTTP_TOKEN_FILE with %s', async (_, content) => {
+  vi.stubEnv('KVORUM_HTTP_TOKEN_FILE', `"${tokenFile(content)}"`);
+  const start = (options: ConnectOptions) => service('orders', { cluster: 'http://a:7101', connect: options }).start();
+  expect(await firstRequest(start)).toEqual([ORIGIN, 'Bearer token']);
+  expect(await firstRequest((options) => start({ ...options, token: 'mine' }))).toEqual([ORIGIN, 'Bearer mine']);
+});
+
+test('the secret is read only for a peer port, and does not replace the access token of the program', () => {
+  vi.stubEnv('KVORUM_SECRET_FILE', '/missing');
+  expect(fromEnvironment({}, 'http://a:7101').options.secret).toBeUndefined();
+  expect(fromEnvironment({ token: 'kva1.a.b' }, 'kvorum://a:7201').options.secret).toBeUndefined();
+  expect(() => fromEnvironment({}, 'kvorum://a:7201')).toThrow(/KVORUM_SECRET_FILE: ENOENT/u);
 });

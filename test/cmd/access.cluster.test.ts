@@ -116,6 +116,24 @@ test('a token that was made with the secret applies the first policy', async () 
   expect(await run('put', 'a', '1', ...token)).toMatchObject({ code: 0, stderr: '' });
 });
 
+test('a policy and a transaction may have comments, and are refused with a key twice', async () => {
+  const { secret, run, policy } = await startWithSecret();
+  const transaction = secretFile('{"then":[{"put":{"key":"a","value":"1"},"put":{"key":"b","value":"1"}}]}');
+  expect(await run('txn', transaction)).toMatchObject({ code: 2, stderr: expect.stringContaining('"put" is twice') });
+  const apply = (rules: string) =>
+    run(
+      'access',
+      'apply',
+      secretFile(`{"principals":{"root":{"roles":["admin"]},\n${rules}}}`),
+      '--secret-file',
+      secret,
+    );
+  const twice = await apply('"orders":{"read":["a"]},"orders":{"write":["b"]}');
+  expect(twice).toMatchObject({ code: 2, stderr: expect.stringContaining('line 2, column 25: the key "orders"') });
+  await apply('// for the stock report\n"orders":{"read":["a",]},');
+  expect(policy()?.principals).toEqual({ root: ADMIN, orders: { read: ['a'] } });
+});
+
 test('other commands name the HTTP API that they need', async () => {
   const { code, stderr } = await inProcess(['get', 'orders/1', '--endpoints', 'kvorum://127.0.0.1:7201']);
   expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringMatching(/needs the HTTP API: write http/u) });

@@ -115,6 +115,16 @@ describe('precedence', () => {
     expect(resolve({ environment: { KVORUM_PREFIX: 'x' } }).prefix).toBeUndefined();
   });
 
+  test('a variable with nothing between its quotes counts as unset', () => {
+    expect(resolve({ environment: { KVORUM_HTTP_PORT: '""' }, file: { httpPort: 9 } }).httpPort).toBe(9);
+  });
+
+  test('a config file may have comments and trailing commas, but no key twice', () => {
+    expect(resolve({ file: '{\n  // behind the proxy\n  "httpPort": 9,\n}' }).httpPort).toBe(9);
+    const twice = messageOf(() => resolve({ file: '{ "httpPort": 9, "httpPort": 8 }' }));
+    expect(twice).toMatch(/kvorum\.json: JSON at line 1, column 18: the key "httpPort" is twice/);
+  });
+
   test('names', () => {
     expect([environmentName('httpTokenFile'), flagName('httpTokenFile')]).toEqual([
       'KVORUM_HTTP_TOKEN_FILE',

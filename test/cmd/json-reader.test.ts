@@ -1,0 +1,61 @@
+/** JSON as people, editors and PowerShell write it. */
+import { expect, test } from 'vitest';
+
+import { parseJsonFile, parseJsonText } from '../../cmd/json-reader.ts';
+import * as fc from '../property.ts';
+
+const BOM = '\uFEFF';
+
+test('a JSON file is read in the encoding of its byte order mark', () => {
+  const utf16 = Buffer.from(`${BOM}"Zürich"\r\n`, 'utf16le');
+  for (const bytes of [utf16, Buffer.from(utf16).swap16(), Buffer.from(`${BOM}"Zürich"`), Buffer.from('"Zürich"')]) {
+    expect(parseJsonFile(bytes)).toBe('Zürich');
+  }
+  expect(() => parseJsonFile(Buffer.from('"Zürich"', 'latin1'))).toThrow(/not valid for encoding utf-8/u);
+});
+
+test('comments and trailing commas are accepted, and text that looks like them stays', () => {
+  const text = `// Why the rule is there.
+    { "url": "http://a/*b*/", /* inline */ "read": ["a,]", "b",], } // end`;
+  expect(parseJsonText(text)).toEqual({ url: 'http://a/*b*/', read: ['a,]', 'b'] });
+});
+
+test('plain JSON has the value that JSON.parse gives it', () => {
+  fc.assert(
+    fc.property(fc.jsonValue({ stringUnit: 'binary' }), fc.nat(4), (value, indent) => {
+      const text = JSON.stringify(value, null, indent);
+      expect(parseJsonText(text)).toEqual(JSON.parse(text));
+    }),
+  );
+  expect(Object.keys(parseJsonText('{"__proto__":{"a":1}}') as object)).toEqual(['__proto__']);
+});
+
+test.each([
+  ['{"a": 1,\n "a": 2}', 'line 2, column 2: the key "a" is twice in one object'],
+  ['{"then":[{"put":{"key":"a"},"put":{"key":"b"}}]}', 'line 1, column 29: the key "put" is twice'],
+  [String.raw`{"a":1,"\u0061":2}`, 'the key "a" is twice'],
+  ['{"replace": 7261034562938109312}', 'column 13: the number 7261034562938109312 is too large to be exact'],
+  ['[1e999]', 'too large to be exact'],
+  ['\r\n\r\n {"a": 1\r\n  "b": 2}', 'line 4, column 3: a comma or a closing bracket is missing'],
+  ['{"a": 1,\r"b" 2}', 'line 2, column 5: a colon is missing'],
+  ['{"a": [1]', 'a closing } is missing'],
+  ['{"a": 1}\n{"a": 2}', 'line 2, column 1: more text follows'],
+  ['[1,,2]', 'column 4: a value is missing'],
+  ['// nothing', 'a value is missing'],
+  ['', 'line 1, column 1: a value is missing'],
+  ['{a: 1}', 'column 2: text needs double quotes'],
+  ["{'a': 1}", 'text needs straight double quotes'],
+  ['{“a”: 1}', 'text needs straight double quotes'],
+  ['{"a": True}', 'write true, false or null, in lower case'],
+  ['# why\n{}', 'line 1, column 1: a comment begins with //'],
+  ['{} /* why', 'the comment has no closing */'],
+  ['{"a":\u00A01}', 'column 6: remove the invisible character U+00A0'],
+  [String.raw`{"dataDir": "C:\data"}`, String.raw`write \\ for a backslash`],
+  ['{"a": "b\n}', 'column 7: the text has no closing quote'],
+])('%j is refused with its place and cause', (text, message) => {
+  expect(() => parseJsonText(text)).toThrow(message);
+});
+
+test('a file in another encoding is refused at its first foreign character', () => {
+  expect(() => parseJsonFile(Buffer.from('{\n"a": "Zürich"}', 'latin1'))).toThrow(/line 2, column 8: .* as UTF-8/u);
+});
