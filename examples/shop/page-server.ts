@@ -57,6 +57,8 @@ export async function servePage(shop: Shop, port: number): Promise<ShopPage> {
     return JSON.stringify({
       orders,
       perSecond,
+      // A killed node serves no console.
+      consoleUrl: shop.nodeUrls.find((_, at) => shop.nodes[at]?.state === 'running') ?? shop.nodeUrls[0],
       waiting: ordersOfPage.size,
       processes: processes().map(({ name, address, state: now, canBeCutOff }) => ({
         name,

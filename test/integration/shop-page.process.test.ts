@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { startBrowser } from '../../bench/browser.ts';
+import { layoutFaults } from './console-layout.ts';
 
 const MAIN = join(import.meta.dirname, '../../examples/shop/main.ts');
 
@@ -26,7 +27,7 @@ async function openShop(): Promise<string> {
 }
 
 test(
-  'an order is paid although a node is cut off and an instance of each service is killed',
+  'the page fits a phone, and an order is paid although a node is cut off and an instance of each service is killed',
   { timeout: 240_000 },
   async () => {
     const browser = await startBrowser();
@@ -50,6 +51,11 @@ test(
     await expect
       .poll(() => page.locator('#events tr').allTextContents(), { timeout: 30_000 })
       .toContain('ordersinventory00');
+
+    const consoleUrl = await page.getByRole('link', { name: /^Console: 127/u }).getAttribute('href');
+    expect((await fetch(`${consoleUrl}/livez`)).headers.get('x-served-by')).toMatch(/^n\d$/u);
+    await page.setViewportSize({ width: 390, height: 844 });
+    expect(await layoutFaults(page)).toEqual([]);
 
     if (process.platform === 'linux') {
       await page.getByRole('button', { name: 'Cut off n1' }).click();
