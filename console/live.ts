@@ -141,7 +141,7 @@ async function follow(signal: AbortSignal): Promise<void> {
       // A member of an older version has no feed. Its successor may have one.
       else if (KvorumError.is(error, 'ERR_NOT_FOUND')) await poll(signal);
       else {
-        reportError(error);
+        if (!connection.needsSignIn.value) reportError(error);
         await new Promise((resolve) => setTimeout(resolve, POLL_MS));
       }
     }

@@ -51,6 +51,8 @@ export class Connection {
   /** Address of the node that served the page. */
   readonly home: string;
   readonly state;
+  /** True while a proxy in front of that node wants the user to sign in again. */
+  readonly needsSignIn = signal(false);
   #token: string | null;
   #links: HttpLink[];
   #at = 0;
@@ -209,10 +211,18 @@ export class Connection {
 
   #open(base: string): HttpLink {
     return new HttpLink(base, {
-      fetch: (url, init) => fetch(url, { ...init, credentials: 'omit', referrerPolicy: 'no-referrer' }),
+      fetch: (url, init) => this.#fetch(base, url, init),
       token: this.#token,
       environment: REAL_ENVIRONMENT,
     });
+  }
+
+  /** Sends cookies only to the origin of the page, where a sign-in proxy needs them. */
+  async #fetch(base: string, url: string, init: RequestInit): Promise<Response> {
+    const privacy = { credentials: 'same-origin', referrerPolicy: 'no-referrer' } as const;
+    const response = await fetch(url, { ...init, ...privacy, redirect: 'manual' });
+    if (base === this.home) this.needsSignIn.value = asksForSignIn(response);
+    return response;
   }
 
   #answered(link: HttpLink, roundTripMs: number | null): void {
@@ -248,6 +258,12 @@ export class Connection {
     const ms = PAUSES_MS[Math.min(rounds, PAUSES_MS.length) - 1]!;
     await new Promise((resolve) => setTimeout(resolve, ms));
   }
+}
+
+/** Recognizes a proxy: the API never redirects, and refuses callers with a problem document. */
+function asksForSignIn({ type, status, headers }: Response): boolean {
+  const isProblem = headers.get('content-type')?.startsWith('application/problem+json') === true;
+  return type === 'opaqueredirect' || ([401, 403].includes(status) && !isProblem);
 }
 
 /** Throws the error of an answer that ended too early. */

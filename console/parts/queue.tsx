@@ -7,17 +7,18 @@ import { counted } from '../state/format.ts';
 const MOST = 5;
 
 interface Props {
-  readonly held: number;
+  /** Absent: only the waiters are shown. */
+  readonly held?: number;
   readonly waiting: number;
   /** Shows the number of the waiters without a dot. Default: true. */
   readonly withRest?: boolean;
 }
 
 export function Queue({ held, waiting, withRest = true }: Props): JSX.Element {
-  const text = `${counted(held, 'holder')}, ${waiting} waiting`;
+  const text = `${held === undefined ? '' : `${counted(held, 'holder')}, `}${waiting} waiting`;
   return (
     <span class="queue" title={text} role="img" aria-label={text}>
-      {held > 0 && <i class="holder" />}
+      {held !== undefined && held > 0 && <i class="holder" />}
       {Array.from({ length: Math.min(MOST, waiting) }, (_, at) => (
         <i key={at} />
       ))}

@@ -114,14 +114,16 @@ export function compareValues(before: Uint8Array, after: Uint8Array): Comparison
 
 /** Most bytes that are compared as hex: their text is more than four times as long. */
 const MAX_HEX_BYTES = MAX_SHOWN_BYTES / 4;
+/** Bytes in a line of hex. Such a line fits beside the list of keys, and on a phone. */
+const ROW_BYTES = 8;
 
 function compareBytes(before: Uint8Array, after: Uint8Array): Comparison {
   const { start, end } = changedPart(before, after);
   // Whole rows, with two of them around the change.
-  const from = Math.max(0, start - (start % 16) - 32);
+  const from = Math.max(0, start - (start % ROW_BYTES) - 2 * ROW_BYTES);
   const [left, right] = [before, after].map((value) => {
     const length = Math.min(value.length - end - from, MAX_HEX_BYTES);
-    return hexOf(value.subarray(from, from + length - (length % 16) + 48), from);
+    return hexOf(value.subarray(from, from + length - (length % ROW_BYTES) + 3 * ROW_BYTES), from);
   });
   const isCut = Math.max(before.length, after.length) - end - from > MAX_HEX_BYTES;
   return { before: left!, after: right!, isCut };
@@ -155,16 +157,14 @@ function compareTexts(before: string, after: string): Comparison {
   return { before: left!, after: right!, isCut };
 }
 
-/** Sixteen bytes a line: offset, hex, and printable characters. `from`: offset of the first one. */
+/** Returns lines with offset, hex, and printable characters. `from`: offset of the first byte. */
 function hexOf(value: Uint8Array, from = 0): string {
   const lines: string[] = [];
-  for (let at = 0; at < value.length; at += 16) {
-    const row = [...value.subarray(at, at + 16)];
-    const hex = row.map((byte) => byte.toString(16).padStart(2, '0'));
+  for (let at = 0; at < value.length; at += ROW_BYTES) {
+    const row = [...value.subarray(at, at + ROW_BYTES)];
+    const hex = row.map((byte) => byte.toString(16).padStart(2, '0')).join(' ');
     const text = row.map((byte) => (byte >= 0x20 && byte < 0x7f ? String.fromCodePoint(byte) : '.')).join('');
-    const left = hex.slice(0, 8).join(' ').padEnd(23);
-    const right = hex.slice(8).join(' ').padEnd(23);
-    lines.push(`${(from + at).toString(16).padStart(6, '0')}  ${left}  ${right}  ${text}`);
+    lines.push(`${(from + at).toString(16).padStart(6, '0')}  ${hex.padEnd(3 * ROW_BYTES)} ${text}`);
   }
   return lines.join('\n');
 }

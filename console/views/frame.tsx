@@ -72,6 +72,7 @@ export function Frame(): JSX.Element {
           </button>
         </header>
         <main id="main" tabIndex={-1}>
+          {connection.needsSignIn.value && <SignInAgain />}
           {isStale && heardAt.value > 0 && <AsOf ms={heardAt.value} />}
           {needsToken.value ? <TokenForm /> : <View />}
         </main>
@@ -79,6 +80,17 @@ export function Frame(): JSX.Element {
       <NoticeBar />
       {isHelpOpen.value && <Help />}
     </>
+  );
+}
+
+function SignInAgain(): JSX.Element {
+  return (
+    <p class="problem" role="alert">
+      The proxy in front of this node has ended your session.{' '}
+      <button type="button" class="button" onClick={() => location.reload()}>
+        Sign in again
+      </button>
+    </p>
   );
 }
 

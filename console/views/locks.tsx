@@ -145,7 +145,7 @@ function LockTable({ locks, scope }: { readonly locks: readonly LockSummary[]; r
         </span>,
         holder === null ? '' : <Time ms={holder.since} />,
         <span class="waiters">
-          <Queue held={held} waiting={waiting} withRest={false} />
+          {waiting > 0 && <Queue waiting={waiting} withRest={false} />}
           {waiting > 0 && count(waiting)}
         </span>,
         holder === null ? '' : holder.token,

@@ -14,6 +14,8 @@ import type { PastShardOwner, ShardInstance, ShardMap, ShardSpace, ShardState } 
 
 /** Most shards that are drawn as cells. */
 const MOST_CELLS = 2048;
+/** Most spaces whose state is shown in the list. Each state costs a request for the map. */
+const MOST_STATES = 100;
 
 export function ShardsPage(): JSX.Element {
   const { name } = address.value;
@@ -43,7 +45,7 @@ function AllSpaces(): JSX.Element {
               </tr>
             </thead>
             <tbody>
-              {data.spaces.map(({ space, shards, paused }) => (
+              {data.spaces.map(({ space, shards, paused, version }, at) => (
                 <tr key={space}>
                   <td>
                     <a class="link" href={addressOf('shards', space)}>
@@ -51,7 +53,10 @@ function AllSpaces(): JSX.Element {
                     </a>
                   </td>
                   <td class="num">{count(shards)}</td>
-                  <td>{paused ? <span class="chip warn">Paused</span> : <span class="soft">Active</span>}</td>
+                  <td>
+                    {paused && <span class="chip warn">Paused</span>}
+                    {!paused && at < MOST_STATES && <SpaceState space={space} version={version} />}
+                  </td>
                 </tr>
               ))}
             </tbody>
@@ -60,6 +65,13 @@ function AllSpaces(): JSX.Element {
       </section>
     </>
   );
+}
+
+/** Shows nothing to a caller that may not read the space. */
+function SpaceState({ space, version }: Pick<ShardSpace, 'space' | 'version'>): JSX.Element | null {
+  const { data } = useLoad<ShardMap>(`/v1/shards/${encodeURIComponent(space)}`, { stamp: version });
+  if (data === null) return null;
+  return data.instances.length === 0 ? <span class="chip warn">No instances</span> : <span class="soft">Active</span>;
 }
 
 function OneSpace({ name }: { readonly name: string }): JSX.Element {

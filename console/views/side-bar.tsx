@@ -131,7 +131,7 @@ const PHASES = {
 function ConnectionState(): JSX.Element {
   const { phase, servedBy, base, roundTripMs } = connection.state.value;
   const away = base !== connection.home ? connection.homeName : null;
-  if (needsToken.value) return <p class="connection" />;
+  if (needsToken.value || connection.needsSignIn.value) return <p class="connection" />;
   return (
     <div class="connection">
       {away !== null && (

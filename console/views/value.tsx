@@ -39,7 +39,7 @@ export function Value({ entry }: { readonly entry: Entry }): JSX.Element {
           Download
         </button>
       </div>
-      <pre key={entry.modRevision} class="value" tabIndex={0} aria-label="Value">
+      <pre key={entry.modRevision} class={form === 'hex' ? 'value hex' : 'value'} tabIndex={0} aria-label="Value">
         {text}
       </pre>
       {isCut && <Cut />}
@@ -118,10 +118,11 @@ export function ValueDifference({ before, after }: DifferenceProps): JSX.Element
 /** A value without a choice of its form. */
 export function PlainValue({ entry }: { readonly entry: Content }): JSX.Element {
   const value = bytesOf(entry);
-  const { text, isCut } = showValue(value, formsOf(value)[0]!);
+  const form = formsOf(value)[0]!;
+  const { text, isCut } = showValue(value, form);
   return (
     <>
-      <pre class="value">{text}</pre>
+      <pre class={form === 'hex' ? 'value hex' : 'value'}>{text}</pre>
       {isCut && <Cut />}
     </>
   );

@@ -36,8 +36,8 @@ test('a value is shown as JSON if it is an object or a list, else as text, else 
 
 test('hex has sixteen bytes a line, with offsets and printable characters', () => {
   expect(showValue(bytes('0123456789abcdef\n!'), 'hex').text).toBe(
-    '000000  30 31 32 33 34 35 36 37  38 39 61 62 63 64 65 66  0123456789abcdef\n' +
-      `000010  0a 21${' '.repeat(18)}  ${' '.repeat(23)}  .!`,
+    '000000  30 31 32 33 34 35 36 37  01234567\n000008  38 39 61 62 63 64 65 66  89abcdef\n' +
+      `000010  0a 21${' '.repeat(18)}  .!`,
   );
 });
 

@@ -43,6 +43,8 @@ test('the page may call the other members, whatever they publish as their addres
       member('http://10.0.0.2:7101/'),
       member('https://[fd00::1]/kvorum/'),
       member("http://x.test; script-src 'unsafe-inline'"),
+      member('http://[fd00::2]:7102'),
+      member('http://kvorum_3:7103'),
       member('javascript:alert(1)'),
       member(null),
       member('http://10.0.0.9:7101', 'agent'),
@@ -50,7 +52,7 @@ test('the page may call the other members, whatever they publish as their addres
   });
   const { headers } = await send('/', { headers: HTML });
   const [connect] = /connect-src [^;]*/u.exec(String(headers['content-security-policy'])) ?? [];
-  expect(connect).toBe("connect-src 'self' http://10.0.0.2:7101 https://[fd00::1]");
+  expect(connect).toBe("connect-src 'self' http://10.0.0.2:7101 https://* http://*:7102 http://*:7103");
 });
 
 test('its files are compressed, small, and cached for ever', async () => {

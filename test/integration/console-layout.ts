@@ -71,6 +71,18 @@ export async function layoutFaults(page: Page): Promise<string[]> {
   ];
 }
 
+/** Returns the words in the elements of `selector` that continue in another line. */
+export async function brokenWords(page: Page, selector: string): Promise<string[]> {
+  return await page.evaluate<string[]>(`[...document.querySelectorAll(${JSON.stringify(selector)})].flatMap((element) =>
+    [...element.childNodes].filter((node) => node.nodeType === Node.TEXT_NODE).flatMap((node) =>
+      [...node.data.matchAll(/\\w+/g)].filter(({ 0: word, index }) => {
+        const range = new Range();
+        range.setStart(node, index);
+        range.setEnd(node, index + word.length);
+        return range.getClientRects().length > 1;
+      }).map(([word]) => word)))`);
+}
+
 function overlaps(a: Box, b: Box): boolean {
   return (
     a.isBlock &&

@@ -8,17 +8,18 @@ import { afterAll, beforeAll, onTestFinished } from 'vitest';
 
 import { startBrowser } from '../../bench/browser.ts';
 import type { NodeAccess } from '../../src/api/access.ts';
+import type { ServeOptions } from '../../src/http/options.ts';
 import { FakeNode } from '../http/fake-node.ts';
 import { serve } from '../http/wire.ts';
 import type { Served } from '../http/wire.ts';
 
 /** Starts a server with a fake node without an access policy. */
-export function serveMember(node = new FakeNode()): Promise<Served> {
+export function serveMember(node = new FakeNode(), options: ServeOptions = {}): Promise<Served> {
   const access: Partial<NodeAccess> = {
     ...{ revision: 0, policy: () => null, refresh: () => Promise.resolve() },
     ...{ check: () => undefined, permits: () => true, hasExpired: () => false, hadExpired: () => false },
   };
-  return serve({}, Object.assign(node, { access }));
+  return serve(options, Object.assign(node, { access }));
 }
 
 export interface Opened {

@@ -1,13 +1,17 @@
 /** The web console in states of the cluster that last long enough only with a fake node. */
+import { networkInterfaces } from 'node:os';
+
 import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import type { ClusterInfo, MemberInfo } from '../../src/api/kvorum-node.ts';
 import type { EventsOptions } from '../../src/api/inspect.ts';
+import { FakeNode } from '../http/fake-node.ts';
 import type { Served } from '../http/wire.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
-import { layoutFaults, quorumColours } from './console-layout.ts';
+import { brokenWords, layoutFaults, quorumColours } from './console-layout.ts';
 import { serveMember, useBrowser, violations } from './console-page.ts';
+import { startSignInProxy } from './sign-in-proxy.ts';
 
 const browser = useBrowser();
 
@@ -258,6 +262,91 @@ test('a service counts the instances that drain, and dates each of them', async 
   await page.getByRole('columnheader', { name: 'Since' }).waitFor();
   const times = await page.locator('tbody time').evaluateAll((all) => all.map((time) => Date.parse(time.dateTime)));
   expect(times.map((time) => time > Date.now() - 60_000)).toEqual([true, true]);
+});
+
+test.each([401, 302] as const)('the page works behind a sign-in proxy that refuses with %d', async (refusal) => {
+  const { open } = browser;
+  if (open === null) return;
+  const { port, put, send } = await serveMember();
+  await put('/v1/kv/shop/name', 'Corner Shop');
+  const proxy = await startSignInProxy(port, refusal);
+  const { page, errors } = await open(`${proxy.signInUrl}#/key/shop/name`);
+  await page.getByText('Corner Shop').waitFor();
+  await page.getByRole('button', { name: 'Read-only' }).click();
+  await page.getByRole('button', { name: 'Delete', exact: true }).click();
+  await page.getByText('shop/name deleted').waitFor();
+  expect((await send('/v1/kv/shop/name')).status).toBe(404);
+  expect(proxy.refused).toEqual([]);
+  expect(errors.filter((error) => !error.includes('404'))).toEqual([]);
+
+  proxy.endSession();
+  await page.getByRole('button', { name: 'Sign in again' }).click();
+  await page.getByText('Connected to n1').waitFor();
+  expect(await page.getByText('Sign in again').count()).toBe(0);
+});
+
+test('the page continues at a member with an IPv6 address', async ({ skip }) => {
+  const { open } = browser;
+  if (open === null) return;
+  const addresses = Object.values(networkInterfaces()).flat();
+  if (!addresses.some((each) => each?.address === '::1')) {
+    process.stdout.write('skipped: this machine has no IPv6\n');
+    skip();
+  }
+  const both = [await serveMember(), await serveMember(new FakeNode(), { host: '::1' })] as const;
+  const info = both[0].node.cluster();
+  const members = both.map(({ server }, at) => {
+    return { ...info.members[0]!, id: `10${at}`, name: `n${at + 1}`, http: server.url };
+  });
+  for (const { node } of both) node.cluster = () => ({ ...info, members });
+  const { page, errors } = await open(both[0].server.url);
+  await page.getByText('n2', { exact: true }).first().waitFor();
+  await both[0].server.close({ drainTimeoutMs: 0 });
+  await page.locator(`a[href^="http://[::1]:${both[1].port}/"]`).waitFor();
+  await page.getByRole('status').getByText('Connected').waitFor();
+  expect(errors.filter((error) => /Content Security Policy/iu.test(error))).toEqual([]);
+});
+
+test('lists show no waiter of a lock without one, and no activity of a space without instances', async () => {
+  const { open } = browser;
+  if (open === null) return;
+  const { node, put, post, server } = await serveMember();
+  const answer = await node.inspect.locks();
+  const locks = [0, 2].map((waiting) => ({ ...answer.locks[0]!, name: `lock-${waiting}`, waiting }));
+  node.script.set('inspect.locks', () => ({ ...answer, locks }));
+  expect((await put('/v1/shards/idle', '{}', { 'content-type': 'application/json' })).status).toBe(201);
+  await post('/v1/shards/orders/instances', { name: 'shop-1' });
+  const { page } = await open(`${server.url}/#/locks`);
+  await page.getByText('billing-2').first().waitFor();
+  for (const { name, waiting } of locks) {
+    expect(await page.getByRole('row', { name }).locator('.waiters i').count()).toBe(waiting);
+  }
+  await page.getByRole('link', { name: 'Shards' }).click();
+  await page.getByRole('row', { name: 'idle' }).getByText('No instances').waitFor();
+  await page.getByRole('row', { name: 'orders' }).getByText('Active').waitFor();
+});
+
+test('a line of hex fits its card, and the API docs break no word on a phone', async () => {
+  const { open } = browser;
+  if (open === null) return;
+  const { put, server } = await serveMember();
+  await put('/v1/kv/blob/image', new Uint8Array(32).fill(0xfe));
+  const { page } = await open(`${server.url}/#/key/blob/image`);
+  const value = page.locator('pre.value');
+  await value.getByText('000018').waitFor();
+  for (const width of [1280, 390]) {
+    await page.setViewportSize({ width, height: 800 });
+    const layout = await page.evaluate(`(() => {
+      const [pre, range] = [document.querySelector('pre.value'), new Range()];
+      range.selectNodeContents(pre);
+      const lines = new Set([...range.getClientRects()].map(({ top }) => top)).size;
+      return { lines, hiddenWidth: pre.scrollWidth - pre.clientWidth };
+    })()`);
+    expect(layout, `${width} px`).toEqual({ lines: 4, hiddenWidth: 0 });
+  }
+  await page.goto(`${server.url}/docs`);
+  expect(await brokenWords(page, 'td, td *, th')).toEqual([]);
+  expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
 });
 
 const ADDRESSES = {

@@ -53,8 +53,9 @@ function filesOf({ server }: RequestContext): ConsoleFiles | null {
 function policyOf(members: readonly MemberInfo[]): string {
   const addresses = members
     .filter(({ role, http }) => role !== 'agent' && http !== null && URL.canParse(http))
-    .map(({ http }) => new URL(http!).origin)
-    .filter((origin) => /^https?:\/\/[\w.:[\]-]+$/u.test(origin));
+    .map(({ http }) => new URL(http!))
+    .filter(({ origin }) => /^https?:\/\/[\w.:[\]-]+$/u.test(origin))
+    .map(sourceOf);
   return [
     "default-src 'none'",
     "script-src 'self'",
@@ -67,6 +68,15 @@ function policyOf(members: readonly MemberInfo[]): string {
     "frame-ancestors 'none'",
     "require-trusted-types-for 'script'",
   ].join('; ');
+}
+
+/**
+ * Returns the narrowest source that allows a URL. The grammar of CSP 3 has neither IPv6 addresses
+ * nor underscores, so only a wildcard with the port of the URL allows such a host.
+ */
+function sourceOf({ protocol, hostname, port }: URL): string {
+  const host = /^[a-z0-9.-]+$/u.test(hostname) ? hostname : '*';
+  return `${protocol}//${host}${port === '' ? '' : `:${port}`}`;
 }
 
 /** The page also loads under overload: it is needed most then, and costs little. */

@@ -4,16 +4,21 @@ import type { OpenApiDocument, OpenApiOperation, Parameter } from './openapi.ts'
 
 export const DOCS_STYLE = `
 :root{color-scheme:light dark;--line:color-mix(in srgb,currentColor 18%,transparent);--soft:color-mix(in srgb,currentColor 7%,transparent)}
-body{font:16px/1.5 system-ui,sans-serif;margin:0 auto;max-width:60rem;padding:1.5rem}
+body{font:16px/1.5 system-ui,sans-serif;margin:0 auto;max-width:60rem;padding:1.5rem;overflow-wrap:break-word}
 h1,h2,h3{line-height:1.2}h2{margin-top:2.5rem;border-bottom:1px solid var(--line)}
 code,pre{font:0.9em ui-monospace,monospace}code{background:var(--soft);padding:.1em .3em;border-radius:.25em}
 pre{background:var(--soft);padding:.8em;overflow:auto;border-radius:.4em}
 article{border:1px solid var(--line);border-radius:.5em;margin:1rem 0;padding:0 1rem .5rem}
 article h3 b{display:inline-block;min-width:4.5rem}
 table{border-collapse:collapse;width:100%;margin:.5rem 0}
-td,th{border-top:1px solid var(--line);padding:.35rem .5rem;text-align:left;vertical-align:top;overflow-wrap:anywhere}
+td,th{border-top:1px solid var(--line);padding:.35rem .5rem;text-align:left;vertical-align:top}
 th{font-weight:600}small{opacity:.75}:target{background:var(--soft)}
 nav{display:flex;flex-wrap:wrap;gap:.25rem 1rem}
+@media (max-width:40rem){body{padding:.75rem}article{padding:0 .75rem .5rem}
+table,tbody{display:block}tr{display:flex;flex-wrap:wrap;gap:0 .75rem;border-top:1px solid var(--line);padding:.35rem 0}
+td,th{border:0;padding:0;min-width:0}td:empty,th:empty{display:none}
+#errors+table tr>:first-child{flex:1}#errors+table td:nth-child(3){order:1;width:100%}
+#errors+table td:last-child{width:2em}}
 `;
 
 export function docsPageOf(document: OpenApiDocument): string {
