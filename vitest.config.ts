@@ -1,48 +1,69 @@
+import { globSync, readFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
+import { join } from 'node:path';
 import { defineConfig } from 'vitest/config';
 
+/** Files that `npm test` runs beside the plain unit tests. */
+const QUICK = new Set([
+  'test/cmd/commands.process.test.ts',
+  'test/compatibility/released-data.process.test.ts',
+  'test/compatibility/released-kit-data.process.test.ts',
+  'test/http/contract.process.test.ts',
+  'test/http/coordination.cluster.test.ts',
+  'test/http/kv.cluster.test.ts',
+  'test/integration/smoke.process.test.ts',
+  'test/sim/few-seeds.test.ts',
+]);
+
+function projectOf(file: string): string {
+  if (/^test\/(?:sim|fuzz)\//.test(file)) return 'sim';
+  if (file.startsWith('test/integration/')) return 'integration';
+  const source = readFileSync(join(import.meta.dirname, file), 'utf8');
+  return /\bvi\.(?:mock|doMock|resetModules)\(/.test(source) ? 'mocked' : 'unit';
+}
+
+function isQuick(file: string): boolean {
+  return QUICK.has(file) || !/^test\/(?:sim|fuzz|integration)\/|\.(?:cluster|process)\.test\.ts$/.test(file);
+}
+
 /**
- * Three projects, run one after the other by `npm test`:
- * - unit: one module at a time, in this process, no cluster; a slow one is a bug.
- * - sim: whole clusters on simulated time, disk and network, in this process; seeded.
+ * Four projects. `--mode quick` selects the files of `npm test` from all of them.
+ * - unit: one module, or a few nodes in this process. A worker loads each module once for all its
+ *   files, with the loader of Node.js, so a test must restore every global that it changes.
+ * - mocked: unit tests that replace modules. Each file gets a worker of its own.
+ * - sim: whole clusters on simulated time, disk and network; seeded.
  * - integration: real node processes on loopback.
  */
-export default defineConfig({
-  test: {
-    restoreMocks: true,
-    unstubEnvs: true,
-    // As long as a test may take. The default of a second is too short for a busy machine.
-    expect: { poll: { timeout: 10_000 } },
-    projects: [
-      {
-        extends: true,
-        test: {
-          name: 'unit',
-          include: ['test/**/*.test.ts'],
-          exclude: ['test/sim/**', 'test/fuzz/**', 'test/integration/**', 'test/package/**'],
-          testTimeout: 10_000,
-          hookTimeout: 10_000,
-        },
-      },
-      {
-        extends: true,
-        test: {
-          name: 'sim',
-          include: ['test/sim/**/*.test.ts', 'test/fuzz/**/*.test.ts'],
-          testTimeout: 60_000,
-          hookTimeout: 10_000,
-        },
-      },
-      {
-        extends: true,
-        test: {
-          name: 'integration',
-          include: ['test/integration/**/*.test.ts'],
-          // Each file starts clusters of three processes; two at once on two cores would measure each other.
-          fileParallelism: false,
-          testTimeout: 120_000,
-          hookTimeout: 60_000,
-        },
-      },
-    ],
-  },
+export default defineConfig(({ mode }) => {
+  const files = globSync('test/**/*.test.ts', { cwd: import.meta.dirname })
+    .map((file) => file.replaceAll('\\', '/'))
+    .filter((file) => mode !== 'quick' || isQuick(file));
+  const gone = [...QUICK].filter((file) => !files.includes(file));
+  if (gone.length > 0) throw new Error(`QUICK in vitest.config.ts names missing files: ${gone.join(', ')}`);
+  const project = (name: string, options: object) => ({
+    extends: true as const,
+    test: { name, include: files.filter((file) => projectOf(file) === name), ...options },
+  });
+  return {
+    test: {
+      globalSetup: 'test/global-setup.ts',
+      restoreMocks: true,
+      unstubEnvs: true,
+      unstubGlobals: true,
+      // The default leaves one core unused.
+      maxWorkers: availableParallelism(),
+      experimental: { viteModuleRunner: false, nodeLoader: false },
+      // The default of a second is too short for a busy machine.
+      expect: { poll: { timeout: 10_000 } },
+      // These limits end a hang. They say nothing about speed: the workers share the machine.
+      testTimeout: 30_000,
+      hookTimeout: 30_000,
+      projects: [
+        project('unit', { isolate: false }),
+        project('mocked', { experimental: { viteModuleRunner: true } }),
+        project('sim', { isolate: false, testTimeout: 60_000 }),
+        project('integration', { testTimeout: 120_000, hookTimeout: 60_000 }),
+      ],
+    },
+  };
 });

@@ -3,14 +3,14 @@
  * architecture rule, comments in all sources that are too wide or hide their subject, and test
  * files whose name does not say their kind.
  */
-import { globSync, readFileSync } from 'node:fs';
-import { join, sep } from 'node:path';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { checkComments, MAX_CLAUSES } from './comments.ts';
 import { checkModules, unusedDependencies, type Manifest } from './rules.ts';
+import { readSources, ROOT } from './sources.ts';
 import { misnamedTests } from './test-kinds.ts';
 
-const root = join(import.meta.dirname, '..', '..');
-const declared = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
+const declared = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
   name: string;
   dependencies: Record<string, string>;
   devDependencies: Record<string, string>;
@@ -21,13 +21,7 @@ const manifest: Manifest = {
   devDependencies: new Set(Object.keys(declared.devDependencies)),
 };
 
-function read(pattern: string): Map<string, string> {
-  const files = globSync(pattern, { cwd: root }).map((file) => file.split(sep).join('/'));
-  const own = files.filter((file) => !file.includes('node_modules/') && !file.includes('/fixtures/'));
-  return new Map(own.toSorted().map((file) => [file, readFileSync(join(root, file), 'utf8')]));
-}
-
-const sources = read('{src,cmd,bench,console}/**/*.{ts,tsx}');
+const sources = readSources('{src,cmd,bench,console}/**/*.{ts,tsx}');
 const violations = [...checkModules(sources, manifest), ...unusedDependencies(sources, manifest)];
 for (const { file, line, rule, message } of violations) console.error(`${file}:${line}  ${rule}  ${message}`);
 if (violations.length > 0) {
@@ -36,13 +30,13 @@ if (violations.length > 0) {
   );
 }
 
-const { sentences, wide, clauses } = checkComments(read('{src,cmd,bench,console,scripts,test}/**/*.{ts,tsx}'));
+const { sentences, wide, clauses } = checkComments(readSources('{src,cmd,bench,console,scripts,test}/**/*.{ts,tsx}'));
 const tooMany = clauses.length > MAX_CLAUSES * sentences;
 const faults = tooMany ? [...wide, ...clauses] : wide;
 for (const { file, line, message } of faults) console.error(`${file}:${line}  comment  ${message}`);
 if (tooMany) console.error(`\n${clauses.length} of ${sentences} sentences in comments begin with a clause`);
 
-const misnamed = misnamedTests(read('{test,examples}/**/*.ts'));
+const misnamed = misnamedTests(readSources('{test,examples}/**/*.ts'));
 for (const { file, expectedName, imports } of misnamed) {
   const reason = imports.length === 0 ? 'it imports no node, socket or process' : `it imports ${imports.join(' → ')}`;
   console.error(`${file}:1  test-kind  rename it to ${expectedName}: ${reason}`);

@@ -2,8 +2,7 @@
  * Kinds of tests. The name of a test file says what the file needs, and so how long it takes and
  * which command runs it. The imports of the file and of its helpers decide the kind.
  */
-import { posix } from 'node:path';
-import { parseSync } from 'oxc-parser';
+import { importGraph, type ImportGraph } from './import-graph.ts';
 
 export type TestKind = 'plain' | 'cluster' | 'process';
 
@@ -16,7 +15,7 @@ export interface MisnamedTest {
 
 /** Modules and imported names that decide a kind, most expensive kind first. */
 const SIGNS: readonly (readonly [TestKind, RegExp])[] = [
-  ['process', /^(?:node:child_process|playwright-core|cmd\/process\/child\.ts)$/],
+  ['process', /^(?:node:child_process|playwright-core|bench\/browser\.ts|cmd\/process\/child\.ts)$/],
   ['cluster', /^(?:node:(?:net|tls|https?|http2|dgram)|startNode|startHttp|.*\/libp2p-transport\.ts)$/],
 ];
 
@@ -26,7 +25,7 @@ const SUFFIX = /(?:\.(?:cluster|process))?\.test\.ts$/;
 
 /** Returns the test files among `sources` whose name does not say their kind. */
 export function misnamedTests(sources: ReadonlyMap<string, string>): MisnamedTest[] {
-  const graph = new Map([...sources].map(([file, source]) => [file, loadedBy(file, source)]));
+  const graph = importGraph(sources);
   return [...sources.keys()]
     .filter((file) => SUFFIX.test(file))
     .flatMap((file) => {
@@ -36,10 +35,7 @@ export function misnamedTests(sources: ReadonlyMap<string, string>): MisnamedTes
     });
 }
 
-function kindOf(
-  test: string,
-  graph: ReadonlyMap<string, readonly string[]>,
-): { kind: TestKind; imports: readonly string[] } {
+function kindOf(test: string, graph: ImportGraph): { kind: TestKind; imports: readonly string[] } {
   const chains = new Map<string, readonly string[]>([[test, []]]);
   for (const [file, chain] of chains) {
     if (!HELPERS.test(file)) continue;
@@ -49,24 +45,4 @@ function kindOf(
     for (const [target, imports] of chains) if (sign.test(target)) return { kind, imports };
   }
   return { kind: 'plain', imports: [] };
-}
-
-/** Packages, files and names that `file` imports for their values. */
-function loadedBy(file: string, source: string): string[] {
-  const { staticImports, staticExports, dynamicImports } = parseSync(file, source).module;
-  const specifiers = [
-    ...staticImports
-      .filter(({ entries }) => entries.length === 0 || entries.some(({ isType }) => !isType))
-      .map(({ moduleRequest }) => moduleRequest.value),
-    ...staticExports.flatMap(({ entries }) =>
-      entries.flatMap(({ moduleRequest, isType }) => (moduleRequest === null || isType ? [] : [moduleRequest.value])),
-    ),
-    ...dynamicImports.map(({ moduleRequest: { start, end } }) => source.slice(start + 1, end - 1)),
-  ];
-  const names = staticImports.flatMap(({ entries }) =>
-    entries.flatMap(({ importName: { name }, isType }) => (name === null || isType ? [] : [name])),
-  );
-  const resolve = (specifier: string): string =>
-    specifier.startsWith('.') ? posix.join(posix.dirname(file), specifier) : specifier;
-  return [...specifiers.map(resolve), ...names];
 }

@@ -1,7 +1,4 @@
 /** Opens the web console in Chromium, and collects what is wrong with it. */
-import { execFileSync } from 'node:child_process';
-import path from 'node:path';
-
 import axe from 'axe-core';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, onTestFinished } from 'vitest';
@@ -30,11 +27,10 @@ export interface Opened {
 
 export type Open = (url: string) => Promise<Opened>;
 
-/** Builds the console and starts Chromium for the tests of a file. `open` is null without it. */
+/** Starts Chromium for the tests of a file. `open` is null without it. */
 export function useBrowser(): { readonly open: Open | null } {
   let browser: Browser | null = null;
   beforeAll(async () => {
-    execFileSync(process.execPath, [path.join(import.meta.dirname, '../../scripts/build-console.ts')]);
     browser = await startBrowser();
   });
   afterAll(() => browser?.close());
@@ -65,7 +61,11 @@ async function openPage(browser: Browser, url: string): Promise<Opened> {
 /** Returns the accessibility rules that the page breaks. */
 export async function violations(page: Page): Promise<string[]> {
   // The policy of the page forbids scripts of others, but not those of the debugger.
-  await page.evaluate(axe.source);
+  if ((await page.evaluate('typeof axe')) === 'undefined') await page.evaluate(axe.source);
+  // A colour that is still changing has less contrast than the colours before and after.
+  await page.evaluate(
+    'Promise.allSettled(document.getAnimations().filter((each) => each instanceof CSSTransition).map((each) => each.finished))',
+  );
   const { violations: found } = await page.evaluate<axe.AxeResults>('axe.run()');
   return found.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html.slice(0, 200)}`));
 }

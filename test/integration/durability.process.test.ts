@@ -1,6 +1,6 @@
 /**
  * Kills all nodes at once with SIGKILL under load, repeatedly: every acknowledged write must
- * survive. `npm test` runs a few rounds, and `npm run test:durability` fifty
+ * survive. `test:all` runs a few rounds, and `npm run test:durability` fifty
  * (`KVORUM_TEST_ROUNDS`). The seed is printed, and can be set with `KVORUM_TEST_SEED`.
  *
  * `npm run test:million` acknowledges a million writes (`KVORUM_TEST_WRITES`) in ten rounds. In

@@ -74,7 +74,8 @@ describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
         promise.then(mark, mark);
         while (!isSettled) {
           await cluster.advance(1);
-          await turn();
+          // Virtual time must not outrun a query, whose time limit would end on a busy machine.
+          await (pools.some((pool) => pool.idleCount < pool.totalCount) ? sleep(1) : turn());
         }
         return await promise;
       },

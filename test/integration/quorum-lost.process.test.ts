@@ -9,7 +9,7 @@ import { Cluster } from './cluster.ts';
 import { Load } from './load.ts';
 import { until } from './until.ts';
 
-/** A minute in a release run, less in `npm test`. */
+/** A minute in a release run, less in `test:all`. */
 const RETRY_SECONDS = Number(process.env['KVORUM_TEST_RETRY_SECONDS'] ?? 8);
 const MIB = 1024 * 1024;
 

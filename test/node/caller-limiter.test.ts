@@ -11,9 +11,10 @@ const ROOM = { own: 0, free: 10 };
 function limiterOf(policy: Partial<AccessPolicy> | null) {
   const clock = { now: 0 };
   const reasons: string[] = [];
+  const applied = policy === null ? null : { enforce: true, principals: {}, ...policy };
   const limiter = new CallerLimiter({
     now: () => clock.now,
-    policy: () => (policy === null ? null : { enforce: true, principals: {}, ...policy }),
+    policy: () => applied,
     refused: (_, reason) => void reasons.push(reason),
   });
   const admits = (caller: typeof ORDERS | null | { name: string; tokenId: null }, from = 'a'): boolean =>

@@ -1,9 +1,7 @@
 /** The web console as the HTTP server delivers it. */
-import { execFileSync } from 'node:child_process';
-import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 
-import { beforeAll, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { serve } from './wire.ts';
 
@@ -11,10 +9,6 @@ import { serve } from './wire.ts';
 const MAX_BYTES = 60_000;
 
 const HTML = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' };
-
-beforeAll(() => {
-  execFileSync(process.execPath, [join(import.meta.dirname, '..', '..', 'scripts', 'build-console.ts')]);
-});
 
 test('a browser gets the page with a strict policy, without a token', async () => {
   const { send } = await serve({ token: 'a-token-that-nobody-knows' });

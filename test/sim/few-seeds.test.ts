@@ -1,0 +1,20 @@
+/** A few seeds of each simulation, for `npm test`. The other files of this folder run hundreds. */
+import { expect, test } from 'vitest';
+import { runSeed } from './batch.ts';
+import { TEST_SEED } from '../seed.ts';
+
+test.each([
+  ['core', 20],
+  ['cluster', 3],
+  ['shards', 4],
+] as const)('the layer %s keeps its invariants in %i seeds', async (layer, count) => {
+  let acknowledged = 0;
+  for (let seed = 500 * TEST_SEED; seed < 500 * TEST_SEED + count; seed++) {
+    const outcome = await runSeed(layer, seed);
+    if ('message' in outcome) {
+      throw new Error(`${outcome.message}\nreplay: npm run sim -- --layer ${layer} --seed ${seed} --grid`);
+    }
+    acknowledged += outcome.ok;
+  }
+  expect(acknowledged).toBeGreaterThan(0);
+});
