@@ -53,13 +53,19 @@ function shortened(text: string): string {
   return text.slice(0, 300);
 }
 
-function vitest(name: string, project: 'unit' | 'sim', paths: readonly string[]): Catcher {
+/** File of the failed test that the detail of an outcome names. */
+export function testFileIn(detail: string): string | undefined {
+  return /^test\/\S+\.ts(?=:)/.exec(detail)?.[0];
+}
+
+/** Runs the test files whose path contains one of `paths`. Mode `quick`: those of `npm test`. */
+export function vitest(name: string, paths: readonly string[], mode: 'test' | 'quick' = 'test'): Catcher {
   const runTests = async (tree: string, limitSeconds: number, only: readonly string[]): Promise<Outcome> => {
     const file = join(tree, `vitest-${name.replaceAll(/\W+/g, '-')}.json`);
     await rm(file, { force: true });
     const reporters = ['--reporter=json', `--outputFile=${file}`];
     const program = join(tree, 'node_modules/vitest/vitest.mjs');
-    const args = [program, 'run', '--project', project, '--bail', '1', ...reporters, ...only];
+    const args = [program, 'run', '--mode', mode, '--maxWorkers', '1', '--bail', '1', ...reporters, ...only];
     const finished = await run(node, args, tree, limitSeconds);
     if (finished.timedOut) return timedOut(finished, name);
     const { code, seconds } = finished;
@@ -85,7 +91,7 @@ function vitest(name: string, project: 'unit' | 'sim', paths: readonly string[])
       for (let tries = 0; ; tries++) {
         const outcome = await runTests(tree, limitSeconds, paths);
         seconds += outcome.seconds;
-        const file = /^test\/\S+\.ts(?=:)/.exec(outcome.detail)?.[0];
+        const file = testFileIn(outcome.detail);
         if (outcome.verdict !== 'caught' || file === undefined) return { ...outcome, seconds };
         // A single failure on a busy machine proves nothing, and hides the tests after it. So the
         // file must fail again when it runs alone.
@@ -121,34 +127,29 @@ function seeds(name: 'core' | 'cluster' | 'shards', count: number): Catcher {
   };
 }
 
-const raftTests = vitest('raft tests', 'unit', ['test/raft/', 'test/invariants/']);
-const machineTests = vitest('machine tests', 'unit', ['test/machine/', 'test/kv/', 'test/lock/']);
-const storageTests = vitest('storage tests', 'unit', ['test/storage/']);
-const nodeTests = vitest('node tests', 'unit', ['test/node/']);
-const transportTests = vitest('transport tests', 'unit', ['test/transport/']);
-const admissionTests = vitest('admission tests', 'unit', [
+const raftTests = vitest('raft tests', ['test/raft/', 'test/invariants/']);
+const machineTests = vitest('machine tests', ['test/machine/', 'test/kv/', 'test/lock/']);
+const storageTests = vitest('storage tests', ['test/storage/']);
+const nodeTests = vitest('node tests', ['test/node/']);
+const transportTests = vitest('transport tests', ['test/transport/']);
+const admissionTests = vitest('admission tests', [
   'test/transport/admission',
   'test/node/admission',
   'test/node/bootstrap-decision',
   'test/node/wire',
 ]);
-const gossipTests = vitest('gossip tests', 'unit', ['test/gossip/']);
-const gossipDriverTests = vitest('gossip of nodes', 'unit', ['test/node/gossip/']);
-const membersTests = vitest('members tests', 'unit', [
+const gossipTests = vitest('gossip tests', ['test/gossip/']);
+const gossipDriverTests = vitest('gossip of nodes', ['test/node/gossip/']);
+const membersTests = vitest('members tests', [
   'test/node/membership/',
   'test/node/admission',
   'test/node/agents',
   'test/transport/admission',
   'test/transport/join-token',
 ]);
-const shardTests = vitest('shard tests', 'unit', [
-  'test/shard/',
-  'test/client/shards/',
-  'test/node/shards',
-  'test/machine/',
-]);
-const kitTests = vitest('kit tests', 'unit', ['test/kit/tx/', 'test/kit/flow/']);
-const crashTests = vitest('scenarios crashed at every step', 'sim', ['test/sim/crash']);
+const shardTests = vitest('shard tests', ['test/shard/', 'test/client/shards/', 'test/node/shards', 'test/machine/']);
+const kitTests = vitest('kit tests', ['test/kit/tx/', 'test/kit/flow/']);
+const crashTests = vitest('scenarios crashed at every step', ['test/sim/crash']);
 
 /** Tests without a simulator, cheapest first. */
 export const TESTS: Readonly<Record<Area, readonly Catcher[]>> = {

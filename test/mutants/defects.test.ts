@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { DEFECTS } from './defects/index.ts';
 import { DEAF_RUNS } from './defects/kit.ts';
+import { QUICK_DEFECTS } from './defects/quick.ts';
 import { applyEdits } from './edits.ts';
 import { editsOf } from './types.ts';
 
@@ -22,6 +23,10 @@ describe('seeded defects', () => {
   test.each(DEFECTS.map((defect) => [defect.name, defect] as const))('%s applies to the source', (_name, defect) => {
     const changed = applyEdits(editsOf(defect), read);
     for (const [file, text] of changed) expect(text).not.toBe(read(file));
+  });
+
+  test.each(QUICK_DEFECTS)('the defect of the $part for npm test applies to the source', ({ edits }) => {
+    for (const [file, text] of applyEdits(edits, read)) expect(text).not.toBe(read(file));
   });
 
   test('the runs that do not notice a loss apply to the source', () => {

@@ -5,10 +5,10 @@
  */
 import { Command, Option, InvalidArgumentError } from 'commander';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
+import { testFileIn } from './catchers.ts';
 import { DEFECTS } from './defects/index.ts';
-import { killAll } from './process.ts';
 import { markdownTable, summary, textTable } from './report.ts';
-import { removeTrees, Tree } from './tree.ts';
+import { cleanUpOnSignals, removeTrees, Tree } from './tree.ts';
 import { calibrate, tryDefect, type Plan, type Verdict } from './trial.ts';
 import type { Defect } from './types.ts';
 
@@ -23,6 +23,7 @@ interface Flags {
   readonly jobs: number;
   readonly committed: boolean;
   readonly resume?: string;
+  readonly earlier?: string;
   readonly json: boolean;
   readonly markdown: boolean;
 }
@@ -48,6 +49,7 @@ const program = new Command('npm run mutants --')
   .option('--jobs <n>', 'defects at a time', count, 2)
   .option('--committed', 'copy the last commit instead of the working tree', false)
   .option('--resume <file>', 'write each verdict into this file, and leave out those that it has')
+  .option('--earlier <file>', 'verdicts of an earlier --resume: the test that caught a defect runs first')
   .option('--json', 'print JSON', false)
   .option('--markdown', 'print the results as a Markdown table', false)
   .showHelpAfterError('(--help says more)')
@@ -70,8 +72,22 @@ function chosen(): Defect[] {
 
 /** Verdicts of an earlier run that was stopped. After a change of the source, use a new file. */
 function known(): Verdict[] {
-  if (flags.resume === undefined || !existsSync(flags.resume)) return [];
-  const lines = readFileSync(flags.resume, 'utf8').split('\n');
+  return flags.resume !== undefined && existsSync(flags.resume) ? verdictsIn(flags.resume) : [];
+}
+
+function earlierTests(): Map<string, string> {
+  if (flags.earlier === undefined) return new Map();
+  if (!existsSync(flags.earlier)) program.error(`--earlier: there is no file ${flags.earlier}`);
+  return new Map(
+    verdictsIn(flags.earlier).flatMap(({ name, detail }) => {
+      const file = testFileIn(detail);
+      return file === undefined ? [] : [[name, file]];
+    }),
+  );
+}
+
+function verdictsIn(file: string): Verdict[] {
+  const lines = readFileSync(file, 'utf8').split('\n');
   return lines.filter((line) => line !== '').map((line) => JSON.parse(line) as Verdict);
 }
 
@@ -89,6 +105,7 @@ async function main(): Promise<number> {
   const plan: Plan = {
     seeds: { core: flags.coreSeeds, cluster: flags.clusterSeeds },
     simulatorOnly: flags.simulatorOnly,
+    earlierTests: earlierTests(),
   };
   const startedMs = performance.now();
   const verdicts = new Map<string, Verdict>(known().map((verdict) => [verdict.name, verdict]));
@@ -114,13 +131,7 @@ async function main(): Promise<number> {
   return all.every(({ status }) => status === 'caught') ? 0 : 1;
 }
 
-for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-  process.on(signal, () => {
-    killAll();
-    removeTrees();
-    process.exit(130);
-  });
-}
+cleanUpOnSignals();
 try {
   process.exitCode = await main();
 } finally {

@@ -1,5 +1,6 @@
 /** Child processes with a hard time limit, because a defect may cause an endless loop. */
 import { spawn } from 'node:child_process';
+import { join } from 'node:path';
 
 /** Number of bytes that are kept from the end of the output. */
 const MAX_OUTPUT = 256 * 1024;
@@ -32,7 +33,13 @@ function killGroup(pid: number): void {
 export function run(command: string, args: readonly string[], cwd: string, limitSeconds: number): Promise<Finished> {
   return new Promise((resolve, reject) => {
     const startedMs = performance.now();
-    const env = { ...process.env, NO_COLOR: '1', FORCE_COLOR: '0', CI: '1' };
+    const env = {
+      ...process.env,
+      NO_COLOR: '1',
+      FORCE_COLOR: '0',
+      CI: '1',
+      NODE_COMPILE_CACHE: join(cwd, '.compile-cache'),
+    };
     const child = spawn(command, args, { cwd, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
     const { pid } = child;
     if (pid !== undefined) running.add(pid);

@@ -7,8 +7,8 @@
  */
 import { DEFECTS } from './defects/index.ts';
 import { DEAF_RUNS } from './defects/kit.ts';
-import { killAll, run } from './process.ts';
-import { removeTrees, Tree } from './tree.ts';
+import { run } from './process.ts';
+import { cleanUpOnSignals, removeTrees, Tree } from './tree.ts';
 import { editsOf } from './types.ts';
 import type { Edit } from './types.ts';
 
@@ -77,13 +77,7 @@ async function passes(tree: Tree, { about, edits, scenario, problem }: Trial): P
   return code === 1 && problem.test(end) && end.endsWith('The check has FAILED.');
 }
 
-for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-  process.on(signal, () => {
-    killAll();
-    removeTrees();
-    process.exit(130);
-  });
-}
+cleanUpOnSignals();
 const only = process.argv[2] ?? '';
 try {
   const tree = Tree.copy(false);

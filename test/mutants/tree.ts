@@ -5,17 +5,27 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { applyEdits } from './edits.ts';
+import { killAll } from './process.ts';
 import type { Edit } from './types.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
-/** Folders that no test needs. */
-const LEFT_OUT = /^(?:docs|bench|dist)\//;
 
 const made = new Set<Tree>();
 
 /** Called before the process ends. */
 export function removeTrees(): void {
   for (const tree of made) tree.remove();
+}
+
+/** Makes Ctrl-C end all children and remove all copies. */
+export function cleanUpOnSignals(): void {
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
+    process.on(signal, () => {
+      killAll();
+      removeTrees();
+      process.exit(130);
+    });
+  }
 }
 
 export class Tree {
@@ -36,7 +46,7 @@ export class Tree {
       const options = ['ls-files', '-z', '--cached', '--others', '--exclude-standard'];
       const listed = execFileSync('git', options, { cwd: ROOT, encoding: 'utf8', maxBuffer: 1 << 26 });
       for (const file of listed.split('\0')) {
-        if (file === '' || LEFT_OUT.test(file) || !existsSync(join(ROOT, file))) continue;
+        if (file === '' || !existsSync(join(ROOT, file))) continue;
         mkdirSync(dirname(join(tree.path, file)), { recursive: true });
         cpSync(join(ROOT, file), join(tree.path, file));
       }

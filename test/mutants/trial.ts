@@ -1,7 +1,8 @@
 /** Trial of one defect: applies it, runs the catchers, and reverts it. */
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { simulators, TESTS, type Catcher, type Outcome, type Seeds } from './catchers.ts';
+import { simulators, TESTS, vitest, type Catcher, type Outcome, type Seeds } from './catchers.ts';
 import { run } from './process.ts';
 import type { Tree } from './tree.ts';
 import { editsOf, type Defect, type Area } from './types.ts';
@@ -13,6 +14,8 @@ const LEAST_LIMIT_SECONDS = 40;
 export interface Plan {
   readonly seeds: Seeds;
   readonly simulatorOnly: boolean;
+  /** By name of the defect, the test file that caught it in an earlier run. */
+  readonly earlierTests: ReadonlyMap<string, string>;
 }
 
 export interface Verdict {
@@ -62,6 +65,12 @@ function catchersOf(area: Area, { seeds, simulatorOnly }: Plan): readonly Catche
   return [...(simulatorOnly ? [] : TESTS[area]), ...simulators(area, seeds)];
 }
 
+/** A single file takes a second, where the tests of an area take up to a minute. */
+function earlierTest(tree: Tree, { name }: Defect, { earlierTests }: Plan): Catcher[] {
+  const file = earlierTests.get(name);
+  return file !== undefined && existsSync(join(tree.path, file)) ? [vitest('earlier test', [file])] : [];
+}
+
 /**
  * Checks that all changed files still load, because a defect that does not load proves nothing.
  * Returns null, or the error.
@@ -91,7 +100,7 @@ export async function tryDefect(
 
     let seconds = 0;
     let caught: { by: string; detail: string; seconds: number } | null = null;
-    for (const catcher of plan.simulatorOnly ? [] : TESTS[area]) {
+    for (const catcher of plan.simulatorOnly ? [] : [...earlierTest(tree, defect, plan), ...TESTS[area]]) {
       const outcome = await ask(catcher);
       seconds += outcome.seconds;
       if (outcome.verdict === 'broken') return { ...verdict, status: 'broken', detail: outcome.detail };
