@@ -57,6 +57,7 @@ export function parseJsonText(raw: string): unknown {
   const fail: Fail = (offset, cause) => {
     throw new SyntaxError(`${placeOf(removed + text, removed.length + offset)}: ${cause}`);
   };
+  if (text === '') fail(0, 'the text is empty');
   const errors: ParseError[] = [];
   const root = parseTree(text, errors, { allowTrailingComma: true });
   const [mistake] = errors;
@@ -98,6 +99,8 @@ function causeOf({ error, offset, length }: ParseError, text: string): string {
   if (/^[#;]/u.test(symbol)) return 'a comment begins with //';
   if (/^['‘’“”„]/u.test(symbol)) return 'text needs straight double quotes: "';
   if (/^(?:true|false|null|none)$/iu.test(symbol)) return 'write true, false or null, in lower case';
+  if (/^-?(?:NaN|Infinity)$/u.test(symbol)) return 'JSON has only finite numbers';
+  if (symbol.startsWith('```')) return 'remove the lines with ``` around the JSON';
   const [invisible] = /[\p{Z}\p{C}]/u.exec(symbol) ?? [];
   if (invisible === undefined) return CAUSES[code];
   return `remove the invisible character U+${invisible.codePointAt(0)!.toString(16).toUpperCase().padStart(4, '0')}`;
