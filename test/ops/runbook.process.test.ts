@@ -107,7 +107,7 @@ case "$*" in
     sed -n 's/.*claimName: \\([a-z0-9-]*\\).*/\\1/p' > pod ;;
   'delete pod kvorum-maintenance'*) rm -f pod ;;
   'wait --for=condition=Ready'*) test -e "pvc/$(cat pod)" ;;
-  'exec kvorum-maintenance -- kvorum recover --data-dir /data --inspect') cat pod >> inspected ;;
+  'exec kvorum-maintenance -- kvorum recover --inspect') cat pod >> inspected ;;
   'get pvc '*) test -f "pvc/$3" ;;
   'delete pvc --selector app=kvorum --field-selector metadata.name!='*)
     find pvc -type f ! -name "\${6#*!=}" -delete ;;
