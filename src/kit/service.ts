@@ -38,6 +38,7 @@ import type { CloseOptions, RequestServer } from './health/request-drain.ts';
 import { checkPart, ServiceKeys } from './keys.ts';
 import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';
+import { startOwnNode } from './own-node.ts';
 import { InstanceRegistration } from './registration.ts';
 import type { RegistryEntry } from './registration.ts';
 import { ServiceClock } from './service-clock.ts';
@@ -535,8 +536,7 @@ export class Service implements AsyncDisposable {
       const client = connect(read.endpoints, read.options);
       return { client, close: () => client.close() };
     }
-    const { startNode } = await import('../index.ts');
-    const node = await startNode({ dataDir: `.kvorum/${encodeURIComponent(this.name)}` });
+    const node = await startOwnNode(this.name);
     return { client: node.client(), close: () => node.close() };
   }
 
