@@ -1,7 +1,7 @@
 /**
  * Opens `kvorum://HOST:PEERPORT` endpoints, the fast way for services. All calls to a node share
  * one connection over the transport of the nodes: encrypted, authenticated by the cluster secret or
- * an access token, and with all requests of a turn in one frame. Only for Node.js; loaded with the
+ * an access token, and with all requests of a turn in one frame. Not for browsers; loaded with the
  * first such endpoint.
  */
 import { createDialer } from '../../node/remote/dialer.ts';
