@@ -31,6 +31,11 @@ import { TokenUses } from './token-uses.ts';
 const TRUST_MS = 1000;
 /** Limit on remembered tokens that were verified. */
 const MAX_VERIFIED = 10_000;
+/**
+ * Number of revocations that stay after their tokens have expired. The clock of the cluster is
+ * wrong if most voters' clocks are, and a forgotten revocation lets a stolen token work again.
+ */
+const KEPT_REVOCATIONS = 1000;
 const TOKEN_ID = /^[0-9a-f]{16}$/u;
 const ADMIN: readonly Need[] = [{ role: 'admin' }];
 
@@ -94,7 +99,7 @@ export class AccessApi implements NodeAccess {
       policy: access?.record.policy ?? null,
       revision,
       refusals: gate.refusals,
-      oldSecret: this.#uses.ofOldSecrets(secrets(), calls.env.wallTime()),
+      oldSecret: this.#uses.ofOldSecrets(secrets(), gate.now()),
     };
   }
 
@@ -125,7 +130,7 @@ export class AccessApi implements NodeAccess {
     name: string,
     { ttlMs, ...options }: CallOptions & { readonly ttlMs?: number | undefined } = {},
   ): Promise<{ readonly token: string; readonly id: string; readonly expiresMs: number }> {
-    const { calls, clusterId, secrets } = this.#options;
+    const { calls, clusterId, gate, secrets } = this.#options;
     const lifetime = checkMs('ttlMs', ttlMs, 1000, MAX_TOKEN_TTL_MS, DEFAULT_TOKEN_TTL_MS);
     await calls.confirm(options);
     this.#checkAdmin();
@@ -136,24 +141,27 @@ export class AccessApi implements NodeAccess {
     if (access === null || !Object.hasOwn(access.record.policy.principals, name)) {
       throw new KvorumError('ERR_NOT_FOUND', `the access policy has no principal ${JSON.stringify(name)}`);
     }
-    return newAccessToken(secret, { clusterId, name, expiresMs: Math.round(calls.env.wallTime() + lifetime) });
+    return newAccessToken(secret, { clusterId, name, expiresMs: Math.round(gate.now() + lifetime) });
   }
 
   async revoke(token: string, options: CallOptions = {}): Promise<{ readonly id: string }> {
-    const id = parseAccessToken(token)?.claims.id ?? token;
+    const { calls, gate } = this.#options;
+    const { id, expiresMs } = parseAccessToken(token)?.claims ?? { id: token, expiresMs: 0 };
     if (!TOKEN_ID.test(id)) throw invalid('expected an access token or its id, which has 16 digits');
-    const now = this.#options.calls.env.wallTime();
     await this.#change(options, (record) => {
       if (record === null) throw new KvorumError('ERR_NOT_FOUND', 'there is no access policy, and so no token');
-      const current = Object.entries(record.revoked).filter(([, until]) => until > now);
-      return { ...record, revoked: { ...Object.fromEntries(current), [id]: Math.round(now + MAX_TOKEN_TTL_MS) } };
+      const now = gate.now();
+      // State-machine time never goes back, so it is right if the clock of the cluster is behind.
+      const latest = Math.round(Math.max(now, calls.machine.time) + MAX_TOKEN_TTL_MS);
+      const until = Math.max(latest, expiresMs, record.revoked[id] ?? 0);
+      return { ...record, revoked: { ...withoutExpired(record.revoked, now), [id]: until } };
     });
     return { id };
   }
 
   authenticate(token: string): Caller | null {
-    const { calls, clusterId, secrets } = this.#options;
-    const now = calls.env.wallTime();
+    const { calls, clusterId, gate, secrets } = this.#options;
+    const now = gate.now();
     const monotonicMs = calls.env.now();
     const known = this.#verified.get(token);
     const isTrusted = known !== undefined && monotonicMs < known.checkAtMs;
@@ -273,4 +281,10 @@ export class AccessApi implements NodeAccess {
       }
     }
   }
+}
+
+/** Removes the oldest revocations above KEPT_REVOCATIONS, if their tokens have expired. */
+function withoutExpired(revoked: AccessRecord['revoked'], now: number): AccessRecord['revoked'] {
+  const newestFirst = Object.entries(revoked).toSorted(([, one], [, other]) => other - one);
+  return Object.fromEntries(newestFirst.filter(([, until], i) => i < KEPT_REVOCATIONS || until > now));
 }

@@ -20,11 +20,16 @@ export class AccessGate {
   /** Rules under which `#refusals` were counted. */
   #countedRules: AccessRules | null = null;
 
-  /** `wallTime`: milliseconds since the epoch. */
+  /** `wallTime`: clock of the cluster, in milliseconds since the epoch. */
   constructor(rules: () => AccessRules | null, wallTime: () => number) {
     this.#rules = rules;
     this.#wallTime = wallTime;
     this.#recentMs = wallTime();
+  }
+
+  /** Returns the time by which tokens expire. */
+  now(): number {
+    return this.#wallTime();
   }
 
   /** Called ten times a second. */
