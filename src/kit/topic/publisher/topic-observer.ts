@@ -67,7 +67,8 @@ export class TopicObserver implements ShardWork {
       // The topic may belong to another service now.
       if (registration?.service !== service) continue;
       const entries = await countWaiting(client, topic, registration.retention, 0);
-      const oldest = await oldestWaiting(client, topic, await readSubscriberPositions(client, topic));
+      const positions = await readSubscriberPositions(client, topic);
+      const oldest = await oldestWaiting(client, topic, positions, environment.wallNow());
       const now = environment.wallNow();
       const lags = Array.from(oldest, ([name, at]) => [name, Math.max(0, now - (at ?? now)) / 1000] as const);
       topics.set(topic, { fill: entries / MAX_TOPIC_ENTRIES, lags: new Map(lags) });

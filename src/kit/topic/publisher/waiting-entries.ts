@@ -2,8 +2,10 @@
  * Entries of a topic that wait for its subscribers: their number, which the topic limits, and the
  * oldest one for each subscriber.
  */
+import { json } from '../../../client/index.ts';
 import type { Client } from '../../../client/index.ts';
 import { TopicKeys } from '../../keys.ts';
+import type { StoredEvent } from '../../types.ts';
 import { placeOf } from '../event-entry.ts';
 import type { EntryPlace } from '../event-entry.ts';
 import { commonPositions, readSubscriberPositions } from '../subscriber-positions.ts';
@@ -48,6 +50,7 @@ export async function oldestWaiting(
   client: Client,
   topic: string,
   subscribers: SubscriberPositions,
+  now: number,
 ): Promise<Map<string, number | null>> {
   const keys = new TopicKeys(topic);
   const read = async (span: { readonly start: string; readonly end: string }, limit: number): Promise<EntryPlace[]> => {
@@ -66,14 +69,24 @@ export async function oldestWaiting(
         places.push(...(await Promise.all(next)).flat());
       }
     }
-    const waiting = places
+    const [first] = places
       .filter(({ shard, position }) => position > positions[shard]!)
-      // The subscriber may have processed the first events of an entry.
-      .map(({ shard, position, count }) => Math.max(position - count, positions[shard]!) + 1);
-    // Positions are times in microseconds.
-    oldest.set(name, waiting.length === 0 ? null : Math.min(...waiting) / 1000);
+      .toSorted((one, other) => one.position - other.position);
+    oldest.set(name, first === undefined ? null : await publishedAt(client, keys, first, now));
   }
   return oldest;
+}
+
+/**
+ * Positions are times in microseconds, but never go back: they stay in the future after a clock was
+ * ahead. The time of the event itself applies then. Null if the entry was deleted meanwhile.
+ */
+async function publishedAt(client: Client, keys: TopicKeys, place: EntryPlace, now: number): Promise<number | null> {
+  const { shard, position, count } = place;
+  if (position / 1000 <= now) return position / 1000;
+  const key = keys.event(shard, position) + (count === 1 ? '' : `+${count}`);
+  const entry = await client.with(json<StoredEvent | StoredEvent[]>()).get(key);
+  return entry === null ? null : [entry.value].flat()[0]!.at;
 }
 
 /** Returns the range of the events of a shard after a position. */
