@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { parseSchedule } from '../../src/kit/flow/schedule.ts';
+import { parseSchedule } from '../../../src/kit/flow/schedule.ts';
 
 test('the next time respects the time zone, also when its clocks change', () => {
   const schedule = parseSchedule('0 3 * * *', 'Europe/Berlin');

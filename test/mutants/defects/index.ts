@@ -3,6 +3,7 @@
  * defects.test.ts checks that.
  */
 import type { Defect } from '../types.ts';
+import { clocks } from './clocks.ts';
 import { elections } from './elections.ts';
 import { gossip } from './gossip.ts';
 import { kit } from './kit.ts';
@@ -29,4 +30,5 @@ export const DEFECTS: readonly Defect[] = [
   ...members,
   ...shards,
   ...kit,
+  ...clocks,
 ];
