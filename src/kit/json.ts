@@ -1,8 +1,24 @@
 /** Values of the user that are stored as JSON, and must come back as they were. */
 import { KvorumError } from '../errors.ts';
 
-/** Objects whose content JSON drops. */
+/** Part of a value whose content JSON drops, such as a `Set`. */
+export interface LostPart {
+  /** Names of the properties that lead to the part. Empty for the whole value. */
+  readonly path: readonly string[];
+  /** For example `a Set` or `NaN`. */
+  readonly kind: string;
+}
+
+/** Objects whose content JSON drops, also if they have properties. */
 const LOSSY = [Map, Set, WeakMap, WeakSet, Promise, Error, RegExp, ArrayBuffer];
+/** Objects that JSON writes as their primitive value. */
+const BOXES = [String, Number, Boolean];
+const INVALID_DATE = 'an invalid Date';
+/** Kinds of the parts that JSON writes as null. */
+const NULL_KINDS: ReadonlySet<string> = new Set(['NaN', 'Infinity', '-Infinity', INVALID_DATE]);
+
+/** Placeholder → kind of the object that it stands for. */
+const placeholders = new WeakMap<object, string>();
 
 /**
  * Returns a value as JSON. Throws ERR_INVALID_ARGUMENT for a value that JSON drops or changes, such
@@ -10,23 +26,107 @@ const LOSSY = [Map, Set, WeakMap, WeakSet, Promise, Error, RegExp, ArrayBuffer];
  * names the value in the error.
  */
 export function jsonText(what: string, value: unknown): string {
+  const { text, lost } = stringify(what, value, (part) => part);
+  if (lost[0] !== undefined) throw lossError(what, lost[0]);
+  return text;
+}
+
+/**
+ * Returns the data of a value as JSON, and the parts that JSON drops. Unlike `jsonText`, it accepts
+ * what the objects of libraries contain: methods are left out, and an error becomes its name,
+ * message and fields.
+ */
+export function dataText(what: string, value: unknown): { readonly text: string; readonly lost: readonly LostPart[] } {
+  if (typeof value === 'function' || typeof value === 'symbol') throw invalid(what, `a ${typeof value}`);
+  return stringify(what, value, (part) => {
+    if (typeof part === 'function' || typeof part === 'symbol') return undefined;
+    if (typeof part !== 'object' || part === null || placeholders.has(part) || !(part instanceof Error)) return part;
+    return Object.assign({ name: part.name, message: part.message }, part);
+  });
+}
+
+export function lossError(what: string, part: LostPart): KvorumError {
+  return invalid(what, lossText(part));
+}
+
+/** Returns the place and the kind of a part, for example `"order.items" is a Set`. */
+export function lossText({ path, kind }: LostPart): string {
+  return path.length === 0 ? kind : `${JSON.stringify(path.join('.'))} is ${kind}`;
+}
+
+/**
+ * Changes parsed JSON so that each use of a lost part throws ERR_INVALID_ARGUMENT. A program that
+ * ignores the part continues: many steps return a `Response` that nothing reads.
+ */
+export function withPlaceholders(what: string, parsed: unknown, lost: readonly LostPart[]): unknown {
+  const root = { value: parsed };
+  for (const part of lost) {
+    const names = ['value', ...part.path];
+    const name = names.pop()!;
+    const holder = names.reduce<object>((outer, each) => Reflect.get(outer, each) as object, root);
+    const refuse = (): never => {
+      throw lossError(what, part);
+    };
+    // An object in place of a number would pass a test such as `if (total)`.
+    const property = NULL_KINDS.has(part.kind)
+      ? { get: refuse, set: (value: unknown) => void Object.defineProperty(holder, name, { value, writable: true }) }
+      : { value: placeholder(part.kind, refuse) };
+    Object.defineProperty(holder, name, property);
+  }
+  return root.value;
+}
+
+function placeholder(kind: string, refuse: () => never): object {
+  // Promises read `then`. JSON reads `toJSON` before `stringify` can recognize the placeholder.
+  const get = (_: object, name: string | symbol): undefined =>
+    name === 'then' || name === 'toJSON' ? undefined : refuse();
+  const proxy = new Proxy({}, { get, has: refuse, ownKeys: refuse, getPrototypeOf: refuse });
+  placeholders.set(proxy, kind);
+  return proxy;
+}
+
+export function isPlaceholder(value: object): boolean {
+  return placeholders.has(value);
+}
+
+/** `convert` returns the value that is written in place of a part. */
+function stringify(
+  what: string,
+  value: unknown,
+  convert: (part: unknown) => unknown,
+): { readonly text: string; readonly lost: readonly LostPart[] } {
+  const lost: LostPart[] = [];
+  /** Objects from the whole value to the current part. */
+  const holders: { readonly name: string; readonly value: unknown }[] = [];
+  function replace(this: Readonly<Record<string, unknown>>, name: string, given: unknown): unknown {
+    while (holders.length > 0 && holders.at(-1)!.value !== this) holders.pop();
+    const part = convert(given);
+    const kind = part === null && isInvalidDate(this[name]) ? INVALID_DATE : lostKind(part);
+    if (kind === null) {
+      if (typeof part === 'object' && part !== null) holders.push({ name, value: part });
+      return part;
+    }
+    const loss = { path: [...holders.map((holder) => holder.name), name].slice(1), kind };
+    if (typeof part === 'bigint') throw new TypeError(lossText(loss));
+    lost.push(loss);
+    return NULL_KINDS.has(kind) ? null : {};
+  }
   let text: string | undefined;
   try {
-    text = JSON.stringify(value, refuseLoss) as string | undefined;
+    text = JSON.stringify(value, replace) as string | undefined;
   } catch (error) {
     throw invalid(what, error instanceof Error ? error.message : String(error), error);
   }
   if (text === undefined) throw invalid(what, 'undefined is not JSON');
-  return text;
+  return { text, lost };
 }
 
-function refuseLoss(key: string, value: unknown): unknown {
-  const problem = lossOf(value);
-  if (problem !== null) throw new TypeError(key === '' ? problem : `${JSON.stringify(key)} is ${problem}`);
-  return value;
+function isInvalidDate(value: unknown): boolean {
+  return value instanceof Date && Number.isNaN(value.getTime());
 }
 
-function lossOf(value: unknown): string | null {
+/** Returns null for a value that JSON keeps. */
+function lostKind(value: unknown): string | null {
   switch (typeof value) {
     case 'function':
     case 'symbol':
@@ -34,16 +134,38 @@ function lossOf(value: unknown): string | null {
       return `a ${typeof value}`;
     case 'number':
       return Number.isFinite(value) ? null : String(value);
-    case 'object': {
-      if (value instanceof Promise) return 'a Promise: await it';
-      const type = LOSSY.find((constructor) => value instanceof constructor);
-      return type === undefined && !ArrayBuffer.isView(value) ? null : `a ${(value as object).constructor.name}`;
-    }
+    case 'object':
+      return value === null ? null : (placeholders.get(value) ?? lostObjectKind(value));
     default:
       return null;
   }
 }
 
+function lostObjectKind(value: object): string | null {
+  if (Array.isArray(value) || isPlainObject(value)) return null;
+  if (value instanceof Promise) return 'a Promise: await it';
+  const isLost = LOSSY.some((type) => value instanceof type) || ArrayBuffer.isView(value) || hasOnlyHiddenState(value);
+  if (!isLost) return null;
+  const tag: unknown = Reflect.get(value, Symbol.toStringTag);
+  const name = typeof tag === 'string' ? tag : value.constructor.name;
+  return `${/^[AEIO]/u.test(name) ? 'an' : 'a'} ${name}`;
+}
+
+/** Whether an object has a class with members, but no property that JSON writes: a `Response`. */
+function hasOnlyHiddenState(value: object): boolean {
+  if (BOXES.some((type) => value instanceof type)) return false;
+  if (Object.keys(value).length > 0) return false;
+  return Symbol.toStringTag in value || Reflect.ownKeys(Object.getPrototypeOf(value) as object).length > 1;
+}
+
+/** Whether an object has no class. It may come from another realm, as in the tests of Jest. */
+export function isPlainObject(value: object): boolean {
+  const prototype = Object.getPrototypeOf(value) as object | null;
+  if (prototype === null || prototype === Object.prototype) return true;
+  return Object.getPrototypeOf(prototype) === null;
+}
+
 function invalid(what: string, reason: string, cause?: unknown): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', `${what} cannot be stored as JSON: ${reason}`, { cause });
+  const message = `${what} cannot be stored as JSON: ${reason}`;
+  return new KvorumError('ERR_INVALID_ARGUMENT', message, { cause, details: { option: what } });
 }

@@ -1,5 +1,6 @@
 /** Context that the calls of a function inherit: idempotency key, trace and signal. */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { createHash } from 'node:crypto';
 
 import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
@@ -36,6 +37,11 @@ export interface TraceFields {
 const OPTIONS: OptionNames<CallContext> = { idempotencyKey: true, trace: true, signal: true };
 
 const TRACE = /^(?!ff)[\da-f]{2}-((?!0{32})[\da-f]{32})-(?!0{16})[\da-f]{16}-[\da-f]{2}(?:-.*)?$/u;
+
+/** Longest idempotency key that payment services and the HTTP API of the cluster accept. */
+export const MAX_KEY_LENGTH = 255;
+/** Characters that a shortened key keeps, so that people can recognize it. */
+const KEPT_LENGTH = 160;
 
 const storage = new AsyncLocalStorage<ActiveContext>();
 
@@ -81,5 +87,14 @@ export function takeIdempotencyKey(): string | undefined {
   const context = storage.getStore();
   if (context?.idempotencyKey === undefined) return undefined;
   context.taken++;
-  return context.taken === 1 ? context.idempotencyKey : `${context.idempotencyKey}/${context.taken}`;
+  if (context.taken === 1) return context.idempotencyKey;
+  const key = `${context.idempotencyKey}/${context.taken}`;
+  // A receiver may have accepted the long keys of this context before.
+  return context.idempotencyKey.length > MAX_KEY_LENGTH ? key : shortKey(key);
+}
+
+/** Returns a key that is short enough as it is, and otherwise its beginning with its hash. */
+export function shortKey(key: string): string {
+  if (key.length <= MAX_KEY_LENGTH) return key;
+  return `${key.slice(0, KEPT_LENGTH)}~${createHash('sha256').update(key).digest('base64url')}`;
 }

@@ -195,7 +195,7 @@ export class HttpClient {
         if (KvorumError.is(error) && error.outcome === 'unknown') isUncertain = !isRead;
         last = isUncertain && KvorumError.is(error) ? withOutcome(error, 'unknown') : (error as KvorumError);
         const isFinal = !KvorumError.is(error) || !error.retryable || FINAL.has(error.code);
-        const pauseMs = Math.max(backoff.next(), retryAfterMs(error));
+        const pauseMs = Math.max(backoff.next(), retryAfterMs(error, environment.wallNow()));
         const isOver = signal.aborted || environment.now() + pauseMs >= endsAt;
         if (left <= 1 || isFinal || isOver) throw last;
         await sleep(environment, pauseMs, signal);

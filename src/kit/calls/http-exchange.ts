@@ -26,6 +26,12 @@ const NOT_SENT: ReadonlySet<unknown> = new Set(['ECONNREFUSED', 'ENOTFOUND', 'EH
 /** Statuses 4xx after which the same request may succeed. */
 const TRANSIENT: ReadonlySet<number> = new Set([408, 425, 429]);
 
+/** Longest wait that a receiver can ask for. Quotas are mostly renewed within a day. */
+const MAX_RETRY_AFTER_MS = 86_400_000;
+const SECONDS = /^\d+$/u;
+/** Number of errors in a chain of causes that are searched for an answer. */
+const MAX_CAUSES = 5;
+
 /**
  * Returns the URL of a request. `path` begins with a slash and follows the base, or is a URL of the
  * same origin, for example the link to the next page.
@@ -72,20 +78,37 @@ export async function exchange(url: URL, request: HttpRequest): Promise<HttpAnsw
   throw statusError(what, { ...answer, body: parsed });
 }
 
-/** Milliseconds for which the receiver asked the caller to wait. */
-export function retryAfterMs(error: unknown): number {
-  if (!KvorumError.is(error, 'ERR_HTTP_RESPONSE')) return 0;
-  const { retryAfter } = error.details;
-  return typeof retryAfter === 'string' && /^\d{1,6}$/u.test(retryAfter) ? Number(retryAfter) * 1000 : 0;
+/**
+ * Returns the milliseconds for which the receiver has asked the caller to wait, in this error or in
+ * one of its causes. `now`: milliseconds since 1970.
+ */
+export function retryAfterMs(error: unknown, now: number): number {
+  let cause = error;
+  for (let i = 0; i < MAX_CAUSES && cause instanceof Error && !KvorumError.is(cause, 'ERR_HTTP_RESPONSE'); i++) {
+    ({ cause } = cause);
+  }
+  if (!KvorumError.is(cause, 'ERR_HTTP_RESPONSE')) return 0;
+  const { retryAfter, date } = cause.details;
+  if (typeof retryAfter !== 'string') return 0;
+  // The clock of the receiver may differ, so its own date counts.
+  const ms = SECONDS.test(retryAfter) ? Number(retryAfter) * 1000 : (timeOf(retryAfter) ?? 0) - (timeOf(date) ?? now);
+  return Math.min(Math.max(ms, 0), MAX_RETRY_AFTER_MS);
+}
+
+/** Reads an HTTP date. Returns null for any other value. */
+function timeOf(date: unknown): number | null {
+  const time = typeof date === 'string' && date.endsWith(' GMT') ? Date.parse(date) : Number.NaN;
+  return Number.isNaN(time) ? null : time;
 }
 
 function statusError(what: string, { status, headers, body }: HttpAnswer): Error {
-  const { location, 'retry-after': retryAfter } = headers;
+  const { location, date, 'retry-after': retryAfter } = headers;
+  const isDate = retryAfter !== undefined && !SECONDS.test(retryAfter) && date !== undefined;
   const problem = status < 300 ? 'is not the JSON that it claims to be' : `has status ${status}`;
   const target = status >= 300 && status < 400 && location !== undefined ? `, a redirection to ${location}` : '';
   const error = new KvorumError('ERR_HTTP_RESPONSE', `the answer to ${what} ${problem}${target}`, {
     outcome: 'unknown',
-    details: { status, body, ...(retryAfter !== undefined && { retryAfter }) },
+    details: { status, body, ...(retryAfter !== undefined && { retryAfter }), ...(isDate && { date }) },
   });
   const isFinal = status >= 300 && status < 500 && !TRANSIENT.has(status);
   return isFinal ? new NonRetryableError(error.message, { cause: error }) : error;

@@ -24,6 +24,7 @@ export class OpenRequests {
   readonly #errors = new WeakMap<object, boolean>();
   /** An earlier owner of the run may have sent the same requests. */
   readonly #isRepetition: boolean;
+  #wasAborted = false;
 
   constructor(isRepetition: boolean) {
     this.#isRepetition = isRepetition;
@@ -45,6 +46,7 @@ export class OpenRequests {
       if (request !== null) this.#open.delete(request);
       return answer;
     } catch (error) {
+      if (KvorumError.is(error, 'ERR_SHARD_LOST')) this.#wasAborted = true;
       const isConflict = wasOpen && statusOf(error) === 409;
       if (error instanceof Error) this.#errors.set(error, isConflict);
       const hasNoEffect =
@@ -70,6 +72,11 @@ export class OpenRequests {
       await pause(environment, 0, new AbortController().signal);
     }
     return true;
+  }
+
+  /** Whether a call is under way, or has ended with the loss of the shard. */
+  get hasUnanswered(): boolean {
+    return this.#wasAborted || this.#running.size > 0;
   }
 
   /** Whether a call has thrown this error. */

@@ -3,6 +3,7 @@ import type { Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { Bulkhead } from '../calls/bulkhead.ts';
 import { declaredFlow } from '../flow-name.ts';
+import { lossText } from '../json.ts';
 import { checkPart, shardOf } from '../keys.ts';
 import { checkOptions } from '../options.ts';
 import type { RunTransaction } from '../tx/types.ts';
@@ -18,12 +19,15 @@ import { ResultWaits } from './result-waits.ts';
 import { storeCaller } from './run/run-caller.ts';
 import { RunCapacity } from './run-capacity.ts';
 import { FailingSteps } from './run/failing-steps.ts';
+import { KeptAttempts } from './run/kept-attempts.ts';
 import { registerRunGauges } from './run/run-gauges.ts';
+import { StallWatch } from './run/stall-watch.ts';
 import { parseSchedule } from './schedule.ts';
 import { ShardRuns } from './shard-runs.ts';
 import { restoredError } from './stored-error.ts';
 import { TimerWatch } from './timer-watch.ts';
 import { WriteBatcher } from './write-batcher.ts';
+import { asJson } from './records.ts';
 import type { FinishedRun } from './records.ts';
 import type { ExecuteOptions, Flow, FlowFunction, FlowOptions } from './types.ts';
 
@@ -52,6 +56,8 @@ export class Flows implements ServicePart {
   readonly #loads = new Bulkhead('runs', MAX_LOADS, Infinity);
   readonly #memory: JournalMemory;
   readonly #failingSteps: FailingSteps;
+  readonly #stalls: StallWatch;
+  readonly #kept: KeptAttempts;
   readonly #capacity: RunCapacity;
 
   /** `transaction` runs the transactions of `run.tx`. Null for a service without a database. */
@@ -70,6 +76,8 @@ export class Flows implements ServicePart {
     this.#resultLease = new ResultLease(context);
     this.#writes = new WriteBatcher(context);
     this.#failingSteps = new FailingSteps(context, this.#flows);
+    this.#stalls = new StallWatch(context.environment);
+    this.#kept = new KeptAttempts(context.environment);
     registerRunGauges(context, this.#flows, () => this.#shards.values());
   }
 
@@ -119,12 +127,14 @@ export class Flows implements ServicePart {
     this.#running.get(runs)?.push(runSchedule(this.#context, runs.shard, scheduled, runs.stopping));
   }
 
-  async execute(flow: string, id: string, input: unknown, options: ExecuteOptions = {}): Promise<unknown> {
+  async execute(flow: string, id: string, given: unknown, options: ExecuteOptions = {}): Promise<unknown> {
     checkOptions('execute', options, { signal: true });
     // Throws before the start: the watch of results would wait for it.
     void this.#context.client;
     const key = this.#context.keys.finished(checkPart('flow', flow), checkPart('id', id));
     const run = { flow, id };
+    // Before the first await: the caller may change its object.
+    const input = asJson('input', given);
     let isSent = false;
     const start = async (): Promise<FinishedRun | null> => {
       isSent = true;
@@ -133,19 +143,25 @@ export class Flows implements ServicePart {
       return result;
     };
     const { signal } = options;
-    const wait = this.#results.wait(key, start, signal);
-    const { error, result } = await wait.catch((reason: unknown) => {
+    const wait = this.#results.wait(run, start, signal);
+    const {
+      error,
+      result,
+      lost: [part] = [],
+    } = await wait.catch((reason: unknown) => {
       // The run may continue, and its record names this instance as the caller.
       const mayRun = isSent && (signal?.aborted === true || (KvorumError.is(reason) && reason.outcome === 'unknown'));
       if (mayRun && !this.#results.isAwaited(key)) void storeCaller(this.#context, run, false);
       throw reason;
     });
     if (error !== undefined) throw restoredError(error);
-    return result;
+    if (part === undefined) return result;
+    const message = `the run has completed, but its result cannot be stored as JSON: ${lossText(part)}`;
+    throw new KvorumError('ERR_INVALID_ARGUMENT', message, { outcome: 'unknown' });
   }
 
   async startRun(flow: string, id: string, input: unknown): Promise<void> {
-    await this.#start({ flow, id, input });
+    await this.#start({ flow, id, input: asJson('input', input) });
   }
 
   async send(flow: string, id: string, message: string, data: unknown): Promise<void> {
@@ -180,6 +196,7 @@ export class Flows implements ServicePart {
       ...{ context: this.#context, shard, flows: this.#flows },
       ...{ transaction: this.#transaction, resultLease: this.#resultLease },
       ...{ writes: this.#writes, loads: this.#loads, memory: this.#memory },
+      ...{ stalls: this.#stalls, kept: this.#kept },
       ...{ failingSteps: this.#failingSteps, isAwaited: (key) => this.#results.isAwaited(key) },
     });
     this.#shards.set(shard.number, runs);
@@ -201,6 +218,7 @@ export class Flows implements ServicePart {
   }
 
   async stop(): Promise<void> {
+    this.#kept.clear();
     await Promise.all([this.#timers.stop(), this.#results.stop()]);
   }
 }

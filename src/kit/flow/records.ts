@@ -1,11 +1,15 @@
 /** Records of runs in the cluster, as JSON, and their limits. */
 import { KvorumError } from '../../errors.ts';
+import { dataText, lossError } from '../json.ts';
+import type { LostPart } from '../json.ts';
 import type { StoredError } from './stored-error.ts';
 
 /** Value of the key of a run. */
 export interface RunRecord {
   /** Distinguishes runs of the same id. Part of the idempotency keys. */
   readonly run: string;
+  /** See `RUN_FORMAT`. Absent if an older version has started the run. */
+  readonly format?: number;
   readonly input?: unknown;
   /** Time of the start, in milliseconds since 1970. */
   readonly at?: number;
@@ -40,6 +44,8 @@ export interface JournalEntry {
   /** End of the last attempt, or of the wait. */
   readonly end?: number;
   readonly result?: unknown;
+  /** Parts of the result that JSON has dropped. */
+  readonly lost?: readonly LostPart[];
   /** Error of the last attempt. */
   readonly error?: StoredError;
   /** Number of failed attempts. Absent when the step has ended. */
@@ -53,6 +59,8 @@ export interface JournalEntry {
    * idempotency key.
    */
   readonly messages?: number;
+  /** The idempotency keys of the step and its undo are shortened if they are too long. */
+  readonly hasShortKeys?: true;
   /** Position among the steps, in the order in which they have started. */
   readonly started?: number;
   /**
@@ -73,17 +81,20 @@ export interface JournalEntry {
 export interface StoredMessage {
   readonly message: string;
   readonly data?: unknown;
+  /** Due time of the timer of a message that came before its run. */
+  readonly expires?: number;
 }
 
 /** Value of a finished run. */
-export interface FinishedRun {
+export interface FinishedRun extends StoredValue {
   readonly run: string;
-  readonly result?: unknown;
   readonly error?: StoredError;
   /** Milliseconds since 1970. */
   readonly at: number;
 }
 
+/** Version of the rules for a new run. 1: idempotency keys have at most 255 characters. */
+export const RUN_FORMAT = 1;
 /** Largest number of steps and waits in a run. */
 export const MAX_STEPS = 1000;
 /** Largest size of a run: input and results, as JSON. The cluster stores values of this size. */
@@ -91,37 +102,40 @@ export const MAX_RUN_BYTES = 1024 * 1024;
 /** Space for the other fields of a record. */
 const RESERVED_BYTES = 16 * 1024;
 
+/** A value as a reader of its JSON text sees it, and the parts that this text lacks. */
+export interface StoredValue {
+  readonly result?: unknown;
+  readonly lost?: readonly LostPart[];
+}
+
 /**
- * Returns the value as a reader of its JSON text will see it. Throws ERR_INVALID_ARGUMENT if it has
- * no such text, and ERR_TOO_LARGE.
+ * Returns a copy of a result to store. Throws ERR_INVALID_ARGUMENT if it has no JSON text, and
+ * ERR_TOO_LARGE.
  */
-export function asJson<T>(what: string, value: T): T {
-  if (value === undefined) return value;
-  const text = jsonText(what, value);
-  if (text.length > MAX_RUN_BYTES - RESERVED_BYTES || bytesOf(text) > MAX_RUN_BYTES - RESERVED_BYTES) {
+export function storedValue(what: string, value: unknown): StoredValue {
+  if (value === undefined) return {};
+  const { text, lost } = dataText(what, value);
+  const all = lost.length === 0 ? text : text + JSON.stringify(lost);
+  if (all.length > MAX_RUN_BYTES - RESERVED_BYTES || bytesOf(all) > MAX_RUN_BYTES - RESERVED_BYTES) {
     throw new KvorumError(
       'ERR_TOO_LARGE',
       `${what} is larger than 1 MiB, the limit of a run: store it elsewhere, and pass its key`,
       { details: { limit: MAX_RUN_BYTES } },
     );
   }
-  return JSON.parse(text) as T;
+  return { result: JSON.parse(text) as unknown, ...(lost.length > 0 && { lost }) };
 }
 
-function jsonText(what: string, value: unknown): string {
-  let text: string | undefined;
-  let cause: unknown;
-  try {
-    text = JSON.stringify(value) as string | undefined;
-  } catch (error) {
-    cause = error;
-  }
-  if (text !== undefined) return text;
-  const reason = cause instanceof Error ? cause.message : `is a ${typeof value}`;
-  throw new KvorumError('ERR_INVALID_ARGUMENT', `${what} cannot be stored as JSON: ${reason}`, {
-    cause,
-    details: { option: what },
-  });
+/** Like `storedValue`, for an input or a message. Also throws if JSON drops a part of it. */
+export function asJson<T>(what: string, value: T): T {
+  const { result, lost: [part] = [] } = storedValue(what, value);
+  if (part !== undefined) throw lossError(what, part);
+  return result as T;
+}
+
+/** Names the result of a step in errors. `step`: its name in the journal. */
+export function resultName(step: string): string {
+  return `the result of ${decodeURIComponent(step)}`;
 }
 
 const encoder = new TextEncoder();

@@ -1,14 +1,14 @@
 /** Starts runs and sends messages, from any process. The owner of the shard does the rest. */
-import { exists, get, missing, put, text } from '../../client/index.ts';
-import type { PutOperation } from '../../client/index.ts';
+import { exists, get, missing } from '../../client/index.ts';
 import { randomId } from '../../client/random-id.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
 import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
 import type { KitContext } from '../types.ts';
-import { asJson } from './records.ts';
+import { asJson, RUN_FORMAT } from './records.ts';
 import type { FinishedRun, RunRecord, StoredMessage } from './records.ts';
+import { messageKey, putText, storeEarly } from './run/early-messages.ts';
 import { newRunId } from './run-id.ts';
 
 export interface RunStart {
@@ -35,9 +35,6 @@ export interface RunMessage {
   readonly data: unknown;
 }
 
-/** Time for which a message waits for the start of its run. */
-const EARLY_MESSAGE_TTL = '23h';
-
 /** Begins the cause of the timer that a message sets. */
 export const MESSAGE_CAUSE = 'm-';
 
@@ -51,7 +48,7 @@ function startWrite({ keys, environment, instance }: KitContext, start: RunStart
   const run = given ?? newRunId(environment, key);
   const at = Math.floor(environment.wallNow());
   const record: RunRecord = {
-    ...{ run, input: asJson('input', input), at },
+    ...{ run, format: RUN_FORMAT, input: asJson('input', input), at },
     ...(isAwaited && { awaited: instance?.name ?? '' }),
     ...(trace !== undefined && { trace }),
   };
@@ -62,21 +59,17 @@ function startWrite({ keys, environment, instance }: KitContext, start: RunStart
 }
 
 /** Adds a message to a run that exists. */
-function messageWrite({ keys }: KitContext, { flow, id, message, data }: RunMessage, messageId: string): FlowItemWrite {
+function messageWrite(context: KitContext, { flow, id, message, data }: RunMessage, messageId: string): FlowItemWrite {
+  const { keys } = context;
   const run = keys.run(checkPart('flow', flow), checkPart('id', id));
   const stored: StoredMessage = { message: checkPart('message', message), data: asJson('data', data) };
   return {
     if: [exists(run)],
     then: [
-      putText(`${run}m/${encodeURIComponent(messageId)}`, JSON.stringify(stored)),
+      putText(messageKey(context, { flow, id }, messageId), JSON.stringify(stored)),
       putText(keys.timer(NOW, flow, id, `${MESSAGE_CAUSE}${messageId}`), ''),
     ],
   };
-}
-
-/** A client of another codec writes the same, too. */
-function putText(key: string, value: string): PutOperation {
-  return put(key, value, { contentType: text.contentType });
 }
 
 /**
@@ -118,22 +111,15 @@ export async function sendMessage(
   const { client, keys } = context;
   const { flow, id } = message;
   const write = messageWrite(context, message, messageId);
-  const [{ key, value }] = write.then;
-  const finished = keys.finished(flow, id);
-  const deliver = async (): Promise<'delivered' | 'early' | 'finished'> => {
-    const { succeeded, responses } = await client.txn({ ...write, else: [get(finished)] });
-    if (succeeded) return 'delivered';
-    return responses[0].entry === null ? 'early' : 'finished';
-  };
-  let state = await deliver();
-  if (state === 'early') {
-    await client.put(key, value, { ttl: EARLY_MESSAGE_TTL });
-    // The run may have started meanwhile, without this message.
-    state = await deliver();
-    // The end of a run deletes its messages. If this one remains, it came after the end.
-    if (state === 'finished' && (await client.delete(key)).deleted === 0) return;
+  // The caller may change its data from now on.
+  const [{ value }] = write.then;
+  for (;;) {
+    const { succeeded, responses } = await client.txn({ ...write, else: [get(keys.finished(flow, id))] });
+    if (succeeded) return;
+    if (responses[0].entry !== null) break;
+    // Fails only if the run has started meanwhile.
+    if (await storeEarly(context, { flow, id }, messageId, JSON.parse(value) as StoredMessage)) return;
   }
-  if (state !== 'finished') return;
   throw new KvorumError('ERR_RUN_FINISHED', `the run ${id} of ${flow} has finished, and takes no more messages`);
 }
 

@@ -6,11 +6,23 @@ import type { KitContext } from '../types.ts';
 import type { FinishedRun } from './records.ts';
 import { SilentWatch } from './silent-watch.ts';
 
-type Deliver = (result: FinishedRun) => void;
+/** Run whose result a caller waits for. */
+export interface AwaitedRun {
+  readonly flow: string;
+  readonly id: string;
+}
+
+interface Caller {
+  readonly run: AwaitedRun;
+  /** The cluster has confirmed that the run exists. */
+  isStarted: boolean;
+  readonly resolve: (result: FinishedRun) => void;
+  readonly reject: (error: Error) => void;
+}
 
 /**
- * Results that a process reads at a time to check its watch. While the watch is silent, most of the
- * runs that it waits for end, so a few of them suffice.
+ * Runs that a process reads at a time to check its watch and the runs. While the watch is silent,
+ * most of the runs that it waits for end, so a few of them suffice.
  */
 const MAX_READS = 16;
 
@@ -18,7 +30,7 @@ export class ResultWaits {
   readonly #context: KitContext;
   readonly #ended = new AbortController();
   /** By the key of the result. The next reads are for the first ones. */
-  readonly #waiting = new Map<string, Set<Deliver>>();
+  readonly #waiting = new Map<string, Set<Caller>>();
   #ready: Promise<void> | null = null;
   #running: Promise<void> = Promise.resolve();
 
@@ -28,25 +40,29 @@ export class ResultWaits {
 
   /**
    * Calls `start`, which resolves with the result if it exists. Otherwise waits for the result.
-   * Rejects with the reason of the signal, or with ERR_CLOSED.
+   * Rejects with the reason of the signal, with ERR_CLOSED, or with ERR_NOT_FOUND if the cluster
+   * has lost the run.
    */
-  async wait(key: string, start: () => Promise<FinishedRun | null>, signal?: AbortSignal): Promise<FinishedRun> {
+  async wait(run: AwaitedRun, start: () => Promise<FinishedRun | null>, signal?: AbortSignal): Promise<FinishedRun> {
     signal?.throwIfAborted();
     const { promise, resolve, reject } = Promise.withResolvers<FinishedRun>();
     const onAbort = (): void => reject(signal!.reason as Error);
     const onClose = (): void =>
       reject(new KvorumError('ERR_CLOSED', 'the service was closed: the run continues', { outcome: 'unknown' }));
-    const deliveries = this.#waiting.get(key) ?? new Set();
-    this.#waiting.set(key, deliveries.add(resolve));
+    const key = this.#context.keys.finished(run.flow, run.id);
+    const caller: Caller = { run, isStarted: false, resolve, reject };
+    const callers = this.#waiting.get(key) ?? new Set();
+    this.#waiting.set(key, callers.add(caller));
     signal?.addEventListener('abort', onAbort, { once: true });
     this.#ended.signal.addEventListener('abort', onClose, { once: true });
     try {
       await Promise.race([this.#begin(), promise]);
       const finished = await start();
+      caller.isStarted = true;
       return finished ?? (await promise);
     } finally {
-      deliveries.delete(resolve);
-      if (deliveries.size === 0) this.#waiting.delete(key);
+      callers.delete(caller);
+      if (callers.size === 0) this.#waiting.delete(key);
       signal?.removeEventListener('abort', onAbort);
       this.#ended.signal.removeEventListener('abort', onClose);
       // The caller gets the error of `start`.
@@ -108,25 +124,51 @@ export class ResultWaits {
     );
   }
 
-  /** Reads some of the results, in turn. */
+  /** Reads some of the runs, in turn. Continues after a lost run: a restore loses many. */
   async #read(silent: SilentWatch, signal: AbortSignal): Promise<void> {
-    const keys = [...this.#waiting.keys()].slice(0, MAX_READS);
-    const entries = await Promise.all(keys.map((key) => this.#context.client.get(key, { signal })));
-    for (const [i, key] of keys.entries()) {
-      const deliveries = this.#waiting.get(key);
-      if (deliveries === undefined) continue;
-      // To the end of the queue.
-      this.#waiting.delete(key);
-      this.#waiting.set(key, deliveries);
-      const entry = entries[i]!;
-      if (entry !== null && silent.isMissing(entry.modRevision)) this.#deliver(key, entry.value);
+    for (let left = this.#waiting.size; left > 0; left -= MAX_READS) {
+      const next = [...this.#waiting].slice(0, MAX_READS);
+      for (const [key, callers] of next) {
+        // To the end of the queue.
+        this.#waiting.delete(key);
+        this.#waiting.set(key, callers);
+      }
+      const areLost = await Promise.all(next.map(([key, callers]) => this.#check(key, callers, silent, signal)));
+      if (!areLost.includes(true)) return;
     }
   }
 
-  #deliver(key: string, value: string): void {
-    const deliveries = this.#waiting.get(key);
-    if (deliveries === undefined) return;
-    const result = JSON.parse(value) as FinishedRun;
-    for (const deliver of deliveries) deliver(result);
+  /** Ends the waits for a run that has finished or is lost. Resolves with true if it is lost. */
+  async #check(key: string, callers: ReadonlySet<Caller>, silent: SilentWatch, signal: AbortSignal): Promise<boolean> {
+    const { client, keys } = this.#context;
+    // Before the reads: the run of another caller may start after them.
+    const started = [...callers].filter(({ isStarted }) => isStarted);
+    if (started[0] === undefined) return false;
+    const { flow, id } = started[0].run;
+    const start = keys.run(flow, id);
+    if ((await client.keys({ start, end: `${start}\0`, signal })).entries.length > 0) return false;
+    // After the run itself: one commit deletes the run and stores its result.
+    const entry = await client.get(key, { signal });
+    if (entry === null) {
+      for (const { reject } of started) reject(lostRun(flow, id));
+      return true;
+    }
+    // Ends a watch that has missed the result.
+    silent.isMissing(entry.modRevision);
+    this.#deliver(key, entry.value);
+    return false;
   }
+
+  #deliver(key: string, value: string): void {
+    // Each caller gets a result of its own.
+    for (const { resolve } of this.#waiting.get(key) ?? []) resolve(JSON.parse(value) as FinishedRun);
+  }
+}
+
+/** The run does not start again by itself: it may have finished, and its messages are gone. */
+function lostRun(flow: string, id: string): KvorumError {
+  const message =
+    `the cluster has neither the run ${id} of ${flow} nor its result any more, for example after a restore. ` +
+    'Its steps may have taken effect: check them before you start the run again';
+  return new KvorumError('ERR_NOT_FOUND', message, { outcome: 'unknown' });
 }

@@ -1,5 +1,5 @@
 /** Runs of one owned shard: wakes them when their timers are due. */
-import { del, missing, owned, put } from '../../client/index.ts';
+import { del, owned, put } from '../../client/index.ts';
 import type { Operation, Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Bulkhead } from '../calls/bulkhead.ts';
@@ -7,14 +7,17 @@ import { SHARDS, sortable } from '../keys.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import type { JournalMemory } from './journal-memory.ts';
+import { removeTimers } from './run/early-messages.ts';
 import type { FailingSteps } from './run/failing-steps.ts';
 import type { Journal } from './run/journal.ts';
+import type { KeptAttempts } from './run/kept-attempts.ts';
 import { LiveRun } from './run/live-run.ts';
 import type { DeclaredFlow, OwnedRun, RunOwner } from './run/run-types.ts';
 import type { FinishedRun } from './records.ts';
 import { MESSAGE_CAUSE } from './requests.ts';
 import type { ActiveRun } from './run/run-gauges.ts';
 import { MAX_TIMERS } from './run/run-waits.ts';
+import type { StallWatch } from './run/stall-watch.ts';
 import type { ResultLease } from './result-lease.ts';
 import type { WriteBatcher } from './write-batcher.ts';
 
@@ -30,6 +33,8 @@ export interface ShardRunsOptions {
   /** Limits the journals of this instance. */
   readonly memory: JournalMemory;
   readonly failingSteps: FailingSteps;
+  readonly stalls: StallWatch;
+  readonly kept: KeptAttempts;
   /** Whether a caller in this process waits for the result with this key. */
   readonly isAwaited: (key: string) => boolean;
 }
@@ -54,6 +59,8 @@ export class ShardRuns implements RunOwner, ShardWork {
   readonly shard: Shard;
   readonly transaction: RunTransaction | null;
   readonly failingSteps: FailingSteps;
+  readonly stalls: StallWatch;
+  readonly kept: KeptAttempts;
   readonly #options: ShardRunsOptions;
   readonly #stop = new AbortController();
   /** By key. */
@@ -85,6 +92,8 @@ export class ShardRuns implements RunOwner, ShardWork {
     this.shard = options.shard;
     this.transaction = options.transaction;
     this.failingSteps = options.failingSteps;
+    this.stalls = options.stalls;
+    this.kept = options.kept;
   }
 
   get stopping(): AbortSignal {
@@ -246,12 +255,8 @@ export class ShardRuns implements RunOwner, ShardWork {
     }
   }
 
-  async removeTimers({ flow, id, timers }: OwnedRun): Promise<boolean> {
-    const { client, keys } = this.context;
-    // A new run of the same id may have begun meanwhile, and needs its timer.
-    const guards = [owned(this.shard), missing(keys.run(flow.name, id))];
-    const then = [...timers].slice(0, MAX_TIMERS).map((key) => del(key));
-    return (await client.txn({ if: guards, then })).succeeded;
+  removeTimers({ flow, id, timers }: OwnedRun): Promise<boolean> {
+    return removeTimers(this.context, this.shard, { flow: flow.name, id }, [...timers].slice(0, MAX_TIMERS));
   }
 
   restart(run: OwnedRun): void {

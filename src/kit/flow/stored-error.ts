@@ -4,6 +4,7 @@
  */
 import { ERRORS, KvorumError } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';
+import { ownCopy } from '../own-copy.ts';
 import { NonRetryableError } from './non-retryable-error.ts';
 
 export interface StoredError {
@@ -129,7 +130,8 @@ function causeOf({ type, message }: StoredError): StoredError | undefined {
   return { name: 'KvorumError', message, type: 'kvorum', fields };
 }
 
-function errorOf({ name, message, type, fields = {} }: StoredError, options: ErrorOptions): Error {
+function errorOf({ name, message, type, fields: kept = {} }: StoredError, options: ErrorOptions): Error {
+  const fields = ownCopy(kept);
   if (type === 'kvorum') {
     const { code, outcome, details } = fields as Partial<KvorumError>;
     // Older versions have not stored the code beside long details. Newer ones may have other codes.

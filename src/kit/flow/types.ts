@@ -36,7 +36,7 @@ export type RunArguments<Input, Options> = undefined extends Input
 export interface StepAttempt {
   /**
    * Idempotency key, the same in each attempt: `SERVICE/FLOW/ID/RUN/STEP`. RUN is new if the same
-   * id runs again. `httpClient` sends it by itself.
+   * id runs again. A key of more than 255 characters is shortened. `httpClient` sends it by itself.
    */
   readonly key: string;
   /** Aborts when another instance may continue the run. */
@@ -59,7 +59,8 @@ export interface WaitOptions {
 }
 
 /**
- * A run of a flow. Results, data and errors are stored as JSON: a `Date` becomes text.
+ * A run of a flow. Results, data and errors are stored as JSON: a `Date` becomes text. The function
+ * gets copies. If JSON drops a part of a result, such as a `Set`, its use throws an error.
  *
  * After a crash or a handoff, the function of the flow runs again from its start, and gets the
  * stored results. So the code between the steps must decide the same again: clock, random numbers,
@@ -74,7 +75,8 @@ export interface Run<Input = unknown> {
    * the item. Steps may run in parallel.
    *
    * If the function throws, it is repeated with back-off, but not after a `NonRetryableError`. The
-   * last error reaches the flow, which can catch it.
+   * last error reaches the flow, which can catch it. `Retry-After` in an answer to `httpClient`
+   * prolongs the pause.
    *
    * @example
    * await run.step('charge', () => payments.post('/charges', order), {
@@ -89,7 +91,8 @@ export interface Run<Input = unknown> {
   tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>): Promise<T>;
   /**
    * Waits for a message of `service.send`. Returns null after `timeout`. Messages are kept until
-   * the run asks for them, and each is returned once.
+   * the run asks for them, and each is returned once. A wait that loses a `Promise.race` stays
+   * open, so prefer `timeout`, or race the same promise again.
    *
    * With a Standard Schema (zod, valibot, arktype), `data` is validated. A message that does not
    * match is taken, and the wait throws ERR_INVALID_ARGUMENT. Then the run fails, unless the flow

@@ -41,6 +41,55 @@ export const kit = inArea('kit', [
     find: 'key === null ? null : await insertDone(sql, key, doneAt);',
     replace: 'key === null || at > 0 ? null : await insertDone(sql, key, doneAt);',
   },
+  {
+    name: 'flow-changes-stored-input',
+    file: 'src/kit/flow/run/live-run.ts',
+    about: 'A flow gets a copy of its input: a failure stores the record again.',
+    find: 'ownCopy(record.input)',
+    replace: 'record.input',
+  },
+  {
+    name: 'flow-changes-stored-result',
+    file: 'src/kit/flow/run/live-run.ts',
+    about: 'A flow gets a copy of a result: an undo stores the entry again.',
+    find: 'lost === undefined ? ownCopy(result)',
+    replace: 'lost === undefined ? result',
+  },
+  {
+    name: 'lost-wait-takes-message-during-step',
+    file: 'src/kit/flow/run/wait-races.ts',
+    about: 'A wait that may have lost a race takes no message while a step runs.',
+    find: 'hasOpenStep ||',
+    replace: '',
+  },
+  {
+    name: 'oldest-wait-takes-message',
+    file: 'src/kit/flow/run/wait-races.ts',
+    about: 'The wait that the flow has awaited last gets a message.',
+    find: 'b.round - a.round',
+    replace: 'a.round - b.round',
+  },
+  {
+    name: 'aborted-step-counts',
+    file: 'src/kit/flow/run/run-attempts.ts',
+    about: 'A step that the loss of its shard has cut short is repeated.',
+    find: 'result?.isAborted === false && ',
+    replace: '',
+  },
+  {
+    name: 'key-of-older-run-changes',
+    file: 'src/kit/flow/run/step-key.ts',
+    about: 'A step that an older version may have begun keeps its long idempotency key.',
+    find: 'return isShort ? ',
+    replace: 'return isShort || messages >= 0 ? ',
+  },
+  {
+    name: 'early-message-expires-in-outage',
+    file: 'src/kit/flow/run/early-messages.ts',
+    about: 'A message waits for its run again after an outage: the start may still come.',
+    find: 'if (isLate || ',
+    replace: 'if (',
+  },
 ]);
 
 /**

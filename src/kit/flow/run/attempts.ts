@@ -4,10 +4,12 @@ import { Backoff } from '../../../client/calls/backoff.ts';
 import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
+import { retryAfterMs } from '../../calls/http-exchange.ts';
 import { OpenRequests } from '../../calls/open-requests.ts';
 import { isRefusal } from '../../calls/refusals.ts';
 import type { KitContext } from '../../types.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
+import type { StoredValue } from '../records.ts';
 import type { StepAttempt } from '../types.ts';
 
 /**
@@ -37,6 +39,8 @@ export interface FailedAttempt {
   readonly isAttempt: boolean;
   /** No other attempt follows. */
   readonly isLast: boolean;
+  /** Time for which the receiver has asked the step to wait. Absent or 0 for none. */
+  readonly retryAfterMs?: number;
 }
 
 export interface AttemptOptions {
@@ -56,13 +60,24 @@ export interface AttemptOptions {
   /** Makes the first attempt also after `stop`. */
   readonly beginsAfterStop?: boolean | undefined;
   readonly shard: Shard;
+  /** Whether the function may have the signal from elsewhere than its argument. */
+  readonly isSignalUsed: () => boolean;
   readonly onFailure?: ((failure: FailedAttempt) => void) | undefined;
 }
 
-/** `isSettled`: no attempt takes effect later. */
-export type AttemptResult =
-  | { readonly result: unknown; readonly isSettled: boolean }
-  | { readonly error: unknown; readonly isSettled: boolean };
+/**
+ * `isSettled`: no attempt takes effect later. `isAborted`: the loss of the shard may have cut the
+ * work short.
+ */
+export type AttemptResult = ({ readonly result: unknown } | { readonly error: unknown }) & {
+  readonly isSettled: boolean;
+  readonly isAborted: boolean;
+};
+
+/** Like `AttemptResult`, with the result as the journal stores it. */
+export type StepOutcome = ({ readonly value: StoredValue } | { readonly error: unknown }) & {
+  readonly isSettled: boolean;
+};
 
 /**
  * Calls `work` until it succeeds or may not be repeated. Resolves with null if `stop` aborts first.
@@ -79,8 +94,13 @@ export async function attempt(
   const requests = new OpenRequests(isRepetition);
   /** An attempt may take effect later in a way that `requests` does not show. */
   let isUncertain = isRepetition;
+  let isSignalUsed = false;
+  const isAborted = (): boolean => signal.aborted && (isSignalUsed || options.isSignalUsed() || requests.hasUnanswered);
   const given: StepAttempt = {
-    signal,
+    get signal() {
+      isSignalUsed = true;
+      return signal;
+    },
     get key() {
       // Probably for another client, whose requests are not known.
       isUncertain = true;
@@ -98,7 +118,8 @@ export async function attempt(
       // The function may have caught the error of a request, or not have waited for its end.
       if (untilSettled) await requests.ended(context.environment);
       const isSettled = !requests.hasOpen();
-      if (isSettled || !untilSettled || ++successes >= MAX_SUCCESSES) return { result, isSettled };
+      if (isSettled || !untilSettled || ++successes >= MAX_SUCCESSES)
+        return { result, isSettled, isAborted: isAborted() };
       pauseMs = backoff.next();
     } catch (error) {
       if (KvorumError.is(error, 'ERR_SHARD_LOST')) {
@@ -111,13 +132,15 @@ export async function attempt(
       if (isRefused) refusals++;
       const isAttempt = !isNoAttempt(context, error);
       if (isAttempt) attempts++;
-      pauseMs = (isAttempt ? backoff : wait).next();
+      const askedMs = retryAfterMs(error, context.environment.wallNow());
+      pauseMs = askedMs + (isAttempt ? backoff : wait).next();
       const isLast = attempts >= options.attempts || refusals >= MAX_REFUSALS;
       if ((isRefused || isLast) && !(await requests.ended(context.environment))) isUncertain = true;
       const isOpen = requests.isConflict(error) || (untilSettled && requests.hasOpen());
       const isEnd = isLast || (isRefused && !isOpen);
-      onFailure?.({ error, attempts, isAttempt, isLast: isEnd });
-      if (isEnd) return { error, isSettled: (isRefused || !isUncertain) && !requests.hasOpen(isLast) };
+      onFailure?.({ error, attempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs });
+      const isSettled = (isRefused || !isUncertain) && !requests.hasOpen(isLast);
+      if (isEnd) return { error, isSettled, isAborted: isAborted() };
     }
     await pause(context.environment, pauseMs, stop);
   }

@@ -81,7 +81,8 @@ export class FailingSteps {
         step ??= { flow, since: now, storeAt: now + FAILING_MS, last, store };
         step.last = last;
         this.#steps.add(step);
-        if (now < step.storeAt) return;
+        // The next failure would come too late to show why the run waits.
+        if (now < step.storeAt && (last.retryAfterMs ?? 0) < FAILING_MS) return;
         this.#due.add(step);
         this.#schedule();
       },

@@ -11,7 +11,7 @@ import type { StoredError } from '../stored-error.ts';
 
 interface Message extends StoredMessage {
   readonly id: string;
-  /** True if the message has a TTL, because it was sent before the run started. */
+  /** True if the message has a TTL: an older version has sent it before the run started. */
   readonly isEarly: boolean;
 }
 
@@ -186,6 +186,11 @@ export class Journal {
     const { revision, entries } = await readAll(client, `${this.key}m/`);
     this.#takeMessages(entries);
     return revision;
+  }
+
+  /** Messages that the flow has not got, the oldest first. */
+  get messages(): readonly Message[] {
+    return this.#messages;
   }
 
   /** Returns the oldest message of this name, and leaves it there. */

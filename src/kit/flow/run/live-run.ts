@@ -12,16 +12,16 @@ import { Backoff } from '../../../client/calls/backoff.ts';
 import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
-import { joined } from '../../keys.ts';
-import { attempt } from './attempts.ts';
-import type { AttemptResult } from './attempts.ts';
+import { withPlaceholders } from '../../json.ts';
+import { ownCopy } from '../../own-copy.ts';
+import type { StepOutcome } from './attempts.ts';
 import { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
-import { asJson, MAX_STEPS } from '../records.ts';
-import type { JournalEntry } from '../records.ts';
+import { MAX_STEPS, resultName, RUN_FORMAT, storedValue } from '../records.ts';
+import type { JournalEntry, StoredValue } from '../records.ts';
 import { ResultOrder } from './result-order.ts';
-import { pauseAfterLosses } from './lost-owners.ts';
 import { nextRunId, runIdAfter } from '../run-id.ts';
+import { RunAttempts } from './run-attempts.ts';
 import { hasCaller } from './run-caller.ts';
 import { RunHandle } from './run-handle.ts';
 import type {
@@ -36,6 +36,7 @@ import type {
 } from './run-types.ts';
 import { RunWaits } from './run-waits.ts';
 import { messageOf, restoredError, storedError, withUnknownOutcome } from '../stored-error.ts';
+import { keyFields } from './step-key.ts';
 import { undoneSteps, undoSteps } from './undo.ts';
 
 type Outcome = { readonly result: unknown } | { readonly error: unknown };
@@ -59,9 +60,9 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   #journal: Journal | null = null;
   readonly #waits: RunWaits;
   readonly #writer: JournalWriter;
+  readonly #attempts: RunAttempts;
   order = new ResultOrder([]);
-  /** Number of functions of the user that run. */
-  #running = 0;
+  isSignalUsed = false;
   /** Number of steps whose result is not in the journal yet. */
   #open = 0;
   /** The run has left the memory during a step. */
@@ -77,8 +78,6 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   #hasNewResult = false;
   /** Number of messages that the function has got. */
   #messages = 0;
-  /** See `pauseAfterLosses`, which is called before the first repetition. */
-  #mayRepeat: Promise<boolean> | null = null;
   #isUndoing = false;
   #isBusy = false;
   /** Something has happened while the run was busy. */
@@ -99,6 +98,9 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     const isEnding = (): boolean => this.#outcome !== null || this.#journal?.record.failure !== undefined;
     this.#writer = new JournalWriter(owner, isEnding, () => this.leave());
     this.#waits = new RunWaits(owner, this, timers, this.#writer);
+    this.#attempts = new RunAttempts(owner, this, () => {
+      if (this.#hasLeft) this.#setLeft();
+    });
   }
 
   get journal(): Journal {
@@ -133,6 +135,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     }
     this.#journal = journal;
     this.#writer.journal = journal;
+    this.#waits.loaded();
     const { record } = this.journal;
     const { stuck, ...unstuck } = record;
     if (stuck !== undefined) this.journal.record = unstuck;
@@ -142,7 +145,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
       this.#beginUndo(false);
     }
     const handle = new RunHandle(this, transaction);
-    const call = async (): Promise<unknown> => this.flow.work(handle, record.input);
+    const call = async (): Promise<unknown> => this.flow.work(handle, ownCopy(record.input));
     const called = runInContext({ trace: record.trace, signal: this.shard.signal }, call).then(
       (result) => this.#end({ result }, handle),
       (error: unknown) => this.#end({ error }, handle),
@@ -168,7 +171,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     this.#hasLeft = true;
     if (this.#open > 0) this.hasOpenStep = true;
     this.#cancelCheck?.();
-    if (this.#running === 0) this.#setLeft();
+    if (!this.#attempts.isRunning) this.#setLeft();
   }
 
   now(): number {
@@ -189,25 +192,26 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     if (this.journal.record.failure !== undefined) this.#beginUndo(false);
     if (stored?.order !== undefined) {
       await this.turn(name);
-      return valueOf(stored);
+      this.#waits.races.ended(name);
+      return valueOf(name, stored);
     }
     if (!this.#mayBegin) return forever();
     this.#open++;
-    const messages = this.#messages;
+    const fields = keyFields(this.#owner.context.service, this, name, { type, messages: this.#messages });
     // An earlier owner stored all results before it began a step.
-    const isRepetition = this.#isTakenOver;
+    const isRepetition = this.isTakenOver;
     // The step may use all results before it, and a replay must not give it others.
     const isReady = await this.#saveActive();
     const started = this.journal.nextStarted();
     const { at = this.now(), attempts: earlier = 0 } = stored ?? {};
     const outcome = isReady
       ? await this.attempt(name, step.work, {
-          ...{ attempts: step.attempts, messages, isRepetition },
+          ...{ purpose: 'step', attempts: step.attempts, fields, isRepetition },
           onFailure: ({ isAttempt }) => {
             if (isAttempt) this.#owner.context.metrics.steps.inc({ flow: this.flow.name, result: 'failed' });
           },
           storeFailure: ({ attempts, error }) =>
-            this.journal.set(name, { type, at, attempts: earlier + attempts, error }),
+            this.journal.set(name, { ...fields, at, attempts: earlier + attempts, error }),
         })
       : null;
     if (outcome === null || this.#hasLeft) {
@@ -217,24 +221,26 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     }
     const end = this.now();
     await this.turn(name);
+    this.#waits.races.ended(name);
     this.#hasNewResult = true;
     const { entry, cause } = this.#record(name, outcome, {
-      ...{ type, order: this.journal.nextOrder(), begun: this.order.begun, at, end, started },
-      ...(messages > 0 && { messages }),
+      ...{ ...fields, order: this.journal.nextOrder(), begun: this.order.begun, at, end, started },
       ...(step.undo !== undefined && { undo: outcome.isSettled ? 'open' : 'unknown' }),
     });
     this.#stepEnded();
-    return valueOf(entry, cause);
+    return valueOf(name, entry, cause);
   }
 
   async wait(name: string, request: WaitRequest): Promise<unknown> {
     if (this.#outcome !== null) return forever();
     this.#beginCall(name);
+    this.#waits.races.begin(name, request.message);
     const stored = this.journal.entries.get(name);
     if (stored?.order !== undefined) {
       await this.turn(name);
+      this.#waits.races.ended(name);
       if (stored.message !== undefined) this.#messages++;
-      return valueOf(stored) ?? null;
+      return valueOf(name, stored) ?? null;
     }
     if (!this.#mayBegin) return forever();
     try {
@@ -245,48 +251,17 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     }
   }
 
+  awaited(name: string): void {
+    // The wait may take a message that it has left alone so far.
+    if (this.#waits.races.awaited(name)) this.#check();
+  }
+
   continueWith(state: unknown): void {
     this.#next = { state };
   }
 
-  async attempt(
-    name: string,
-    work: DeclaredStep['work'],
-    { messages = 0, isRepetition = true, onFailure, storeFailure, ...options }: RunAttemptOptions,
-  ): Promise<AttemptResult | null> {
-    const { context, stopping, shard, failingSteps } = this.#owner;
-    if (this.#isTakenOver && !(await (this.#mayRepeat ??= pauseAfterLosses(this.#owner, this)))) return null;
-    if (this.#hasLeft) return null;
-    const { run, trace } = this.journal.record;
-    const stepRun = runIdAfter(run, this.journal.messageIds.slice(0, messages));
-    const key = `${joined(context.service, this.flow.name, this.id, stepRun)}/${name}`;
-    this.#running++;
-    const given = { key, signal: shard.signal };
-    const common = { context, attempt: given, trace, stop: stopping, shard, isRepetition };
-    const observed = failingSteps.observe(this.flow.name, ({ error, attempts }) => {
-      if (this.#hasLeft) return;
-      const { name: type, message } = storedError(error);
-      storeFailure({ attempts, error: { name: type, message } });
-      void this.save();
-    });
-    const result = await attempt(work, {
-      ...{ ...options, ...common },
-      onFailure: (failure) => {
-        this.#survived();
-        observed.failed(failure);
-        onFailure?.(failure);
-      },
-    });
-    observed.end();
-    if (result !== null) this.#survived();
-    this.#running--;
-    if (this.#hasLeft && this.#running === 0) this.#setLeft();
-    return result;
-  }
-
-  /** An attempt has ended. Another one may still end the process. */
-  #survived(): void {
-    if (this.#running === 1) this.journal.survived();
+  attempt(name: string, work: DeclaredStep['work'], options: RunAttemptOptions): Promise<StepOutcome | null> {
+    return this.#attempts.call(name, work, options);
   }
 
   async save(): Promise<boolean> {
@@ -325,7 +300,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   }
 
   /** An earlier owner may have begun the same step or undo. */
-  get #isTakenOver(): boolean {
+  get isTakenOver(): boolean {
     return !this.#hasNewResult && !this.#owner.isFirst(this);
   }
 
@@ -362,7 +337,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   /** Puts the outcome of a step into the journal, or the reason why it cannot be stored. */
   #record(
     name: string,
-    outcome: AttemptResult,
+    outcome: StepOutcome,
     fields: JournalEntry,
   ): { readonly entry: JournalEntry; readonly cause?: unknown } {
     this.shard.countWork();
@@ -371,7 +346,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     else {
       this.#owner.context.metrics.steps.inc({ flow: this.flow.name, result: 'completed' });
       try {
-        const entry = { ...fields, result: asJson(`the result of ${decodeURIComponent(name)}`, outcome.result) };
+        const entry = { ...fields, ...outcome.value };
         this.journal.set(name, entry);
         return { entry };
       } catch (error) {
@@ -424,7 +399,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
       if (this.#open === 0 && (await this.save())) this.leave();
       return false;
     }
-    if (await this.#waits.advance()) return true;
+    if (await this.#waits.advance(this.#open > 0)) return true;
     if (this.#open === 0 && !this.#waits.isEmpty) {
       this.journal.survived();
       return await this.#waits.save();
@@ -454,14 +429,13 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
       await this.#continueAsNew(this.#next.state);
       return;
     }
-    const error = ignored ?? ('error' in outcome ? outcome : this.#resultError(outcome.result));
-    if (error === null) await this.#finish(outcome);
-    else if (undoneSteps(this.journal).length === 0) await this.#finish(error);
+    const end = ignored ?? ('error' in outcome ? outcome : resultOfRun(outcome.result));
+    if (!('error' in end) || undoneSteps(this.journal).length === 0) await this.#finish(end);
     else if (this.#owner.stopping.aborted) {
       if (await this.save()) this.leave();
     } else {
-      this.#failure = error.error;
-      this.journal.record = { ...this.journal.record, failure: storedError(error.error) };
+      this.#failure = end.error;
+      this.journal.record = { ...this.journal.record, failure: storedError(end.error) };
       if (await this.#saveActive()) this.#beginUndo(true);
     }
   }
@@ -471,15 +445,6 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     // The outcome of the last step arrives in this turn of the event loop.
     await new Promise<void>((resolve) => this.#owner.context.environment.after(0, resolve));
     return ignored.find(({ failure }) => failure !== null)?.failure ?? null;
-  }
-
-  #resultError(result: unknown): { readonly error: unknown } | null {
-    try {
-      asJson('the result of the run', result);
-      return null;
-    } catch (error) {
-      return { error };
-    }
   }
 
   /** `isComplete`: the function has no more steps to begin. */
@@ -504,11 +469,11 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     else if (await this.save()) this.leave();
   }
 
-  async #finish(outcome: Outcome): Promise<void> {
+  async #finish(outcome: StoredValue | { readonly error: unknown }): Promise<void> {
     const { context } = this.#owner;
     const { record } = this.journal;
     const isAwaited = this.#owner.isAwaited(this) || ('error' in outcome && (await this.#hasCaller()));
-    const value = 'error' in outcome ? { error: storedError(outcome.error) } : { result: outcome.result };
+    const value = 'error' in outcome ? { error: storedError(outcome.error) } : outcome;
     const operations = [delPrefix(this.#key), ...this.#waits.oldTimers(null).map((key) => del(key))];
     await this.#writer.close();
     if (this.#hasLeft) return;
@@ -542,6 +507,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     const { run, trace, awaited } = this.journal.record;
     const record = {
       run: nextRunId(runIdAfter(run, this.journal.messageIds), state),
+      format: RUN_FORMAT,
       input: state,
       at: this.now(),
       ...(awaited !== undefined && { awaited }),
@@ -578,9 +544,18 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   }
 }
 
-function valueOf({ result, error }: JournalEntry, cause?: unknown): unknown {
+/** Returns the result of a step or wait as the function gets it, or throws its error. */
+function valueOf(name: string, { result, lost, error }: JournalEntry, cause?: unknown): unknown {
   if (error !== undefined) throw restoredError(error, cause);
-  return result;
+  return lost === undefined ? ownCopy(result) : withPlaceholders(resultName(name), ownCopy(result), lost);
+}
+
+function resultOfRun(result: unknown): StoredValue | { readonly error: unknown } {
+  try {
+    return storedValue('the result of the run', result);
+  } catch (error) {
+    return { error };
+  }
 }
 
 /** The function of a run that has left the memory ends here. */

@@ -1,8 +1,8 @@
 /**
- * A step can end its process, for example because it needs too much memory. The next owner of the
- * run repeats it, and may end, too. So an owner that repeats a step or an undo counts itself
- * before, and removes the count when an attempt has ended. If three owners in a row were lost
- * meanwhile, the next one pauses, and other runs continue.
+ * A step can end its process or block its event loop, for example with too much memory or work. The
+ * next owner of the run repeats it, and may be lost, too. So an owner that repeats a step or an
+ * undo counts itself before, and removes the count when an attempt has ended. If three owners in a
+ * row were lost meanwhile, the next one pauses, and other runs continue.
  *
  * The pause is random: the same losses may have interrupted many innocent runs, and some of them
  * then end before the next loss.
@@ -51,7 +51,7 @@ async function pauseRun({ context, failingSteps, stopping }: RunOwner, run: Repe
 }
 
 export function lossesText(losses: number): string {
-  return `at least ${losses} processes in a row have ended during the run, perhaps because of it`;
+  return `at least ${losses} processes in a row have ended or blocked their event loop during the run, perhaps because of it`;
 }
 
 /** Never rejects: without the count, the next pause is only shorter. */

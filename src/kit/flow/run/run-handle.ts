@@ -6,7 +6,7 @@ import { checkPart, joined } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
 import type { RunTransaction, Transaction } from '../../tx/types.ts';
-import type { CalledRun } from './run-types.ts';
+import type { CalledRun, WaitRequest } from './run-types.ts';
 import { ObservedPromise } from '../../observed-promise.ts';
 import { asJson } from '../records.ts';
 import { isStandard } from '../../topic/event-schema.ts';
@@ -20,7 +20,6 @@ const WAIT_OPTIONS: OptionNames<WaitForOptions> = { timeout: true, schema: true 
 
 export class RunHandle implements Run {
   readonly id: string;
-  readonly signal: AbortSignal;
   readonly #live: CalledRun;
   readonly #transaction: RunTransaction | null;
   /** Steps and waits. */
@@ -30,9 +29,13 @@ export class RunHandle implements Run {
 
   constructor(live: CalledRun, transaction: RunTransaction | null) {
     this.id = live.id;
-    this.signal = live.shard.signal;
     this.#live = live;
     this.#transaction = transaction;
+  }
+
+  get signal(): AbortSignal {
+    this.#live.isSignalUsed = true;
+    return this.#live.shard.signal;
   }
 
   /** Steps and waits whose outcome the flow does not use so far. */
@@ -67,7 +70,7 @@ export class RunHandle implements Run {
   }
 
   waitFor(message: string, options: WaitForOptions = {}): Promise<{ readonly data: never } | null> {
-    return this.#observed(() => {
+    return this.#wait(() => {
       checkOptions('waitFor', options, WAIT_OPTIONS);
       const { timeout, schema } = options;
       if (schema !== undefined && !isStandard(schema)) {
@@ -75,19 +78,31 @@ export class RunHandle implements Run {
       }
       const name = this.#nextWait(`wait/${joined(checkPart('message', message))}`);
       const timeoutMs = timeout === undefined ? null : durationMs('timeout', timeout);
-      return this.#live.wait(name, { type: 'message', message, timeoutMs, schema: schema ?? null });
+      return [name, { type: 'message', message, timeoutMs, schema: schema ?? null }];
     });
   }
 
   sleep(duration: Duration): Promise<void> {
-    return this.#observed(() => {
+    return this.#wait(() => {
       const timeoutMs = durationMs('duration', duration);
-      return this.#live.wait(this.#nextWait('sleep'), { type: 'sleep', message: null, timeoutMs, schema: null });
+      return [this.#nextWait('sleep'), { type: 'sleep', message: null, timeoutMs, schema: null }];
     });
   }
 
+  /** `validate` returns the name and the request of the wait, or throws. */
+  #wait<T>(validate: () => readonly [name: string, request: WaitRequest]): Promise<T> {
+    let onObserved: (() => void) | null = null;
+    const promise = this.#observed<T>(() => {
+      const [name, request] = validate();
+      onObserved = () => this.#live.awaited(name);
+      return this.#live.wait(name, request);
+    });
+    promise.onObserved = onObserved;
+    return promise;
+  }
+
   /** Not an async function: each further turn of the event queue counts in a simulation. */
-  #observed<T>(call: () => Promise<unknown>): Promise<T> {
+  #observed<T>(call: () => Promise<unknown>): ObservedPromise<T> {
     let outcome: Promise<unknown>;
     try {
       outcome = call();

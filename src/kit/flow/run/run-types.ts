@@ -2,11 +2,14 @@
 import type { Operation, Shard, StandardSchema } from '../../../client/index.ts';
 import type { RunTransaction } from '../../tx/types.ts';
 import type { KitContext } from '../../types.ts';
-import type { AttemptOptions, AttemptResult } from './attempts.ts';
+import type { AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal } from './journal.ts';
-import type { FinishedRun, JournalEntry } from '../records.ts';
+import type { FinishedRun } from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
 import type { FailingSteps } from './failing-steps.ts';
+import type { KeptAttempts } from './kept-attempts.ts';
+import type { StallWatch } from './stall-watch.ts';
+import type { KeyFields } from './step-key.ts';
 import type { FlowFunction, StepAttempt, StepOptions } from '../types.ts';
 
 export interface DeclaredFlow {
@@ -21,6 +24,8 @@ export interface RunOwner {
   /** Runs the transactions of `run.tx`. Null without a database. */
   readonly transaction: RunTransaction | null;
   readonly failingSteps: FailingSteps;
+  readonly stalls: StallWatch;
+  readonly kept: KeptAttempts;
   /** Aborts when no further step may begin. */
   readonly stopping: AbortSignal;
   /** Whether a caller in this process waits for the result of the run. */
@@ -81,8 +86,11 @@ export interface OwnedRun {
 export interface CalledRun {
   readonly id: string;
   readonly shard: Shard;
+  isSignalUsed: boolean;
   perform(name: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown>;
   wait(name: string, request: WaitRequest): Promise<unknown>;
+  /** The function awaits the wait of this name, for the first time or again. */
+  awaited(name: string): void;
   continueWith(state: unknown): void;
 }
 
@@ -97,8 +105,9 @@ export interface RunAttemptOptions extends Pick<
   AttemptOptions,
   'attempts' | 'untilSuccess' | 'untilSettled' | 'beginsAfterStop' | 'onFailure'
 > {
-  /** As in the journal. */
-  readonly messages: JournalEntry['messages'];
+  /** `repetition`: of a step with an unknown outcome, before its undo. */
+  readonly purpose: 'step' | 'repetition' | 'undo';
+  readonly fields: KeyFields;
   /** Default true. */
   readonly isRepetition?: boolean;
   /** Puts a failure into the journal. */
@@ -112,7 +121,7 @@ export interface FailedRun {
   /** Time for the journal, in milliseconds since 1970. */
   now(): number;
   /** Calls a function of the user until it succeeds. Resolves with null if it has to stop. */
-  attempt(name: string, work: DeclaredStep['work'], options: RunAttemptOptions): Promise<AttemptResult | null>;
+  attempt(name: string, work: DeclaredStep['work'], options: RunAttemptOptions): Promise<StepOutcome | null>;
   /** Writes all results that the function has got. Resolves with false if the shard was lost. */
   save(): Promise<boolean>;
   report(error: unknown): void;

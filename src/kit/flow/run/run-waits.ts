@@ -1,7 +1,10 @@
 /** Waits of a run: for messages and for times. */
 import { del, put } from '../../../client/index.ts';
 import type { Operation, StandardSchema } from '../../../client/index.ts';
+import { KvorumError } from '../../../errors.ts';
+import { ownCopy } from '../../own-copy.ts';
 import { approved } from '../../topic/event-schema.ts';
+import { expiryTimer } from './early-messages.ts';
 import type { JournalWriter } from './journal-writer.ts';
 import type { Journal } from './journal.ts';
 import { asJson } from '../records.ts';
@@ -10,6 +13,7 @@ import type { ResultOrder } from './result-order.ts';
 import { NOW } from '../requests.ts';
 import { restoredError, storedError } from '../stored-error.ts';
 import type { OwnedRun, RunOwner, WaitRequest } from './run-types.ts';
+import { WaitRaces } from './wait-races.ts';
 
 interface Wait extends WaitRequest {
   /** Start of the wait. Undefined if an older version has stored the wait. */
@@ -25,6 +29,7 @@ interface WaitingRun extends OwnedRun {
   readonly order: ResultOrder;
   /** Resolves when the function may get the result. */
   turn(name: string): Promise<void>;
+  report(error: unknown): void;
 }
 
 /** Number of timers that one commit deletes. */
@@ -34,12 +39,17 @@ const WAIT_CAUSE = 'wait';
 
 export class RunWaits {
   readonly timers: Set<string>;
-  /** Timers that an earlier owner may have written for waits of the journal. */
+  readonly races = new WaitRaces();
+  /** Timers that others may have written: earlier owners, and senders of early messages. */
   readonly #earlier = new Set<string>();
   readonly #owner: RunOwner;
   readonly #run: WaitingRun;
   readonly #writer: JournalWriter;
   readonly #waits = new Map<string, Wait>();
+  /** Message that an outrun wait has just taken, and the number of calls that had begun then. */
+  #lastOutrun: { readonly message: string; readonly begun: number } | null = null;
+  /** Messages that an outrun wait has taken without a reaction of the function. */
+  readonly #unnoticed = new Set<string>();
   /** Number of calls of `wake`. */
   wakes = 0;
   /** Revision up to which the messages were read. */
@@ -69,10 +79,20 @@ export class RunWaits {
     this.#readRevision = revision;
   }
 
+  /** The run has its journal. Its early messages do not expire any more. */
+  loaded(): void {
+    const { flow, id, journal } = this.#run;
+    for (const { id: messageId, expires } of journal.messages) {
+      if (expires === undefined) continue;
+      this.#earlier.add(expiryTimer(this.#owner.context, { flow: flow.name, id }, messageId, expires));
+    }
+  }
+
   add(name: string, request: WaitRequest, stored: JournalEntry | undefined): Promise<unknown> {
     const { environment, keys } = this.#owner.context;
     const { flow, id } = this.#run;
     if (stored?.due !== undefined) this.#earlier.add(keys.timer(stored.due, flow.name, id, WAIT_CAUSE));
+    if (request.message !== null && this.#unnoticed.delete(request.message)) this.#reportUnnoticed(request.message);
     const now = environment.wallNow();
     const due = stored?.due ?? (request.timeoutMs === null ? null : Math.ceil(now + request.timeoutMs));
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
@@ -88,21 +108,19 @@ export class RunWaits {
   }
 
   /** Ends a wait, or reads messages. Returns whether there may be more to do. */
-  async advance(): Promise<boolean> {
+  async advance(hasOpenStep: boolean): Promise<boolean> {
     const { context } = this.#owner;
-    const { journal } = this.#run;
+    const { journal, order } = this.#run;
+    if (this.#lastOutrun?.begun === order.begun) this.#unnoticed.add(this.#lastOutrun.message);
+    this.#lastOutrun = null;
     const waits = [...this.#waits];
     if (this.#messageRevision > this.#readRevision && waits.some(([, { type }]) => type === 'message')) {
       this.#readRevision = await journal.readMessages(context.client);
       return true;
     }
-    const now = context.environment.wallNow();
-    const ended = waits.find(
-      ([, { message, due }]) =>
-        (message !== null && journal.nextMessage(message) !== null) || (due !== null && due <= now),
-    );
-    if (ended !== undefined) {
-      await this.#end(...ended);
+    const ended = this.#nextEnd(hasOpenStep);
+    if (ended !== null) {
+      await this.#end(ended, this.#waits.get(ended)!);
       return true;
     }
     const due = this.#nextDue();
@@ -163,8 +181,32 @@ export class RunWaits {
     return [put(timer, '')];
   }
 
+  /** Returns the name of the wait that ends next. Messages come in the order of their arrival. */
+  #nextEnd(hasOpenStep: boolean): string | null {
+    const now = this.#owner.context.environment.wallNow();
+    const messages = new Set(this.#run.journal.messages.map(({ message }) => message));
+    const receivers = [...messages].flatMap((message) => this.races.receiver(message, hasOpenStep) ?? []);
+    for (const [name, wait] of this.#waits) {
+      if (receivers.includes(name)) return receivers.find((receiver) => this.#waits.has(receiver))!;
+      if (wait.due !== null && wait.due <= now && !this.#hasMessage(wait)) return name;
+    }
+    return null;
+  }
+
+  /** A wait does not time out while its message is there. */
+  #hasMessage({ message }: Wait): boolean {
+    return message !== null && this.#run.journal.nextMessage(message) !== null;
+  }
+
+  #reportUnnoticed(message: string): void {
+    const text =
+      `an earlier wait has taken a message ${message}, and the flow has not reacted. If that wait has lost a ` +
+      'Promise.race, the message is lost: use the option timeout of waitFor, or race the same promise again';
+    this.#run.report(new KvorumError('ERR_INVALID_ARGUMENT', text));
+  }
+
   #nextDue(): number | null {
-    const dues = [...this.#waits.values()].flatMap(({ due }) => due ?? []);
+    const dues = [...this.#waits.values()].flatMap((wait) => (this.#hasMessage(wait) ? [] : (wait.due ?? [])));
     return dues.length === 0 ? null : Math.min(...dues);
   }
 
@@ -175,7 +217,12 @@ export class RunWaits {
     const next = message === null ? null : journal.nextMessage(message);
     // Before the turn: the function gets the result as soon as it is its turn.
     const checked = next === null || schema === null ? next : await checkMessage(schema, next);
+    const isOutrun = this.races.isOutrun(name);
     await this.#run.turn(name);
+    this.races.ended(name);
+    // The function may have waited for this wait, too, as with `Promise.all`.
+    if (isOutrun) this.#unnoticed.clear();
+    if (isOutrun && next !== null) this.#lastOutrun = { message: next.message, begun: order.begun };
     const taken = message === null ? null : journal.takeMessage(message);
     const entry: JournalEntry = {
       ...{ type, order: journal.nextOrder(), begun: order.begun, ...(at !== undefined && { at }), end },
@@ -185,7 +232,7 @@ export class RunWaits {
       if (checked !== null && 'error' in checked) throw checked.error;
       const result = checked === null ? undefined : { data: checked.data };
       journal.set(name, { ...entry, ...(result !== undefined && { result }) });
-      resolve(result ?? null);
+      resolve(ownCopy(result) ?? null);
     } catch (cause) {
       // The message is too large for the run, or does not match the schema. The run has taken it,
       // and a replay gets the same error, also if the schema has changed.
@@ -203,7 +250,7 @@ async function checkMessage(
 ): Promise<{ readonly data: unknown } | { readonly error: unknown }> {
   const what = `the message ${message}`;
   try {
-    return { data: asJson(`the data of ${what}`, approved(what, await schema['~standard'].validate(data))) };
+    return { data: asJson(`the data of ${what}`, approved(what, await schema['~standard'].validate(ownCopy(data)))) };
   } catch (error) {
     return { error };
   }

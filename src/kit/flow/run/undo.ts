@@ -30,13 +30,12 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       const before = journal.entries.get(name)!;
       journal.set(name, { ...before, undoAt, undoAttempts: earlier + attempts, undoError: error });
     };
-    const { messages } = entry;
     const title = decodeURIComponent(name);
     if (entry.undo === 'unknown') {
       // An earlier attempt may still take effect. After the undo, nothing would reverse it.
       const onFailure = stuckAfter(run, `the outcome of ${title} is unknown`);
-      const options = { ...common, untilSettled: true, messages, onFailure, storeFailure };
-      const outcome = await run.attempt(name, work, options);
+      const options = { ...common, untilSettled: true, fields: entry, onFailure, storeFailure };
+      const outcome = await run.attempt(name, work, { ...options, purpose: 'repetition' });
       if (outcome === null) return false;
       journal.set(name, { ...entry, undo: 'open' });
       if (!(await run.save())) return false;
@@ -45,8 +44,8 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
     // Part of the next commit.
     journal.set(name, undoing);
     const onFailure = stuckAfter(run, `the undo of ${title} fails`);
-    const options = { ...common, untilSuccess: true, messages, onFailure, storeFailure };
-    if ((await run.attempt(`${name}/undo`, undo!, options)) === null) return false;
+    const options = { ...common, untilSuccess: true, fields: entry, onFailure, storeFailure };
+    if ((await run.attempt(name, undo!, { ...options, purpose: 'undo' })) === null) return false;
     journal.set(name, { ...undoing, undo: 'done', undoEnd: run.now() });
     const { stuck, ...unstuck } = journal.record;
     if (stuck !== undefined) journal.record = unstuck;

@@ -1,0 +1,187 @@
+/** Tests waits that lose a `Promise.race`, and open waits that only look the same. */
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+
+import type { Run } from '../../../src/kit/index.ts';
+import { crashEverywhere, simCluster } from '../../../src/testing/index.ts';
+import type { SimCluster } from '../../../src/testing/index.ts';
+import { outcomeOf, restart, startFlow } from './flow-app.ts';
+import type { FlowApp, FlowTools } from './flow-app.ts';
+
+function send(app: FlowApp, message: string, data?: unknown): Promise<void> {
+  return app.run(({ orders, flow }) => orders.send(flow, '1', message, data));
+}
+
+/** Each round waits 10 s, and has two steps of 2 s. */
+async function dunning(run: Run, _input: unknown, { delay }: FlowTools): Promise<unknown> {
+  for (let round = 1; round <= 4; round++) {
+    const paid = await Promise.race([run.waitFor('paid'), run.sleep('10s')]);
+    if (paid) return paid.data;
+    await run.step(`write ${round}`, () => delay(2000));
+    await run.step(`mail ${round}`, () => delay(2000));
+  }
+  return 'unpaid';
+}
+
+test('a payment during a reminder is noticed, wherever the process crashes', async () => {
+  await crashEverywhere(async (cluster) => {
+    let isReminding = false;
+    const app = await startFlow(cluster, async (run, _input, { delay }) => {
+      if (await Promise.race([run.waitFor('paid'), run.sleep(100)])) return 'too early';
+      await run.step('remind', () => {
+        isReminding = true;
+        return delay(200);
+      });
+      return (await run.waitFor('paid', { timeout: '20s' }))?.data;
+    });
+    const outcome = outcomeOf(app, '1');
+    await cluster.until(() => isReminding, 'a reminder begins');
+    // After a crash, the call is repeated, and may find that the run has finished.
+    await send(app, 'paid', 90).catch((error: unknown) => expect(error).toMatchObject({ code: 'ERR_RUN_FINISHED' }));
+    expect(await cluster.run(outcome)).toBe(90);
+  });
+}, 60_000);
+
+describe('a flow', () => {
+  let cluster: SimCluster;
+
+  beforeEach(async () => {
+    cluster = await simCluster({ seed: 30, nodes: 1 });
+  });
+
+  afterEach(() => cluster.close());
+
+  async function begin(work: Parameters<typeof startFlow>[1]): Promise<[FlowApp, Promise<unknown>]> {
+    const app = await startFlow(cluster, work);
+    await cluster.advance('1s');
+    const outcome = outcomeOf(app, '1');
+    await cluster.advance(500);
+    return [app, outcome];
+  }
+
+  test.each([11, 13, 20, 25])('races a message with a sleep, and gets it after %d s', async (seconds) => {
+    const [app, outcome] = await begin(dunning);
+    await cluster.advance(seconds * 1000);
+    await send(app, 'paid', 90);
+    expect(await cluster.run(outcome, 6000)).toBe(90);
+    expect(app.errors).toEqual([]);
+  });
+
+  test.each([false, true])('races three messages, and gets them in their order (crashes: %s)', async (crashes) => {
+    const [app, outcome] = await begin(async (run, _input, { delay }) => {
+      const log: unknown[] = [];
+      for (;;) {
+        const waits = ['order', 'add', 'remove'].map(async (name) => [name, (await run.waitFor(name))?.data]);
+        const [name, item] = await Promise.race(waits);
+        if (name === 'order') return log;
+        log.push([name, item]);
+        await run.step(`price ${log.length}`, () => delay(1000));
+      }
+    });
+    const sent = [
+      ['remove', 'ink'],
+      ['add', 'cup'],
+      ['add', 'pen'],
+      ['remove', 'cup'],
+    ] as const;
+    for (const [name, item] of sent) {
+      await send(app, name, item);
+      await cluster.advance(100);
+      if (crashes) await restart(cluster, app);
+    }
+    await send(app, 'order');
+    expect(await cluster.run(outcome)).toEqual(sent);
+  });
+
+  test('races a message with a step, and the newest wait gets it, also after a crash', async () => {
+    const [app, outcome] = await begin(async (run, _input, { delay }) => {
+      for (let round = 1; ; round++) {
+        const cancel = await Promise.race([run.waitFor('cancel'), run.step(`poll ${round}`, () => delay(8000))]);
+        if (cancel) return round;
+      }
+    });
+    await cluster.advance('10s');
+    app.crash();
+    await cluster.run(app.start());
+    await send(app, 'cancel');
+    expect(await cluster.run(outcome)).toBe(2);
+  });
+
+  test('sleeps between its races, and gets a message of that time in the next race', async () => {
+    const [app, outcome] = await begin(async (run) => {
+      for (let round = 1; round <= 4; round++) {
+        if (await Promise.race([run.waitFor('paid', { timeout: '12s' }), run.sleep('1s')])) return round;
+        await run.sleep('9s');
+      }
+      return 'unpaid';
+    });
+    // The first wait would time out while the message waits.
+    await cluster.advance('11s');
+    await send(app, 'paid');
+    expect(await cluster.run(outcome)).toBe(3);
+  });
+
+  test('sleeps after its first race, and onError names the message that the lost wait has taken', async () => {
+    const [app, outcome] = await begin(async (run) => {
+      await Promise.race([run.waitFor('paid'), run.sleep('1s')]);
+      await run.sleep('9s');
+      return await run.waitFor('paid', { timeout: '1s' });
+    });
+    await cluster.advance('3s');
+    await send(app, 'paid');
+    await cluster.run(outcome);
+    expect(app.errors).toMatchObject([{ message: expect.stringMatching(/has taken a message paid.*Promise.race/u) }]);
+  });
+
+  test('races the same promise again, and gets its message during a step', async () => {
+    const [app, outcome] = await begin(async (run, _input, { delay }) => {
+      const cancel = run.waitFor('cancel');
+      await Promise.race([cancel, run.sleep('1s')]);
+      return await Promise.race([cancel, run.step('pack', () => delay(9000).then(() => 'packed'))]);
+    });
+    await cluster.advance('3s');
+    await send(app, 'cancel', 'too slow');
+    expect(await cluster.run(outcome)).toEqual({ data: 'too slow' });
+  });
+
+  test('awaits all of its waits, and each gets one message in its order', async () => {
+    const [app, outcome] = await begin(async (run, _input, { delay }) => {
+      const check = async (): Promise<unknown> => {
+        await run.waitFor('check');
+        return run.step('check', () => delay(3000).then(() => 'checked'));
+      };
+      const first = await Promise.all([run.waitFor('ok'), run.waitFor('ok'), check()]);
+      return [...first, await run.waitFor('ok', { timeout: '1s' })];
+    });
+    await send(app, 'check');
+    for (const name of ['ann', 'bob']) await send(app, 'ok', name);
+    expect(await cluster.run(outcome)).toEqual([{ data: 'ann' }, { data: 'bob' }, 'checked', null]);
+    expect(app.errors).toEqual([]);
+  });
+
+  test('has workers for the same message, which work at the same time', async () => {
+    let begun = 0;
+    const [app] = await begin((run, _input, { delay }) => {
+      const worker = async (name: string): Promise<void> => {
+        await run.waitFor('job');
+        await run.step(name, () => delay(3_600_000 + begun++));
+      };
+      return Promise.all(['a', 'b'].map(worker));
+    });
+    for (const job of [1, 2]) await send(app, 'job', job);
+    await cluster.advance('1s');
+    expect(begun).toBe(2);
+  });
+
+  test('listens for a message beside its steps, and notices it between them', async () => {
+    const [app, outcome] = await begin(async (run, _input, { delay }) => {
+      const state = { isCancelled: false };
+      void run.waitFor('cancel').then(() => (state.isCancelled = true));
+      let done = 0;
+      while (done < 9 && !state.isCancelled) await run.step(`item ${done++}`, () => delay(1000));
+      return done;
+    });
+    await cluster.advance('2s');
+    await send(app, 'cancel');
+    expect(await cluster.run(outcome)).toBe(3);
+  });
+});
