@@ -3,6 +3,7 @@ import type { Duration } from '../../client/index.ts';
 import { durationMs } from '../../client/duration.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
+import { ownCopy } from '../own-copy.ts';
 import type { KitContext } from '../types.ts';
 
 export interface CacheOptions {
@@ -78,8 +79,10 @@ export class Cache<Value> {
   }
 
   /**
-   * Returns the value of a key, and loads it if necessary. Callers share the value, so they must
-   * not change it. A failed load is not kept.
+   * Returns the value of a key, and loads it if necessary. A failed load is not kept.
+   *
+   * Each caller gets a copy. Frozen objects and instances of classes are shared, so freeze a large
+   * value that nobody changes.
    *
    * While the connection to the cluster is interrupted, each call loads the value: an invalidation
    * could be missed.
@@ -94,12 +97,12 @@ export class Cache<Value> {
     // Added again at the end: it was used last.
     this.#values.delete(key);
     if (cached === undefined || cached.expiresAt <= now) {
-      cached = { value: Promise.resolve(key).then(this.#load), expiresAt: now + this.#ttlMs };
+      cached = { value: Promise.resolve(key).then(this.#load).then(ownCopy), expiresAt: now + this.#ttlMs };
       this.#forgetFailure(key, cached);
     }
     this.#values.set(key, cached);
     if (this.#values.size > this.#max) this.#values.delete(this.#values.keys().next().value!);
-    return cached.value;
+    return ownCopy(await cached.value);
   }
 
   /**

@@ -5,6 +5,7 @@ import { Backoff } from '../../client/calls/backoff.ts';
 import { isTransient } from '../../client/calls/retry.ts';
 import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
+import { ownCopy } from '../own-copy.ts';
 import type { KitContext } from '../types.ts';
 import { lastValidValue } from './last-valid-value.ts';
 import { Percentage } from './percent.ts';
@@ -61,10 +62,10 @@ export class Setting<Value, Input = Value> {
   /**
    * Current value. The initial one before the service has started, and while no value is stored. If
    * a stored value does not match the schema, all instances use the last valid one, and `onError`
-   * of the service reports the problem.
+   * of the service reports the problem. Each read returns a copy, unless the value is frozen.
    */
   get value(): Value {
-    return this.#current.value;
+    return ownCopy(this.#current.value);
   }
 
   /**
@@ -143,7 +144,7 @@ export class Setting<Value, Input = Value> {
     if (parsed.json === before) return;
     for (const listener of this.#listeners) {
       try {
-        listener(this.#current.value);
+        listener(this.value);
       } catch (error) {
         this.#report(error);
       }
