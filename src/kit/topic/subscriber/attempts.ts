@@ -1,6 +1,7 @@
 /** Attempts of parked events: their number, and the time of the next one. */
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { KvorumError } from '../../../errors.ts';
+import { retryAfterMs } from '../../calls/http-exchange.ts';
 import { isRefusal } from '../../calls/refusals.ts';
 import type { KitEnvironment } from '../../types.ts';
 import type { RetryPolicy } from '../handler-options.ts';
@@ -64,7 +65,7 @@ export function lastChance(event: PlacedEvent, environment: KitEnvironment, poli
     ...event,
     attempts: policy.attempts - 1,
     due: environment.wallNow() + LAST_DELAY_MS,
-    error: 'several processes ended while they worked on this event',
+    error: 'several processes ended or blocked their event loop while they worked on this event',
   };
 }
 
@@ -73,7 +74,12 @@ export function lastChance(event: PlacedEvent, environment: KitEnvironment, poli
  * count.
  */
 export function beginAttempt(event: ParkedEvent, environment: KitEnvironment, policy: RetryPolicy): ParkedEvent {
-  const counted = nextAttempt(event, environment, 'the process ended during the attempt', policy);
+  const counted = nextAttempt(
+    event,
+    environment,
+    'the process ended or blocked its event loop during the attempt',
+    policy,
+  );
   const isLast = counted.attempts >= policy.attempts + MAX_INTERRUPTED;
   if (counted.due !== null || isLast) return counted;
   return { ...counted, due: Math.round(environment.wallNow() + LAST_DELAY_MS) };
@@ -92,6 +98,14 @@ export function nextAttempt(
   let delayMs = 0;
   for (let i = 0; i < Math.min(attempts, MAX_DOUBLINGS); i++) delayMs = backoff.next();
   return { ...event, attempts, due: Math.round(environment.wallNow() + delayMs), error };
+}
+
+/** Delays the next attempt for as long as the receiver of a call has asked. */
+export function afterAskedWait(event: ParkedEvent, environment: KitEnvironment, error: unknown): ParkedEvent {
+  const now = environment.wallNow();
+  return event.due === null
+    ? event
+    : { ...event, due: Math.max(event.due, Math.floor(now + retryAfterMs(error, now))) };
 }
 
 /**

@@ -5,7 +5,15 @@
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { KvorumError } from '../../../errors.ts';
 import { refuserOf } from '../../calls/refusals.ts';
-import { beginAttempt, isInterruption, isNotTried, messageOf, nextAttempt, postpone } from './attempts.ts';
+import {
+  afterAskedWait,
+  beginAttempt,
+  isInterruption,
+  isNotTried,
+  messageOf,
+  nextAttempt,
+  postpone,
+} from './attempts.ts';
 import type { ParkedQueues } from './parked-queues.ts';
 import type { ParkedEvent } from './progress.ts';
 import type { SubscriberOptions } from './subscriber-options.ts';
@@ -182,7 +190,8 @@ export class ParkedRetrier {
       }
       context.metrics.events.inc({ topic, result: 'failed' });
       context.report(error, { part: `on ${topic}.${event.event.event}`, key: event.event.key });
-      await this.#update({ ...nextAttempt(event, context.environment, messageOf(error), policy), refusedBy });
+      const next = nextAttempt(event, context.environment, messageOf(error), policy);
+      await this.#update({ ...afterAskedWait(next, context.environment, error), refusedBy });
     }
   }
 

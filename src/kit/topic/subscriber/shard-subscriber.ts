@@ -14,7 +14,7 @@ import { ParkedRetrier } from './parked-retrier.ts';
 import type { ParkedAction, ParkedRequest } from './parked-retrier.ts';
 import type { ParkedEvent, PlacedEvent, Step } from './progress.ts';
 import { refuserOf } from '../../calls/refusals.ts';
-import { firstRetry, isInterruption, isNotTried, lastChance, messageOf, postpone } from './attempts.ts';
+import { afterAskedWait, firstRetry, isInterruption, isNotTried, lastChance, messageOf, postpone } from './attempts.ts';
 
 /** Starts after which an event is parked. That of the first owner does not count. */
 const MAX_STARTS = 3;
@@ -267,7 +267,7 @@ export class ShardSubscriber implements ShardWork {
       ? postpone(event, environment, messageOf(error))
       : firstRetry(event, environment, messageOf(error), handlers.policyOf(event.event.event));
     // If the database refuses this too, the event did not cause the error.
-    await this.#park({ ...parked, refusedBy: refuserOf(error) });
+    await this.#park({ ...afterAskedWait(parked, environment, error), refusedBy: refuserOf(error) });
     if (!isNotTried(error)) context.metrics.events.inc({ topic, result: 'failed' });
     context.report(error, { part: `on ${topic}.${event.event.event}`, key: event.event.key });
   }
