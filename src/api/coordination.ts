@@ -312,6 +312,11 @@ export interface Elections {
   ): AsyncIterableIterator<ElectionInfo> & { close(): void };
 }
 
+export interface EnterOptions extends AcquireOptions {
+  /** Number of callers that must enter before all of them pass. */
+  readonly parties: number;
+}
+
 export interface BarrierInfo {
   readonly name: string;
   readonly parties: number;
@@ -323,7 +328,7 @@ export interface Barriers {
    * Waits until `parties` callers have entered. All of them then pass with the same token, and the
    * barrier closes again. Rejects ERR_LOCK_HELD (`details.entered`) when the wait is over.
    */
-  enter(name: string, options: AcquireOptions & { readonly parties: number }): Promise<LockAnswer>;
+  enter(name: string, options: EnterOptions): Promise<LockAnswer>;
   get(name: string, options?: CallOptions): Promise<BarrierInfo>;
 }
 

@@ -1,16 +1,14 @@
-/** Fields of request bodies. They parse the bodies, and describe them in the OpenAPI document. */
+/**
+ * Fields of the request bodies that only HTTP has in this form. They parse the bodies, and describe
+ * them in the OpenAPI document. All other bodies follow from api/fields.ts.
+ */
+import { MAX_SHARDS } from '../../shard/hash.ts';
 import {
   DEFAULT_PAGE,
   MAX_CONTENT_TYPE_LENGTH,
-  MAX_INSTANCE_BYTES,
-  MAX_JOIN_TOKEN_MS,
-  MAX_LOCK_DELAY_MS,
   MAX_NAME_BYTES,
   MAX_PAGE,
-  MAX_SHARD_DURATION_MS,
-  MAX_TEXT_BYTES,
   MAX_TTL_MS,
-  MAX_WAIT_MS,
   MAX_WEIGHT,
   MIN_TTL_MS,
 } from '../../api/limits.ts';
@@ -20,12 +18,9 @@ import {
   flagField,
   idField,
   integerField,
-  jsonField,
   listField,
   numbersField,
-  numberChoiceField,
   objectField,
-  ratioField,
   required,
   textField,
 } from '../request/body.ts';
@@ -44,12 +39,6 @@ const MAX_MEMBER_BYTES = 63;
 const MAX_PEER_ID_BYTES = 128;
 /** Host names have up to 253 characters; the rest is for the port. */
 const MAX_PEER_ADDRESS_BYTES = 261;
-
-const ttl = durationField('Time to live of the lease unless it is renewed', MIN_TTL_MS, MAX_TTL_MS, '15s');
-const owner = jsonField('Description of the holder, shown to other clients', MAX_TEXT_BYTES);
-const token = integerField('Fencing token of the holder', 1);
-const holderLease = idField('Lease of the holder');
-const value = textField('Value that the leader publishes to observers', { maxBytes: MAX_TEXT_BYTES });
 
 export const TRANSFER = {
   to: textField('Name of the new leader; default: the most up-to-date voter', { minBytes: 1 }),
@@ -76,57 +65,7 @@ export const ADD_MEMBER = {
 
 export const REPLACE_MEMBER = { by: memberName('Id or name of the member that replaces it') };
 
-export const JOIN_TOKEN = {
-  ttl: durationField('Time until the token expires', MIN_TTL_MS, MAX_JOIN_TOKEN_MS, '1h'),
-  role: choiceField('Only role in which nodes can join with the token; default: any role', [
-    'voter',
-    'learner',
-    'agent',
-  ]),
-};
-
 export const COMPACT = { revision: required(integerField('The oldest revision that stays readable', 1)) };
-
-export const GRANT = { ttl, owner };
-
-/** Fields for acquiring locks, elections and barriers. */
-export const ACQUIRE = {
-  lease: idField('Id of an existing lease. Default: a new lease, which ends with the release'),
-  ttl: durationField('Time to live of the new lease; not together with lease', MIN_TTL_MS, MAX_TTL_MS, '15s'),
-  wait: durationField('How long to wait in the queue; 0 answers at once. At most 60s', 0, MAX_WAIT_MS, '0s'),
-  keepPlace: flagField(
-    'With lease: keep the place in the queue after the wait, as long as the lease lives. The next request continues to wait there',
-  ),
-  owner,
-};
-
-export const ACQUIRE_LOCK = {
-  ...ACQUIRE,
-  mode: choiceField('exclusive and write are the same: a single holder; read: shared with other readers', [
-    'exclusive',
-    'read',
-    'write',
-  ]),
-  permits: integerField('Number of permits of a semaphore, of which the caller gets one', 1),
-  delay: durationField('Lock delay: time without a new holder after one was lost', 0, MAX_LOCK_DELAY_MS, '0s'),
-};
-
-export const HOLDER = { lease: holderLease, token };
-
-export const CAMPAIGN = { ...ACQUIRE, value };
-
-export const PROCLAIM = { token: required(token), value: required(value) };
-
-export const RESIGN = { token: required(token) };
-
-export const ENTER = {
-  ...ACQUIRE,
-  parties: required(integerField('Number of parties that must enter before all continue', 1)),
-};
-
-export const ADD = {
-  delta: integerField('What to add; may be negative', Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER, { default: 1 }),
-};
 
 const note = textField('Reason for the status', { maxBytes: MAX_NOTE_BYTES });
 
@@ -152,42 +91,8 @@ export const REPORT = {
 
 // --- shard spaces --------------------------------------------------------------------------------
 
-const MAX_SHARDS = 16_384;
-
-const shards = numberChoiceField(
-  'Number of shards. It cannot be changed later',
-  [64, 128, 256, 512, 1024, 2048, 4096, 8192, MAX_SHARDS],
-  256,
-);
-const drainTimeout = (description: string) => durationField(description, 0, MAX_SHARD_DURATION_MS, '10s');
 const shardToken = required(integerField('Token of the ownership', 1));
 const shardNumber = required(integerField('Number of the shard, from 0', 0, MAX_SHARDS - 1));
-
-export const SHARD_SPACE = {
-  shards,
-  drainTimeout: drainTimeout('Longest time for the release of a shard'),
-  stabilizationTime: durationField(
-    'Time that an instance must be in the space before it gets shards, and that balancing waits for',
-    0,
-    MAX_SHARD_DURATION_MS,
-    '3s',
-  ),
-  maxMovingRatio: ratioField('Largest part of the shards that balancing drains at the same time', 1, 0.1),
-  paused: flagField('Balancing is stopped'),
-};
-
-export const JOIN_SHARDS = {
-  name: textField('Name of the instance. Default: a random one', { minBytes: 1, maxBytes: MAX_NAME_BYTES }),
-  address: textField('Address under which callers reach the instance', { minBytes: 1, maxBytes: MAX_INSTANCE_BYTES }),
-  appVersion: textField('Application version, for example a commit hash', {
-    minBytes: 1,
-    maxBytes: MAX_INSTANCE_BYTES,
-  }),
-  weight: integerField('Share of the shards, relative to the other instances', 1, MAX_WEIGHT, { default: 1 }),
-  ttl: durationField('TTL of the lease of the instance', MIN_TTL_MS, MAX_TTL_MS, '5s'),
-  drainTimeout: drainTimeout('Overrides the drain timeout of the space for this instance'),
-  shards,
-};
 
 export const SYNC_SHARDS = {
   lease: required(idField('Lease of the instance')),

@@ -3,7 +3,6 @@
  */
 import type { AcquireOptions, HolderOf, LockAnswer } from '../../api/coordination.ts';
 import { invalidField } from '../request/body.ts';
-import type { Open } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameOfSegment } from '../request/name-path.ts';
 import { ONCE_ERRORS } from '../request/idempotency.ts';
@@ -22,30 +21,12 @@ export function nameIn(context: RequestContext, prefix: string): string {
   return nameOfSegment(context.segment(prefix));
 }
 
-interface AcquireBody {
-  readonly lease?: string;
-  readonly ttl?: number;
-  readonly wait?: number;
-  readonly keepPlace?: boolean;
-  readonly owner?: unknown;
-}
-
-/** Adds the fields of the body to `options`. The wait is added to the time-out of the call. */
-export function acquireOptions(
-  context: RequestContext,
-  body: AcquireBody,
-  options: Open<AcquireOptions>,
-): Open<AcquireOptions> {
-  if (body.lease !== undefined && body.ttl !== undefined) {
+/** Refuses options that exclude each other. Marks the request as waiting if it has a wait. */
+export function checkAcquire(context: RequestContext, { lease, ttlMs, waitMs = 0 }: AcquireOptions): void {
+  if (lease !== undefined && ttlMs !== undefined) {
     throw invalidField('ttl', 'cannot be combined with "lease", which has its own');
   }
-  if (body.lease !== undefined) options.lease = body.lease;
-  if (body.ttl !== undefined) options.ttlMs = body.ttl;
-  if (body.wait !== undefined) options.waitMs = body.wait;
-  if (body.wait !== undefined && body.wait > 0) context.wait();
-  if (body.keepPlace !== undefined) options.keepPlace = body.keepPlace;
-  if ('owner' in body) options.owner = body.owner;
-  return options;
+  if (waitMs > 0) context.wait();
 }
 
 /** Returns the holder that a body identifies by its lease or its token. */

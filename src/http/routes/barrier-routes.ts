@@ -1,22 +1,22 @@
 /** Routes of barriers: /v1/barriers. */
-import { bodyParser } from '../request/body.ts';
+import { OPTION_FIELDS } from '../../api/fields.ts';
+import { callParser } from '../openapi/body-fields.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
-import { ACQUIRE_ERRORS, acquireOptions, answerAcquired, nameIn } from './acquire-fields.ts';
-import { ENTER } from '../openapi/requests.ts';
+import { ACQUIRE_ERRORS, answerAcquired, checkAcquire, nameIn } from './acquire-fields.ts';
 import { jsonAnswer, jsonBody, READS, TIMEOUT_QUERY, WRITES, writtenAnswer } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
 
 const PREFIX = '/v1/barriers/';
-const parseEnter = bodyParser(ENTER);
+const parseEnter = callParser(OPTION_FIELDS.enter);
 
 function enterBarrier(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const name = nameIn(context, PREFIX);
-  const options = mutationOptions(context, timeout);
-  context.readJson(parseEnter, (self, body) => {
-    const asked = { ...acquireOptions(self, body, options), parties: body.parties };
-    self.settle(self.server.node.barriers.enter(name, asked), answerAcquired);
+  const call = mutationOptions(context, timeout);
+  context.readJson(parseEnter, (self, party) => {
+    checkAcquire(self, party);
+    self.settle(self.server.node.barriers.enter(name, { ...call, ...party }), answerAcquired);
   });
 }
 

@@ -1,13 +1,13 @@
 /** Routes of counters: /v1/counters. */
+import { ARGUMENT_FIELDS } from '../../api/fields.ts';
+import { callParser } from '../openapi/body-fields.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import type { CounterAnswer } from '../../api/coordination.ts';
-import { bodyParser } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameIn } from './acquire-fields.ts';
 import { ONCE_ERRORS } from '../request/idempotency.ts';
 import { CONSISTENCY, integer, text, TIMEOUT } from '../request/query.ts';
-import { ADD } from '../openapi/requests.ts';
 import {
   JSON_BODY_ERRORS,
   jsonAnswer,
@@ -29,7 +29,7 @@ const LIST_QUERY = {
   timeout: TIMEOUT,
 };
 
-const parseAdd = bodyParser(ADD);
+const parseAdd = callParser(ARGUMENT_FIELDS.delta);
 
 function getCounter(context: RequestContext): void {
   const { consistency, timeout } = context.query(GET_QUERY);

@@ -1,16 +1,15 @@
 /** Routes of elections: /v1/elections. */
 import { Buffer } from 'node:buffer';
 
-import type { CampaignOptions, ElectionInfo } from '../../api/coordination.ts';
-import { bodyParser } from '../request/body.ts';
+import { ARGUMENT_FIELDS, OPTION_FIELDS } from '../../api/fields.ts';
+import { callParser } from '../openapi/body-fields.ts';
+import type { ElectionInfo } from '../../api/coordination.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
-import type { Open } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
-import { ACQUIRE_ERRORS, acquireOptions, answerAcquired, nameIn } from './acquire-fields.ts';
+import { ACQUIRE_ERRORS, answerAcquired, checkAcquire, nameIn } from './acquire-fields.ts';
 import { ONCE_ERRORS } from '../request/idempotency.ts';
 import { CONSISTENCY, TIMEOUT } from '../request/query.ts';
 import { firstOf, ObservationSource } from './observation-source.ts';
-import { CAMPAIGN, PROCLAIM, RESIGN } from '../openapi/requests.ts';
 import {
   JSON_BODY_ERRORS,
   jsonAnswer,
@@ -24,18 +23,17 @@ import type { Route } from '../request/route.ts';
 
 const PREFIX = '/v1/elections/';
 const GET_QUERY = { consistency: CONSISTENCY, timeout: TIMEOUT };
-const parseCampaign = bodyParser(CAMPAIGN);
-const parseProclaim = bodyParser(PROCLAIM);
-const parseResign = bodyParser(RESIGN);
+const parseCampaign = callParser(OPTION_FIELDS.campaign);
+const parseProclaim = callParser(ARGUMENT_FIELDS.proclamation);
+const parseResign = callParser(ARGUMENT_FIELDS.holderToken);
 
 function campaign(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const name = nameIn(context, PREFIX);
-  const options = mutationOptions(context, timeout);
-  context.readJson(parseCampaign, (self, body) => {
-    const asked: Open<CampaignOptions> = acquireOptions(self, body, options);
-    if (body.value !== undefined) asked.value = body.value;
-    self.settle(self.server.node.elections.campaign(name, asked), answerAcquired);
+  const call = mutationOptions(context, timeout);
+  context.readJson(parseCampaign, (self, candidate) => {
+    checkAcquire(self, candidate);
+    self.settle(self.server.node.elections.campaign(name, { ...call, ...candidate }), answerAcquired);
   });
 }
 

@@ -1,4 +1,6 @@
 /** Routes of leases: /v1/leases. */
+import { OPTION_FIELDS } from '../../api/fields.ts';
+import { callParser } from '../openapi/body-fields.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import type { LeaseAnswer, LeaseInfo, Leases } from '../../api/coordination.ts';
 import { bodyParser, isId } from '../request/body.ts';
@@ -9,7 +11,7 @@ import type { RequestContext } from '../request/request-context.ts';
 import { idOfSegment } from '../request/name-path.ts';
 import { ONCE_ERRORS, onceOf } from '../request/idempotency.ts';
 import { CONSISTENCY, flag, integer, invalidOption, text, TIMEOUT } from '../request/query.ts';
-import { GRANT, NOTHING } from '../openapi/requests.ts';
+import { NOTHING } from '../openapi/requests.ts';
 import {
   JSON_BODY_ERRORS,
   jsonAnswer,
@@ -31,7 +33,7 @@ const LIST_QUERY = {
   timeout: TIMEOUT,
 };
 
-const parseGrant = bodyParser(GRANT);
+const parseGrant = callParser(OPTION_FIELDS.grant);
 const parseNothing = bodyParser(NOTHING);
 
 function idOf(context: RequestContext): string {
@@ -40,11 +42,9 @@ function idOf(context: RequestContext): string {
 
 function grantLease(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
-  const options: Open<Parameters<Leases['grant']>[0] & object> = mutationOptions(context, timeout);
-  context.readJson(parseGrant, (self, body) => {
-    if (body.ttl !== undefined) options.ttlMs = body.ttl;
-    if ('owner' in body) options.owner = body.owner;
-    self.settle(self.server.node.leases.grant(options), (_, answer) =>
+  const call = mutationOptions(context, timeout);
+  context.readJson(parseGrant, (self, lease) => {
+    self.settle(self.server.node.leases.grant({ ...call, ...lease }), (_, answer) =>
       self.sendWritten(201, leaseAnswerJson(answer), answer),
     );
   });

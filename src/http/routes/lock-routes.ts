@@ -1,14 +1,15 @@
 /** Routes of locks, read/write locks and semaphores: /v1/locks. */
+import { ARGUMENT_FIELDS, OPTION_FIELDS } from '../../api/fields.ts';
+import { callParser } from '../openapi/body-fields.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
-import type { LockInfo, LockOptions, Locks } from '../../api/coordination.ts';
-import { bodyParser, invalidField } from '../request/body.ts';
+import type { LockInfo, Locks } from '../../api/coordination.ts';
+import { invalidField } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
-import { ACQUIRE_ERRORS, acquireOptions, answerAcquired, holderOf, nameIn } from './acquire-fields.ts';
+import { ACQUIRE_ERRORS, answerAcquired, checkAcquire, holderOf, nameIn } from './acquire-fields.ts';
 import { ONCE_ERRORS, onceOf } from '../request/idempotency.ts';
 import { CONSISTENCY, flag, integer, invalidOption, oneOf, text, TIMEOUT } from '../request/query.ts';
-import { ACQUIRE_LOCK, HOLDER } from '../openapi/requests.ts';
 import {
   JSON_BODY_ERRORS,
   jsonAnswer,
@@ -39,22 +40,19 @@ const LIST_QUERY = {
   timeout: TIMEOUT,
 };
 
-const parseAcquire = bodyParser(ACQUIRE_LOCK);
-const parseHolder = bodyParser(HOLDER);
+const parseAcquire = callParser(OPTION_FIELDS.lock);
+const parseHolder = callParser(ARGUMENT_FIELDS.holder);
 
 function acquireLock(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const name = nameIn(context, PREFIX);
-  const options = mutationOptions(context, timeout);
-  context.readJson(parseAcquire, (self, body) => {
-    const asked: Open<LockOptions> = acquireOptions(self, body, options);
-    if (body.mode === 'read' && body.permits !== undefined) {
+  const call = mutationOptions(context, timeout);
+  context.readJson(parseAcquire, (self, lock) => {
+    checkAcquire(self, lock);
+    if (lock.mode === 'read' && lock.permits !== undefined) {
       throw invalidField('mode', 'must not be read with "permits"');
     }
-    if (body.mode !== undefined) asked.mode = body.mode;
-    if (body.permits !== undefined) asked.permits = body.permits;
-    if (body.delay !== undefined) asked.delayMs = body.delay;
-    self.settle(self.server.node.locks.acquire(name, asked), answerAcquired);
+    self.settle(self.server.node.locks.acquire(name, { ...call, ...lock }), answerAcquired);
   });
 }
 

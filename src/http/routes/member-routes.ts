@@ -2,22 +2,23 @@
 import { Buffer } from 'node:buffer';
 import { createHash } from 'node:crypto';
 
+import { OPTION_FIELDS } from '../../api/fields.ts';
+import { callParser } from '../openapi/body-fields.ts';
 import { textOfMembers } from '../../node/membership/member-api.ts';
-import type { JoinTokenOptions, MemberAnswer, MemberInfo, NewMember } from '../../api/kvorum-node.ts';
+import type { MemberAnswer, MemberInfo, NewMember } from '../../api/kvorum-node.ts';
 import { bodyParser } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
-import type { Open } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameIn } from './acquire-fields.ts';
 import { firstOf, ObservationSource } from './observation-source.ts';
-import { ADD_MEMBER, JOIN_TOKEN, NOTHING, REPLACE_MEMBER } from '../openapi/requests.ts';
+import { ADD_MEMBER, NOTHING, REPLACE_MEMBER } from '../openapi/requests.ts';
 import { JSON_BODY_ERRORS, jsonAnswer, jsonBody, READS, TIMEOUT_QUERY } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
 
 const PREFIX = '/v1/cluster/members/';
 const parseMember = bodyParser(ADD_MEMBER);
 const parseReplacement = bodyParser(REPLACE_MEMBER);
-const parseToken = bodyParser(JOIN_TOKEN);
+const parseToken = callParser(OPTION_FIELDS.token);
 const parseNothing = bodyParser(NOTHING);
 
 function listMembers(context: RequestContext): void {
@@ -98,10 +99,8 @@ function removeMember(context: RequestContext): void {
 
 function createToken(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
-  context.readJson(parseToken, (self, { ttl, role }) => {
-    const options: Open<JoinTokenOptions> = callOptions(self, timeout);
-    if (ttl !== undefined) options.ttlMs = ttl;
-    if (role !== undefined) options.role = role;
+  context.readJson(parseToken, (self, fields) => {
+    const options = { ...callOptions(self, timeout), ...fields };
     self.settle(self.server.node.members.createToken(options), (_, { token, expiresMs }) =>
       self.sendJson(201, JSON.stringify({ token, expiresMs })),
     );

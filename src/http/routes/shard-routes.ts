@@ -1,18 +1,18 @@
 /** Routes of shard spaces: /v1/shards. */
 import { Buffer } from 'node:buffer';
 
-import type { ShardJoinOptions, ShardSpaceOptions, ShardUpdate } from '../../api/shards.ts';
+import { OPTION_FIELDS } from '../../api/fields.ts';
+import { callParser } from '../openapi/body-fields.ts';
+import type { ShardUpdate } from '../../api/shards.ts';
 import { MAX_SHARDS, shardOf } from '../../shard/hash.ts';
-import type { BodyOf } from '../request/body.ts';
 import { bodyParser, isId } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
-import type { Open } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameOfSegment, spaceOfSegment } from '../request/name-path.ts';
 import { ONCE_ERRORS, onceOf } from '../request/idempotency.ts';
 import { firstOf, ObservationSource } from './observation-source.ts';
 import { TIMEOUT, flag, integer, invalidOption, text } from '../request/query.ts';
-import { JOIN_SHARDS, MOVE_SHARD, NOTHING, SHARD_SPACE, SYNC_SHARDS } from '../openapi/requests.ts';
+import { MOVE_SHARD, NOTHING, SYNC_SHARDS } from '../openapi/requests.ts';
 import {
   JSON_BODY_ERRORS,
   jsonAnswer,
@@ -47,8 +47,8 @@ const LEAVE_QUERY = {
   timeout: TIMEOUT,
 };
 
-const parseSpace = bodyParser(SHARD_SPACE);
-const parseJoin = bodyParser(JOIN_SHARDS);
+const parseSpace = callParser(OPTION_FIELDS.shardsCreate);
+const parseJoin = callParser(OPTION_FIELDS.shardsJoin);
 const parseSync = bodyParser(SYNC_SHARDS);
 const parseMove = bodyParser(MOVE_SHARD);
 const parseNothing = bodyParser(NOTHING);
@@ -78,21 +78,11 @@ function putShardSpace(context: RequestContext): void {
     if (!create && shards !== undefined) {
       throw invalidOption('create', 'must not be false with "shards": the number of shards cannot be changed');
     }
-    const request = { space, shards, settings: settingsOf(settings), create };
+    const request = { space, shards, settings, create };
     self.settle(putSpace(self.server.node.shards, request, options), (_, answer) =>
       self.sendWritten(answer.created ? 201 : 200, `{"created":${answer.created}}`, answer),
     );
   });
-}
-
-function settingsOf(body: Omit<BodyOf<typeof SHARD_SPACE>, 'shards'>): ShardSpaceOptions {
-  const { drainTimeout, stabilizationTime, maxMovingRatio, paused } = body;
-  const settings: Open<ShardSpaceOptions> = {};
-  if (drainTimeout !== undefined) settings.drainTimeoutMs = drainTimeout;
-  if (stabilizationTime !== undefined) settings.stabilizationMs = stabilizationTime;
-  if (maxMovingRatio !== undefined) settings.maxMovingRatio = maxMovingRatio;
-  if (paused !== undefined) settings.paused = paused;
-  return settings;
 }
 
 function deleteSpace(context: RequestContext): void {
@@ -185,12 +175,9 @@ function joinSpace(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const space = spaceIn(context);
   const options = mutationOptions(context, timeout);
-  context.readJson(parseJoin, (self, { ttl, drainTimeout, ...body }) => {
-    const name = body.name ?? nameOfOnce(options.once);
-    const asked: Open<ShardJoinOptions> = { ...options, ...body, name };
-    if (ttl !== undefined) asked.ttlMs = ttl;
-    if (drainTimeout !== undefined) asked.drainTimeoutMs = drainTimeout;
-    self.settle(self.server.node.shards.join(space, asked), (_, answer) => {
+  context.readJson(parseJoin, (self, instance) => {
+    const name = instance.name ?? nameOfOnce(options.once);
+    self.settle(self.server.node.shards.join(space, { ...options, ...instance, name }), (_, answer) => {
       const { lease, ttlMs, shards, version, drainTimeoutMs, time, clockMs } = answer;
       rememberInstance(self.server.node, lease, name);
       self.sendWritten(

@@ -3,6 +3,7 @@
  * broken. So every value is checked for its type before it can enter a command, and the log. Ranges
  * and sizes are checked by the call itself, as for every caller.
  */
+import { ARGUMENT_FIELDS, type Field, type Fields, OPTION_FIELDS } from '../../api/fields.ts';
 import { MAX_CONTENT_TYPE_LENGTH } from '../../api/limits.ts';
 import type { Once } from '../../machine/types.ts';
 import { invalid } from '../api/request-handler.ts';
@@ -144,9 +145,32 @@ export const consistency = oneOf('linearizable', 'stale');
 const STATE = { ...CALL, consistency };
 const QUERY = { ...CALL, paths: number, trace: boolean };
 const READ = { ...CALL, consistency, revision: number };
-const ACQUIRE = { ...MUTATION, lease: text, ttlMs: number, waitMs: number, keepPlace: boolean, owner: json };
 
-const SHARD_SPACE = { drainTimeoutMs: number, stabilizationMs: number, maxMovingRatio: number, paused: boolean };
+/** Returns the decoder of a field. It checks the type only: the call itself checks the limits. */
+function decoderOf(field: Field<unknown>): Spec[string] {
+  switch (field.type) {
+    case 'id':
+    case 'text':
+      return text;
+    case 'flag':
+      return boolean;
+    case 'json':
+      return json;
+    case 'choice':
+      return oneOf(...field.choices);
+    case 'integer':
+    case 'integerChoice':
+    case 'ratio':
+    case 'duration':
+      return number;
+  }
+}
+
+function decodersOf(fields: Fields): Spec {
+  return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, decoderOf(field)]));
+}
+
+const SHARD_SETTINGS = decodersOf(ARGUMENT_FIELDS.shardSettings);
 
 export const OPTIONS = {
   call: CALL,
@@ -173,17 +197,17 @@ export const OPTIONS = {
     prev: boolean,
     filter: oneOf('put', 'delete'),
   },
-  grant: { ...MUTATION, ttlMs: number, owner: json },
+  grant: { ...MUTATION, ...decodersOf(OPTION_FIELDS.grant) },
   state: STATE,
   after: { ...STATE, after: text, prefix: text },
   page: { ...STATE, after: text, prefix: text, limit: number },
-  lock: { ...ACQUIRE, mode: oneOf('exclusive', 'read', 'write'), permits: number, delayMs: number },
-  campaign: { ...ACQUIRE, value: text },
+  lock: { ...MUTATION, ...decodersOf(OPTION_FIELDS.lock) },
+  campaign: { ...MUTATION, ...decodersOf(OPTION_FIELDS.campaign) },
   shardsLeave: { ...MUTATION, abandon: boolean },
-  enter: { ...ACQUIRE, parties: number },
+  enter: { ...MUTATION, ...decodersOf(OPTION_FIELDS.enter) },
   query: QUERY,
   dhtPut: { ...QUERY, ttlMs: number },
-  token: { ...CALL, ttlMs: number, role: oneOf('voter', 'learner', 'agent') },
+  token: { ...CALL, ...decodersOf(OPTION_FIELDS.token) },
   locks: {
     ...{ ...STATE, prefix: text, after: text, limit: number },
     kind: oneOf('lock', 'semaphore', 'election', 'barrier'),
@@ -193,16 +217,8 @@ export const OPTIONS = {
   versions: { ...READ, limit: number },
   stats: { ...CALL, series: boolean, status: boolean },
   events: { ...CALL, after: number, kind: oneOf('leader', 'member', 'service', 'lock'), limit: number },
-  shardsCreate: { ...MUTATION, ...SHARD_SPACE, shards: number },
-  shardsJoin: {
-    ...MUTATION,
-    shards: number,
-    address: text,
-    appVersion: text,
-    weight: number,
-    ttlMs: number,
-    drainTimeoutMs: number,
-  },
+  shardsCreate: { ...MUTATION, ...decodersOf(OPTION_FIELDS.shardsCreate) },
+  shardsJoin: { ...MUTATION, ...decodersOf(OPTION_FIELDS.shardsJoin) },
 } satisfies Readonly<Record<OptionsKind | 'list' | 'watch', Spec>>;
 
 export type Options<S extends Spec> = { -readonly [K in keyof S]?: ReturnType<S[K]> };
@@ -376,7 +392,7 @@ export const ARGUMENTS: { readonly [K in keyof ArgumentTypes]: Codec<ArgumentTyp
     encode: (given) => [typeof given === 'string' ? given : [given.node]],
     decode: (fields, at) => target(fields[at]),
   },
-  shardSettings: { encode: (given) => [given], decode: (fields, at) => options(fields[at], SHARD_SPACE) },
+  shardSettings: { encode: (given) => [given], decode: (fields, at) => options(fields[at], SHARD_SETTINGS) },
   shardSync: { encode: (given) => [given], decode: (fields, at) => shardSync(fields[at]) },
   shardMove: {
     width: 2,

@@ -70,9 +70,8 @@ function groupMethod(group: string, name: string, spec: CallSpec): Method {
         positional.push(decode(a, at));
         at += width;
       }
-      const given: Record<string, unknown> = {};
-      if (lifted !== undefined) given[lifted] = args.text(a[at++], lifted);
-      Object.assign(given, options(a[at], OPTIONS[kind]));
+      const given: Record<string, unknown> = options(a[lifted === undefined ? at : at + 1], OPTIONS[kind]);
+      if (lifted !== undefined) given[lifted] = args.text(a[at], lifted);
       if (kind === 'enter') number(given['parties'], 'parties');
       if (signal !== undefined) given['signal'] = signal;
       return callGroup(node, group, name, [...positional, given]);
