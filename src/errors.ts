@@ -68,6 +68,7 @@ export const ERRORS = {
   ERR_NO_HEALTHY_INSTANCE: { status: 503, title: 'No instance of the service is healthy', retryable: true },
   ERR_BREAKER_OPEN: { status: 503, title: 'Circuit breaker is open', retryable: true },
   ERR_HTTP_RESPONSE: { status: 502, title: 'Another service answered with an error', retryable: true },
+  ERR_COMMIT_LOST: { status: 500, title: 'The database of a service has lost a commit', retryable: false },
 
   // Reported when a node starts or stops, never for a request: exit messages of the CLI, rejections
   // of `startNode()`.

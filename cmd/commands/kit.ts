@@ -182,7 +182,7 @@ const drop: CommandDeclaration<typeof DROP_OPTIONS> = {
   description:
     'Delete the first parked event of a key, which is then never processed. The next event of the key follows.\n' +
     'With --event instead of KEY, delete all events with this name that block their keys, for example after their\n' +
-    'handler was removed from the service.\n' +
+    'handler was removed from the service. Later events with this name are skipped while no instance has a handler.\n' +
     'Exit code 3 if there is none.',
   args: [SERVICE, TOPIC, ['[KEY]', KEY[1]]],
   options: DROP_OPTIONS,

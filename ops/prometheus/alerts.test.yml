@@ -359,6 +359,36 @@ tests:
                 When it is full, no subscriber gets new events. Start billing, or if it no longer subscribes:
                 `kvorum kit unsubscribe orders billing`.
 
+  - name: a deploy skips events, and two databases lose commits
+    interval: 1m
+    input_series:
+      - { series: 'kvorum_kit_events_total{job="books", topic="orders", result="skipped"}', values: '0x69 4x70' }
+      - { series: 'kvorum_kit_events_total{job="mail", topic="orders", result="ignored"}', values: '0+5x140' }
+      - { series: 'kvorum_kit_lost_commits_total{job="shop", result="unrepaired"}', values: '0x69 2x70' }
+      - { series: 'kvorum_kit_lost_commits_total{job="books", result="repaired"}', values: '_x70 3x70' }
+    alert_rule_test:
+      - { eval_time: 65m, alertname: KvorumEventsSkipped, exp_alerts: [] }
+      - eval_time: 72m
+        alertname: KvorumEventsSkipped
+        exp_alerts:
+          - exp_labels: { severity: warning, job: books, topic: orders }
+            exp_annotations:
+              summary: books skips events of orders whose handler was removed
+              description: The log of the service names them. Deploy the handler again, or confirm with `kvorum kit drop`.
+      - { eval_time: 65m, alertname: KvorumCommitsLost, exp_alerts: [] }
+      - eval_time: 72m
+        alertname: KvorumCommitsLost
+        exp_alerts:
+          - exp_labels: { severity: critical, job: shop, result: unrepaired }
+            exp_annotations:
+              summary: 'The database of shop has lost commits: unrepaired'
+              description: The log of the service names each unrepaired event. Other data may be lost too.
+          - exp_labels: { severity: critical, job: books, result: repaired }
+            exp_annotations:
+              summary: 'The database of books has lost commits: repaired'
+              description: The log of the service names each unrepaired event. Other data may be lost too.
+      - { eval_time: 135m, alertname: KvorumCommitsLost, exp_alerts: [] }
+
   # The time of the tests begins at 0, the beginning of 1970. 21 days are 1814400 s.
   - name: a certificate is replaced when it has less than 21 days left
     interval: 1m

@@ -156,6 +156,25 @@ groups:
           summary: '{{ $labels.job }} has {{ $value }} parked events of {{ $labels.topic }}'
           description: 'Their handler fails, and later events of the same keys wait: `kvorum kit parked`.'
 
+      - alert: KvorumEventsSkipped
+        expr: sum by (job, topic) (increase(kvorum_kit_events_total{result="skipped"}[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} skips events of {{ $labels.topic }} whose handler was removed'
+          description: The log of the service names them. Deploy the handler again, or confirm with `kvorum kit drop`.
+
+      - alert: KvorumCommitsLost
+        # The second part finds an instance that has counted a loss before its first scrape.
+        expr: >-
+          sum by (job, result) (
+            increase(kvorum_kit_lost_commits_total[1h]) > 0
+            or kvorum_kit_lost_commits_total > 0 unless kvorum_kit_lost_commits_total offset 1h
+          )
+        labels: { severity: critical }
+        annotations:
+          summary: 'The database of {{ $labels.job }} has lost commits: {{ $labels.result }}'
+          description: The log of the service names each unrepaired event. Other data may be lost too.
+
       - alert: KvorumEventsWait
         expr: max by (job, topic) (kvorum_kit_lag_seconds) > 300
         for: 2m

@@ -218,6 +218,11 @@ export class TopicKeys {
     return `${this.prefix}publisher`;
   }
 
+  /** Highest position up to which events were deleted before all subscribers had released them. */
+  get deletedEarly(): string {
+    return `${this.prefix}deleted`;
+  }
+
   /** Newest position in all shards, and the publishing service. */
   get last(): string {
     return `${this.prefix}last`;

@@ -490,7 +490,7 @@ export class Service implements AsyncDisposable {
       const { client } = this.#connection;
       await this.#whenReachable(() => client.get(this.#context.keys.published));
       await this.#context.database?.createTables();
-      for (const part of this.#parts) await this.#whenReachable(async () => await part.start?.());
+      for (const part of this.#parts) await this.#whenReachable(async () => await part.start?.(version));
       const instance = await this.#whenReachable(() => this.#shards.join({ address, version, weight }));
       for (const part of this.#parts) await this.#whenReachable(async () => await part.joined?.());
       if (address !== undefined) await this.#register(instance, { address, version, weight });
@@ -559,6 +559,7 @@ export class Service implements AsyncDisposable {
     const ends = [
       () => this.#registration?.close(),
       () => drained,
+      ...this.#parts.map((part) => () => part.leave?.()),
       () => this.#shards.close(),
       ...this.#parts.toReversed().map((part) => () => part.stop?.()),
       () => this.#healthServer?.close(),

@@ -41,9 +41,9 @@ export interface KitContext {
 export interface ServicePart {
   /**
    * Runs before the instance gets shards, and again while the cluster does not answer. Any other
-   * error ends `Service.start`.
+   * error ends `Service.start`. `version`: the option of `Service.start`.
    */
-  start?(): Promise<void>;
+  start?(version: string | undefined): Promise<void>;
   /** Runs when the instance has joined, and can get shards. `Service.start` waits for it. */
   joined?(): Promise<void>;
   /**
@@ -51,6 +51,8 @@ export interface ServicePart {
    * claimed. Called again after an error.
    */
   acquire?(shard: Shard): Promise<ShardWork>;
+  /** Runs before the instance hands over its shards and ends its lease. */
+  leave?(): Promise<void>;
   /** Runs after all shards were released. */
   stop?(): Promise<void>;
 }

@@ -13,8 +13,15 @@ export class KitMetrics {
 
   readonly events = this.#counter(
     'events_total',
-    'Events, by result: published, handled, failed (an attempt of a handler), parked',
+    'Events, by result: published, handled, failed (an attempt of a handler), parked, skipped (its handler was ' +
+      'removed), ignored (no version has one)',
     ['topic', 'result'],
+  );
+
+  readonly lostCommits = this.#counter(
+    'lost_commits_total',
+    'Rows of the outbox and positions of shards that the database has lost, by result: repaired, unrepaired',
+    ['result'],
   );
 
   readonly calls = this.#counter(
@@ -24,6 +31,11 @@ export class KitMetrics {
   );
 
   readonly breakers = this.#gauge('breaker_open', '1 while the circuit breaker of an HTTP client is open', ['client']);
+
+  constructor() {
+    // An alert sees the first increase only of a series that exists before.
+    for (const result of ['repaired', 'unrepaired']) this.lostCommits.inc({ result }, 0);
+  }
 
   #counter<Label extends string>(name: string, help: string, labelNames: Label[]): Counter<Label> {
     return new Counter({ name: `kvorum_kit_${name}`, help, labelNames, registers: [this.registry] });

@@ -5,10 +5,11 @@ import { KvorumError } from '../../errors.ts';
 import { joined, ServiceKeys, shardOf, TopicKeys } from '../keys.ts';
 import { placeOf } from './event-entry.ts';
 import type { EntryPlace } from './event-entry.ts';
-import { handledEventsPrefix, topicsOf } from './handled-events.ts';
 import type { ParkedAction } from './subscriber/parked-retrier.ts';
 import type { ParkedCopy } from './subscriber/progress.ts';
 import type { StoredPosition } from './subscriber/stored-progress.ts';
+import { changeHistory, handledEventsPrefix, topicsOf } from './versions/stored-versions.ts';
+import { withoutEvents } from './versions/version-history.ts';
 
 /** Keys that are listed at a time. */
 const PAGE = 1000;
@@ -113,14 +114,15 @@ export async function requestParked(
 
 /**
  * Asks a service to drop the parked events with this name that block their keys, for example after
- * their handler was removed. Resolves with the number of these keys, and of those whose events were
- * dropped within `timeoutMs`.
+ * their handler was removed. Later ones are skipped while no instance has the handler. Resolves
+ * with the number of these keys, and of those whose events were dropped within `timeoutMs`.
  */
 export async function dropEvents(
   client: Client,
   { service, topic, event }: { readonly service: string; readonly topic: string; readonly event: string },
   timeoutMs: number,
 ): Promise<{ readonly requested: number; readonly dropped: number }> {
+  await changeHistory(client, new ServiceKeys(service), (history) => withoutEvents(history, topic, event));
   const parked = (await listParked(client, service)).filter((one) => one.topic === topic && one.event === event);
   return { requested: parked.length, dropped: await performRequests(client, 'drop-name', service, parked, timeoutMs) };
 }
@@ -174,6 +176,7 @@ export async function unsubscribe(client: Client, topic: string, service: string
     if (!topicsOf(value).includes(topic)) continue;
     throw new KvorumError('ERR_SHARDS_IN_USE', `instances of ${service} subscribe to ${topic}: stop them first`);
   }
+  await changeHistory(client, new ServiceKeys(service), (history) => withoutEvents(history, topic, null));
   await deleteParked(client, new ServiceKeys(service), topic);
   const { deleted } = await client.deleteRange({ prefix: new TopicKeys(topic).positions(service) });
   return deleted;

@@ -8,8 +8,17 @@ import type { StoredPosition } from './subscriber/stored-progress.ts';
 export type SubscriberPositions = ReadonlyMap<string, readonly number[]>;
 
 export async function readSubscriberPositions(client: Client, topic: string): Promise<SubscriberPositions> {
+  return (await readSubscribers(client, topic)).subscribers;
+}
+
+/** Also returns the position up to which all subscribers have released the events of each shard. */
+export async function readSubscribers(
+  client: Client,
+  topic: string,
+): Promise<{ readonly subscribers: SubscriberPositions; readonly released: readonly number[] }> {
   const prefix = new TopicKeys(topic).allPositions;
   const subscribers = new Map<string, number[]>();
+  const released = Array.from({ length: SHARDS }, () => Infinity);
   for await (const { key, value } of client.with(json<StoredPosition>()).entries({ prefix })) {
     const [part, shard] = key.slice(prefix.length).split('/') as [string, string];
     const name = decodeURIComponent(part);
@@ -17,8 +26,9 @@ export async function readSubscriberPositions(client: Client, topic: string): Pr
     const positions = subscribers.get(name) ?? Array.from({ length: SHARDS }, () => 0);
     positions[Number(shard)] = value.position;
     subscribers.set(name, positions);
+    released[Number(shard)] = Math.min(released[Number(shard)]!, value.released ?? value.position);
   }
-  return subscribers;
+  return { subscribers, released };
 }
 
 /** Returns the names of the events that each subscriber handles, if it has reported them. */

@@ -2,20 +2,24 @@
 import type { Shard } from '../../client/index.ts';
 import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
+import type { Database } from '../database/types.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { ClusterProgress } from './subscriber/cluster-progress.ts';
 import type { ClusterAccess, SubscribedTopic } from './subscriber/cluster-progress.ts';
+import { readShardRows } from './subscriber/database-check.ts';
 import { DatabaseProgress } from './subscriber/database-progress.ts';
 import { writeFirstPositions } from './first-positions.ts';
-import { HandledEvents } from './handled-events.ts';
 import { TopicHandlers } from './handler.ts';
 import type { EventHandler } from './handler.ts';
 import { retryPolicy } from './handler-options.ts';
 import type { HandlerOptions } from './handler-options.ts';
 import { Isolation } from './subscriber/isolation.ts';
 import { OwnedWriter } from './subscriber/owned-writer.ts';
+import { attemptParked } from './subscriber/parked-attempt.ts';
+import type { AttemptOutcome } from './subscriber/parked-attempt.ts';
 import { ParkedRequests } from './subscriber/parked-requests.ts';
+import type { ParkedEvent } from './subscriber/progress.ts';
 import type { ProgressStore } from './subscriber/progress-store.ts';
 import { ShardSubscriber } from './subscriber/shard-subscriber.ts';
 import { registerGauges } from './subscriber/subscriber-gauges.ts';
@@ -23,8 +27,11 @@ import { StoredProgress } from './subscriber/stored-progress.ts';
 import { TopicFeed } from './subscriber/topic-feed.ts';
 import { EventType } from './topic.ts';
 import type { TopicDefinition } from './topic.ts';
+import { Delegation } from './versions/delegation.ts';
+import { HandledEvents } from './versions/handled-events.ts';
+import { UnhandledEvents } from './versions/unhandled-events.ts';
 
-/** Interval at which the progress is written to the cluster. */
+/** Interval at which the progress is written to the cluster, and compared with the database. */
 const REPORT_MS = 5000;
 
 interface Subscription {
@@ -32,6 +39,13 @@ interface Subscription {
   readonly handlers: TopicHandlers;
   /** Null before the start. */
   feed: TopicFeed | null;
+}
+
+/** Parts that work with the other versions of the service. */
+interface Versions {
+  readonly handled: HandledEvents;
+  readonly delegation: Delegation;
+  readonly unhandled: UnhandledEvents;
 }
 
 export class Subscriptions implements ServicePart {
@@ -44,8 +58,9 @@ export class Subscriptions implements ServicePart {
   readonly #subscribers = new Set<ShardSubscriber>();
   readonly #end = new AbortController();
   /** Null before the start, and without subscriptions. */
-  #handled: HandledEvents | null = null;
+  #versions: Versions | null = null;
   #isStarted = false;
+  #isChecking = false;
   #reporting: Promise<void> = Promise.resolve();
 
   constructor(context: KitContext, run: RunTransaction) {
@@ -73,14 +88,16 @@ export class Subscriptions implements ServicePart {
     }
   }
 
-  async start(): Promise<void> {
+  async start(version?: string): Promise<void> {
     this.#isStarted = true;
     if (this.#subscriptions.size === 0) return;
-    const topics = Array.from(this.#subscriptions, ([name, { handlers }]) => [name, handlers.names] as const);
-    this.#handled ??= new HandledEvents(this.#context, new Map(topics));
-    await this.#handled.start();
+    this.#versions ??= this.#createVersions(version);
     for (const { topic } of this.#subscriptions.values()) await writeFirstPositions(this.#context, topic);
+    await this.#versions.delegation.start();
+    await this.#versions.handled.start();
     for (const subscription of this.#subscriptions.values()) {
+      // An alert sees the first increase only of a series that exists before.
+      this.#context.metrics.events.inc({ topic: subscription.topic.name, result: 'skipped' }, 0);
       subscription.feed = new TopicFeed(this.#context, subscription.topic.name);
     }
     this.#requests.start();
@@ -88,7 +105,7 @@ export class Subscriptions implements ServicePart {
   }
 
   async joined(): Promise<void> {
-    await this.#handled?.joined();
+    await this.#versions?.handled.joined();
   }
 
   acquire(shard: Shard): Promise<ShardWork> {
@@ -100,14 +117,47 @@ export class Subscriptions implements ServicePart {
     });
   }
 
+  async leave(): Promise<void> {
+    await this.#versions?.delegation.drain();
+  }
+
   async stop(): Promise<void> {
     this.#end.abort();
     await Promise.all([
       this.#reporting,
       this.#requests.stop(),
-      this.#handled?.stop(),
+      this.#versions?.handled.stop(),
+      this.#versions?.delegation.stop(),
       ...Array.from(this.#subscriptions.values(), ({ feed }) => feed?.stop()),
     ]);
+  }
+
+  #createVersions(label: string | undefined): Versions {
+    const context = this.#context;
+    const subscriptions = [...this.#subscriptions];
+    const handlers = subscriptions.flatMap(([topic, { handlers: all }]) =>
+      all.names.map((event) => [topic, event, all.policyOf(event)] as const),
+    );
+    const handled = new HandledEvents(context, {
+      topics: subscriptions.map(([topic, { handlers: all }]) => [topic, all.names]),
+      ...{ offer: { hasDatabase: context.database !== null, handlers }, label },
+      onChange: () => {
+        delegation.check();
+        for (const subscriber of this.#subscribers) subscriber.wake();
+      },
+    });
+    const delegation: Delegation = new Delegation(context, {
+      attempt: (shard, topic, event) => this.#attemptFor(shard, topic, event),
+      hasLease: (lease) => handled.hasLease(lease),
+    });
+    return { handled, delegation, unhandled: new UnhandledEvents(context, handled, delegation) };
+  }
+
+  /** Makes an attempt for the instance that owns the shard. */
+  #attemptFor(shard: Shard, topic: string, event: ParkedEvent): Promise<AttemptOutcome> {
+    const { handlers } = this.#subscriptions.get(topic)!;
+    const store = this.#store(shard, { name: topic, events: handlers.names });
+    return attemptParked({ context: this.#context, shard, topic, handlers, store }, event);
   }
 
   #open({ topic: { name }, handlers, feed }: Subscription, shard: Shard): ShardWork {
@@ -116,7 +166,7 @@ export class Subscriptions implements ServicePart {
     const subscriber = new ShardSubscriber({
       ...{ context, shard, topic: name, handlers, queue, isolation: this.#isolation },
       store: this.#store(shard, { name, events: handlers.names }),
-      isSkipped: (event) => !handlers.has(event) && !this.#handled!.isNeeded(name, event),
+      unhandled: this.#versions!.unhandled,
     });
     this.#subscribers.add(subscriber);
     const close = this.#requests.open(shard, name, subscriber);
@@ -137,12 +187,35 @@ export class Subscriptions implements ServicePart {
   }
 
   async #report(): Promise<void> {
+    const { database } = this.#context;
     const { signal } = this.#end;
     for (;;) {
       await pause(this.#context.environment, REPORT_MS, signal);
       if (signal.aborted) return;
       // A shard that was lost reports nothing. No shard waits for the report of another one.
       for (const subscriber of this.#subscribers) void subscriber.report().catch(() => undefined);
+      const parked = [...this.#subscribers].flatMap(({ topic, unhandledNames }) =>
+        unhandledNames.map((event) => [topic, event] as const),
+      );
+      this.#versions!.unhandled.check(parked);
+      // Not awaited: a database that does not answer must not delay the reports, or the end.
+      if (database !== null && !this.#isChecking) void this.#check(database);
+    }
+  }
+
+  /** Compares the progress of all shards with the database. Never rejects. */
+  async #check(database: Database): Promise<void> {
+    this.#isChecking = true;
+    try {
+      const checks = Array.from(this.#subscribers, (subscriber) => subscriber.beginCheck());
+      const rowsOf = await readShardRows(database, this.#context.service);
+      for (const check of checks) check(rowsOf);
+    } catch (error) {
+      // The work on events reports an outage.
+      const isExpected = this.#end.signal.aborted || database.isUnavailable(error);
+      if (!isExpected) this.#context.report(error, { part: 'check of the database' });
+    } finally {
+      this.#isChecking = false;
     }
   }
 }

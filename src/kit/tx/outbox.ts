@@ -56,12 +56,17 @@ const MOVE = {
   from json_each($1) as moved where kit_outbox.id = cast(moved.key as integer)`,
 } as const;
 
+/** The database has lost positions that it had committed. The relay repairs it. */
+export class LostPositionsError extends Error {}
+
 export class Outbox {
   readonly lookMs = 10;
   /** Each batch costs the nodes some milliseconds of CPU time, however small it is. */
   readonly gatherMs = 50;
   readonly #database: Database;
   readonly #service: string;
+  /** Highest position that the table must have. Otherwise its new rows may be published already. */
+  expectedPosition = 0;
 
   constructor(database: Database, service: string) {
     this.#database = database;
@@ -120,11 +125,7 @@ export class Outbox {
 
   /** Highest position; 0 if no row has one. */
   async lastPosition(): Promise<number> {
-    const { rows } = await this.#database.query<{ readonly position: unknown }>(
-      'select position from kit_outbox where service = $1 and position > 0 order by position desc limit 1',
-      [this.#service],
-    );
-    return Number(rows[0]?.position ?? 0);
+    return await lastPosition(this.#database, this.#service);
   }
 
   /** Highest position of a deleted row; 0 if no row was deleted. */
@@ -146,6 +147,7 @@ export class Outbox {
   }
 
   async #move(sql: Sql, moves: readonly Move[]): Promise<void> {
+    if ((await lastPosition(sql, this.#service)) < this.expectedPosition) throw new LostPositionsError();
     const { dialect } = this.#database;
     const values =
       dialect === 'sqlite'
@@ -165,6 +167,21 @@ export class Outbox {
     }
     return fitting;
   }
+}
+
+/** Returns the highest position up to `limit`; 0 if no row has one. */
+export async function lastPosition(sql: Sql, service: string, limit = Number.MAX_SAFE_INTEGER): Promise<number> {
+  const { rows } = await sql.query<{ readonly position: unknown }>(
+    `select position from kit_outbox
+  where service = $1 and position > 0 and position <= $2 order by position desc limit 1`,
+    [service, limit],
+  );
+  return Number(rows[0]?.position ?? 0);
+}
+
+/** Positions are times in microseconds. */
+export function timeOf(position: number): string {
+  return new Date(position / 1000).toISOString();
 }
 
 /** Value of the column `position` for rows that wait for room in a topic. */

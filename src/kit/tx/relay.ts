@@ -6,6 +6,8 @@
  * transaction as the events, and only from the value that the relay has read. So a relay that was
  * paused, a lost response and a cluster that was restored from a snapshot lead to the same
  * repetition: the rows after `o` are put again, at the same positions.
+ *
+ * A database that has lost its last commits lacks the row at `o`: see published-rows.ts.
  */
 import type { Shard } from '../../client/index.ts';
 import { get, missing, modRevision, owned, put, value } from '../../client/index.ts';
@@ -17,11 +19,12 @@ import { invalidations } from '../calls/caches.ts';
 import { TopicKeys } from '../keys.ts';
 import { entryOf, groupsOf, retentionOf } from '../topic/event-entry.ts';
 import type { KitContext, ShardWork } from '../types.ts';
-import type { Move, Outbox, OutboxRow } from './outbox.ts';
-import { BATCH_ROWS, heldPosition } from './outbox.ts';
+import type { Move, OutboxRow } from './outbox.ts';
+import { BATCH_ROWS, heldPosition, LostPositionsError, Outbox, timeOf } from './outbox.ts';
 import type { LastEvent } from '../topic/topic-list.ts';
 import type { HeldStarts } from './held-starts.ts';
 import { isRefusal, performItems, writesOf } from './placed-items.ts';
+import { PublishedRows } from './published-rows.ts';
 import { LOOK_MS, TopicCapacity } from './topic-capacity.ts';
 import type { FlowItem, FlowItems, FlowItemWrite, InvalidationItem } from './types.ts';
 
@@ -74,6 +77,8 @@ export class Relay implements ShardWork {
   readonly #items: FlowItems;
   readonly #capacity: TopicCapacity;
   readonly #starts: HeldStarts | null;
+  /** Null without a database. */
+  readonly #publishedRows: PublishedRows | null;
   readonly #end = new AbortController();
   readonly #running: Promise<void>;
   #wake: (() => void) | null = null;
@@ -115,6 +120,7 @@ export class Relay implements ShardWork {
     this.#items = items;
     this.#starts = starts;
     this.#capacity = new TopicCapacity(context);
+    this.#publishedRows = outbox instanceof Outbox ? new PublishedRows(context, context.database!, outbox) : null;
     this.#running = this.#run();
   }
 
@@ -171,7 +177,8 @@ export class Relay implements ShardWork {
   }
 
   #report(error: unknown): void {
-    if (this.#shard.signal.aborted || error instanceof RegistrationChangedError) return;
+    const isExpected = error instanceof RegistrationChangedError || error instanceof LostPositionsError;
+    if (this.#shard.signal.aborted || isExpected) return;
     this.#context.report(error, { part: 'relay' });
   }
 
@@ -270,6 +277,7 @@ export class Relay implements ShardWork {
     const { client, keys } = this.#context;
     const entry = await client.with(WRITTEN_JSON).get(keys.published, { signal: this.#shard.signal });
     const published = entry === null ? 0 : Number(entry.value);
+    await this.#publishedRows?.repair(published, this.#shard);
     this.#last = Math.max(this.#last, published, await this.#outbox.lastPosition());
     this.#capacity.restart(await this.#outbox.heldTopics());
     this.#starts?.restart();
@@ -361,6 +369,7 @@ export class Relay implements ShardWork {
   /** Publishes rows that have positions, after all rows before. Does not wait for the end. */
   async #beginPublishing(placed: readonly OutboxRow[]): Promise<void> {
     this.#last = placed.at(-1)!.position;
+    this.#publishedRows?.expect(this.#last);
     this.#placedRows += placed.length;
     this.#starts?.placed(placed);
     await this.#settle();
@@ -450,22 +459,21 @@ export class Relay implements ShardWork {
       .filter(({ topic }) => topic === null)
       .map(({ body, position }) => ({ position, item: JSON.parse(body) as FlowItem | InvalidationItem }));
     const last = rows.at(-1)!.position;
-    const events = rows.filter(({ topic }) => topic !== null);
     const invalidated = invalidations(
       this.#context.keys,
       items.flatMap(({ item }) => (item.type === 'invalidation' ? item : [])),
     );
     const writes = writesOf(items, this.#items);
-    if (writes === null || !(await this.#putTogether(events, invalidated, writes, last))) {
+    if (writes === null || !(await this.#putTogether(rows, invalidated, writes, last))) {
       await performItems(items, { context: this.#context, shard: this.#shard, perform: this.#items.perform });
-      await this.#putEvents(events, invalidated, this.#published!, last);
+      await this.#putEvents(rows, invalidated, this.#published!, last);
     }
     this.#confirm(last);
   }
 
   /** Resolves with false if nothing was written, because a run is in another state. */
   async #putTogether(
-    events: readonly OutboxRow[],
+    rows: readonly OutboxRow[],
     others: readonly Operation[],
     writes: readonly FlowItemWrite[],
     last: number,
@@ -473,7 +481,7 @@ export class Relay implements ShardWork {
     const guards = writes.flatMap((write) => write.if);
     const operations = [...others, ...writes.flatMap(({ then }) => then)];
     try {
-      return await this.#putEvents(events, operations, this.#published!, last, guards);
+      return await this.#putEvents(rows, operations, this.#published!, last, guards);
     } catch (error) {
       if (isRefusal(error)) return false;
       throw error;
@@ -483,14 +491,15 @@ export class Relay implements ShardWork {
   /** All rows up to a position are published. */
   #confirm(last: number): void {
     this.#published = last;
+    this.#publishedRows?.expect(last);
     this.#confirmedAt = this.#context.environment.now();
     this.#last = Math.max(this.#last, last);
   }
 
   /**
-   * One commit: the events, further operations and the new `o`, if this is still the relay, `o` is
-   * still `before`, and the topics still belong to the service. Resolves with false if nothing was
-   * written because of `guards`.
+   * One commit: the events among the rows, further operations and the new `o`, if this is still the
+   * relay, `o` is still `before`, and the topics still belong to the service. Resolves with false
+   * if nothing was written because of `guards`.
    */
   async #putEvents(
     rows: readonly OutboxRow[],
@@ -500,17 +509,19 @@ export class Relay implements ShardWork {
     guards: readonly Guard[] = [],
   ): Promise<boolean> {
     const { client, keys } = this.#context;
+    const events = rows.filter(({ topic }) => topic !== null);
     // At most `MAX_PUTS` topics, so the limit of conditions is not reached.
-    const registrations = Array.from(new Set(rows.map(({ topic }) => topic!)), (topic) => {
+    const registrations = Array.from(new Set(events.map(({ topic }) => topic!)), (topic) => {
       const revision = this.#capacity.revisionOf(topic);
       if (revision === null) throw new RegistrationChangedError(topic);
       return { topic, key: new TopicKeys(topic).publisher, revision };
     });
-    const groups = this.#groupsOf(rows);
+    const groups = this.#groupsOf(events);
     const puts: Operation[] = groups.map((group) => put(...entryOf(new TopicKeys(group[0]!.topic!), group)));
-    puts.push(...others, ...(this.#outbox.removals?.(rows) ?? []), put(keys.published, String(last)));
+    puts.push(...others, ...(this.#outbox.removals?.(events) ?? []), put(keys.published, String(last)));
+    puts.push(...(this.#publishedRows?.operations(rows, before) ?? []));
     // A topic whose newest position is missing here is only looked after later.
-    puts.push(...this.#newestPositions(rows).slice(0, MAX_OPERATIONS - puts.length));
+    puts.push(...this.#newestPositions(events).slice(0, MAX_OPERATIONS - puts.length));
     const { succeeded, responses } = await client.with(WRITTEN_JSON).txn(
       {
         if: [
@@ -551,11 +562,6 @@ export class Relay implements ShardWork {
       put(new TopicKeys(topic).last, JSON.stringify({ service, position } satisfies LastEvent)),
     );
   }
-}
-
-/** Positions are times in microseconds. */
-function timeOf(position: number): string {
-  return new Date(position / 1000).toISOString();
 }
 
 /** Starts and messages have no topic. */

@@ -75,6 +75,8 @@ test.each([
   await start('billing');
   await cluster.advance(15_000);
   expect(delivered.toSorted()).toEqual(ORDERS.toSorted());
+  // Processed events stay for 2 minutes.
+  await cluster.advance(130_000);
   expect(await cluster.run(countEvents(cluster.client(), 'orders'))).toBe(0);
 });
 

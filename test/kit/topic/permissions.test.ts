@@ -71,7 +71,8 @@ test.each(['with', 'without'])(
     await cluster.until(() => handled.length === 1, 'the event');
     const count = (): Promise<number> => cluster.run(countEvents(cluster.client(), 'orders'));
     expect(await count()).toBe(1);
-    await cluster.advance(12_000);
+    // For a subscriber with a database, processed events stay for 2 minutes.
+    await cluster.advance(variant === 'with' ? 140_000 : 12_000);
     expect(errors).toEqual([]);
     expect(await count()).toBe(0);
     await cluster.run(Promise.all([orders!.close(), billing!.close()]));

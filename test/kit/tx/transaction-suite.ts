@@ -4,7 +4,7 @@ import { z } from 'zod';
 
 import { topic } from '../../../src/kit/index.ts';
 import type { Cache, Database, Service, Transaction } from '../../../src/kit/index.ts';
-import { ServiceKeys } from '../../../src/kit/keys.ts';
+import { ServiceKeys, shardOf } from '../../../src/kit/keys.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 import { simService } from '../sim.ts';
@@ -175,6 +175,36 @@ export function transactionSuite({ open, settle }: SuiteDatabase): void {
     });
     await expect(run(transaction)).rejects.toThrow('undone');
     expect((await run(database.query('select id from item'))).rowCount).toBe(2);
+  });
+
+  test('rows and positions that the database has lost are repaired, or reported', async () => {
+    cluster = await simCluster({ seed: 34, nodes: 1 });
+    database = await open(cluster);
+    const reports: unknown[] = [];
+    const stock = simService(cluster, 'stock', { db: database, onError: (error) => reports.push(error) });
+    services = [stock];
+    const handled: string[] = [];
+    stock.on(counts.changed, ({ key }) => {
+      handled.push(key);
+      if (handled.length === 1) throw new Error('parked');
+    });
+    const until = async (condition: () => boolean): Promise<void> => {
+      while (!condition()) await run(cluster.advance(100));
+    };
+    await run(stock.start());
+    for (const item of ['kept', 'lost']) await run(stock.publish(counts.changed, { item, count: 1 }));
+    await until(() => handled.length === 3);
+    const failover = database.transaction(async (sql) => {
+      await sql.query("delete from kit_outbox where body like '%lost%'");
+      await sql.query('update kit_outbox set position = 0');
+      await sql.query('update kit_position set position = 0 where shard = $1', [shardOf('lost')]);
+    });
+    await run(failover);
+    await until(() => handled.length === 4 && reports.length === 2);
+    await run(stock.publish(counts.changed, { item: 'later', count: 1 }));
+    expect(await published(3)).toEqual({ kept: [1], lost: [1], later: [1] });
+    expect(handled[3]).toBe('lost');
+    expect(reports[1]).toMatchObject({ code: 'ERR_COMMIT_LOST', details: { name: 'changed', key: 'lost' } });
   });
 
   test('events of one item are published in the order of the commits on all instances', async () => {

@@ -1,17 +1,18 @@
 /**
- * TopicCleaner deletes events that all subscribers have processed. It works on the owner of shard 0
- * of the publishing service.
+ * TopicCleaner deletes events that all subscribers have processed and released. It works on the
+ * owner of shard 0 of the publishing service.
  */
-import { del, json, owned } from '../../../client/index.ts';
+import { del, json, owned, put } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
 import { pause } from '../../../client/environment.ts';
 import { TopicKeys } from '../../keys.ts';
 import type { KitContext, ShardWork, StoredEvent } from '../../types.ts';
-import { commonPositions, readSubscriberPositions } from '../subscriber-positions.ts';
+import { commonPositions, readSubscribers } from '../subscriber-positions.ts';
 import type { LastEvent } from '../topic-list.ts';
 import { readTopic, registrationOf } from '../topic-list.ts';
 import { deletions, MAX_ENTRIES, MAX_OPERATIONS, rangesOf } from './event-deletion.ts';
 import type { EventRange, ProcessedEvents } from './event-deletion.ts';
+import { deletionLimits } from './kept-events.ts';
 import { readOwnTopics } from './own-topics.ts';
 import { SubscriberMemory } from './subscriber-memory.ts';
 
@@ -24,6 +25,8 @@ const SPREAD_MS = 4000;
 interface ProcessedTopic {
   /** Position that all subscribers have reached, for each shard. */
   readonly positions: readonly number[];
+  /** Position up to which no subscriber needs the events again, for each shard. */
+  readonly released: readonly number[];
   /** The newest event of each key is kept. */
   readonly keepsLatest: boolean;
 }
@@ -116,25 +119,32 @@ export class TopicCleaner implements ShardWork {
       if (registration !== null) await this.#memory?.forget(topic);
       return null;
     }
-    const subscribers = await readSubscriberPositions(client, topic);
+    const { subscribers, released } = await readSubscribers(client, topic);
     if (this.#memory !== null && !(await this.#memory.isCurrent(topic, subscribers))) return null;
     const positions = commonPositions(subscribers, newest?.value.position ?? 0);
-    return { positions, keepsLatest: registration.retention === 'latest' };
+    return {
+      ...{ positions, keepsLatest: registration.retention === 'latest' },
+      released: positions.map((position, shard) => Math.min(position, released[shard]!)),
+    };
   }
 
   async #clean(topic: string): Promise<void> {
     const keys = new TopicKeys(topic);
     const found = await this.#processed(topic);
     if (found === null) return;
-    const { positions, keepsLatest } = found;
+    const { positions, released, keepsLatest } = found;
     let states = this.#states.get(topic);
     if (states === undefined) {
       states = positions.map(() => ({ cleaned: 0, newest: new Map() }));
       this.#states.set(topic, states);
     }
+    const deleted = states.map(({ cleaned }) => cleaned);
+    const limits = await deletionLimits(this.#context.client, keys, { processed: positions, released, deleted });
+    const early = limits.filter((limit, shard) => limit > released[shard]!);
+    if (early.length > 0 && !(await this.#noteEarly(keys, Math.max(...early)))) return;
     const processed: ProcessedEvents[] = [];
     const superseded: Operation[] = [];
-    for (const [shard, position] of positions.entries()) {
+    for (const [shard, position] of limits.entries()) {
       const state = states[shard]!;
       if (position <= state.cleaned) continue;
       if (keepsLatest) superseded.push(...(await this.#superseded(keys, shard, state, position)));
@@ -145,6 +155,12 @@ export class TopicCleaner implements ShardWork {
       if (!(await this.#delete(superseded.slice(i, i + MAX_OPERATIONS)))) return;
     }
     await this.#deleteRanges(await rangesOf(this.#context.client, keys, processed));
+  }
+
+  /** Stores `TopicKeys.deletedEarly` before the deletion. Returns false as `#delete` does. */
+  async #noteEarly({ deletedEarly }: TopicKeys, position: number): Promise<boolean> {
+    const before = Number((await this.#context.client.get(deletedEarly))?.value ?? 0);
+    return position <= before || (await this.#delete([put(deletedEarly, String(position))]));
   }
 
   async #deleteRanges(ranges: readonly EventRange[]): Promise<void> {

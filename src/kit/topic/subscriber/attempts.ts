@@ -1,12 +1,11 @@
 /** Attempts of parked events: their number, and the time of the next one. */
+import type { Shard } from '../../../client/index.ts';
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { KvorumError } from '../../../errors.ts';
-import { retryAfterMs } from '../../calls/http-exchange.ts';
 import { isRefusal } from '../../calls/refusals.ts';
-import type { KitEnvironment } from '../../types.ts';
+import type { KitContext, KitEnvironment } from '../../types.ts';
 import type { RetryPolicy } from '../handler-options.ts';
 import type { ParkedEvent, PlacedEvent } from './progress.ts';
-import type { SubscriberOptions } from './subscriber-options.ts';
 
 /**
  * Further attempts of an event whose last attempts were interrupted: the process ended, or lost the
@@ -101,11 +100,9 @@ export function nextAttempt(
 }
 
 /** Delays the next attempt for as long as the receiver of a call has asked. */
-export function afterAskedWait(event: ParkedEvent, environment: KitEnvironment, error: unknown): ParkedEvent {
+export function afterAskedWait(event: ParkedEvent, environment: KitEnvironment, askedMs: number): ParkedEvent {
   const now = environment.wallNow();
-  return event.due === null
-    ? event
-    : { ...event, due: Math.max(event.due, Math.floor(now + retryAfterMs(error, now))) };
+  return event.due === null ? event : { ...event, due: Math.max(event.due, Math.floor(now + askedMs)) };
 }
 
 /**
@@ -113,7 +110,11 @@ export function afterAskedWait(event: ParkedEvent, environment: KitEnvironment, 
  * `isThrown`: the error comes from the handler. Otherwise it comes from the store, which also fails
  * because of the handler: for example, if a deferred constraint refuses the commit.
  */
-export function isInterruption(error: unknown, isThrown: boolean, { context, shard }: SubscriberOptions): boolean {
+export function isInterruption(
+  error: unknown,
+  isThrown: boolean,
+  { context, shard }: { readonly context: KitContext; readonly shard: Shard },
+): boolean {
   const { database } = context;
   if (shard.signal.aborted || database?.isUnavailable(error) === true) return true;
   if (isThrown) return false;

@@ -91,8 +91,8 @@ export class ClusterProgress implements ProgressStore {
     await this.#writer.write(this.#shard, [put(this.#parkedKey(event), event)]);
   }
 
-  async remove(event: ParkedEvent, work: Work<void>): Promise<void> {
-    await work(NO_TRANSACTION);
+  async remove(event: ParkedEvent, work?: Work<void>): Promise<void> {
+    await work?.(NO_TRANSACTION);
     await this.#writer.write(this.#shard, [del(this.#parkedKey(event))]);
   }
 

@@ -11,6 +11,7 @@ import type { RunTransaction } from '../../tx/types.ts';
 import type { KitContext, StoredEvent } from '../../types.ts';
 import { storable } from './attempts.ts';
 import type { ClusterAccess, SubscribedTopic } from './cluster-progress.ts';
+import { CONFIRMATIONS, reportSetback } from './database-check.ts';
 import { reportedEvents } from './stored-progress.ts';
 import type { StoredPosition, StoredProgress } from './stored-progress.ts';
 import type { OwnedWriter } from './owned-writer.ts';
@@ -21,6 +22,11 @@ import type { ProgressStore } from './progress-store.ts';
 
 /** Events that share a transaction if they wait already. */
 const BATCH = 32;
+
+const REMOVE = 'delete from kit_parked where service = $1 and topic = $2 and shard = $3 and position = $4';
+/** An earlier event of the key is back if the database has lost its removal. */
+const REMOVE_FIRST = `${REMOVE} and not exists (select 1 from kit_parked
+  where service = $1 and topic = $2 and shard = $3 and position < $4 and key = $5)`;
 
 interface PositionRow {
   readonly position: unknown;
@@ -57,8 +63,12 @@ export class DatabaseProgress implements ProgressStore {
   #hasRow = false;
   /** Position in the table. */
   #position = 0;
-  /** Position that was last written to the cluster. */
-  #reported = -1;
+  /** See `StoredPosition.released`. */
+  #released = 0;
+  /** Position that is released next, with the number of checks that have found it. */
+  #candidate: { readonly position: number; checks: number } | null = null;
+  /** JSON of the position that was last written to the cluster. */
+  #reported = '';
   /** Null before the first load. */
   #copies: ParkedCopies | null = null;
 
@@ -82,7 +92,12 @@ export class DatabaseProgress implements ProgressStore {
   async load(): Promise<Progress> {
     const stored = this.#copies === null ? await this.#reader.parked(this.#topic, this.#shard.number) : null;
     const originals = stored === null ? [] : originalsOf(stored);
-    if (stored !== null) await this.#import(originals);
+    if (stored !== null) {
+      const reported = await this.#reader.position(this.#topic, this.#shard.number);
+      await this.#import(originals, reported);
+      this.#position = reported?.committed ?? 0;
+      this.#released = reported?.released ?? reported?.committed ?? Infinity;
+    }
     const { rows } = await this.#database.query<PositionRow>(
       'select position, starts from kit_position where service = $1 and topic = $2 and shard = $3',
       this.#row,
@@ -103,17 +118,39 @@ export class DatabaseProgress implements ProgressStore {
     }
     this.#copies?.recheck();
     // A new subscriber begins where the cluster says.
-    const first = row ?? (await this.#reader.position(this.#topic, this.#shard.number));
-    this.#position = Number(first?.position ?? 0);
+    const first = row === undefined ? await this.#reader.position(this.#topic, this.#shard.number) : null;
+    const position = Number(row?.position ?? first?.released ?? first?.position ?? 0);
+    if (position < this.#position) await this.#goBack(position);
+    this.#released = Math.min(this.#released, position);
+    this.#position = position;
     return { position: this.#position, starts: row?.starts ?? 0, parked };
+  }
+
+  /** The database has lost the commits after a position. Their events are processed again. */
+  async #goBack(position: number): Promise<void> {
+    const place = { topic: this.#topic, shard: this.#shard.number };
+    await reportSetback(this.#context, { ...place, position, committed: this.#position, released: this.#released });
+    this.#candidate = null;
+  }
+
+  beginCheck(): (position: number) => boolean {
+    const committed = this.#position;
+    return (position) => {
+      if (this.#hasRow && position < committed) return false;
+      if (committed <= this.#released) return true;
+      this.#candidate ??= { position: committed, checks: 0 };
+      if (++this.#candidate.checks < CONFIRMATIONS) return true;
+      this.#released = this.#candidate.position;
+      this.#candidate = null;
+      return true;
+    };
   }
 
   /**
    * Takes over the progress of an earlier owner without a database: the events that it has parked,
    * and its position. Any other position in the cluster may be ahead of the processed events.
    */
-  async #import(events: readonly ParkedEvent[]): Promise<void> {
-    const stored = await this.#reader.position(this.#topic, this.#shard.number);
+  async #import(events: readonly ParkedEvent[], stored: StoredPosition | null): Promise<void> {
     if (events.length === 0 && stored?.original !== true) return;
     await this.#change(async (sql) => {
       for (const event of events) await this.#park(sql, event);
@@ -159,15 +196,16 @@ export class DatabaseProgress implements ProgressStore {
     });
   }
 
-  async remove({ position }: ParkedEvent, work: Work<void>): Promise<void> {
+  async remove({ position, event }: ParkedEvent, work?: Work<void>): Promise<void> {
     await this.#run(
       async (tx) => {
-        const { rowCount } = await tx.query(
-          'delete from kit_parked where service = $1 and topic = $2 and shard = $3 and position = $4',
-          [...this.#row, position],
-        );
+        const { rowCount } = await tx.query(work === undefined ? REMOVE : REMOVE_FIRST, [
+          ...this.#row,
+          position,
+          ...(work === undefined ? [] : [storable(event.key)]),
+        ]);
         if (rowCount === 0) throw changed();
-        await work(tx);
+        await work?.(tx);
       },
       { shard: this.#shard },
     );
@@ -177,11 +215,13 @@ export class DatabaseProgress implements ProgressStore {
     // The next owner reads the table.
     if (isLast || this.#copies === null) return;
     const operations = this.#copies.update(parked);
-    if (position !== this.#reported) {
-      const stored: StoredPosition = { position, starts: 0, ...this.#events };
+    const released = this.#released < this.#position ? this.#released : undefined;
+    const stored: StoredPosition = { position, starts: 0, committed: this.#position, released, ...this.#events };
+    const text = JSON.stringify(stored);
+    if (text !== this.#reported) {
       const key = new TopicKeys(this.#topic).position(this.#context.service, this.#shard.number);
       operations.push(put<unknown>(key, stored));
-      this.#reported = position;
+      this.#reported = text;
     }
     // The writer repeats the write until the shard is lost.
     if (operations.length > 0) await this.#writer.write(this.#shard, operations);
@@ -195,14 +235,16 @@ export class DatabaseProgress implements ProgressStore {
     await this.#database.transaction(work, { shard: this.#shard });
   }
 
-  async #move(sql: Sql, { position, starts }: Pick<Step, 'position' | 'starts'>): Promise<void> {
+  async #move(sql: Sql, step: Omit<Step, 'park'>): Promise<void> {
+    const { position, starts, knownParked = Number.MAX_SAFE_INTEGER } = step;
     const { rowCount } = await sql.query(
       this.#hasRow
         ? `update kit_position set position = $4, starts = $5
-  where service = $1 and topic = $2 and shard = $3 and position = $6`
+  where service = $1 and topic = $2 and shard = $3 and position = $6
+  and (select count(*) from kit_parked where service = $1 and topic = $2 and shard = $3) <= $7`
         : `insert into kit_position (service, topic, shard, position, starts)
   values ($1, $2, $3, $4, $5) on conflict do nothing`,
-      [...this.#row, position, starts, ...(this.#hasRow ? [this.#position] : [])],
+      [...this.#row, position, starts, ...(this.#hasRow ? [this.#position, knownParked] : [])],
     );
     if (rowCount === 0) throw changed();
   }
@@ -224,15 +266,16 @@ function originalsOf(stored: ReadonlyMap<string, string>): ParkedEvent[] {
   return events.filter(({ waiting }) => waiting === undefined);
 }
 
-/** The table has no column for the breaker or limit, and earlier versions ignore the field. */
-function bodyOf({ event, refusedBy }: ParkedEvent): string {
-  return JSON.stringify(refusedBy === undefined ? event : { refusedBy, ...event });
+/** The table has no columns for the further fields, and earlier versions ignore them. */
+function bodyOf({ event, refusedBy, isOutdated }: ParkedEvent): string {
+  return JSON.stringify({ refusedBy, isOutdated, ...event });
 }
 
 function parkedOf({ position, body, attempts, due, error }: ParkedRow): ParkedEvent {
-  const { refusedBy, ...event } = JSON.parse(body) as StoredEvent & Pick<ParkedEvent, 'refusedBy'>;
+  const { refusedBy, isOutdated, ...event } = JSON.parse(body) as StoredEvent &
+    Pick<ParkedEvent, 'refusedBy' | 'isOutdated'>;
   return {
-    ...{ position: Number(position), event, refusedBy },
+    ...{ position: Number(position), event, refusedBy, isOutdated },
     attempts,
     due: due === null ? null : Number(due),
     error,

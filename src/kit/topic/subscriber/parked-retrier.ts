@@ -4,18 +4,12 @@
  */
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { KvorumError } from '../../../errors.ts';
-import { refuserOf } from '../../calls/refusals.ts';
-import {
-  afterAskedWait,
-  beginAttempt,
-  isInterruption,
-  isNotTried,
-  messageOf,
-  nextAttempt,
-  postpone,
-} from './attempts.ts';
+import type { RemoteHandler } from '../versions/unhandled-events.ts';
+import { afterAskedWait, beginAttempt, nextAttempt, postpone } from './attempts.ts';
+import { attemptParked } from './parked-attempt.ts';
 import type { ParkedQueues } from './parked-queues.ts';
 import type { ParkedEvent } from './progress.ts';
+import { isSkipped } from './subscriber-options.ts';
 import type { SubscriberOptions } from './subscriber-options.ts';
 
 /** Delay after an error of the cluster or the database. */
@@ -61,7 +55,7 @@ export class ParkedRetrier {
     this.#running = this.#run();
   }
 
-  /** There are new events. */
+  /** There are new events, or other versions of the service. */
   wake(): void {
     this.#isWoken = true;
     this.#wake?.();
@@ -74,14 +68,19 @@ export class ParkedRetrier {
   }
 
   async #run(): Promise<void> {
-    const { context, topic } = this.#options;
+    const { context, shard, topic } = this.#options;
     while (!this.#isOver) {
       this.#isWoken = false;
       try {
-        await this.#work();
-        await this.#wait(this.#untilDue());
+        const isHealthy = await this.#work();
+        await this.#wait(isHealthy ? this.#untilDue() : OUTAGE_DELAY_MS);
       } catch (error) {
-        if (KvorumError.is(error, 'ERR_SHARD_LOST') || this.#isOver) break;
+        if (this.#isOver) break;
+        if (KvorumError.is(error, 'ERR_SHARD_LOST')) {
+          // If the database has lost the claim, the shard must be acquired again.
+          shard.release();
+          break;
+        }
         context.report(error, { part: `parked events of ${topic}` });
         await this.#wait(OUTAGE_DELAY_MS);
       }
@@ -93,14 +92,15 @@ export class ParkedRetrier {
   }
 
   /**
-   * Events that are tried next. Events without a handler wait for another version of the service,
-   * or for an operator to drop them.
+   * Events that are tried next. Events without a handler in any instance wait for another version
+   * of the service, or for an operator to drop them.
    */
   get #heads(): ParkedEvent[] {
-    return this.#parked.heads().filter(({ event }) => this.#options.handlers.has(event.event));
+    return this.#parked.heads().filter((event) => this.#handlerOf(event) !== null);
   }
 
-  async #work(): Promise<void> {
+  /** Returns false if the cluster or the database has failed. */
+  async #work(): Promise<boolean> {
     for (let request = this.#requests[0]; request !== undefined && !this.#isOver; request = this.#requests[0]) {
       if (!(await this.#perform(request))) continue;
       this.#requests.shift();
@@ -111,9 +111,11 @@ export class ParkedRetrier {
     // An event that a breaker has refused is due later than the others that wait for the breaker.
     const heads = this.#heads.filter(({ due }) => due !== null).toSorted((one, other) => one.due! - other.due!);
     for (const event of heads) {
-      if (this.#isOver || this.#requests.length > 0) return;
-      if (this.#dueOf(event) <= now) await this.#attempt(event);
+      if (this.#isOver || this.#requests.length > 0) break;
+      if (this.#dueOf(event) <= now && !(await this.#attempt(event))) return false;
     }
+    await this.#skipOutdated();
+    return true;
   }
 
   /** Returns the time of the next attempt; Infinity for a dead event. */
@@ -141,57 +143,60 @@ export class ParkedRetrier {
     }
     // The requested event is dropped last, so that the next owner can continue.
     const last = action === 'drop' ? event : this.#parked.lastOfName(event);
-    await this.#unlessRemoved(last, () => store.remove(last, () => Promise.resolve()));
+    await this.#unlessRemoved(last, () => store.remove(last));
     this.#parked.remove(last);
     return last === event;
   }
 
-  async #attempt(event: ParkedEvent): Promise<void> {
-    const { context, shard, store, handlers, topic } = this.#options;
-    const policy = handlers.policyOf(event.event.event);
+  /** Returns null if neither this instance nor a delegate has the handler. */
+  #handlerOf({ event }: ParkedEvent): RemoteHandler | null {
+    const { handlers, unhandled, shard, topic } = this.#options;
+    if (!handlers.has(event.event)) return unhandled.remoteHandler(shard, topic, event.event);
+    return { policy: handlers.policyOf(event.event), attempt: (parked) => attemptParked(this.#options, parked) };
+  }
+
+  /** Returns false if the cluster or the database has failed. */
+  async #attempt(event: ParkedEvent): Promise<boolean> {
+    const { context, shard } = this.#options;
+    const { environment } = context;
+    const handler = this.#handlerOf(event);
+    if (handler === null) return true;
     // Stored first, so that an attempt that ends the process counts too.
-    if (!(await this.#update(beginAttempt(event, context.environment, policy)))) return;
-    let failure: { readonly error: unknown } | null = null;
-    try {
-      await store.remove(event, async (tx) => {
-        failure = null;
-        try {
-          // The handler may change its event, and the next attempt needs the original.
-          await handlers.run(context.service, structuredClone(event), shard, tx);
-        } catch (error) {
-          failure = { error };
-          throw error;
-        }
-      });
+    if (!(await this.#update(beginAttempt(event, environment, handler.policy)))) return true;
+    const outcome = await handler.attempt(event);
+    if (outcome === null) return true;
+    if (outcome.type === 'removed') {
       this.#parked.remove(event);
       this.#pauses.delete(event.refusedBy ?? '');
-      context.metrics.events.inc({ topic, result: 'handled' });
-    } catch (error) {
-      const failed = failure as { readonly error: unknown } | null;
-      if (KvorumError.is(error, 'ERR_CAS_FAILED') && failed?.error !== error) {
-        // As in `#unlessRemoved`.
-        this.#parked.remove(event);
-        return;
+      return true;
+    }
+    if (outcome.type === 'interrupted') {
+      // The attempt does not count, unless the database cannot store that.
+      if (!shard.signal.aborted) await this.#update({ ...event, due: environment.wallNow() + OUTAGE_DELAY_MS });
+      return false;
+    }
+    const { type, error, refusedBy, askedMs } = outcome;
+    if (refusedBy !== undefined) this.#pause(refusedBy);
+    const next =
+      type === 'postponed'
+        ? postpone(event, environment, error)
+        : afterAskedWait(nextAttempt(event, environment, error, handler.policy), environment, askedMs);
+    await this.#update({ ...next, refusedBy });
+    return true;
+  }
+
+  /** Skips the events that waited for an older version, which is gone. */
+  async #skipOutdated(): Promise<void> {
+    const { store, unhandled, topic } = this.#options;
+    for (const head of this.#parked.heads()) {
+      let event: ParkedEvent | undefined = head;
+      while (!this.#isOver && event?.isOutdated === true && isSkipped(this.#options, event.event.event)) {
+        const skipped = event;
+        await this.#unlessRemoved(skipped, () => store.remove(skipped));
+        this.#parked.remove(skipped);
+        unhandled.skipped(topic, skipped.event.event);
+        event = this.#parked.head(skipped.event.key);
       }
-      if (isInterruption(error, failed?.error === error, this.#options)) {
-        if (shard.signal.aborted) throw error;
-        // The attempt does not count, unless the database cannot store that.
-        const isParked = await this.#update({ ...event, due: context.environment.wallNow() + OUTAGE_DELAY_MS });
-        if (isParked) throw error;
-        return;
-      }
-      const isThrown = failed?.error === error;
-      const refusedBy = isThrown ? refuserOf(error) : undefined;
-      if (refusedBy !== undefined) this.#pause(refusedBy);
-      if (isThrown && isNotTried(error)) {
-        // The event was reported when it was parked.
-        await this.#update({ ...postpone(event, context.environment, messageOf(error)), refusedBy });
-        return;
-      }
-      context.metrics.events.inc({ topic, result: 'failed' });
-      context.report(error, { part: `on ${topic}.${event.event.event}`, key: event.event.key });
-      const next = nextAttempt(event, context.environment, messageOf(error), policy);
-      await this.#update({ ...afterAskedWait(next, context.environment, error), refusedBy });
     }
   }
 

@@ -19,12 +19,20 @@ export interface ProgressStore {
   advance(work: Work<Step>): Promise<Step>;
   /** Stores the attempts of a parked event. */
   update(event: ParkedEvent): Promise<void>;
-  /** Runs `work`, and removes a parked event. A database does both in one transaction. */
-  remove(event: ParkedEvent, work: Work<void>): Promise<void>;
+  /**
+   * Removes a parked event. With `work`, the event must be the first one of its key. A database
+   * runs `work` in the same transaction.
+   */
+  remove(event: ParkedEvent, work?: Work<void>): Promise<void>;
   /**
    * Writes to the cluster what has changed since the last report: the position, so that processed
    * events can be deleted, and copies of the parked events. `isLast`: this owner begins no further
    * event.
    */
   report(position: number, parked: ParkedQueues, isLast: boolean): Promise<void>;
+  /**
+   * Called before the position in the database is read. The returned function gets that position,
+   * and returns false if the database has lost a commit. Absent without a database.
+   */
+  beginCheck?(): (position: number) => boolean;
 }

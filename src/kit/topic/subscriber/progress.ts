@@ -18,6 +18,11 @@ export interface ParkedEvent extends PlacedEvent {
   readonly error: string | null;
   /** Breaker or limit that has refused the last attempt: see `refuserOf`. */
   readonly refusedBy?: string | undefined;
+  /**
+   * Only an older version had a handler when the event was parked. It is skipped when no version
+   * wants it any more. Other parked events stay until they are processed or dropped.
+   */
+  readonly isOutdated?: true | undefined;
 }
 
 /**
@@ -48,6 +53,11 @@ export interface Step {
   /** `Progress.starts` of the event after them. */
   readonly starts: number;
   readonly park: readonly ParkedEvent[];
+  /**
+   * Number of parked events that the step has known. If the store has more, it has lost a removal,
+   * and the step must not overtake that event. Absent: the step has run no handler.
+   */
+  readonly knownParked?: number | undefined;
 }
 
 /** Runs handlers. With a database, it may run again after a conflict. */

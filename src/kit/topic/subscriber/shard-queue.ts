@@ -32,6 +32,8 @@ export class ShardQueue {
   /** Number of interruptions. A list that began before one is not complete. */
   #interruptions = 0;
   #isClosed = false;
+  /** `peek` returns no events until the next `restart`. */
+  #isSuspended = false;
   #wake: (() => void) | null = null;
 
   constructor(list: ListEvents) {
@@ -43,6 +45,7 @@ export class ShardQueue {
     this.#events = [];
     this.#bytes = 0;
     this.#last = position;
+    this.#isSuspended = false;
     this.interrupt();
   }
 
@@ -61,6 +64,12 @@ export class ShardQueue {
     this.#notify();
   }
 
+  /** Ends the wait of `peek`, since the reader has to begin again. */
+  suspend(): void {
+    this.#isSuspended = true;
+    this.#notify();
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#notify();
@@ -71,13 +80,13 @@ export class ShardQueue {
     return index < this.#events.length;
   }
 
-  /** Waits for events, and returns up to `limit` of them. Returns none if the queue was closed. */
+  /** Waits for events, and returns up to `limit` of them. Returns none if closed or suspended. */
   async peek(limit: number): Promise<readonly PlacedEvent[]> {
-    while (!this.#isClosed && this.#events.length === 0) {
+    while (!this.#isClosed && !this.#isSuspended && this.#events.length === 0) {
       if (this.#isComplete) await this.#change();
       else await this.#refill();
     }
-    return this.#isClosed ? [] : this.ready(limit);
+    return this.#isClosed || this.#isSuspended ? [] : this.ready(limit);
   }
 
   /** Returns up to `limit` events without waiting. */

@@ -8,11 +8,14 @@ import { KvorumError } from '../../../errors.ts';
 import { OutgoingTransaction } from '../../tx/outgoing.ts';
 import type { Transaction } from '../../tx/types.ts';
 import type { ShardWork } from '../../types.ts';
+import type { ShardRows } from './database-check.ts';
 import { ParkedQueues } from './parked-queues.ts';
+import { isSkipped } from './subscriber-options.ts';
 import type { SubscriberOptions } from './subscriber-options.ts';
 import { ParkedRetrier } from './parked-retrier.ts';
 import type { ParkedAction, ParkedRequest } from './parked-retrier.ts';
 import type { ParkedEvent, PlacedEvent, Step } from './progress.ts';
+import { retryAfterMs } from '../../calls/http-exchange.ts';
 import { refuserOf } from '../../calls/refusals.ts';
 import { afterAskedWait, firstRetry, isInterruption, isNotTried, lastChance, messageOf, postpone } from './attempts.ts';
 
@@ -47,6 +50,10 @@ export class ShardSubscriber implements ShardWork {
   #suspects = 0;
   /** Number of next events of a transaction that has failed because of one of them. */
   #separate = 0;
+  /** The database differs from the progress in memory, which must be loaded again. */
+  #isStale = false;
+  /** Parked events in memory and in the database, if the numbers differed at the last check. */
+  #difference: string | null = null;
 
   constructor(options: SubscriberOptions) {
     this.#options = options;
@@ -64,6 +71,35 @@ export class ShardSubscriber implements ShardWork {
 
   get parkedCount(): number {
     return this.#parked.size;
+  }
+
+  /** Names of the events that block their keys, and have no handler in this instance. */
+  get unhandledNames(): string[] {
+    const names = this.#parked.heads().map(({ event }) => event.event);
+    return names.filter((name) => !this.#options.handlers.has(name));
+  }
+
+  /** The versions of the service have changed. */
+  wake(): void {
+    if (this.#parked.size > 0) this.#retrier?.wake();
+  }
+
+  /** Called before the rows of all shards are read. The returned function compares them. */
+  beginCheck(): (rowsOf: (topic: string, shard: number) => ShardRows) => void {
+    const { store, shard, queue } = this.#options;
+    const retrier = this.#retrier;
+    const hasPosition = store.beginCheck?.();
+    return (rowsOf) => {
+      if (retrier === null || retrier !== this.#retrier) return;
+      const { position, parked } = rowsOf(this.topic, shard.number);
+      // A transaction that is in progress explains the difference of one check.
+      const difference = parked === this.#parked.size ? null : `${this.#parked.size}/${parked}`;
+      const isLasting = difference !== null && difference === this.#difference;
+      this.#difference = difference;
+      if (hasPosition?.(position) !== false && !isLasting) return;
+      this.#isStale = true;
+      queue.suspend();
+    };
   }
 
   /** Writes the progress to the cluster. */
@@ -98,7 +134,7 @@ export class ShardSubscriber implements ShardWork {
         await this.#load();
         for (;;) {
           await this.#next();
-          if (this.#isOver) break;
+          if (this.#isOver || this.#isStale) break;
           backoff.reset();
           isReported = false;
         }
@@ -143,11 +179,13 @@ export class ShardSubscriber implements ShardWork {
     this.#position = position;
     this.#parked = new ParkedQueues(parked);
     this.#retrier = new ParkedRetrier(this.#options, this.#parked, this.#requests);
+    this.#isStale = false;
+    this.#difference = null;
     queue.restart(position);
   }
 
   async #next(): Promise<void> {
-    const { store, queue, isSkipped, isolation, context } = this.#options;
+    const { store, queue, isolation, context } = this.#options;
     if (this.#checkFull()) {
       await pause(context.environment, FULL_MS, this.#end.signal);
       return;
@@ -155,8 +193,8 @@ export class ShardSubscriber implements ShardWork {
     const events = await queue.peek(this.#isSingle ? 1 : store.batch);
     const [first] = events;
     if (first === undefined) return;
-    const skipped = events.findIndex(({ event }) => !isSkipped(event.event));
-    if (skipped !== 0) this.#skip(events.at(skipped < 0 ? -1 : skipped - 1)!.position);
+    const skipped = events.findIndex(({ event }) => !isSkipped(this.#options, event.event));
+    if (skipped !== 0) this.#skip(skipped < 0 ? events : events.slice(0, skipped));
     else if (this.#counted >= this.#position && (this.#suspects === 0 || store.batch === 1))
       await this.#process(events);
     else if (this.#earlierStarts === 0) await this.#begin(events);
@@ -179,7 +217,9 @@ export class ShardSubscriber implements ShardWork {
   }
 
   /** Passes skipped events. Their position is stored with the next step or report. */
-  #skip(position: number): void {
+  #skip(events: readonly PlacedEvent[]): void {
+    const { position } = events.at(-1)!;
+    for (const { event } of events) this.#options.unhandled.skipped(this.topic, event.event);
     if (this.#counted >= this.#position) this.#counted = position;
     this.#position = position;
   }
@@ -204,20 +244,23 @@ export class ShardSubscriber implements ShardWork {
 
   async #process(first: readonly PlacedEvent[]): Promise<void> {
     if (this.#isOver) return;
-    const { context, shard, store, handlers, isSkipped, queue } = this.#options;
+    const { context, shard, store, handlers, unhandled, queue } = this.#options;
     let events = first;
+    let skipped: string[] = [];
     let failure: { readonly error: unknown } | null = null;
     let handled = 0;
     let isRepeated = false;
     const work = async (tx: Transaction): Promise<Step> => {
       failure = null;
       handled = 0;
+      skipped = [];
       // More events may have come while the transaction waited for its connection. A repetition
       // gets new objects, since the handlers may have changed those of the last attempt.
       const isSingle = this.#isSingle;
       if (isRepeated || (!isSingle && queue.has(events.length))) events = queue.ready(isSingle ? 1 : store.batch);
       isRepeated = true;
       const park: ParkedEvent[] = [];
+      const knownParked = this.#parked.size;
       const until = context.environment.now() + BATCH_MS;
       let { position } = events[0]!;
       for (const event of events) {
@@ -226,12 +269,17 @@ export class ShardSubscriber implements ShardWork {
         if (OutgoingTransaction.hasSavepoints(tx)) break;
         ({ position } = event);
         const { key, event: name } = event.event;
-        if (isSkipped(name)) continue;
+        if (isSkipped(this.#options, name)) {
+          skipped.push(name);
+          continue;
+        }
         // The retrier may just have removed all earlier events of the key, but not those of `park`.
         const mustWait = this.#parked.has(key) || park.some((earlier) => earlier.event.key === key);
         if (mustWait || !handlers.has(name)) {
           const error = handlers.has(name) ? null : 'no handler in this version of the service';
-          park.push({ ...event, attempts: 0, due: Math.round(context.environment.wallNow()), error });
+          const isOutdated = !handlers.has(name) && unhandled.isOutdated(this.topic, name);
+          const due = Math.round(context.environment.wallNow());
+          park.push({ ...event, attempts: 0, due, error, ...(isOutdated && { isOutdated }) });
         } else {
           try {
             await handlers.run(context.service, event, shard, tx);
@@ -244,11 +292,12 @@ export class ShardSubscriber implements ShardWork {
       }
       // Without a database, the start of the next event is stored with this step.
       const starts = store.batch === 1 && this.#suspects > 1 && queue.has(1) ? 1 : 0;
-      return { position, starts, park };
+      return { position, starts, park, knownParked };
     };
     try {
       this.#apply(await store.advance(work));
       shard.countWork(handled);
+      for (const name of skipped) unhandled.skipped(this.topic, name);
       context.metrics.events.inc({ topic: this.topic, result: 'handled' }, handled);
     } catch (error) {
       const failed = failure as { readonly error: unknown } | null;
@@ -266,8 +315,9 @@ export class ShardSubscriber implements ShardWork {
     const parked = isNotTried(error)
       ? postpone(event, environment, messageOf(error))
       : firstRetry(event, environment, messageOf(error), handlers.policyOf(event.event.event));
+    const askedMs = retryAfterMs(error, environment.wallNow());
     // If the database refuses this too, the event did not cause the error.
-    await this.#park({ ...afterAskedWait(parked, environment, error), refusedBy: refuserOf(error) });
+    await this.#park({ ...afterAskedWait(parked, environment, askedMs), refusedBy: refuserOf(error) });
     if (!isNotTried(error)) context.metrics.events.inc({ topic, result: 'failed' });
     context.report(error, { part: `on ${topic}.${event.event.event}`, key: event.event.key });
   }

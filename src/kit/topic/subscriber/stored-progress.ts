@@ -16,6 +16,13 @@ export interface StoredPosition {
    * in the database, or the first one of a subscriber.
    */
   readonly original?: true;
+  /** Position in the database. It is behind `position` if events were skipped since. */
+  readonly committed?: number | undefined;
+  /**
+   * The topic may delete the events up to this position. It keeps the later ones, since the
+   * database may still lose their commits. Absent: `position`.
+   */
+  readonly released?: number | undefined;
   /**
    * Sorted names of the events that the service handles, for the publisher of the topic. Only in
    * shard 0, since a subscriber may write no other keys of a topic than its positions.

@@ -1,19 +1,16 @@
 /** Options of the work on one shard of a topic. */
-import type { Shard } from '../../../client/index.ts';
-import type { KitContext } from '../../types.ts';
-import type { TopicHandlers } from '../handler.ts';
+import type { UnhandledEvents } from '../versions/unhandled-events.ts';
 import type { Isolation } from './isolation.ts';
-import type { ProgressStore } from './progress-store.ts';
+import type { AttemptOptions } from './parked-attempt.ts';
 import type { ShardQueue } from './shard-queue.ts';
 
-export interface SubscriberOptions {
-  readonly context: KitContext;
-  readonly shard: Shard;
-  readonly topic: string;
-  readonly handlers: TopicHandlers;
-  /** Whether no instance needs the event with this name. */
-  readonly isSkipped: (event: string) => boolean;
-  readonly store: ProgressStore;
+export interface SubscriberOptions extends AttemptOptions {
+  readonly unhandled: UnhandledEvents;
   readonly queue: ShardQueue;
   readonly isolation: Isolation;
+}
+
+/** Whether this instance has no handler for the events with a name, and no version wants them. */
+export function isSkipped({ handlers, unhandled, topic }: SubscriberOptions, event: string): boolean {
+  return !handlers.has(event) && !unhandled.isWanted(topic, event);
 }

@@ -1,0 +1,102 @@
+/**
+ * UnhandledEvents decides about the events for which this instance has no handler: they are
+ * skipped, delegated, or wait for a version. It reports each case that may need an operator once.
+ */
+import type { Shard } from '../../../client/index.ts';
+import { KvorumError } from '../../../errors.ts';
+import type { KitContext } from '../../types.ts';
+import type { RetryPolicy } from '../handler-options.ts';
+import type { AttemptOutcome } from '../subscriber/parked-attempt.ts';
+import type { ParkedEvent } from '../subscriber/progress.ts';
+import type { Delegation } from './delegation.ts';
+import type { HandledEvents } from './handled-events.ts';
+
+/** Time after which events that wait for another version are reported. A restart takes less. */
+const WAITING_MS = 60_000;
+/** Time after which a topic that only other instances read is reported. A deploy takes less. */
+const MISSING_TOPIC_MS = 600_000;
+
+/** Another instance that has the handler of an event. */
+export interface RemoteHandler {
+  readonly policy: RetryPolicy;
+  /** Resolves with null if the outcome is unknown. */
+  attempt(event: ParkedEvent): Promise<AttemptOutcome | null>;
+}
+
+export class UnhandledEvents {
+  readonly #context: KitContext;
+  readonly #handled: HandledEvents;
+  readonly #delegation: Delegation;
+  /** Full names of the events whose skips were reported. */
+  readonly #skipped = new Set<string>();
+  /** Time at which each present problem is reported, by its message. Infinity: it was reported. */
+  #due = new Map<string, number>();
+
+  constructor(context: KitContext, handled: HandledEvents, delegation: Delegation) {
+    this.#context = context;
+    this.#handled = handled;
+    this.#delegation = delegation;
+  }
+
+  isWanted(topic: string, event: string): boolean {
+    return this.#handled.isWanted(topic, event);
+  }
+
+  /** See `ParkedEvent.isOutdated`. */
+  isOutdated(topic: string, event: string): boolean {
+    return this.#handled.isOutdated(topic, event);
+  }
+
+  /** Returns null if no live instance runs the handler for others. */
+  remoteHandler(shard: Shard, topic: string, event: string): RemoteHandler | null {
+    const delegates = this.#handled.delegatesOf(topic, event);
+    if (delegates.length === 0) return null;
+    const { lease, policy } = delegates[shard.number % delegates.length]!;
+    return { policy, attempt: (parked) => this.#delegation.request(lease, shard, topic, parked) };
+  }
+
+  /** Counts a skipped event. Reports the first one whose handler was removed. */
+  skipped(topic: string, event: string): void {
+    const { metrics, service } = this.#context;
+    if (!this.#handled.wasHandled(topic, event)) {
+      metrics.events.inc({ topic, result: 'ignored' });
+      return;
+    }
+    metrics.events.inc({ topic, result: 'skipped' });
+    const name = `${topic}.${event}`;
+    if (this.#skipped.has(name)) return;
+    this.#skipped.add(name);
+    const message =
+      `${service} skips the events ${name}: an earlier version had a handler, and the deployed one has none. If that ` +
+      `is intended, \`kvorum kit drop ${service} ${topic} --event ${event}\` ends this report`;
+    this.#context.report(new KvorumError('ERR_CONFIG', message, { details: { topic, event } }), { part: `on ${name}` });
+  }
+
+  /** Reports events that have waited for a while. `parked`: those without a handler here. */
+  check(parked: Iterable<readonly [topic: string, event: string]>): void {
+    const { environment, service } = this.#context;
+    const now = environment.now();
+    const due = new Map<string, number>();
+    const add = (message: string, delayMs: number): void =>
+      void due.set(message, this.#due.get(message) ?? now + delayMs);
+    for (const [topic, event] of parked) {
+      if (this.#handled.isLive(topic, event)) continue;
+      const message =
+        `events ${topic}.${event} are parked, with the later events of their keys: no instance of ${service} has ` +
+        `their handler. Start one, or give them up: \`kvorum kit drop ${service} ${topic} --event ${event}\``;
+      add(message, WAITING_MS);
+    }
+    for (const topic of this.#handled.missingTopics) {
+      const message =
+        `other instances of ${service} subscribe to ${topic}, and this one does not, so the events of its shards ` +
+        'wait: finish the deploy, or give each program a service name of its own';
+      add(message, MISSING_TOPIC_MS);
+    }
+    for (const [message, at] of due) {
+      if (at > now) continue;
+      due.set(message, Infinity);
+      this.#context.report(new KvorumError('ERR_CONFIG', message), { part: 'events without a handler' });
+    }
+    this.#due = due;
+  }
+}

@@ -1,0 +1,152 @@
+/** Instances of one service that have different handlers. */
+import { afterEach, beforeEach, expect, test } from 'vitest';
+
+import { json } from '../../../../src/client/index.ts';
+import { service, topic } from '../../../../src/kit/index.ts';
+import { simCluster } from '../../../../src/testing/index.ts';
+import type { SimCluster } from '../../../../src/testing/index.ts';
+import { Books, byOrder } from './books.ts';
+import type { Instance } from './books.ts';
+
+const ORDERS = Array.from({ length: 12 }, (_, i) => `o${i}`);
+
+let cluster: SimCluster;
+
+beforeEach(async () => {
+  cluster = await simCluster({ seed: 7, nodes: 1 });
+});
+
+afterEach(() => cluster.close());
+
+async function expectAllEntered(books: Books): Promise<void> {
+  await cluster.until(() => books.entries.length >= books.published.length, 'all events');
+  expect(byOrder(books.entries)).toEqual(byOrder(books.published));
+}
+
+async function counted(instance: Instance, result: string): Promise<number | undefined> {
+  const { values } = await instance.run((books) => books.registry.getSingleMetric('kvorum_kit_events_total')!.get());
+  return values.find(({ labels }) => labels['result'] === result)?.value;
+}
+
+test.each(['crashed', 'closed'])('events wait for a new version whose only instance has %s', async (end) => {
+  const books = new Books(cluster);
+  await books.start(['paid']);
+  const next = await books.start(['paid', 'refunded']);
+  if (end === 'crashed') next.crash();
+  else await books.close(next);
+  await cluster.advance('70s');
+  for (const name of ['refunded', 'paid'] as const) await books.publish(name, ORDERS);
+  await cluster.advance('70s');
+  expect(books.entries).toEqual([]);
+  expect(books.reports).toEqual([expect.stringContaining('kvorum kit drop books orders --event refunded')]);
+  await cluster.run(next.start());
+  await expectAllEntered(books);
+});
+
+test('an old instance that starts while the new version is down skips none of its events', async () => {
+  const books = new Books(cluster);
+  const old = await books.start(['paid']);
+  const next = await books.start(['paid', 'refunded']);
+  next.crash();
+  await books.close(old);
+  await books.publish('refunded', ORDERS);
+  await cluster.run(old.start());
+  await cluster.advance('15s');
+  await cluster.run(next.start());
+  await expectAllEntered(books);
+});
+
+test('after a rollback, the events of the removed handler are skipped, counted and reported once', async () => {
+  const books = new Books(cluster);
+  await books.close(await books.start(['paid']));
+  await books.close(await books.start(['paid', 'refunded']));
+  const old = await books.start(['paid']);
+  for (const name of ['refunded', 'audited', 'paid'] as const) await books.publish(name, ORDERS);
+  await cluster.until(() => books.entries.length === ORDERS.length, 'the later events');
+  expect([await counted(old, 'skipped'), await counted(old, 'ignored')]).toEqual([ORDERS.length, ORDERS.length]);
+  expect(books.reports).toEqual([expect.stringContaining('books skips the events orders.refunded')]);
+});
+
+test('an operator gives up the events of a version that does not return', async () => {
+  const books = new Books(cluster);
+  await books.start(['paid']);
+  (await books.start(['paid', 'refunded'])).crash();
+  await books.publish('refunded', ORDERS);
+  await cluster.advance('15s');
+  expect(await books.parkedKeys()).toBe(ORDERS.length);
+  await books.drop('refunded');
+  for (const name of ['refunded', 'paid'] as const) await books.publish(name, ORDERS);
+  await cluster.until(() => books.entries.length === ORDERS.length, 'the later events');
+  expect(books.reports).toEqual([]);
+});
+
+test.each(['with', 'without'])('two programs of one service get all their events, %s a database', async (variant) => {
+  const books = new Books(cluster, variant === 'with');
+  const sales = await books.start(['paid']);
+  await books.start(['refunded']);
+  await cluster.advance('10s');
+  for (const name of ['paid', 'refunded', 'paid'] as const) await books.publish(name, ORDERS);
+  await expectAllEntered(books);
+  await books.close(sales);
+  for (const name of ['paid', 'refunded'] as const) await books.publish(name, ORDERS);
+  await cluster.advance('10s');
+  await cluster.run(sales.start());
+  await expectAllEntered(books);
+  expect(books.reports).toEqual([]);
+});
+
+test('a delegated event is tried again if its handler fails, or ends the process', async () => {
+  const books = new Books(cluster);
+  await books.start(['paid']);
+  const attempts = new Map<string, number>();
+  const refunds: Instance = await books.start(['refunded'], {
+    before: async ({ order }) => {
+      const attempt = (attempts.get(order) ?? 0) + 1;
+      attempts.set(order, attempt);
+      if (attempt === 1) throw new Error('the bank is closed');
+      // Its transaction stays open, and those of the other orders wait.
+      if (attempt === 2 && refunds.starts === 1) await new Promise(() => undefined);
+    },
+  });
+  await cluster.advance('10s');
+  for (const name of ['refunded', 'paid'] as const) await books.publish(name, ORDERS);
+  await cluster.until(() => [...attempts.values()].includes(2), 'a second attempt');
+  refunds.crash();
+  await cluster.advance('10s');
+  await cluster.run(refunds.start());
+  await expectAllEntered(books);
+  expect(new Set(books.reports)).toEqual(new Set(['the bank is closed']));
+});
+
+test('events of a removed handler wait for an instance of an earlier release only while it lives', async () => {
+  const books = new Books(cluster);
+  const client = cluster.client();
+  // Such an instance has no part in the history, and takes no delegated events.
+  const list = { since: 1, topics: [['orders', ['paid', 'refunded']]], seen: Number.MAX_SAFE_INTEGER };
+  await cluster.run(client.with(json()).put('kit/s/books/h/earlier', list));
+  await books.start(['paid']);
+  for (const name of ['refunded', 'paid'] as const) await books.publish(name, ORDERS);
+  await cluster.advance('10s');
+  expect(await books.parkedKeys()).toBe(ORDERS.length);
+  await cluster.run(client.delete('kit/s/books/h/earlier'));
+  await cluster.until(() => books.entries.length === ORDERS.length, 'the later events');
+  expect(books.entries.map(({ name }) => name)).not.toContain('refunded');
+});
+
+test('a program that lacks a topic of the other instances reports that', async () => {
+  const books = new Books(cluster);
+  const sales = await books.start(['paid']);
+  const stock = topic('stock', { counted: { type: 'object' } }, { key: 'item' });
+  await cluster.startProcess(
+    async (options) => {
+      const other = service('books', options);
+      other.on(stock.counted, () => undefined);
+      await other.start();
+    },
+    { db: books.database! },
+  );
+  await cluster.advance('10s');
+  await cluster.skip('10m');
+  await cluster.until(() => sales.errors.length > 0, 'the report');
+  expect(books.reports).toEqual([expect.stringContaining('other instances of books subscribe to stock')]);
+});
