@@ -38,6 +38,7 @@ const EXPOSED = [
   'Idempotency-Replayed',
 ].join(', ');
 
+/** Request headers that a page of the allowed origin may send: all that the client uses. */
 const ALLOWED_HEADERS = [
   'Accept',
   'Authorization',
@@ -50,6 +51,7 @@ const ALLOWED_HEADERS = [
   'Kvorum-Session',
   'Kvorum-Sequence',
   'Kvorum-Unanswered',
+  'Traceparent',
 ].join(', ');
 
 const REQUEST_ID = /^[\x21-\x7e]{1,128}$/u;

@@ -11,7 +11,9 @@ import { compileFunction } from 'node:vm';
 import { rolldown } from 'rolldown';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
+import { MemoryTracer } from '../memory-tracer.ts';
 import type * as Client from '../../src/client/index.ts';
+import { KvorumError } from '../../src/errors.ts';
 import { eventually, serve } from '../http/wire.ts';
 import { fetchOfPage } from './page.ts';
 
@@ -77,6 +79,38 @@ test('a page of the origin in --cors-origin reads, writes, watches and locks', a
   expect((await first).value).toMatchObject({ events: [{ key: 'a', value: 'y' }] });
   await using lock = await client.lock('l', { ttl: '5s' });
   expect(lock.token).toBeGreaterThan(0);
+});
+
+test('the allowed headers of a preflight are those that the client sends, also with a tracer', async () => {
+  const token = 'a-token-that-nobody-knows';
+  const { server, node, send } = await serve({ corsOrigin: ORIGIN, token });
+  const sent = new Set<string>();
+  const fetchInPage = fetchOfPage(ORIGIN);
+  const recording: Client.Fetch = (url, init) => {
+    for (const name of new Headers(init.headers).keys()) sent.add(name);
+    return fetchInPage(url, init);
+  };
+  await using client = load().connect(server.url, { token, tracer: new MemoryTracer(), fetch: recording });
+  const { revision } = await client.put('a', 'x', { condition: 'absent' });
+  await client.delete('a', { condition: revision, once: { key: 'deletion' } });
+  // A watch that continues after a break names its position.
+  await using watch = client.watch({ key: 'a' });
+  const first = watch.next();
+  await eventually(() => node.watches.length === 1);
+  const stored = { key: 'a', value: Buffer.from('y'), createRevision: 1, version: 1, lease: null, contentType: null };
+  node.watches[0]!.push({ revision: 3, events: [{ type: 'put', entry: { ...stored, modRevision: 3 } }] });
+  await first;
+  const second = watch.next();
+  node.watches[0]!.fail(new KvorumError('ERR_CLOSED', 'the node closes'));
+  await eventually(() => node.watches.length === 2);
+  await watch.close();
+  expect((await second).done).toBe(true);
+
+  const headers = { origin: ORIGIN, 'access-control-request-method': 'PUT' };
+  const preflight = await send('/v1/kv/a', { method: 'OPTIONS', headers });
+  const allowed = String(preflight.headers['access-control-allow-headers']).toLowerCase().split(', ');
+  // Only pages that call the API themselves choose a request id.
+  expect(allowed.toSorted()).toEqual([...sent, 'x-request-id'].toSorted());
 });
 
 test('a page of another origin is refused', async () => {
