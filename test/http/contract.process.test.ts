@@ -117,6 +117,19 @@ test('every code that is spoken of exists', () => {
   }
 });
 
+test('a media type that Accept selects is a media type of the answer, which is all that generators read', () => {
+  const selected = Object.values(document.paths)
+    .flatMap((operations) => Object.values(operations))
+    .flatMap(({ operationId, parameters, responses }) => {
+      const type = parameters.find(({ name }) => name === 'Accept')?.description.split(' ')[0];
+      if (type === undefined) return [];
+      expect(responses['200']?.content, operationId).toHaveProperty([type]);
+      expect(responses['200']?.description, operationId).toContain(`Accept: ${type}`);
+      return [operationId];
+    });
+  expect(selected).toEqual(['getKey', 'headKey', 'getShardMap']);
+});
+
 test('the OpenAPI document holds together', () => {
   const text = JSON.stringify(document);
   for (const [, name] of text.matchAll(/"\$ref":"#\/components\/schemas\/(\w+)"/gu)) {

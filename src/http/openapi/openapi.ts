@@ -188,7 +188,11 @@ function queryParameters(route: Route): Parameter[] {
 }
 
 function headerParameters(route: Route): Parameter[] {
-  return Object.entries({ ...route.headers, ...REQUEST_HEADERS }).map(([name, description]) => ({
+  // OpenAPI tells generators to ignore a parameter named Accept: they use the media types of the
+  // answer. The parameter remains for readers, and because releases have it.
+  const choices = Object.values(route.answers).flatMap(choicesOf);
+  const accept = choices.length === 0 ? {} : { Accept: choices.join('; ') };
+  return Object.entries({ ...accept, ...route.headers, ...REQUEST_HEADERS }).map(([name, description]) => ({
     name,
     in: 'header',
     required: false,
@@ -201,7 +205,14 @@ function answers(route: Route): Record<string, Response> {
   return Object.fromEntries(Object.entries(route.answers).map(([status, doc]) => [status, responseOf(doc)] as const));
 }
 
-function responseOf({ description, content, headers }: AnswerDoc): Response {
+/** Describes the media types of an answer that a request selects with `Accept`. */
+function choicesOf({ content = [] }: AnswerDoc): string[] {
+  return content.flatMap(({ type, onRequest }) => (onRequest === undefined ? [] : [`${type} asks for ${onRequest}`]));
+}
+
+function responseOf(answer: AnswerDoc): Response {
+  const { content, headers } = answer;
+  const description = [answer.description, ...choicesOf(answer).map((choice) => `Accept: ${choice}`)].join('. ');
   const response: Response = { description, headers: headerDocs({ ...headers, ...ANSWER_HEADERS }) };
   if (content !== undefined) response.content = contentOf(content);
   return response;

@@ -15,6 +15,11 @@ export interface Content {
   readonly schema?: SchemaName;
 }
 
+export interface AnswerContent extends Content {
+  /** Content of the answer, if the route sends this media type only when `Accept` names it. */
+  readonly onRequest?: string;
+}
+
 export interface BodyDoc extends Content {
   readonly description: string;
   /** Largest size in bytes, if the body may be larger than `MAX_JSON_BYTES`, or must be smaller. */

@@ -7,7 +7,7 @@ import type { RequestContext } from './request-context.ts';
 import { ONCE_ANSWER_HEADERS, ONCE_ERRORS, ONCE_HEADERS } from './idempotency.ts';
 import { TIMEOUT } from './query.ts';
 import type { QuerySpec } from './query.ts';
-import type { BodyDoc, Content, RouteRules } from './route-rules.ts';
+import type { AnswerContent, BodyDoc, RouteRules } from './route-rules.ts';
 import type { SchemaName } from '../openapi/schemas.ts';
 
 export type Method = 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
@@ -28,7 +28,7 @@ export type Tag =
 
 export interface AnswerDoc {
   readonly description: string;
-  readonly content?: readonly Content[];
+  readonly content?: readonly AnswerContent[];
   readonly headers?: Readonly<Record<string, string>>;
 }
 

@@ -33,7 +33,7 @@ import { keyOfOption } from '../request/key-path.ts';
 import { ONCE_ANSWER_HEADERS, ONCE_ERRORS, ONCE_HEADERS, onceOf, REPLAYED } from '../request/idempotency.ts';
 import { CONSISTENCY, duration, flag, integer, invalidOption, oneOf, text, TIMEOUT } from '../request/query.ts';
 import type { QueryOf } from '../request/query.ts';
-import type { Content } from '../request/route-rules.ts';
+import type { AnswerContent } from '../request/route-rules.ts';
 import type { AnswerDoc, Route } from '../request/route.ts';
 import type { ServerContext } from '../server-context.ts';
 
@@ -333,7 +333,6 @@ function folderJson({ prefix, count }: Folder): string {
 // --- routes --------------------------------------------------------------------------------------
 
 const READ_HEADERS = {
-  Accept: `${ENTRY_TYPE} asks for the entry as JSON instead of the bare value`,
   'If-None-Match': 'ETag of the representation that the client has: 304 if it is still current',
   'If-Match': 'ETag, or *: 412 if the key has another ETag',
 };
@@ -350,9 +349,10 @@ const ENTRY_ANSWER_HEADERS = {
   'X-Version': 'version',
 };
 
-const VALUE: readonly Content[] = [
+const AS_ENTRY: AnswerContent = { type: ENTRY_TYPE, onRequest: 'the entry as JSON instead of the bare value' };
+const VALUE: readonly AnswerContent[] = [
   { type: '*/*' },
-  { type: ENTRY_TYPE, schema: 'Entry' },
+  { ...AS_ENTRY, schema: 'Entry' },
   { type: JSON_TYPE, schema: 'KeyVersions' },
 ];
 const GONE: AnswerDoc = {
@@ -399,7 +399,10 @@ export const KV_ROUTES: readonly Route[] = [
     method: 'HEAD',
     summary: 'Read the headers of a value',
     description: 'The headers of the GET.',
-    answers: { 200: { description: 'The key exists', headers: ENTRY_ANSWER_HEADERS }, 304: NOT_MODIFIED },
+    answers: {
+      200: { description: 'The key exists', content: [{ type: '*/*' }, AS_ENTRY], headers: ENTRY_ANSWER_HEADERS },
+      304: NOT_MODIFIED,
+    },
   },
   {
     operationId: 'putKey',

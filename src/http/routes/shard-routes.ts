@@ -277,13 +277,12 @@ export const SHARD_ROUTES: readonly Route[] = [
       'Instances and the owner of every shard. With Accept: text/event-stream, server-sent events: the whole map at ' +
       'once, then the changes; several changes may come as one. Such a stream also reports a space that does not ' +
       'exist, with 0 shards. Heartbeats and errors as in a watch.',
-    headers: { Accept: `${EVENTS} asks for a stream of changes` },
     answers: {
       200: {
         description: 'The map',
         content: [
           { type: 'application/json', schema: 'ShardMap' },
-          { type: EVENTS, schema: 'ShardUpdate' },
+          { type: EVENTS, schema: 'ShardUpdate', onRequest: 'a stream of changes' },
         ],
       },
     },
