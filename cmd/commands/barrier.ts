@@ -1,4 +1,5 @@
 /** `kvorum barrier NAME --parties N` */
+import { MAX_PARTIES } from '../../src/api/limits.ts';
 import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
@@ -13,7 +14,7 @@ const OPTIONS = {
   parties: option({
     flags: '--parties <n>',
     description: 'number of processes that must arrive; the same for all of them',
-    parse: integer(1, Number.MAX_SAFE_INTEGER),
+    parse: integer(1, MAX_PARTIES),
     fallback: undefined,
     callOnly: true,
   }),

@@ -1,4 +1,5 @@
 /** `kvorum sem NAME --permits N [-- COMMAND …]` */
+import { MAX_PERMITS } from '../../src/api/limits.ts';
 import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS } from '../connection.ts';
@@ -13,7 +14,7 @@ const OPTIONS = {
   permits: option({
     flags: '--permits <n>',
     description: 'number of permits; the same for all processes',
-    parse: integer(1, Number.MAX_SAFE_INTEGER),
+    parse: integer(1, MAX_PERMITS),
     fallback: undefined,
     callOnly: true,
   }),

@@ -16,6 +16,8 @@ import {
   MAX_JOIN_TOKEN_MS,
   MAX_LOCK_DELAY_MS,
   MAX_NAME_BYTES,
+  MAX_PARTIES,
+  MAX_PERMITS,
   MAX_SHARD_DURATION_MS,
   MAX_TEXT_BYTES,
   MAX_TTL_MS,
@@ -120,7 +122,7 @@ const LOCK = {
     'read',
     'write',
   ]),
-  permits: integer('Number of permits of a semaphore, of which the caller gets one', { least: 1 }),
+  permits: integer('Number of permits of a semaphore, of which the caller gets one', { least: 1, most: MAX_PERMITS }),
   delayMs: duration('Lock delay: time without a new holder after one was lost', 0, MAX_LOCK_DELAY_MS, 0),
 } satisfies FieldsOf<LockOptions>;
 
@@ -128,7 +130,7 @@ const CAMPAIGN = { ...ACQUIRE, value } satisfies FieldsOf<CampaignOptions>;
 
 const ENTER = {
   ...ACQUIRE,
-  parties: required(integer('Number of parties that must enter before all continue', { least: 1 })),
+  parties: required(integer('Number of parties that must enter before all continue', { least: 1, most: MAX_PARTIES })),
 } satisfies FieldsOf<EnterOptions>;
 
 // Members.

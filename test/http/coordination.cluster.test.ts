@@ -263,6 +263,8 @@ test.each<[string, string, object]>([
   ['lease', '/v1/elections/a/resign', { token: 7, lease: '41' }],
   ['parties', '/v1/barriers/a/enter', {}],
   ['parties', '/v1/barriers/a/enter', { parties: 0 }],
+  ['parties', '/v1/barriers/a/enter', { parties: 10_001 }],
+  ['permits', '/v1/locks/a/acquire', { permits: 10_001 }],
   ['parties', '/v1/barriers/a/enter', { parties: '2' }],
   ['delta', '/v1/counters/a/add', { delta: '1' }],
   ['delta', '/v1/counters/a/add', { delta: 1.5 }],
