@@ -27,7 +27,7 @@ const NOT_SENT: ReadonlySet<unknown> = new Set(['ECONNREFUSED', 'ENOTFOUND', 'EH
 const TRANSIENT: ReadonlySet<number> = new Set([408, 425, 429]);
 
 /** Longest wait that a receiver can ask for. Quotas are mostly renewed within a day. */
-const MAX_RETRY_AFTER_MS = 86_400_000;
+export const MAX_RETRY_AFTER_MS = 86_400_000;
 const SECONDS = /^\d+$/u;
 /** Number of errors in a chain of causes that are searched for an answer. */
 const MAX_CAUSES = 5;

@@ -109,10 +109,10 @@ test.each([
     await first.run(({ place }) => place('a'));
     await cluster.until(() => attempts.size > 0, 'the first attempt has failed');
     await cluster.advance(50);
-    expect(await gaugeOf(first, 'clock_offset_seconds')).toBe((days[0] * DAY_MS) / 1000);
     await first.run(({ shop }) => shop.close());
     const second = await cluster.startProcess(shopMain, { db, clockOffsetMs: days[1] * DAY_MS });
     await expectRightTimes(second, ['a']);
+    expect(await gaugeOf(second, 'clock_offset_seconds')).toBe((days[1] * DAY_MS) / 1000);
     // The publisher measures every 30 s.
     const lag = await gaugeOf(second, 'subscriber_lag_seconds', { subscriber: 'audit' });
     expect(lag).toSatisfy((seconds: number) => seconds > 30 && seconds < 100);
@@ -145,9 +145,9 @@ test.each([1, 2].map((i) => TEST_SEED * 10 + i))(
     }
     // Of the members, only a minority may be wrong.
     cluster.leader!.jumpClock(3 * DAY_MS);
-    apps[0]!.crash();
-    await cluster.run(apps[0]!.start());
-    await expectRightTimes(apps[0]!, ids);
+    // By the clock of the last instance, all keys and waits have ended.
+    for (const app of apps) app.crash();
+    await expectRightTimes(await cluster.startProcess(shopMain, { db, clockOffsetMs: 400 * DAY_MS }), ids);
   },
 );
 
@@ -183,4 +183,16 @@ test('a dead subscriber has a lag although an earlier release has given position
   await app.run(({ place }) => place('a'));
   await cluster.advance('35s');
   expect(await gaugeOf(app, 'subscriber_lag_seconds', { subscriber: 'audit' })).toBeGreaterThan(15);
+});
+
+test('an event that an earlier release has parked for days is tried by the next owner at once', async () => {
+  await begin(1, 1);
+  const first = await cluster.startProcess(shopMain, { db });
+  await first.run(({ place }) => place('a'));
+  await cluster.until(() => db.prepare('select 1 from kit_parked').get() !== undefined, 'the event is parked');
+  first.crash();
+  db.exec(`update kit_parked set due = due + ${3 * DAY_MS}`);
+  await cluster.startProcess(shopMain, { db });
+  await cluster.advance('15s');
+  expect(idsIn('sales')).toEqual(['a']);
 });

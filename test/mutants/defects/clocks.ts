@@ -41,6 +41,13 @@ const ofServices = inArea('kit', [
     replace: 'if (now > 0)',
   },
   {
+    name: 'clock-ahead-parks-for-days',
+    file: 'src/kit/topic/subscriber/attempts.ts',
+    about: 'A parked event waits no longer than the longest possible pause.',
+    find: 'return due > now + longestMs ? 0 : due;',
+    replace: 'return due;',
+  },
+  {
     name: 'clock-change-repeats-listed-hours',
     file: 'src/kit/flow/schedule.ts',
     about: 'Each time of day in a list occurs once when summer time begins or ends.',

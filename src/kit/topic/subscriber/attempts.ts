@@ -2,6 +2,7 @@
 import type { Shard } from '../../../client/index.ts';
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { KvorumError } from '../../../errors.ts';
+import { MAX_RETRY_AFTER_MS } from '../../calls/http-exchange.ts';
 import { isRefusal } from '../../calls/refusals.ts';
 import type { KitContext, KitEnvironment } from '../../types.ts';
 import type { RetryPolicy } from '../handler-options.ts';
@@ -103,6 +104,17 @@ export function nextAttempt(
 export function afterAskedWait(event: ParkedEvent, environment: KitEnvironment, askedMs: number): ParkedEvent {
   const now = environment.wallNow();
   return event.due === null ? event : { ...event, due: Math.max(event.due, Math.floor(now + askedMs)) };
+}
+
+/**
+ * Returns the time of the next attempt; Infinity for a dead event. A time beyond the longest pause
+ * was stored by a clock that was ahead, and the event is due at once.
+ */
+export function dueOf({ due }: ParkedEvent, now: number, { maxPauseMs }: RetryPolicy): number {
+  if (due === null) return Infinity;
+  // The last delay is a margin for clocks that differ.
+  const longestMs = Math.max(maxPauseMs, MAX_RETRY_AFTER_MS) + LAST_DELAY_MS;
+  return due > now + longestMs ? 0 : due;
 }
 
 /**

@@ -5,7 +5,7 @@
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { RemoteHandler } from '../versions/unhandled-events.ts';
-import { afterAskedWait, beginAttempt, nextAttempt, postpone } from './attempts.ts';
+import { afterAskedWait, beginAttempt, dueOf, nextAttempt, postpone } from './attempts.ts';
 import { attemptParked } from './parked-attempt.ts';
 import type { ParkedQueues } from './parked-queues.ts';
 import type { ParkedEvent } from './progress.ts';
@@ -118,9 +118,12 @@ export class ParkedRetrier {
     return true;
   }
 
-  /** Returns the time of the next attempt; Infinity for a dead event. */
-  #dueOf({ due, refusedBy = '' }: ParkedEvent): number {
-    return Math.max(due ?? Infinity, this.#pauses.get(refusedBy)?.until ?? 0);
+  /** Returns the time of the next attempt; Infinity for a dead event, or without a handler. */
+  #dueOf(event: ParkedEvent): number {
+    const handler = this.#handlerOf(event);
+    if (handler === null) return Infinity;
+    const due = dueOf(event, this.#options.context.environment.wallNow(), handler.policy);
+    return Math.max(due, this.#pauses.get(event.refusedBy ?? '')?.until ?? 0);
   }
 
   /** Pauses the events that wait for the same breaker or limit. */

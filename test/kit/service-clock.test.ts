@@ -1,7 +1,7 @@
 /** Tests how the clock of a service decides between its machine and the cluster. */
 import { expect, test } from 'vitest';
 
-import { ServiceClock } from '../../../src/kit/service-clock.ts';
+import { ServiceClock } from '../../src/kit/service-clock.ts';
 
 const HOUR = 3_600_000;
 const START_MS = 1_700_000_000_000;
