@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { report } from './report.ts';
@@ -17,9 +17,12 @@ import { BUN, DENO, type Runtime } from './runtimes/runtimes.ts';
 /** Time after which a program is killed. Below the timeout of a test, so no process is left. */
 const TIMEOUT_MS = 50_000;
 const secret = randomBytes(32).toString('hex');
-const folder = mkdtempSync(join(tmpdir(), 'kvorum-runtimes-'));
+let folder: string;
 
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
+beforeAll(() => {
+  folder = mkdtempSync(join(tmpdir(), 'kvorum-runtimes-'));
+  return () => rmSync(folder, { recursive: true, force: true });
+});
 
 async function startPeer(): Promise<EmbeddedNode> {
   const dataDir = mkdtempSync(join(folder, 'peer-'));
