@@ -101,7 +101,7 @@ export function folderOf(key: string): string {
 
 function queryOf(options: Options): string {
   const given = Object.entries(options).filter(([, value]) => value !== undefined && value !== null && value !== '');
-  const text = given.map(([name, value]) => `${name}=${encodeURIComponent(wellFormed(String(value)))}`).join('&');
+  const text = given.map(([name, value]) => `${name}=${encodeURIComponent(String(value).toWellFormed())}`).join('&');
   return text === '' ? '' : `?${text}`;
 }
 
@@ -110,12 +110,7 @@ function optionsOf(query: string): Readonly<Record<string, string>> {
 }
 
 function escapeName(name: string): string {
-  return encodeURIComponent(wellFormed(name)).replaceAll('%2F', '/');
-}
-
-/** Replaces halves of surrogate pairs, which have no UTF-8 form. */
-function wellFormed(text: string): string {
-  return text.replaceAll(/\p{Surrogate}/gu, '\ufffd');
+  return encodeURIComponent(name.toWellFormed()).replaceAll('%2F', '/');
 }
 
 /** Decodes percent-encoded text. Text with a `%` that begins no escape stays as it is. */

@@ -7,7 +7,6 @@ const encoder = new TextEncoder();
 /** Keeps a byte order mark, which is a part of the value. */
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-const LONE_SURROGATE = /\p{Surrogate}/u;
 const ASCII = /^[\0-\u007f]*$/u;
 
 /**
@@ -15,7 +14,7 @@ const ASCII = /^[\0-\u007f]*$/u;
  * replace.
  */
 export function utf8(text: string): Uint8Array {
-  if (LONE_SURROGATE.test(text)) {
+  if (!text.isWellFormed()) {
     throw new KvorumError('ERR_INVALID_ARGUMENT', 'the text has a lone surrogate, which UTF-8 cannot encode');
   }
   return encoder.encode(text);

@@ -18,8 +18,6 @@ const REFUSALS: ReadonlySet<unknown> = new Set<StoreRefusal>([
   'full',
 ]);
 
-const LONE_SURROGATE = /\p{Surrogate}/u;
-
 type Fields = Readonly<Record<string, unknown>>;
 
 export function parseDhtMessage(value: unknown): DhtMessage | null {
@@ -127,7 +125,7 @@ function parseAddress(value: unknown): string | null {
  * encoding, so two different peer ids could have the same signed bytes.
  */
 function isText(value: unknown, limit: number): value is string {
-  return typeof value === 'string' && value.length <= limit && !LONE_SURROGATE.test(value);
+  return typeof value === 'string' && value.length <= limit && value.isWellFormed();
 }
 
 function isCount(value: unknown): value is number {

@@ -24,7 +24,7 @@ export function shardOf(key: string): number {
 /** Validates a name, id or key that becomes a part of a key. `what` names it in the error. */
 export function checkPart(what: string, part: unknown): string {
   if (typeof part !== 'string' || part === '') throw invalid(what, 'must be a string that is not empty');
-  if (/\p{Surrogate}/u.test(part)) throw invalid(what, 'contains half of a surrogate pair');
+  if (!part.isWellFormed()) throw invalid(what, 'contains half of a surrogate pair');
   if (encoder.encode(part).length > MAX_PART_BYTES) throw invalid(what, `is longer than ${MAX_PART_BYTES} bytes`);
   return part;
 }

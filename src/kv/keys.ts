@@ -54,7 +54,6 @@ export function keyToBytes(key: ByteKey): Uint8Array {
 }
 
 const encoder = new TextEncoder();
-const LONE_SURROGATE = /\p{Surrogate}/u;
 
 /**
  * Returns the key for a text, UTF-8 encoded. Throws ERR_BAD_KEY if the text has no UTF-8 form (a
@@ -63,7 +62,7 @@ const LONE_SURROGATE = /\p{Surrogate}/u;
 export function textToKey(text: string): ByteKey {
   if (typeof text !== 'string') throw new KvorumError('ERR_INVALID_ARGUMENT', 'a key or name must be text');
   if (isAscii(text)) return text;
-  if (LONE_SURROGATE.test(text)) throw new KvorumError('ERR_BAD_KEY', 'The key is not well-formed Unicode');
+  if (!text.isWellFormed()) throw new KvorumError('ERR_BAD_KEY', 'The key is not well-formed Unicode');
   return bytesToKey(encoder.encode(text));
 }
 

@@ -204,7 +204,7 @@ function statusFault(status: InstanceStatus, note: string | null): Fault | null 
 function textFault(text: unknown, maxBytes: number, minLength: 0 | 1): string | null {
   if (typeof text !== 'string') return 'must be text';
   if (text.length < minLength) return 'is empty';
-  if (/\p{Surrogate}/u.test(text)) return 'has a lone surrogate, which UTF-8 cannot encode';
+  if (!text.isWellFormed()) return 'has a lone surrogate, which UTF-8 cannot encode';
   return text.length > maxBytes || utf8(text).length > maxBytes ? `is longer than ${maxBytes} bytes` : null;
 }
 

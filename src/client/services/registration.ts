@@ -521,7 +521,7 @@ const CONTENT_TYPE = 'application/json';
 
 /** Shortens a note to its maximum size. */
 function clipped(note: string): string {
-  const written = note.replaceAll(/\p{Surrogate}/gu, '\uFFFD');
+  const written = note.toWellFormed();
   const { read } = new TextEncoder().encodeInto(written, new Uint8Array(MAX_NOTE_BYTES));
   return written.slice(0, read);
 }

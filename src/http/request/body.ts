@@ -85,8 +85,6 @@ export function required<T>(field: Field<T>): RequiredField<T> {
 
 // --- types of fields -----------------------------------------------------------------------------
 
-const LONE_SURROGATE = /\p{Surrogate}/u;
-
 /**
  * Text that UTF-8 can encode. JSON can also contain lone surrogates ("\ud800"), which it cannot.
  */
@@ -96,7 +94,7 @@ export function textField(description: string, { maxBytes, minBytes = 0 }: TextB
     required: false,
     parse(value, path) {
       if (typeof value !== 'string') throw invalidField(path, 'must be text');
-      if (LONE_SURROGATE.test(value)) throw invalidField(path, 'is not well-formed Unicode');
+      if (!value.isWellFormed()) throw invalidField(path, 'is not well-formed Unicode');
       if (minBytes > 0 && value === '') throw invalidField(path, 'is empty');
       if (maxBytes !== undefined && Buffer.byteLength(value) > maxBytes) {
         throw invalidField(path, `is longer than ${maxBytes} bytes`);

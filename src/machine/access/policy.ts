@@ -59,7 +59,6 @@ const MAX_PRINCIPALS = 1000;
 const MAX_PREFIXES = 100;
 const MAX_PREFIX_LENGTH = 512;
 const MAX_RATE = 1_000_000;
-const LONE_SURROGATE = /\p{Surrogate}/u;
 
 /** Parses a policy. Throws ERR_INVALID_ARGUMENT, which names the wrong field. */
 export function parsePolicy(value: unknown): AccessPolicy {
@@ -105,7 +104,7 @@ function listOf(value: unknown, field: string): readonly string[] {
 
 /** Whether the value is a list of texts that have a UTF-8 form. */
 function isTexts(value: unknown): value is readonly string[] {
-  return Array.isArray(value) && value.every((text) => typeof text === 'string' && !LONE_SURROGATE.test(text));
+  return Array.isArray(value) && value.every((text) => typeof text === 'string' && text.isWellFormed());
 }
 
 function isObject(value: unknown): value is Record<string, unknown> {

@@ -31,7 +31,6 @@ import type { CallOptions, Key, Limits, ReadOptions, Value } from '../../api/kvo
 const MAX_ONCE_KEY = 255;
 
 const encoder = new TextEncoder();
-const LONE_SURROGATE = /\p{Surrogate}/u;
 
 export type Done = CommandResult & { ok: true };
 
@@ -70,7 +69,7 @@ export function checkLeaseId(lease: string): string {
 /** Checks the name of a lock, an election, a counter and so on. */
 export function checkName(name: string): string {
   if (typeof name !== 'string' || name.length === 0) throw invalid('a name is a text of at least one character');
-  if (LONE_SURROGATE.test(name) || name.includes('\0')) throw invalid('a name is well-formed Unicode without NUL');
+  if (!name.isWellFormed() || name.includes('\0')) throw invalid('a name is well-formed Unicode without NUL');
   const bytes = encoder.encode(name).length;
   if (bytes > MAX_NAME_BYTES) throw invalid(`the name has ${bytes} bytes, ${MAX_NAME_BYTES} are allowed`);
   return name;
@@ -108,7 +107,7 @@ export function decodeOwner(owner: unknown): unknown {
 }
 
 export function checkText(name: string, text: string): string {
-  if (typeof text !== 'string' || LONE_SURROGATE.test(text)) throw invalid(`${name} must be text`);
+  if (typeof text !== 'string' || !text.isWellFormed()) throw invalid(`${name} must be text`);
   const bytes = encoder.encode(text).length;
   if (bytes > MAX_TEXT_BYTES) throw invalid(`${name} has ${bytes} bytes, ${MAX_TEXT_BYTES} are allowed`);
   return text;
@@ -117,8 +116,7 @@ export function checkText(name: string, text: string): string {
 function checkOnce(once: Once): Once {
   if ('key' in once) {
     const { key } = once;
-    if (typeof key === 'string' && key.length > 0 && key.length <= MAX_ONCE_KEY && !LONE_SURROGATE.test(key))
-      return { key };
+    if (typeof key === 'string' && key.length > 0 && key.length <= MAX_ONCE_KEY && key.isWellFormed()) return { key };
     throw invalid(`a key to do something once is 1 to ${MAX_ONCE_KEY} characters`);
   }
   const { session, sequence, lowestUnanswered } = once;

@@ -26,7 +26,6 @@ const KINDS: Readonly<Record<DhtName['space'], RecordKind>> = {
   user: 'value',
 };
 
-const LONE_SURROGATE = /\p{Surrogate}/u;
 const encoder = new TextEncoder();
 
 /** Returns null for a malformed name. Each name has one spelling. */
@@ -66,6 +65,6 @@ export function dhtIdOf(peerId: string): DhtId {
 }
 
 function isPart(part: string): boolean {
-  if (part === '' || part.length > MAX_PART_BYTES || LONE_SURROGATE.test(part)) return false;
+  if (part === '' || part.length > MAX_PART_BYTES || !part.isWellFormed()) return false;
   return encoder.encode(part).length <= MAX_PART_BYTES;
 }

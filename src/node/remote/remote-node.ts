@@ -215,11 +215,9 @@ const DECODERS: Readonly<Record<NonNullable<CallSpec['answer']>, (answer: unknow
   },
 };
 
-const LONE_SURROGATE = /\p{Surrogate}/u;
-
 /** Text with a lone surrogate has no UTF-8 form, and would arrive as other text. */
 function faultOf(given: unknown, code: 'ERR_BAD_KEY' | 'ERR_INVALID_ARGUMENT' = 'ERR_INVALID_ARGUMENT') {
-  if (typeof given !== 'string' || !LONE_SURROGATE.test(given)) return null;
+  if (typeof given !== 'string' || given.isWellFormed()) return null;
   return new KvorumError(code, 'the text has a lone surrogate, which UTF-8 cannot write');
 }
 

@@ -321,7 +321,7 @@ function checkSettings(options: ShardSpaceOptions): SettingsChange {
 }
 
 function checkTextOrNull(name: string, text: string | null): string | null {
-  if (text === null || (typeof text === 'string' && !/\p{Surrogate}/u.test(text))) return text;
+  if (text === null || (typeof text === 'string' && text.isWellFormed())) return text;
   throw invalid(`${name} must be text`);
 }
 
