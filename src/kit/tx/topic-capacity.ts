@@ -24,11 +24,6 @@ export const LOOK_MS = 1000;
  * events and a transfer, which takes 15 s, need no attention.
  */
 const REPORT_MS = 60_000;
-/**
- * Time for which waiting rows register no topic that the cluster does not know. If the cluster is
- * new, the service to which the topic belonged has this time to publish its events again.
- */
-const NEW_TOPIC_MS = 60_000;
 
 interface Room {
   /** Entries that may be added. */
@@ -49,7 +44,7 @@ export class TopicCapacity {
   readonly #foreign = new Set<string>();
   /** Full topics whose rows wait, with the time of the next look. */
   readonly #held = new Map<string, number>();
-  /** Topics with waiting rows that the cluster does not know, with the time since then. */
+  /** Topics with waiting rows that the cluster does not know, as `#fullSince`. */
   readonly #unknownSince = new Map<string, number>();
   /** Full topics, with the time since then. Infinity: it was reported. */
   readonly #fullSince = new Map<string, number>();
@@ -159,17 +154,10 @@ export class TopicCapacity {
     return room === undefined || this.#context.environment.now() >= room.until ? 0 : room.entries;
   }
 
-  /** Returns whether waiting rows may register a topic if the cluster does not know it. */
-  #mayBeNew(topic: string): boolean {
-    const now = this.#context.environment.now();
-    const since = this.#unknownSince.get(topic) ?? now;
-    this.#unknownSince.set(topic, since);
-    return now - since >= NEW_TOPIC_MS;
-  }
-
   /**
    * Registers a new topic. Returns 0 if the topic belongs to another service. `isWaiting`: its rows
-   * wait already.
+   * wait already. Such rows register no topic: if the cluster is new, the topic may belong to a
+   * service that is still down.
    */
   async #room(topic: string, retention: Retention, isWaiting = false): Promise<number> {
     const known = this.#knownRoom(topic);
@@ -177,10 +165,13 @@ export class TopicCapacity {
     const { environment, service } = this.#context;
     const until = environment.now() + REGISTRATION_MS;
     const [registration] = await Promise.all([
-      registerTopic(this.#context, topic, { retention, mayBeNew: !isWaiting || this.#mayBeNew(topic) }),
+      registerTopic(this.#context, topic, { retention, mayBeNew: !isWaiting }),
       addOwnTopic(this.#context, topic),
     ]);
-    if (registration === null) return 0;
+    if (registration === null) {
+      this.#reportUnknown(topic);
+      return 0;
+    }
     this.#registrations.set(topic, registration);
     this.#unknownSince.delete(topic);
     if (registration.service === '') {
@@ -211,6 +202,15 @@ export class TopicCapacity {
     const message =
       `the topic ${topic} belongs to the service ${publisher}, so events of ${service} wait in the outbox: use a ` +
       `topic of your own. If ${publisher} no longer publishes it: \`kvorum kit transfer ${topic} ${service}\``;
+    this.#context.report(new KvorumError('ERR_CONFIG', message), { part: 'relay' });
+  }
+
+  #reportUnknown(topic: string): void {
+    if (!this.#isReportDue(this.#unknownSince, topic)) return;
+    const { service } = this.#context;
+    const message =
+      `the cluster has lost the publisher of the topic ${topic}, so events of ${service} wait in the outbox: start ` +
+      `that publisher. If the topic belongs to ${service}, add it to the option \`publishes\``;
     this.#context.report(new KvorumError('ERR_CONFIG', message), { part: 'relay' });
   }
 

@@ -141,6 +141,23 @@ test('a new cluster gives a topic to its publisher, not to a service whose event
   expect(await publisherOf('audit')).toBe('orders');
 });
 
+test('a new cluster keeps a topic free for its publisher, however long that is down', async () => {
+  const payments = await start('payments', 'with');
+  const orders = await start('orders', 'with');
+  await add(orders, 1);
+  await cluster.advance(3000);
+  await add(payments, 2);
+  await cluster.advance(3000);
+  await cluster.run(orders.close());
+  for (const prefix of ['kit/t/', 'kit/s/']) await cluster.run(cluster.client().deleteRange({ prefix }));
+  await cluster.advance(80_000);
+  expect(await publisherOf('audit')).toBeUndefined();
+  expect(errors.slice(1)).toEqual([expect.stringContaining('has lost the publisher of the topic audit')]);
+  await start('payments', 'with', { publishes: [audit] });
+  await cluster.advance(3000);
+  expect(await added()).toEqual([2]);
+});
+
 test('only the publisher of a topic can declare it later', async () => {
   const orders = await start('orders', 'with');
   await add(orders, 1);
