@@ -43,14 +43,28 @@ async function play(scenario: Scenario, shop: Shop, server: PostgresServer | nul
   log(aboutOf(scenario));
   const random = randomFrom(seed);
   const { kills = 0, outageSeconds = 0 } = scenario;
+  let tasks = null as readonly string[] | null;
   const problems = await scenario.play({
     ...{ shop, server, regulars: new Regulars(shop, random), random, log, kills },
     outageMs: outageSeconds * 1000,
+    leave: (left) => void (tasks = left),
   });
+  if (tasks !== null) return printTasks(tasks, problems);
   log('waiting for the last orders');
   const result = await shop.settle();
   log('the check is done');
   return await printResult(shop, { ...result, problems: [...problems, ...result.problems] });
+}
+
+/** Returns true if the check has passed: nothing is wrong but what the tasks name. */
+function printTasks(tasks: readonly string[], problems: readonly string[]): boolean {
+  if (tasks.length > 0) console.log('These need a person:');
+  for (const line of tasks) console.log(`  ${line}`);
+  if (problems.length > 0) console.log('These are wrong:');
+  for (const line of problems) console.log(`  ${line}`);
+  const verdict = tasks.length === 0 ? 'The books are consistent.' : 'The rest of the books is consistent.';
+  console.log(problems.length === 0 ? verdict : 'The check has FAILED.');
+  return problems.length === 0;
 }
 
 /** Resolves with true if the check has passed. */

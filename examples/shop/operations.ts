@@ -64,7 +64,7 @@ export async function parkedKeys(shop: Shop): Promise<string[]> {
   return parked.map(({ key }) => key);
 }
 
-interface Checkout {
+export interface Checkout {
   readonly id: string;
   readonly state: string;
   readonly messages: readonly string[];
@@ -72,7 +72,7 @@ interface Checkout {
   readonly reason: string | null;
 }
 
-async function openCheckouts(shop: Shop): Promise<readonly Checkout[]> {
+export async function openCheckouts(shop: Shop): Promise<readonly Checkout[]> {
   const text = await kvorum(shop, 'runs', 'orders', '--flow', 'checkout', '--limit', '1000');
   return (JSON.parse(text) as { runs: Checkout[] }).runs;
 }

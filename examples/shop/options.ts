@@ -55,7 +55,7 @@ export function readOptions(): Options | string {
   if (values.help) return HELP;
   if (values.scenario === 'list') {
     return Object.entries(SCENARIOS)
-      .map(([name, scenario]) => `${name.padEnd(17)}${aboutOf(scenario)}`)
+      .map(([name, scenario]) => `${name.padEnd(19)}${aboutOf(scenario)}`)
       .join('\n');
   }
   const number = (name: string, text: string): number => {

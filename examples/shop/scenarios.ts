@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { inParallel, orderAll, PRICES, randomOrder } from './customers.ts';
-import type { Regulars } from './customers.ts';
+import { databaseFailover } from './database-failover.ts';
 import {
   deploy,
   isRunning,
@@ -16,21 +16,8 @@ import {
   until,
   waitingForParcels,
 } from './operations.ts';
-import type { Shop } from './shop.ts';
 import { slowConsumer } from './slow-consumer.ts';
-
-export interface Stage {
-  readonly shop: Shop;
-  /** Customers who order while something happens. */
-  readonly regulars: Regulars;
-  /** Numbers in [0, 1). */
-  readonly random: () => number;
-  readonly log: (line: string) => void;
-  /** PostgreSQL server of the shop, if the shop has started it. */
-  readonly server: { kill(): void } | null;
-  readonly kills: number;
-  readonly outageMs: number;
-}
+import type { Stage } from './stage.ts';
 
 export interface Scenario {
   readonly about: string;
@@ -254,6 +241,11 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
     kills: 20,
     killsDatabase: true,
     play: databaseKilled,
+  },
+  'database-failover': {
+    about: 'PostgreSQL fails over to a replica that lacks its last second',
+    killsDatabase: true,
+    play: databaseFailover,
   },
   'no-majority': {
     about: 'two of three nodes are down, and the shop is open',

@@ -7,7 +7,7 @@ import type { Service } from '../../src/kit/index.ts';
 import { visitEvents } from './contracts.ts';
 import { PRICES } from './customers.ts';
 import { openDatabase } from './databases.ts';
-import type { Stage } from './scenarios.ts';
+import type { Stage } from './stage.ts';
 import type { Shop } from './shop.ts';
 
 const PER_SECOND = 500;

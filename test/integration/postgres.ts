@@ -4,11 +4,12 @@
  * shell ends, because the test is over or its process is dead, the shell stops the server and
  * removes the data.
  */
-import { spawn, spawnSync } from 'node:child_process';
+import { execFile, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chownSync, existsSync, globSync, mkdtempSync, readFileSync } from 'node:fs';
+import { chownSync, existsSync, globSync, mkdtempSync, readFileSync, renameSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { promisify } from 'node:util';
 
 import { freePorts } from '../processes/ports.ts';
 
@@ -64,6 +65,20 @@ export class PostgresServer {
   /** Kills the server with SIGKILL. It starts again on the same data. */
   kill(): void {
     process.kill(Number(readFileSync(path.join(this.#directory, 'server'), 'utf8')), 'SIGKILL');
+  }
+
+  /** Makes a replica, which has all commits up to now and gets no further ones. */
+  async copyToReplica(): Promise<void> {
+    const args = ['-d', this.url, '-D', path.join(this.#directory, 'replica'), '--checkpoint=fast', '--no-sync'];
+    const options = { ...unprivilegedUser(), cwd: this.#directory, env: { PATH: process.env['PATH'] } };
+    await promisify(execFile)(path.join(programs!, 'pg_basebackup'), args, options);
+  }
+
+  /** Kills the server. The replica takes its place, at the same address. */
+  failOver(): void {
+    renameSync(path.join(this.#directory, 'data'), path.join(this.#directory, 'lost'));
+    renameSync(path.join(this.#directory, 'replica'), path.join(this.#directory, 'data'));
+    this.kill();
   }
 
   static async start(): Promise<PostgresServer> {

@@ -30,6 +30,16 @@ test.runIf(whyNoPostgres === null)(
   },
 );
 
+test.runIf(whyNoPostgres === null)(
+  'each event that needs a person is named after PostgreSQL has lost its last second',
+  { timeout: 300_000 },
+  () => {
+    const { status, output } = shop('--scenario', 'database-failover');
+    expect(output).toMatch(/books (?:is|are) consistent\./u);
+    expect(status).toBe(0);
+  },
+);
+
 test.for([
   [['--orders', 'many'], '--orders must be a whole number, not "many"'],
   [['--db', 'mysql://localhost/'], "--db must be 'sqlite', 'postgres' or a URL postgres://USER@HOST/"],
