@@ -148,7 +148,12 @@ const membersTests = vitest('members tests', [
   'test/transport/join-token',
 ]);
 const shardTests = vitest('shard tests', ['test/shard/', 'test/client/shards/', 'test/node/shards', 'test/machine/']);
-const kitTests = vitest('kit tests', ['test/kit/tx/', 'test/kit/flow/']);
+const kitTests = vitest('kit tests', [
+  'test/kit/tx/',
+  'test/kit/flow/',
+  'test/kit/topic/versions/',
+  'test/kit/failover/',
+]);
 const crashTests = vitest('scenarios crashed at every step', ['test/sim/crash']);
 
 /** Tests without a simulator, cheapest first. */

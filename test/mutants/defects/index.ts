@@ -5,6 +5,7 @@
 import type { Defect } from '../types.ts';
 import { clocks } from './clocks.ts';
 import { elections } from './elections.ts';
+import { events } from './events.ts';
 import { gossip } from './gossip.ts';
 import { kit } from './kit.ts';
 import { machine } from './machine.ts';
@@ -31,4 +32,5 @@ export const DEFECTS: readonly Defect[] = [
   ...shards,
   ...kit,
   ...clocks,
+  ...events,
 ];

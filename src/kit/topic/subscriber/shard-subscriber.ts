@@ -277,7 +277,7 @@ export class ShardSubscriber implements ShardWork {
         const mustWait = this.#parked.has(key) || park.some((earlier) => earlier.event.key === key);
         if (mustWait || !handlers.has(name)) {
           const error = handlers.has(name) ? null : 'no handler in this version of the service';
-          const isOutdated = !handlers.has(name) && unhandled.isOutdated(this.topic, name);
+          const isOutdated = unhandled.isOutdated(this.topic, name);
           const due = Math.round(context.environment.wallNow());
           park.push({ ...event, attempts: 0, due, error, ...(isOutdated && { isOutdated }) });
         } else {

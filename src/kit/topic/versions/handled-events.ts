@@ -18,6 +18,7 @@ import type { HandlerOffer, InstanceEvents } from './stored-versions.ts';
 import {
   EMPTY_HISTORY,
   handles,
+  hasSuccessor,
   versionId,
   wantedVersions,
   withClose,
@@ -128,12 +129,12 @@ export class HandledEvents {
     return this.#history.versions.some(({ topics }) => handles(topics, topic, event));
   }
 
-  /** Whether only versions that were deployed before this one want an event. */
+  /** Whether all versions that want an event have a successor without its handler. */
   isOutdated(topic: string, event: string): boolean {
-    const own = this.#history.versions.find(({ id }) => id === this.#version)?.deployed ?? 0;
-    return this.#history.versions
+    const history = this.#history;
+    return history.versions
       .filter((version) => this.#wanted.includes(version) || this.#live.some((live) => live.version === version.id))
-      .every(({ topics, deployed, isSeparate }) => !handles(topics, topic, event) || (deployed < own && !isSeparate));
+      .every((version) => !handles(version.topics, topic, event) || hasSuccessor(history, version));
   }
 
   /** Topics to which other live instances subscribe, and this one does not. */
@@ -160,7 +161,7 @@ export class HandledEvents {
     return [...this.#instances.values()];
   }
 
-  /** The name is empty before the instance has joined. */
+  /** The name is empty before the instance has joined. `withRunning` then replaces it. */
   get #self(): VersionInstance {
     return { name: this.#context.instance?.name ?? '', version: this.#version, topics: this.#options.topics };
   }

@@ -5,7 +5,8 @@
  * A version is wanted until another version replaces it:
  *
  * - A new version replaces all versions whose instances have started before.
- * - A version that was deployed again (a rollback) replaces only versions that were closed.
+ * - An earlier version replaces only a version that was closed (a rollback). It must have started
+ *   since, or have returned after it was closed itself: a restart after a crash is no deploy.
  * - Versions without a common event that have run side by side are separate programs. Such a
  *   version is replaced only by a version that has one of its events.
  */
@@ -24,7 +25,11 @@ export interface Version {
   /** Start of the first instance. 0 if it is unknown: the version then replaces no other. */
   readonly joined: number;
   /** Last start of an instance while the version had no other. */
+  readonly resumed: number;
+  /** Start of the first instance, or of the last one that has found the version closed. */
   readonly deployed: number;
+  /** Last start of any version when an instance of this version called `close()`. */
+  readonly closed: number;
   /** Last start of an instance. */
   readonly started: number;
   /** Instances that have not called `close()`. Empty: the version was closed. */
@@ -66,9 +71,18 @@ export function wantedVersions({ versions }: VersionHistory): Version[] {
 }
 
 function replaces(next: Version, version: Version): boolean {
-  if (next === version || (version.isSeparate && !overlap(next.topics, version.topics))) return false;
+  if (!mayReplace(next, version)) return false;
   if (version.instances.length > 0) return next.joined > version.started;
-  return next.deployed > version.deployed || (next.deployed > 0 && next.started > version.started);
+  return next.deployed > version.resumed || next.started > version.closed;
+}
+
+/** Whether another version was deployed after this one, and replaces it when it is closed. */
+export function hasSuccessor({ versions }: VersionHistory, version: Version): boolean {
+  return versions.some((next) => mayReplace(next, version) && next.deployed > version.resumed);
+}
+
+function mayReplace(next: Version, version: Version): boolean {
+  return next !== version && (!version.isSeparate || overlap(next.topics, version.topics));
 }
 
 function overlap(topics: HandledTopics, others: HandledTopics): boolean {
@@ -87,7 +101,9 @@ export function withStart(
   const others = live.filter(({ version }) => version === own.version).map(({ name }) => name);
   const version: Version = {
     ...{ id: own.version, topics: own.topics, joined: earlier?.joined ?? starts, started: starts },
-    deployed: earlier !== undefined && others.length > 0 ? earlier.deployed : starts,
+    resumed: earlier !== undefined && others.length > 0 ? earlier.resumed : starts,
+    deployed: earlier !== undefined && earlier.instances.length > 0 ? earlier.deployed : starts,
+    closed: earlier?.closed ?? 0,
     instances: [...new Set([...others, own.name])],
     isSeparate:
       earlier?.isSeparate === true ||
@@ -105,7 +121,7 @@ export function withLive(history: VersionHistory, live: readonly VersionInstance
   const versions = new Map(history.versions.map((version) => [version.id, version]));
   for (const { name, version: id, topics } of live) {
     const version = versions.get(id) ?? {
-      ...{ id, topics, joined: 0, deployed: 0, started: history.starts },
+      ...{ id, topics, joined: 0, resumed: history.starts, deployed: 0, closed: 0, started: history.starts },
       ...{ instances: [name], isSeparate: false },
     };
     const isSeparate = version.isSeparate || live.some((other) => !overlap(other.topics, topics));
@@ -114,10 +130,12 @@ export function withLive(history: VersionHistory, live: readonly VersionInstance
   return { ...history, versions: [...versions.values()] };
 }
 
-/** Adds a running instance again, which another one has taken for ended. */
+/** Adds an instance that has got its name, or that another instance has taken for ended. */
 export function withRunning(history: VersionHistory, { name, version: id, topics }: VersionInstance): VersionHistory {
+  const withName = (names: readonly string[]): readonly string[] =>
+    names.includes(name) ? names : [...names.filter((other) => other !== ''), name];
   const versions = history.versions.map((version) =>
-    version.id === id ? { ...version, topics, instances: [...new Set([...version.instances, name])] } : version,
+    version.id === id ? { ...version, topics, instances: withName(version.instances) } : version,
   );
   return { ...history, versions };
 }
@@ -130,7 +148,9 @@ export function withClose(
 ): VersionHistory {
   const remains = (name: string): boolean => name !== own.name && live.some((other) => other.name === name);
   const versions = history.versions.map((version) =>
-    version.id === own.version ? { ...version, instances: version.instances.filter(remains) } : version,
+    version.id === own.version
+      ? { ...version, closed: history.starts, instances: version.instances.filter(remains) }
+      : version,
   );
   return { ...history, versions };
 }
