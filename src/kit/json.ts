@@ -19,6 +19,8 @@ const NULL_KINDS: ReadonlySet<string> = new Set(['NaN', 'Infinity', '-Infinity',
 
 /** Placeholder → kind of the object that it stands for. */
 const placeholders = new WeakMap<object, string>();
+/** `stringify` runs. A lost number then has its value, so that it is recognized as lost again. */
+let isWriting = false;
 
 /**
  * Returns a value as JSON. Throws ERR_INVALID_ARGUMENT for a value that JSON drops or changes, such
@@ -67,9 +69,13 @@ export function withPlaceholders(what: string, parsed: unknown, lost: readonly L
     const refuse = (): never => {
       throw lossError(what, part);
     };
+    const get = (): unknown => {
+      if (!isWriting) refuse();
+      return part.kind === INVALID_DATE ? new Date(Number.NaN) : Number(part.kind);
+    };
     // An object in place of a number would pass a test such as `if (total)`.
     const property = NULL_KINDS.has(part.kind)
-      ? { get: refuse, set: (value: unknown) => void Object.defineProperty(holder, name, { value, writable: true }) }
+      ? { get, set: (value: unknown) => void Object.defineProperty(holder, name, { value, writable: true }) }
       : { value: placeholder(part.kind, refuse) };
     Object.defineProperty(holder, name, property);
   }
@@ -112,10 +118,14 @@ function stringify(
     return NULL_KINDS.has(kind) ? null : {};
   }
   let text: string | undefined;
+  const wasWriting = isWriting;
+  isWriting = true;
   try {
     text = JSON.stringify(value, replace) as string | undefined;
   } catch (error) {
     throw invalid(what, error instanceof Error ? error.message : String(error), error);
+  } finally {
+    isWriting = wasWriting;
   }
   if (text === undefined) throw invalid(what, 'undefined is not JSON');
   return { text, lost };

@@ -11,9 +11,6 @@ export class ObservedPromise<T> extends Promise<T> {
   /** Null if the promise does not reject. */
   failure: { readonly error: unknown } | null = null;
 
-  /** Called whenever the program looks at the outcome. */
-  onObserved: (() => void) | null = null;
-
   /** `then` returns plain promises. */
   static override get [Symbol.species](): PromiseConstructor {
     return Promise;
@@ -26,7 +23,6 @@ export class ObservedPromise<T> extends Promise<T> {
     onError?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
     this.isObserved = true;
-    this.onObserved?.();
     return super.then(onResult, onError);
   }
 

@@ -8,7 +8,7 @@ import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
 import type { KitContext } from '../types.ts';
 import { asJson, RUN_FORMAT } from './records.ts';
 import type { FinishedRun, RunRecord, StoredMessage } from './records.ts';
-import { messageKey, putText, storeEarly } from './run/early-messages.ts';
+import { messageKey, putText, storeEarly } from './run/waits/early-messages.ts';
 import { newRunId } from './run-id.ts';
 
 export interface RunStart {

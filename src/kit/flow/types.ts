@@ -91,8 +91,8 @@ export interface Run<Input = unknown> {
   tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>): Promise<T>;
   /**
    * Waits for a message of `service.send`. Returns null after `timeout`. Messages are kept until
-   * the run asks for them, and each is returned once. A wait that loses a `Promise.race` stays
-   * open, so prefer `timeout`, or race the same promise again.
+   * the run asks for them, and each is returned once. In a `Promise.race`, pass steps and waits
+   * themselves: a wrapped wait can take a message after it has lost.
    *
    * With a Standard Schema (zod, valibot, arktype), `data` is validated. A message that does not
    * match is taken, and the wait throws ERR_INVALID_ARGUMENT. Then the run fails, unless the flow

@@ -103,6 +103,21 @@ test('a run that returns a lost value is not undone, and its caller gets an erro
   expect(undos).toBe(0);
 });
 
+test.each([
+  ['Infinity', Infinity],
+  ['an invalid Date', new Date('noon')],
+])('a run that passes on a result with %s is not undone', async (kind, limit) => {
+  let undos = 0;
+  const app = await startFlow(cluster, async (run) => {
+    const charge = await run.step('charge', () => ({ id: 7, limit }), { undo: () => undos++ });
+    return await run.step('receipt', () => ({ charge }));
+  });
+  expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({
+    message: `the run has completed, but its result cannot be stored as JSON: "charge.limit" is ${kind}`,
+  });
+  expect(undos).toBe(0);
+});
+
 test('an input, a message and a state with a lost part are refused', async () => {
   const lost = { items: new Set(['cup']) };
   const app = await startFlow(cluster, (run) => run.continueAsNew(lost));

@@ -120,9 +120,86 @@ describe('a flow', () => {
     expect(await cluster.run(outcome)).toBe(3);
   });
 
-  test('sleeps after its first race, and onError names the message that the lost wait has taken', async () => {
+  const RIVALS: Record<string, (run: Run) => Promise<unknown>> = {
+    'a sleep': (run) => run.sleep('1s'),
+    'a step': (run) => run.step('poll', () => null),
+    'a step that fails': (run) => run.step('poll', () => Promise.reject(new Error('down')), { attempts: 1 }),
+  };
+
+  test.each(Object.keys(RIVALS))('loses its first race to %s, and its next wait gets the message', async (rival) => {
     const [app, outcome] = await begin(async (run) => {
-      await Promise.race([run.waitFor('paid'), run.sleep('1s')]);
+      await Promise.race([run.waitFor('paid'), RIVALS[rival]!(run)]).catch(() => null);
+      await run.sleep('19s');
+      return await run.waitFor('paid', { timeout: '1s' });
+    });
+    await cluster.advance('3s');
+    await send(app, 'paid', 90);
+    await restart(cluster, app);
+    expect(await cluster.run(outcome)).toEqual({ data: 90 });
+    expect(app.errors).toEqual([]);
+  });
+
+  const CANCELS: Record<string, (run: Run, branch: () => Promise<unknown>) => Promise<unknown>> = {
+    'the wait first': (run, branch) => Promise.race([run.waitFor('cancel'), branch()]),
+    'the branch first': (run, branch) => Promise.race([branch(), run.waitFor('cancel')]),
+    'with then': (run, branch) => Promise.race([run.waitFor('cancel').then((cancel) => cancel), branch()]),
+  };
+
+  test.each(Object.keys(CANCELS))('races a cancel with a branch that begins with a wait (%s)', async (shape) => {
+    const begun: string[] = [];
+    const [app, outcome] = await begin((run, _input, { delay }) =>
+      CANCELS[shape]!(run, async () => {
+        await run.waitFor('paid');
+        for (const name of ['pack', 'ship']) await run.step(name, () => delay(3000 + begun.push(name)));
+      }),
+    );
+    await send(app, 'paid');
+    await cluster.advance('1s');
+    await send(app, 'cancel', 'too slow');
+    expect(await cluster.run(outcome)).toEqual({ data: 'too slow' });
+    expect(begun).toEqual(['pack']);
+  });
+
+  test('awaits a wait that has lost a race elsewhere, and gets its message', async () => {
+    const [app, outcome] = await begin(async (run) => {
+      const paid = run.waitFor('paid');
+      const booked = (async () => (await paid)?.data)();
+      await Promise.race([paid, run.sleep('1s')]);
+      return await booked;
+    });
+    await cluster.advance('3s');
+    await send(app, 'paid', 90);
+    expect(await cluster.run(outcome)).toBe(90);
+  });
+
+  test('awaits the loser of a race later, and gets the message that has come meanwhile, after a crash', async () => {
+    const [app, outcome] = await begin(async (run, _input, { delay }) => {
+      const paid = run.waitFor('paid');
+      await Promise.race([paid, run.sleep('1s')]);
+      await delay(9000);
+      return await paid;
+    });
+    await cluster.advance('3s');
+    await send(app, 'paid', 90);
+    await cluster.advance('1s');
+    await restart(cluster, app);
+    expect(await cluster.run(outcome)).toEqual({ data: 90 });
+  });
+
+  test('has one handler for two waits, and the handler gets both messages', async () => {
+    const [app, outcome] = await begin(async (run) => {
+      const names: unknown[] = [];
+      const note = (message: { data: unknown } | null): number => names.push(message?.data);
+      await Promise.all(['paid', 'packed'].map((name) => run.waitFor(name).then(note, String)));
+      return names;
+    });
+    for (const name of ['packed', 'paid']) await send(app, name, name);
+    expect(await cluster.run(outcome)).toEqual(['packed', 'paid']);
+  });
+
+  test('sleeps after a race whose end is hidden, and onError names the message that is lost', async () => {
+    const [app, outcome] = await begin(async (run) => {
+      await Promise.race([run.waitFor('paid'), run.sleep('1s').then(() => null)]);
       await run.sleep('9s');
       return await run.waitFor('paid', { timeout: '1s' });
     });

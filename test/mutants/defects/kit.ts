@@ -57,14 +57,21 @@ export const kit = inArea('kit', [
   },
   {
     name: 'lost-wait-takes-message-during-step',
-    file: 'src/kit/flow/run/wait-races.ts',
+    file: 'src/kit/flow/run/waits/wait-races.ts',
     about: 'A wait that may have lost a race takes no message while a step runs.',
-    find: 'hasOpenStep ||',
+    find: "hasOpenStep && wait.outrunBy === 'alike'",
+    replace: 'false',
+  },
+  {
+    name: 'abandoned-wait-takes-message',
+    file: 'src/kit/flow/run/waits/call-promise.ts',
+    about: 'A wait that has lost a race takes no message.',
+    find: 'called.add(onResult);',
     replace: '',
   },
   {
     name: 'oldest-wait-takes-message',
-    file: 'src/kit/flow/run/wait-races.ts',
+    file: 'src/kit/flow/run/waits/wait-races.ts',
     about: 'The wait that the flow has awaited last gets a message.',
     find: 'b.round - a.round',
     replace: 'a.round - b.round',
@@ -85,7 +92,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'early-message-expires-in-outage',
-    file: 'src/kit/flow/run/early-messages.ts',
+    file: 'src/kit/flow/run/waits/early-messages.ts',
     about: 'A message waits for its run again after an outage: the start may still come.',
     find: 'if (isLate || ',
     replace: 'if (',

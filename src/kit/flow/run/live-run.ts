@@ -34,7 +34,8 @@ import type {
   RunOwner,
   WaitRequest,
 } from './run-types.ts';
-import { RunWaits } from './run-waits.ts';
+import { RunWaits } from './waits/run-waits.ts';
+import type { WaitPromise } from './waits/wait-races.ts';
 import { messageOf, restoredError, storedError, withUnknownOutcome } from '../stored-error.ts';
 import { keyFields } from './step-key.ts';
 import { undoneSteps, undoSteps } from './undo.ts';
@@ -251,9 +252,11 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     }
   }
 
-  awaited(name: string): void {
+  used(name: string, promise: WaitPromise): void {
+    this.#waits.races.used(name, promise);
     // The wait may take a message that it has left alone so far.
-    if (this.#waits.races.awaited(name)) this.#check();
+    if (this.#hasLeft && this.journal.messages.length > 0) this.#owner.resume(this);
+    this.#check();
   }
 
   continueWith(state: unknown): void {

@@ -7,7 +7,7 @@ import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
 import type { RunTransaction, Transaction } from '../../tx/types.ts';
 import type { CalledRun, WaitRequest } from './run-types.ts';
-import { ObservedPromise } from '../../observed-promise.ts';
+import { CallPromise } from './waits/call-promise.ts';
 import { asJson } from '../records.ts';
 import { isStandard } from '../../topic/event-schema.ts';
 import type { Run, StepAttempt, StepOptions, WaitOptions } from '../types.ts';
@@ -23,7 +23,7 @@ export class RunHandle implements Run {
   readonly #live: CalledRun;
   readonly #transaction: RunTransaction | null;
   /** Steps and waits. */
-  readonly #promises: ObservedPromise<unknown>[] = [];
+  readonly #promises: CallPromise<unknown>[] = [];
   /** Number of waits for each message, and of sleeps. They are identified by it. */
   readonly #waits = new Map<string, number>();
 
@@ -39,7 +39,7 @@ export class RunHandle implements Run {
   }
 
   /** Steps and waits whose outcome the flow does not use so far. */
-  get ignored(): readonly ObservedPromise<unknown>[] {
+  get ignored(): readonly CallPromise<unknown>[] {
     return this.#promises.filter(({ isObserved }) => !isObserved);
   }
 
@@ -91,18 +91,18 @@ export class RunHandle implements Run {
 
   /** `validate` returns the name and the request of the wait, or throws. */
   #wait<T>(validate: () => readonly [name: string, request: WaitRequest]): Promise<T> {
-    let onObserved: (() => void) | null = null;
-    const promise = this.#observed<T>(() => {
+    let onUse: (() => void) | null = null;
+    const promise: CallPromise<T> = this.#observed<T>(() => {
       const [name, request] = validate();
-      onObserved = () => this.#live.awaited(name);
+      onUse = () => this.#live.used(name, promise);
       return this.#live.wait(name, request);
     });
-    promise.onObserved = onObserved;
+    promise.onUse = onUse;
     return promise;
   }
 
   /** Not an async function: each further turn of the event queue counts in a simulation. */
-  #observed<T>(call: () => Promise<unknown>): ObservedPromise<T> {
+  #observed<T>(call: () => Promise<unknown>): CallPromise<T> {
     let outcome: Promise<unknown>;
     try {
       outcome = call();
@@ -110,7 +110,7 @@ export class RunHandle implements Run {
       const error = thrown as Error;
       outcome = Promise.reject(error);
     }
-    const promise = new ObservedPromise<T>((resolve, reject) => {
+    const promise = new CallPromise<T>((resolve, reject) => {
       outcome.then(resolve as (result: unknown) => void, (error: Error) => {
         promise.fails(error);
         reject(error);

@@ -10,6 +10,7 @@ import type { FailingSteps } from './failing-steps.ts';
 import type { KeptAttempts } from './kept-attempts.ts';
 import type { StallWatch } from './stall-watch.ts';
 import type { KeyFields } from './step-key.ts';
+import type { WaitPromise } from './waits/wait-races.ts';
 import type { FlowFunction, StepAttempt, StepOptions } from '../types.ts';
 
 export interface DeclaredFlow {
@@ -89,8 +90,8 @@ export interface CalledRun {
   isSignalUsed: boolean;
   perform(name: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown>;
   wait(name: string, request: WaitRequest): Promise<unknown>;
-  /** The function awaits the wait of this name, for the first time or again. */
-  awaited(name: string): void;
+  /** The function uses the wait of this name, for the first time or again. */
+  used(name: string, promise: WaitPromise): void;
   continueWith(state: unknown): void;
 }
 

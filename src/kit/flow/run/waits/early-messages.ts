@@ -5,12 +5,12 @@
  * - The timer is due, and not late. After an outage or a restore, the start may still come.
  * - A key with a TTL has ended. It protects the message from a sender whose clock is behind.
  */
-import { del, missing, owned, put, text } from '../../../client/index.ts';
-import type { Operation, PutOperation, Shard } from '../../../client/index.ts';
-import { KvorumError } from '../../../errors.ts';
-import { joined } from '../../keys.ts';
-import type { KitContext } from '../../types.ts';
-import type { StoredMessage } from '../records.ts';
+import { del, missing, owned, put, text } from '../../../../client/index.ts';
+import type { Operation, PutOperation, Shard } from '../../../../client/index.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { joined } from '../../../keys.ts';
+import type { KitContext } from '../../../types.ts';
+import type { StoredMessage } from '../../records.ts';
 
 interface RunId {
   readonly flow: string;

@@ -1,18 +1,18 @@
 /** Waits of a run: for messages and for times. */
-import { del, put } from '../../../client/index.ts';
-import type { Operation, StandardSchema } from '../../../client/index.ts';
-import { KvorumError } from '../../../errors.ts';
-import { ownCopy } from '../../own-copy.ts';
-import { approved } from '../../topic/event-schema.ts';
+import { del, put } from '../../../../client/index.ts';
+import type { Operation, StandardSchema } from '../../../../client/index.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { ownCopy } from '../../../own-copy.ts';
+import { approved } from '../../../topic/event-schema.ts';
 import { expiryTimer } from './early-messages.ts';
-import type { JournalWriter } from './journal-writer.ts';
-import type { Journal } from './journal.ts';
-import { asJson } from '../records.ts';
-import type { JournalEntry, StoredMessage } from '../records.ts';
-import type { ResultOrder } from './result-order.ts';
-import { NOW } from '../requests.ts';
-import { restoredError, storedError } from '../stored-error.ts';
-import type { OwnedRun, RunOwner, WaitRequest } from './run-types.ts';
+import type { JournalWriter } from '../journal-writer.ts';
+import type { Journal } from '../journal.ts';
+import { asJson } from '../../records.ts';
+import type { JournalEntry, StoredMessage } from '../../records.ts';
+import type { ResultOrder } from '../result-order.ts';
+import { NOW } from '../../requests.ts';
+import { restoredError, storedError } from '../../stored-error.ts';
+import type { OwnedRun, RunOwner, WaitRequest } from '../run-types.ts';
 import { WaitRaces } from './wait-races.ts';
 
 interface Wait extends WaitRequest {
@@ -64,8 +64,9 @@ export class RunWaits {
     this.#writer = writer;
   }
 
+  /** No open wait can continue the function. */
   get isEmpty(): boolean {
-    return this.#waits.size === 0;
+    return [...this.#waits.keys()].every((name) => this.races.isAbandoned(name));
   }
 
   wake(timer: string | null, messageRevision: number): void {
@@ -210,7 +211,8 @@ export class RunWaits {
     return dues.length === 0 ? null : Math.min(...dues);
   }
 
-  async #end(name: string, { type, at, message, schema, resolve, reject }: Wait): Promise<void> {
+  async #end(name: string, wait: Wait): Promise<void> {
+    const { type, at, message, schema, resolve, reject } = wait;
     const { journal, order } = this.#run;
     const end = Math.floor(this.#owner.context.environment.wallNow());
     this.#waits.delete(name);
@@ -219,6 +221,11 @@ export class RunWaits {
     const checked = next === null || schema === null ? next : await checkMessage(schema, next);
     const isOutrun = this.races.isOutrun(name);
     await this.#run.turn(name);
+    if (next !== null && this.races.isAbandoned(name)) {
+      // A step has won the race meanwhile.
+      this.#waits.set(name, wait);
+      return;
+    }
     this.races.ended(name);
     // The function may have waited for this wait, too, as with `Promise.all`.
     if (isOutrun) this.#unnoticed.clear();

@@ -1,0 +1,94 @@
+/**
+ * WaitRaces decides which open wait may take a message. A wait that has lost a `Promise.race` stays
+ * open:
+ *
+ * 1. An abandoned wait takes no message until the function uses it again: see call-promise.ts.
+ * 2. Of several waits for a message, the wait that the function has used last gets the message.
+ *
+ * If a race has other promises than those of steps and waits, its end is not visible. A wait is
+ * outrun if another wait that was used together with it has ended. It may have lost a race, or may
+ * watch over a branch that continues. So these rules only delay its message:
+ *
+ * 3. If both waits were wrapped in the same way, the outrun wait takes no message while a step
+ *    runs. The function may ask for the message again after the step.
+ * 4. If the function has asked again once, all its outrun waits for that message leave it alone
+ *    while a step runs, or a wait that is not outrun is open.
+ */
+import type { CallPromise } from './call-promise.ts';
+
+export type WaitPromise = Pick<CallPromise<unknown>, 'lastUse' | 'isAbandoned' | 'isInAll'>;
+
+interface OpenWait {
+  /** Null for a sleep. */
+  readonly message: string | null;
+  /** Null until the function uses the wait. */
+  promise: WaitPromise | null;
+  /** Number of results that the function had got when it used the wait last. */
+  round: number;
+  /** `alike`: rule 3. */
+  outrunBy: 'alike' | 'other' | null;
+}
+
+export class WaitRaces {
+  /** By name, in the order in which they have begun. */
+  readonly #waits = new Map<string, OpenWait>();
+  /** Messages for which the function has asked again beside an outrun wait. */
+  readonly #raced = new Set<string>();
+  #round = 0;
+
+  begin(name: string, message: string | null): void {
+    if (message !== null && this.#waitsFor(message).some(([, wait]) => !isCurrent(wait))) this.#raced.add(message);
+    this.#waits.set(name, { message, promise: null, round: this.#round, outrunBy: null });
+  }
+
+  /** The function uses a wait, for the first time or again. */
+  used(name: string, promise: WaitPromise): void {
+    const wait = this.#waits.get(name);
+    if (wait !== undefined) this.#waits.set(name, { ...wait, promise, round: this.#round, outrunBy: null });
+  }
+
+  /** The function gets the result of a step or wait. */
+  ended(name: string): void {
+    this.#round++;
+    const ended = this.#waits.get(name);
+    if (ended === undefined) return;
+    this.#waits.delete(name);
+    const use = ended.promise?.lastUse;
+    for (const wait of this.#waits.values()) {
+      // Waits for the same message do not race each other: each of them wants one.
+      if (wait.round !== ended.round || (wait.message !== null && wait.message === ended.message)) continue;
+      if (wait.promise?.isInAll === true) continue;
+      const isAlike = use !== undefined && use !== 'member' && use === wait.promise?.lastUse;
+      wait.outrunBy = isAlike ? 'alike' : (wait.outrunBy ?? 'other');
+    }
+  }
+
+  isOutrun(name: string): boolean {
+    return (this.#waits.get(name)?.outrunBy ?? null) !== null;
+  }
+
+  isAbandoned(name: string): boolean {
+    return this.#waits.get(name)?.promise?.isAbandoned === true;
+  }
+
+  /** Returns the wait that may take this message now, or null. */
+  receiver(message: string, hasOpenStep: boolean): string | null {
+    const waits = this.#waitsFor(message).toSorted(([, a], [, b]) => b.round - a.round);
+    const [name, wait] = waits.find(([, each]) => isCurrent(each)) ?? waits[0] ?? [];
+    if (name === undefined || wait === undefined) return null;
+    if (isCurrent(wait)) return name;
+    const mayAskAgain = this.#raced.has(message)
+      ? hasOpenStep || [...this.#waits.values()].some(isCurrent)
+      : hasOpenStep && wait.outrunBy === 'alike';
+    return mayAskAgain ? null : name;
+  }
+
+  /** Without the abandoned waits. */
+  #waitsFor(message: string): [name: string, wait: OpenWait][] {
+    return [...this.#waits].filter(([name, wait]) => wait.message === message && !this.isAbandoned(name));
+  }
+}
+
+function isCurrent({ outrunBy, promise }: OpenWait): boolean {
+  return outrunBy === null && promise?.isAbandoned !== true;
+}
