@@ -12,7 +12,7 @@ const REQUEST_TOKEN_TTL_MS = 300_000;
 
 interface Cluster {
   readonly id: string;
-  /** Time at which tokens begin. Members judge the expiry by their clocks. */
+  /** Time at which tokens begin. They expire by the clock of the cluster. */
   readonly nowMs: number;
 }
 
@@ -72,7 +72,7 @@ export class TokenIssuer {
   }
 }
 
-/** Asks a node for the id of its cluster and for its time. It answers without a leader, too. */
+/** Asks a node for the id and the time of its cluster. It answers without a leader, too. */
 async function readCluster(connection: Connection): Promise<Cluster> {
   try {
     const answer = await call(connection, { method: 'GET', path: '/v1/cluster' });

@@ -39,6 +39,8 @@ export interface NodeAccess {
   readonly revision: number;
   /** Limits of the callers of this node; null before it has joined its cluster. */
   readonly limits: CallerLimits | null;
+  /** Time by which tokens expire; null before this node has joined its cluster. */
+  now(): number | null;
   /** The policy that this node knows. */
   policy(): AccessPolicy | null;
   get(options?: CallOptions): Promise<AccessAnswer>;

@@ -88,7 +88,7 @@ async function startWithSecret() {
   const run = (...args: string[]) => inProcess([...args, '--endpoints', node.url!]);
   const apply = (principals: object, ...options: string[]) =>
     run('access', 'apply', secretFile(JSON.stringify({ enforce: true, principals })), ...options);
-  return { secret, run, apply, policy: () => accessOf(node)!.policy() };
+  return { secret, run, apply, access: accessOf(node)!, policy: () => accessOf(node)!.policy() };
 }
 
 test('the cluster secret applies the first policy, and replaces it', async () => {
@@ -104,6 +104,13 @@ test('the cluster secret applies the first policy, and replaces it', async () =>
   expect((await apply({ ann: ADMIN }, '--secret-file', secret)).stderr).toContain('keep one of its admins');
   expect(await apply({ ann: ADMIN, root: ADMIN }, '--secret-file', secret)).toMatchObject({ code: 0, stderr: '' });
   expect(policy()).toEqual({ enforce: true, principals: { ann: ADMIN, root: ADMIN } });
+});
+
+test('a token begins at the time of the cluster, even if the clock of the asked machine differs', async () => {
+  const { secret, run, access } = await startWithSecret();
+  access.now = () => Date.UTC(2040, 0, 1);
+  const { stdout } = await run('access', 'token', 'root', '--secret-file', secret, '--ttl', '1d');
+  expect(parseAccessToken(stdout.trim())?.claims.expiresMs).toBe(Date.UTC(2040, 0, 2));
 });
 
 test('a token that was made with the secret applies the first policy', async () => {

@@ -15,7 +15,11 @@ const parseNothing = bodyParser(NOTHING);
 function getCluster(context: RequestContext): void {
   context.query(QUERY);
   const cluster = context.server.node.cluster();
-  context.sendJson(200, JSON.stringify(cluster), cluster.revision);
+  const headers = ['Content-Type', 'application/json', 'X-Content-Type-Options', 'nosniff'];
+  // The command line dates tokens by this header, and the clock of this machine may be wrong.
+  const clockMs = context.server.access?.now() ?? null;
+  if (clockMs !== null) headers.push('Date', new Date(clockMs).toUTCString());
+  context.send(200, headers, cluster.revision, Buffer.from(JSON.stringify(cluster), 'utf8'));
 }
 
 function transferLeadership(context: RequestContext): void {

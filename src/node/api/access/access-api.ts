@@ -81,6 +81,10 @@ export class AccessApi implements NodeAccess {
     return this.#options.calls.confirm(options);
   }
 
+  now(): number {
+    return this.#options.gate.now();
+  }
+
   policy(): AccessPolicy | null {
     return this.#options.calls.machine.access?.record.policy ?? null;
   }

@@ -12,6 +12,7 @@ export function pendingAccess(
     get limits() {
       return current()?.limits ?? null;
     },
+    now: () => current()?.now() ?? null,
     policy: () => current()?.policy() ?? null,
     get: (options) => serving((access) => access.get(options)),
     apply: (policy, options) => serving((access) => access.apply(policy, options)),
