@@ -32,6 +32,7 @@ async function addOnce(node: SimNode): Promise<number> {
 /** Returns how far the two times that a node gives to an instance are off, in whole minutes. */
 async function errorsOf(node: SimNode): Promise<number[]> {
   const { time, clockMs } = await cluster.run(node.node.shards.join('orders', { name: 'a', shards: 64 }));
+  expect(Math.abs(access(node).now()! - clockMs!)).toBeLessThan(60_000);
   return [time!, clockMs!].map((ms) => Math.abs(Math.round((ms - START_MS - cluster.now) / 60_000)));
 }
 
@@ -92,6 +93,30 @@ test('of two voters that disagree, the voter whose clock has not jumped decides'
     await cluster.advance(500);
     expect(await errorsOf(cluster.leader!)).toEqual([0, 0]);
   }
+});
+
+test('of two voters that have been idle, the voter whose clock is set back does not decide', async () => {
+  cluster = await simCluster({ seed: 3, nodes: 2 });
+  const node = cluster.leader!;
+  await cluster.run(access(node).apply(POLICY));
+  const { token } = await cluster.run(access(node).createToken('orders', { ttlMs: 10_000 }));
+  await cluster.advance(30_000);
+  node.jumpClock(-25_000);
+  await cluster.advance(500);
+  expect(cluster.nodes.filter((each) => isAccepted(each, token))).toEqual([]);
+});
+
+test('two of five voters that boot days ahead do not outvote a third while the others are down', async () => {
+  cluster = await simCluster({ seed: 5, nodes: 5 });
+  const [first, second, third] = cluster.nodes as [SimNode, SimNode, SimNode];
+  await addOnce(first);
+  await cluster.advance(500);
+  for (const node of cluster.nodes) node.crash({ keepUnsynced: Infinity });
+  for (const node of [first, second]) node.jumpClock(3 * DAY_MS);
+  await cluster.run(Promise.all([first, second, third].map((node) => node.start())));
+  await cluster.advance(5000);
+  expect(await errorsOf(third)).toEqual([0, 0]);
+  expect(await addOnce(first)).toBe(1);
 });
 
 test('a revocation outlasts the only member being years behind or ahead', async () => {

@@ -3,7 +3,7 @@
  * wrong clocks, the leader included, ends no time limit early and extends no token.
  *
  * A member names its time in its Hello, and again in a frame when its clock jumps. Members of
- * earlier releases name none, and are not counted.
+ * earlier releases name none, so their clocks are unknown.
  */
 import type { NodeId } from '../../raft/types.ts';
 import type { Hello, Transport } from '../../transport/types.ts';
@@ -30,6 +30,8 @@ export class ClusterClock {
   /** Wall clock of each peer minus the monotonic clock of this node. */
   readonly #offsets = new Map<NodeId, number>();
   #group: ClockGroup = { otherVoters: [], time: 0 };
+  /** Offset of state-machine time at its last change. That time stands still without writes. */
+  #stateOffsetMs = 0;
   /** Own offset and monotonic time of the last frame to each peer. */
   readonly #sent = new Map<NodeId, { readonly offsetMs: number; readonly atMs: number }>();
   /** Own offset at the last tick. */
@@ -56,7 +58,7 @@ export class ClusterClock {
       if (offsetMs !== undefined) times.push(Math.floor(monotonic + offsetMs));
     }
     if (times.every((time) => Math.abs(time - own) < CLOCK_TOLERANCE_MS)) return own;
-    const agreed = median(times, this.#group.time);
+    const agreed = median(times, this.#group.otherVoters.length + 1, monotonic + this.#stateOffsetMs);
     return Math.abs(agreed - own) < CLOCK_TOLERANCE_MS ? own : agreed;
   }
 
@@ -81,8 +83,9 @@ export class ClusterClock {
 
   /** Called before the group runs, and then several times a second. */
   tick(group: ClockGroup): void {
-    this.#group = group;
     const atMs = this.#env.now();
+    if (group.time !== this.#group.time) this.#stateOffsetMs = group.time - atMs;
+    this.#group = group;
     const offsetMs = this.#env.wallTime() - atMs;
     this.#offsetMs = offsetMs;
     const transport = this.#transport();
@@ -103,10 +106,14 @@ export class ClusterClock {
   }
 }
 
-/** Of two middle values, returns the value that is nearer to `reference`. */
-function median(values: readonly number[], reference: number): number {
-  const sorted = values.toSorted((one, other) => one - other);
-  const lower = sorted[(sorted.length - 1) >> 1]!;
-  const upper = sorted[sorted.length >> 1]!;
-  return Math.abs(upper - reference) < Math.abs(lower - reference) ? upper : lower;
+/**
+ * Returns the median of `count` clocks, of which `times` are known. If unknown clocks or an even
+ * count leave several candidates, returns the candidate that is nearest to `reference`.
+ */
+function median(times: readonly number[], count: number, reference: number): number {
+  const unknown = count - times.length;
+  return times
+    .toSorted((one, other) => one - other)
+    .slice(Math.max(0, ((count - 1) >> 1) - unknown), (count >> 1) + 1)
+    .reduce((best, time) => (Math.abs(time - reference) < Math.abs(best - reference) ? time : best));
 }
