@@ -75,10 +75,22 @@ export function splitList(raw: string): string[] {
     .map((part) => cleanText(part).text);
 }
 
+/** Splits texts as one list: a caller may have split a variable in quotes at its commas. */
+export function splitLists(texts: readonly string[]): string[] {
+  return splitList(texts.map((text) => trimText(text).text).join(','));
+}
+
 /** Returns the bearer tokens of a text, one in each line. A line with `#` first is a comment. */
 export function splitTokens(raw: string): string[] {
   const lines = cleanText(raw).text.split('\n');
   return lines.map((line) => cleanText(line).text).filter((line) => line !== '' && !line.startsWith('#'));
+}
+
+/** Returns the token that a client sends. A single line is no comment, as on the node. */
+export function firstToken(raw: string): string {
+  const { text } = cleanText(raw);
+  const [line = ''] = text.includes('\n') ? splitTokens(text) : [text];
+  return line.split(/\s/u)[0]!;
 }
 
 /** Adds `http://` to an endpoint without a scheme, and then the default port if it has none. */

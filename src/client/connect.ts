@@ -1,7 +1,7 @@
 /** `connect()`: creates a client from endpoints and options. */
 import { KvorumError } from '../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../hosts.ts';
-import { splitList, splitTokens } from '../outside-text.ts';
+import { firstToken, splitLists } from '../outside-text.ts';
 import type { ClientTransport, MemberInfo } from './transport/api.ts';
 import { createClient } from './client.ts';
 import type { Client } from './client.ts';
@@ -52,15 +52,13 @@ export function connect(endpoints?: string | readonly string[], given: ConnectOp
     return endpoint;
   });
   if (texts.length === 0) throw new KvorumError('ERR_INVALID_ARGUMENT', 'connect() needs at least one endpoint');
-  // A caller may have split a variable in quotes at its commas.
-  const list = splitList(texts.join(','));
+  const list = splitLists(texts);
   const { fetch: send = globalFetch, environment = REAL_ENVIRONMENT, tracer } = options;
   const fetch: Fetch =
     tracer === undefined
       ? send
       : async (url, init) => (await import('./transport/traced-fetch.ts')).tracedFetch(tracer, send, url, init);
-  // A token file may have comments and further tokens.
-  const token = typeof options.token === 'string' ? (splitTokens(options.token)[0] ?? '').split(/\s/u)[0]! : null;
+  const token = typeof options.token === 'string' ? firstToken(options.token) : null;
   const streams = [...new Set(list.filter(isStreamEndpoint))];
   const urls = [...new Set(list.filter((endpoint) => !isStreamEndpoint(endpoint)).map(baseUrlOf))];
   const peers = streams.length === 0 ? null : new StreamEndpoints({ ...options, token });

@@ -1,6 +1,6 @@
 /** Options that `connect()` and services read from the variables of the command line. */
 import { KvorumError } from '../errors.ts';
-import { cleanText, completeEndpoint, readVariable, splitList, trimText } from '../outside-text.ts';
+import { cleanText, completeEndpoint, firstToken, readVariable, splitLists, trimText } from '../outside-text.ts';
 import type { ConnectOptions } from './options.ts';
 import { isStreamEndpoint } from './transport/stream-endpoints.ts';
 
@@ -16,7 +16,7 @@ interface Process {
  */
 export function fromEnvironment(
   options: ConnectOptions,
-  given?: string,
+  given?: string | readonly string[],
 ): { readonly endpoints: readonly string[]; readonly options: ConnectOptions } {
   const { process } = globalThis as { readonly process?: Process };
   const variables = process?.env ?? {};
@@ -39,11 +39,11 @@ export function fromEnvironment(
         : 'pass endpoints, or set KVORUM_ENDPOINTS=http://10.0.0.1:7101';
     throw new KvorumError('ERR_CONFIG', message, { details: { variable: 'KVORUM_ENDPOINTS' } });
   }
-  const endpoints = splitList(list).map(completeEndpoint);
+  const endpoints = splitLists([list].flat().map(String)).map(completeEndpoint);
   // At a peer port the secret goes before a token, and has full access. So it must not replace an
   // access token that the program has chosen.
-  const needsSecret =
-    options.secret === undefined && !options.token?.startsWith('kva') && endpoints.some(isStreamEndpoint);
+  const hasAccessToken = typeof options.token === 'string' && firstToken(options.token).startsWith('kva');
+  const needsSecret = options.secret === undefined && !hasAccessToken && endpoints.some(isStreamEndpoint);
   const secret = needsSecret ? readSecret('KVORUM_SECRET') : undefined;
   const timeout = read('KVORUM_TIMEOUT');
   return {

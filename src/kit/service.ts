@@ -532,7 +532,7 @@ export class Service implements AsyncDisposable {
     const { cluster, connect: options } = this.#options;
     if (cluster instanceof Client) return { client: cluster, close: () => Promise.resolve() };
     if (cluster !== undefined) {
-      const read = fromEnvironment(options ?? {}, [cluster].flat().join(','));
+      const read = fromEnvironment(options ?? {}, cluster);
       const client = connect(read.endpoints, read.options);
       return { client, close: () => client.close() };
     }

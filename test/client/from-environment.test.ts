@@ -118,6 +118,18 @@ test('connect() takes a variable in quotes that its caller has split, and sends 
   expect(await firstRequest((options) => read(endpoints, options))).toEqual([ORIGIN, null]);
 });
 
+test('each endpoint of a list may end with a line break', async () => {
+  const cluster = ['http://a:7101\n', 'http://b:7101\r\n'];
+  expect(await firstRequest((options) => read(cluster, options))).toEqual([ORIGIN, null]);
+  const start = (options: ConnectOptions) => service('orders', { cluster, connect: options }).start();
+  expect(await firstRequest(start)).toEqual([ORIGIN, null]);
+});
+
+test('a single token that begins with # is no comment, as on the node', async () => {
+  const request = await firstRequest((options) => read('http://a:7101', { ...options, token: '#1-token\n' }));
+  expect(request).toEqual([ORIGIN, 'Bearer #1-token']);
+});
+
 test.each([
   ['comments and a second token', '# since May\r\n"token"\r\nformer\r\n'],
   ['UTF-16', Buffer.from('\uFEFFtoken\r\n', 'utf16le')],
@@ -131,6 +143,8 @@ test.each([
 test('the secret is read only for a peer port, and does not replace the access token of the program', () => {
   vi.stubEnv('KVORUM_SECRET_FILE', '/missing');
   expect(fromEnvironment({}, 'http://a:7101').options.secret).toBeUndefined();
-  expect(fromEnvironment({ token: 'kva1.a.b' }, 'kvorum://a:7201').options.secret).toBeUndefined();
+  for (const token of ['kva1.a.b', '"kva1.a.b"', '\uFEFF# orders\nkva1.a.b\n']) {
+    expect(fromEnvironment({ token }, 'kvorum://a:7201').options.secret).toBeUndefined();
+  }
   expect(() => fromEnvironment({}, 'kvorum://a:7201')).toThrow(/KVORUM_SECRET_FILE: ENOENT/u);
 });
