@@ -50,6 +50,8 @@ test.each<[unknown, string]>([
   [{ minimum: 0, exclusiveMinimum: true }, 'exclusiveMinimum is true: must be the limit itself'],
   [{ type: 'integer', required: true }, 'required is true: must be a list'],
   [{ maxLength: '5' }, 'maxLength is "5": must be integer'],
+  [{ maximum: Number.NaN }, 'maximum is null: must be number'],
+  [{ pattern: '(' }, 'pattern is "("'],
   [{ enum: 'a' }, 'enum is "a": must be array'],
   [{ anyOf: [none, { items: { type: 'text' } }] }, '#/properties/total/anyOf/1/items/type is "text"'],
   [{ $defs: { money: { type: 'float' } } }, '$defs/money/type is "float"'],
@@ -70,6 +72,12 @@ test.each<JsonSchema>([
   withField({ const: { type: 'integr', $ref: 'nothing' }, nullable: true, 'x-unit': 'cent', minimum: undefined }),
   withField({ type: 'string', pattern: /^\d+$/u, format: 'money' }),
   { properties: { type: text, $ref: true, required: false } },
+  withField({ type: 'string', pattern: new RegExp(String.raw`^\d{3}\-\d$`) }),
+  withField({ type: 'number', minimum: -Infinity, maximum: Infinity }),
+  withField({ type: ['string', 'string'], allOf: [] }),
+  withField({ type: 'array', items: [], additionalItems: false }),
+  withField({ anyOf: [text, { type: 'undefined' }] }),
+  { ...withField({ $recursiveRef: '#' }), $recursiveAnchor: true },
 ])('the schema %j has no mistake', (schema) => {
   expect(mistakesOf(schema)).toEqual([]);
 });

@@ -20,9 +20,7 @@ const HINTS: ReadonlyMap<string, string> = new Map([
 
 /** Returns one text for each mistake, with its place. Accepts the forms of draft 6 and later. */
 export function mistakesOf(given: JsonSchema): string[] {
-  // The catalogue stores JSON. The validator also accepts a RegExp as a pattern.
-  const text = JSON.stringify(given, (_, value: unknown) => (value instanceof RegExp ? value.source : value));
-  const root = JSON.parse(text) as JsonSchema;
+  const root = JSON.parse(JSON.stringify(given, (_, value: unknown) => asJson(value))) as JsonSchema;
   const mistakes: string[] = [];
   const visit = (schema: JsonSchema, place: string, outer: XStack): true => {
     const stack = NextStack(outer, schema);
@@ -38,6 +36,13 @@ export function mistakesOf(given: JsonSchema): string[] {
   return mistakes;
 }
 
+/** Replaces values that the validator accepts, and that JSON lacks, by valid ones. */
+function asJson(value: unknown): unknown {
+  // Its source may be invalid as a pattern, which has the flag `u`.
+  if (value instanceof RegExp) return '';
+  return value === Infinity || value === -Infinity ? Math.sign(value) * Number.MAX_VALUE : value;
+}
+
 function problemOf(keyword: string, value: unknown, stack: XStack): string | null {
   if (keyword === '$ref' && typeof value === 'string') return hasTarget(value, stack) ? null : 'refers to no schema';
   const [isValid, [error]] = Errors(METASCHEMA, inNewestForm(keyword, value));
@@ -46,12 +51,19 @@ function problemOf(keyword: string, value: unknown, stack: XStack): string | nul
   return HINTS.get(keyword) ?? (part === '' ? error!.message : `${part} ${error!.message}`);
 }
 
-/** Returns a schema with only this keyword, as draft 2020-12 writes it. */
+/**
+ * Returns a schema with only this keyword, as draft 2020-12 writes it. The schema is empty for a
+ * form that the metaschema refuses, and that the validator treats as its author has meant it.
+ */
 function inNewestForm(keyword: string, value: unknown): JsonSchema {
+  if (keyword === '$recursiveAnchor' && typeof value === 'boolean') return {};
+  // TypeBox writes this type for a field that may be absent.
+  if (keyword === 'type' && value === 'undefined') return {};
   if (!Array.isArray(value)) return { [keyword]: value };
+  if (value.length === 0 && ['items', 'prefixItems', 'allOf'].includes(keyword)) return {};
   if (keyword === 'items') return { prefixItems: value };
   // A name that is repeated does no harm.
-  return { [keyword]: keyword === 'required' ? [...new Set(value)] : value };
+  return { [keyword]: keyword === 'required' || keyword === 'type' ? [...new Set(value)] : value };
 }
 
 function hasTarget($ref: string, stack: XStack): boolean {
