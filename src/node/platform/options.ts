@@ -19,6 +19,7 @@ import type {
   StoreOptions,
   Timing,
 } from '../../api/kvorum-node.ts';
+import { checkTypes } from './option-types.ts';
 
 export const DEFAULT_LIMITS: Limits = {
   maxKeyBytes: 4 * 1024,
@@ -171,6 +172,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   for (const key of Object.keys(options)) {
     if (!(KNOWN as readonly string[]).includes(key)) throw bad(`${key} is not an option of startNode()`);
   }
+  checkTypes(options);
   const name = options.name ?? 'n1';
   if (typeof name !== 'string' || !NAME.test(name)) {
     throw bad(`name must be 1 to 63 letters, digits, '-', '_' or '.', not ${JSON.stringify(name)}`);
@@ -206,7 +208,6 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if (http?.hostNames !== undefined && !isStringList(http.hostNames)) {
     throw bad('http.hostNames must be a list of host names');
   }
-  if (http?.console !== undefined && typeof http.console !== 'boolean') throw bad('http.console must be a boolean');
   const httpAdvertise = http?.advertise === undefined ? {} : { advertise: resolveUrl(http.advertise) };
   return {
     name,
