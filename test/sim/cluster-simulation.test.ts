@@ -8,7 +8,8 @@ import { cutPlan, drawPlan } from './plan.ts';
 import { cutArguments, shrink } from './shrink.ts';
 import { TEST_SEED } from '../seed.ts';
 
-const FIXED_SEEDS = 64;
+/** The first 64 seeds, and seed 78 for the mark "an expiry is overtaken by a renewal". */
+const FIXED_SEEDS = [...Array.from({ length: 64 }, (_, i) => i + 1), 78];
 const MORE_SEEDS = 5;
 /** Coverage marks that the fixed seeds must hit. */
 const REACHED = [
@@ -59,8 +60,8 @@ async function runAll(seeds: readonly number[]): Promise<ReturnType<typeof noTot
 describe('whole clusters under faults', () => {
   const base = 1000 * TEST_SEED;
 
-  test(`${FIXED_SEEDS} known seeds`, { timeout: 600_000 }, async () => {
-    const totals = await runAll(Array.from({ length: FIXED_SEEDS }, (_, i) => i + 1));
+  test(`${FIXED_SEEDS.length} known seeds`, { timeout: 600_000 }, async () => {
+    const totals = await runAll(FIXED_SEEDS);
     expect(totals.ok).toBeGreaterThan(15_000);
     // A fault that is never injected proves nothing.
     for (const kind of ['crash', 'power-out', 'pause', 'wipe', 'disk-flip', 'halves', 'one-way', 'clock-jump']) {

@@ -241,7 +241,8 @@ export class Faults {
         });
         return `${this.conditions.extraDelayMs} ms`;
       case 'clock-jump': {
-        const ms = rng.between(-3_600_000, 3_600_000);
+        // Up to 1 hour, 3 days or 42 days. The jumps of a node add up.
+        const ms = rng.between(-3_600_000, 3_600_000) * rng.pick([1, 72, 1000]);
         victim.jumpClock(ms);
         return `${victim.name} ${ms} ms`;
       }

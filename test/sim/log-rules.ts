@@ -4,6 +4,7 @@
  * the model after each entry, and counts coverage marks.
  */
 import type { OwnedShard, PlainShardOperation } from '../../src/machine/shard-operations.ts';
+import { DEFAULT_KEEP_MS } from '../../src/kv/settings.ts';
 import type { TxnOperation } from '../../src/kv/types.ts';
 import { FIRST_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import type { Once, Operation } from '../../src/machine/types.ts';
@@ -76,6 +77,9 @@ export class LogRules {
   /** Highest revision that was compacted on demand, and the number of revisions to keep. */
   #compacted = 0;
   #keepRevisions = Infinity;
+  #keepMs = DEFAULT_KEEP_MS;
+  /** Revision after each entry that is younger than `#keepMs`, oldest first. */
+  readonly #recent: { readonly time: number; readonly revision: number }[] = [];
   #featureLevel: number = FIRST_FEATURE_LEVEL;
   #floor = 0;
 
@@ -172,6 +176,7 @@ export class LogRules {
         return;
       case 'settings':
         this.#keepRevisions = operation.keepRevisions ?? this.#keepRevisions;
+        this.#keepMs = operation.keepMs ?? this.#keepMs;
         return;
       case 'upgrade':
         this.#featureLevel = Math.max(this.#featureLevel, operation.level);
@@ -463,7 +468,11 @@ export class LogRules {
       const is = leases.get(id)?.counter;
       this.#demand(is === counter, step, `lease ${id} was renewed ${counter} times, not ${String(is)}`);
     }
-    // Nothing that must be kept is compacted.
+    // Nothing that must be kept is compacted. History also ends by age, if most clocks jump ahead.
+    this.#recent.push({ time: step.time, revision: this.store.revision });
+    while (this.#keepMs > 0 && this.#recent[0]!.time + this.#keepMs <= step.time) {
+      this.#floor = Math.max(this.#floor, this.#recent.shift()!.revision);
+    }
     this.#floor = Math.max(this.#floor, this.#compacted, this.store.revision - this.#keepRevisions);
     this.#demand(
       machine.kv.compactedRevision <= this.#floor,
