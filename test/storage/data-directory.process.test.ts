@@ -257,6 +257,15 @@ describe('data directory', () => {
       await rm(join(directory, 'db', 'CURRENT'));
       await expect(openLevelStore({ directory })).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
     });
+
+    it('a database with data is kept, also if the files of the log are missing', async () => {
+      await make();
+      await writeFile(join(directory, 'kvorum.json'), '{"kvorum":"data","format":3,"state":"new"}');
+      await rm(join(directory, 'log'), { recursive: true });
+      const files = await readdir(join(directory, 'db'));
+      await expect(openLevelStore({ directory })).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
+      expect(await readdir(join(directory, 'db'))).toEqual(files);
+    });
   });
 
   describe.skipIf(process.platform === 'win32')('of a shared machine', () => {
