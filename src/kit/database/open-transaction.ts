@@ -6,9 +6,11 @@ import { REAL_ENVIRONMENT } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Database, QueryResult, Sql } from './types.ts';
 
+/** A space or a comment. */
+const SPACE = String.raw`(?:\s|--[^\n]*(?:\n|$)|/\*(?:[^*]|\*(?!/))*\*/)`;
 /** Spaces, empty statements and comments before a statement. */
-const GAP = String.raw`^(?:\s|;|--[^\n]*(?:\n|$)|/\*(?:[^*]|\*(?!/))*\*/)*`;
-const ROLLBACK_TO = String.raw`rollback\s+(?:(?:work|transaction)\s+)?to\b`;
+const GAP = `^(?:;|${SPACE})*`;
+const ROLLBACK_TO = String.raw`rollback${SPACE}+(?:(?:work|transaction)${SPACE}+)?to\b`;
 /** Statement that continues a failed transaction at a savepoint. */
 const TO_SAVEPOINT = new RegExp(GAP + ROLLBACK_TO, 'iu');
 /** Statements that end the transaction, or begin another one. Savepoints are allowed. */

@@ -22,8 +22,9 @@ const MARK: Readonly<Record<Database['dialect'], MarkStatements>> = {
     read: "select current_setting('kvorum.outgoing') as count",
   },
   sqlite: {
+    // With a rowid, the mark would change the result of `last_insert_rowid()`.
     write: (count) =>
-      'create temp table if not exists kit_outgoing (id integer primary key, count int not null); ' +
+      'create temp table if not exists kit_outgoing (id int primary key, count int not null) without rowid; ' +
       `replace into temp.kit_outgoing values (1, ${count})`,
     read: 'select count from temp.kit_outgoing',
   },
@@ -49,7 +50,7 @@ export class SavepointMarks {
     return this.#isUsed;
   }
 
-  /** Runs a statement of the user. `count`: number of items so far, with the undone ones. */
+  /** Runs a statement of the user. `count`: number of items so far, with the undone items. */
   query<Row>(text: string, values: readonly unknown[] | undefined, count: number): Promise<QueryResult<Row>> {
     if (!SAVEPOINT.test(text)) return this.#sql.query<Row>(text, values);
     this.#isUsed = true;

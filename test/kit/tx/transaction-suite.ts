@@ -26,6 +26,7 @@ const SAVEPOINTS: readonly (readonly [name: string, steps: Steps, remaining: rea
   ['the older of one name', ['savepoint a', 1, 'savepoint a', 2, 'release a', 'rollback to a', 3], [3]],
   ['another spelling', [1, '/* x */ SAVEPOINT Gift', 2, 'Rollback Transaction To "gift"', 3], [1, 3]],
   ['one of several statements', [1, 'savepoint a; fail', 2, 'rollback to a; savepoint b', 3, 'rollback to b'], [1]],
+  ['comments', [1, 'savepoint a', 2, 'fail', 'rollback /* x */ transaction -- y\n to a', 3], [1, 3]],
   ['a string', ['savepoint a', 1, "select 'rollback to a'", 2], [1, 2]],
 ];
 
@@ -151,6 +152,20 @@ export function transactionSuite({ open, settle }: SuiteDatabase): void {
       }
     }
     expect(await published(Object.values(expected).flat().length)).toEqual(expected);
+  });
+
+  test('a savepoint keeps the id of the last inserted row', async () => {
+    const [stock] = await start(34);
+    const lastId = database.dialect === 'sqlite' ? 'last_insert_rowid()' : 'lastval()';
+    const transaction = stock.tx(async (tx) => {
+      const insert = "insert into kit_outbox (service, shard, body, at) values ('other', 0, '', 0) returning id";
+      await tx.query(insert);
+      const inserted = await tx.query(insert);
+      await tx.query('savepoint a');
+      return [inserted.rows, (await tx.query(`select ${lastId} as id`)).rows];
+    });
+    const [inserted, last] = await run(transaction);
+    expect(last).toEqual(inserted);
   });
 
   test('starts and messages vanish with the return to a savepoint', async () => {
