@@ -95,6 +95,11 @@ export class ServiceKeys {
     return `${this.prefix}o`;
   }
 
+  /** Position of the first commit of the last relay without a database. */
+  get publishedWithoutDatabase(): string {
+    return `${this.prefix}without-database`;
+  }
+
   /** Outbox of a service without a database. */
   get outbox(): string {
     return `${this.prefix}i/`;

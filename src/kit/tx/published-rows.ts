@@ -25,6 +25,8 @@ const MAX_BYTES = 8 * 1024 * 1024;
 const ENTRY_BYTES = 300;
 /** Old entries are deleted together, for 5 s of positions. */
 const DELETION_STEP = 5_000_000;
+/** Size of old entries that are deleted sooner. Positions ahead of the clock hardly grow. */
+const DELETION_BYTES = 1024 * 1024;
 /** Lost rows that are reported one by one. More are lost only with a whole database. */
 const MAX_REPORTS = 10_000;
 /** Ids in a statement. */
@@ -66,6 +68,8 @@ export class PublishedRows {
   /** Entries of this relay that are kept, the oldest first. */
   readonly #entries: { readonly position: number; readonly bytes: number }[] = [];
   #bytes = 0;
+  /** Size of the entries that wait for their deletion. */
+  #oldBytes = 0;
   /** Entries before this position are deleted. */
   #deleted = 0;
 
@@ -89,8 +93,9 @@ export class PublishedRows {
     const value = JSON.stringify({ after, rows: listed } satisfies ListEntry);
     const operations: Operation[] = [put(this.#prefix + sortable(last), value)];
     const end = Math.min(last, this.#makeRoom(last, value.length + ENTRY_BYTES));
-    if (end - this.#deleted < DELETION_STEP) return operations;
+    if (end - this.#deleted < DELETION_STEP && this.#oldBytes < DELETION_BYTES) return operations;
     this.#deleted = end;
+    this.#oldBytes = 0;
     return [...operations, delRange(this.#prefix, this.#prefix + sortable(end))];
   }
 
@@ -99,12 +104,13 @@ export class PublishedRows {
     this.#entries.push({ position, bytes });
     this.#bytes += bytes;
     const oldest = position - KEPT_POSITIONS;
-    const isFull = this.#bytes > MAX_BYTES;
+    const before = this.#bytes;
     while (this.#bytes > MAX_BYTES || this.#entries[0]!.position < oldest) this.#bytes -= this.#entries.shift()!.bytes;
-    return isFull ? this.#entries[0]!.position : oldest;
+    this.#oldBytes += before - this.#bytes;
+    return this.#bytes < before ? this.#entries[0]!.position : oldest;
   }
 
-  /** The database has committed a position. It gives no further ones if it loses this position. */
+  /** The database has committed a position. If it loses that, no further rows get positions. */
   expect(position: number): void {
     this.#outbox.expectedPosition = Math.max(this.#outbox.expectedPosition, position);
   }
@@ -116,7 +122,7 @@ export class PublishedRows {
 
   /** Resolves with the highest position up to `published` that the outbox has afterwards. */
   async #repair(published: number, shard: Shard): Promise<number> {
-    const { service } = this.#context;
+    const { client, keys, service } = this.#context;
     const present = await lastPosition(this.#database, service, published);
     if (present === published) return present;
     const kept = Math.max(present, await this.#outbox.deletedPosition());
@@ -124,11 +130,14 @@ export class PublishedRows {
     const { rows, listedAfter } = await this.#read(kept, published, shard.signal);
     // The service has had no database so far.
     if (rows.length === 0 && kept === 0) return present;
+    const entry = await client.get(keys.publishedWithoutDatabase, { signal: shard.signal });
+    // An instance without a database has published since. Its events never had rows.
+    const hasGap = listedAfter > kept && Number(entry?.value ?? 0) <= kept;
     const repaired = await this.#database.transaction(
       async (sql) => {
         const found = await this.#restore(sql, rows, published);
         // Before the commit: a crash may repeat the reports, but must not lose them.
-        if (listedAfter > kept) this.#reportPeriod(kept, listedAfter);
+        if (hasGap) this.#reportPeriod(kept, listedAfter);
         this.#reportLost(rows.filter((row) => !found.has(row) && row.name !== null));
         if (![...found].some(({ position }) => position === published)) await this.#fill(sql, published);
         return found.size;
@@ -160,7 +169,7 @@ export class PublishedRows {
     return { rows, listedAfter: last < published ? published : listedAfter };
   }
 
-  /** Gives the rows their positions back, and returns those that the outbox has. */
+  /** Gives the rows their positions back, and returns the rows that the outbox has. */
   async #restore(sql: Sql, rows: readonly PublishedRow[], published: number): Promise<Set<PublishedRow>> {
     const { service } = this.#context;
     const found = new Set<PublishedRow>();

@@ -104,6 +104,7 @@ export class Relay implements ShardWork {
    */
   #publishing: Promise<void> = Promise.resolve();
   #isPublishing = false;
+  #hasPublished = false;
   #failure: { readonly error: unknown } | null = null;
 
   /** `starts`: null if the outbox contains only events. */
@@ -519,7 +520,8 @@ export class Relay implements ShardWork {
     const groups = this.#groupsOf(events);
     const puts: Operation[] = groups.map((group) => put(...entryOf(new TopicKeys(group[0]!.topic!), group)));
     puts.push(...others, ...(this.#outbox.removals?.(events) ?? []), put(keys.published, String(last)));
-    puts.push(...(this.#publishedRows?.operations(rows, before) ?? []));
+    if (this.#publishedRows !== null) puts.push(...this.#publishedRows.operations(rows, before));
+    else if (!this.#hasPublished) puts.push(put(keys.publishedWithoutDatabase, String(last)));
     // A topic whose newest position is missing here is only looked after later.
     puts.push(...this.#newestPositions(events).slice(0, MAX_OPERATIONS - puts.length));
     const { succeeded, responses } = await client.with(WRITTEN_JSON).txn(
@@ -536,6 +538,7 @@ export class Relay implements ShardWork {
       { signal: this.#shard.signal },
     );
     if (succeeded) {
+      this.#hasPublished = true;
       for (const group of groups) {
         const topic = group[0]!.topic!;
         this.#capacity.count(topic, 1);

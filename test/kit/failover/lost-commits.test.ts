@@ -198,3 +198,45 @@ test('a large topic deletes processed events early, and a loss of their work is 
   await cluster.until(() => books.errors.length > 0, 'the report');
   expect(books.errors).toMatchObject([{ code: 'ERR_COMMIT_LOST' }]);
 });
+
+test('events of an instance without a database are no lost commits', async () => {
+  await sell('first');
+  await shop.run((instance) => instance.close());
+  shop.crash();
+  const earlier = await cluster.startProcess(async (options) => {
+    const instance = service('shop', { ...options, publishes: [orderEvents] });
+    await instance.start();
+    return instance;
+  });
+  for (const order of ['second', 'third']) {
+    await earlier.run((instance) => instance.publish(orderEvents.paid, { order }));
+    await cluster.until(() => sales().includes(order), order);
+  }
+  await earlier.run((instance) => instance.close());
+  await cluster.run(shop.start());
+  await sell('last');
+  expect([sales(), shop.errors]).toEqual([['first', 'second', 'third', 'last'], []]);
+});
+
+test('the list of published rows stays small while positions are ahead of the clock', async () => {
+  const client = cluster.client();
+  // Positions then grow by 1 for each row.
+  await cluster.run(client.put('kit/s/shop/o', String(4e15)));
+  await cluster.advance('6s');
+  const order = '\u0001'.repeat(200);
+  await books.run((instance) => instance.close());
+  for (let i = 0; i < 100; i++) {
+    await shop.run((instance) =>
+      instance.tx((tx) => {
+        for (let n = 0; n < 100; n++) tx.publish(orderEvents.paid, { order });
+      }),
+    );
+    await cluster.advance(100);
+  }
+  let bytes = 0;
+  const measure = async (): Promise<void> => {
+    for await (const { value } of client.entries({ prefix: 'kit/s/shop/published/' })) bytes += value.length;
+  };
+  await cluster.run(measure());
+  expect(bytes / 2 ** 20).toSatisfy((mebibytes: number) => mebibytes > 7 && mebibytes < 9.5);
+});
