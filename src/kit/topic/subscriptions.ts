@@ -198,6 +198,7 @@ export class Subscriptions implements ServicePart {
         unhandledNames.map((event) => [topic, event] as const),
       );
       this.#versions!.unhandled.check(parked);
+      this.#versions!.handled.check();
       // Not awaited: a database that does not answer must not delay the reports, or the end.
       if (database !== null && !this.#isChecking) void this.#check(database);
     }

@@ -20,7 +20,7 @@ export const events = inArea('kit', [
     name: 'program-replaces-another-program',
     file: 'src/kit/topic/versions/version-history.ts',
     about: 'Two programs under one service name do not replace each other.',
-    find: 'return next !== version && (!version.isSeparate || overlap(next.topics, version.topics));',
+    find: 'return next !== version && !(version.isSeparate && diverge(next.topics, version.topics));',
     replace: 'return next !== version;',
   },
   {

@@ -74,7 +74,7 @@ export class Delegation {
     return this.#watch.start();
   }
 
-  /** Begins no further attempts, and lets the running ones answer while the lease lasts. */
+  /** Begins no further attempts, and lets running attempts answer while the lease lasts. */
   async drain(): Promise<void> {
     this.#isDraining = true;
     const { promise: timeout, resolve } = Promise.withResolvers<void>();
@@ -125,7 +125,7 @@ export class Delegation {
   }
 
   #take(batch: KeyBatch): void {
-    const deleted = new Set(batch.resync ? this.#attempts.keys() : []);
+    const deleted = new Set(batch.resync ? [...this.#attempts.keys(), ...this.#requests.keys()] : []);
     const requests = new Map<string, { readonly request: Request; readonly lease: string | null }>();
     for (const entry of batch.resync ? batch.entries : batch.events) {
       const { key } = entry;
@@ -139,7 +139,11 @@ export class Delegation {
       if ('outcome' in value) this.#requests.get(key)?.resolve(value.outcome);
       else requests.set(key, { request: value, lease: entry.lease });
     }
-    for (const key of deleted) this.#attempts.get(key)?.end.abort(withdrawn());
+    for (const key of deleted) {
+      this.#attempts.get(key)?.end.abort(withdrawn());
+      // A restored cluster lacks the request, so no answer can come.
+      this.#requests.get(key)?.resolve({ type: 'interrupted' });
+    }
     for (const [key, { request, lease }] of requests) {
       if (request.to !== this.#context.instance?.lease || this.#isStopped || this.#attempts.has(key)) continue;
       const end = new AbortController();
@@ -148,7 +152,7 @@ export class Delegation {
     }
   }
 
-  /** Makes the attempt, and answers. `lease`: that of the owner. Never rejects. */
+  /** Makes the attempt, and answers. `lease`: lease of the owner. Never rejects. */
   async #serve(key: string, request: Request, lease: string, signal: AbortSignal): Promise<void> {
     const { client, environment, instance } = this.#context;
     const guard = (): void => {

@@ -1,7 +1,7 @@
 /**
- * HandledEvents follows the events that the versions of the service handle, and adds those of this
- * instance. The owner of a shard skips an event without a handler only if no live instance handles
- * it, and no wanted version of the history does.
+ * HandledEvents follows the events that the versions of the service handle, and adds the events of
+ * this instance. The owner of a shard skips an event without a handler only if no live instance
+ * handles it, and no wanted version of the history does.
  */
 import { isDeepStrictEqual } from 'node:util';
 
@@ -19,9 +19,11 @@ import {
   EMPTY_HISTORY,
   handles,
   hasSuccessor,
+  sortedTopics,
   versionId,
   wantedVersions,
   withClose,
+  withLasting,
   withLive,
   withRunning,
   withStart,
@@ -32,12 +34,16 @@ import type { HandledTopics, Version, VersionHistory, VersionInstance } from './
 const MAX_WAIT_MS = 10_000;
 /** Longest wait for the cluster at the end. Without an answer, the instance counts as crashed. */
 const CLOSE_MS = 2000;
+/** Time after which two live versions may be separate programs. A deploy takes less. */
+const LASTING_MS = 600_000;
 
 interface LiveInstance extends InstanceEvents {
   readonly name: string;
   readonly version: string;
   readonly lease: string | null;
   readonly createRevision: number;
+  /** Time at which this instance has first read the key. */
+  readonly firstReadAt: number;
 }
 
 /** Live instance that runs a handler for the owner of a shard. */
@@ -68,6 +74,8 @@ export class HandledEvents {
   #history = EMPTY_HISTORY;
   #historyRevision = 0;
   #wanted: readonly Version[] = [];
+  /** Wanted versions that a restored or new cluster lacks. This instance adds them again. */
+  #forgotten: readonly Version[] = [];
   /** `InstanceEvents` of this instance. */
   #since: number | null = null;
   #seen = 0;
@@ -84,7 +92,7 @@ export class HandledEvents {
   /** Resolves when the lists of the other instances are known, and the history has this start. */
   async start(): Promise<void> {
     await this.#watch.start();
-    await this.#changeHistory((history) => withStart(history, this.#self, this.#live));
+    await this.#changeHistory((history) => withStart(history, this.#self, this.#live, this.#options.label));
   }
 
   /**
@@ -113,9 +121,15 @@ export class HandledEvents {
     await this.#watch.stop();
   }
 
+  /** Looks for separate programs, which only time shows. Called at an interval. */
+  check(): void {
+    this.#notify();
+  }
+
   /** Whether a live instance or a wanted version handles an event. */
   isWanted(topic: string, event: string): boolean {
-    return this.isLive(topic, event) || this.#wanted.some(({ topics }) => handles(topics, topic, event));
+    const wants = ({ topics }: Version): boolean => handles(topics, topic, event);
+    return this.isLive(topic, event) || this.#wanted.some(wants) || this.#forgotten.some(wants);
   }
 
   /** Whether a live instance handles an event. */
@@ -131,6 +145,7 @@ export class HandledEvents {
 
   /** Whether all versions that want an event have a successor without its handler. */
   isOutdated(topic: string, event: string): boolean {
+    if (this.#forgotten.length > 0) return false;
     const history = this.#history;
     return history.versions
       .filter((version) => this.#wanted.includes(version) || this.#live.some((live) => live.version === version.id))
@@ -163,7 +178,9 @@ export class HandledEvents {
 
   /** The name is empty before the instance has joined. `withRunning` then replaces it. */
   get #self(): VersionInstance {
-    return { name: this.#context.instance?.name ?? '', version: this.#version, topics: this.#options.topics };
+    // All instances of a version must write the same topics, whatever the order of their handlers.
+    const topics = sortedTopics(this.#options.topics);
+    return { name: this.#context.instance?.name ?? '', version: this.#version, topics };
   }
 
   get #own(): LiveInstance | undefined {
@@ -194,8 +211,7 @@ export class HandledEvents {
     const { environment } = this.#context;
     const { signal } = this.#end;
     const backoff = new Backoff(environment);
-    const complete = (history: VersionHistory): VersionHistory =>
-      withRunning(withLive(history, [...this.#live, this.#self]), this.#self);
+    const complete = (history: VersionHistory): VersionHistory => this.#completed(history);
     while (!signal.aborted) {
       const changed = this.#changed.promise;
       try {
@@ -211,6 +227,19 @@ export class HandledEvents {
         await pause(environment, backoff.next(), signal);
       }
     }
+  }
+
+  /** Adds the forgotten versions, the live instances and the separate programs to a history. */
+  #completed(stored: VersionHistory): VersionHistory {
+    const { starts, versions } = stored;
+    // Their numbers are from another history. Only a version that joins from now on replaces them.
+    const added = this.#forgotten
+      .filter(({ id }) => !versions.some((version) => version.id === id))
+      .map((version) => ({ ...version, joined: 0, deployed: 0, resumed: starts, started: starts }));
+    const history = withLive({ starts, versions: [...versions, ...added] }, [...this.#live, this.#self]);
+    const now = this.#context.environment.now();
+    const lasting = this.#live.filter(({ firstReadAt }) => now - firstReadAt >= LASTING_MS);
+    return withLasting(withRunning(history, this.#self), lasting);
   }
 
   async #put(): Promise<void> {
@@ -243,13 +272,17 @@ export class HandledEvents {
   }
 
   #setHistory(history: VersionHistory, revision: number): void {
+    const hasGoneBack = history.starts < this.#history.starts;
+    this.#forgotten = [...this.#forgotten, ...(hasGoneBack ? this.#wanted : [])].filter(
+      ({ id }) => !history.versions.some((version) => version.id === id),
+    );
     this.#history = history;
     this.#historyRevision = revision;
     this.#wanted = wantedVersions(history);
   }
 
   #take(batch: KeyBatch): void {
-    const { keys } = this.#context;
+    const { keys, environment } = this.#context;
     const prefix = handledEventsPrefix(keys);
     if (batch.resync) {
       this.#instances.clear();
@@ -269,6 +302,7 @@ export class HandledEvents {
           ...{ ...list, version: list.version ?? versionId(undefined, list.topics) },
           name: decodeURIComponent(entry.key.slice(prefix.length)),
           ...{ lease: entry.lease, createRevision: entry.createRevision },
+          firstReadAt: this.#instances.get(entry.key)?.firstReadAt ?? environment.now(),
         });
       }
     }
@@ -283,7 +317,7 @@ export class HandledEvents {
   }
 }
 
-/** Whether an instance subscribes to a topic, but not to all events that another one handles. */
+/** Whether an instance subscribes to a topic, but not to all its events in `others`. */
 function lacks(topics: HandledTopics, others: HandledTopics): boolean {
   const subscribed = others.filter(([topic]) => topics.some(([own]) => own === topic));
   return subscribed.some(([topic, events]) => events.some((event) => !handles(topics, topic, event)));

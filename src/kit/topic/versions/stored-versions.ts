@@ -36,7 +36,7 @@ export function handledEventsPrefix(keys: ServiceKeys): string {
   return `${keys.prefix}h/`;
 }
 
-/** Key of the history. It begins as the keys of the instances do, so one watch orders both. */
+/** Key of the history. It shares a prefix with the keys of the instances, for a single watch. */
 export function historyKey(keys: ServiceKeys): string {
   return `${keys.prefix}handlers`;
 }
@@ -46,7 +46,7 @@ export function topicsOf(value: string): string[] {
   return (JSON.parse(value) as InstanceEvents).topics.map(([topic]) => topic);
 }
 
-/** Changes the history, and resolves with the new one and its revision. */
+/** Changes the history, and resolves with the new history and its revision. */
 export async function changeHistory(
   client: Client,
   keys: ServiceKeys,

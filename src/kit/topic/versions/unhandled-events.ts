@@ -55,7 +55,7 @@ export class UnhandledEvents {
     return { policy, attempt: (parked) => this.#delegation.request(lease, shard, topic, parked) };
   }
 
-  /** Counts a skipped event. Reports the first one whose handler was removed. */
+  /** Counts a skipped event. Reports the first event whose handler was removed. */
   skipped(topic: string, event: string): void {
     const { metrics, service } = this.#context;
     if (!this.#handled.wasHandled(topic, event)) {
@@ -67,12 +67,12 @@ export class UnhandledEvents {
     if (this.#skipped.has(name)) return;
     this.#skipped.add(name);
     const message =
-      `${service} skips the events ${name}: an earlier version had a handler, and the deployed one has none. If that ` +
+      `${service} skips the events ${name}: an earlier version had a handler, and the deployed version has none. If that ` +
       `is intended, \`kvorum kit drop ${service} ${topic} --event ${event}\` ends this report`;
     this.#context.report(new KvorumError('ERR_CONFIG', message, { details: { topic, event } }), { part: `on ${name}` });
   }
 
-  /** Reports events that have waited for a while. `parked`: those without a handler here. */
+  /** Reports events that have waited for a while. `parked`: events without a handler here. */
   check(parked: Iterable<readonly [topic: string, event: string]>): void {
     const { environment, service } = this.#context;
     const now = environment.now();
@@ -88,7 +88,7 @@ export class UnhandledEvents {
     }
     for (const topic of this.#handled.missingTopics) {
       const message =
-        `other instances of ${service} subscribe to ${topic}, and this one does not, so the events of its shards ` +
+        `other instances of ${service} subscribe to ${topic}, and this instance does not, so the events of its shards ` +
         'wait: finish the deploy, or give each program a service name of its own';
       add(message, MISSING_TOPIC_MS);
     }

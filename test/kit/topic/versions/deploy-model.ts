@@ -24,8 +24,6 @@ export class DeployModel {
   #names: readonly EventName[] = ['placed'];
   /** Events that the newest version or the second program has wanted when they were published. */
   readonly #wanted: Entry[] = [];
-  /** The old version was closed and has started again. To close the new one would be a rollback. */
-  #isOldBack = false;
   /** What has happened, for the message of a failure. */
   readonly log: string[] = [];
 
@@ -46,7 +44,6 @@ export class DeployModel {
       this.#names = before.includes(changed) ? before.filter((name) => name !== changed) : [...before, changed];
       this.log.push(`deploy ${this.#names.join('+')}`);
       const next = await books.start(this.#names, { version: String(version) });
-      this.#isOldBack = false;
       const instances = { old: current, next, audit };
       for (let i = 0; i < FAULTS_PER_DEPLOY; i++) await this.#fault(instances);
       await this.#end(current);
@@ -76,22 +73,18 @@ export class DeployModel {
     const downMs = this.#pick([1000, 10_000, 70_000]);
     this.log.push(`${name} is down for ${downMs} ms`);
     await this.#publish();
-    const isClosed = await this.#end(instance, name !== 'next' || !this.#isOldBack);
-    if (name === 'next') this.#isOldBack = false;
-    this.#isOldBack ||= name === 'old' && isClosed;
+    await this.#end(instance);
     await cluster.advance(downMs);
     await this.#publish();
     await cluster.advance(this.#random.float() * 3000);
     await cluster.run(instance.start());
   }
 
-  /** Returns whether the instance was closed, and not killed. */
-  async #end(instance: Instance, mayClose = true): Promise<boolean> {
-    const isKilled = this.#random.float() < 0.6 || !mayClose;
+  async #end(instance: Instance): Promise<void> {
+    const isKilled = this.#random.float() < 0.6;
     this.log.push(isKilled ? 'kill' : 'close');
     if (isKilled) instance.crash();
     else await this.#books.close(instance);
-    return !isKilled;
   }
 
   /** Drops the events of a removed handler, also those that wait behind other events. */

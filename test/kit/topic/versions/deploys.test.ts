@@ -5,10 +5,11 @@ import { json } from '../../../../src/client/index.ts';
 import { service, topic } from '../../../../src/kit/index.ts';
 import { simCluster } from '../../../../src/testing/index.ts';
 import type { SimCluster } from '../../../../src/testing/index.ts';
-import { Books, byOrder } from './books.ts';
+import { Books, byOrder, orderEvents } from './books.ts';
 import type { Instance } from './books.ts';
 
 const ORDERS = Array.from({ length: 12 }, (_, i) => `o${i}`);
+const HISTORY = 'kit/s/books/handlers';
 
 let cluster: SimCluster;
 
@@ -149,4 +150,65 @@ test('a program that lacks a topic of the other instances reports that', async (
   await cluster.skip('10m');
   await cluster.until(() => sales.errors.length > 0, 'the report');
   expect(books.reports).toEqual([expect.stringContaining('other instances of books subscribe to stock')]);
+});
+
+test('instances that subscribe to their topics in another order leave the history alone', async () => {
+  const stock = topic('stock', { counted: { type: 'object' } }, { key: 'item' });
+  const types = [orderEvents.paid, stock.counted];
+  for (const order of [types, types.toReversed()]) {
+    await cluster.startProcess(async (options) => {
+      const books = service('books', options);
+      for (const type of order) books.on(type, () => undefined);
+      await books.start();
+    });
+  }
+  await cluster.advance(100);
+  const before = await cluster.run(cluster.client().get(HISTORY));
+  await cluster.advance('2s');
+  expect((await cluster.run(cluster.client().get(HISTORY)))!.modRevision).toBe(before!.modRevision);
+});
+
+test('events wait for a crashed version that a restored cluster has forgotten', async () => {
+  const books = new Books(cluster);
+  const client = cluster.client();
+  await books.start(['paid']);
+  const snapshot = await cluster.run(client.get(HISTORY));
+  const next = await books.start(['paid', 'refunded']);
+  next.crash();
+  await cluster.advance('10s');
+  await cluster.run(client.put(HISTORY, snapshot!.value));
+  await books.publish('refunded', ORDERS);
+  await cluster.advance('10s');
+  expect((await cluster.run(client.get(HISTORY)))!.value).toContain('refunded');
+  await cluster.run(next.start());
+  await expectAllEntered(books);
+});
+
+test('a request to a delegate is repeated if the cluster loses it', async () => {
+  const books = new Books(cluster, false);
+  await books.start(['paid']);
+  let isLost = false;
+  const firstAttempts = Promise.withResolvers<void>();
+  await books.start(['refunded'], { before: () => isLost || firstAttempts.promise });
+  await cluster.advance('10s');
+  await books.publish('refunded', ORDERS);
+  await cluster.advance('2s');
+  const { deleted } = await cluster.run(cluster.client().deleteRange({ prefix: 'kit/s/books/delegated/' }));
+  expect(deleted).toBeGreaterThan(0);
+  isLost = true;
+  firstAttempts.reject(new Error('the bank is closed'));
+  await expectAllEntered(books);
+});
+
+test('two programs that share a handler get all their events after 10 minutes side by side', async () => {
+  const books = new Books(cluster);
+  const sales = await books.start(['placed', 'paid']);
+  await books.start(['placed', 'refunded']);
+  await cluster.skip('10m');
+  await cluster.advance('10s');
+  sales.crash();
+  await books.publish('paid', ORDERS);
+  await cluster.advance('15s');
+  await cluster.run(sales.start());
+  await expectAllEntered(books);
 });

@@ -19,10 +19,11 @@ function play(steps: string): VersionHistory {
   const live: VersionInstance[] = [];
   for (const [i, step] of steps.split(' ').entries()) {
     const topics = [['orders', step.match(/[a-z]/gu)!]] as const;
-    const version = versionId(/\d+/u.exec(step)?.[0], topics);
+    const label = /\d+/u.exec(step)?.[0];
+    const version = versionId(label, topics);
     if (step.startsWith('+')) {
       const own = { name: `i${i}`, version, topics };
-      history = withRunning(withStart(history, own, live), own);
+      history = withRunning(withStart(history, own, live, label), own);
       live.push(own);
       continue;
     }
@@ -51,7 +52,13 @@ test.each([
   ['a handler is removed, and the old instance is killed', '+ab +a !ab', 'a'],
   ['an old instance restarts while its handler is removed', '+ab +ab +a -ab +ab -ab -ab', 'a'],
   ['a new handler is rolled back', '+a +ab -a +a -ab', 'a'],
-  ['a deploy is given up, and the old instances restart', '+a +a +ab -ab -a +a', 'a'],
+  ['the new version is closed, and one old instance restarts', '+a +a +ab -ab -a +a', 'ab'],
+  ['the new version is closed, and the old one crashes', '+a +ab -ab !a +a', 'ab'],
+  ['both versions are closed in a deploy, and the old one starts first', '+a +ab -ab -a +a', 'ab'],
+  ['a version with an earlier label returns', '+a1 +ab2 -a1 +a1 -ab2', 'ab'],
+  ['a handler is added and removed under one label', '+a1 +ab1 -a1 +a1 -ab1', 'a'],
+  ['a handler is added and removed, each time after a stop', '+a -a +ab -ab +a', 'a'],
+  ['a handler is exchanged', '+ab +ac -ab', 'ac'],
   ['a crashed version is followed by one with another label', '+a1 +ab2 !ab2 +a3', 'a'],
   ['a removal is rolled back, and that instance is closed', '+ab +a -ab +ab -ab', 'ab'],
   ['the same, with killed instances before', '+ab +a !ab +ab -ab', 'ab'],
