@@ -63,8 +63,10 @@ const SECRET = 'a secret that all simulated nodes share';
  * `run` must settle.
  */
 const LIMIT_MS = 60_000;
-/** Time within which all services learn the time of the cluster. */
-const CLOCK_SPREAD_MS = 5000;
+/** Part of a skipped time that is simulated before the jump, so that work in progress can end. */
+const BEFORE_SKIP_MS = 4500;
+/** Part after the jump, in which the members tell each other their new time. */
+const AFTER_SKIP_MS = 500;
 
 export class SimCluster {
   readonly time = new VirtualTime();
@@ -270,14 +272,17 @@ export class SimCluster {
    * await cluster.skip('2d');
    */
   async skip(duration: Duration): Promise<void> {
-    const ms = durationMs('duration', duration) - CLOCK_SPREAD_MS;
+    const ms = durationMs('duration', duration) - BEFORE_SKIP_MS - AFTER_SKIP_MS;
     if (ms <= 0) {
       await this.advance(duration);
       return;
     }
+    await this.advance(BEFORE_SKIP_MS);
+    // All clocks jump together: a service that starts between two jumps would skip the time twice.
     for (const node of this.nodes) node.jumpClock(ms);
-    await this.advance(CLOCK_SPREAD_MS);
-    this.#group.skip(ms);
+    // Timers end after this call, when the caller can await the promises that they reject.
+    this.#group.skip(ms, AFTER_SKIP_MS + 1);
+    await this.advance(AFTER_SKIP_MS);
   }
 
   /** Advances time until the promise settles, at most by `limitMs`, and returns its result. */

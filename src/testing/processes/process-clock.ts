@@ -36,12 +36,12 @@ export class ProcessClock {
     };
   }
 
-  /** Sets all clocks forward. Timers that are due then end at once, in the order of their times. */
-  skip(ms: number): void {
+  /** Sets all clocks forward. Timers that are due then end after `holdMs`, in their order. */
+  skip(ms: number, holdMs = 0): void {
     this.#skippedMs += ms;
     for (const timer of [...this.#timers].toSorted((a, b) => a.due - b.due)) {
       timer.cancel();
-      this.#set(timer);
+      this.#set(timer, holdMs);
     }
   }
 
@@ -65,8 +65,8 @@ export class ProcessClock {
     };
   }
 
-  #set(timer: Timer): void {
-    timer.cancel = this.#process.after(timer.due - this.#now(), () => {
+  #set(timer: Timer, minDelayMs = 0): void {
+    timer.cancel = this.#process.after(Math.max(minDelayMs, timer.due - this.#now()), () => {
       this.#timers.delete(timer);
       this.#run(timer.task);
     });

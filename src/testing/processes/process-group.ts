@@ -22,7 +22,7 @@ interface GroupMember {
   readonly name: string;
   crash(): void;
   startAfter(delayMs: number): void;
-  skip(ms: number): void;
+  skip(ms: number, holdMs: number): void;
 }
 
 /** Crash of a process that `crashEverywhere` plans. */
@@ -101,9 +101,9 @@ export class ProcessGroup {
   }
 
   /** Sets the clocks of all processes forward, also of those that start later. */
-  skip(ms: number): void {
+  skip(ms: number, holdMs: number): void {
     this.skippedMs += ms;
-    for (const process of this.processes) process.skip(ms);
+    for (const process of this.processes) process.skip(ms, holdMs);
   }
 
   close(): void {

@@ -216,8 +216,8 @@ export class SimProcess<App> {
   }
 
   /** @internal Use `cluster.skip`. */
-  skip(ms: number): void {
-    this.#runtime?.clock.skip(ms);
+  skip(ms: number, holdMs: number): void {
+    this.#runtime?.clock.skip(ms, holdMs);
   }
 
   /** Runs the main function, and then the calls that wait for it. Never rejects. */
