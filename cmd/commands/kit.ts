@@ -1,16 +1,17 @@
 /**
- * `kvorum kit topics | transfer | subscribers | unsubscribe | parked | replay | drop | runs |
- * tables`
+ * `kvorum kit topics | transfer | subscribers | unsubscribe | parked | replay | drop | tables`.
+ * kit-runs.ts has the commands for runs.
  */
 import { withClient } from '../cluster-client.ts';
 import { CONFIG_OPTION, type CommandDeclaration, type CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
 import { option, type Options, type Values } from '../options.ts';
-import { showParked, showRuns, showSubscribers, showTopics } from '../output/kit-output.ts';
+import { showParked, showSubscribers, showTopics } from '../output/kit-output.ts';
 import { printableName } from '../output/lock-output.ts';
 import { printAnswer } from '../output/output.ts';
-import { flag, integer, text } from '../parse.ts';
+import { flag, text } from '../parse.ts';
+import { continueHeld, exportJournals, runs } from './kit-runs.ts';
 
 type ClientValues = Values<typeof CLIENT_OPTIONS>;
 
@@ -220,51 +221,6 @@ async function request(values: ClientValues, action: 'replay' | 'drop', args: re
   });
 }
 
-const RUNS_OPTIONS = {
-  flow: option({
-    flags: '--flow <name>',
-    description: 'show only the runs of this flow',
-    parse: text,
-    fallback: undefined,
-    callOnly: true,
-  }),
-  limit: option({
-    flags: '--limit <n>',
-    description: 'maximum number of runs to show',
-    parse: integer(1, 1000),
-    fallback: 100,
-    callOnly: true,
-  }),
-  ...CLIENT_OPTIONS,
-} satisfies Options;
-
-const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
-  name: 'runs',
-  summary: 'show the unfinished runs of flows',
-  description:
-    'Show the unfinished runs of the flows of a service, the stuck ones first.\n' +
-    'A stuck run needs help: REASON says which. It continues when the cause is removed.\n' +
-    'REASON also shows a step that has failed for more than 5 s. It is tried again.',
-  args: [SERVICE],
-  options: RUNS_OPTIONS,
-  examples: [
-    ['kvorum kit runs orders', ''],
-    ['kvorum kit runs orders --flow checkout', ''],
-  ],
-  run: async ({ args: [service = ''], values }) => {
-    const { listRuns } = await import('../../src/kit/flow/inspection.ts');
-    return await withClient(values, async (client) => {
-      const now = Date.now();
-      const found = await listRuns(client, service, { flow: values.flow, limit: values.limit, now });
-      await printAnswer(values, found, showRuns(found.runs, now));
-      if (found.hasMore && values.output === 'text') {
-        console.error(`there are more than ${values.limit} runs: see --limit and --flow`);
-      }
-      return EXIT.ok;
-    });
-  },
-};
-
 const tables: CommandDeclaration<typeof CONFIG_OPTION> = {
   name: 'tables',
   summary: 'print the statements that create the tables of the kit',
@@ -291,6 +247,18 @@ export const kit: CommandGroup = {
   name: 'kit',
   summary: 'topics, parked events and runs of services',
   description:
-    'Shows the topics and runs of services that use kvorum/kit, and handles events that they could not process.',
-  commands: [topics, transfer, subscribers, unsubscribe, parked, replay, drop, runs, tables],
+    'Shows the topics and runs of services that use kvorum/kit, and handles events and runs that cannot continue.',
+  commands: [
+    topics,
+    transfer,
+    subscribers,
+    unsubscribe,
+    parked,
+    replay,
+    drop,
+    runs,
+    continueHeld,
+    exportJournals,
+    tables,
+  ],
 };

@@ -27,6 +27,7 @@ export type {
   Run,
   RunArguments,
   StepAttempt,
+  StepChanges,
   StepOptions,
   WaitOptions,
 } from './flow/types.ts';

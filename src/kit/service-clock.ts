@@ -34,6 +34,7 @@ export class ServiceClock {
       random: () => own.random(),
       after: (delayMs, task, background) => own.after(delayMs, task, background),
       ...(own.leaseNow !== undefined && { leaseNow: own.leaseNow.bind(own) }),
+      takeFlow: own.takeFlow,
       get fetch() {
         return own.fetch;
       },

@@ -124,7 +124,7 @@ const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
 const START_OPTIONS: OptionNames<StartOptions> = {
   ...{ address: true, version: true, weight: true, healthPort: true, healthHost: true },
 };
-const FLOW_OPTIONS: OptionNames<FlowOptions> = { cron: true, timeZone: true };
+const FLOW_OPTIONS: OptionNames<FlowOptions> = { cron: true, timeZone: true, removed: true };
 const HANDLER_OPTIONS: OptionNames<HandlerOptions> = { attempts: true, maxPause: true };
 
 /** Connection to the cluster, and the function that ends it. */

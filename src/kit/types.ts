@@ -10,6 +10,8 @@ export interface KitEnvironment extends ClientEnvironment {
   wallNow(): number;
   /** Sends the requests of HTTP clients without a `fetch` of their own. Default: global `fetch`. */
   readonly fetch?: typeof fetch | undefined;
+  /** @internal Gets the flows in place of their service, which runs none. For `checkReplay`. */
+  readonly takeFlow?: ((service: string, flow: object) => void) | undefined;
 }
 
 /** Name of the function that failed, and what it worked on. */

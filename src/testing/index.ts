@@ -16,6 +16,7 @@ import '../node-version.ts';
 
 export { drawHistory } from '../checker/draw.ts';
 export * from '../checker/index.ts';
+export { checkReplay, type HeldRun } from './check-replay.ts';
 export { CrashPointError, crashEverywhere, type CrashEverywhereOptions } from './crash-everywhere.ts';
 export type { HttpHandler } from './processes/http-network.ts';
 export type {

@@ -137,7 +137,7 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
   {
     from: 'src/testing/',
     to: 'src/kit/',
-    reason: 'simulated processes give services their options; only the SQLite driver is loaded, when it is used',
+    reason: 'simulated processes give services their options; the SQLite driver and replays are loaded when used',
   },
   {
     from: 'src/isolate/',

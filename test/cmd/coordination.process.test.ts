@@ -177,6 +177,19 @@ test('a command ends when it is done, however long its timeout is', async () => 
   expect(stdout).toMatch(/^checkout +42 +waiting +wait for packed +- +\d+d +1970-01-02T00:00:00.000Z +-$/mu);
 });
 
+test('kit export prints the journals of runs, and kit continue refuses what it cannot decide', async () => {
+  const kit = (...args: string[]): ReturnType<typeof run> => run(['kit', ...args]);
+  node.set('kit/s/shop/f/3/checkout/42/', '{"run":"r","input":7}');
+  const { code, stdout } = await kit('export', 'shop');
+  expect([code, JSON.parse(stdout)]).toMatchObject([
+    0,
+    { service: 'shop', runs: [{ id: '42', record: { input: 7 } }] },
+  ]);
+  const decide = async (...flags: string[]): Promise<unknown> =>
+    (await kit('continue', 'shop', 'checkout', '43', ...flags)).code;
+  expect([await decide(), await decide('--step', 'pay'), await decide('--step', 'pay=charge')]).toEqual([2, 2, 3]);
+});
+
 describe('no node answers: exit code 5, in time', () => {
   test.each([
     [['watch', 'a']],

@@ -45,6 +45,8 @@ export class Flows implements ServicePart {
   /** The service has started. Flows may still be declared. */
   #isStarted = false;
   #isJoining = false;
+  /** The service declares no flow, but an earlier version has left runs. */
+  #hasLeftRuns = false;
   /** Runs of the owned shards, by shard. */
   readonly #shards = new Map<number, ShardRuns>();
   /** Schedules that run, by the runs of their shard. */
@@ -84,7 +86,7 @@ export class Flows implements ServicePart {
   declare<Input, Output>(
     name: string,
     work: FlowFunction<Input, Output>,
-    { cron, timeZone = 'UTC' }: FlowOptions = {},
+    { cron, timeZone = 'UTC', removed = [] }: FlowOptions = {},
   ): Flow<Input, Output> {
     checkPart('name of a flow', name);
     if (typeof work !== 'function') {
@@ -93,6 +95,15 @@ export class Flows implements ServicePart {
       });
     }
     if (this.#flows.has(name)) throw new KvorumError('ERR_INVALID_ARGUMENT', `the flow ${name} was declared before`);
+    const flow: DeclaredFlow = {
+      ...{ name, work: work as FlowFunction<unknown, unknown> },
+      ...{ removed: checkRemoved(name, removed), reportedSteps: new Set() },
+    };
+    const { service, environment } = this.#context;
+    if (environment.takeFlow !== undefined) {
+      environment.takeFlow(service, flow);
+      return declaredFlow(name, service);
+    }
     if (cron !== undefined) {
       const scheduled = { name, schedule: parseSchedule(cron, timeZone), text: `${cron} ${timeZone}` };
       this.#schedules.push(scheduled);
@@ -104,9 +115,9 @@ export class Flows implements ServicePart {
     for (const counter of [runs, steps]) {
       for (const result of ['completed', 'failed']) counter.inc({ flow: name, result }, 0);
     }
-    this.#flows.set(name, { name, work: work as FlowFunction<unknown, unknown> });
+    this.#flows.set(name, flow);
     if (this.#isStarted) this.#joinLate();
-    return declaredFlow(name, this.#context.service);
+    return declaredFlow(name, service);
   }
 
   /** The owned shards have left out the runs of a flow that was declared after the start. */
@@ -187,8 +198,16 @@ export class Flows implements ServicePart {
 
   async start(): Promise<void> {
     this.#isStarted = true;
+    const { client, keys } = this.#context;
+    if (this.#flows.size === 0) {
+      this.#hasLeftRuns = (await client.keys({ prefix: keys.allRuns, limit: 1 })).entries.length > 0;
+    }
     // Before the first shard: a timer that is written after the shard was read arrives here.
-    if (this.#flows.size > 0) await this.#timers.start();
+    if (this.#mayHaveRuns) await this.#timers.start();
+  }
+
+  get #mayHaveRuns(): boolean {
+    return this.#flows.size > 0 || this.#hasLeftRuns;
   }
 
   async acquire(shard: Shard): Promise<ShardWork> {
@@ -207,7 +226,7 @@ export class Flows implements ServicePart {
       await Promise.all([runs.stop(), ...schedules]);
     };
     try {
-      await runs.start(this.#flows.size > 0);
+      await runs.start(this.#mayHaveRuns);
     } catch (error) {
       await stop();
       throw error;
@@ -221,4 +240,11 @@ export class Flows implements ServicePart {
     this.#kept.clear();
     await Promise.all([this.#timers.stop(), this.#results.stop()]);
   }
+}
+
+function checkRemoved(flow: string, removed: unknown): readonly string[] {
+  if (Array.isArray(removed) && removed.every((name) => typeof name === 'string')) return [...removed];
+  throw new KvorumError('ERR_INVALID_ARGUMENT', `removed of the flow ${flow} must be an array of names`, {
+    details: { option: 'removed' },
+  });
 }

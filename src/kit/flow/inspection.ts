@@ -2,7 +2,8 @@
 import type { Client } from '../../client/index.ts';
 import { inParallel } from '../in-parallel.ts';
 import { ServiceKeys } from '../keys.ts';
-import type { JournalEntry, RunRecord } from './records.ts';
+import { HELD } from './records.ts';
+import type { ExportedRun, JournalEntry, RunRecord } from './records.ts';
 import { Journal } from './run/journal.ts';
 import { lossesText, MAX_LOSSES } from './run/lost-owners.ts';
 
@@ -10,10 +11,10 @@ export interface RunInfo {
   readonly flow: string;
   readonly id: string;
   /**
-   * `stuck`: the run needs help. `undoing`: it has failed, and its steps are being undone.
-   * `waiting`: it waits for a message or a time.
+   * `held`: the code does not fit the run. `stuck`: it needs other help. `undoing`: it has failed,
+   * and its steps are being undone. `waiting`: it waits for a message or a time.
    */
-  readonly state: 'stuck' | 'undoing' | 'waiting' | 'running';
+  readonly state: 'held' | 'stuck' | 'undoing' | 'waiting' | 'running';
   /** Messages that the run waits for. */
   readonly messages: readonly string[];
   /** Step that finished last. Null if there is none. */
@@ -28,8 +29,8 @@ export interface RunInfo {
   /** Time at which the next wait ends, in milliseconds since 1970. Null if no wait has a time. */
   readonly due: number | null;
   /**
-   * Why the run is stuck, which of its steps or undos has failed for more than 5 s, or why the run
-   * has failed.
+   * Why the run is held or stuck, which of its steps or undos has failed for more than 5 s, or why
+   * the run has failed.
    */
   readonly reason: string | null;
 }
@@ -50,12 +51,14 @@ interface RunName {
 
 /** Keys of a request. */
 const PAGE = 1000;
+/** Journals that an export has in memory. Each may have 1 MiB. */
+const EXPORT_BATCH = 64;
 /** The clocks of the owner and of the caller may differ. */
 const CLOCK_MARGIN_MS = 60_000;
 
 /**
- * Reads unfinished runs: first the stuck ones, then those with another reason, and those that only
- * wait for a message or a time last. `hasMore`: there are more than `limit`.
+ * Reads unfinished runs: first the held and stuck ones, then those with another reason, and those
+ * that only wait for a message or a time last. `hasMore`: there are more than `limit`.
  *
  * A stuck run has a timer that is due, like every run that does more than wait. So the runs that
  * wait are only read if they are shown.
@@ -77,11 +80,34 @@ export async function listRuns(
   if (found.size <= limit) await addRuns(client, keys, flow, limit + 1, found);
   const shown = await inParallel([...found].slice(0, limit), ([key, run]) => readRun(client, key, run));
   const runs = shown.filter((run) => run !== null);
-  const rankOf = ({ state, reason }: RunInfo): number => (state === 'stuck' ? 0 : reason === null ? 2 : 1);
+  const rankOf = ({ state, reason }: RunInfo): number =>
+    state === 'held' ? 0 : state === 'stuck' ? 1 : reason === null ? 3 : 2;
   return {
     runs: runs.toSorted((a, b) => rankOf(a) - rankOf(b)),
     hasMore: found.size > limit,
   };
+}
+
+/** Reads the journals of all unfinished runs, as the parts of the JSON text of a `RunsExport`. */
+export async function* exportRuns(client: Client, service: string): AsyncGenerator<string> {
+  const names = new Map<string, RunName>();
+  await addRuns(client, new ServiceKeys(service), undefined, Infinity, names);
+  const all = [...names];
+  yield `{"format":1,"service":${JSON.stringify(service)},"runs":[`;
+  let separator = '\n';
+  for (let i = 0; i < all.length; i += EXPORT_BATCH) {
+    const runs = await inParallel(all.slice(i, i + EXPORT_BATCH), async ([key, name]): Promise<ExportedRun | null> => {
+      const { journal } = await Journal.read(client, key);
+      if (journal === null) return null;
+      const { record, entries, decisions } = journal;
+      return { ...name, record, entries: Object.fromEntries(entries), decisions };
+    });
+    for (const run of runs.filter((each) => each !== null)) {
+      yield separator + JSON.stringify(run);
+      separator = ',\n';
+    }
+  }
+  yield '\n]}\n';
 }
 
 /** Runs with a timer that is due, by the key of the run. */
@@ -169,7 +195,8 @@ async function readRun(client: Client, key: string, { flow, id }: RunName): Prom
   );
   const dues = waits.flatMap(([, { due }]) => due ?? []);
   const last = lastStep(entries);
-  const problem = stuck !== undefined ? 'stuck' : failure !== undefined ? 'undoing' : null;
+  const held = stuck?.startsWith(HELD) === true ? stuck.slice(HELD.length) : null;
+  const problem = held !== null ? 'held' : stuck !== undefined ? 'stuck' : failure !== undefined ? 'undoing' : null;
   const state = problem ?? (waits.length > 0 ? 'waiting' : 'running');
   const reached = state === 'waiting' ? waits.map(([, wait]) => wait.at) : [last === null ? at : last[1].end];
   return {
@@ -180,6 +207,7 @@ async function readRun(client: Client, key: string, { flow, id }: RunName): Prom
     placeSince: reached.includes(undefined) ? null : Math.min(...reached.map(Number)),
     ...{ startedAt: at ?? null, due: dues.length === 0 ? null : Math.min(...dues) },
     reason:
+      held ??
       stuck ??
       (journal.losses < MAX_LOSSES ? null : lossesText(journal.losses)) ??
       failingStep(entries) ??

@@ -3,6 +3,7 @@ import { KvorumError } from '../../errors.ts';
 import { dataText, lossError } from '../json.ts';
 import type { LostPart } from '../json.ts';
 import type { StoredError } from './stored-error.ts';
+import type { StepChanges } from './types.ts';
 
 /** Value of the key of a run. */
 export interface RunRecord {
@@ -21,7 +22,7 @@ export interface RunRecord {
   readonly taken?: readonly string[];
   /** The run has failed, and its steps are being undone. */
   readonly failure?: StoredError;
-  /** Reason why the run cannot continue without help. */
+  /** Reason why the run cannot continue without help. Begins with `HELD` if it is held. */
   readonly stuck?: string;
 }
 
@@ -33,6 +34,13 @@ export interface JournalEntry {
   readonly type: 'step' | 'tx' | 'message' | 'sleep';
   /** Position among the results, in the order in which the flow has got them. */
   readonly order?: number;
+  /**
+   * False: a replay must ask for the step or wait. True: a step has called it, or it has the option
+   * `added`. Absent if an older version has stored the entry, which does not tell them apart.
+   */
+  readonly isOptional?: boolean;
+  /** Steps that began after this result, before it was written. */
+  readonly next?: readonly string[];
   /** Number of steps and waits that the flow had begun when it got the result. */
   readonly begun?: number;
   /**
@@ -88,11 +96,36 @@ export interface StoredMessage {
 /** Value of a finished run. */
 export interface FinishedRun extends StoredValue {
   readonly run: string;
+  /** Steps and waits of the journal that the function did not ask for. */
+  readonly unused?: readonly string[];
   readonly error?: StoredError;
   /** Milliseconds since 1970. */
   readonly at: number;
 }
 
+/** Decisions of an operator for a held run, with the names that the code uses. */
+export interface RunDecisions {
+  readonly steps?: readonly (StepChanges & { readonly name: string })[];
+  readonly removed?: readonly string[];
+}
+
+/** Output of `kvorum kit export`. */
+export interface RunsExport {
+  readonly format: 1;
+  readonly service: string;
+  readonly runs: readonly ExportedRun[];
+}
+
+export interface ExportedRun {
+  readonly flow: string;
+  readonly id: string;
+  readonly record: RunRecord;
+  readonly entries: Readonly<Record<string, JournalEntry>>;
+  readonly decisions: RunDecisions;
+}
+
+/** Begins the reason of a held run. Older versions show the run as stuck, and remove the reason. */
+export const HELD = 'held: ';
 /** Version of the rules for a new run. 1: idempotency keys have at most 255 characters. */
 export const RUN_FORMAT = 1;
 /** Largest number of steps and waits in a run. */

@@ -38,6 +38,9 @@ export interface RunMessage {
 /** Begins the cause of the timer that a message sets. */
 export const MESSAGE_CAUSE = 'm-';
 
+/** Cause of the timer that the decision of an operator sets. */
+export const DECISION_CAUSE = 'decision';
+
 /** Due time of a timer that wakes the owner at once, whatever the clocks say. */
 export const NOW = 0;
 

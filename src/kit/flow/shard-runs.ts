@@ -14,7 +14,8 @@ import type { KeptAttempts } from './run/kept-attempts.ts';
 import { LiveRun } from './run/live-run.ts';
 import type { DeclaredFlow, OwnedRun, RunOwner } from './run/run-types.ts';
 import type { FinishedRun } from './records.ts';
-import { MESSAGE_CAUSE } from './requests.ts';
+import { DECISION_CAUSE, MESSAGE_CAUSE } from './requests.ts';
+import { UnknownFlows } from './run/replay/unknown-flows.ts';
 import type { ActiveRun } from './run/run-gauges.ts';
 import { MAX_TIMERS } from './run/waits/run-waits.ts';
 import type { StallWatch } from './run/stall-watch.ts';
@@ -80,8 +81,7 @@ export class ShardRuns implements RunOwner, ShardWork {
   readonly #restarted = new Set<string>();
   /** Runs that are stuck and have left the memory, by key. */
   readonly #stuck = new Map<string, ActiveRun>();
-  /** Flow that this version does not know → time at which its oldest timer was due. */
-  readonly #unknownFlows = new Map<string, number>();
+  readonly #unknownFlows: UnknownFlows;
   /** Revision of the first read. This owner had the shard already, so later runs had no other. */
   #firstRevision = Infinity;
   #cancelScan: () => void = () => undefined;
@@ -94,6 +94,7 @@ export class ShardRuns implements RunOwner, ShardWork {
     this.failingSteps = options.failingSteps;
     this.stalls = options.stalls;
     this.kept = options.kept;
+    this.#unknownFlows = new UnknownFlows(this, options.flows);
   }
 
   get stopping(): AbortSignal {
@@ -125,18 +126,13 @@ export class ShardRuns implements RunOwner, ShardWork {
       .slice(this.context.keys.timers(this.shard.number).length)
       .split('/')
       .map(decodeURIComponent);
-    // An older version of the program leaves the runs of new flows to other instances.
-    if (!this.#options.flows.has(flow)) {
-      const since = Number(due) || this.context.environment.wallNow();
-      this.#unknownFlows.set(flow, Math.min(this.#unknownFlows.get(flow) ?? since, since));
-      return;
-    }
-    this.#unknownFlows.delete(flow);
     const messageRevision = cause.startsWith(MESSAGE_CAUSE) ? revision : 0;
     const delayMs = Number(due) - this.context.environment.wallNow();
     if (delayMs > HORIZON_MS) return;
     if (delayMs <= 0) {
-      this.#wake(flow, id, key, messageRevision);
+      if (cause === DECISION_CAUSE) this.#runs.get(this.context.keys.run(flow, id))?.decided(revision);
+      if (this.#options.flows.has(flow)) this.#wake(flow, id, key, messageRevision);
+      else this.#unknownFlows.add(flow, id, Number(due) || this.context.environment.wallNow());
       return;
     }
     const cancel = this.context.environment.after(
@@ -151,16 +147,15 @@ export class ShardRuns implements RunOwner, ShardWork {
     this.#timers.set(key, cancel);
   }
 
-  /** Runs of the shard that do more than wait, and a due one of each unknown flow. */
+  /** Runs of the shard that do more than wait, and the due runs of unknown flows. */
   *activeRuns(): Iterable<ActiveRun> {
     for (const run of this.#runs.values()) {
-      if (run.hasLeft || this.#idle.has(run)) continue;
+      if (run.hasLeft || (this.#idle.has(run) && !run.isStuck)) continue;
       const { flow, progressAt, isStuck } = run;
       yield { flow: flow.name, progressAt, isStuck };
     }
     yield* this.#stuck.values();
-    const now = this.context.environment.wallNow();
-    for (const [flow, due] of this.#unknownFlows) if (due <= now) yield { flow, progressAt: due, isStuck: false };
+    yield* this.#unknownFlows.runs();
   }
 
   isAwaited({ flow, id }: OwnedRun): boolean {
@@ -261,6 +256,10 @@ export class ShardRuns implements RunOwner, ShardWork {
 
   restart(run: OwnedRun): void {
     this.#restarted.add(this.context.keys.run(run.flow.name, run.id));
+    this.#wakeAgain(run);
+  }
+
+  #wakeAgain(run: OwnedRun): void {
     void run.left.then(() => {
       for (const timer of run.timers) this.#wake(run.flow.name, run.id, timer, 0);
     });
@@ -285,6 +284,15 @@ export class ShardRuns implements RunOwner, ShardWork {
     if (this.#idle.size <= MAX_IDLE) return;
     const [oldest] = this.#idle;
     this.#evict(oldest!);
+  }
+
+  busy(run: OwnedRun): void {
+    this.#idle.delete(run);
+  }
+
+  reload(run: OwnedRun): void {
+    run.leave();
+    this.#wakeAgain(run);
   }
 
   #evict(run: OwnedRun): void {

@@ -17,6 +17,11 @@ export interface FlowOptions {
   readonly cron?: string | undefined;
   /** Time zone of `cron`, for example `Europe/Berlin`. Default `UTC`. */
   readonly timeZone?: string | undefined;
+  /**
+   * Steps that the code no longer has. Runs that have begun them continue. A wait that has taken a
+   * message has a name such as `wait/packed/1`.
+   */
+  readonly removed?: readonly string[] | undefined;
 }
 
 /** Function of a flow. It runs again from its start after a crash. */
@@ -43,7 +48,18 @@ export interface StepAttempt {
   readonly signal: AbortSignal;
 }
 
-export interface StepOptions {
+/** Changes of a step for the runs that were begun with earlier code. */
+export interface StepChanges {
+  /** Earlier name of the step. The journal and the idempotency key keep it, also in new runs. */
+  readonly was?: string | undefined;
+  /**
+   * The step is new. Runs that are past it execute it now (`run`), or leave it out and get the
+   * result undefined (`skip`).
+   */
+  readonly added?: 'run' | 'skip' | undefined;
+}
+
+export interface StepOptions extends StepChanges {
   /**
    * Reverses the step if the run fails, also if the step has failed. It is repeated until it
    * succeeds, so it must succeed even if the step had no effect.
@@ -64,7 +80,7 @@ export interface WaitOptions {
  *
  * After a crash or a handoff, the function of the flow runs again from its start, and gets the
  * stored results. So the code between the steps must decide the same again: clock, random numbers,
- * settings and queries belong in steps.
+ * settings and queries belong in steps. A run whose code does not fit its stored steps is held.
  */
 export interface Run<Input = unknown> {
   readonly id: string;
@@ -83,12 +99,22 @@ export interface Run<Input = unknown> {
    *   undo: () => payments.post(`/refunds/${order.id}`),
    * });
    */
+  step<T>(
+    name: string,
+    work: (attempt: StepAttempt) => T | Promise<T>,
+    options: StepOptions & { readonly added: 'skip' },
+  ): Promise<T | undefined>;
   step<T>(name: string, work: (attempt: StepAttempt) => T | Promise<T>, options?: StepOptions): Promise<T>;
   /**
    * Runs a transaction of the service's database as a step. It takes effect exactly once, because
    * its result is committed in the same transaction.
    */
-  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>): Promise<T>;
+  tx<T>(
+    name: string,
+    work: (tx: Transaction) => T | Promise<T>,
+    options: StepChanges & { readonly added: 'skip' },
+  ): Promise<T | undefined>;
+  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options?: StepChanges): Promise<T>;
   /**
    * Waits for a message of `service.send`. Returns null after `timeout`. Messages are kept until
    * the run asks for them, and each is returned once. In a `Promise.race`, pass steps and waits

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import type { Flows } from '../../../src/kit/flow/flows.ts';
+import type { FlowFunction } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 import { Bank, FlowProcess, idOfShard, ShardGranter } from './flow-process.ts';
@@ -122,7 +123,7 @@ test('a replay has the same winner of a race', async () => {
   expect(await cluster.run(caller.flows.execute('pay', ID, undefined))).toBe('fast');
 });
 
-test('a new version may add, remove and reorder steps; an old one leaves unknown flows alone', async () => {
+test('a new version may add, remove and reorder steps if it says so; an old one leaves unknown flows alone', async () => {
   const first = await owner(charges('a', 'b', 'c'));
   first.onArrival = () => {
     if (bank.requests === 3) first.die();
@@ -132,7 +133,12 @@ test('a new version may add, remove and reorder steps; an old one leaves unknown
   await owner(() => undefined, { again: true });
   await cluster.advance(1000);
   expect(bank.requests).toBe(3);
-  await owner(charges('b', 'new', 'a'), { again: true });
+  const work: FlowFunction<unknown, unknown> = async (run) => [
+    await run.step('b', ({ key }) => bank.book(key, 2)),
+    await run.step('new', ({ key }) => bank.book(key, 2), { added: 'run' }),
+    await run.step('a', ({ key }) => bank.book(key, 2)),
+  ];
+  await owner((flows) => void flows.declare('pay', work, { removed: ['c'] }), { again: true });
   expect(await cluster.run(caller.flows.execute('pay', ID, undefined))).toEqual([2, 2, 1]);
   expect(bank.requests).toBe(4);
 });
@@ -152,7 +158,7 @@ test('a failed run without the undo of its step is stuck until the code has it a
   first.die();
   const second = await owner(declare(false), { again: true });
   await cluster.run(caller.flows.send('pay', ID, 'fail', undefined));
-  await cluster.advance(100);
+  await cluster.until(() => second.errors.length > 0, 'the replay has ended');
   expect(second.errors).toMatchObject([{ code: 'ERR_RUN_STUCK', message: expect.stringContaining('charge') }]);
   await owner(declare(true), { again: true });
   const failure = await cluster.run(caller.flows.execute('pay', ID, undefined).catch((error: unknown) => error));

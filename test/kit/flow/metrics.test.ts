@@ -79,7 +79,8 @@ test('a run that does not fit its code is stuck until another version is deploye
   const second = await deploy(false);
   expect(await read(second, 'stuck_runs')).toEqual({ pay: 0 });
   await cluster.run(second.send(pay, '1', 'cancel'));
-  await cluster.advance(20_000);
+  // The wait and the end of the function each give the replay 10 s.
+  await cluster.advance(30_000);
   expect(await read(second, 'stuck_runs')).toEqual({ pay: 1 });
   expect((await read(second, 'run_lag_seconds'))['pay']).toBeGreaterThanOrEqual(19);
   await cluster.run(second.close());

@@ -50,7 +50,7 @@ export const kit = inArea('kit', [
   },
   {
     name: 'flow-changes-stored-result',
-    file: 'src/kit/flow/run/live-run.ts',
+    file: 'src/kit/flow/run/call-results.ts',
     about: 'A flow gets a copy of a result: an undo stores the entry again.',
     find: 'lost === undefined ? ownCopy(result)',
     replace: 'lost === undefined ? result',
@@ -75,6 +75,20 @@ export const kit = inArea('kit', [
     about: 'The wait that the flow has awaited last gets a message.',
     find: 'b.round - a.round',
     replace: 'a.round - b.round',
+  },
+  {
+    name: 'changed-code-is-not-held',
+    file: 'src/kit/flow/run/live-run.ts',
+    about: 'A replay begins no new step before the code has asked for all steps of the journal.',
+    find: 'if (!this.#replay.isComplete && !isInner) {',
+    replace: 'if (!this.#replay.isComplete && !isInner && added !== undefined) {',
+  },
+  {
+    name: 'begun-step-is-not-named',
+    file: 'src/kit/flow/run/live-run.ts',
+    about: 'The journal names a step before it begins, so that other code does not repeat it.',
+    find: 'if (stored === undefined && !fields.isOptional) this.journal.begins(name);',
+    replace: '',
   },
   {
     name: 'aborted-step-counts',

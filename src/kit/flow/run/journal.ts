@@ -6,7 +6,7 @@ import { del, delPrefix, put } from '../../../client/index.ts';
 import type { Client, Entry, Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { bytesOf, MAX_RUN_BYTES } from '../records.ts';
-import type { JournalEntry, RunRecord, StoredMessage } from '../records.ts';
+import type { JournalEntry, RunDecisions, RunRecord, StoredMessage } from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
 
 interface Message extends StoredMessage {
@@ -29,6 +29,8 @@ const MAX_ENTRIES = 50;
 const MAX_BATCH = 2 * 1024 * 1024;
 /** Number of taken messages that a run passes on to the next one. */
 const MAX_TAKEN = 1000;
+/** Size of the field `next` without its names. */
+const NEXT_BYTES = 12;
 
 export class Journal {
   readonly entries = new Map<string, JournalEntry>();
@@ -43,6 +45,7 @@ export class Journal {
    * Number of owners in a row that were lost after they had begun a repetition. See lost-owners.ts.
    */
   losses = 0;
+  decisions: RunDecisions = {};
   /** The cluster counts this owner, too. */
   #isCounted = false;
   /** Key of the record. */
@@ -59,6 +62,8 @@ export class Journal {
   readonly #sizes = new Map<string, number>();
   #lastOrder = 0;
   #lastStarted = 0;
+  /** The newest result, and its JSON text without `next`. */
+  #newest: { readonly name: string; readonly text: string } | null = null;
 
   private constructor({ key, value, createRevision }: Entry) {
     this.key = key;
@@ -81,6 +86,8 @@ export class Journal {
     const steps = `${key}s/`;
     for (const entry of entries) if (entry.key.startsWith(steps)) journal.#load(entry.key.slice(steps.length), entry);
     journal.losses = Number(entries.find((entry) => entry.key === journal.#lossesKey)?.value ?? 0);
+    const decided = entries.find((entry) => entry.key === decisionsKey(key));
+    if (decided !== undefined) journal.decisions = JSON.parse(decided.value) as RunDecisions;
     journal.#takeMessages(entries);
     return { journal, revision };
   }
@@ -179,6 +186,26 @@ export class Journal {
     this.#notice(entry);
     this.entries.set(name, entry);
     this.#unwritten.set(`${this.key}s/${name}`, value);
+    if (entry.order === this.#lastOrder) this.#newest = entry.next === undefined ? { name, text: value } : null;
+  }
+
+  /**
+   * Names a step in the result that the next commit writes, if there is one. Other code may
+   * continue the run, and must not begin the step under another name. Costs no operation.
+   */
+  begins(step: string): void {
+    if (this.#newest === null || this.#bytes + step.length > MAX_RUN_BYTES - NEXT_BYTES) return;
+    const { name, text } = this.#newest;
+    const key = `${this.key}s/${name}`;
+    const before = this.#unwritten.get(key);
+    if (before === undefined) return;
+    const entry = this.entries.get(name)!;
+    const next = [...(entry.next ?? []), step];
+    // The result may be large, so its text is not made again. Names are ASCII.
+    const value = `${text.slice(0, -1)},"next":${JSON.stringify(next)}}`;
+    this.#resize(name, value.length - before.length);
+    this.entries.set(name, { ...entry, next });
+    this.#unwritten.set(key, value);
   }
 
   /** Reads messages that came after the run was read. Resolves with the revision. */
@@ -237,6 +264,7 @@ export class Journal {
     return [
       put(this.key, JSON.stringify({ ...record, taken } satisfies RunRecord)),
       delPrefix(`${this.key}s/`),
+      del(decisionsKey(this.key)),
       ...[...this.#consumed].slice(0, MAX_ENTRIES).map((key) => del(key)),
     ];
   }
@@ -286,6 +314,11 @@ export class Journal {
   #messageKey(id: string): string {
     return `${this.key}m/${encodeURIComponent(id)}`;
   }
+}
+
+/** `run`: key of the record. Older versions ignore the decisions, and delete them with the run. */
+export function decisionsKey(run: string): string {
+  return `${run}decisions`;
 }
 
 async function readAll(

@@ -6,23 +6,24 @@
  * Invariant: as long as a run does more than wait, one of its timers in the cluster is due. So the
  * next owner of the shard continues the run, and need not read the runs that wait.
  */
-import { del, delPrefix } from '../../../client/index.ts';
 import type { Shard } from '../../../client/index.ts';
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
-import { runInContext } from '../../calls/call-context.ts';
-import { withPlaceholders } from '../../json.ts';
+import { currentContext, runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
 import type { StepOutcome } from './attempts.ts';
+import { forever, otherType, valueOf } from './call-results.ts';
 import { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
-import { MAX_STEPS, resultName, RUN_FORMAT, storedValue } from '../records.ts';
-import type { JournalEntry, StoredValue } from '../records.ts';
-import { ResultOrder } from './result-order.ts';
-import { nextRunId, runIdAfter } from '../run-id.ts';
+import { MAX_STEPS, storedValue } from '../records.ts';
+import type { JournalEntry } from '../records.ts';
+import { Replay, REPLAY_MS } from './replay/replay.ts';
+import type { ResultOrder } from './replay/result-order.ts';
+import { RunHold } from './replay/run-hold.ts';
 import { RunAttempts } from './run-attempts.ts';
-import { hasCaller } from './run-caller.ts';
+import { RunEnd } from './run-end.ts';
+import type { RunOutcome } from './run-end.ts';
 import { RunHandle } from './run-handle.ts';
 import type {
   CalledRun,
@@ -38,12 +39,12 @@ import { RunWaits } from './waits/run-waits.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
 import { messageOf, restoredError, storedError, withUnknownOutcome } from '../stored-error.ts';
 import { keyFields } from './step-key.ts';
-import { undoneSteps, undoSteps } from './undo.ts';
+import { missingUndo, undoneSteps, undoSteps } from './undo.ts';
 
 type Outcome = { readonly result: unknown } | { readonly error: unknown };
 
 /** Time that the replay of a failed run may take to reach all steps that have an undo. */
-const REPLAY_MS = 10_000;
+const FAILED_REPLAY_MS = 2 * REPLAY_MS;
 
 export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   readonly flow: DeclaredFlow;
@@ -62,7 +63,12 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   readonly #waits: RunWaits;
   readonly #writer: JournalWriter;
   readonly #attempts: RunAttempts;
-  order = new ResultOrder([]);
+  readonly #hold: RunHold;
+  readonly #ending: RunEnd;
+  #startedReplay: Replay | null = null;
+  /** Revisions at which the journal was read, and of the last decision of an operator. */
+  #readAt = 0;
+  #decidedAt = 0;
   isSignalUsed = false;
   /** Number of steps whose result is not in the journal yet. */
   #open = 0;
@@ -71,6 +77,8 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   #onStepsEnded: (() => void) | null = null;
   /** A step has to run again, at the next owner of the shard. */
   #isInterrupted = false;
+  /** The function has returned or thrown. `#outcome` follows when the replay has ended. */
+  #hasReturned = false;
   #outcome: Outcome | null = null;
   /** Error with which the function has failed. Null if an earlier owner had it. */
   #failure: unknown = null;
@@ -99,6 +107,8 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     const isEnding = (): boolean => this.#outcome !== null || this.#journal?.record.failure !== undefined;
     this.#writer = new JournalWriter(owner, isEnding, () => this.leave());
     this.#waits = new RunWaits(owner, this, timers, this.#writer);
+    this.#hold = new RunHold(owner, this);
+    this.#ending = new RunEnd(owner, this, this.#waits, this.#writer);
     this.#attempts = new RunAttempts(owner, this, () => {
       if (this.#hasLeft) this.#setLeft();
     });
@@ -107,6 +117,27 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   get journal(): Journal {
     if (this.#journal === null) throw new KvorumError('ERR_INVARIANT', 'the run has no journal yet');
     return this.#journal;
+  }
+
+  get #replay(): Replay {
+    if (this.#startedReplay === null) throw new KvorumError('ERR_INVARIANT', 'the run has no journal yet');
+    return this.#startedReplay;
+  }
+
+  get order(): ResultOrder {
+    return this.#replay.order;
+  }
+
+  get unused(): readonly string[] {
+    return this.#replay.unused;
+  }
+
+  get hasNewDecision(): boolean {
+    return this.#decidedAt > this.#readAt;
+  }
+
+  get signal(): AbortSignal {
+    return this.shard.signal;
   }
 
   get hasLeft(): boolean {
@@ -140,12 +171,19 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     const { record } = this.journal;
     const { stuck, ...unstuck } = record;
     if (stuck !== undefined) this.journal.record = unstuck;
-    this.order = new ResultOrder(this.journal.entries);
+    const { environment } = context;
+    this.#startedReplay = new Replay(journal, {
+      removed: this.flow.removed,
+      environment,
+      onStill: () => this.#check(),
+    });
+    // The keys of the steps that have begun depend on these messages.
+    this.#messages = this.#replay.removedMessages.size;
     if (record.failure !== undefined) {
-      context.environment.after(REPLAY_MS, () => this.#beginUndo(true), true);
+      environment.after(FAILED_REPLAY_MS, () => this.#beginUndo(true), true);
       this.#beginUndo(false);
     }
-    const handle = new RunHandle(this, transaction);
+    const handle = new RunHandle(this, transaction && ((work, key) => transaction(work, { key, shard: this.shard })));
     const call = async (): Promise<unknown> => this.flow.work(handle, ownCopy(record.input));
     const called = runInContext({ trace: record.trace, signal: this.shard.signal }, call).then(
       (result) => this.#end({ result }, handle),
@@ -160,6 +198,11 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     this.#check();
   }
 
+  /** An operator has decided something for the run at this revision. `wake` follows. */
+  decided(revision: number): void {
+    this.#decidedAt = Math.max(this.#decidedAt, revision);
+  }
+
   /** Begins nothing new. See `left`. */
   stop(): void {
     if (this.#journal === null) return;
@@ -172,6 +215,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     this.#hasLeft = true;
     if (this.#open > 0) this.hasOpenStep = true;
     this.#cancelCheck?.();
+    this.#startedReplay?.stop();
     if (!this.#attempts.isRunning) this.#setLeft();
   }
 
@@ -183,26 +227,44 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     this.#owner.context.report(error, { part: `flow ${this.flow.name}`, key: this.id });
   }
 
-  async perform(name: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown> {
+  async perform(given: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown> {
     // The function has ended, and a branch of it goes on. Nothing would undo its steps.
     if (this.#outcome !== null) return forever();
+    const [name, added] = this.#replay.identify(given, step);
     this.#beginCall(name);
     this.steps.set(name, step);
     const stored = this.journal.entries.get(name);
-    if (stored?.order !== undefined && stored.type !== type) return this.#contradict(name, type, stored.type);
-    if (this.journal.record.failure !== undefined) this.#beginUndo(false);
+    if (stored?.order !== undefined && stored.type !== type) {
+      return this.#halt(otherType(name, type, stored.type)).then(forever);
+    }
+    const hasFailed = this.journal.record.failure !== undefined;
+    if (hasFailed) this.#beginUndo(false);
     if (stored?.order !== undefined) {
       await this.turn(name);
       this.#waits.races.ended(name);
       return valueOf(name, stored);
     }
-    if (!this.#mayBegin) return forever();
+    // A failed run passes an added step on the way to its undos.
+    if (hasFailed && added !== undefined && !this.#replay.isComplete) return undefined;
+    if (hasFailed || (this.#hasReturned && !this.#replay.hasBegun(name))) return forever();
+    const isInner = isInStep();
+    // As when the function asks, not when the step begins: the fields decide the idempotency key.
+    const fields = {
+      ...keyFields(this.#owner.context.service, this, name, { type, messages: this.#messages }),
+      isOptional: isInner || added !== undefined,
+    };
+    if (!this.#mayBegin) return this.#postpone(name, fields);
+    if (!this.#replay.isComplete && !isInner) {
+      const isSkipped = await this.#replay.beforeStep(name, added);
+      if (!this.#mayBegin || this.#outcome !== null) return forever();
+      if (isSkipped) return this.#skip(name, fields);
+    }
     this.#open++;
-    const fields = keyFields(this.#owner.context.service, this, name, { type, messages: this.#messages });
+    if (stored === undefined && !fields.isOptional) this.journal.begins(name);
     // An earlier owner stored all results before it began a step.
     const isRepetition = this.isTakenOver;
     // The step may use all results before it, and a replay must not give it others.
-    const isReady = await this.#saveActive();
+    const isReady = await this.saveActive();
     const started = this.journal.nextStarted();
     const { at = this.now(), attempts: earlier = 0 } = stored ?? {};
     const outcome = isReady
@@ -217,10 +279,13 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
       : null;
     if (outcome === null || this.#hasLeft) {
       this.#isInterrupted = true;
+      // Other code may continue the run, and must not begin the step under another name.
+      if (!this.#hasLeft && !this.journal.entries.has(name)) this.journal.set(name, { ...fields, at });
       this.#stepEnded();
       return forever();
     }
     const end = this.now();
+    if (fields.isOptional) this.order.insert(name);
     await this.turn(name);
     this.#waits.races.ended(name);
     this.#hasNewResult = true;
@@ -232,6 +297,23 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     return valueOf(name, entry, cause);
   }
 
+  /** The owner stops, and leaves a step to the next owner. */
+  #postpone(name: string, fields: JournalEntry): Promise<never> {
+    this.#isInterrupted = true;
+    // The open step may lead to the end of the function. Its replay must not end without this step.
+    if (this.#open > 0 && !this.#hasLeft && !this.journal.entries.has(name)) this.journal.set(name, fields);
+    return forever();
+  }
+
+  /** The run is past an added step. The entry makes each replay leave the step out, too. */
+  #skip(name: string, fields: JournalEntry): undefined {
+    const at = this.now();
+    this.journal.set(name, { ...fields, order: this.journal.nextOrder(), begun: this.order.begun, at, end: at });
+    this.#moved();
+    this.#check();
+    return undefined;
+  }
+
   async wait(name: string, request: WaitRequest): Promise<unknown> {
     if (this.#outcome !== null) return forever();
     this.#beginCall(name);
@@ -240,12 +322,12 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     if (stored?.order !== undefined) {
       await this.turn(name);
       this.#waits.races.ended(name);
-      if (stored.message !== undefined) this.#messages++;
+      if (stored.message !== undefined && !this.#replay.removedMessages.has(name)) this.#messages++;
       return valueOf(name, stored) ?? null;
     }
     if (!this.#mayBegin) return forever();
     try {
-      return await this.#waits.add(name, request, stored);
+      return await this.#waits.add(name, request, stored, isInStep());
     } finally {
       this.#hasNewResult = true;
       if (this.journal.entries.get(name)?.message !== undefined) this.#messages++;
@@ -272,7 +354,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   }
 
   /** Like `save`, before the run does more than wait. */
-  async #saveActive(): Promise<boolean> {
+  async saveActive(): Promise<boolean> {
     const operations = this.#waits.keepDue();
     return (operations.length === 0 || (await this.#writer.write(operations))) && (await this.save());
   }
@@ -286,6 +368,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
         const { wakes } = this.#waits;
         const { journal, revision } = await this.#owner.load(this, () => Journal.read(context.client, this.#key));
         this.#waits.read(revision);
+        this.#readAt = revision;
         if (journal !== null) return journal;
         const isRemoved = await this.#owner.removeTimers(this);
         if (isRemoved && wakes === this.#waits.wakes) {
@@ -327,14 +410,21 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     }
     this.#names.add(name);
     if (this.#hasLeft) this.#owner.resume(this);
-    this.order.begin();
+    this.#replay.begin(name);
+    this.#hold.release();
     this.#check();
+  }
+
+  #moved(): void {
+    this.#replay.moved();
+    this.#hold.release();
   }
 
   async turn(name: string): Promise<void> {
     const turn = this.order.turn(name);
     this.#check();
     await turn;
+    this.#moved();
   }
 
   /** Puts the outcome of a step into the journal, or the reason why it cannot be stored. */
@@ -402,6 +492,9 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
       if (this.#open === 0 && (await this.save())) this.leave();
       return false;
     }
+    const state = this.#replay.advance(this.#open > 0);
+    if (typeof state === 'object') await this.#hold.hold(state.held);
+    if (state !== 'free') return false;
     if (await this.#waits.advance(this.#open > 0)) return true;
     if (this.#open === 0 && !this.#waits.isEmpty) {
       this.journal.survived();
@@ -413,6 +506,12 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
 
   /** The function of the flow has returned or thrown. */
   async #end(outcome: Outcome, handle: RunHandle): Promise<void> {
+    this.#hasReturned = true;
+    if (!this.#replay.isComplete) {
+      if (this.#hasLeft) this.#owner.resume(this);
+      this.#check();
+      await this.#replay.beforeEnd();
+    }
     this.#outcome = outcome;
     if (this.#hasLeft) this.#owner.resume(this);
     if (this.#hasLeft) return;
@@ -429,17 +528,17 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     const isComplete = this.#next !== null || 'result' in outcome;
     const ignored = isComplete && handle.ignored.length > 0 ? await this.#ignoredFailure(handle) : null;
     if (ignored === null && this.#next !== null) {
-      await this.#continueAsNew(this.#next.state);
+      await this.#ending.continueAsNew(this.#next.state);
       return;
     }
     const end = ignored ?? ('error' in outcome ? outcome : resultOfRun(outcome.result));
-    if (!('error' in end) || undoneSteps(this.journal).length === 0) await this.#finish(end);
+    if (!('error' in end) || undoneSteps(this.journal.entries).length === 0) await this.#ending.finish(end);
     else if (this.#owner.stopping.aborted) {
       if (await this.save()) this.leave();
     } else {
       this.#failure = end.error;
       this.journal.record = { ...this.journal.record, failure: storedError(end.error) };
-      if (await this.#saveActive()) this.#beginUndo(true);
+      if (await this.saveActive()) this.#beginUndo(true);
     }
   }
 
@@ -453,12 +552,10 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   /** `isComplete`: the function has no more steps to begin. */
   #beginUndo(isComplete: boolean): void {
     if (this.#isUndoing || this.#hasLeft) return;
-    const removed = undoneSteps(this.journal).find(([name]) => this.steps.get(name)?.undo === undefined);
-    if (removed !== undefined) {
-      const name = decodeURIComponent(removed[0]);
+    const reason = missingUndo(this.journal.entries, this.steps);
+    if (reason !== null) {
       this.#isUndoing = isComplete;
-      if (isComplete)
-        void this.#contain(this.#halt(`the run has failed, and the code has no undo for its step ${name} any more`));
+      if (isComplete) void this.#contain(this.#halt(reason));
       return;
     }
     this.#isUndoing = true;
@@ -468,65 +565,8 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   async #undo(): Promise<void> {
     const isDone = await undoSteps(this);
     const { failure } = this.journal.record;
-    if (isDone) await this.#finish({ error: restoredError(failure!, this.#failure) });
+    if (isDone) await this.#ending.finish({ error: restoredError(failure!, this.#failure) });
     else if (await this.save()) this.leave();
-  }
-
-  async #finish(outcome: StoredValue | { readonly error: unknown }): Promise<void> {
-    const { context } = this.#owner;
-    const { record } = this.journal;
-    const isAwaited = this.#owner.isAwaited(this) || ('error' in outcome && (await this.#hasCaller()));
-    const value = 'error' in outcome ? { error: storedError(outcome.error) } : outcome;
-    const operations = [delPrefix(this.#key), ...this.#waits.oldTimers(null).map((key) => del(key))];
-    await this.#writer.close();
-    if (this.#hasLeft) return;
-    const isWritten = await this.#owner.finish(
-      this,
-      { run: record.run, ...value, at: Math.round(context.environment.wallNow()) },
-      operations,
-    );
-    const result = 'error' in outcome ? 'failed' : 'completed';
-    if (isWritten) context.metrics.runs.inc({ flow: this.flow.name, result });
-    if (isWritten && 'error' in outcome && !isAwaited) this.#reportFailure(outcome.error);
-    this.leave();
-  }
-
-  /** Whether another instance waits for the result. */
-  async #hasCaller(): Promise<boolean> {
-    const run = { flow: this.flow.name, id: this.id };
-    return await hasCaller(this.#owner.context, run, this.journal.record);
-  }
-
-  /** The run has ended with an error that no caller gets. */
-  #reportFailure(error: unknown): void {
-    const step = this.journal.failedStep(storedError(error));
-    const part = `flow ${this.flow.name}${step === null ? '' : `, step ${step}`}`;
-    this.#owner.context.report(error, { part, key: this.id });
-  }
-
-  async #continueAsNew(state: unknown): Promise<void> {
-    await this.#writer.close();
-    if (this.#hasLeft) return;
-    const { run, trace, awaited } = this.journal.record;
-    const record = {
-      run: nextRunId(runIdAfter(run, this.journal.messageIds), state),
-      format: RUN_FORMAT,
-      input: state,
-      at: this.now(),
-      ...(awaited !== undefined && { awaited }),
-      ...(trace !== undefined && { trace }),
-    };
-    const operations = [...this.journal.restart(record), ...this.#waits.keepDue()];
-    // Deletes the results of the steps, so it makes room like an end.
-    const isWritten = await this.#owner.write(operations, () => true);
-    this.leave();
-    if (isWritten) this.#owner.restart(this);
-  }
-
-  async #contradict(name: string, asked: string, stored: string): Promise<never> {
-    const text = `the journal has ${decodeURIComponent(name)} as a ${stored}, and the code uses it as a ${asked}`;
-    await this.#halt(`${text}: give the new one another name`);
-    return forever();
   }
 
   /** The run waits for another version of the code, on another instance. */
@@ -547,21 +587,15 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   }
 }
 
-/** Returns the result of a step or wait as the function gets it, or throws its error. */
-function valueOf(name: string, { result, lost, error }: JournalEntry, cause?: unknown): unknown {
-  if (error !== undefined) throw restoredError(error, cause);
-  return lost === undefined ? ownCopy(result) : withPlaceholders(resultName(name), ownCopy(result), lost);
+/** Whether the function of a step calls. A replay does not repeat the calls of a finished step. */
+function isInStep(): boolean {
+  return currentContext().idempotencyKey !== undefined;
 }
 
-function resultOfRun(result: unknown): StoredValue | { readonly error: unknown } {
+function resultOfRun(result: unknown): RunOutcome {
   try {
     return storedValue('the result of the run', result);
   } catch (error) {
     return { error };
   }
-}
-
-/** The function of a run that has left the memory ends here. */
-function forever(): Promise<never> {
-  return new Promise(() => undefined);
 }

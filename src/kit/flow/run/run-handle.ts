@@ -5,29 +5,30 @@ import { KvorumError } from '../../../errors.ts';
 import { checkPart, joined } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
-import type { RunTransaction, Transaction } from '../../tx/types.ts';
-import type { CalledRun, WaitRequest } from './run-types.ts';
+import type { Transaction } from '../../tx/types.ts';
+import type { CalledRun, StepTransaction, WaitRequest } from './run-types.ts';
 import { CallPromise } from './waits/call-promise.ts';
 import { asJson } from '../records.ts';
 import { isStandard } from '../../topic/event-schema.ts';
-import type { Run, StepAttempt, StepOptions, WaitOptions } from '../types.ts';
+import type { Run, StepAttempt, StepChanges, StepOptions, WaitOptions } from '../types.ts';
 
 type WaitForOptions = WaitOptions & { readonly schema?: StandardSchema | undefined };
 
 const DEFAULT_ATTEMPTS = 10;
-const STEP_OPTIONS: OptionNames<StepOptions> = { undo: true, attempts: true };
+const TX_OPTIONS: OptionNames<StepChanges> = { was: true, added: true };
+const STEP_OPTIONS: OptionNames<StepOptions> = { ...TX_OPTIONS, undo: true, attempts: true };
 const WAIT_OPTIONS: OptionNames<WaitForOptions> = { timeout: true, schema: true };
 
 export class RunHandle implements Run {
   readonly id: string;
   readonly #live: CalledRun;
-  readonly #transaction: RunTransaction | null;
+  readonly #transaction: StepTransaction | null;
   /** Steps and waits. */
   readonly #promises: CallPromise<unknown>[] = [];
   /** Number of waits for each message, and of sleeps. They are identified by it. */
   readonly #waits = new Map<string, number>();
 
-  constructor(live: CalledRun, transaction: RunTransaction | null) {
+  constructor(live: CalledRun, transaction: StepTransaction | null) {
     this.id = live.id;
     this.#live = live;
     this.#transaction = transaction;
@@ -35,7 +36,7 @@ export class RunHandle implements Run {
 
   get signal(): AbortSignal {
     this.#live.isSignalUsed = true;
-    return this.#live.shard.signal;
+    return this.#live.signal;
   }
 
   /** Steps and waits whose outcome the flow does not use so far. */
@@ -51,18 +52,20 @@ export class RunHandle implements Run {
       if (typeof work !== 'function') throw invalid('work', `the step ${name} needs a function`);
       if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
       if (!(attempts >= 1)) throw invalid('attempts', `attempts of the step ${name} must be at least 1`);
-      return this.#live.perform(joined(name), 'step', { work, undo, attempts });
+      return this.#live.perform(name, 'step', { ...changesOf(name, options), work, undo, attempts });
     });
   }
 
-  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>): Promise<T> {
+  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options: StepChanges = {}): Promise<T> {
     return this.#observed(() => {
+      checkOptions('run.tx', options, TX_OPTIONS);
       checkPart('name of a step', name);
       if (typeof work !== 'function') throw invalid('work', `the transaction ${name} needs a function`);
       const transaction = this.#transaction;
       if (transaction === null) throw invalid('db', 'run.tx needs a service with a database: set the option db');
-      return this.#live.perform(joined(name), 'tx', {
-        work: ({ key }) => transaction(work, { key, shard: this.#live.shard }),
+      return this.#live.perform(name, 'tx', {
+        ...changesOf(name, options),
+        work: ({ key }) => transaction(work, key),
         undo: undefined,
         attempts: DEFAULT_ATTEMPTS,
       });
@@ -131,6 +134,13 @@ export class RunHandle implements Run {
     this.#waits.set(what, number);
     return `${what}/${number}`;
   }
+}
+
+function changesOf(name: string, { was, added }: StepChanges): StepChanges {
+  if (was !== undefined) checkPart('was', was);
+  if (![undefined, 'run', 'skip'].includes(added))
+    throw invalid('added', `added of the step ${name} must be 'run' or 'skip'`);
+  return { was, added };
 }
 
 function invalid(option: string, message: string): KvorumError {

@@ -1,6 +1,6 @@
 /** Interfaces between a run, its owner, and the parts of the run. */
 import type { Operation, Shard, StandardSchema } from '../../../client/index.ts';
-import type { RunTransaction } from '../../tx/types.ts';
+import type { RunTransaction, Transaction } from '../../tx/types.ts';
 import type { KitContext } from '../../types.ts';
 import type { AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal } from './journal.ts';
@@ -11,11 +11,15 @@ import type { KeptAttempts } from './kept-attempts.ts';
 import type { StallWatch } from './stall-watch.ts';
 import type { KeyFields } from './step-key.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
-import type { FlowFunction, StepAttempt, StepOptions } from '../types.ts';
+import type { FlowFunction, StepAttempt, StepChanges, StepOptions } from '../types.ts';
 
 export interface DeclaredFlow {
   readonly name: string;
   readonly work: FlowFunction<unknown, unknown>;
+  /** Steps that the code no longer has. */
+  readonly removed: readonly string[];
+  /** Steps whose unused results were reported. */
+  readonly reportedSteps: Set<string>;
 }
 
 /** Services of the shard's owner that a run needs. */
@@ -52,10 +56,17 @@ export interface RunOwner {
   resume(run: OwnedRun): void;
   /** Called when the run only waits, and may be removed from the memory. */
   idle(run: OwnedRun): void;
+  /** Takes back `idle`. */
+  busy(run: OwnedRun): void;
+  /** Removes a run from the memory, and begins it again with its stored journal. */
+  reload(run: OwnedRun): void;
 }
 
+/** Runs the function of `run.tx` under the idempotency key of its step. */
+export type StepTransaction = (work: (tx: Transaction) => unknown, key: string) => Promise<unknown>;
+
 /** A step as the code declares it. */
-export interface DeclaredStep {
+export interface DeclaredStep extends StepChanges {
   readonly work: (attempt: StepAttempt) => unknown;
   readonly undo: StepOptions['undo'];
   readonly attempts: number;
@@ -86,8 +97,9 @@ export interface OwnedRun {
 /** A run as the function of the flow uses it, after the arguments were validated. */
 export interface CalledRun {
   readonly id: string;
-  readonly shard: Shard;
+  readonly signal: AbortSignal;
   isSignalUsed: boolean;
+  /** `name`: as the code has it. */
   perform(name: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown>;
   wait(name: string, request: WaitRequest): Promise<unknown>;
   /** The function uses the wait of this name, for the first time or again. */

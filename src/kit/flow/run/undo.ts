@@ -1,18 +1,26 @@
 /** Undoes the steps of a failed run, in reverse order. */
 import type { FailedAttempt } from './attempts.ts';
-import type { Journal } from './journal.ts';
 import type { JournalEntry } from '../records.ts';
 import { messageOf } from '../stored-error.ts';
-import type { FailedRun, StepFailure } from './run-types.ts';
+import type { DeclaredStep, FailedRun, StepFailure } from './run-types.ts';
+
+type Entries = ReadonlyMap<string, JournalEntry>;
 
 /** Number of failed attempts after which a run is shown as stuck. */
 const STUCK_AFTER = 20;
 
 /** Steps whose undo has not succeeded, the last one first. */
-export function undoneSteps({ entries }: Journal): readonly (readonly [name: string, entry: JournalEntry])[] {
+export function undoneSteps(entries: Entries): readonly (readonly [name: string, entry: JournalEntry])[] {
   return [...entries]
     .filter(([, { undo }]) => undo !== undefined && undo !== 'done')
     .toSorted(([, a], [, b]) => (b.started ?? 0) - (a.started ?? 0));
+}
+
+/** Returns the reason why a failed run cannot be undone with these steps. Null if it can. */
+export function missingUndo(entries: Entries, steps: ReadonlyMap<string, DeclaredStep>): string | null {
+  const [name] = undoneSteps(entries).find(([each]) => steps.get(each)?.undo === undefined) ?? [];
+  if (name === undefined) return null;
+  return `the run has failed, and the code has no undo for its step ${decodeURIComponent(name)} any more`;
 }
 
 /**
@@ -21,7 +29,7 @@ export function undoneSteps({ entries }: Journal): readonly (readonly [name: str
  */
 export async function undoSteps(run: FailedRun): Promise<boolean> {
   const { journal } = run;
-  const steps = undoneSteps(journal);
+  const steps = undoneSteps(journal.entries);
   const common = { attempts: Infinity, beginsAfterStop: true };
   for (const [i, [name, { undoAttempts: earlier = 0, undoError: _undoError, ...entry }]] of steps.entries()) {
     const { work, undo } = run.steps.get(name)!;

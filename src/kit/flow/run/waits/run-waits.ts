@@ -9,7 +9,7 @@ import type { JournalWriter } from '../journal-writer.ts';
 import type { Journal } from '../journal.ts';
 import { asJson } from '../../records.ts';
 import type { JournalEntry, StoredMessage } from '../../records.ts';
-import type { ResultOrder } from '../result-order.ts';
+import type { ResultOrder } from '../replay/result-order.ts';
 import { NOW } from '../../requests.ts';
 import { restoredError, storedError } from '../../stored-error.ts';
 import type { OwnedRun, RunOwner, WaitRequest } from '../run-types.ts';
@@ -19,6 +19,7 @@ interface Wait extends WaitRequest {
   /** Start of the wait. Undefined if an older version has stored the wait. */
   readonly at: number | undefined;
   readonly due: number | null;
+  readonly isOptional: boolean;
   isStored: boolean;
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: Error) => void;
@@ -89,7 +90,7 @@ export class RunWaits {
     }
   }
 
-  add(name: string, request: WaitRequest, stored: JournalEntry | undefined): Promise<unknown> {
+  add(name: string, request: WaitRequest, stored: JournalEntry | undefined, isOptional: boolean): Promise<unknown> {
     const { environment, keys } = this.#owner.context;
     const { flow, id } = this.#run;
     if (stored?.due !== undefined) this.#earlier.add(keys.timer(stored.due, flow.name, id, WAIT_CAUSE));
@@ -101,6 +102,7 @@ export class RunWaits {
       ...request,
       at: stored === undefined ? Math.floor(now) : stored.at,
       due,
+      isOptional,
       isStored: stored !== undefined && (stored.due ?? null) === due,
       resolve,
       reject,
@@ -212,7 +214,7 @@ export class RunWaits {
   }
 
   async #end(name: string, wait: Wait): Promise<void> {
-    const { type, at, message, schema, resolve, reject } = wait;
+    const { type, at, isOptional, message, schema, resolve, reject } = wait;
     const { journal, order } = this.#run;
     const end = Math.floor(this.#owner.context.environment.wallNow());
     this.#waits.delete(name);
@@ -232,7 +234,7 @@ export class RunWaits {
     if (isOutrun && next !== null) this.#lastOutrun = { message: next.message, begun: order.begun };
     const taken = message === null ? null : journal.takeMessage(message);
     const entry: JournalEntry = {
-      ...{ type, order: journal.nextOrder(), begun: order.begun, ...(at !== undefined && { at }), end },
+      ...{ type, isOptional, order: journal.nextOrder(), begun: order.begun, ...(at !== undefined && { at }), end },
       ...(taken !== null && { message: taken.id }),
     };
     try {

@@ -5,11 +5,13 @@
  * The function gets one result, and reacts to it before it gets the next one. It has reacted when
  * it begins a step or a wait, or when the event loop has run all its microtasks.
  */
-import type { JournalEntry } from '../records.ts';
+import type { JournalEntry } from '../../records.ts';
 
 interface StoredResult {
   readonly name: string;
   readonly begun: number;
+  /** The function may ask for the result at another time, or not at all. */
+  readonly isOptional: boolean;
 }
 
 export class ResultOrder {
@@ -22,12 +24,25 @@ export class ResultOrder {
   #begunBefore = -1;
   /** True if the event loop has run all microtasks since the last result. */
   #isQuiet = false;
+  /** The code may have changed. The function then gets its results when it does nothing else. */
+  isChanged: boolean;
 
-  constructor(entries: Iterable<readonly [name: string, entry: JournalEntry]>) {
-    this.#stored = [...entries]
-      .filter(([, { order }]) => order !== undefined)
-      .toSorted(([, a], [, b]) => a.order! - b.order!)
-      .map(([name, { begun = 0 }]) => ({ name, begun }));
+  /** `entries`: in the order of their results. */
+  constructor(entries: readonly (readonly [name: string, entry: JournalEntry])[]) {
+    const results = entries.filter(([, { order }]) => order !== undefined);
+    this.#stored = results.map(([name, { begun = 0, isOptional = false }]) => ({ name, begun, isOptional }));
+    // Older versions do not mark the results that a replay never asks for.
+    this.isChanged = results.some(([, { isOptional }]) => isOptional === undefined);
+  }
+
+  /** The function has got all results of the journal that are not optional. */
+  get isComplete(): boolean {
+    return this.#stored.every(({ isOptional }) => isOptional);
+  }
+
+  /** The result of `name` is new, and may come before the results of the journal. */
+  insert(name: string): void {
+    if (!this.isComplete) this.#stored.unshift({ name, begun: 0, isOptional: true });
   }
 
   /** Number of steps and waits that the function has begun. */
@@ -69,10 +84,13 @@ export class ResultOrder {
     const index = this.#stored.findIndex(({ name }) => this.#available.has(name));
     const stored = this.#stored[index];
     const hasReacted = this.#begun > this.#begunBefore;
-    // The results of the journal come first, each when the function has begun as much as before. If
-    // the code has changed, they come as soon as the function does nothing else.
-    const isExpected = stored === undefined ? this.#stored.length === 0 : index === 0 && stored.begun <= this.#begun;
+    // The results of the journal come first, each when the function has begun as much as before, or
+    // does nothing else.
+    const first = this.#stored.findIndex(({ isOptional }) => !isOptional);
+    const isNext = stored === undefined ? first === -1 : stored.isOptional || index === first;
+    const isExpected = isNext && (stored === undefined || stored.begun <= this.#begun);
     if (!this.#isQuiet && !(hasReacted && isExpected)) return null;
+    if (!isNext && !this.isChanged) return null;
     if (stored === undefined) return this.#available.keys().next().value ?? null;
     this.#stored.splice(index, 1);
     return stored.name;

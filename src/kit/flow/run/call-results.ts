@@ -1,0 +1,23 @@
+/** Answers that the function of a flow gets for its steps and waits. */
+import { withPlaceholders } from '../../json.ts';
+import { ownCopy } from '../../own-copy.ts';
+import { resultName } from '../records.ts';
+import type { JournalEntry } from '../records.ts';
+import { restoredError } from '../stored-error.ts';
+
+/** Returns the result of a step or wait as the function gets it, or throws its error. */
+export function valueOf(name: string, { result, lost, error }: JournalEntry, cause?: unknown): unknown {
+  if (error !== undefined) throw restoredError(error, cause);
+  return lost === undefined ? ownCopy(result) : withPlaceholders(resultName(name), ownCopy(result), lost);
+}
+
+/** A function that must not continue ends here. */
+export function forever(): Promise<never> {
+  return new Promise(() => undefined);
+}
+
+/** Returns the reason why a run is stuck whose code calls a stored step with another type. */
+export function otherType(name: string, asked: string, stored: string): string {
+  const text = `the journal has ${decodeURIComponent(name)} as a ${stored}, and the code uses it as a ${asked}`;
+  return `${text}: give the new one another name`;
+}

@@ -1,0 +1,63 @@
+/** Decisions of an operator for one held run. They have the effect of the options in the code. */
+import { missing, modRevision } from '../../../../client/index.ts';
+import type { Client } from '../../../../client/index.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { checkPart, ServiceKeys } from '../../../keys.ts';
+import { HELD } from '../../records.ts';
+import type { RunDecisions, RunRecord } from '../../records.ts';
+import { DECISION_CAUSE, NOW } from '../../requests.ts';
+import { decisionsKey, Journal } from '../journal.ts';
+import { putText } from '../waits/early-messages.ts';
+
+export interface DecidedRun {
+  readonly service: string;
+  readonly flow: string;
+  readonly id: string;
+}
+
+/**
+ * Stores decisions beside the earlier ones, and wakes the run. Rejects with ERR_NOT_FOUND if there
+ * is no such unfinished run, and with ERR_CAS_FAILED if it is not held.
+ */
+export async function continueRun(
+  client: Client,
+  { service, flow, id }: DecidedRun,
+  { steps = [], removed = [] }: RunDecisions,
+): Promise<void> {
+  const keys = new ServiceKeys(checkPart('service', service));
+  const key = keys.run(checkPart('flow', flow), checkPart('id', id));
+  const what = `the run ${id} of ${flow}`;
+  // Before the journal, so that the guards cover all that was read.
+  const [record, stored] = await Promise.all([client.get(key), client.get(decisionsKey(key))]);
+  const { journal } = await Journal.read(client, key);
+  if (record === null || journal === null)
+    throw new KvorumError('ERR_NOT_FOUND', `${what} has finished, or never began`);
+  if ((JSON.parse(record.value) as RunRecord).stuck?.startsWith(HELD) !== true) {
+    throw new KvorumError('ERR_CAS_FAILED', `${what} is not held`);
+  }
+  const begun = new Set(
+    [...journal.entries].flatMap(([name, { next = [] }]) => [name, ...next].map(decodeURIComponent)),
+  );
+  for (const name of [...steps.flatMap(({ was }) => was ?? []), ...removed]) {
+    if (begun.has(name)) continue;
+    throw new KvorumError('ERR_INVALID_ARGUMENT', `${what} has not begun ${name}. It has: ${[...begun].join(', ')}`);
+  }
+  const names = new Set(steps.map(({ name }) => checkPart('name of a step', name)));
+  if (names.size < steps.length) throw new KvorumError('ERR_INVALID_ARGUMENT', 'a step has two decisions: give one');
+  const earlier = journal.decisions;
+  const decisions: RunDecisions = {
+    steps: [...(earlier.steps ?? []).filter(({ name }) => !names.has(name)), ...steps],
+    removed: [...new Set([...(earlier.removed ?? []), ...removed])],
+  };
+  const { succeeded } = await client.txn({
+    if: [
+      modRevision(key).is(record.modRevision),
+      stored === null ? missing(decisionsKey(key)) : modRevision(stored.key).is(stored.modRevision),
+    ],
+    then: [
+      putText(decisionsKey(key), JSON.stringify(decisions)),
+      putText(keys.timer(NOW, flow, id, DECISION_CAUSE), ''),
+    ],
+  });
+  if (!succeeded) throw new KvorumError('ERR_CAS_FAILED', `${what} has changed meanwhile: look at it again`);
+}

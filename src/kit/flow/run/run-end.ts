@@ -1,0 +1,107 @@
+/** The last commit of a run: its result, or the record with which it continues as new. */
+import { del, delPrefix } from '../../../client/index.ts';
+import { KvorumError } from '../../../errors.ts';
+import { RUN_FORMAT } from '../records.ts';
+import type { StoredValue } from '../records.ts';
+import { nextRunId, runIdAfter } from '../run-id.ts';
+import { storedError } from '../stored-error.ts';
+import type { JournalWriter } from './journal-writer.ts';
+import type { Journal } from './journal.ts';
+import { hasCaller } from './run-caller.ts';
+import type { OwnedRun, RunOwner } from './run-types.ts';
+import type { RunWaits } from './waits/run-waits.ts';
+
+export type RunOutcome = StoredValue | { readonly error: unknown };
+
+interface EndingRun extends OwnedRun {
+  readonly journal: Journal;
+  readonly hasLeft: boolean;
+  /** Steps and waits of the journal that the function has not asked for. */
+  readonly unused: readonly string[];
+  now(): number;
+  report(error: unknown): void;
+}
+
+/** Number of unused steps that the result of a run names, in the space that it has for fields. */
+const MAX_UNUSED = 10;
+/** Number of unused steps that a flow reports. Names in loops may contain ids. */
+const MAX_REPORTS = 100;
+
+export class RunEnd {
+  readonly #owner: RunOwner;
+  readonly #run: EndingRun;
+  readonly #waits: RunWaits;
+  readonly #writer: JournalWriter;
+
+  constructor(owner: RunOwner, run: EndingRun, waits: RunWaits, writer: JournalWriter) {
+    this.#owner = owner;
+    this.#run = run;
+    this.#waits = waits;
+    this.#writer = writer;
+  }
+
+  async finish(outcome: RunOutcome): Promise<void> {
+    const { context } = this.#owner;
+    const run = this.#run;
+    const { record, key } = run.journal;
+    const name = { flow: run.flow.name, id: run.id };
+    const isAwaited = this.#owner.isAwaited(run) || ('error' in outcome && (await hasCaller(context, name, record)));
+    const value = 'error' in outcome ? { error: storedError(outcome.error) } : outcome;
+    // The replay of a failed run ends when it has found all undos.
+    const unused = record.failure === undefined ? run.unused.slice(0, MAX_UNUSED) : [];
+    const operations = [delPrefix(key), ...this.#waits.oldTimers(null).map((timer) => del(timer))];
+    await this.#writer.close();
+    if (run.hasLeft) return;
+    const at = Math.round(context.environment.wallNow());
+    const finished = { run: record.run, ...value, at, ...(unused.length > 0 && { unused }) };
+    if (await this.#owner.finish(run, finished, operations)) {
+      context.metrics.runs.inc({ flow: name.flow, result: 'error' in outcome ? 'failed' : 'completed' });
+      this.#reportUnused(unused);
+      if ('error' in outcome && !isAwaited) this.#reportFailure(outcome.error);
+    }
+    run.leave();
+  }
+
+  async continueAsNew(state: unknown): Promise<void> {
+    const run = this.#run;
+    await this.#writer.close();
+    if (run.hasLeft) return;
+    const { journal } = run;
+    const { trace, awaited } = journal.record;
+    const record = {
+      run: nextRunId(runIdAfter(journal.record.run, journal.messageIds), state),
+      format: RUN_FORMAT,
+      input: state,
+      at: run.now(),
+      ...(awaited !== undefined && { awaited }),
+      ...(trace !== undefined && { trace }),
+    };
+    const operations = [...journal.restart(record), ...this.#waits.keepDue()];
+    // Deletes the results of the steps, so it makes room like an end.
+    const isWritten = await this.#owner.write(operations, () => true);
+    run.leave();
+    if (!isWritten) return;
+    this.#reportUnused(run.unused);
+    this.#owner.restart(run);
+  }
+
+  /** The run has ended with an error that no caller gets. */
+  #reportFailure(error: unknown): void {
+    const { journal, flow, id } = this.#run;
+    const step = journal.failedStep(storedError(error));
+    this.#owner.context.report(error, { part: `flow ${flow.name}${step === null ? '' : `, step ${step}`}`, key: id });
+  }
+
+  /** Reports each step of a flow once in a process: a deploy concerns many runs alike. */
+  #reportUnused(names: readonly string[]): void {
+    const { reportedSteps } = this.#run.flow;
+    for (const name of names) {
+      if (reportedSteps.has(name) || reportedSteps.size >= MAX_REPORTS) continue;
+      reportedSteps.add(name);
+      const message =
+        `the run has ended without asking for ${name}, which it had begun. If the code no longer has it, ` +
+        `declare removed: ['${name}']. Further runs are not reported`;
+      this.#run.report(new KvorumError('ERR_INVALID_ARGUMENT', message));
+    }
+  }
+}

@@ -1,0 +1,76 @@
+/** Finds the runs in progress that a new version of a service would hold. */
+import { readFile } from 'node:fs/promises';
+
+import { KvorumError } from '../errors.ts';
+import type { RunsExport } from '../kit/flow/records.ts';
+import type { DeclaredFlow } from '../kit/flow/run/run-types.ts';
+import type { SimProcessMain } from './processes/sim-process.ts';
+import { simCluster } from './sim-cluster.ts';
+
+/** A run that would not continue. */
+export interface HeldRun {
+  readonly flow: string;
+  readonly id: string;
+  readonly reason: string;
+}
+
+/** Virtual time for all replays, which run together. Each skipped step takes 10 s. */
+const LIMIT_MS = 3 * 3_600_000;
+
+/**
+ * Replays the runs of `kvorum kit export` against the flows that `main` declares, and returns the
+ * runs that would be held or stuck. `main` runs on a simulated cluster, as with `startProcess`. No
+ * step, undo or schedule is executed; the code between the steps is.
+ *
+ * @example
+ * assert.deepEqual(await checkReplay(startOrders, 'runs.json'), []);
+ */
+export async function checkReplay(main: SimProcessMain<unknown>, file: string | URL): Promise<readonly HeldRun[]> {
+  const { service, runs } = parseExport(await readFile(file, 'utf8'), String(file));
+  const { DryRun } = await import('../kit/flow/run/replay/dry-run.ts');
+  const flows = new Map<string, DeclaredFlow>();
+  const takeFlow = (owner: string, taken: object): void => {
+    const flow = taken as DeclaredFlow;
+    if (owner === service) flows.set(flow.name, flow);
+  };
+  const cluster = await simCluster({ nodes: 1 });
+  try {
+    const app = await cluster.startProcess(
+      async (options, network) => {
+        const environment = { ...options.environment!, takeFlow };
+        await main({ ...options, environment }, network);
+        return environment;
+      },
+      { db: cluster.database() },
+    );
+    const replayed = app.call((environment) =>
+      Promise.all(
+        runs.map(async (run) => {
+          const flow = flows.get(run.flow);
+          const unknown = `the code does not declare the flow ${run.flow} of ${service}`;
+          const reason = flow === undefined ? unknown : await new DryRun(flow, run, environment).verdict();
+          return reason === null ? [] : [{ flow: run.flow, id: run.id, reason }];
+        }),
+      ),
+    );
+    return (await cluster.run(replayed, LIMIT_MS)).flat();
+  } finally {
+    cluster.close();
+  }
+}
+
+function parseExport(text: string, file: string): RunsExport {
+  const invalid = (cause?: unknown): KvorumError =>
+    new KvorumError('ERR_INVALID_ARGUMENT', `${file} is not a complete output of kvorum kit export`, {
+      cause,
+      details: { option: 'file' },
+    });
+  let parsed: Partial<RunsExport> | null;
+  try {
+    parsed = JSON.parse(text) as Partial<RunsExport> | null;
+  } catch (error) {
+    throw invalid(error);
+  }
+  if (parsed?.format !== 1 || typeof parsed.service !== 'string' || !Array.isArray(parsed.runs)) throw invalid();
+  return parsed as RunsExport;
+}
