@@ -1,6 +1,7 @@
 /** Tests callers and early messages when the cluster loses runs or leases. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
+import type { Run } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 import { keysOf, outcomeOf, startFlow } from './flow-app.ts';
@@ -31,7 +32,7 @@ async function endLeases(): Promise<void> {
 
 /** Lets the timer of the message become due. `skip` alone would make it late. */
 async function reachExpiry(): Promise<void> {
-  await cluster.skip(26 * 3_600_000 - 60_000);
+  await cluster.skip(24 * 3_600_000 - 60_000);
   await cluster.advance('2m');
 }
 
@@ -79,9 +80,10 @@ test('an early message stays if the service was down at its expiry', async () =>
   expect(await cluster.run(outcomeOf(app, '1'))).toEqual({ data: 'P-7' });
 });
 
-test('an early message stays if its timer is due before its TTL has ended', async () => {
-  const app = await sendEarly();
-  // Leases do not end in a time that is skipped.
-  await reachExpiry();
+test('an early message of a sender whose clock is behind waits for its run', async () => {
+  const wait = (run: Run): unknown => run.waitFor('packed', { timeout: '10s' });
+  const app = await startFlow(cluster, wait, { clockOffsetMs: -24 * 3_600_000 });
+  await app.run(({ orders, flow }) => orders.send(flow, '1', 'packed', 'P-7'));
+  await cluster.advance('10s');
   expect(await cluster.run(outcomeOf(app, '1'))).toEqual({ data: 'P-7' });
 });

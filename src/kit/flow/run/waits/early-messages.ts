@@ -1,14 +1,11 @@
 /**
  * Messages that come before their run. They have no lease, because a recovery of the cluster ends
- * all leases. A timer removes a message whose run never starts, on two conditions:
- *
- * - The timer is due, and not late. After an outage or a restore, the start may still come.
- * - A key with a TTL has ended. It protects the message from a sender whose clock is behind.
+ * all leases. A timer removes a message whose run never starts. A late timer does not: after an
+ * outage or a restore, the start may still come.
  */
 import { del, missing, owned, put, text } from '../../../../client/index.ts';
 import type { Operation, PutOperation, Shard } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
-import { joined } from '../../../keys.ts';
 import type { KitContext } from '../../../types.ts';
 import type { StoredMessage } from '../../records.ts';
 
@@ -17,10 +14,8 @@ interface RunId {
   readonly id: string;
 }
 
-/** Time for which a message waits at least. */
-const TTL = '23h';
-/** Time until the timer of a message. The client adds up to an eighth to a TTL. */
-const EXPIRY_MS = 26 * 3_600_000;
+/** Time for which a message waits for its run. */
+const EXPIRY_MS = 24 * 3_600_000;
 /** Delay after which a timer is late. Its message then waits as long again. */
 const LATE_MS = 600_000;
 /** Begins the cause of the timer. The id of the message follows. */
@@ -34,7 +29,6 @@ export async function storeEarly(
   message: StoredMessage,
 ): Promise<boolean> {
   const { client, keys } = context;
-  await client.put(ttlKey(context, run, messageId), '', { ttl: TTL, contentType: text.contentType });
   const expires = nextExpiry(context);
   const { succeeded } = await client.txn({
     if: [missing(keys.run(run.flow, run.id)), missing(keys.finished(run.flow, run.id))],
@@ -70,7 +64,7 @@ export async function removeTimers(
     const entry = await client.get(messageKey(context, run, messageId));
     if (entry === null) continue;
     const isLate = environment.wallNow() - Number(due) > LATE_MS;
-    if (isLate || (await client.get(ttlKey(context, run, messageId))) !== null) {
+    if (isLate) {
       then.push(putText(expiryTimer(context, run, messageId, nextExpiry(context)), ''));
     } else {
       then.push(del(entry.key));
@@ -93,10 +87,6 @@ export function messageKey({ keys }: KitContext, { flow, id }: RunId, messageId:
 /** A client of another codec writes the same, too. */
 export function putText(key: string, value: string): PutOperation {
   return put(key, value, { contentType: text.contentType });
-}
-
-function ttlKey({ keys }: KitContext, { flow, id }: RunId, messageId: string): string {
-  return `${keys.prefix}l/m/${joined(flow, id, messageId)}`;
 }
 
 function nextExpiry({ environment }: KitContext): number {
