@@ -78,16 +78,16 @@ export const kit = inArea('kit', [
   },
   {
     name: 'changed-code-is-not-held',
-    file: 'src/kit/flow/run/live-run.ts',
+    file: 'src/kit/flow/run/run-calls.ts',
     about: 'A replay begins no new step before the code has asked for all steps of the journal.',
     find: 'if (!this.#replay.isComplete && !isInner) {',
     replace: 'if (!this.#replay.isComplete && !isInner && added !== undefined) {',
   },
   {
     name: 'begun-step-is-not-named',
-    file: 'src/kit/flow/run/live-run.ts',
+    file: 'src/kit/flow/run/run-calls.ts',
     about: 'The journal names a step before it begins, so that other code does not repeat it.',
-    find: 'if (stored === undefined && !fields.isOptional) this.journal.begins(name);',
+    find: 'if (stored === undefined && !fields.isOptional) this.#journal.begins(name);',
     replace: '',
   },
   {

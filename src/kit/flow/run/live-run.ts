@@ -10,35 +10,23 @@ import type { Shard } from '../../../client/index.ts';
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
-import { currentContext, runInContext } from '../../calls/call-context.ts';
+import { runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
 import type { StepOutcome } from './attempts.ts';
-import { forever, otherType, valueOf } from './call-results.ts';
 import { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
-import { MAX_STEPS, storedValue } from '../records.ts';
-import type { JournalEntry } from '../records.ts';
+import { storedValue } from '../records.ts';
 import { Replay, REPLAY_MS } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import { RunHold } from './replay/run-hold.ts';
 import { RunAttempts } from './run-attempts.ts';
+import { RunCalls } from './run-calls.ts';
 import { RunEnd } from './run-end.ts';
 import type { RunOutcome } from './run-end.ts';
 import { RunHandle } from './run-handle.ts';
-import type {
-  CalledRun,
-  DeclaredFlow,
-  DeclaredStep,
-  FailedRun,
-  OwnedRun,
-  RunAttemptOptions,
-  RunOwner,
-  WaitRequest,
-} from './run-types.ts';
+import type { DeclaredFlow, DeclaredStep, FailedRun, OwnedRun, RunAttemptOptions, RunOwner } from './run-types.ts';
 import { RunWaits } from './waits/run-waits.ts';
-import type { WaitPromise } from './waits/wait-races.ts';
-import { messageOf, restoredError, storedError, withUnknownOutcome } from '../stored-error.ts';
-import { keyFields } from './step-key.ts';
+import { messageOf, restoredError, storedError } from '../stored-error.ts';
 import { missingUndo, undoneSteps, undoSteps } from './undo.ts';
 
 type Outcome = { readonly result: unknown } | { readonly error: unknown };
@@ -46,22 +34,20 @@ type Outcome = { readonly result: unknown } | { readonly error: unknown };
 /** Time that the replay of a failed run may take to reach all steps that have an undo. */
 const FAILED_REPLAY_MS = 2 * REPLAY_MS;
 
-export class LiveRun implements OwnedRun, CalledRun, FailedRun {
+export class LiveRun implements OwnedRun, FailedRun {
   readonly flow: DeclaredFlow;
   readonly id: string;
   readonly shard: Shard;
-  /** Steps that the function has begun. */
-  readonly steps = new Map<string, DeclaredStep>();
   /** Resolves when the run has left the memory, and no step of it runs any more. */
   readonly left: Promise<void>;
   readonly #setLeft: () => void;
   readonly #owner: RunOwner;
   readonly #createdAt: number;
   readonly #key: string;
-  readonly #names = new Set<string>();
   #journal: Journal | null = null;
   readonly #waits: RunWaits;
   readonly #writer: JournalWriter;
+  readonly #calls: RunCalls;
   readonly #attempts: RunAttempts;
   readonly #hold: RunHold;
   readonly #ending: RunEnd;
@@ -69,24 +55,13 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   /** Revisions at which the journal was read, and of the last decision of an operator. */
   #readAt = 0;
   #decidedAt = 0;
-  isSignalUsed = false;
-  /** Number of steps whose result is not in the journal yet. */
-  #open = 0;
   /** The run has left the memory during a step. */
   hasOpenStep = false;
-  #onStepsEnded: (() => void) | null = null;
-  /** A step has to run again, at the next owner of the shard. */
-  #isInterrupted = false;
   /** The function has returned or thrown. `#outcome` follows when the replay has ended. */
-  #hasReturned = false;
+  hasReturned = false;
   #outcome: Outcome | null = null;
   /** Error with which the function has failed. Null if an earlier owner had it. */
   #failure: unknown = null;
-  #next: { readonly state: unknown } | null = null;
-  /** The function has got a result that no earlier owner had. */
-  #hasNewResult = false;
-  /** Number of messages that the function has got. */
-  #messages = 0;
   #isUndoing = false;
   #isBusy = false;
   /** Something has happened while the run was busy. */
@@ -107,6 +82,12 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     const isEnding = (): boolean => this.#outcome !== null || this.#journal?.record.failure !== undefined;
     this.#writer = new JournalWriter(owner, isEnding, () => this.leave());
     this.#waits = new RunWaits(owner, this, timers, this.#writer);
+    this.#calls = new RunCalls(owner, this, this.#waits, {
+      check: () => this.#check(),
+      moved: () => this.#moved(),
+      tryUndo: () => this.#beginUndo(false),
+      halt: (reason) => this.#halt(reason),
+    });
     this.#hold = new RunHold(owner, this);
     this.#ending = new RunEnd(owner, this, this.#waits, this.#writer);
     this.#attempts = new RunAttempts(owner, this, () => {
@@ -119,25 +100,33 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     return this.#journal;
   }
 
-  get #replay(): Replay {
+  get replay(): Replay {
     if (this.#startedReplay === null) throw new KvorumError('ERR_INVARIANT', 'the run has no journal yet');
     return this.#startedReplay;
   }
 
   get order(): ResultOrder {
-    return this.#replay.order;
+    return this.replay.order;
   }
 
   get unused(): readonly string[] {
-    return this.#replay.unused;
+    return this.replay.unused;
   }
 
   get hasNewDecision(): boolean {
     return this.#decidedAt > this.#readAt;
   }
 
-  get signal(): AbortSignal {
-    return this.shard.signal;
+  get steps(): ReadonlyMap<string, DeclaredStep> {
+    return this.#calls.steps;
+  }
+
+  get isSignalUsed(): boolean {
+    return this.#calls.isSignalUsed;
+  }
+
+  get hasOutcome(): boolean {
+    return this.#outcome !== null;
   }
 
   get hasLeft(): boolean {
@@ -177,14 +166,18 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
       environment,
       onStill: () => this.#check(),
     });
-    // The keys of the steps that have begun depend on these messages.
-    this.#messages = this.#replay.removedMessages.size;
     if (record.failure !== undefined) {
       environment.after(FAILED_REPLAY_MS, () => this.#beginUndo(true), true);
       this.#beginUndo(false);
     }
-    const handle = new RunHandle(this, transaction && ((work, key) => transaction(work, { key, shard: this.shard })));
-    const call = async (): Promise<unknown> => this.flow.work(handle, ownCopy(record.input));
+    const handle = new RunHandle(
+      this.#calls,
+      transaction && ((work, key) => transaction(work, { key, shard: this.shard })),
+    );
+    const call = async (): Promise<unknown> => {
+      this.#calls.start();
+      return this.flow.work(handle, ownCopy(record.input));
+    };
     const called = runInContext({ trace: record.trace, signal: this.shard.signal }, call).then(
       (result) => this.#end({ result }, handle),
       (error: unknown) => this.#end({ error }, handle),
@@ -213,7 +206,7 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
 
   leave(): void {
     this.#hasLeft = true;
-    if (this.#open > 0) this.hasOpenStep = true;
+    if (this.#calls.hasOpenStep) this.hasOpenStep = true;
     this.#cancelCheck?.();
     this.#startedReplay?.stop();
     if (!this.#attempts.isRunning) this.#setLeft();
@@ -225,124 +218,6 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
 
   report(error: unknown): void {
     this.#owner.context.report(error, { part: `flow ${this.flow.name}`, key: this.id });
-  }
-
-  async perform(given: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown> {
-    // The function has ended, and a branch of it goes on. Nothing would undo its steps.
-    if (this.#outcome !== null) return forever();
-    const [name, added] = this.#replay.identify(given, step);
-    this.#beginCall(name);
-    this.steps.set(name, step);
-    const stored = this.journal.entries.get(name);
-    if (stored?.order !== undefined && stored.type !== type) {
-      return this.#halt(otherType(name, type, stored.type)).then(forever);
-    }
-    const hasFailed = this.journal.record.failure !== undefined;
-    if (hasFailed) this.#beginUndo(false);
-    if (stored?.order !== undefined) {
-      await this.turn(name);
-      this.#waits.races.ended(name);
-      return valueOf(name, stored);
-    }
-    // A failed run passes an added step on the way to its undos.
-    if (hasFailed && added !== undefined && !this.#replay.isComplete) return undefined;
-    if (hasFailed || (this.#hasReturned && !this.#replay.hasBegun(name))) return forever();
-    const isInner = isInStep();
-    // As when the function asks, not when the step begins: the fields decide the idempotency key.
-    const fields = {
-      ...keyFields(this.#owner.context.service, this, name, { type, messages: this.#messages }),
-      isOptional: isInner || added !== undefined,
-    };
-    if (!this.#mayBegin) return this.#postpone(name, fields);
-    if (!this.#replay.isComplete && !isInner) {
-      const isSkipped = await this.#replay.beforeStep(name, added);
-      if (!this.#mayBegin || this.#outcome !== null) return forever();
-      if (isSkipped) return this.#skip(name, fields);
-    }
-    this.#open++;
-    if (stored === undefined && !fields.isOptional) this.journal.begins(name);
-    // An earlier owner stored all results before it began a step.
-    const isRepetition = this.isTakenOver;
-    // The step may use all results before it, and a replay must not give it others.
-    const isReady = await this.saveActive();
-    const started = this.journal.nextStarted();
-    const { at = this.now(), attempts: earlier = 0 } = stored ?? {};
-    const outcome = isReady
-      ? await this.attempt(name, step.work, {
-          ...{ purpose: 'step', attempts: step.attempts, fields, isRepetition },
-          onFailure: ({ isAttempt }) => {
-            if (isAttempt) this.#owner.context.metrics.steps.inc({ flow: this.flow.name, result: 'failed' });
-          },
-          storeFailure: ({ attempts, error }) =>
-            this.journal.set(name, { ...fields, at, attempts: earlier + attempts, error }),
-        })
-      : null;
-    if (outcome === null || this.#hasLeft) {
-      this.#isInterrupted = true;
-      // Other code may continue the run, and must not begin the step under another name.
-      if (!this.#hasLeft && !this.journal.entries.has(name)) this.journal.set(name, { ...fields, at });
-      this.#stepEnded();
-      return forever();
-    }
-    const end = this.now();
-    if (fields.isOptional) this.order.insert(name);
-    await this.turn(name);
-    this.#waits.races.ended(name);
-    this.#hasNewResult = true;
-    const { entry, cause } = this.#record(name, outcome, {
-      ...{ ...fields, order: this.journal.nextOrder(), begun: this.order.begun, at, end, started },
-      ...(step.undo !== undefined && { undo: outcome.isSettled ? 'open' : 'unknown' }),
-    });
-    this.#stepEnded();
-    return valueOf(name, entry, cause);
-  }
-
-  /** The owner stops, and leaves a step to the next owner. */
-  #postpone(name: string, fields: JournalEntry): Promise<never> {
-    this.#isInterrupted = true;
-    // The open step may lead to the end of the function. Its replay must not end without this step.
-    if (this.#open > 0 && !this.#hasLeft && !this.journal.entries.has(name)) this.journal.set(name, fields);
-    return forever();
-  }
-
-  /** The run is past an added step. The entry makes each replay leave the step out, too. */
-  #skip(name: string, fields: JournalEntry): undefined {
-    const at = this.now();
-    this.journal.set(name, { ...fields, order: this.journal.nextOrder(), begun: this.order.begun, at, end: at });
-    this.#moved();
-    this.#check();
-    return undefined;
-  }
-
-  async wait(name: string, request: WaitRequest): Promise<unknown> {
-    if (this.#outcome !== null) return forever();
-    this.#beginCall(name);
-    this.#waits.races.begin(name, request.message);
-    const stored = this.journal.entries.get(name);
-    if (stored?.order !== undefined) {
-      await this.turn(name);
-      this.#waits.races.ended(name);
-      if (stored.message !== undefined && !this.#replay.removedMessages.has(name)) this.#messages++;
-      return valueOf(name, stored) ?? null;
-    }
-    if (!this.#mayBegin) return forever();
-    try {
-      return await this.#waits.add(name, request, stored, isInStep());
-    } finally {
-      this.#hasNewResult = true;
-      if (this.journal.entries.get(name)?.message !== undefined) this.#messages++;
-    }
-  }
-
-  used(name: string, promise: WaitPromise): void {
-    this.#waits.races.used(name, promise);
-    // The wait may take a message that it has left alone so far.
-    if (this.#hasLeft && this.journal.messages.length > 0) this.#owner.resume(this);
-    this.#check();
-  }
-
-  continueWith(state: unknown): void {
-    this.#next = { state };
   }
 
   attempt(name: string, work: DeclaredStep['work'], options: RunAttemptOptions): Promise<StepOutcome | null> {
@@ -387,36 +262,11 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
 
   /** An earlier owner may have begun the same step or undo. */
   get isTakenOver(): boolean {
-    return !this.#hasNewResult && !this.#owner.isFirst(this);
-  }
-
-  get #mayBegin(): boolean {
-    return !this.#owner.stopping.aborted && !this.#hasLeft && this.journal.record.failure === undefined;
-  }
-
-  #beginCall(name: string): void {
-    if (this.#names.has(name)) {
-      throw new KvorumError(
-        'ERR_INVALID_ARGUMENT',
-        `the run has used the name ${decodeURIComponent(name)} before: in a loop, add the id of the item`,
-      );
-    }
-    if (this.#names.size >= MAX_STEPS) {
-      throw new KvorumError(
-        'ERR_TOO_LARGE',
-        `the run has more than ${MAX_STEPS} steps: continue with run.continueAsNew(state)`,
-        { details: { limit: MAX_STEPS } },
-      );
-    }
-    this.#names.add(name);
-    if (this.#hasLeft) this.#owner.resume(this);
-    this.#replay.begin(name);
-    this.#hold.release();
-    this.#check();
+    return !this.#calls.hasNewResult && !this.#owner.isFirst(this);
   }
 
   #moved(): void {
-    this.#replay.moved();
+    this.replay.moved();
     this.#hold.release();
   }
 
@@ -425,39 +275,6 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
     this.#check();
     await turn;
     this.#moved();
-  }
-
-  /** Puts the outcome of a step into the journal, or the reason why it cannot be stored. */
-  #record(
-    name: string,
-    outcome: StepOutcome,
-    fields: JournalEntry,
-  ): { readonly entry: JournalEntry; readonly cause?: unknown } {
-    this.shard.countWork();
-    let cause: unknown;
-    if ('error' in outcome) cause = outcome.error;
-    else {
-      this.#owner.context.metrics.steps.inc({ flow: this.flow.name, result: 'completed' });
-      try {
-        const entry = { ...fields, ...outcome.value };
-        this.journal.set(name, entry);
-        return { entry };
-      } catch (error) {
-        cause = error;
-      }
-    }
-    const error = storedError(cause);
-    // The database knows the outcome of a transaction.
-    const isKnown = fields.type === 'tx' || outcome.isSettled;
-    const entry = { ...fields, error: isKnown ? error : withUnknownOutcome(error) };
-    this.journal.set(name, entry);
-    return { entry, cause };
-  }
-
-  #stepEnded(): void {
-    this.#open--;
-    this.#check();
-    if (this.#open === 0) this.#onStepsEnded?.();
   }
 
   /** Looks for something to do when the function has reacted to its last result. */
@@ -489,14 +306,14 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
   /** Returns whether there may be more to do. */
   async #advanceOnce(): Promise<boolean> {
     if (this.#owner.stopping.aborted) {
-      if (this.#open === 0 && (await this.save())) this.leave();
+      if (!this.#calls.hasOpenStep && (await this.save())) this.leave();
       return false;
     }
-    const state = this.#replay.advance(this.#open > 0);
+    const state = this.replay.advance(this.#calls.hasOpenStep);
     if (typeof state === 'object') await this.#hold.hold(state.held);
     if (state !== 'free') return false;
-    if (await this.#waits.advance(this.#open > 0)) return true;
-    if (this.#open === 0 && !this.#waits.isEmpty) {
+    if (await this.#waits.advance(this.#calls.hasOpenStep)) return true;
+    if (!this.#calls.hasOpenStep && !this.#waits.isEmpty) {
       this.journal.survived();
       return await this.#waits.save();
     }
@@ -506,18 +323,18 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
 
   /** The function of the flow has returned or thrown. */
   async #end(outcome: Outcome, handle: RunHandle): Promise<void> {
-    this.#hasReturned = true;
-    if (!this.#replay.isComplete) {
+    this.hasReturned = true;
+    if (!this.replay.isComplete) {
       if (this.#hasLeft) this.#owner.resume(this);
       this.#check();
-      await this.#replay.beforeEnd();
+      await this.replay.beforeEnd();
     }
     this.#outcome = outcome;
     if (this.#hasLeft) this.#owner.resume(this);
     if (this.#hasLeft) return;
-    if (this.#open > 0) await new Promise<void>((resolve) => (this.#onStepsEnded = resolve));
+    if (this.#calls.hasOpenStep) await this.#calls.stepsEnded();
     if (this.#hasLeft) return;
-    if (this.#isInterrupted) {
+    if (this.#calls.isInterrupted) {
       if (await this.save()) this.leave();
       return;
     }
@@ -525,10 +342,11 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
       this.#beginUndo(true);
       return;
     }
-    const isComplete = this.#next !== null || 'result' in outcome;
+    const { next } = this.#calls;
+    const isComplete = next !== null || 'result' in outcome;
     const ignored = isComplete && handle.ignored.length > 0 ? await this.#ignoredFailure(handle) : null;
-    if (ignored === null && this.#next !== null) {
-      await this.#ending.continueAsNew(this.#next.state);
+    if (ignored === null && next !== null) {
+      await this.#ending.continueAsNew(next.state);
       return;
     }
     const end = ignored ?? ('error' in outcome ? outcome : resultOfRun(outcome.result));
@@ -585,11 +403,6 @@ export class LiveRun implements OwnedRun, CalledRun, FailedRun {
       await this.#halt(`unexpected error: ${messageOf(error)}`, error);
     }
   }
-}
-
-/** Whether the function of a step calls. A replay does not repeat the calls of a finished step. */
-function isInStep(): boolean {
-  return currentContext().idempotencyKey !== undefined;
 }
 
 function resultOfRun(result: unknown): RunOutcome {
