@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 
 import { KvorumError } from '../errors.ts';
-import type { RunsExport } from '../kit/flow/records.ts';
+import type { ExportedRun, RunsExport } from '../kit/flow/records.ts';
 import type { DeclaredFlow } from '../kit/flow/run/run-types.ts';
 import type { SimProcessMain } from './processes/sim-process.ts';
 import { simCluster } from './sim-cluster.ts';
@@ -26,11 +26,13 @@ const LIMIT_MS = 3 * 3_600_000;
  * assert.deepEqual(await checkReplay(startOrders, 'runs.json'), []);
  */
 export async function checkReplay(main: SimProcessMain<unknown>, file: string | URL): Promise<readonly HeldRun[]> {
-  const { service, runs } = parseExport(await readFile(file, 'utf8'), String(file));
+  const { service, runs } = parseExport(await readFile(file), String(file));
   const { DryRun } = await import('../kit/flow/run/replay/dry-run.ts');
   const flows = new Map<string, DeclaredFlow>();
+  const services = new Set<string>();
   const takeFlow = (owner: string, taken: object): void => {
     const flow = taken as DeclaredFlow;
+    services.add(owner);
     if (owner === service) flows.set(flow.name, flow);
   };
   const cluster = await simCluster({ nodes: 1 });
@@ -43,6 +45,11 @@ export async function checkReplay(main: SimProcessMain<unknown>, file: string | 
       },
       { db: cluster.database() },
     );
+    // The export of a mistyped service has no runs, and would pass.
+    if (runs.length === 0 && services.size > 0 && !services.has(service)) {
+      const message = `${String(file)} is an export of ${service}, but the code has the flows of ${[...services].join(', ')}`;
+      throw new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'file' } });
+    }
     const replayed = app.call((environment) =>
       Promise.all(
         runs.map(async (run) => {
@@ -59,12 +66,14 @@ export async function checkReplay(main: SimProcessMain<unknown>, file: string | 
   }
 }
 
-function parseExport(text: string, file: string): RunsExport {
+function parseExport(bytes: Uint8Array, file: string): RunsExport {
   const invalid = (cause?: unknown): KvorumError =>
     new KvorumError('ERR_INVALID_ARGUMENT', `${file} is not a complete output of kvorum kit export`, {
       cause,
       details: { option: 'file' },
     });
+  // Windows PowerShell redirects into UTF-16. The decoder drops the byte order mark.
+  const text = new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : 'utf-8').decode(bytes);
   let parsed: Partial<RunsExport> | null;
   try {
     parsed = JSON.parse(text) as Partial<RunsExport> | null;
@@ -72,5 +81,13 @@ function parseExport(text: string, file: string): RunsExport {
     throw invalid(error);
   }
   if (parsed?.format !== 1 || typeof parsed.service !== 'string' || !Array.isArray(parsed.runs)) throw invalid();
+  if (!parsed.runs.every(isRun)) throw invalid();
   return parsed as RunsExport;
+}
+
+function isRun(run: Partial<ExportedRun> | null): boolean {
+  const hasParts = [run?.record, run?.entries, run?.decisions].every(
+    (part) => typeof part === 'object' && part !== null,
+  );
+  return hasParts && typeof run?.flow === 'string' && typeof run.id === 'string';
 }

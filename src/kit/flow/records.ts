@@ -28,7 +28,8 @@ export interface RunRecord {
 
 /**
  * Value of a key `…/s/NAME`: a step, or a wait. `order` is absent as long as the flow has not got
- * the result. Such an entry of a step exists only if its attempts fail for several seconds.
+ * the result. A step has such an entry if it fails for seconds, is interrupted, or is open when the
+ * run takes a message.
  */
 export interface JournalEntry {
   readonly type: 'step' | 'tx' | 'message' | 'sleep';

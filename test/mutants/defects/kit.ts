@@ -84,6 +84,13 @@ export const kit = inArea('kit', [
     replace: 'if (!this.#replay.isComplete && !isInner && added !== undefined) {',
   },
   {
+    name: 'message-changes-key-of-open-step',
+    file: 'src/kit/flow/run/message-counts.ts',
+    about: 'A step that is open when the run takes a message keeps its idempotency key.',
+    find: 'for (const [name, fields] of openSteps) this.keep(name, fields);',
+    replace: '',
+  },
+  {
     name: 'begun-step-is-not-named',
     file: 'src/kit/flow/run/run-calls.ts',
     about: 'The journal names a step before it begins, so that other code does not repeat it.',

@@ -270,6 +270,10 @@ export class LiveRun implements OwnedRun, FailedRun {
     this.#hold.release();
   }
 
+  beforeMessage(): void {
+    this.#calls.beforeMessage();
+  }
+
   async turn(name: string): Promise<void> {
     const turn = this.order.turn(name);
     this.#check();

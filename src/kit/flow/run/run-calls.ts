@@ -7,6 +7,7 @@ import { storedError, withUnknownOutcome } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
 import { forever, otherType, valueOf } from './call-results.ts';
 import type { Journal } from './journal.ts';
+import { MessageCounts } from './message-counts.ts';
 import type { Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitRequest } from './run-types.ts';
@@ -58,11 +59,12 @@ export class RunCalls implements CalledRun {
   readonly #waits: RunWaits;
   readonly #events: CallEvents;
   readonly #names = new Set<string>();
-  /** Number of steps whose result is not in the journal yet. */
-  #open = 0;
+  /** Steps whose result is not in the journal yet, with the fields of their entries. */
+  readonly #open = new Map<string, JournalEntry>();
   #onStepsEnded: (() => void) | null = null;
-  /** Number of messages that the function has got. */
-  #messages = 0;
+  /** Both are set by `start`. */
+  #messages!: MessageCounts;
+  #context: object | null = null;
 
   constructor(owner: RunOwner, run: CallingRun, waits: RunWaits, events: CallEvents) {
     this.id = run.id;
@@ -74,7 +76,7 @@ export class RunCalls implements CalledRun {
   }
 
   get hasOpenStep(): boolean {
-    return this.#open > 0;
+    return this.#open.size > 0;
   }
 
   get #journal(): Journal {
@@ -87,8 +89,8 @@ export class RunCalls implements CalledRun {
 
   /** Called just before the function of the flow, in its context. */
   start(): void {
-    // The keys of the steps that have begun depend on these messages.
-    this.#messages = this.#replay.removedMessages.size;
+    this.#messages = new MessageCounts(this.#journal, this.#replay);
+    this.#context = currentContext();
   }
 
   /** Resolves when the last open step ends. */
@@ -100,6 +102,10 @@ export class RunCalls implements CalledRun {
     // The function has ended, and a branch of it goes on. Nothing would undo its steps.
     if (this.#run.hasOutcome) return forever();
     const [name, added] = this.#replay.identify(given, step);
+    if (!this.#replay.claim(name, given)) {
+      this.#events.check();
+      return forever();
+    }
     this.#beginCall(name);
     this.steps.set(name, step);
     const stored = this.#journal.entries.get(name);
@@ -116,10 +122,10 @@ export class RunCalls implements CalledRun {
     // A failed run passes an added step on the way to its undos.
     if (hasFailed && added !== undefined && !this.#replay.isComplete) return undefined;
     if (hasFailed || (this.#run.hasReturned && !this.#replay.hasBegun(name))) return forever();
-    const isInner = isInStep();
+    const isInner = this.#isInStep;
     // As when the function asks, not when the step begins: the fields decide the idempotency key.
     const fields = {
-      ...keyFields(this.#owner.context.service, this.#run, name, { type, messages: this.#messages }),
+      ...keyFields(this.#owner.context.service, this.#run, name, { type, messages: this.#messages.of(stored) }),
       isOptional: isInner || added !== undefined,
     };
     if (!this.#mayBegin) return this.#postpone(name, fields);
@@ -128,7 +134,8 @@ export class RunCalls implements CalledRun {
       if (!this.#mayBegin || this.#run.hasOutcome) return forever();
       if (isSkipped) return this.#skip(name, fields);
     }
-    this.#open++;
+    this.#open.set(name, { ...fields, at: this.#run.now() });
+    this.#messages.keep(name, this.#open.get(name)!);
     if (stored === undefined && !fields.isOptional) this.#journal.begins(name);
     // An earlier owner stored all results before it began a step.
     const isRepetition = this.#run.isTakenOver;
@@ -150,7 +157,7 @@ export class RunCalls implements CalledRun {
       this.isInterrupted = true;
       // Other code may continue the run, and must not begin the step under another name.
       if (!this.#run.hasLeft && !this.#journal.entries.has(name)) this.#journal.set(name, { ...fields, at });
-      this.#stepEnded();
+      this.#stepEnded(name);
       return forever();
     }
     const end = this.#run.now();
@@ -162,7 +169,7 @@ export class RunCalls implements CalledRun {
       ...{ ...fields, order: this.#journal.nextOrder(), begun: this.#run.order.begun, at, end, started },
       ...(step.undo !== undefined && { undo: outcome.isSettled ? 'open' : 'unknown' }),
     });
-    this.#stepEnded();
+    this.#stepEnded(name);
     return valueOf(name, entry, cause);
   }
 
@@ -170,7 +177,7 @@ export class RunCalls implements CalledRun {
   #postpone(name: string, fields: JournalEntry): Promise<never> {
     this.isInterrupted = true;
     // The open step may lead to the end of the function. Its replay must not end without this step.
-    if (this.#open > 0 && !this.#run.hasLeft && !this.#journal.entries.has(name)) this.#journal.set(name, fields);
+    if (this.#open.size > 0 && !this.#run.hasLeft && !this.#journal.entries.has(name)) this.#journal.set(name, fields);
     return forever();
   }
 
@@ -191,16 +198,19 @@ export class RunCalls implements CalledRun {
     if (stored?.order !== undefined) {
       await this.#run.turn(name);
       this.#waits.races.ended(name);
-      if (stored.message !== undefined && !this.#replay.removedMessages.has(name)) this.#messages++;
+      if (stored.message !== undefined) this.#messages.replayed(name);
       return valueOf(name, stored) ?? null;
     }
     if (!this.#mayBegin) return forever();
     try {
-      return await this.#waits.add(name, request, stored, isInStep());
+      return await this.#waits.add(name, request, stored, this.#isInStep);
     } finally {
       this.hasNewResult = true;
-      if (this.#journal.entries.get(name)?.message !== undefined) this.#messages++;
     }
+  }
+
+  beforeMessage(): void {
+    this.#messages.beforeMessage(this.#open);
   }
 
   used(name: string, promise: WaitPromise): void {
@@ -266,14 +276,18 @@ export class RunCalls implements CalledRun {
     return { entry, cause };
   }
 
-  #stepEnded(): void {
-    this.#open--;
+  #stepEnded(name: string): void {
+    this.#open.delete(name);
     this.#events.check();
-    if (this.#open === 0) this.#onStepsEnded?.();
+    if (this.#open.size === 0) this.#onStepsEnded?.();
   }
-}
 
-/** Whether the function of a step calls. A replay does not repeat the calls of a finished step. */
-function isInStep(): boolean {
-  return currentContext().idempotencyKey !== undefined;
+  /**
+   * Whether the function of a step may be the caller. A replay does not repeat the calls of a
+   * finished step. A step loses its key in `runInContext`, and in callbacks of a queue or a pool.
+   */
+  get #isInStep(): boolean {
+    const context = currentContext();
+    return context.idempotencyKey !== undefined || (this.hasOpenStep && context !== this.#context);
+  }
 }

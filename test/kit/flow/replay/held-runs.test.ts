@@ -122,7 +122,7 @@ test('a held run comes first in the list, and its reason names both steps and th
   await pack('2');
   const reason =
     'the code asks for the step pay, and not for charge, which the run has begun. ' +
-    "Declare was: 'charge' if the step was renamed; added: 'run' or 'skip' if pay is new; removed: ['charge'] if that is gone";
+    "Declare was: 'charge' if the step was renamed; added: 'run' or 'skip' if pay is new; removed: ['charge'] if the code no longer has charge";
   expect(await openRuns(cluster)).toMatchObject([{ id: '2', state: 'held', reason }, { state: 'waiting' }]);
   await cluster.skip('11m');
   await cluster.advance('11s');

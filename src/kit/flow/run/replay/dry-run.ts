@@ -29,6 +29,10 @@ export class DryRun implements CalledRun {
   #isContinued = false;
   /** A step with `added: 'run'`, for which the function has got undefined. */
   #omitted: string | null = null;
+  /** First step that the journal does not have, and that the code does not declare as added. */
+  #newStep: string | null = null;
+  /** Entries without a result that the function has not asked for. */
+  readonly #unfinished: Set<string>;
   #isCheckDue = false;
 
   constructor(flow: DeclaredFlow, run: ExportedRun, environment: KitEnvironment) {
@@ -36,6 +40,8 @@ export class DryRun implements CalledRun {
     this.#flow = flow;
     this.#run = run;
     this.#entries = new Map(Object.entries(run.entries));
+    const unfinished = [...this.#entries].filter(([, { order, isOptional }]) => order === undefined && !isOptional);
+    this.#unfinished = new Set(unfinished.map(([name]) => name));
     this.#environment = environment;
     this.#replay = new Replay(
       { entries: this.#entries, decisions: run.decisions },
@@ -43,7 +49,7 @@ export class DryRun implements CalledRun {
     );
   }
 
-  /** Resolves with the reason why the run would be held or stuck. Null if it would continue. */
+  /** Resolves with the reason why the run would be held, stuck or failed. Null if it fits. */
   async verdict(): Promise<string | null> {
     const handle = new RunHandle(this, forever);
     const call = async (): Promise<unknown> => this.#flow.work(handle, ownCopy(this.#run.record.input));
@@ -59,12 +65,17 @@ export class DryRun implements CalledRun {
 
   async perform(given: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown> {
     const [name, added] = this.#replay.identify(given, step);
+    if (!this.#replay.claim(name, given)) {
+      this.#check();
+      return forever();
+    }
     const stored = this.#begin(name);
     this.#steps.set(name, step);
     if (stored?.order !== undefined) {
       if (stored.type !== type) this.#verdict.resolve(otherType(name, type, stored.type));
       return await this.#result(name, stored);
     }
+    if (stored === undefined && added === undefined) this.#newStep ??= given;
     if (this.#replay.isComplete) return forever();
     if (this.#hasFailed) return added === undefined ? forever() : undefined;
     if (this.#outcome !== null && !this.#replay.hasBegun(name)) return forever();
@@ -96,6 +107,7 @@ export class DryRun implements CalledRun {
 
   #begin(name: string): JournalEntry | undefined {
     this.#replay.begin(name);
+    this.#unfinished.delete(name);
     this.#check();
     return this.#entries.get(name);
   }
@@ -143,8 +155,22 @@ export class DryRun implements CalledRun {
     if (hasThrown && unused !== undefined && this.#omitted !== null) {
       return `the replay cannot be checked without the result of ${this.#omitted}: ${messageOf(this.#outcome?.error)}`;
     }
-    if (hasThrown || this.#hasFailed) return missingUndo(this.#entries, this.#steps);
-    if (unused === undefined || this.#outcome !== null) return null;
-    return `the code waits, and has not asked for ${unused}, which the run has begun. The next new step would be held`;
+    const noUndo = missingUndo(this.#entries, this.#steps);
+    if (this.#hasFailed || (hasThrown && noUndo !== null)) return noUndo;
+    const [older] = this.#replay.olderUnused;
+    if (hasThrown) {
+      const reached = unused ?? older ?? [...this.#unfinished].map(decodeURIComponent)[0];
+      if (reached === undefined) return null;
+      return `the run would fail before the code asks for ${reached}: ${messageOf(this.#outcome?.error)}`;
+    }
+    if (this.#outcome !== null) return null;
+    if (unused !== undefined) {
+      return `the code waits, and has not asked for ${unused}, which the run has begun. The next new step would be held`;
+    }
+    if (older === undefined || this.#newStep === null) return null;
+    return (
+      `the run would execute ${this.#newStep}, and the code has not asked for ${older}. An older version has stored ` +
+      `${older}, so the run is not held. Declare was, or removed: ['${older}'], also if another step calls ${older}`
+    );
   }
 }

@@ -47,7 +47,13 @@ export class Replay {
   readonly #begun = new Set<string>();
   /** Begun steps and taken messages that the function has not asked for. */
   readonly #unused = new Set<string>();
+  /** Like `#unused`, for the entries of older versions, which hold no run. */
+  readonly #olderUnused = new Set<string>();
   readonly #calls = new Map<string, NewCall>();
+  /** Name of a step in the journal → its name in the code. */
+  readonly #claims = new Map<string, string>();
+  /** Reason for a hold if two steps of the code have one name in the journal. */
+  #conflict: string | null = null;
   /** Lets the function end. Null until it has returned. */
   #end: (() => void) | null = null;
   #isStill = false;
@@ -62,6 +68,7 @@ export class Replay {
     for (const [name, entry] of all) {
       this.#begun.add(name);
       if (hasEffect(entry) && entry.isOptional === false && isKept(name)) this.#unused.add(name);
+      if (hasEffect(entry) && entry.isOptional === undefined && isKept(name)) this.#olderUnused.add(name);
       for (const next of entry.next ?? []) {
         this.#begun.add(next);
         if (!entries.has(next) && isKept(next)) this.#unused.add(next);
@@ -83,6 +90,10 @@ export class Replay {
     return [...this.#unused].map(decodeURIComponent);
   }
 
+  get olderUnused(): readonly string[] {
+    return [...this.#olderUnused].map(decodeURIComponent);
+  }
+
   get isStill(): boolean {
     return this.#isStill;
   }
@@ -100,10 +111,22 @@ export class Replay {
     return [this.#begun.has(own) && !this.#begun.has(earlier) ? own : earlier, decided?.added ?? added];
   }
 
+  /** Returns false, and holds the run, if another step of the code has this name in the journal. */
+  claim(name: string, given: string): boolean {
+    const first = this.#claims.get(name) ?? given;
+    this.#claims.set(name, first);
+    if (first === given) return true;
+    this.#conflict ??=
+      `the steps ${first} and ${given} both stand for ${decodeURIComponent(name)}. ` +
+      'Correct the option was, or the decision of kvorum kit continue';
+    return false;
+  }
+
   /** The function has called a step or a wait. */
   begin(name: string): void {
     this.order.begin();
     this.moved();
+    this.#olderUnused.delete(name);
     if (!this.#unused.delete(name) || !this.isComplete) return;
     for (const { resolve } of this.#calls.values()) resolve(false);
     this.#calls.clear();
@@ -141,6 +164,7 @@ export class Replay {
 
   /** Called when the function does nothing. After an open step, it may ask for more. */
   advance(hasOpenStep: boolean): ReplayState {
+    if (this.#conflict !== null) return hasOpenStep ? 'busy' : { held: this.#conflict };
     if (this.isComplete && this.order.isComplete) return 'free';
     const isAsked = this.#calls.size > 0 || this.#end !== null;
     if (!this.#isStill) this.#setTimer();
@@ -171,7 +195,7 @@ export class Replay {
     const ways = [
       ...(added === undefined || unused.startsWith('wait/') ? [] : [`was: '${unused}' if the step was renamed`]),
       ...(added === undefined ? [] : [`added: 'run' or 'skip' if ${asked} is new`]),
-      `removed: ['${unused}'] if that is gone`,
+      `removed: ['${unused}'] if the code no longer has ${unused}`,
     ];
     return `the code asks for the step ${asked}, and not for ${unused}, which the run has begun. Declare ${ways.join('; ')}`;
   }

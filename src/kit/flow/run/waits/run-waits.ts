@@ -30,6 +30,8 @@ interface WaitingRun extends OwnedRun {
   readonly order: ResultOrder;
   /** Resolves when the function may get the result. */
   turn(name: string): Promise<void>;
+  /** The next entry of the journal takes a message. */
+  beforeMessage(): void;
   report(error: unknown): void;
 }
 
@@ -233,6 +235,7 @@ export class RunWaits {
     if (isOutrun) this.#unnoticed.clear();
     if (isOutrun && next !== null) this.#lastOutrun = { message: next.message, begun: order.begun };
     const taken = message === null ? null : journal.takeMessage(message);
+    if (taken !== null) this.#run.beforeMessage();
     const entry: JournalEntry = {
       ...{ type, isOptional, order: journal.nextOrder(), begun: order.begun, ...(at !== undefined && { at }), end },
       ...(taken !== null && { message: taken.id }),

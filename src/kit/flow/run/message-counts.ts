@@ -1,0 +1,53 @@
+/**
+ * MessageCounts decides how many messages of a run are part of the idempotency key of a step. A
+ * replay may ask for the step at another time, or leave out a wait, and must find the same number.
+ *
+ * Invariant: a step without an entry has begun after all messages that this version has taken.
+ */
+import type { JournalEntry } from '../records.ts';
+import type { Journal } from './journal.ts';
+import type { Replay } from './replay/replay.ts';
+
+export class MessageCounts {
+  readonly #journal: Journal;
+  readonly #removed: ReadonlySet<string>;
+  /** Number of messages that the function has got. Older versions use only this number. */
+  #received: number;
+  /** Number of messages for which the invariant holds. */
+  #floor: number;
+
+  constructor(journal: Journal, { removedMessages }: Replay) {
+    this.#journal = journal;
+    this.#removed = removedMessages;
+    this.#received = removedMessages.size;
+    const taken = [...journal.entries.values()].filter(({ message }) => message !== undefined);
+    this.#floor = taken.toSorted((a, b) => a.order! - b.order!).findLastIndex(isOfThisVersion) + 1;
+  }
+
+  /** Returns the number for a step without a result. */
+  of(stored: JournalEntry | undefined): number {
+    if (stored === undefined) return Math.max(this.#received, this.#floor);
+    return isOfThisVersion(stored) ? (stored.messages ?? 0) : this.#received;
+  }
+
+  /** The function has got the stored message of this wait. */
+  replayed(wait: string): void {
+    if (!this.#removed.has(wait)) this.#received++;
+  }
+
+  /** Called before the journal gets a message, so that no commit has it without these entries. */
+  beforeMessage(openSteps: ReadonlyMap<string, JournalEntry>): void {
+    this.#floor = this.#journal.messageIds.length + 1;
+    this.#received = this.#floor;
+    for (const [name, fields] of openSteps) this.keep(name, fields);
+  }
+
+  /** Stores the number of a step that begins, if a replay would find a higher number. */
+  keep(name: string, fields: JournalEntry): void {
+    if ((fields.messages ?? 0) < this.#floor && !this.#journal.entries.has(name)) this.#journal.set(name, fields);
+  }
+}
+
+function isOfThisVersion({ isOptional }: JournalEntry): boolean {
+  return isOptional !== undefined;
+}

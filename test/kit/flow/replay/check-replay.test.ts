@@ -1,0 +1,58 @@
+/** Tests `checkReplay` with files as shells and older versions produce them. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+
+import type { JournalEntry } from '../../../../src/kit/flow/records.ts';
+import { checkReplay } from '../../../../src/testing/index.ts';
+import { startOrders } from './flow-versions.ts';
+import type { FlowCode } from './flow-versions.ts';
+import { inRow } from './same-code-cases.ts';
+
+const OLDER: JournalEntry = { type: 'step', order: 1, begun: 1 };
+const CHARGED = { charge: { ...OLDER, isOptional: false } };
+const PAY = { work: inRow('pay') };
+
+function exportOf(entries: Record<string, JournalEntry>): string {
+  const runs = [{ flow: 'checkout', id: '1', record: { run: 'r' }, entries, decisions: {} }];
+  return JSON.stringify({ format: 1, service: 'orders', runs }, null, 1);
+}
+
+async function reasonsOf(content: string | Buffer, checkout: FlowCode): Promise<string[]> {
+  const directory = mkdtempSync(join(tmpdir(), 'kvorum-replay-'));
+  try {
+    const file = join(directory, 'runs.json');
+    writeFileSync(file, content);
+    return (await checkReplay((options) => startOrders(options, { checkout }), file)).map(({ reason }) => reason);
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+}
+
+test.each(['utf8', 'utf16le'] as const)('a file in %s with a byte order mark and CRLF is read', async (encoding) => {
+  const content = Buffer.from(`\uFEFF${exportOf(CHARGED).replaceAll('\n', '\r\n')}`, encoding);
+  expect(await reasonsOf(content, PAY)).toEqual([expect.stringContaining('and not for charge')]);
+});
+
+test('a renamed step of an older version is named, although it holds no run', async () => {
+  const file = exportOf({ charge: OLDER });
+  expect(await reasonsOf(file, PAY)).toEqual([expect.stringContaining('would execute pay')]);
+  expect(await reasonsOf(file, { ...PAY, removed: ['charge'] })).toEqual([]);
+  expect(await reasonsOf(file, { work: inRow('charge', 'ship') })).toEqual([]);
+});
+
+test('code that throws before the point that the run has reached is named', async () => {
+  const expected = [expect.stringContaining('would fail')];
+  const failure = (): Promise<never> => Promise.reject(new TypeError('no total'));
+  expect(await reasonsOf(exportOf(CHARGED), { work: failure })).toEqual(expected);
+  const waiting = exportOf({ ...CHARGED, 'wait/packed/1': { type: 'message' } });
+  expect(await reasonsOf(waiting, { work: ({ step }) => step('charge').then(failure) })).toEqual(expected);
+});
+
+test.each([
+  ['a mistyped service', '{"format":1,"service":"ordres","runs":[]}'],
+  ['a run without a journal', '{"format":1,"service":"orders","runs":[{"flow":"checkout","id":"1"}]}'],
+])('the export of %s is refused', async (_, content) => {
+  await expect(reasonsOf(content, PAY)).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
+});
