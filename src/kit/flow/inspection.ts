@@ -1,7 +1,7 @@
 /** Unfinished runs of a service, as operators see them. */
 import type { Client } from '../../client/index.ts';
 import { inParallel } from '../in-parallel.ts';
-import { ServiceKeys } from '../keys.ts';
+import { checkPart, ServiceKeys } from '../keys.ts';
 import { HELD } from './records.ts';
 import type { ExportedRun, JournalEntry, RunRecord } from './records.ts';
 import { Journal } from './run/journal.ts';
@@ -91,7 +91,7 @@ export async function listRuns(
 /** Reads the journals of all unfinished runs, as the parts of the JSON text of a `RunsExport`. */
 export async function* exportRuns(client: Client, service: string): AsyncGenerator<string> {
   const names = new Map<string, RunName>();
-  await addRuns(client, new ServiceKeys(service), undefined, Infinity, names);
+  await addRuns(client, new ServiceKeys(checkPart('service', service)), undefined, Infinity, names);
   const all = [...names];
   yield `{"format":1,"service":${JSON.stringify(service)},"runs":[`;
   let separator = '\n';

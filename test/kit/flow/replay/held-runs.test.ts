@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
+import { exportRuns } from '../../../../src/kit/flow/inspection.ts';
 import type { RunDecisions } from '../../../../src/kit/flow/records.ts';
 import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
 import { service } from '../../../../src/kit/index.ts';
@@ -230,4 +231,9 @@ test('checkReplay judges each kind of change, and executes no step and no schedu
   expect([(await checkReplay(eager, file)).length, effects]).toEqual([1, 0]);
   writeFileSync(file, '{"format":1,"service":"orders","runs":[');
   await expect(checkReplay(eager, file)).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
+});
+
+test('an export without the name of a service is refused', async () => {
+  const first = cluster.run(exportRuns(cluster.client(), '').next());
+  await expect(first).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
 });
