@@ -131,7 +131,7 @@ test('transactions: from standard input and a file, under conditions, fenced by 
   const broken = await retryingKvorum(['txn'], { env: { KVORUM_ENDPOINTS: shell.endpoints }, stdin: '{' });
   expect([broken.code, broken.stderr]).toEqual([
     2,
-    expect.stringMatching(/ERR_INVALID_ARGUMENT: standard input is not JSON/),
+    expect.stringMatching(/ERR_INVALID_ARGUMENT: standard input: JSON at line 1, column 2: a closing \} is missing/),
   ]);
 
   const guarded = `printf '{"if":[{"lock":"l","target":"token","op":"=","value":%s}],"then":[{"put":{"key":"f","value":"1"}}]}' $KVORUM_FENCE`;

@@ -54,6 +54,6 @@ test.for([
 test('an unknown scenario is refused, and the known ones are listed', () => {
   expect(shop('--scenario', 'earthquake').output).toContain('there is no scenario "earthquake"');
   const { status, output } = shop('--scenario', 'list');
-  expect(output).toMatch(/^paused-owner {5}\w/u);
+  expect(output).toMatch(/^paused-owner {7}\w/u);
   expect(status).toBe(0);
 });
