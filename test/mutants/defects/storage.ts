@@ -242,7 +242,7 @@ export const storage = inArea('storage', [
     name: 'snapshot-without-applied-index',
     file: STATE,
     about: 'A snapshot is installed together with its applied index (Raft §7).',
-    find: '    this.#stagePosition(this.#flushed);\n',
+    find: '      this.#stagePosition(position, generation);\n',
     replace: '',
   },
   {
