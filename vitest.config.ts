@@ -15,11 +15,15 @@ const QUICK = new Set([
   'test/sim/few-seeds.test.ts',
 ]);
 
+const REPLACES_MODULES = /\bvi\.(?:mock|doMock|resetModules)\(/;
+const OBSERVES_PROCESS = /getHeapStatistics|memoryUsage|WeakRef|emitWarning|\('warning'/;
+
 function projectOf(file: string): string {
   if (/^test\/(?:sim|fuzz)\//.test(file)) return 'sim';
   if (file.startsWith('test/integration/')) return 'integration';
   const source = readFileSync(join(import.meta.dirname, file), 'utf8');
-  return /\bvi\.(?:mock|doMock|resetModules)\(/.test(source) ? 'mocked' : 'unit';
+  if (REPLACES_MODULES.test(source)) return 'mocked';
+  return OBSERVES_PROCESS.test(source) ? 'isolated' : 'unit';
 }
 
 function isQuick(file: string): boolean {
@@ -27,10 +31,11 @@ function isQuick(file: string): boolean {
 }
 
 /**
- * Four projects. `--mode quick` selects the files of `npm test` from all of them.
+ * Five projects. `--mode quick` selects the files of `npm test` from all of them.
  * - unit: one module, or a few nodes in this process. A worker loads each module once for all its
  *   files, with the loader of Node.js, so a test must restore every global that it changes.
- * - mocked: unit tests that replace modules. Each file gets a worker of its own.
+ * - isolated: unit tests that observe the heap or the warnings. Each file gets its own worker.
+ * - mocked: unit tests that replace modules. They also need the slower loader of Vite.
  * - sim: whole clusters on simulated time, disk and network; seeded.
  * - integration: real node processes on loopback.
  */
@@ -60,8 +65,9 @@ export default defineConfig(({ mode }) => {
       hookTimeout: 30_000,
       projects: [
         project('unit', { isolate: false }),
+        project('isolated', {}),
         project('mocked', { experimental: { viteModuleRunner: true } }),
-        project('sim', { isolate: false, testTimeout: 60_000 }),
+        project('sim', { testTimeout: 60_000 }),
         project('integration', { testTimeout: 120_000, hookTimeout: 60_000 }),
       ],
     },
