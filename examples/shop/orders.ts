@@ -23,13 +23,14 @@ const checkout = orders.flow('checkout', async (flow, order: Order) => {
     flow.step('reserve', () => inventory.post('/reservations', order), {
       undo: () => inventory.delete(`/reservations/${order.id}`),
     });
-  const charge = (): Promise<unknown> =>
+  const charge = (added?: 'run'): Promise<unknown> =>
     flow.step('charge', () => payments.post('/charges', { order: order.id, amount: order.total }), {
       undo: () => payments.post('/refunds', { order: order.id }),
+      added,
     });
   if (isNextVersion) {
-    await flow.step('greet', () => `Thank you for order ${order.id}`);
-    await charge();
+    await flow.step('greet', () => `Thank you for order ${order.id}`, { added: 'skip' });
+    await charge('run'); // also for orders that have reserved already
     await reserve();
   } else {
     await reserve();
