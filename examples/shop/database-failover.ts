@@ -31,7 +31,7 @@ interface PublishedEvent {
 interface Findings {
   /** Mistakes of the kit. */
   readonly problems: readonly string[];
-  /** What the failover has left for a person. */
+  /** Problems that the failover has left for a person. */
   readonly tasks: readonly string[];
 }
 

@@ -24,7 +24,7 @@ export class DeployModel {
   #names: readonly EventName[] = ['placed'];
   /** Events that the newest version or the second program has wanted when they were published. */
   readonly #wanted: Entry[] = [];
-  /** What has happened, for the message of a failure. */
+  /** History of the deploys, for the message of a failure. */
   readonly log: string[] = [];
 
   constructor(cluster: SimCluster, seed: number) {
