@@ -47,7 +47,8 @@ const TRIALS: readonly Trial[] = [
     about: 'no `o`: rows with a position count as published',
     edits: defects('row-with-position-counts-as-published'),
     scenario: 'nodes-first',
-    problem: /^ +order \S+ is open, and has no checkout$/mu,
+    // The lost row is the start of a checkout, or the event that orders its parcel.
+    problem: /^ +order \S+ is open(?:, and has no checkout|: waiting after order the parcel)$/mu,
   },
   { about: 'no defect, with repeated requests', edits: [], scenario: 'double-click', problem: null },
   {
