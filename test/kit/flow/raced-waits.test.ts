@@ -106,6 +106,20 @@ describe('a flow', () => {
     expect(await cluster.run(outcome)).toBe(2);
   });
 
+  test('races a wrapped wait with a step, and the newest wait gets the message', async () => {
+    const [app, outcome] = await begin(async (run, _input, { delay }) => {
+      const isCancelled = async (): Promise<boolean> => (await run.waitFor('cancel')) !== null;
+      for (let round = 1; round <= 3; round++) {
+        if (await Promise.race([isCancelled(), run.step(`poll ${round}`, () => delay(8000).then(() => false))]))
+          return round;
+      }
+      return 'not cancelled';
+    });
+    await cluster.advance('10s');
+    await send(app, 'cancel');
+    expect(await cluster.run(outcome)).toBe(2);
+  });
+
   test('sleeps between its races, and gets a message of that time in the next race', async () => {
     const [app, outcome] = await begin(async (run) => {
       for (let round = 1; round <= 4; round++) {
