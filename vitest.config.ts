@@ -15,6 +15,21 @@ const QUICK = new Set([
   'test/sim/few-seeds.test.ts',
 ]);
 
+/** Plain tests that `npm test` leaves out: long fault runs on simulated nodes and on the disk. */
+const SLOW = [
+  'test/kit/failover/',
+  'test/kit/flow/wrong-clocks.test.ts',
+  'test/kit/topic/new-cluster.test.ts',
+  'test/kit/topic/on.test.ts',
+  'test/kit/topic/parked.test.ts',
+  'test/kit/topic/versions/',
+  'test/node/dht/',
+  'test/node/membership/',
+  'test/storage/file-check.test.ts',
+  'test/storage/level-store.test.ts',
+  'test/storage/wal-scanner.test.ts',
+];
+
 const REPLACES_MODULES = /\bvi\.(?:mock|doMock|resetModules)\(/;
 const OBSERVES_PROCESS = /getHeapStatistics|memoryUsage|WeakRef|emitWarning|\('warning'/;
 
@@ -27,6 +42,7 @@ function projectOf(file: string): string {
 }
 
 function isQuick(file: string): boolean {
+  if (SLOW.some((prefix) => file.startsWith(prefix))) return false;
   return QUICK.has(file) || !/^test\/(?:sim|fuzz|integration)\/|\.(?:cluster|process)\.test\.ts$/.test(file);
 }
 
