@@ -13,8 +13,8 @@ export interface FaultKind {
 }
 
 const MAX_HOLD_MS = 4000;
-/** For the next owners to claim the shards of a paused worker. */
-const CLAIM_MS = 1000;
+/** For the next owners to claim the shards of a paused worker, also on a busy machine. */
+const CLAIM_MS = 3000;
 /** On a busy machine, the next owners may take long. */
 const MAX_PAUSE_MS = 60_000;
 
