@@ -15,7 +15,7 @@ import { Replay } from './replay.ts';
 
 export class DryRun implements CalledRun {
   readonly id: string;
-  readonly signal = new AbortController().signal;
+  readonly signal: AbortSignal = new AbortController().signal;
   isSignalUsed = false;
   readonly #flow: DeclaredFlow;
   readonly #run: ExportedRun;
