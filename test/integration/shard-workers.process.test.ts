@@ -20,7 +20,7 @@ async function play(
   const lines: string[] = [];
   const result = await runScenario('shard-workers', { ...options, seed, say: (text) => lines.push(text) });
   if (result.verdict !== expected) report(lines.join('\n'));
-  expect(result.verdict, `seed ${seed}`).toBe(expected);
+  expect(result.verdict, [`seed ${seed}`, ...result.reasons].join('\n')).toBe(expected);
   return result.reasons;
 }
 

@@ -13,8 +13,8 @@ export interface FaultKind {
 }
 
 const MAX_HOLD_MS = 4000;
-/** For the next owners to claim the shards of a paused worker, also on a busy machine. */
-const CLAIM_MS = 3000;
+/** Shards of a paused worker that others claim first. One is too few: it may have no orders. */
+const MIN_CLAIMS = 8;
 /** On a busy machine, the next owners may take long. */
 const MAX_PAUSE_MS = 60_000;
 
@@ -58,7 +58,15 @@ export function killWorkers(fleet: Fleet): FaultKind {
   };
 }
 
-/** SIGSTOP until other workers own the shards, then SIGCONT. */
+/** Whether other workers have claimed the fences of enough shards that the worker still holds. */
+function isSuperseded({ tokens }: WorkerProcess, fleet: Fleet): boolean {
+  const claimed = [...tokens].filter(([shard, token]) =>
+    fleet.workers.some((other) => (other.tokens.get(shard) ?? 0) > token),
+  );
+  return claimed.length >= Math.min(MIN_CLAIMS, tokens.size);
+}
+
+/** SIGSTOP until other workers own the shards and write to them, then SIGCONT. */
 export function pauseWorkers(fleet: Fleet, history: MapHistory, stage: Stage): FaultKind {
   return {
     name: 'pause workers',
@@ -67,8 +75,10 @@ export function pauseWorkers(fleet: Fleet, history: MapHistory, stage: Stage): F
       if (paused.length === 0) return null;
       for (const worker of paused) worker.pause();
       const heal = async (): Promise<void> => {
-        await stage.comes(() => paused.every(({ address }) => history.owned(address) === 0), MAX_PAUSE_MS);
-        await stage.pause(CLAIM_MS);
+        await stage.comes(
+          () => paused.every((worker) => history.owned(worker.address) === 0 && isSuperseded(worker, fleet)),
+          MAX_PAUSE_MS,
+        );
         for (const worker of paused) worker.resume();
       };
       return { what: namesOf(paused), heal };

@@ -91,7 +91,8 @@ export class ShardRun {
     const { seconds } = this.#options;
     await this.#createOrders();
     await this.#fleet.start(this.#options.workers);
-    await this.#stage.until(() => this.#isEven(), 'all shards are owned', SETTLE_TIMEOUT_MS);
+    const claimed = (): number => this.#fleet.workers.reduce((sum, { tokens }) => sum + tokens.size, 0);
+    await this.#stage.until(() => this.#isEven() && claimed() === SHARDS, 'all shards are claimed', SETTLE_TIMEOUT_MS);
     const file = path.join(this.#stage.out, 'calls.jsonl');
     this.#callers = new CallersProcess(
       { nodes: this.#nodes, orders: ORDERS, callsPerSecond: CALLS_PER_SECOND, file },

@@ -37,11 +37,17 @@ export class SqliteOrders implements OrderStore {
   readonly #database: DatabaseSync;
   readonly #options: OrderStoreOptions;
 
-  constructor(file: string, options: OrderStoreOptions) {
-    this.#database = new DatabaseSync(file, { timeout: 0 });
-    // A crash of the machine is not part of the run.
-    this.#database.exec('pragma synchronous = off');
+  private constructor(database: DatabaseSync, options: OrderStoreOptions) {
+    this.#database = database;
     this.#options = options;
+  }
+
+  static async open(file: string, options: OrderStoreOptions): Promise<SqliteOrders> {
+    const database = new DatabaseSync(file, { timeout: 0 });
+    // A crash of the machine is not part of the run. The statement reads the schema, so it finds
+    // the file locked while another worker opens or recovers it.
+    await whenFree(() => database.exec('pragma synchronous = off'), Infinity);
+    return new SqliteOrders(database, options);
   }
 
   async claim(holder: ShardHolder): Promise<void> {
@@ -80,12 +86,12 @@ export class SqliteOrders implements OrderStore {
   }
 }
 
-async function whenFree<T>(statement: () => T): Promise<T> {
+async function whenFree<T>(statement: () => T, maxAttempts = MAX_ATTEMPTS): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try {
       return statement();
     } catch (error) {
-      if ((error as { errcode?: unknown }).errcode !== BUSY || attempt === MAX_ATTEMPTS) throw error;
+      if ((error as { errcode?: unknown }).errcode !== BUSY || attempt === maxAttempts) throw error;
     }
     await delay(RETRY_MS);
   }

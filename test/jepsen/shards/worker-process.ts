@@ -32,6 +32,9 @@ export interface WorkerSettings {
 
 export type FromWorker =
   | { readonly type: 'joined'; readonly address: string }
+  /** The worker has claimed the fence of the shard, and writes to its orders. */
+  | { readonly type: 'claimed'; readonly shard: number; readonly token: number }
+  | { readonly type: 'released'; readonly shard: number }
   /** The fence has refused a write. */
   | { readonly type: 'refused' }
   | { readonly type: 'problem'; readonly what: string };
@@ -48,6 +51,8 @@ export class WorkerProcess {
   readonly crashesUs: number[] = [];
   /** Writes that the fence has refused. */
   refused = 0;
+  /** Token of each shard that the worker has claimed and not released. */
+  readonly tokens = new Map<number, number>();
   readonly problems: string[] = [];
   readonly #settings: WorkerSettings;
   readonly #child: ChildProcess;
@@ -134,6 +139,12 @@ export class WorkerProcess {
       case 'joined':
         this.address = message.address;
         this.#joined.resolve();
+        return;
+      case 'claimed':
+        this.tokens.set(message.shard, message.token);
+        return;
+      case 'released':
+        this.tokens.delete(message.shard);
         return;
       case 'refused':
         this.refused++;

@@ -29,7 +29,7 @@ const JOIN_TIMEOUT = '60s';
 const settings = JSON.parse(process.argv[2] ?? '') as WorkerSettings;
 const { worker, nodes, version, defects } = settings;
 const options = { worker, isFenced: !defects.includes('no-fence') };
-const sqlite = new SqliteOrders(settings.sqliteFile, options);
+const sqlite = await SqliteOrders.open(settings.sqliteFile, options);
 const postgres = settings.postgresUrl === null ? null : new PostgresOrders(settings.postgresUrl, options);
 const guards = new GuardLog(settings.guardFile, !defects.includes('no-guard'));
 const client = connect(nodes);
@@ -53,9 +53,11 @@ async function acquire(shard: Shard): Promise<() => Promise<void>> {
   await store.claim(shard);
   const book = await Book.load({ space, number, token }, store);
   books.set(number, book);
+  tell({ type: 'claimed', shard: number, token });
   return async () => {
     mustNot(books.get(number) !== book, `end of shard ${number} with token ${token}, which is not current`);
     books.delete(number);
+    tell({ type: 'released', shard: number });
     // Before the handoff, unless the ownership was lost. Then the next owner may have claimed the
     // fence.
     await write(book);
@@ -122,10 +124,6 @@ const instance = await client.shards(SPACE).join({
 });
 setInterval(() => guards.passAll(), GUARD_EVERY_MS);
 void work();
-tell({ type: 'joined', address });
-
-// Later starts need half the time.
-flushCompileCache();
 
 process.once('SIGTERM', () => {
   void (async () => {
@@ -137,3 +135,9 @@ process.once('SIGTERM', () => {
   })();
 });
 process.on('disconnect', () => process.exit(0));
+
+// The parent may send SIGTERM as soon as it has this message.
+tell({ type: 'joined', address });
+
+// Later starts need half the time.
+flushCompileCache();
