@@ -1,0 +1,50 @@
+/**
+ * Sends the same calls to a real etcd and to Kvorum, and compares answers, status codes and error
+ * texts. Exits with 1 if they differ in a way that compare/differences.ts does not list.
+ *
+ *     node test/etcd/compare.ts [--only PATTERN] [--verbose]
+ */
+import { parseArgs } from 'node:util';
+
+import { CASES } from './compare/all-cases.ts';
+import { Comparison, shorten } from './compare/comparison.ts';
+import { whyNoEtcd } from './etcd-server.ts';
+
+/** Later differences of a case mostly follow from the first ones. */
+const MAX_FAULTS_SHOWN = 8;
+
+const { values } = parseArgs({
+  options: {
+    only: { type: 'string', default: '' },
+    verbose: { type: 'boolean', default: false },
+  },
+});
+const cases = CASES.filter(({ name }) => new RegExp(values.only, 'i').test(name));
+const refusal = whyNoEtcd ?? (cases.length === 0 ? `no case matches ${values.only}` : null);
+if (refusal !== null) {
+  console.error(`cannot compare: ${refusal}`);
+  process.exit(2);
+}
+
+const comparison = await Comparison.start();
+const total = { steps: 0, intended: 0, faults: 0 };
+try {
+  for (const subject of cases) {
+    const { steps, intended, faults } = await comparison.run(subject);
+    console.log(`${faults.length === 0 ? 'same   ' : 'DIFFERS'} ${subject.name} (${steps.length} steps)`);
+    for (const { what, outcome } of values.verbose ? steps : []) {
+      console.log(`  ${shorten(what)}\n    etcd: ${shorten(JSON.stringify(outcome))}`);
+    }
+    for (const { reason } of intended) console.log(`  intended difference: ${reason}`);
+    for (const fault of faults.slice(0, MAX_FAULTS_SHOWN)) console.log(`  ${fault}`);
+    total.steps += steps.length;
+    total.intended += intended.length;
+    total.faults += faults.length;
+  }
+} finally {
+  await comparison.stop();
+}
+console.log(
+  `${cases.length} cases, ${total.steps} steps: ${total.intended} intended and ${total.faults} other differences`,
+);
+process.exitCode = total.faults === 0 ? 0 : 1;
