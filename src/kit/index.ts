@@ -31,6 +31,14 @@ export type {
   StepOptions,
   WaitOptions,
 } from './flow/types.ts';
+export type {
+  RunDescription,
+  RunError,
+  RunRepair,
+  RunState,
+  StepDescription,
+  UndoDescription,
+} from './flow/record/run-description.ts';
 export { NonRetryableError } from './flow/non-retryable-error.ts';
 export { percent } from './setting/percent.ts';
 export type { Percentage, PercentSchema } from './setting/percent.ts';

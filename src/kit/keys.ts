@@ -85,6 +85,11 @@ export class ServiceKeys {
     return `${this.results(shardOf(id))}${joined(flow, id)}`;
   }
 
+  /** Input of a failed or cancelled run, if it is too large for the record. */
+  wholeInput(flow: string, id: string): string {
+    return `${this.prefix}input/${shardOf(id)}/${joined(flow, id)}`;
+  }
+
   /** Time up to which the runs of a scheduled flow were started. */
   schedule(flow: string): string {
     return `${this.prefix}c/${encodeURIComponent(flow)}`;

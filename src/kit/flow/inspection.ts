@@ -2,10 +2,10 @@
 import type { Client } from '../../client/index.ts';
 import { inParallel } from '../in-parallel.ts';
 import { checkPart, ServiceKeys } from '../keys.ts';
-import { HELD } from './records.ts';
+import { isOpenWait, reasonOf, stateOf } from './record/describe-run.ts';
+import type { RunName } from './record/describe-run.ts';
 import type { ExportedRun, JournalEntry, RunRecord } from './records.ts';
 import { Journal } from './run/journal.ts';
-import { lossesText, MAX_LOSSES } from './run/lost-owners.ts';
 
 export interface RunInfo {
   readonly flow: string;
@@ -44,11 +44,6 @@ export interface ListRunsOptions {
   readonly now: number;
 }
 
-interface RunName {
-  readonly flow: string;
-  readonly id: string;
-}
-
 /** Keys of a request. */
 const PAGE = 1000;
 /** Journals that an export has in memory. Each may have 1 MiB. */
@@ -78,7 +73,7 @@ export async function listRuns(
   );
   // One more than the limit, to know whether there are more.
   if (found.size <= limit) await addRuns(client, keys, flow, limit + 1, found);
-  const shown = await inParallel([...found].slice(0, limit), ([key, run]) => readRun(client, key, run));
+  const shown = await inParallel([...found].slice(0, limit), ([key, run]) => readInfo(client, key, run));
   const runs = shown.filter((run) => run !== null);
   const rankOf = ({ state, reason }: RunInfo): number =>
     state === 'held' ? 0 : state === 'stuck' ? 1 : reason === null ? 3 : 2;
@@ -185,19 +180,17 @@ async function visitKeys(
 }
 
 /** Null if the run has finished meanwhile. */
-async function readRun(client: Client, key: string, { flow, id }: RunName): Promise<RunInfo | null> {
+async function readInfo(client: Client, key: string, { flow, id }: RunName): Promise<RunInfo | null> {
   const { journal } = await Journal.read(client, key);
   if (journal === null) return null;
-  const { at, stuck, failure } = journal.record;
+  const { record, losses } = journal;
+  const { at } = record;
   const entries = [...journal.entries];
-  const waits = entries.filter(
-    ([, { type, order }]) => (type === 'message' || type === 'sleep') && order === undefined,
-  );
+  const run = { record, entries, losses };
+  const waits = entries.filter(([, entry]) => isOpenWait(entry));
   const dues = waits.flatMap(([, { due }]) => due ?? []);
   const last = lastStep(entries);
-  const held = stuck?.startsWith(HELD) === true ? stuck.slice(HELD.length) : null;
-  const problem = held !== null ? 'held' : stuck !== undefined ? 'stuck' : failure !== undefined ? 'undoing' : null;
-  const state = problem ?? (waits.length > 0 ? 'waiting' : 'running');
+  const state = stateOf(run);
   const reached = state === 'waiting' ? waits.map(([, wait]) => wait.at) : [last === null ? at : last[1].end];
   return {
     ...{ flow, id, state },
@@ -206,29 +199,8 @@ async function readRun(client: Client, key: string, { flow, id }: RunName): Prom
     lastStep: last === null ? null : decodeURIComponent(last[0]),
     placeSince: reached.includes(undefined) ? null : Math.min(...reached.map(Number)),
     ...{ startedAt: at ?? null, due: dues.length === 0 ? null : Math.min(...dues) },
-    reason:
-      held ??
-      stuck ??
-      (journal.losses < MAX_LOSSES ? null : lossesText(journal.losses)) ??
-      failingStep(entries) ??
-      failure?.message ??
-      null,
+    reason: reasonOf(run),
   };
-}
-
-/** Describes the step or undo that fails at present, the oldest one. */
-function failingStep(entries: readonly (readonly [name: string, entry: JournalEntry])[]): string | null {
-  const failing = entries.flatMap(([name, { order, at, attempts, error, undoAt, undoAttempts, undoError }]) => {
-    const step = decodeURIComponent(name);
-    if (undoError !== undefined) {
-      return { what: `the undo of ${step}`, since: undoAt!, attempts: undoAttempts, error: undoError };
-    }
-    return order === undefined && error !== undefined ? { what: step, since: at!, attempts, error } : [];
-  });
-  const [oldest] = failing.toSorted((a, b) => a.since - b.since);
-  if (oldest === undefined) return null;
-  const { what, since, attempts = 0, error } = oldest;
-  return `${what} has not succeeded since ${new Date(since).toISOString()} (attempts: ${attempts}): ${error.message}`;
 }
 
 function lastStep<T extends readonly [name: string, entry: JournalEntry]>(entries: readonly T[]): T | null {

@@ -2,6 +2,7 @@
 import { KvorumError } from '../../errors.ts';
 import { dataText, lossError } from '../json.ts';
 import type { LostPart } from '../json.ts';
+import type { RunRepair } from './record/run-description.ts';
 import type { StoredError } from './stored-error.ts';
 import type { StepChanges } from './types.ts';
 
@@ -24,6 +25,10 @@ export interface RunRecord {
   readonly failure?: StoredError;
   /** Reason why the run cannot continue without help. Begins with `HELD` if it is held. */
   readonly stuck?: string;
+  /** An operator has cancelled the run. If the run ends with an error, its state is `cancelled`. */
+  readonly isCancelled?: true;
+  /** Actions of operators that have taken effect, the oldest first. */
+  readonly repairs?: readonly RunRepair[];
 }
 
 /**
@@ -57,7 +62,7 @@ export interface JournalEntry {
   readonly lost?: readonly LostPart[];
   /** Error of the last attempt. */
   readonly error?: StoredError;
-  /** Number of failed attempts. Absent when the step has ended. */
+  /** Number of failed attempts. Older versions remove it when the step ends. */
   readonly attempts?: number;
   /** Time at which a wait ends, in milliseconds since 1970. */
   readonly due?: number;
@@ -79,7 +84,7 @@ export interface JournalEntry {
   readonly undo?: 'open' | 'unknown' | 'done';
   /** Start of the undo, or of the repetition of the step that it needs before. */
   readonly undoAt?: number;
-  /** Number of failed attempts since `undoAt`, and the last error. Absent after the undo. */
+  /** Number of failed attempts since `undoAt`, and the last error, which the success removes. */
   readonly undoAttempts?: number;
   readonly undoError?: StoredError;
   /** End of the undo. */
@@ -94,14 +99,58 @@ export interface StoredMessage {
   readonly expires?: number;
 }
 
-/** Value of a finished run. */
+/** Record of a finished run. Older versions store only `run`, `at`, and the result or error. */
 export interface FinishedRun extends StoredValue {
   readonly run: string;
   /** Steps and waits of the journal that the function did not ask for. */
   readonly unused?: readonly string[];
   readonly error?: StoredError;
-  /** Milliseconds since 1970. */
+  readonly isCancelled?: true;
+  /** Time of the end, in milliseconds since 1970. */
   readonly at: number;
+  /** Time of the start. */
+  readonly started?: number;
+  readonly input?: unknown;
+  /** `input` is the beginning of its JSON text. See `WholeInput`. */
+  readonly isInputShortened?: true;
+  readonly steps?: readonly RecordedStep[];
+  /** Number of steps for which the record has no room. */
+  readonly omitted?: number;
+  /** Version of the instance that has ended the run. */
+  readonly version?: string;
+  readonly trace?: string;
+  readonly repairs?: readonly RunRepair[];
+}
+
+/**
+ * A step or wait of a finished run, without the names of its usual fields: the cluster keeps
+ * 100,000 records of a service. `start`: milliseconds after `started`, or else after `at`.
+ */
+export type RecordedStep = readonly [
+  name: string,
+  start: number | null,
+  ms: number | null,
+  result?: unknown,
+  more?: RecordedStepFields,
+];
+
+export interface RecordedStepFields {
+  /** Absent for `step`. */
+  readonly type?: JournalEntry['type'];
+  readonly isOpen?: true;
+  /** The result is the beginning of its JSON text. */
+  readonly isShortened?: true;
+  /** Number of failed attempts. */
+  readonly failures?: number;
+  readonly error?: StoredError;
+  /** Present if the step was undone. */
+  readonly undo?: readonly [start: number | null, ms: number | null, failures: number];
+}
+
+/** Input of a failed or cancelled run whose record has shortened it. A restart needs it. */
+export interface WholeInput {
+  readonly run: string;
+  readonly input: unknown;
 }
 
 /** Decisions of an operator for a held run, with the names that the code uses. */

@@ -9,11 +9,10 @@
  */
 import { exists, owned } from '../../../client/index.ts';
 import { pause } from '../../../client/environment.ts';
+import { lossesText, MAX_LOSSES } from '../record/describe-run.ts';
 import type { Journal } from './journal.ts';
 import type { RunOwner } from './run-types.ts';
 
-/** Number of lost owners in a row after which a run pauses. Fewer are mostly a coincidence. */
-export const MAX_LOSSES = 3;
 /** Mean of the first pause. Each further one is four times as long, up to the limit. */
 const FIRST_PAUSE_MS = 10_000;
 const MAX_PAUSE_MS = 200_000;
@@ -48,10 +47,6 @@ async function pauseRun({ context, failingSteps, stopping }: RunOwner, run: Repe
   await pause(environment, pauseMs, stopping);
   observed.end();
   return !stopping.aborted;
-}
-
-export function lossesText(losses: number): string {
-  return `at least ${losses} processes in a row have ended or blocked their event loop during the run, perhaps because of it`;
 }
 
 /** Never rejects: without the count, the next pause is only shorter. */

@@ -1,0 +1,147 @@
+/** Makes the description of a run from its journal or its record. Also runs in a browser. */
+import { HELD } from '../records.ts';
+import type { FinishedRun, JournalEntry, RecordedStep, RunRecord } from '../records.ts';
+import type { RunDescription, RunState, StepDescription } from './run-description.ts';
+
+export interface RunName {
+  readonly flow: string;
+  readonly id: string;
+}
+
+/** `name`: as the journal has it, with `encodeURIComponent`. */
+export type NamedEntry = readonly [name: string, entry: JournalEntry];
+
+export interface OpenRun {
+  readonly record: RunRecord;
+  readonly entries: readonly NamedEntry[];
+  /** See `Journal.losses`. */
+  readonly losses: number;
+}
+
+/** Number of lost owners in a row after which a run pauses. Fewer are mostly a coincidence. */
+export const MAX_LOSSES = 3;
+
+export function lossesText(losses: number): string {
+  return `at least ${losses} processes in a row have ended or blocked their event loop during the run, perhaps because of it`;
+}
+
+export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescription {
+  const { input = null, failure = null, at = null, trace = null, repairs = [] } = run.record;
+  const steps = inOrder([...run.entries, ...announcedSteps(run.entries)]).map(describeEntry);
+  return {
+    ...{ flow, id, state: stateOf(run), reason: reasonOf(run) },
+    ...{ input, isInputShortened: false, result: null, error: failure, startedAt: at, endedAt: null },
+    ...{ steps, omittedSteps: 0, undoneSteps: undoneOf(steps), unusedSteps: [], version: null, trace, repairs },
+  };
+}
+
+/** The record of an older version has only the outcome and the time of the end. */
+export function describeFinishedRun({ flow, id }: RunName, record: FinishedRun): RunDescription {
+  const { input = null, result = null, error = null, started = null, at, omitted = 0, unused = [] } = record;
+  const { version = null, trace = null, repairs = [] } = record;
+  const steps = (record.steps ?? []).map((step) => describeRecordedStep(step, started ?? at));
+  return {
+    ...{ flow, id, state: finalState(record), reason: null },
+    ...{ input, isInputShortened: record.isInputShortened === true, result, error, startedAt: started, endedAt: at },
+    ...{ steps, omittedSteps: omitted, undoneSteps: undoneOf(steps), unusedSteps: unused, version, trace, repairs },
+  };
+}
+
+export function finalState({ error, isCancelled }: FinishedRun): 'finished' | 'failed' | 'cancelled' {
+  return error === undefined ? 'finished' : isCancelled === true ? 'cancelled' : 'failed';
+}
+
+export function stateOf({ record, entries }: OpenRun): Exclude<RunState, 'finished' | 'failed' | 'cancelled'> {
+  if (record.stuck !== undefined) return record.stuck.startsWith(HELD) ? 'held' : 'stuck';
+  if (record.failure !== undefined) return 'undoing';
+  return entries.some(([, entry]) => isOpenWait(entry)) ? 'waiting' : 'running';
+}
+
+export function reasonOf({ record: { stuck, failure }, entries, losses }: OpenRun): string | null {
+  if (stuck !== undefined) return stuck.startsWith(HELD) ? stuck.slice(HELD.length) : stuck;
+  return losses >= MAX_LOSSES ? lossesText(losses) : (failingStep(entries) ?? failure?.message ?? null);
+}
+
+export function isOpenWait({ type, order }: JournalEntry): boolean {
+  return (type === 'message' || type === 'sleep') && order === undefined;
+}
+
+/** Sorts by the start. If a time is missing: by the end, with the open ones last. */
+export function inOrder(entries: readonly NamedEntry[]): readonly NamedEntry[] {
+  const isTimed = entries.every(([, { at }]) => at !== undefined);
+  const last = Number.MAX_SAFE_INTEGER;
+  return entries.toSorted(([, a], [, b]) => (isTimed ? a.at! - b.at! : 0) || (a.order ?? last) - (b.order ?? last));
+}
+
+/** Steps that have begun after a result, and have no entry of their own so far. */
+function announcedSteps(entries: readonly NamedEntry[]): readonly NamedEntry[] {
+  const names = new Set(entries.map(([name]) => name));
+  return entries.flatMap(([, { next = [], end }]) =>
+    next.flatMap((name): NamedEntry[] => {
+      if (names.has(name)) return [];
+      names.add(name);
+      return [[name, { type: 'step', ...(end !== undefined && { at: end }) }]];
+    }),
+  );
+}
+
+function describeEntry([name, entry]: NamedEntry): StepDescription {
+  const { type, at = null, end = null, result = null, error = null, undoAt = null, undoAttempts = 0 } = entry;
+  const state = entry.order === undefined ? 'open' : error === null ? 'finished' : 'failed';
+  const isUndone = entry.undo === 'done';
+  const undo = {
+    ...({ state: isUndone ? 'finished' : 'open', startedAt: undoAt, endedAt: entry.undoEnd ?? null } as const),
+    ...{ attempts: undoAttempts + (isUndone ? 1 : 0), error: entry.undoError ?? null },
+  };
+  return {
+    ...{ name: decodeURIComponent(name), type, state, startedAt: at, endedAt: end },
+    ...{ attempts: attemptsOf(type, state, entry.attempts), result, isResultShortened: false, error },
+    ...{ due: entry.due ?? null, undo: isUndone || undoAt !== null ? undo : null },
+  };
+}
+
+function describeRecordedStep(
+  [name, start, ms, result = null, more = {}]: RecordedStep,
+  base: number,
+): StepDescription {
+  const { type = 'step', error = null, undo } = more;
+  const state = more.isOpen === true ? 'open' : error === null ? 'finished' : 'failed';
+  const timesOf = (from: number | null, took: number | null): Pick<StepDescription, 'startedAt' | 'endedAt'> => ({
+    startedAt: from === null ? null : base + from,
+    endedAt: from === null || took === null ? null : base + from + took,
+  });
+  return {
+    ...{ name, type, state, ...timesOf(start, ms), attempts: attemptsOf(type, state, more.failures) },
+    ...{ result, isResultShortened: more.isShortened === true, error, due: null },
+    undo:
+      undo === undefined
+        ? null
+        : { state: 'finished', ...timesOf(undo[0], undo[1]), attempts: undo[2] + 1, error: null },
+  };
+}
+
+/** `failures`: older versions do not store them for a step that has ended. */
+function attemptsOf(type: JournalEntry['type'], state: StepDescription['state'], failures = 0): number {
+  if (type === 'message' || type === 'sleep') return 0;
+  return state === 'finished' ? failures + 1 : state === 'failed' ? Math.max(1, failures) : failures;
+}
+
+/** In the order of the undos. */
+function undoneOf(steps: readonly StepDescription[]): readonly string[] {
+  return steps.flatMap(({ name, undo }) => (undo?.state === 'finished' ? name : [])).toReversed();
+}
+
+/** Describes the step or undo that fails at present, the oldest one. */
+function failingStep(entries: readonly NamedEntry[]): string | null {
+  const failing = entries.flatMap(([name, { order, at, attempts, error, undoAt, undoAttempts, undoError }]) => {
+    const step = decodeURIComponent(name);
+    if (undoError !== undefined) {
+      return { what: `the undo of ${step}`, since: undoAt!, attempts: undoAttempts, error: undoError };
+    }
+    return order === undefined && error !== undefined ? { what: step, since: at!, attempts, error } : [];
+  });
+  const [oldest] = failing.toSorted((a, b) => a.since - b.since);
+  if (oldest === undefined) return null;
+  const { what, since, attempts = 0, error } = oldest;
+  return `${what} has not succeeded since ${new Date(since).toISOString()} (attempts: ${attempts}): ${error.message}`;
+}

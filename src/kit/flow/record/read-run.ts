@@ -1,0 +1,77 @@
+/** Reads one run from the cluster, whether it has finished or not. Also runs in a browser. */
+import { checkPart, ServiceKeys } from '../../keys.ts';
+import type { FinishedRun, JournalEntry, RunRecord, WholeInput } from '../records.ts';
+import { describeFinishedRun, describeOpenRun } from './describe-run.ts';
+import type { NamedEntry, RunName } from './describe-run.ts';
+import type { RunDescription } from './run-description.ts';
+
+interface StoredEntry {
+  readonly key: string;
+  readonly value: string;
+}
+
+/** Part of a `Client` that the look-up needs. The console has its own. */
+export interface RunReader {
+  get(key: string): Promise<{ readonly value: string } | null>;
+  list(options: {
+    readonly prefix: string;
+    readonly limit: number;
+    readonly cursor?: string;
+  }): Promise<{ readonly entries: readonly StoredEntry[]; readonly nextCursor: string | null }>;
+}
+
+export interface ServiceRun extends RunName {
+  readonly service: string;
+}
+
+/** Keys of a request. */
+const PAGE = 1000;
+
+/** Resolves with null if the cluster has neither the run nor its record. */
+export async function readRun(reader: RunReader, run: ServiceRun): Promise<RunDescription | null> {
+  const keys = new ServiceKeys(checkPart('service', run.service));
+  const key = keys.run(checkPart('flow', run.flow), checkPart('id', run.id));
+  const open = await readOpenRun(reader, run, key);
+  if (open !== null) return open;
+  // After the run itself: one commit deletes the run and stores its record.
+  const finished = await reader.get(keys.finished(run.flow, run.id));
+  if (finished !== null) return describeFinishedRun(run, JSON.parse(finished.value) as FinishedRun);
+  // One commit of a restart deletes the record and stores the run.
+  return await readOpenRun(reader, run, key);
+}
+
+/**
+ * Returns the whole input of a failed or cancelled run. Resolves with null if the cluster lacks it:
+ * an older version has ended the run, or the store was full.
+ */
+export async function readWholeInput(
+  reader: Pick<RunReader, 'get'>,
+  { service, flow, id }: ServiceRun,
+  record: FinishedRun,
+): Promise<{ readonly input: unknown } | null> {
+  if (record.steps === undefined) return null;
+  if (record.isInputShortened !== true) return { input: record.input };
+  const entry = await reader.get(new ServiceKeys(service).wholeInput(flow, id));
+  const stored = entry === null ? null : (JSON.parse(entry.value) as WholeInput);
+  // An earlier run of the same id may have left the key.
+  return stored?.run === record.run ? { input: stored.input } : null;
+}
+
+/** `key`: key of the run. */
+async function readOpenRun(reader: RunReader, name: RunName, key: string): Promise<RunDescription | null> {
+  const values = new Map<string, string>();
+  let cursor: string | null = null;
+  do {
+    const page = await reader.list({ prefix: key, limit: PAGE, ...(cursor !== null && { cursor }) });
+    for (const entry of page.entries) values.set(entry.key.slice(key.length), entry.value);
+    cursor = page.nextCursor;
+  } while (cursor !== null);
+  // Messages may wait for a run that has not started.
+  const record = values.get('');
+  if (record === undefined) return null;
+  const entries = [...values].flatMap(([part, value]): NamedEntry[] =>
+    part.startsWith('s/') ? [[part.slice('s/'.length), JSON.parse(value) as JournalEntry]] : [],
+  );
+  const losses = Number(values.get('losses') ?? 0);
+  return describeOpenRun(name, { record: JSON.parse(record) as RunRecord, entries, losses });
+}

@@ -1,0 +1,89 @@
+/**
+ * Description of one run, as programs, the command line and the console get it. It is JSON. Times
+ * are milliseconds since 1970, and null if an older version has not stored them.
+ */
+import type { StoredError } from '../stored-error.ts';
+
+/**
+ * `waiting`: for a message or a time. `held`: the code does not fit the run. `stuck`: the run needs
+ * other help. `undoing`: it has failed or is cancelled, and its steps are being undone. The last
+ * three states are final.
+ */
+export type RunState = 'running' | 'waiting' | 'held' | 'stuck' | 'undoing' | 'finished' | 'failed' | 'cancelled';
+
+/** An error with its name, message, further fields and causes. */
+export type RunError = StoredError;
+
+export interface RunDescription<Output = unknown> {
+  readonly flow: string;
+  readonly id: string;
+  readonly state: RunState;
+  /** Why an unfinished run is held, stuck or being undone, or which step has failed for 5 s. */
+  readonly reason: string | null;
+  /** Null if the run has none. */
+  readonly input: unknown;
+  /** True: `input` is the beginning of the input's JSON text, followed by `…`. */
+  readonly isInputShortened: boolean;
+  /** Null unless the run has finished with a result. Never shortened. */
+  readonly result: Output | null;
+  /** Error with which the run has failed, or was cancelled. */
+  readonly error: RunError | null;
+  readonly startedAt: number | null;
+  /** Null for an unfinished run. */
+  readonly endedAt: number | null;
+  /** Steps and waits, in the order in which they have begun. */
+  readonly steps: readonly StepDescription[];
+  /** Number of further steps, for which the record of a finished run had no room. */
+  readonly omittedSteps: number;
+  /** Names of the steps that were undone. */
+  readonly undoneSteps: readonly string[];
+  /** Steps that the run had begun, and that its function did not ask for before its end. */
+  readonly unusedSteps: readonly string[];
+  /** Option `version` of the instance that has ended the run. */
+  readonly version: string | null;
+  /** W3C trace context of the caller that has started the run. */
+  readonly trace: string | null;
+  /** The oldest first. */
+  readonly repairs: readonly RunRepair[];
+}
+
+export interface StepDescription {
+  /** A wait has a name such as `wait/packed/1` or `sleep/1`. */
+  readonly name: string;
+  readonly type: 'step' | 'tx' | 'message' | 'sleep';
+  /** `open`: it has begun, and has no outcome. An open step with an `error` is tried again. */
+  readonly state: 'open' | 'finished' | 'failed';
+  readonly startedAt: number | null;
+  readonly endedAt: number | null;
+  /** Attempts that have ended, as far as the journal knows them. 0 for a wait. */
+  readonly attempts: number;
+  /** Null if there is none. A message is `{ data }`. */
+  readonly result: unknown;
+  /** See `isInputShortened`. */
+  readonly isResultShortened: boolean;
+  /** Error of the last attempt, if that has failed. */
+  readonly error: RunError | null;
+  /** Time at which an open wait ends. */
+  readonly due: number | null;
+  /** Null unless the undo has begun. */
+  readonly undo: UndoDescription | null;
+}
+
+export interface UndoDescription {
+  readonly state: 'open' | 'finished';
+  readonly startedAt: number | null;
+  readonly endedAt: number | null;
+  readonly attempts: number;
+  /** Error of the last attempt of an open undo. */
+  readonly error: RunError | null;
+}
+
+/** An action of an operator on a run. */
+export interface RunRepair {
+  readonly action: 'cancel' | 'retry' | 'settle' | 'restart' | 'continue';
+  readonly author: string;
+  readonly at: number;
+  readonly step?: string;
+  /** The note of `settle`, or the reason of `cancel`. */
+  readonly note?: string;
+}
