@@ -39,6 +39,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/client/stream/', layer: 4 },
   { path: 'src/client/', layer: 4 },
   { path: 'src/http/', layer: 5 },
+  { path: 'src/etcd/', layer: 5 },
   { path: 'src/isolate/', layer: 5 },
   { path: 'src/testing/', layer: 5 },
   { path: 'src/kit/', layer: 5 },
@@ -180,6 +181,7 @@ export const OWNED_PACKAGES: readonly { readonly package: RegExp; readonly modul
   // Its decoders differ from platform to platform.
   { package: /^msgpackr$/, modules: ['src/msgpack.ts'] },
   { package: /^(?:fastify|@fastify\/.+)$/, modules: ['src/http/'] },
+  { package: /^protobufjs$/, modules: ['src/etcd/'] },
   { package: /^(?:commander|close-with-grace)$/, modules: ['cmd/', 'bench/'] },
 ];
 

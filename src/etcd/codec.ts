@@ -1,0 +1,142 @@
+/**
+ * Encodes and decodes etcd's messages as protobuf. protobufjs reads and writes the wire format;
+ * this file walks the fields, so that ids are bigints and all other integers are numbers.
+ */
+import protobuf from 'protobufjs/minimal.js';
+
+import { isOmitted, layoutOf, nestedLayout, setField, type Field, type Fields, type Layout } from './layout.ts';
+import type { Message, MessageInit, MessageName } from './messages.ts';
+
+/** Limits the nesting of a message, as protoc does. A nested transaction takes two levels. */
+export const MAX_DEPTH = 100;
+
+const VARINT = 0;
+const DELIMITED = 2;
+
+/** Returns the bytes of a message, behind `reserved` bytes that the caller fills. */
+export function encode<N extends MessageName>(name: N, message: MessageInit<N>, reserved = 0): Uint8Array {
+  const writer = protobuf.Writer.create();
+  for (let index = 0; index < reserved; index++) writer.bool(false);
+  writeMessage(writer, layoutOf(name), message);
+  return writer.finish();
+}
+
+/** Decodes a message, and skips unknown fields. Throws an Error if the bytes are damaged. */
+export function decode<N extends MessageName>(name: N, bytes: Uint8Array): Message<N> {
+  return readMessage(protobuf.Reader.create(bytes), layoutOf(name), 0) as Message<N>;
+}
+
+function wireTypeOf({ type }: Field): number {
+  return type === 'bytes' || type === 'message' || type === 'string' ? DELIMITED : VARINT;
+}
+
+function writeMessage(writer: protobuf.Writer, { fields }: Layout, message: Readonly<Fields>): void {
+  for (const field of fields) {
+    const value = message[field.name];
+    if (isOmitted(field, value)) continue;
+    const tag = (field.number << 3) | wireTypeOf(field);
+    if (!field.isRepeated) writeValue(writer.uint32(tag), field, value);
+    else for (const item of value as readonly unknown[]) writeValue(writer.uint32(tag), field, item);
+  }
+}
+
+function writeValue(writer: protobuf.Writer, field: Field, value: unknown): protobuf.Writer {
+  switch (field.type) {
+    case 'bytes':
+      return writer.bytes(value as Uint8Array);
+    case 'message':
+      writeMessage(writer.fork(), nestedLayout(field), value as Fields);
+      return writer.ldelim();
+    case 'int64':
+    case 'uint64':
+      return (value as number) >>> 0 === value ? writer.uint32(value) : writer.int64(value as number);
+    case 'id':
+    case 'uid':
+      return writer.uint64(halvesOf(value as bigint));
+    case 'bool':
+      return writer.bool(value as boolean);
+    case 'string':
+      return writer.string(value as string);
+    case 'enum':
+      return writer.int32(typeof value === 'number' ? value : field.values.indexOf(value as string));
+    case 'uint32':
+      return writer.uint32(value as number);
+  }
+}
+
+/** Reads fields up to `reader.len`. */
+function readMessage(reader: protobuf.Reader, layout: Layout, depth: number): Fields {
+  if (depth > MAX_DEPTH) throw new RangeError(`the message has more than ${MAX_DEPTH} levels`);
+  const message = { ...layout.empty };
+  while (reader.pos < reader.len) {
+    const tag = reader.tag();
+    const wireType = tag & 7;
+    const field = layout.byNumber[tag >>> 3];
+    if (field === undefined) {
+      reader.skipType(wireType, depth, tag >>> 3);
+    } else if (wireType === wireTypeOf(field)) {
+      setField(message, layout, field, readValue(reader, field, depth));
+    } else if (wireType === DELIMITED && field.isRepeated) {
+      const outerEnd = enterDelimited(reader);
+      while (reader.pos < reader.len) setField(message, layout, field, readValue(reader, field, depth));
+      reader.len = outerEnd;
+    } else {
+      throw new TypeError(`the field ${field.protoName} has the wrong wire type ${wireType}`);
+    }
+  }
+  return message;
+}
+
+/** Narrows the reader to the length-delimited value at its position. Returns its former end. */
+function enterDelimited(reader: protobuf.Reader): number {
+  const outerEnd = reader.len;
+  const end = reader.size() + reader.pos;
+  if (end > outerEnd) throw new RangeError('a field is longer than its message');
+  reader.len = end;
+  return outerEnd;
+}
+
+function readValue(reader: protobuf.Reader, field: Field, depth: number): unknown {
+  switch (field.type) {
+    case 'bytes':
+      return reader.bytes();
+    case 'message': {
+      const outerEnd = enterDelimited(reader);
+      const message = readMessage(reader, nestedLayout(field), depth + 1);
+      reader.len = outerEnd;
+      return message;
+    }
+    case 'int64':
+    case 'uint64': {
+      const { low, high } = reader.int64();
+      return (field.type === 'int64' ? high : high >>> 0) * 2 ** 32 + (low >>> 0);
+    }
+    case 'id':
+    case 'uid':
+      return bigintOf(reader.int64(), field.type === 'id');
+    case 'bool':
+      return reader.bool();
+    case 'string':
+      return reader.string();
+    case 'enum': {
+      const number = reader.int32();
+      return field.values[number] ?? number;
+    }
+    case 'uint32':
+      return reader.uint32();
+  }
+}
+
+/** Converts between a bigint and its halves without arithmetic, which would allocate. */
+const scratch = new DataView(new ArrayBuffer(8));
+
+function halvesOf(value: bigint): protobuf.Long {
+  scratch.setBigUint64(0, value);
+  return { high: scratch.getInt32(0), low: scratch.getInt32(4), unsigned: true };
+}
+
+function bigintOf({ high, low }: protobuf.Long, isSigned: boolean): bigint {
+  scratch.setInt32(0, high);
+  scratch.setInt32(4, low);
+  return isSigned ? scratch.getBigInt64(0) : scratch.getBigUint64(0);
+}
