@@ -8,6 +8,7 @@
 import type { Written } from './calls.ts';
 import type { Barriers, Counters, Elections, HolderOf, Leases, Locks } from './coordination.ts';
 import type { NodeDht } from './dht.ts';
+import type { EtcdCalls } from './etcd-calls.ts';
 import type { Key, KvorumNode, NewMember, Value } from './kvorum-node.ts';
 import type { Inspection } from './inspect.ts';
 import type { Members } from './members.ts';
@@ -31,6 +32,7 @@ export type DirectCall =
       { [K in keyof KvorumNode]: KvorumNode[K] extends (...args: never[]) => unknown ? K : never }[keyof KvorumNode],
       'close' | 'readiness' | typeof Symbol.asyncDispose
     >
+  | keyof EtcdCalls
   | 'snapshot'
   | 'checkDisk';
 

@@ -1,31 +1,15 @@
 /** Keys that belong to Kvorum itself, such as the registrations of services. */
 import { KvorumError } from '../errors.ts';
-import type { ByteKey, KeyRange, TxnResponse, TxnStep } from '../kv/types.ts';
+import { deletableRanges } from '../kv/keys.ts';
+import type { ByteKey, TxnResponse, TxnStep } from '../kv/types.ts';
 import { ACCESS_KEY } from '../machine/access/policy.ts';
 
-const START = '_kvorum/';
-/** First key after all keys that begin with START. */
-const END = '_kvorum0';
+export { deletableRanges };
 
 /** Returns a key that a caller may write. Throws ERR_BAD_KEY for the key of the access policy. */
 export function writableKey(key: ByteKey): ByteKey {
   if (key !== ACCESS_KEY) return key;
   throw new KvorumError('ERR_BAD_KEY', `${key} has the access policy: change it with \`kvorum access apply\``);
-}
-
-/**
- * Parts of a range that a delete may touch. A range within `_kvorum/` names the reserved keys and
- * stays as it is. Reserved keys are cut out of any other range.
- */
-export function deletableRanges(range: KeyRange): readonly KeyRange[] {
-  const { start, end } = range;
-  const isDisjoint = start >= END || (end !== null && end <= START);
-  const isWithin = start >= START && end !== null && end <= END;
-  if (isDisjoint || isWithin) return [range];
-  const parts: KeyRange[] = [];
-  if (start < START) parts.push({ start, end: START });
-  if (end === null || end > END) parts.push({ start: END, end });
-  return parts;
 }
 
 /** Transaction steps after each range delete was split into the parts that it may touch. */

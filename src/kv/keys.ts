@@ -3,7 +3,7 @@
  * and on disk, and text or bytes in the API.
  */
 import { KvorumError } from '../errors.ts';
-import type { ByteKey } from './types.ts';
+import type { ByteKey, KeyRange } from './types.ts';
 
 /** Prefix of the keys of service instances. */
 export const REGISTRY_PREFIX: ByteKey = '_kvorum/services/';
@@ -82,4 +82,23 @@ export function prefixEnd(prefix: ByteKey): ByteKey | null {
     if (code < 0xff) return prefix.slice(0, i) + String.fromCharCode(code + 1);
   }
   return null;
+}
+
+const RESERVED_START = '_kvorum/';
+/** First key after all keys that begin with RESERVED_START. */
+const RESERVED_END = '_kvorum0';
+
+/**
+ * Parts of a range that a delete may touch. A range within `_kvorum/` names the reserved keys and
+ * stays as it is. Reserved keys are cut out of any other range.
+ */
+export function deletableRanges(range: KeyRange): readonly KeyRange[] {
+  const { start, end } = range;
+  const isDisjoint = start >= RESERVED_END || (end !== null && end <= RESERVED_START);
+  const isWithin = start >= RESERVED_START && end !== null && end <= RESERVED_END;
+  if (isDisjoint || isWithin) return [range];
+  const parts: KeyRange[] = [];
+  if (start < RESERVED_START) parts.push({ start, end: RESERVED_START });
+  if (end === null || end > RESERVED_END) parts.push({ start: RESERVED_END, end });
+  return parts;
 }

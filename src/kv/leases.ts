@@ -13,12 +13,12 @@ import { SortedNames } from './sorted-names.ts';
 import type { RecordsOf } from './types.ts';
 
 export interface Lease {
-  /** Decimal number of the entry that granted the lease. */
+  /** Decimal number of the entry that granted the lease, unless the id is reusable. */
   readonly id: string;
   readonly ttlMs: number;
   /** JSON text, null for none. */
   readonly owner: string | null;
-  /** Number of renewals. */
+  /** Rises with each renewal. It begins above the counters of earlier leases with this id. */
   readonly counter: number;
   /**
    * Remaining time at the last checkpoint after the last renewal; the whole TTL if there was none.
@@ -31,6 +31,11 @@ export interface Lease {
    * from before feature level 4.
    */
   readonly principal?: string | null;
+  /**
+   * Set if callers can choose this id, so that another lease may have had it before. Such a lease
+   * holds keys only: a lock or a session would mistake it for the earlier lease.
+   */
+  readonly isReusable?: true;
 }
 
 /** Stored form; the id is the name of the record. */
@@ -91,8 +96,8 @@ export class LeaseTable {
     return leases;
   }
 
-  grant(id: string, given: Pick<Lease, 'ttlMs' | 'owner' | 'ofLock' | 'principal'>): Lease {
-    const record: LeaseRecord = { ...given, counter: 0, remainingMs: given.ttlMs };
+  grant(id: string, given: Pick<Lease, 'ttlMs' | 'owner' | 'ofLock' | 'principal' | 'isReusable'>, counter = 0): Lease {
+    const record: LeaseRecord = { ...given, counter, remainingMs: given.ttlMs };
     this.#records.set(id, record);
     this.#sorted.added(id);
     this.#addToCount(record, 1);

@@ -3,10 +3,13 @@
  *
  * Values share memory with the records of the view: do not write to them.
  */
-import { KvorumError } from '../errors.ts';
+import { KvorumError, invariant } from '../errors.ts';
 import { listFolders, type Folder, type FolderQuery } from './folders.ts';
 import { prefixEnd } from './keys.ts';
 import { LeaseKeys } from './lease-keys.ts';
+import type { DraftSource } from './nested/draft.ts';
+import { evaluate, type Evaluation } from './nested/evaluation.ts';
+import type { NestedTxn } from './nested/types.ts';
 import { Page } from './page.ts';
 import type {
   ByteKey,
@@ -149,6 +152,24 @@ export class StoreReader {
     for (const version of page.versions)
       entries.push(query.keysOnly ? keyEntry(version, query.sizes) : this.history.entry(version));
     return { revision, entries, count, more: page.more };
+  }
+
+  /** Versions of the keys that ranges see. Valid until the next write. */
+  get source(): DraftSource {
+    return {
+      revision: this.lastRevision,
+      checkRevision: (revision) => this.checkRevision(revision),
+      visit: ({ start, end }, visit) => this.#visible.visit(start, false, end, visit),
+      count: ({ start, end }) => this.#visible.count(start, end),
+      entry: (version) => this.history.entry(version),
+    };
+  }
+
+  /** Returns the result of a nested transaction without writes. */
+  readNested(txn: NestedTxn): Evaluation['result'] {
+    const { result, writes } = evaluate(txn, this.source, { leaseExists: () => false });
+    invariant(writes.length === 0, 'a read has no writes');
+    return result;
   }
 
   /** Returns the keys directly below a prefix, and the folders there, as they are now. */

@@ -19,9 +19,11 @@
 import { invariant } from '../errors.ts';
 import { isRegistryKey } from './keys.ts';
 import { sortedKeys } from './lease-keys.ts';
+import { evaluate, type Evaluation } from './nested/evaluation.ts';
+import type { NestedTxn } from './nested/types.ts';
 import { decodeSettings, encodeSettings, settingsKey, type StoreSettings } from './settings.ts';
 import { alive, compactedRevision, futureRevision, StoreReader } from './store-reader.ts';
-import { checkTxn, compareHolds, MAX_TXN_RANGE_BYTES, resultBytes } from './txn.ts';
+import { checkTxn, compareHolds, MAX_TXN_ANSWER_BYTES, MAX_TXN_RANGE_BYTES, resultBytes } from './txn.ts';
 import type {
   ByteKey,
   CommandRefusal,
@@ -71,11 +73,6 @@ const MAX_WRITES_COUNTED = 128;
  */
 const HIGH_WATER = 0.9;
 
-/**
- * Maximum size of a transaction's result: it must fit a frame between nodes, and is stored to
- * answer retries.
- */
-const MAX_TXN_ANSWER_BYTES = 8 * 1024 * 1024;
 /** `_` begins the keys that the cluster itself uses. */
 const RESERVED = 0x5f;
 
@@ -256,6 +253,27 @@ export class KvStore extends StoreReader {
     }
     if (writes > 0) this.#dropSuperseded(Math.min(writes, MAX_WRITES_COUNTED));
     return { ok: true, type: 'txn', revision: this.lastRevision, succeeded, responses };
+  }
+
+  /**
+   * Applies a nested transaction, or refuses it without any effect: see `evaluate`. Also refused
+   * with ERR_QUOTA, like `txn`.
+   */
+  nestedTxn(txn: NestedTxn, context: Pick<TxnContext, 'leaseExists'>): Evaluation['result'] {
+    this.#assertReady();
+    const { result, writes } = evaluate(txn, this.source, context);
+    if (writes.length === 0) return result;
+    let needed = 0;
+    for (const write of writes) if (typeof write !== 'string') needed += costOf(write.key, write.value.length);
+    const refusal = this.#fits(needed) ? null : this.#makeRoom(needed);
+    if (refusal !== null) return refusal;
+    this.lastRevision = result.revision;
+    for (const [subOperation, write] of writes.entries()) {
+      if (typeof write === 'string') this.#writeTombstone(this.index.find(write)!, result.revision, subOperation);
+      else this.#write(this.index.find(write.key), result.revision, subOperation, write);
+    }
+    this.#dropSuperseded(Math.min(writes.length, MAX_WRITES_COUNTED));
+    return result;
   }
 
   #step(step: TxnStep, revision: number, subOperation: number): TxnResponse {

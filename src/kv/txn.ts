@@ -25,6 +25,11 @@ export interface ComparedKeys {
  * limit allows more; `count` tells the full number.
  */
 export const MAX_TXN_RANGE_BYTES = 256 * 1024;
+/**
+ * Maximum size of a transaction's result: it must fit a frame between nodes, and is stored to
+ * answer retries.
+ */
+export const MAX_TXN_ANSWER_BYTES = 8 * 1024 * 1024;
 /** Size counted for each step in a result, besides the returned value. */
 const STEP_BYTES = 64;
 
@@ -114,7 +119,7 @@ export function compareHolds(compare: Compare, keys: ComparedKeys, context: TxnC
   }
 }
 
-function satisfies(difference: number, operator: CompareOperator): boolean {
+export function satisfies(difference: number, operator: CompareOperator): boolean {
   switch (operator) {
     case '=':
       return difference === 0;

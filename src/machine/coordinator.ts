@@ -13,6 +13,7 @@ import { CounterTable } from '../lock/counter-table.ts';
 import { LockTable } from '../lock/lock-table.ts';
 import type { At, Holder } from '../lock/types.ts';
 import { ShardTable } from '../shard/shard-table.ts';
+import { isGivenNumber, reusableIdOf } from './first-number.ts';
 import { MAX_COUNTERS, MAX_LEASES, MAX_LOCK_RECORDS, MAX_QUEUE } from './limits.ts';
 import type { RecordTable } from './record-table.ts';
 import { ShardCommands } from './shard-commands.ts';
@@ -151,6 +152,36 @@ export class Coordinator {
     return { ok: true, type: 'lease', revision: this.#kv.revision, id, ttlMs };
   }
 
+  /** `offset`: see first-number.ts. */
+  grantAs({ id: chosen, ttlMs }: OperationOf<'leaseGrantAs'>, at: At, offset: number): CommandResult {
+    const id = chosen ?? reusableIdOf(at.index);
+    if (this.leases.has(id) || isGivenNumber(id, offset, at.index)) {
+      return this.#refuse('ERR_CAS_FAILED', `the id ${id} belongs to another lease`, { lease: id });
+    }
+    const shortage = this.#leaseShortage();
+    if (shortage !== null) return shortage;
+    const given = { ttlMs, owner: null, ofLock: false, principal: this.principal, isReusable: true } as const;
+    // An expiry or a checkpoint of an earlier lease with this id may follow in the log. Its counter
+    // is smaller than the number of this entry, since each renewal has taken an entry.
+    this.#effects.push({ type: 'leaseAlive', lease: this.leases.grant(id, given, at.index) });
+    return { ok: true, type: 'lease', revision: this.#kv.revision, id, ttlMs };
+  }
+
+  /** Whether an operation would grant a lease under an id in use, if its entry had this number. */
+  isNumberTaken(operation: Operation, number: number): boolean {
+    const { type } = operation;
+    if (type === 'leaseGrantAs') return operation.id === null && this.leases.has(reusableIdOf(number));
+    return (
+      (type === 'leaseGrant' || type === 'lockAcquire' || type === 'shardsJoin') && this.leases.has(String(number))
+    );
+  }
+
+  /** Whether a lease exists that can hold locks and be a session. */
+  hasUniqueLease(id: string): boolean {
+    const lease = this.leases.get(id);
+    return lease !== null && lease.isReusable !== true;
+  }
+
   #grant(ttlMs: number, owner: string | null, ofLock: boolean, { index }: At): string {
     const lease = this.leases.grant(String(index), {
       ttlMs,
@@ -247,6 +278,9 @@ export class Coordinator {
     const lease = own ? String(at.index) : given;
     const ttlMs = own ? given.ttlMs : this.leases.get(given)?.ttlMs;
     if (ttlMs === undefined) return this.noLease(lease);
+    if (!own && !this.hasUniqueLease(lease)) {
+      return this.#refuse('ERR_LEASE_NOT_FOUND', `lease ${lease} is of etcd's API, and holds keys only`);
+    }
     const shortage = own ? this.#leaseShortage() : null;
     if (shortage !== null) return shortage;
     const full = this.#fullFor(operation);

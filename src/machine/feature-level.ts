@@ -5,13 +5,16 @@
  */
 
 /** Highest feature level that this version supports. */
-export const FEATURE_LEVEL = 4;
+export const FEATURE_LEVEL = 5;
 
 /**
  * From this level on, replicas check the callers of commands against the access policy. All members
  * that support it also know the rates in a policy.
  */
 export const ACCESS_FEATURE_LEVEL = 4;
+
+/** From this level on, the state machine has all that etcd's API needs. */
+export const ETCD_FEATURE_LEVEL = 5;
 
 /** Feature level of the first release. A cluster keeps it until an `upgrade` command raises it. */
 export const FIRST_FEATURE_LEVEL = 2;

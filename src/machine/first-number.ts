@@ -37,3 +37,19 @@ export function numberOfToken(token: number): number {
 export function shardNumberOf(number: number): number {
   return number + FIRST_MS * 1000;
 }
+
+/** Ids up to here are free for callers to choose, even in a cluster whose numbers began at 0. */
+const MAX_SMALL_ID = 2 ** 32;
+
+/**
+ * Whether a cluster may have given this id to the lease of a lock, a session or a shard instance.
+ * Their owners take a renewal as proof that the lease never ended, so such an id is not used again.
+ */
+export function isGivenNumber(id: string, offset: number, currentNumber: number): boolean {
+  return Number(id) > Math.max(offset, MAX_SMALL_ID) && Number(id) <= currentNumber;
+}
+
+/** Returns the id that the cluster chooses for `leaseGrantAs`. It is above all numbers. */
+export function reusableIdOf(number: number): string {
+  return String(2n ** 62n + BigInt(number));
+}

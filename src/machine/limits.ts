@@ -21,6 +21,9 @@ export const MAX_SHARDS_OF_ALL = 262_144;
 /** Maximum number of instances of one shard space. */
 export const MAX_INSTANCES = 1000;
 
+/** Longest TTL of `leaseGrantAs`, as in etcd. No timer waits for it: the leader polls deadlines. */
+export const MAX_CHOSEN_TTL_MS = 9e12;
+
 /** Limit of the timers of most platforms. */
 const MAX_MS = 2 ** 31 - 1;
 const MAX_LIMIT = 10_000;
@@ -36,6 +39,8 @@ export function faultOf(operation: Operation): string | null {
   switch (operation.type) {
     case 'leaseGrant':
       return faultOfTtl(operation.ttlMs) ?? faultOfText('owner', operation.owner);
+    case 'leaseGrantAs':
+      return faultOfTtl(operation.ttlMs, MAX_CHOSEN_TTL_MS) ?? faultOfChosenId(operation.id);
     case 'lockAcquire':
       return faultOfAcquire(operation);
     case 'electionProclaim':
@@ -95,8 +100,17 @@ function nounOf(kind: LockAcquire['kind']): string {
   return kind === 'election' ? 'an election' : `a ${kind}`;
 }
 
-function faultOfTtl(ttlMs: number): string | null {
-  return ttlMs >= 1 && ttlMs <= MAX_MS ? null : `a TTL is from 1 to ${MAX_MS} ms, not ${ttlMs}`;
+function faultOfTtl(ttlMs: number, maxMs = MAX_MS): string | null {
+  return ttlMs >= 1 && ttlMs <= maxMs ? null : `a TTL is from 1 to ${maxMs} ms, not ${ttlMs}`;
+}
+
+/**
+ * Each number has one text. Shard spaces know leases by `Number(id)`, which is exact below 2^53,
+ * where all ids of their instances lie.
+ */
+function faultOfChosenId(id: string | null): string | null {
+  const isValid = id === null || (/^[1-9][0-9]{0,19}$/u.test(id) && BigInt(id) < 2n ** 64n);
+  return isValid ? null : 'the id of a lease is a decimal number from 1 to 2^64 - 1, without leading zeros';
 }
 
 function faultOfName(name: string): string | null {

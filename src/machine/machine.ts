@@ -285,6 +285,8 @@ export class Machine {
       if (this.#time === 0) this.#numberOffset = numberOffset(time, this.#featureLevel);
       this.#time = time;
     }
+    // A caller may have chosen the next number as the id of a lease.
+    while (this.#coordinator.isNumberTaken(command.operation, index + this.#numberOffset)) this.#numberOffset++;
     const at = { index: index + this.#numberOffset, time: this.#time };
     this.kv.tick(this.#time);
     this.#revisionTimes.tick(this.#time, this.kv.revision);
@@ -313,7 +315,8 @@ export class Machine {
     const { once, leases } = this.#coordinator;
     const fault = faultOfOnce(given);
     if (fault !== null) return this.#refuse('ERR_INVALID_ARGUMENT', fault);
-    if ('session' in given && !leases.has(given.session)) return this.#sessionExpired(given.session);
+    if ('session' in given && !this.#coordinator.hasUniqueLease(given.session))
+      return this.#sessionExpired(given.session);
     const foreign = 'session' in given ? this.#refusalOfLease(command, given.session) : null;
     if (foreign !== null) return foreign;
     const fingerprint = fingerprintOf(operation.type, body);
@@ -414,6 +417,10 @@ export class Machine {
         return this.kv.deleteRange(operation);
       case 'txn':
         return this.kv.txn(operation, this.#txnContext);
+      case 'nestedTxn':
+        return this.kv.nestedTxn(operation, this.#txnContext);
+      case 'leaseGrantAs':
+        return coordinator.grantAs(operation, at, this.#numberOffset);
       case 'compact':
         return this.kv.compact(operation.revision);
       case 'leaseGrant':

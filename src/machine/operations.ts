@@ -8,6 +8,7 @@ import type { Compare, CompareOperator, Condition, TxnStep } from '../kv/types.t
 import type { HolderRef, LockKind, LockMode } from '../lock/types.ts';
 import { FEATURE_LEVEL } from './feature-level.ts';
 import { Fields } from './fields.ts';
+import { decodeNestedTxn, encodeNestedTxn } from './nested/nested-txn-codec.ts';
 import { decodeOwned, decodeShardOperation, encodeOwned, encodeShardOperation } from './shard-operations.ts';
 import type { Operation } from './types.ts';
 
@@ -49,6 +50,8 @@ export const COMMAND_KINDS = {
   shardsMove: { kind: 29, featureLevel: 3 },
   shardsTxn: { kind: 30, featureLevel: 3 },
   lockBreakHolder: { kind: 31, featureLevel: 4 },
+  nestedTxn: { kind: 32, featureLevel: 5 },
+  leaseGrantAs: { kind: 33, featureLevel: 5 },
 } as const satisfies Record<Operation['type'], { kind: number; featureLevel: number }>;
 
 const TYPES = new Map<number, Operation['type']>(
@@ -84,6 +87,10 @@ export function encodeOperation(operation: Operation): unknown[] {
         operation.then.map(encodeStep),
         operation.otherwise.map(encodeStep),
       ];
+    case 'nestedTxn':
+      return encodeNestedTxn(operation);
+    case 'leaseGrantAs':
+      return [operation.id, operation.ttlMs];
     case 'compact':
       return [operation.revision];
     case 'leaseGrant':
@@ -175,6 +182,12 @@ export function decodeOperation(type: Operation['type'], body: unknown): Operati
         then: f.list('then', decodeStep),
         otherwise: f.list('otherwise', decodeStep),
       };
+    }
+    case 'nestedTxn':
+      return { type, ...decodeNestedTxn(body) };
+    case 'leaseGrantAs': {
+      const f = fields(2);
+      return { type, id: f.textOrNull('id'), ttlMs: f.count('ttlMs') };
     }
     case 'compact':
       return { type, revision: fields(1).count('revision') };

@@ -4,9 +4,11 @@
  */
 import { ERRORS, KvorumError, type ErrorCode } from '../errors.ts';
 import { keyToBytes } from '../kv/keys.ts';
+import type { NestedOutcome, NestedResponse } from '../kv/nested/types.ts';
 import type { KeyEntry, KvEntry, TxnResponse } from '../kv/types.ts';
 import { pack, unpack } from '../msgpack.ts';
 import { Fields } from './fields.ts';
+import { FlatList } from './nested/nested-txn-codec.ts';
 import type { CommandResult } from './types.ts';
 
 const RESULT_VERSION = 1;
@@ -28,6 +30,7 @@ const SETTINGS = 12;
 const UPGRADED = 13;
 const SHARDS_JOINED = 14;
 const SHARDS_SYNCED = 15;
+const NESTED_TXN = 16;
 /** Precedes the fields of a stored result that is returned again. */
 const REPLAYED = 100;
 
@@ -53,6 +56,8 @@ function fieldsOf(result: CommandResult): unknown[] {
   switch (result.type) {
     case 'txn':
       return [TXN, revision, result.succeeded, result.responses.map(encodeResponse)];
+    case 'nestedTxn':
+      return [NESTED_TXN, revision, encodeOutcome(result, [])];
     case 'compacted':
       return [COMPACTED, revision, result.compactedRevision];
     case 'lease':
@@ -113,6 +118,7 @@ const ARITY: Readonly<Record<number, number>> = {
   [UPGRADED]: 3,
   [SHARDS_JOINED]: 7,
   [SHARDS_SYNCED]: 4,
+  [NESTED_TXN]: 3,
 };
 
 function decodeFields(values: unknown[]): CommandResult {
@@ -144,6 +150,11 @@ function decodeFields(values: unknown[]): CommandResult {
         succeeded: f.bool('succeeded'),
         responses: f.list('responses', decodeResponse),
       };
+    case NESTED_TXN: {
+      const list = new FlatList('A result', f.any());
+      const { succeeded, responses } = list.end(decodeNestedResponse(list, 0));
+      return { ok: true, type: 'nestedTxn', revision, succeeded, responses };
+    }
     case COMPACTED:
       return { ok: true, type: 'compacted', revision, compactedRevision: f.count('compactedRevision') };
     case LEASE:
@@ -238,6 +249,48 @@ function decodeResponse(value: unknown): TxnResponse {
   }
 }
 
+/** Appends an outcome and its responses to a flat list: see nested-txn-codec.ts. */
+function encodeOutcome({ succeeded, responses }: NestedOutcome, items: unknown[]): unknown[] {
+  items.push(['txn', succeeded, responses.length]);
+  for (const one of responses) {
+    if (one.type === 'txn') encodeOutcome(one, items);
+    else if (one.type === 'put') items.push([one.type, one.revision, encodeEntry(one.prev)]);
+    else if (one.type === 'delete') items.push([one.type, one.revision, one.deleted, one.prev.map(encodeEntry)]);
+    else items.push([one.type, one.revision, one.entries.map(encodeAnyEntry), one.count, one.more]);
+  }
+  return items;
+}
+
+function decodeNestedResponse(list: FlatList, depth: number): NestedResponse {
+  const [type, f] = list.next({ txn: 3, put: 3, delete: 4, range: 5 });
+  if (type === 'txn') {
+    const succeeded = f.bool('succeeded');
+    const responses = list.branch(f.count('length'), depth, () => decodeNestedResponse(list, depth + 1));
+    return { type, succeeded, responses };
+  }
+  const revision = f.count('revision');
+  switch (type) {
+    case 'put':
+      return { type, revision, prev: decodeEntry(f.any()) };
+    case 'delete':
+      return { type, revision, deleted: f.count('deleted'), prev: f.list('prev', decodeFullEntry) };
+    case 'range':
+      return {
+        type,
+        revision,
+        entries: f.list('entries', decodeAnyEntry),
+        count: f.count('count'),
+        more: f.bool('more'),
+      };
+  }
+}
+
+function decodeFullEntry(value: unknown): KvEntry {
+  const entry = decodeEntry(value);
+  if (entry === null) throw malformed();
+  return entry;
+}
+
 function encodeAnyEntry(entry: KvEntry | KeyEntry): unknown[] | null {
   if ('value' in entry) return encodeEntry(entry);
   const { key, createRevision, modRevision, version, lease } = entry;
@@ -245,11 +298,7 @@ function encodeAnyEntry(entry: KvEntry | KeyEntry): unknown[] | null {
 }
 
 function decodeAnyEntry(value: unknown): KvEntry | KeyEntry {
-  if (!Array.isArray(value) || value.length !== 5) {
-    const entry = decodeEntry(value);
-    if (entry === null) throw malformed();
-    return entry;
-  }
+  if (!Array.isArray(value) || value.length !== 5) return decodeFullEntry(value);
   const f = new Fields('A result', value, 5);
   return {
     key: f.key(),

@@ -28,20 +28,22 @@ function fieldsOf(value: unknown, arity: number): Fields {
 
 export const LEASE_CODEC: RecordCodec<LeaseRecord> = {
   // Replicas of older versions read five fields. Below feature level 4 no lease has a principal.
-  encode: ({ ttlMs, owner, counter, remainingMs, ofLock, principal }) => {
+  encode: ({ ttlMs, owner, counter, remainingMs, ofLock, principal, isReusable }) => {
     const fields = [ttlMs, owner, counter, remainingMs, ofLock];
+    if (isReusable === true) return [...fields, principal ?? null, true];
     return principal === undefined ? fields : [...fields, principal];
   },
   decode: (value) => {
-    const hasPrincipal = Array.isArray(value) && value.length === 6;
-    const f = fieldsOf(value, hasPrincipal ? 6 : 5);
+    const arity = Array.isArray(value) && (value.length === 6 || value.length === 7) ? value.length : 5;
+    const f = fieldsOf(value, arity);
     return {
       ttlMs: f.count('ttlMs'),
       owner: f.textOrNull('owner'),
       counter: f.count('counter'),
       remainingMs: f.count('remainingMs'),
       ofLock: f.bool('ofLock'),
-      ...(hasPrincipal && { principal: f.textOrNull('principal') }),
+      ...(arity >= 6 && { principal: f.textOrNull('principal') }),
+      ...(arity === 7 && f.bool('isReusable') && { isReusable: true }),
     };
   },
 };

@@ -2,6 +2,7 @@
  * Vocabulary of the replicated state machine: command envelope, operations, results and effects.
  */
 import type { Lease } from '../kv/leases.ts';
+import type { NestedTxn, NestedTxnResult } from '../kv/nested/types.ts';
 import type {
   DeleteOperation,
   DeleteResult,
@@ -53,10 +54,13 @@ export type Operation =
   | ({ readonly type: 'delete' } & DeleteOperation)
   | ({ readonly type: 'deleteRange' } & KeyRange)
   | ({ readonly type: 'txn' } & TxnOperation)
+  | ({ readonly type: 'nestedTxn' } & NestedTxn)
   /** Drops versions that were superseded before this revision. */
   | { readonly type: 'compact'; readonly revision: number }
   /** `owner`: JSON text about the owner, null for none. */
   | { readonly type: 'leaseGrant'; readonly ttlMs: number; readonly owner: string | null }
+  /** Grants a lease with a reusable id; null: the cluster chooses it. */
+  | { readonly type: 'leaseGrantAs'; readonly id: string | null; readonly ttlMs: number }
   | { readonly type: 'leaseRenew'; readonly leases: readonly string[] }
   | { readonly type: 'leaseRevoke'; readonly lease: string }
   /**
@@ -127,6 +131,7 @@ export type CommandResult = (
   | PutResult
   | DeleteResult
   | TxnResult
+  | NestedTxnResult
   | CommandRefusal
   | { readonly ok: true; readonly type: 'compacted'; readonly revision: number; readonly compactedRevision: number }
   | {

@@ -15,6 +15,7 @@ import type {
   Barriers,
   Counters,
   Elections,
+  LeaseAnswer,
   Leases,
   Locks,
   TxnAnswer,
@@ -22,6 +23,8 @@ import type {
   Watch,
   WatchOptions,
 } from '../api/coordination.ts';
+import type { StateOptions } from '../api/calls.ts';
+import type { EtcdCalls, HistoryHash, LeaseRequest, NestedTxn, NestedTxnAnswer } from '../api/etcd-calls.ts';
 import { ClockWatch } from './platform/clock-watch.ts';
 import { pendingGroups } from './api/pending-api.ts';
 import type { OwnDht } from '../api/dht.ts';
@@ -83,7 +86,7 @@ const DRAIN_TIMEOUT_MS = 2000;
 /** Longest time that a closing node waits for the others to learn that it leaves. */
 const LEAVE_TIMEOUT_MS = 1000;
 
-export class Node implements KvorumNode, SnapshotSource, DiskCheckSource {
+export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSource {
   readonly failed: Promise<Error>;
   readonly registry: Registry;
   readonly leases: Leases;
@@ -257,6 +260,18 @@ export class Node implements KvorumNode, SnapshotSource, DiskCheckSource {
 
   txn(request: TxnRequest, options?: MutationOptions): Promise<TxnAnswer> {
     return this.#serving(({ services }) => services.txn(request, options));
+  }
+
+  nestedTxn(txn: NestedTxn, options?: MutationOptions & StateOptions): Promise<NestedTxnAnswer> {
+    return this.#serving(({ services }) => services.etcd.nestedTxn(txn, options));
+  }
+
+  leaseGrantAs(request: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer> {
+    return this.#serving(({ services }) => services.etcd.leaseGrantAs(request, options));
+  }
+
+  hashHistory(revision: number, options?: CallOptions): Promise<HistoryHash> {
+    return this.#serving(({ services }) => services.etcd.hashHistory(revision, options));
   }
 
   watch(options?: WatchOptions): Promise<Watch> {

@@ -101,6 +101,8 @@ describe('the command envelope', () => {
       shardsMove: { kind: 29, featureLevel: 3 },
       shardsTxn: { kind: 30, featureLevel: 3 },
       lockBreakHolder: { kind: 31, featureLevel: 4 },
+      nestedTxn: { kind: 32, featureLevel: 5 },
+      leaseGrantAs: { kind: 33, featureLevel: 5 },
     });
   });
 

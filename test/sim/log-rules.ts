@@ -171,6 +171,9 @@ export class LogRules {
         return this.#txn(operation, [], step);
       case 'shardsTxn':
         return this.#txn(operation, operation.owned, step);
+      case 'nestedTxn':
+      case 'leaseGrantAs':
+        return this.#demand(false, step, 'no workload proposes it');
       case 'compact':
         if (result.ok) this.#compacted = Math.max(this.#compacted, operation.revision);
         return;

@@ -1,6 +1,8 @@
 /** Permissions that operations need. */
-import { textToKey } from '../../kv/keys.ts';
+import { deletableRanges, textToKey } from '../../kv/keys.ts';
 import type { Lease } from '../../kv/leases.ts';
+import { allSteps } from '../../kv/nested/check.ts';
+import type { NestedStep } from '../../kv/nested/types.ts';
 import type { ByteKey, Compare, TxnStep } from '../../kv/types.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import type { HolderRef } from '../../lock/types.ts';
@@ -39,6 +41,10 @@ export function leaseUsesOf(operation: Operation, locks: Pick<LockTable, 'holder
     case 'txn':
     case 'shardsTxn':
       return [...operation.then, ...operation.otherwise].flatMap((step) =>
+        step.type === 'put' && step.lease !== null ? [{ lease: step.lease, key: step.key }] : NO_USES,
+      );
+    case 'nestedTxn':
+      return allSteps(operation).flatMap((step) =>
         step.type === 'put' && step.lease !== null ? [{ lease: step.lease, key: step.key }] : NO_USES,
       );
     case 'lockAcquire':
@@ -91,6 +97,8 @@ export function needsOf(operation: Operation): readonly Need[] {
         ...[...operation.then, ...operation.otherwise].map(needOfStep),
         ...(operation.type === 'txn' ? [] : operation.owned.map(({ space }) => needName('read', space))),
       ];
+    case 'nestedTxn':
+      return [{ ...operation, type: 'txn' } as const, ...allSteps(operation)].flatMap(needsOfNestedStep);
     case 'lockAcquire':
     case 'lockRelease':
     case 'electionProclaim':
@@ -113,6 +121,7 @@ export function needsOf(operation: Operation): readonly Need[] {
     // Anyone may have leases. `needsOfLease` protects those of others. The other commands are
     // proposed by nodes, not for a caller.
     case 'leaseGrant':
+    case 'leaseGrantAs':
     case 'leaseRenew':
     case 'leaseRevoke':
     case 'leaseExpire':
@@ -124,6 +133,15 @@ export function needsOf(operation: Operation): readonly Need[] {
     case 'shardsBalance':
       return NOTHING;
   }
+}
+
+/** An inner transaction needs the keys of its conditions only. Its steps are listed beside it. */
+function needsOfNestedStep(step: NestedStep): readonly Need[] {
+  if (step.type === 'txn') return step.compare.map(({ start, end }) => needRange('read', start, end));
+  if (step.type === 'range') return [needRange('read', step.start, step.end)];
+  const accesses = step.prev ? (['write', 'read'] as const) : (['write'] as const);
+  if (step.type === 'put') return accesses.map((access) => needKey(access, step.key));
+  return deletableRanges(step).flatMap(({ start, end }) => accesses.map((access) => needRange(access, start, end)));
 }
 
 function needOfCompare(compare: Compare): Need {

@@ -7,6 +7,7 @@ import type {
   Barriers,
   Counters,
   Elections,
+  LeaseAnswer,
   Leases,
   Locks,
   TxnAnswer,
@@ -14,6 +15,8 @@ import type {
   Watch,
   WatchOptions,
 } from '../../api/coordination.ts';
+import type { StateOptions } from '../../api/calls.ts';
+import type { EtcdCalls, HistoryHash, LeaseRequest, NestedTxn, NestedTxnAnswer } from '../../api/etcd-calls.ts';
 import { checkMs, checkTimeout } from '../api/request-handler.ts';
 import { pendingGroups, type Patience } from '../api/pending-api.ts';
 import type { Inspection } from '../../api/inspect.ts';
@@ -36,7 +39,7 @@ import type {
   Written,
 } from '../../api/kvorum-node.ts';
 
-export abstract class MemberCalls {
+export abstract class MemberCalls implements EtcdCalls {
   readonly leases: Leases;
   readonly locks: Locks;
   readonly elections: Elections;
@@ -97,6 +100,18 @@ export abstract class MemberCalls {
 
   txn(request: TxnRequest, options?: MutationOptions): Promise<TxnAnswer> {
     return this.#timed(options, (node) => node.txn(request, options));
+  }
+
+  nestedTxn(txn: NestedTxn, options?: MutationOptions & StateOptions): Promise<NestedTxnAnswer> {
+    return this.#timed(options, (node) => node.nestedTxn(txn, options));
+  }
+
+  leaseGrantAs(request: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer> {
+    return this.#timed(options, (node) => node.leaseGrantAs(request, options));
+  }
+
+  hashHistory(revision: number, options?: CallOptions): Promise<HistoryHash> {
+    return this.#timed(options, (node) => node.hashHistory(revision, options));
   }
 
   watch(options?: WatchOptions): Promise<Watch> {

@@ -18,6 +18,7 @@ import { BarrierApi, ElectionApi } from './election-api.ts';
 import type { Environment } from '../platform/env.ts';
 import type { NodeAccess } from '../../api/access.ts';
 import type { CallOptions } from '../../api/calls.ts';
+import { EtcdApi } from './etcd/etcd-api.ts';
 import { HistoryCompactor } from './history-compactor.ts';
 import { KvApi } from './kv-api.ts';
 import { KEEPER_EVERY_MS, LeaseExpirer } from './lease-expirer.ts';
@@ -53,6 +54,7 @@ export interface GroupApiOptions {
 export class GroupApi implements Coordination {
   readonly access: NodeAccess;
   readonly kv: KvApi;
+  readonly etcd: EtcdApi;
   readonly leases: LeaseApi;
   readonly locks: LockApi;
   readonly elections: ElectionApi;
@@ -80,6 +82,7 @@ export class GroupApi implements Coordination {
     this.#calls = calls;
     const leaderTerm = (): number | null => (replica.loading ? null : replica.leaderTerm);
     this.kv = new KvApi(calls);
+    this.etcd = new EtcdApi(calls, this.access, this.#closed.signal);
     this.#txn = new TxnApi(calls);
     this.#keeper = new LeaseExpirer({
       calls: background,

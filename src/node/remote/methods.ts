@@ -5,6 +5,9 @@
 import type { KeyEntry, KvEntry } from '../../kv/types.ts';
 import type { KvorumNode, ListAnswer } from '../../api/kvorum-node.ts';
 import { callGroup, GROUP_CALLS, type CallSpec } from '../../api/group-calls.ts';
+import { etcdCallsOf } from '../../api/etcd-calls.ts';
+import { decodeNestedTxn } from '../../machine/nested/nested-txn-codec.ts';
+import { encodeResult } from '../../machine/result.ts';
 import * as args from './arguments.ts';
 import { encodeEntry } from './entries.ts';
 import { METHOD } from './protocol.ts';
@@ -84,6 +87,9 @@ export const METHODS: ReadonlyMap<number, Method> = new Map<number, Method>([
   [METHOD.list, quick(async (node, a) => encodeList(await node.list(options(a[2], OPTIONS.list))))],
   [METHOD.txn, quick((node, a) => node.txn(args.txnRequest(a[2]), options(a[3], OPTIONS.mutation)))],
   [METHOD.compact, quick((node, a) => node.compact(number(a[2], 'revision'), options(a[3], OPTIONS.mutation)))],
+  [METHOD.nestedTxn, quick(nestedTxn)],
+  [METHOD.leaseGrantAs, quick(leaseGrantAs)],
+  [METHOD.hashHistory, quick((node, a) => etcdCallsOf(node).hashHistory(number(a[2], 'revision')))],
   [METHOD.cluster, quick((node) => Promise.resolve(node.cluster()))],
   [
     METHOD.transferLeadership,
@@ -109,6 +115,18 @@ export const METHOD_NAMES: ReadonlyMap<number, string> = new Map([
     ]),
   ),
 ]);
+
+/** The answer travels as the result of a command, whose encoding is flat. */
+async function nestedTxn(node: RemoteTarget, a: readonly unknown[]): Promise<Uint8Array> {
+  const txn = decodeNestedTxn(a[2], 'ERR_INVALID_ARGUMENT');
+  const answer = await etcdCallsOf(node).nestedTxn(txn, options(a[3], { ...OPTIONS.state, ...OPTIONS.mutation }));
+  return encodeResult({ ok: true, type: 'nestedTxn', ...answer });
+}
+
+function leaseGrantAs(node: RemoteTarget, a: readonly unknown[]): Promise<unknown> {
+  const request = { id: a[2] === null ? null : args.text(a[2], 'id'), ttlMs: number(a[3], 'ttlMs') };
+  return etcdCallsOf(node).leaseGrantAs(request, options(a[4], OPTIONS.mutation));
+}
 
 /** Encodes entries as arrays, because there may be a thousand. */
 function encodeList({ revision, entries, count, nextCursor, folders }: ListAnswer): unknown[] {

@@ -43,6 +43,9 @@ export const METHOD = {
   watch: 23,
   cluster: 24,
   transferLeadership: 25,
+  nestedTxn: 26,
+  leaseGrantAs: 27,
+  hashHistory: 28,
 
   // Only for the thread that owns the node. 224 is used up.
   metrics: 225,

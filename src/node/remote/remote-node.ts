@@ -8,6 +8,7 @@ import type {
   Counters,
   Elections,
   KeySpan,
+  LeaseAnswer,
   Leases,
   Locks,
   TxnAnswer,
@@ -15,6 +16,8 @@ import type {
   Watch,
   WatchOptions,
 } from '../../api/coordination.ts';
+import type { StateOptions } from '../../api/calls.ts';
+import type { EtcdCalls, HistoryHash, LeaseRequest, NestedTxn, NestedTxnAnswer } from '../../api/etcd-calls.ts';
 import { buildGroups, type AnyCall, type CallGroups, type CallSpec } from '../../api/group-calls.ts';
 import type {
   CallOptions,
@@ -39,6 +42,10 @@ import type {
 } from '../../api/kvorum-node.ts';
 import type { Inspection } from '../../api/inspect.ts';
 import type { Shards } from '../../api/shards.ts';
+import { hasTooManyOperations } from '../../kv/nested/check.ts';
+import { errorOfFault } from '../../kv/nested/evaluation.ts';
+import { encodeNestedTxn } from '../../machine/nested/nested-txn-codec.ts';
+import { decodeResult } from '../../machine/result.ts';
 import { encodeArgument, encodeCondition, encodeOnce, encodeOptions } from './arguments.ts';
 import { decodeEntry, decodePrev } from './entries.ts';
 import { malformed, METHOD } from './protocol.ts';
@@ -61,7 +68,7 @@ const GROUPS: readonly (keyof CallGroups)[] = [
   'inspect',
 ];
 
-export class RemoteNode implements CallGroups {
+export class RemoteNode implements CallGroups, EtcdCalls {
   readonly leases: Leases;
   readonly locks: Locks;
   readonly elections: Elections;
@@ -168,6 +175,22 @@ export class RemoteNode implements CallGroups {
 
   txn(request: TxnRequest, options?: MutationOptions): Promise<TxnAnswer> {
     return this.ask<TxnAnswer>(METHOD.txn, [request], options);
+  }
+
+  async nestedTxn(txn: NestedTxn, options?: MutationOptions & StateOptions): Promise<NestedTxnAnswer> {
+    if (hasTooManyOperations(txn)) throw errorOfFault('tooManyOperations');
+    const result = decodeResult(await this.ask<Uint8Array>(METHOD.nestedTxn, [encodeNestedTxn(txn)], options));
+    if (!('type' in result) || result.type !== 'nestedTxn') throw malformed('answer');
+    const { revision, succeeded, responses, replayed } = result;
+    return { revision, succeeded, responses, ...(replayed && { replayed }) };
+  }
+
+  leaseGrantAs({ id, ttlMs }: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer> {
+    return this.ask(METHOD.leaseGrantAs, [id, ttlMs], options);
+  }
+
+  hashHistory(revision: number, options?: CallOptions): Promise<HistoryHash> {
+    return this.ask(METHOD.hashHistory, [revision], options);
   }
 
   async watch(options: WatchOptions = {}): Promise<Watch> {

@@ -52,6 +52,8 @@ const ARGUMENTS: ArgumentTypes = {
 /** Options that some calls need. The others ignore them. */
 const OPTIONS = { timeoutMs: 1000, value: PLANTED, parties: 1, name: 'i', owner: PLANTED };
 
+const NESTED_PUT = { type: 'put', key: 'a', lease: null, prev: false, keepValue: false, keepLease: false };
+
 const DIRECT: { readonly [K in DirectCall]: readonly unknown[] | null } = {
   put: ['a', PLANTED],
   get: ['a'],
@@ -59,6 +61,9 @@ const DIRECT: { readonly [K in DirectCall]: readonly unknown[] | null } = {
   deleteRange: [{ prefix: 'a' }],
   list: [{ prefix: 'a' }],
   txn: [{ then: [{ put: { key: 'a', value: PLANTED } }] }],
+  nestedTxn: [{ compare: [], then: [{ ...NESTED_PUT, value: Buffer.from(PLANTED) }], otherwise: [] }],
+  leaseGrantAs: [{ id: '77', ttlMs: 60_000 }],
+  hashHistory: [0],
   watch: [{ prefix: 'a' }],
   compact: [1],
   transferLeadership: [],
@@ -134,7 +139,7 @@ const lines = (): Record<string, unknown>[] =>
 
 /** A stream that is allowed may have no item, and one that is refused fails. */
 const isForAll = ({ name, permission }: Row): boolean =>
-  permission === 'any' || permission === 'open' || name.startsWith('leases.');
+  permission === 'any' || permission === 'open' || name.startsWith('lease');
 
 /** Makes a call, or reads the first item of its stream. Returns the lines that it leaves. */
 async function made(principal: string, row: Row): Promise<{ outcome: string; left: unknown[] }> {

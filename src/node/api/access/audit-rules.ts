@@ -12,7 +12,11 @@ import {
   type CallSpec,
   type DirectCall,
 } from '../../../api/group-calls.ts';
+import type { LeaseRequest, NestedOutcome, NestedStep, NestedTxn } from '../../../api/etcd-calls.ts';
 import type { Key, ListOptions } from '../../../api/kvorum-node.ts';
+import { keyToBytes } from '../../../kv/keys.ts';
+import { allSteps, hasTooManyOperations, isReadOnly } from '../../../kv/nested/check.ts';
+import type { KeyRange } from '../../../kv/types.ts';
 
 /**
  * `always`: each call is recorded, whatever its outcome. `writes`: only if the audit log has all
@@ -35,6 +39,9 @@ export const DIRECT_AUDIT: { readonly [K in DirectCall]: AuditRule } = {
   deleteRange: { recorded: 'always', subject: ([span]: readonly KeySpan[]) => textOfSpan(span!) },
   list: { recorded: 'refusals', subject: ([options]: readonly ListOptions[]) => textOfSpan(options ?? {}) },
   txn: { recorded: recordedOfTxn, subject: subjectOfTxn },
+  nestedTxn: { recorded: recordedOfNested, subject: subjectOfNested },
+  leaseGrantAs: { recorded: 'writes', subject: ([request]: readonly LeaseRequest[]) => ({ lease: request!.id }) },
+  hashHistory: { recorded: 'refusals', subject: () => NOTHING },
   watch: { recorded: 'refusals', subject: ([options]: readonly WatchOptions[]) => textOfSpan(options ?? {}) },
   compact: { recorded: 'writes', subject: ([upTo]: readonly number[]) => ({ upTo }) },
   snapshot: { recorded: 'always', subject: () => NOTHING },
@@ -161,6 +168,32 @@ function subjectOfTxn([request]: readonly TxnRequest[], answer: TxnAnswer | null
 
 function isChange(step: TxnRequestStep): step is Extract<TxnRequestStep, { put: unknown } | { delete: unknown }> {
   return 'put' in step || 'delete' in step;
+}
+
+function recordedOfNested(txn: NestedTxn): RecordedWhen {
+  if (hasTooManyOperations(txn) || isReadOnly(txn)) return 'refusals';
+  return allSteps(txn).some((step) => step.type === 'delete' && !isOneKey(step)) ? 'always' : 'writes';
+}
+
+/** Changes of the branches that have run, or of all if that is not known. */
+function subjectOfNested([txn]: readonly NestedTxn[], answer: NestedOutcome | null): object {
+  const changes = (answer === null ? allSteps(txn!) : stepsOf(txn!, answer)).flatMap((step): object[] => {
+    if (step.type === 'put') return [{ put: textOfKey(keyToBytes(step.key)) }];
+    if (step.type !== 'delete') return [];
+    const [start, end] = [keyToBytes(step.start), step.end === null ? null : keyToBytes(step.end)];
+    return [{ delete: isOneKey(step) ? textOfKey(start) : textOfSpan({ start, end }) }];
+  });
+  return { changes };
+}
+
+function stepsOf({ then, otherwise }: NestedTxn, { succeeded, responses }: NestedOutcome): readonly NestedStep[] {
+  return (succeeded ? then : otherwise).flatMap((step, at) =>
+    step.type === 'txn' ? stepsOf(step, responses[at] as NestedOutcome) : [step],
+  );
+}
+
+function isOneKey({ start, end }: KeyRange): boolean {
+  return end === `${start}\0`;
 }
 
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });

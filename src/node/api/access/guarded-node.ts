@@ -46,6 +46,11 @@ export const DIRECT_RULES: { readonly [K in DirectCall]: CallRule } = {
   deleteRange: 'command',
   list: needsOfList,
   txn: 'command',
+  // Without writes it is a read, which `EtcdApi` checks.
+  nestedTxn: 'command',
+  leaseGrantAs: 'command',
+  // Hashes of two revisions would let a caller guess a value.
+  hashHistory: 'admin',
   watch: needsOfWatch,
   compact: 'command',
   snapshot: 'admin',

@@ -1,0 +1,89 @@
+/** Checks a nested transaction whatever the state: its size, and the keys that it writes twice. */
+import type { ByteKey, KeyRange } from '../types.ts';
+import type { NestedFault, NestedStep, NestedTxn } from './types.ts';
+
+/**
+ * Maximum length of the lists of a transaction. An inner transaction has what the longest lists of
+ * the outer ones leave, so this also bounds the depth.
+ */
+export const MAX_NESTED_OPERATIONS = 128;
+/** Maximum number of conditions and steps of all levels together. It bounds the time of a check. */
+export const MAX_TOTAL_OPERATIONS = 10_000;
+
+export const FAULT_MESSAGES: { readonly [K in NestedFault]: string } = {
+  tooManyOperations:
+    `a transaction has at most ${MAX_NESTED_OPERATIONS} operations on each path, ` +
+    `and ${MAX_TOTAL_OPERATIONS} in all`,
+  duplicateKey: 'a transaction puts a key that it also puts or deletes elsewhere',
+  keyNotFound: 'a put keeps the value or the lease of a key that does not exist',
+};
+
+/** Returns the reason why a transaction is invalid; null if it is valid. */
+export function faultOfNested(txn: NestedTxn): NestedFault | null {
+  if (hasTooManyOperations(txn)) return 'tooManyOperations';
+  return writesOf(txn.then) === null || writesOf(txn.otherwise) === null ? 'duplicateKey' : null;
+}
+
+export function hasTooManyOperations(txn: NestedTxn): boolean {
+  return countOperations(txn, MAX_NESTED_OPERATIONS) > MAX_TOTAL_OPERATIONS;
+}
+
+/** Returns infinity if a list is longer than `allowed`. */
+function countOperations({ compare, then, otherwise }: NestedTxn, allowed: number): number {
+  const longest = Math.max(compare.length, then.length, otherwise.length);
+  if (longest > allowed) return Number.POSITIVE_INFINITY;
+  let count = compare.length + then.length + otherwise.length;
+  for (const step of [...then, ...otherwise]) {
+    if (step.type === 'txn') count += countOperations(step, allowed - longest);
+  }
+  return count;
+}
+
+interface Writes {
+  readonly puts: ReadonlySet<ByteKey>;
+  readonly deletes: readonly KeyRange[];
+}
+
+/**
+ * Returns the writes that a branch can make; null if two of them conflict. The two branches of an
+ * inner transaction exclude each other, so they may write the same key.
+ *
+ * The rule is that of etcd, with its two gaps, since programs depend on them. A deletion without an
+ * end conflicts only with a put of its first key. The puts of an inner transaction are not compared
+ * with the deletions of a later one. The store writes such a key twice at one revision.
+ */
+function writesOf(steps: readonly NestedStep[]): Writes | null {
+  const deletes: KeyRange[] = steps.filter((step) => step.type === 'delete');
+  const puts = new Set<ByteKey>();
+  const addPut = (key: ByteKey): boolean => {
+    if (puts.has(key) || deletes.some((range) => conflicts(range, key))) return false;
+    puts.add(key);
+    return true;
+  };
+  for (const step of steps) {
+    if (step.type !== 'txn') continue;
+    const [then, otherwise] = [writesOf(step.then), writesOf(step.otherwise)];
+    if (then === null || otherwise === null) return null;
+    for (const key of new Set([...then.puts, ...otherwise.puts])) if (!addPut(key)) return null;
+    for (const range of [...then.deletes, ...otherwise.deletes]) if (range.end !== null) deletes.push(range);
+  }
+  return steps.every((step) => step.type !== 'put' || addPut(step.key)) ? { puts, deletes } : null;
+}
+
+function conflicts({ start, end }: KeyRange, key: ByteKey): boolean {
+  return key === start || (end !== null && key > start && key < end);
+}
+
+/** Returns the steps of both branches and of all levels, inner transactions included. */
+export function allSteps(txn: NestedTxn, steps: NestedStep[] = []): readonly NestedStep[] {
+  for (const step of [...txn.then, ...txn.otherwise]) {
+    steps.push(step);
+    if (step.type === 'txn') allSteps(step, steps);
+  }
+  return steps;
+}
+
+/** Whether no branch of any level has a write. */
+export function isReadOnly(txn: NestedTxn): boolean {
+  return allSteps(txn).every(({ type }) => type === 'range' || type === 'txn');
+}

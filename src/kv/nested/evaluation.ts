@@ -1,0 +1,183 @@
+/**
+ * Evaluates a nested transaction without changing the store, in the order of etcd: all conditions,
+ * then the checks of the chosen puts, then those of the chosen ranges, then the steps.
+ */
+import { compareBytes } from '../../bytes.ts';
+import { KvorumError, type ErrorCode } from '../../errors.ts';
+import { deletableRanges } from '../keys.ts';
+import { satisfies } from '../txn.ts';
+import type { ByteKey, CommandRefusal, TxnContext } from '../types.ts';
+import { FAULT_MESSAGES, faultOfNested } from './check.ts';
+import { Draft, type DraftSource, type DraftVersion, type DraftWrite } from './draft.ts';
+import type {
+  NestedDelete,
+  NestedFault,
+  NestedOutcome,
+  NestedPut,
+  NestedRange,
+  NestedResponse,
+  NestedTxn,
+  NestedTxnResult,
+  RangeCompare,
+} from './types.ts';
+
+/** Result of a transaction, and the writes that make it true. */
+export interface Evaluation {
+  readonly result: NestedTxnResult | CommandRefusal;
+  readonly writes: readonly DraftWrite[];
+}
+
+type Leaf = NestedPut | NestedDelete | NestedRange;
+
+/** Branch that the conditions have chosen, with the chosen branches of its inner transactions. */
+interface Path {
+  readonly type: 'txn';
+  readonly succeeded: boolean;
+  readonly steps: readonly (Leaf | Path)[];
+}
+
+/** Errors that refuse the transaction. Any other, such as a damaged record, stops the replica. */
+const REFUSALS: ReadonlySet<ErrorCode> = new Set([
+  'ERR_INVALID_ARGUMENT',
+  'ERR_LEASE_NOT_FOUND',
+  'ERR_FUTURE_REVISION',
+  'ERR_COMPACTED',
+  'ERR_TOO_LARGE',
+]);
+
+export function evaluate(txn: NestedTxn, source: DraftSource, context: Pick<TxnContext, 'leaseExists'>): Evaluation {
+  try {
+    const fault = faultOfNested(txn);
+    if (fault !== null) throw errorOfFault(fault);
+    const draft = new Draft(source);
+    const path = choose(txn, draft);
+    const leaves = leavesOf(path);
+    for (const step of leaves) if (step.type === 'put') checkPut(step, draft, context);
+    for (const step of leaves) if (step.type === 'range' && step.revision !== 0) source.checkRevision(step.revision);
+    const outcome = run(path, draft);
+    return { result: { ok: true, type: 'nestedTxn', revision: draft.revision, ...outcome }, writes: draft.writes };
+  } catch (error) {
+    if (!KvorumError.is(error) || !REFUSALS.has(error.code)) throw error;
+    const { code, message, details } = error;
+    return { result: { ok: false, code, revision: source.revision, message, details }, writes: [] };
+  }
+}
+
+export function errorOfFault(fault: NestedFault): KvorumError {
+  return new KvorumError('ERR_INVALID_ARGUMENT', FAULT_MESSAGES[fault], { details: { fault } });
+}
+
+function choose(txn: NestedTxn, draft: Draft): Path {
+  const succeeded = txn.compare.every((compare) => holds(compare, draft));
+  const steps = (succeeded ? txn.then : txn.otherwise).map((step) =>
+    step.type === 'txn' ? choose(step, draft) : step,
+  );
+  return { type: 'txn', succeeded, steps };
+}
+
+function leavesOf({ steps }: Path, leaves: Leaf[] = []): readonly Leaf[] {
+  for (const step of steps) {
+    if (step.type === 'txn') leavesOf(step, leaves);
+    else leaves.push(step);
+  }
+  return leaves;
+}
+
+function holds(compare: RangeCompare, draft: Draft): boolean {
+  const { versions } = draft.select(compare);
+  const isMet = (version: DraftVersion | null): boolean => {
+    switch (compare.target) {
+      case 'value':
+        return version !== null && satisfies(compareBytes(draft.read(version).value, compare.value), compare.operator);
+      case 'lease':
+        return satisfies(compareLeases(version?.lease ?? null, compare.value), compare.operator);
+      default:
+        return satisfies((version?.[compare.target] ?? 0) - compare.value, compare.operator);
+    }
+  };
+  return versions.length === 0 ? isMet(null) : versions.every(isMet);
+}
+
+function compareLeases(a: string | null, b: string | null): number {
+  return a === b ? 0 : Number(BigInt.asIntN(64, BigInt(a ?? 0)) - BigInt.asIntN(64, BigInt(b ?? 0)));
+}
+
+function checkPut(
+  { key, lease, keepValue, keepLease }: NestedPut,
+  draft: Draft,
+  context: Pick<TxnContext, 'leaseExists'>,
+) {
+  if ((keepValue || keepLease) && versionOf(key, draft) === null) throw errorOfFault('keyNotFound');
+  if (keepLease || lease === null || context.leaseExists(lease)) return;
+  throw new KvorumError('ERR_LEASE_NOT_FOUND', `there is no lease ${lease} (any more)`, { details: { lease } });
+}
+
+function versionOf(key: ByteKey, draft: Draft): DraftVersion | null {
+  return draft.select({ start: key, end: `${key}\0` }).versions[0] ?? null;
+}
+
+function run({ succeeded, steps }: Path, draft: Draft): NestedOutcome {
+  const responses = steps.map((step): NestedResponse => {
+    switch (step.type) {
+      case 'put':
+        return runPut(step, draft);
+      case 'delete':
+        return runDelete(step, draft);
+      case 'range':
+        return runRange(step, draft);
+      case 'txn':
+        return { type: 'txn', ...run(step, draft) };
+    }
+  });
+  return { succeeded, responses };
+}
+
+function runPut(step: NestedPut, draft: Draft): NestedResponse {
+  const { key, keepValue, keepLease } = step;
+  const before = versionOf(key, draft);
+  // An earlier step may have deleted the key.
+  if (before === null && (keepValue || keepLease)) throw errorOfFault('keyNotFound');
+  const prev = step.prev && before !== null ? draft.answer(before) : null;
+  const { value, contentType } = keepValue && before !== null ? draft.read(before) : { ...step, contentType: null };
+  draft.put({ key, value, contentType, lease: keepLease ? (before?.lease ?? null) : step.lease }, before);
+  return { type: 'put', revision: draft.revision, prev };
+}
+
+function runDelete(step: NestedDelete, draft: Draft): NestedResponse {
+  const versions = deletableRanges(step).flatMap((range) => draft.select(range).versions);
+  const prev = step.prev ? versions.map((version) => draft.answer(version)) : [];
+  for (const { key } of versions) draft.delete(key);
+  return { type: 'delete', revision: draft.revision, deleted: versions.length, prev };
+}
+
+function runRange(step: NestedRange, draft: Draft): NestedResponse {
+  const limit = step.limit === 0 ? Number.POSITIVE_INFINITY : step.limit;
+  const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision, sortOrder, sortTarget } = step;
+  const hasFilter = minModRevision > 0 || maxModRevision > 0 || minCreateRevision > 0 || maxCreateRevision > 0;
+  const needsAll = hasFilter || sortOrder === 'descend' || (sortOrder === 'ascend' && sortTarget !== 'key');
+  const selected = step.countOnly ? 0 : needsAll ? Number.POSITIVE_INFINITY : limit + 1;
+  const { versions, count } = draft.select(step, step.revision, selected);
+  const matching = versions.filter(
+    ({ modRevision, createRevision }) =>
+      isWithin(modRevision, minModRevision, maxModRevision) &&
+      isWithin(createRevision, minCreateRevision, maxCreateRevision),
+  );
+  const entries = sorted(matching, step, draft)
+    .slice(0, limit)
+    .map((version) => (step.keysOnly ? draft.answerKey(version) : draft.answer(version)));
+  return { type: 'range', revision: draft.revision, entries, count, more: matching.length > limit };
+}
+
+function isWithin(revision: number, least: number, most: number): boolean {
+  return revision >= least && (most === 0 || revision <= most);
+}
+
+/** `versions` are in key order, and may be reordered. */
+function sorted(versions: DraftVersion[], { sortTarget, sortOrder }: NestedRange, draft: Draft): DraftVersion[] {
+  const sign = sortOrder === 'descend' ? -1 : 1;
+  if (sortTarget === 'key') return sign === 1 ? versions : versions.reverse();
+  // Sorting a key costs more than visiting it.
+  draft.spend(versions.length);
+  if (sortTarget !== 'value') return versions.sort((a, b) => sign * (a[sortTarget] - b[sortTarget]));
+  return versions.map((version) => draft.read(version)).sort((a, b) => sign * compareBytes(a.value, b.value));
+}
