@@ -1,0 +1,226 @@
+/**
+ * Requests repairs of runs and of parked events through a client. Also runs in a browser. A request
+ * is a key below the prefix of the service, so it needs `write` for that, and reaches a service
+ * that is down.
+ */
+import { text } from '../../../client/codec.ts';
+import { REAL_ENVIRONMENT, sleep } from '../../../client/environment.ts';
+import type { ClientEnvironment } from '../../../client/environment.ts';
+import { randomId } from '../../../client/random-id.ts';
+import { shardOfKey } from '../../../client/shards/key-hash.ts';
+import { createRevision, del, missing, modRevision, put } from '../../../client/txn.ts';
+import type { Guard, Operation } from '../../../client/txn.ts';
+import { KvorumError } from '../../../errors.ts';
+import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
+import { readRun, readWholeInput } from '../record/read-run.ts';
+import type { RunReader, ServiceRun } from '../record/read-run.ts';
+import { asJson, bytesOf, RUN_FORMAT } from '../records.ts';
+import type { FinishedRun, RunRecord } from '../records.ts';
+import { refusalKey, requestsKey } from './repair-request.ts';
+import type { Repair, RepairAction, RepairRefusal, RepairRequest } from './repair-request.ts';
+import { conflict, refusalOf } from './repair-rules.ts';
+
+interface StoredEntry {
+  readonly value: string;
+  readonly createRevision: number;
+  readonly modRevision: number;
+}
+
+interface Commit {
+  readonly if: readonly Guard[];
+  readonly then: readonly Operation[];
+}
+
+/** Part of a `Client` that repairs need. */
+export interface RepairClient extends RunReader {
+  get(key: string): Promise<StoredEntry | null>;
+  txn(commit: Commit): Promise<{ readonly succeeded: boolean }>;
+}
+
+export interface RepairSettings {
+  /** Name for the record of the run. The owner adds the principal that has written the request. */
+  readonly author: string;
+  /** Time to wait for the answer of the owner. Default 5000. */
+  readonly waitMs?: number | undefined;
+  readonly environment?: ClientEnvironment | undefined;
+}
+
+export interface RepairResult {
+  /** False: the request is stored, and takes effect as soon as an instance can perform it. */
+  readonly isApplied: boolean;
+}
+
+export interface ParkedEvent {
+  readonly service: string;
+  readonly topic: string;
+  readonly key: string;
+  /** Position of the first parked event of the key, as `listParked` returns it. */
+  readonly position: number;
+}
+
+const WAIT_MS = 5000;
+/** Pauses between the reads of the answer: the first one, and the longest one. */
+const FIRST_POLL_MS = 10;
+const MAX_POLL_MS = 250;
+/** Size of a note or reason. The record of a run has room for ten repairs. */
+const MAX_NOTE_BYTES = 500;
+/** Number of unanswered requests for a run. */
+const MAX_REQUESTS = 20;
+/** Number of attempts if the run ends or starts between the read and the commit. */
+const MAX_ATTEMPTS = 3;
+
+/**
+ * Stores a request, and waits for the answer of the run's owner. Rejects with ERR_NOT_FOUND if the
+ * run or the step is unknown, with ERR_RUN_FINISHED if the run has ended, and with ERR_CAS_FAILED
+ * if its state does not allow the repair. The owner reports a later refusal to its `onError`.
+ */
+export async function repairRun(
+  client: RepairClient,
+  run: ServiceRun,
+  repair: Repair,
+  { author, waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: RepairSettings,
+): Promise<RepairResult> {
+  const { action } = repair;
+  const keys = new ServiceKeys(checkPart('service', run.service));
+  const fields = { action, author: checkPart('author', author), ...fieldsOf(repair) };
+  const input = 'input' in repair ? { input: asJson('input', repair.input) } : null;
+  const prefix = requestsKey(keys, { flow: checkPart('flow', run.flow), id: checkPart('id', run.id) });
+  const key = `${prefix}${action}-${randomId(environment)}`;
+  const refuse = (refusal: RepairRefusal): KvorumError => refusalError(run, action, refusal);
+  for (let i = 0; i < MAX_ATTEMPTS; i++) {
+    // Before the description, so that the guard of the commit covers it.
+    const entry = await client.get(action === 'restart' ? keys.finished(run.flow, run.id) : keys.run(run.flow, run.id));
+    const description = await readRun(client, run);
+    if (description === null) throw refuse({ code: 'ERR_NOT_FOUND', message: `${run.service} has no such run` });
+    if (action === 'cancel' && description.repairs.some((each) => each.action === 'cancel')) return { isApplied: true };
+    const refusal = refusalOf(description, action, fields.step);
+    if (refusal !== null) throw refuse(refusal);
+    if (entry === null) continue;
+    if ((await client.list({ prefix, limit: MAX_REQUESTS })).entries.length >= MAX_REQUESTS) {
+      throw refuse(conflict(`it has ${MAX_REQUESTS} requests without an answer. Start an instance of ${run.service}`));
+    }
+    const request: RepairRequest = {
+      ...{ ...fields, run: (JSON.parse(entry.value) as RunRecord | FinishedRun).run },
+      ...(action !== 'restart' && { createRevision: entry.createRevision }),
+    };
+    const commit =
+      action === 'restart'
+        ? await restartCommit(client, run, entry, { input, at: environment.wallNow?.() ?? Date.now() })
+        : { if: [createRevision(keys.run(run.flow, run.id)).is(entry.createRevision)], then: [] };
+    const { succeeded } = await client.txn({ ...commit, then: [putJson(key, request), ...commit.then] });
+    if (!succeeded && action === 'restart') throw refuse(conflict('it was restarted meanwhile'));
+    if (!succeeded) throw refuse({ code: 'ERR_RUN_FINISHED', message: 'it has ended meanwhile' });
+    if (!(await isAnswered(client, key, waitMs, environment))) return { isApplied: false };
+    const refused = await client.get(refusalKey(keys, key));
+    if (refused !== null) throw refuse(JSON.parse(refused.value) as RepairRefusal);
+    return { isApplied: true };
+  }
+  throw refuse(conflict('it has changed meanwhile. Look at it again'));
+}
+
+/**
+ * Asks a service to try a parked event at once, or to drop it. Rejects with ERR_NOT_FOUND if the
+ * event is not parked any more.
+ */
+export async function repairParked(
+  client: RepairClient,
+  { service, topic, key, position }: ParkedEvent,
+  action: 'retry' | 'drop',
+  { waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: Omit<RepairSettings, 'author'> = {},
+): Promise<RepairResult> {
+  const keys = new ServiceKeys(checkPart('service', service));
+  const shard = shardOf(checkPart('key', key));
+  const request = keys.request(shard, checkPart('topic', topic), key, position);
+  const { succeeded } = await client.txn({
+    if: [createRevision(keys.parkedEvent(shard, topic, key, position)).isNot(0)],
+    then: [put(request, action === 'retry' ? 'replay' : action, { contentType: text.contentType })],
+  });
+  if (!succeeded) {
+    throw new KvorumError(
+      'ERR_NOT_FOUND',
+      `${service} has no parked event ${position} of ${topic} with the key ${key}`,
+    );
+  }
+  return { isApplied: await isAnswered(client, request, waitMs, environment) };
+}
+
+export function refusalError(
+  { flow, id }: Pick<ServiceRun, 'flow' | 'id'>,
+  action: RepairAction,
+  { code, message }: RepairRefusal,
+): KvorumError {
+  return new KvorumError(code, `cannot ${action} the run ${id} of ${flow}: ${message}`);
+}
+
+/** Validates the arguments, and copies them before the first `await`. */
+function fieldsOf(repair: Repair): Pick<RepairRequest, 'step' | 'result' | 'note'> {
+  if (repair.action === 'cancel')
+    return repair.reason === undefined ? {} : { note: checkNote('reason', repair.reason) };
+  if (repair.action !== 'settle') return {};
+  const { step, note, result } = repair;
+  return { step: checkPart('step', step), note: checkNote('note', note), result: asJson('result', result) };
+}
+
+function checkNote(option: string, note: unknown): string {
+  if (typeof note === 'string' && note.trim() !== '' && bytesOf(JSON.stringify(note)) - 2 <= MAX_NOTE_BYTES)
+    return note;
+  throw new KvorumError('ERR_INVALID_ARGUMENT', `${option} must be a text of 1 to ${MAX_NOTE_BYTES} bytes`, {
+    details: { option },
+  });
+}
+
+/** Replaces the record of a run by a new run, which an owner of any version executes. */
+async function restartCommit(
+  client: RepairClient,
+  run: ServiceRun,
+  entry: StoredEntry,
+  given: { readonly input: { readonly input: unknown } | null; readonly at: number },
+): Promise<Commit> {
+  const { service, flow, id } = run;
+  const keys = new ServiceKeys(service);
+  const finished = JSON.parse(entry.value) as FinishedRun;
+  const found = given.input ?? (await readWholeInput(client, run, finished));
+  if (found === null) throw refusalError(run, 'restart', conflict('its input is not stored. Give an input'));
+  const { input } = found;
+  const record: RunRecord = {
+    ...{ run: restartedRunId(finished.run, input), format: RUN_FORMAT, input, at: Math.floor(given.at) },
+    ...(finished.trace !== undefined && { trace: finished.trace }),
+  };
+  return {
+    if: [modRevision(keys.finished(flow, id)).is(entry.modRevision), missing(keys.run(flow, id))],
+    then: [
+      ...[del(keys.finished(flow, id)), del(keys.wholeInput(flow, id))],
+      putJson(keys.run(flow, id), record),
+      // Due at once.
+      put(keys.timer(0, flow, id, ''), '', { contentType: text.contentType }),
+    ],
+  };
+}
+
+/**
+ * Returns an id that no earlier run of this chain of restarts has. It is not random: if a restored
+ * cluster has lost the restart, its repetition with the same input gets the same idempotency keys.
+ */
+function restartedRunId(run: string, input: unknown): string {
+  const [, first = run, count = '0'] = /^(.*)~(\d+)~\w+$/su.exec(run) ?? [];
+  return `${first}~${Number(count) + 1}~${shardOfKey(JSON.stringify({ input }), 2 ** 30).toString(36)}`;
+}
+
+/** The owner deletes a request with its answer. */
+async function isAnswered(
+  client: RepairClient,
+  request: string,
+  waitMs: number,
+  environment: ClientEnvironment,
+): Promise<boolean> {
+  const end = environment.now() + waitMs;
+  for (let pauseMs = FIRST_POLL_MS; environment.now() < end; pauseMs = Math.min(MAX_POLL_MS, 2 * pauseMs)) {
+    await sleep(environment, pauseMs);
+    if ((await client.get(request)) === null) return true;
+  }
+  return false;
+}
+
+function putJson(key: string, value: RepairRequest | RunRecord): Operation {
+  return put(key, JSON.stringify(value), { contentType: text.contentType });
+}

@@ -1,0 +1,61 @@
+/**
+ * Requests of operators, as the cluster stores them until the owner of the run answers.
+ *
+ * A request is a timer of its run that is never due. So the watch and the scans of the timers
+ * deliver it at no cost, before all other timers of the shard. Older versions neither perform nor
+ * delete it, also not at the end of the run. See ADR 0033.
+ */
+import { joined, shardOf } from '../../keys.ts';
+import type { ServiceKeys } from '../../keys.ts';
+import type { RunName } from '../record/describe-run.ts';
+
+export type Repair =
+  | { readonly action: 'cancel'; readonly reason?: string | undefined }
+  | { readonly action: 'retry' }
+  | { readonly action: 'settle'; readonly step: string; readonly result?: unknown; readonly note: string }
+  /** Without the property `input`, the run gets the input that it had. */
+  | { readonly action: 'restart'; readonly input?: unknown };
+
+export type RepairAction = Repair['action'];
+
+/** Value of the key of a request. */
+export interface RepairRequest {
+  readonly action: RepairAction;
+  /** Name that the caller gives for itself. */
+  readonly author: string;
+  /**
+   * Revision at which the run was started, so that the request cannot hit a later run of the same
+   * id. Absent for a restart, whose commit starts the run.
+   */
+  readonly createRevision?: number;
+  /** `RunRecord.run` as the caller has seen it. It changes when the run continues as new. */
+  readonly run: string;
+  /** Name in the journal, without `encodeURIComponent`. */
+  readonly step?: string;
+  readonly result?: unknown;
+  readonly note?: string;
+}
+
+/** Value of the key with which the owner refuses a request. */
+export interface RepairRefusal {
+  readonly code: 'ERR_RUN_FINISHED' | 'ERR_CAS_FAILED' | 'ERR_NOT_FOUND' | 'ERR_TOO_LARGE';
+  readonly message: string;
+}
+
+/** Due time in the key of a request. It sorts before all digits, and is a number for JavaScript. */
+export const NEVER = '+Infinity';
+
+/** Prefix of the requests for a run. `ACTION-ID` follows, so that the audit log has the action. */
+export function requestsKey(keys: ServiceKeys, { flow, id }: RunName): string {
+  return `${keys.timers(shardOf(id))}${NEVER}/${joined(flow, id)}/`;
+}
+
+/** Returns `ACTION-ID` of the key of a request. */
+export function requestName(request: string): string {
+  return request.slice(request.lastIndexOf('/') + 1);
+}
+
+/** Key that tells the caller why its request was refused. It expires like the record of a run. */
+export function refusalKey(keys: ServiceKeys, request: string): string {
+  return `${keys.prefix}refused/${requestName(request)}`;
+}

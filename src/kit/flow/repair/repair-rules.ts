@@ -1,0 +1,49 @@
+/** Tells which repairs the state of a run allows. The owner of the run has the last word. */
+import type { RunDescription, StepDescription } from '../record/run-description.ts';
+import type { RepairAction, RepairRefusal } from './repair-request.ts';
+
+/** Returns null if the run allows the action. `step`: that of `settle`, if it is known. */
+export function refusalOf(run: RunDescription, action: RepairAction, step?: string): RepairRefusal | null {
+  const { state } = run;
+  const hasEnded = state === 'finished' || state === 'failed' || state === 'cancelled';
+  if (action === 'restart') {
+    if (state === 'finished') return conflict('it has succeeded, and its steps would take effect twice');
+    return hasEnded ? null : conflict(`it is ${state}. Cancel it, and wait until its steps are undone`);
+  }
+  if (hasEnded) {
+    return { code: 'ERR_RUN_FINISHED', message: `it ${state === 'cancelled' ? 'was' : 'has'} ${state}` };
+  }
+  if (action === 'cancel') return run.error === null ? null : conflict(IS_UNDONE);
+  if (state === 'held') return conflict('it is held. Deploy code that fits it, or use kvorum kit continue');
+  return step === undefined ? null : stepRefusal(run, step);
+}
+
+export const IS_UNDONE = 'it is being undone already. If an undo cannot succeed, settle it';
+
+export function conflict(message: string): RepairRefusal {
+  return { code: 'ERR_CAS_FAILED', message };
+}
+
+/** Steps that `settle` is likely to concern: those that are open, or whose undo is not done. */
+export function unsettledSteps({ steps, error }: RunDescription): readonly string[] {
+  const isOpen = ({ state, undo }: StepDescription): boolean =>
+    error === null ? state === 'open' : undo?.state === 'open';
+  return steps.filter((step) => isStep(step) && isOpen(step)).map(({ name }) => name);
+}
+
+function stepRefusal({ steps, error }: RunDescription, name: string): RepairRefusal | null {
+  const step = steps.find((each) => each.name === name);
+  if (step === undefined) {
+    // A step may run without a trace in the journal, but not in a failed run.
+    if (error === null) return null;
+    const names = steps.filter(isStep).map((each) => each.name);
+    return { code: 'ERR_NOT_FOUND', message: `it has no step ${name}. It has: ${names.join(', ')}` };
+  }
+  if (!isStep(step)) return conflict(`${name} is a wait. Send its message, or cancel the run`);
+  if (error !== null) return step.undo?.state === 'finished' ? conflict(`${name} is undone already`) : null;
+  return step.state === 'open' ? null : conflict(`its step ${name} has ${step.state} already`);
+}
+
+function isStep({ type }: StepDescription): boolean {
+  return type === 'step' || type === 'tx';
+}
