@@ -1,8 +1,8 @@
 /** `kvorum kit runs | continue | export` */
-import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS } from '../connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
+import { withKit } from '../kit-client.ts';
 import { option, type Option, type Options } from '../options.ts';
 import { showRuns } from '../output/kit-output.ts';
 import { printAnswer, write } from '../output/output.ts';
@@ -44,7 +44,7 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
   ],
   run: async ({ args: [service = ''], values }) => {
     const { listRuns } = await import('../../src/kit/flow/inspection.ts');
-    return await withClient(values, async (client) => {
+    return await withKit(values, { service }, async (client) => {
       const now = Date.now();
       const found = await listRuns(client, service, { flow: values.flow, limit: values.limit, now });
       await printAnswer(values, found, showRuns(found.runs, now));
@@ -90,7 +90,7 @@ export const continueHeld: CommandDeclaration<typeof CONTINUE_OPTIONS> = {
     ];
     if (steps.length === 0 && removed === undefined) throw new UsageError('give --step, --run, --skip or --removed');
     const { continueRun } = await import('../../src/kit/flow/run/replay/decisions.ts');
-    return await withClient(values, async (client) => {
+    return await withKit(values, { service }, async (client) => {
       await continueRun(client, { service, flow, id }, { steps, removed: removed === undefined ? [] : [removed] });
       await printAnswer(values, { decided: true }, 'decided: the run is replayed as soon as an instance owns it\n');
       return EXIT.ok;
@@ -115,7 +115,7 @@ export const exportJournals: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   examples: [['kvorum kit export orders > runs.json', '']],
   run: async ({ args: [service = ''], values }) => {
     const { exportRuns } = await import('../../src/kit/flow/inspection.ts');
-    return await withClient(values, async (client) => {
+    return await withKit(values, { service }, async (client) => {
       for await (const part of exportRuns(client, service)) await write(part);
       return EXIT.ok;
     });

@@ -2,10 +2,12 @@
  * `kvorum kit topics | transfer | subscribers | unsubscribe | parked | replay | drop | tables`.
  * kit-runs.ts has the commands for runs.
  */
+import { KvorumError } from '../../src/errors.ts';
 import { withClient } from '../cluster-client.ts';
 import { CONFIG_OPTION, type CommandDeclaration, type CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
+import { checkNames, withKit } from '../kit-client.ts';
 import { option, type Options, type Values } from '../options.ts';
 import { showParked, showSubscribers, showTopics } from '../output/kit-output.ts';
 import { printableName } from '../output/lock-output.ts';
@@ -58,9 +60,15 @@ const transfer: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   run: async ({ args: [topic = '', service = ''], values }) => {
     const { transferTopic } = await import('../../src/kit/topic/publisher/topic-registration.ts');
     return await withClient(values, async (client) => {
+      // No error: a new service cannot start with the topic before the transfer.
+      await checkNames(client, { service }).catch((error: unknown) => {
+        if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
+        if (values.output === 'text') console.error(`kvorum: warning: ${error.message}`);
+      });
       const isTransferred = await transferTopic(client, { topic, service });
       const done = `${printableName(topic)} belongs to ${printableName(service)}\n`;
       await printAnswer(values, { transferred: isTransferred }, isTransferred ? done : 'there is no such topic\n');
+      if (!isTransferred) await checkNames(client, { topic });
       return isTransferred ? EXIT.ok : EXIT.notFound;
     });
   },
@@ -83,6 +91,7 @@ const subscribers: CommandDeclaration<typeof CLIENT_OPTIONS> = {
       const names = topic === undefined ? (await listTopics(client)).map(({ name }) => name) : [topic];
       const found = (await Promise.all(names.map((name) => listSubscribers(client, name)))).flat();
       await printAnswer(values, { subscribers: found }, showSubscribers(found));
+      if (found.length === 0) await checkNames(client, { topic });
       return topic !== undefined && found.length === 0 ? EXIT.notFound : EXIT.ok;
     });
   },
@@ -102,6 +111,7 @@ const unsubscribe: CommandDeclaration<typeof CLIENT_OPTIONS> = {
     return await withClient(values, async (client) => {
       const isRemoved = (await inspection.unsubscribe(client, topic, service)) > 0;
       await printAnswer(values, { removed: isRemoved }, isRemoved ? 'removed\n' : 'there is no such subscriber\n');
+      if (!isRemoved) await checkNames(client, { service, topic });
       return isRemoved ? EXIT.ok : EXIT.notFound;
     });
   },
@@ -118,7 +128,7 @@ const parked: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   examples: [['kvorum kit parked billing', '']],
   run: async ({ args: [service = ''], values }) => {
     const { listParked } = await import('../../src/kit/topic/inspection.ts');
-    return await withClient(values, async (client) => {
+    return await withKit(values, { service }, async (client) => {
       const found = await listParked(client, service);
       await printAnswer(values, { parked: found }, showParked(found));
       return EXIT.ok;
@@ -155,7 +165,7 @@ const replay: CommandDeclaration<typeof REPLAY_OPTIONS> = {
     if ((key === undefined) !== values.dead) throw new UsageError('give either KEY or --dead');
     if (!values.dead) return await request(values, 'replay', args);
     const { replayDead } = await import('../../src/kit/topic/inspection.ts');
-    return await withClient(values, async (client) => {
+    return await withKit(values, { service, topic }, async (client) => {
       const { timeoutMs } = connectionOf(values, true);
       const result = await replayDead(client, { service, topic }, timeoutMs);
       const rest = result.requested - result.replayed;
@@ -197,7 +207,7 @@ const drop: CommandDeclaration<typeof DROP_OPTIONS> = {
     if ((key === undefined) === (event === undefined)) throw new UsageError('give either KEY or --event');
     if (event === undefined) return await request(values, 'drop', args);
     const { dropEvents } = await import('../../src/kit/topic/inspection.ts');
-    return await withClient(values, async (client) => {
+    return await withKit(values, { service, topic }, async (client) => {
       const { timeoutMs } = connectionOf(values, true);
       const result = await dropEvents(client, { service, topic, event }, timeoutMs);
       const rest = result.requested - result.dropped;
@@ -211,7 +221,7 @@ const drop: CommandDeclaration<typeof DROP_OPTIONS> = {
 async function request(values: ClientValues, action: 'replay' | 'drop', args: readonly string[]): Promise<ExitCode> {
   const [service = '', topic = '', key = ''] = args;
   const { requestParked } = await import('../../src/kit/topic/inspection.ts');
-  return await withClient(values, async (client) => {
+  return await withKit(values, { service, topic }, async (client) => {
     const { timeoutMs } = connectionOf(values, true);
     const isDone = await requestParked(client, action, { service, topic, key }, timeoutMs);
     const done = action === 'replay' ? 'the event is tried again if the service has a handler for it\n' : 'dropped\n';
