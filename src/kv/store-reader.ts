@@ -52,7 +52,7 @@ export class StoreReader {
     return this.#hiddenKey();
   }
 
-  /** Revision of the last write; 0 before the first. */
+  /** Revision of the last write; 0 or `EMPTY_REVISION` before the first. */
   get revision(): number {
     return this.lastRevision;
   }
@@ -208,7 +208,7 @@ export class StoreReader {
 
   /**
    * Returns the changes of one revision, in order: all, or the first ones up to `limit`. Every
-   * revision above compactedRevision has at least one.
+   * revision above compactedRevision has at least one, except for `EMPTY_REVISION`.
    *
    * Throws ERR_COMPACTED (`details.compactRevision`: only later revisions still have all their
    * changes) or ERR_FUTURE_REVISION (`details.revision`).

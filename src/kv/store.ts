@@ -41,7 +41,7 @@ import type {
   TxnResult,
   TxnStep,
 } from './types.ts';
-import { costOf } from './versions/history.ts';
+import { costOf, EMPTY_REVISION } from './versions/history.ts';
 import { type KeyVersion, versionClass } from './versions/key-version.ts';
 import { Restoration, shared } from './versions/restoration.ts';
 import { Retention } from './versions/retention.ts';
@@ -385,7 +385,15 @@ export class KvStore extends StoreReader {
 
   /** Sets the state-machine time, in milliseconds. Called before each command. */
   tick(timeMs: number): void {
-    if (this.#retention.tick(timeMs, this.lastRevision)) this.#writeSettings();
+    // The empty revision gets no time mark: it has no history that could grow old.
+    const isUnwritten = this.lastRevision === EMPTY_REVISION && this.history.bytes === 0;
+    if (this.#retention.tick(timeMs, isUnwritten ? 0 : this.lastRevision)) this.#writeSettings();
+  }
+
+  /** Gives a store without a write the empty revision, so that its first write gets revision 2. */
+  beginAtEmptyRevision(): void {
+    this.#assertReady();
+    if (this.lastRevision === 0) this.lastRevision = EMPTY_REVISION;
   }
 
   /** Principal that is stored with the next versions; null for none. Set before each command. */

@@ -140,7 +140,7 @@ export interface RecordView {
  * record.
  */
 export interface KvState {
-  /** Revision of the last write; 0 before the first. */
+  /** Revision of the last write. Before the first it is 1, or 0 below feature level 5. */
   readonly revision: number;
   /** Oldest revision that can be read. */
   readonly compactedRevision: number;

@@ -34,7 +34,13 @@ import { Coordinator } from './coordinator.ts';
 import { digestOf } from './digest.ts';
 import { leaseUsesOf, needsOf, needsOfLease } from './access/needs.ts';
 import { ACCESS_KEY, AccessRules, decodePrincipal, readRecord, type Need, type Principal } from './access/policy.ts';
-import { ACCESS_FEATURE_LEVEL, FEATURE_LEVEL, FIRST_FEATURE_LEVEL, featureLevelMessage } from './feature-level.ts';
+import {
+  ACCESS_FEATURE_LEVEL,
+  ETCD_FEATURE_LEVEL,
+  FEATURE_LEVEL,
+  FIRST_FEATURE_LEVEL,
+  featureLevelMessage,
+} from './feature-level.ts';
 import { numberOffset, shardNumberOf } from './first-number.ts';
 import { faultOf, faultOfOnce } from './limits.ts';
 import { parseMembers, type AppliedMemberMap } from './members.ts';
@@ -164,7 +170,7 @@ export class Machine {
     return this.#appliedIndex + this.#numberOffset;
   }
 
-  /** Revision of the last write; 0 before the first. */
+  /** Revision of the last write. Before the first it is 1, or 0 below feature level 5. */
   get revision(): number {
     return this.kv.revision;
   }
@@ -482,6 +488,7 @@ export class Machine {
       }
       case 'upgrade':
         this.#featureLevel = Math.max(this.#featureLevel, operation.level);
+        if (this.#featureLevel >= ETCD_FEATURE_LEVEL) this.kv.beginAtEmptyRevision();
         return { ok: true, type: 'upgraded', revision: this.kv.revision, featureLevel: this.#featureLevel };
     }
   }

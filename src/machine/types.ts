@@ -261,7 +261,7 @@ export interface RemovedMember {
 export interface MachineMeta {
   readonly appliedIndex: number;
   readonly appliedTerm: number;
-  /** Revision of the last write; 0 before the first. */
+  /** Revision of the last write. Before the first it is 1, or 0 below feature level 5. */
   readonly revision: number;
   /** State-machine time, ms. */
   readonly time: number;

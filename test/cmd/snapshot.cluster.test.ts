@@ -40,7 +40,7 @@ describe('kvorum snapshot save', () => {
   test('names the revision and the cluster; only the owner can read the file', async () => {
     const { code, stdout } = await saveFrom(node.url, file);
     expect(code).toBe(0);
-    expect(stdout).toMatch(new RegExp(`^saved revision 6 of cluster ${node.clusterId}, last command .*, \\d+ B in /`));
+    expect(stdout).toMatch(new RegExp(`^saved revision 7 of cluster ${node.clusterId}, last command .*, \\d+ B in /`));
     expect((await stat(file)).mode & 0o777).toBe(0o600);
     expect(await readdir(directory)).not.toContain('backup.kvorum.part');
   });
@@ -162,7 +162,7 @@ describe('kvorum snapshot get and ls', () => {
     const { entries } = JSON.parse((await run('ls', file, 'config/a', '-o', 'json')).stdout);
     expect(entries).toEqual([JSON.parse((await run('get', file, 'config/a', '-o', 'json')).stdout)]);
     expect(entries).toMatchObject([
-      { key: 'config/a', value: 'second', createRevision: 1, modRevision: 3, version: 2 },
+      { key: 'config/a', value: 'second', createRevision: 2, modRevision: 4, version: 2 },
     ]);
   });
 

@@ -478,7 +478,7 @@ describe('the examples of docs/http-api.md', async () => {
     async () => {
       vi.useFakeTimers({ toFake: ['Date'], now: 1_800_000_000_000 });
       onTestFinished(() => void vi.useRealTimers());
-      const { server } = await serve();
+      const { server } = await serve({}, new FakeNode(1));
       const blocks = [...guide.matchAll(/^```console\n(.*?)^```$/gmsu)].map(([, block]) => block!);
       const examples = blocks.flatMap((block) => block.split(/^\$ /mu).slice(1));
       expect(examples.length).toBeGreaterThan(10);

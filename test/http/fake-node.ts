@@ -119,11 +119,13 @@ export class FakeNode implements KvorumNode {
     (method, args, options) => this.#enter(method, options, args),
     () => this.#revision,
   );
-  #revision = 0;
+  #revision: number;
   #compacted = 0;
   readonly #history = new Map<ByteKey, Version[]>();
 
-  constructor() {
+  /** `revision`: that of the empty store. It is 1 in a new cluster, and 0 below feature level 5. */
+  constructor(revision = 0) {
+    this.#revision = revision;
     this.failed = new Promise((resolve) => {
       this.fail = resolve;
     });

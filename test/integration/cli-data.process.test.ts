@@ -66,32 +66,32 @@ test('a watch as text, from history, filtered, with previous values, compacted',
   expect(await people.code).toBe(0);
   expect(people.stderr).toBe('kvorum: watching from revision 1; Ctrl-C ends it\n');
   expect(people.stdout).toBe(
-    '1\tput\ta\t1\t(before: nothing)\n2\tput\ta\ttwo\\nlines\t(before: 1)\n' +
-      `3\tput\tbase64url:${bytesKey}\t(2 bytes)\t(before: nothing)\n4\tdelete\ta\t(before: two\\nlines)\n`,
+    '2\tput\ta\t1\t(before: nothing)\n3\tput\ta\ttwo\\nlines\t(before: 1)\n' +
+      `4\tput\tbase64url:${bytesKey}\t(2 bytes)\t(before: nothing)\n5\tdelete\ta\t(before: two\\nlines)\n`,
   );
 
   const bytes = shell.begin('watch', bytesKey, '--key-encoding', 'base64url', '--from', '1', '-o', 'json');
   await bytes.says(/\n/);
   expect(jsonLines(bytes.stdout)).toMatchObject([
     {
-      revision: 3,
+      revision: 4,
       events: [{ type: 'put', key: bytesKey, keyEncoding: 'base64url', value: '/gA=', encoding: 'base64' }],
     },
   ]);
   bytes.kill('SIGINT');
   const deletions = shell.begin('watch', 'a', '--from', '1', '--filter', 'delete');
-  expect((await deletions.says(/^.*\n/))[0]).toBe('4\tdelete\ta\n');
+  expect((await deletions.says(/^.*\n/))[0]).toBe('5\tdelete\ta\n');
   deletions.kill('SIGINT');
   expect(await deletions.code).toBe(0);
 
-  expect(await shell.run('compact', '4')).toMatchObject({
+  expect(await shell.run('compact', '5')).toMatchObject({
     code: 0,
-    stdout: 'compacted: the oldest readable revision is 4\n',
+    stdout: 'compacted: the oldest readable revision is 5\n',
   });
   const late = await shell.run('watch', '--from', '1', '-o', 'json');
   expect([late.code, JSON.parse(late.stderr)]).toEqual([1, expect.objectContaining({ code: 'ERR_COMPACTED' })]);
   const resynced = shell.begin('watch', '--from', '1', '--resync');
-  await resynced.says(new RegExp(`^4\\tresync\\t1 keys\\n3\\tentry\\tbase64url:${bytesKey}\\t\\(2 bytes\\)\\n`));
+  await resynced.says(new RegExp(`^5\\tresync\\t1 keys\\n4\\tentry\\tbase64url:${bytesKey}\\t\\(2 bytes\\)\\n`));
   resynced.kill('SIGINT');
   expect(await resynced.code).toBe(0);
   expect((await shell.run('compact', '1000')).code).toBe(1);
@@ -111,16 +111,16 @@ test('transactions: from standard input and a file, under conditions, fenced by 
   };
   expect(await txn(create)).toMatchObject({
     code: 0,
-    stdout: 'succeeded, revision 1\nput\nput (before: nothing)\n',
+    stdout: 'succeeded, revision 2\nput\nput (before: nothing)\n',
   });
   const failed = await txn(create, '-');
   expect([failed.code, failed.stdout, failed.stderr]).toEqual([
     4,
-    'the conditions did not hold, revision 1\nget: a\t1\nget: no such key\nrange: 2 of 2\n  a\t1\n  b\t1\ndeleted 0\n',
+    'the conditions did not hold, revision 2\nget: a\t1\nget: no such key\nrange: 2 of 2\n  a\t1\n  b\t1\ndeleted 0\n',
     '',
   ]);
   const fine = await txn(create, '--else-ok', '-o', 'json');
-  expect([fine.code, JSON.parse(fine.stdout)]).toEqual([0, expect.objectContaining({ succeeded: false, revision: 1 })]);
+  expect([fine.code, JSON.parse(fine.stdout)]).toEqual([0, expect.objectContaining({ succeeded: false, revision: 2 })]);
   // The same key gets the same answer, although the condition no longer holds.
   const add = { if: [{ key: 'n', target: 'version', op: '=', value: 0 }], then: [{ put: { key: 'n', value: '1' } }] };
   for (let i = 0; i < 2; i++) expect(await txn(add, '--once', 'n-1')).toMatchObject({ code: 0 });

@@ -69,7 +69,7 @@ test('changes are guarded, and can be undone', async () => {
   await page.getByRole('textbox', { name: 'Value' }).fill('{"state":"sent"}');
   await button('Save').click();
   const dialog = page.getByRole('dialog', { name: 'Save' });
-  await dialog.getByText(`kvorum put --if-revision 2 shop/orders/7 '{"state":"sent"}'`).waitFor();
+  await dialog.getByText(`kvorum put --if-revision 3 shop/orders/7 '{"state":"sent"}'`).waitFor();
   expect(await page.locator(':focus').textContent()).toBe('Cancel');
   expect(await violations(page)).toEqual([]);
   await write('{"state":"lost"}');
@@ -139,7 +139,7 @@ test('an old version of a rarely changed key is shown after a compaction', async
   await put('rare', 'first');
   for (const body of ['1', '2', '3']) await put('other', body);
   const headers = { 'content-type': 'application/json' };
-  expect((await retryingFetch(`${url}/v1/compact`, { method: 'POST', headers, body: '{"revision":4}' })).status).toBe(
+  expect((await retryingFetch(`${url}/v1/compact`, { method: 'POST', headers, body: '{"revision":5}' })).status).toBe(
     200,
   );
   await put('rare', 'second');

@@ -19,7 +19,7 @@ test('systemd runs the service on 0.0.0.0 and on a host name, and lets it write 
   expect(stdout.trimEnd().split('\n')).toEqual([
     'started on 0.0.0.0: active',
     'peer port: 0.0.0.0:7201',
-    'written: revision 1 (created)',
+    'written: revision 2 (created)',
     'user: kvorum',
     'capabilities: 0000000000000000',
     'audit log: kvorum 600',

@@ -133,7 +133,7 @@ describe('a state that continues in another cluster', () => {
     expect(d.do(put('a', '4'))).toMatchObject({ ok: true, revision: first + 1, created: false });
     expect(d.machine.kv.changes(first + 1)).toHaveLength(1);
     d.restart();
-    expect(d.machine.kv.get('a')).toMatchObject({ createRevision: 1, modRevision: first + 1, version: 4 });
+    expect(d.machine.kv.get('a')).toMatchObject({ createRevision: 2, modRevision: first + 1, version: 4 });
     expect(d.do(put('a', '5'))).toMatchObject({ revision: first + 2 });
   });
 
@@ -148,11 +148,11 @@ describe('a state that continues in another cluster', () => {
     enter(d.machine, NOW + HOUR, first, committed);
     d.restart();
     const { kv } = d.machine;
-    expect(kv.get('kept')).toMatchObject({ createRevision: 1, modRevision: 1 });
+    expect(kv.get('kept')).toMatchObject({ createRevision: 2, modRevision: 2 });
     expect(kv.get('deleted')).toBeNull();
     const changed = kv.get('changed')!;
     const created = kv.get('created')!;
-    expect(changed).toMatchObject({ createRevision: 2, value: new TextEncoder().encode('replayed') });
+    expect(changed).toMatchObject({ createRevision: 3, value: new TextEncoder().encode('replayed') });
     expect(Math.min(changed.modRevision, created.modRevision, created.createRevision)).toBeGreaterThan(first);
     expect(kv.revision).toBe(Math.max(changed.modRevision, created.modRevision));
   });

@@ -52,6 +52,6 @@ describe('a node', () => {
     }
     await cluster.advance(2000);
     expect(cluster.nodes.map((node) => node.alive)).toEqual([true, true, true]);
-    expect(await cluster.run(follower.call((node) => node.put('a', 'b')))).toEqual({ revision: 1, created: true });
+    expect(await cluster.run(follower.call((node) => node.put('a', 'b')))).toEqual({ revision: 2, created: true });
   });
 });

@@ -174,14 +174,14 @@ describe('store.keepVersions', () => {
       await cluster.advance(50);
     }
     await cluster.advance(3000);
-    expect(seen).toEqual(Array.from({ length: 60 }, (_, i) => i + 1));
+    expect(seen).toEqual(Array.from({ length: 60 }, (_, i) => i + 2));
     for (const member of cluster.nodes) {
-      const early = member.call((node) => node.get('k', { revision: 39 }));
+      const early = member.call((node) => node.get('k', { revision: 40 }));
       await expect(cluster.run(early)).rejects.toMatchObject({
         code: 'ERR_COMPACTED',
-        details: { compactRevision: 40 },
+        details: { compactRevision: 41 },
       });
-      expect(await on(member, (node) => node.get('k', { revision: 40 }))).toMatchObject({ entry: { modRevision: 40 } });
+      expect(await on(member, (node) => node.get('k', { revision: 41 }))).toMatchObject({ entry: { modRevision: 41 } });
     }
     open = false;
     watch.close();

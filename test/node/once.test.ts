@@ -26,11 +26,11 @@ describe('a write under a key', () => {
     cluster = await simCluster({ seed: 1 });
     const once: Once = { key: 'order-42' };
     const add = (node: SimNode) => on(node, (one) => one.counters.add('c', 5, { once }));
-    expect(await add(cluster.nodes[0]!)).toEqual({ name: 'c', value: 5, revision: 0 });
-    expect(await add(cluster.nodes[1]!)).toEqual({ name: 'c', value: 5, revision: 0, replayed: true });
+    expect(await add(cluster.nodes[0]!)).toEqual({ name: 'c', value: 5, revision: 1 });
+    expect(await add(cluster.nodes[1]!)).toEqual({ name: 'c', value: 5, revision: 1, replayed: true });
     for (const node of cluster.nodes) node.crash();
     await cluster.start();
-    expect(await add(cluster.nodes[2]!)).toEqual({ name: 'c', value: 5, revision: 0, replayed: true });
+    expect(await add(cluster.nodes[2]!)).toEqual({ name: 'c', value: 5, revision: 1, replayed: true });
     const other = on(cluster.nodes[2]!, (one) => one.counters.add('c', 6, { once }));
     expect(await failure(other)).toMatchObject({ code: 'ERR_IDEMPOTENCY_MISMATCH', outcome: 'none' });
     expect(await on(cluster.nodes[0]!, (one) => one.counters.get('c'))).toMatchObject({ value: 5 });
@@ -42,11 +42,11 @@ describe('a write under a key', () => {
     await on(node!, (one) => one.put('k', 'a'));
     const once: Once = { key: 'once' };
     const create = () => on(node!, (one) => one.put('k', 'b', { condition: { type: 'absent' }, once }));
-    expect((await failure(create())).details).toMatchObject({ current: { modRevision: 1 } });
+    expect((await failure(create())).details).toMatchObject({ current: { modRevision: 2 } });
     await on(node!, (one) => one.delete('k'));
     expect(await failure(create())).toMatchObject({
       code: 'ERR_CAS_FAILED',
-      details: { current: { modRevision: 1 }, replayed: true },
+      details: { current: { modRevision: 2 }, replayed: true },
     });
   });
 
@@ -114,9 +114,9 @@ describe('the settings of the store', () => {
     await cluster.advance(1000);
     const [a] = cluster.nodes;
     for (let i = 1; i <= 10; i++) await on(a!, (one) => one.put('k', String(i)));
-    expect(await failure(on(a!, (one) => one.get('k', { revision: 5 })))).toMatchObject({
+    expect(await failure(on(a!, (one) => one.get('k', { revision: 6 })))).toMatchObject({
       code: 'ERR_COMPACTED',
-      details: { compactRevision: 7 },
+      details: { compactRevision: 8 },
     });
     const full = await failure(on(a!, (one) => one.put('big', 'x'.repeat(4000))));
     expect(full).toMatchObject({ code: 'ERR_QUOTA', details: { quotaBytes: 4000 } });

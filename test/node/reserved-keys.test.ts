@@ -55,16 +55,16 @@ describe('a delete of every key', () => {
 
   it('keeps the reserved keys, in one revision', async () => {
     const on = await start();
-    expect(await on((node) => node.deleteRange({ start: '', end: null }))).toEqual({ revision: 5, deleted: 3 });
+    expect(await on((node) => node.deleteRange({ start: '', end: null }))).toEqual({ revision: 6, deleted: 3 });
     expect(await on((node) => node.list())).toMatchObject({ entries: [{ key: '_kvorum/services/shop/1' }] });
-    expect(await on((node) => node.deleteRange({ prefix: '_kvorum/' }))).toEqual({ revision: 6, deleted: 1 });
+    expect(await on((node) => node.deleteRange({ prefix: '_kvorum/' }))).toEqual({ revision: 7, deleted: 1 });
   });
 
   it('does so in a transaction, whose other answers keep their places', async () => {
     const on = await start();
     const then = [{ get: { key: 'a' } }, { delete: { prefix: '' } }, { get: { key: 'a' } }] as const;
     expect(await on((node) => node.txn({ then: [...then] }))).toEqual({
-      revision: 5,
+      revision: 6,
       succeeded: true,
       responses: [{ get: expect.objectContaining({ key: 'a' }) as unknown }, { delete: { deleted: 3 } }, { get: null }],
     });

@@ -68,19 +68,19 @@ describe('a watch', () => {
     await on(leader, (node) => node.put('b', 'v'));
     await on(leader, (node) => node.deleteRange({ prefix: 'a/' }));
     expect(await next(all, 4)).toEqual([
-      [1, 'put a/1=x was nothing'],
-      [2, 'put a/1=y was x', 'put b=z was nothing', 'put a/2=w was nothing'],
-      [3, 'put b=v was z'],
-      [4, 'delete a/1= was y', 'delete a/2= was w'],
+      [2, 'put a/1=x was nothing'],
+      [3, 'put a/1=y was x', 'put b=z was nothing', 'put a/2=w was nothing'],
+      [4, 'put b=v was z'],
+      [5, 'delete a/1= was y', 'delete a/2= was w'],
     ]);
     expect(await next(some, 3)).toEqual([
-      [1, 'put a/1=x'],
-      [2, 'put a/1=y', 'put a/2=w'],
-      [4, 'delete a/1=', 'delete a/2='],
+      [2, 'put a/1=x'],
+      [3, 'put a/1=y', 'put a/2=w'],
+      [5, 'delete a/1=', 'delete a/2='],
     ]);
-    expect(await next(one, 1)).toEqual([[4, 'delete a/1=']]);
-    expect(all.position).toBe(5);
-    expect(one.position).toBe(5);
+    expect(await next(one, 1)).toEqual([[5, 'delete a/1=']]);
+    expect(all.position).toBe(6);
+    expect(one.position).toBe(6);
     for (const watch of [all, some, one]) watch.close();
     expect(await all.next()).toMatchObject({ done: true });
   });
@@ -88,17 +88,17 @@ describe('a watch', () => {
   it('begins at any revision that is kept, and waits on a node that is behind', async () => {
     cluster = await simCluster({ seed: 2 });
     for (let i = 1; i <= 5; i++) await on(cluster.leader!, (node) => node.put('k', String(i)));
-    const past = await on(follower(), (node) => node.watch({ from: 3 }));
+    const past = await on(follower(), (node) => node.watch({ from: 4 }));
     expect(await next(past, 3)).toEqual([
-      [3, 'put k=3'],
-      [4, 'put k=4'],
-      [5, 'put k=5'],
+      [4, 'put k=3'],
+      [5, 'put k=4'],
+      [6, 'put k=5'],
     ]);
-    const ahead = await on(follower(), (node) => node.watch({ from: 7 }));
+    const ahead = await on(follower(), (node) => node.watch({ from: 8 }));
     const waiting = ahead.next();
     await on(cluster.leader!, (node) => node.put('k', '6'));
     await on(cluster.leader!, (node) => node.put('k', '7'));
-    expect(shown((await cluster.run(waiting)).value as WatchBatch)).toEqual([7, 'put k=7']);
+    expect(shown((await cluster.run(waiting)).value as WatchBatch)).toEqual([8, 'put k=7']);
   });
 
   it('misses nothing where the node that served it dies, nor where a snapshot takes the place of the log', async () => {
@@ -106,18 +106,18 @@ describe('a watch', () => {
     const late = cluster.nodes.find((node) => node !== cluster.leader);
     const watch = await on(late!, (node) => node.watch());
     await on(cluster.leader!, (node) => node.put('k', '1'));
-    expect(await next(watch, 1)).toEqual([[1, 'put k=1']]);
+    expect(await next(watch, 1)).toEqual([[2, 'put k=1']]);
     const others = cluster.nodes.filter((node) => node !== late).map(({ name }) => name);
     cluster.partition([late!.name], others);
     for (let i = 2; i <= 300; i++) await on(cluster.leader!, (node) => node.put('k', 'x'.repeat(100)));
     cluster.heal();
     const batches = await next(watch, 299);
-    expect(batches.map(([revision]) => revision)).toEqual(Array.from({ length: 299 }, (_, i) => i + 2));
+    expect(batches.map(([revision]) => revision)).toEqual(Array.from({ length: 299 }, (_, i) => i + 3));
 
     late!.crash();
     const elsewhere = await on(cluster.leader!, (node) => node.watch({ from: watch.position }));
     await on(cluster.leader!, (node) => node.put('k', 'last'));
-    expect(await next(elsewhere, 1)).toEqual([[301, 'put k=last']]);
+    expect(await next(elsewhere, 1)).toEqual([[302, 'put k=last']]);
   });
 
   it('on a compacted revision is refused with the oldest one that is left', async () => {
@@ -132,8 +132,8 @@ describe('a watch', () => {
     expect(await slow.next()).toMatchObject({ done: true });
     const kept = await on(node!, (one) => one.watch({ from: 9 }));
     expect(await next(kept, 2)).toEqual([
-      [9, 'put k=9'],
-      [10, 'put k=10'],
+      [9, 'put k=8'],
+      [10, 'put k=9'],
     ]);
     expect(await failure(on(node!, (one) => one.compact(7)))).toMatchObject({ code: 'ERR_COMPACTED' });
     expect(await failure(on(node!, (one) => one.compact(99)))).toMatchObject({ code: 'ERR_FUTURE_REVISION' });
@@ -169,7 +169,7 @@ describe('a watch', () => {
     expect(woken).toBe(0);
     await on(node!, (one) => one.put('b', 'x'));
     expect(woken).toBe(1);
-    expect(other.poll()?.revision).toBe(2);
+    expect(other.poll()?.revision).toBe(3);
   });
 
   it('does not repeat events to a reader that continues at once', async () => {
@@ -187,7 +187,7 @@ describe('a watch', () => {
     watch.changed(read);
     await on(node!, (one) => Promise.all(Array.from({ length: 50 }, (_, i) => one.put('k', String(i)))));
     await on(node!, (one) => one.put('k', 'last'));
-    expect(seen).toEqual(Array.from({ length: 51 }, (_, i) => i + 1));
+    expect(seen).toEqual(Array.from({ length: 51 }, (_, i) => i + 2));
     open = false;
     watch.close();
   });
@@ -203,7 +203,7 @@ describe('a watch', () => {
     expect(marks.map(({ revision, events }) => [revision, events.length])).toEqual([
       [1000, 0],
       [2000, 0],
-      [2501, 1],
+      [2502, 1],
     ]);
   });
 

@@ -6,7 +6,7 @@
 import type { OwnedShard, PlainShardOperation } from '../../src/machine/shard-operations.ts';
 import { DEFAULT_KEEP_MS } from '../../src/kv/settings.ts';
 import type { TxnOperation } from '../../src/kv/types.ts';
-import { FIRST_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
+import { ETCD_FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import type { Once, Operation } from '../../src/machine/types.ts';
 import type { Machine } from '../../src/machine/machine.ts';
 import { Model as Contenders } from '../lock/model.ts';
@@ -183,7 +183,8 @@ export class LogRules {
         return;
       case 'upgrade':
         this.#featureLevel = Math.max(this.#featureLevel, operation.level);
-        return this.#same(step, { featureLevel: this.#featureLevel });
+        if (this.#featureLevel >= ETCD_FEATURE_LEVEL) this.store.revision ||= 1;
+        return this.#same(step, { featureLevel: this.#featureLevel, revision: this.store.revision });
       case 'leaseGrant':
         if (result.ok) this.#grantLease(String(number), operation.ttlMs, false, index);
         return this.#demand(result.ok && text(result).includes(`"id":"${number}"`), step, 'it is granted');

@@ -27,6 +27,12 @@ const VERSION_BYTES = 64;
 /** Minimum size of `#writesOf` at which it is pruned. */
 const PRUNE_FROM = 1024;
 
+/**
+ * Revision of a store without a write, as in etcd. It has no changes. A store that was written
+ * before feature level 5 has its first write there instead.
+ */
+export const EMPTY_REVISION = 1;
+
 export class History {
   readonly #view: RecordView;
   readonly #index: KeyIndex;
@@ -117,6 +123,7 @@ export class History {
     const writes = Math.min(limit, this.#writesOf.get(revision) ?? 1);
     for (let subOperation = 0; subOperation < writes; subOperation++) {
       const record = this.#view.get(historyKey(revision, subOperation));
+      if (record === undefined && revision === EMPTY_REVISION && subOperation === 0) break;
       if (record === undefined) throw missing(revision, subOperation);
       reader.read(revision, subOperation, record);
       const { version } = reader;

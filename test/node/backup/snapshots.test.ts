@@ -110,7 +110,7 @@ test('other nodes join a restored cluster, and members of the old one cannot', a
   void joining.start();
   await cluster.until(() => joining.state === 'running' && joining.node.readiness().ready, 'm2 is ready');
   const { entry } = await cluster.run(joining.call((one) => one.get('kept')));
-  expect(entry).toMatchObject({ createRevision: 1 });
+  expect(entry).toMatchObject({ createRevision: 2 });
 
   const old = cluster.node('n2');
   old.options = { ...old.options, initialCluster: { n2: 'n2:1', m1: 'm1:1' } };

@@ -34,17 +34,17 @@ test('the history of a key has its deletions, and outlives the key', async () =>
   await on((node) => node.delete('k'));
   await on((node) => node.put('k', 'new'));
   const { versions, more, revision } = await on((node) => node.inspect.versions('k', { limit: 3 }));
-  expect([revision, more]).toEqual([4, true]);
+  expect([revision, more]).toEqual([5, true]);
   const modified = { modifiedMs: expect.any(Number) as number, modifiedBy: null };
   expect(versions).toEqual([
-    { createRevision: 4, modRevision: 4, version: 1, lease: null, ...modified, size: 3 },
-    { createRevision: 3, modRevision: 3, version: 0, lease: null, ...modified, size: 0 },
-    { createRevision: 1, modRevision: 2, version: 2, lease: null, ...modified, size: 5 },
+    { createRevision: 5, modRevision: 5, version: 1, lease: null, ...modified, size: 3 },
+    { createRevision: 4, modRevision: 4, version: 0, lease: null, ...modified, size: 0 },
+    { createRevision: 2, modRevision: 3, version: 2, lease: null, ...modified, size: 5 },
   ]);
-  expect(await on((node) => node.inspect.versions('none'))).toMatchObject({ revision: 4, versions: [], more: false });
-  await on((node) => node.compact(4));
+  expect(await on((node) => node.inspect.versions('none'))).toMatchObject({ revision: 5, versions: [], more: false });
+  await on((node) => node.compact(5));
   const kept = await on((node) => node.inspect.versions('k'));
-  expect(kept).toMatchObject({ compactedRevision: 4, versions: [{ modRevision: 4 }], more: false });
+  expect(kept).toMatchObject({ compactedRevision: 5, versions: [{ modRevision: 5 }], more: false });
   const at = Math.max(kept.versions[0]!.modRevision, kept.compactedRevision);
   expect((await on((node) => node.get('k', { revision: at }))).entry?.version).toBe(1);
   await expect(on((node) => node.inspect.versions('k', { limit: 0 }))).rejects.toThrow(/limit/u);
