@@ -29,6 +29,7 @@ export type {
   StepAttempt,
   StepChanges,
   StepOptions,
+  TxStepOptions,
   WaitOptions,
 } from './flow/types.ts';
 export type {

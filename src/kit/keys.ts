@@ -90,6 +90,11 @@ export class ServiceKeys {
     return `${this.prefix}input/${shardOf(id)}/${joined(flow, id)}`;
   }
 
+  /** Rows of kit_runs that wait for the database. */
+  get deferredRows(): string {
+    return `${this.prefix}rows/`;
+  }
+
   /** Time up to which the runs of a scheduled flow were started. */
   schedule(flow: string): string {
     return `${this.prefix}c/${encodeURIComponent(flow)}`;

@@ -26,6 +26,8 @@ import type { RateLimit, RateLimitOptions } from './calls/rate-limit.ts';
 import { RateLimits } from './calls/rate-limits.ts';
 import type { Database } from './database/types.ts';
 import { Flows } from './flow/flows.ts';
+import type { RunDescription } from './flow/record/run-description.ts';
+import { KEEP_RUNS, RunHistory } from './flow/record/run-history.ts';
 import { flowItemWrite, performFlowItem } from './flow/requests.ts';
 import { RunCapacity } from './flow/run-capacity.ts';
 import type { ExecuteOptions, Flow, FlowFunction, FlowOptions, RunArguments } from './flow/types.ts';
@@ -88,6 +90,11 @@ export interface ServiceOptions {
    * wait in the database, and other starts reject with ERR_OVERLOADED.
    */
   readonly maxRuns?: number | undefined;
+  /**
+   * Time for which finished runs stay in the table `kit_runs` of the database. Default '30d'. With
+   * 0, the service does not use the table.
+   */
+  readonly keepRuns?: Duration | undefined;
   /** Called with each error that no caller waits for. Default: a process warning. */
   readonly onError?: ((error: unknown, context: KitErrorContext) => void) | undefined;
   /** Clock, timers and random numbers, for tests. Default: the real ones. */
@@ -114,7 +121,7 @@ export interface StartOptions {
 
 const SERVICE_OPTIONS: OptionNames<ServiceOptions> = {
   ...{ cluster: true, connect: true, db: true, publishes: true, outboxRetention: true, maxRuns: true },
-  ...{ onError: true, environment: true },
+  ...{ keepRuns: true, onError: true, environment: true },
 };
 const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
   ...{ timeout: true, attemptTimeout: true, token: true, secret: true, name: true, preferLeader: true },
@@ -208,11 +215,15 @@ export class Service implements AsyncDisposable {
       () => clock.isSet,
     );
     const { transactions } = this.#transactions;
+    const { database } = this.#context;
+    const keepMs = durationMs('keepRuns', options.keepRuns ?? KEEP_RUNS);
+    const history = database === null || keepMs === 0 ? null : new RunHistory(this.#context, database, keepMs);
     this.#flows = new Flows(
       this.#context,
-      this.#context.database === null ? null : (work, run) => transactions.run(work, run),
+      database === null ? null : (work, run) => transactions.run(work, run),
       undefined,
       capacity,
+      history,
     );
     this.#httpClients = new HttpClients(this.#context, this.#settings);
     this.#rateLimits = new RateLimits(this.#context);
@@ -224,7 +235,13 @@ export class Service implements AsyncDisposable {
     this.#catalogue = new Catalogue(this.#context, options.publishes ?? []);
     this.#parts = [
       ...[this.#settings, this.#httpClients, this.#rateLimits, this.#caches],
-      ...[this.#catalogue, this.#transactions, this.#flows, this.#subscriptions],
+      ...[
+        this.#catalogue,
+        this.#transactions,
+        ...(history === null ? [] : [history]),
+        this.#flows,
+        this.#subscriptions,
+      ],
     ];
     this.#shards = new ShardHost(this.#context, this.#parts, clock);
     this.#readiness = new Readiness(this.#context);
@@ -346,6 +363,19 @@ export class Service implements AsyncDisposable {
    */
   async send(flow: Flow<unknown, unknown>, id: string, message: string, data?: unknown): Promise<void> {
     await this.#flows.send(nameOfFlow(flow, this.name), id, message, data);
+  }
+
+  /**
+   * Looks up a run, open or finished: its state, input, steps, result and error. Resolves with null
+   * if the id is unknown. A service with a database knows a finished run for `keepRuns`, any other
+   * service as long as the result is stored: see `execute`.
+   *
+   * @example
+   * const run = await orders.run(checkout, '42');
+   * if (run?.state === 'failed') console.log(run.error?.message, run.undoneSteps);
+   */
+  async run<Input, Output>(flow: Flow<Input, Output>, id: string): Promise<RunDescription<Output> | null> {
+    return (await this.#flows.describe(nameOfFlow(flow, this.name), id)) as RunDescription<Output> | null;
   }
 
   /**
@@ -583,7 +613,10 @@ export class Service implements AsyncDisposable {
     }
     const text = error instanceof Error ? error.message : String(error);
     const key = context.key === undefined ? '' : ` of ${JSON.stringify(context.key)}`;
-    warn(`service ${this.name}, ${context.part}${key}: ${text}`);
+    const { attempt, nextAttemptAt } = context;
+    const next =
+      nextAttemptAt === undefined ? '' : ` (attempt ${attempt}, next at ${new Date(nextAttemptAt).toISOString()})`;
+    warn(`service ${this.name}, ${context.part}${key}: ${text}${next}`);
   }
 }
 

@@ -20,6 +20,12 @@ export interface KitErrorContext {
   readonly part: string;
   /** Key of the event or id of the run, if the error concerns one. */
   readonly key?: string | undefined;
+  /** Number of the attempt, if a step or undo has failed and is tried again. */
+  readonly attempt?: number | undefined;
+  /** Time of its next attempt, in milliseconds since 1970. */
+  readonly nextAttemptAt?: number | undefined;
+  /** Its idempotency key. */
+  readonly idempotencyKey?: string | undefined;
 }
 
 /** Context that the parts of a service share. */

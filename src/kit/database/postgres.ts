@@ -8,6 +8,7 @@ import { KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
 import { IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction } from './open-transaction.ts';
 import { kitTables } from './tables.ts';
+import type { Table } from './tables.ts';
 import type { Database, DatabaseOptions, QueryResult, Sql } from './types.ts';
 
 interface PostgresResult {
@@ -41,6 +42,7 @@ const CONFLICTS = ['40001', '40P01'];
 const MAX_ATTEMPTS = 20;
 const CONFLICT_PAUSE = { baseMs: 5, maxMs: 500 };
 const IDLE_IN_TRANSACTION = '25P03';
+const INSUFFICIENT_PRIVILEGE = '42501';
 /**
  * SQLSTATE: connection errors, insufficient resources, shutdown and start; a server that has become
  * a replica.
@@ -105,11 +107,22 @@ class PostgresDatabase implements Database {
   }
 
   async createTables(): Promise<void> {
+    const tables = kitTables('postgres');
+    try {
+      await this.#create(tables);
+    } catch (error) {
+      if (codeOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+      // Fails again unless only optional tables are missing. Their users report that.
+      await this.#create(tables.filter(({ isOptional }) => isOptional !== true));
+    }
+  }
+
+  async #create(tables: readonly Table[]): Promise<void> {
     await this.transaction(async (sql) => {
       // A service whose user may not create tables needs a migration, and then starts.
-      if ((await missingTables(sql)).length === 0) return;
+      if ((await missingTables(sql, tables)).length === 0) return;
       await sql.query('select pg_advisory_xact_lock($1)', [CREATE_LOCK]);
-      for (const { statements } of await missingTables(sql)) {
+      for (const { statements } of await missingTables(sql, tables)) {
         for (const statement of statements) await sql.query(statement);
       }
     });
@@ -254,8 +267,7 @@ async function rolledBack(connection: PostgresConnection): Promise<boolean> {
   }
 }
 
-async function missingTables(sql: Sql): Promise<readonly { readonly statements: readonly string[] }[]> {
-  const tables = kitTables('postgres');
+async function missingTables(sql: Sql, tables: readonly Table[]): Promise<readonly Table[]> {
   const { rows } = await sql.query<{ readonly name: string }>(
     'select name from unnest($1::text[]) as name where to_regclass(name) is null',
     [tables.map(({ name }) => name)],

@@ -2,8 +2,10 @@
 import { FENCE_SQL } from '../../client/index.ts';
 import type { Database } from './types.ts';
 
-interface Table {
+export interface Table {
   readonly name: string;
+  /** The service works without the table. Migrations of earlier releases lack it. */
+  readonly isOptional?: true;
   readonly statements: readonly string[];
 }
 
@@ -66,6 +68,19 @@ export function kitTables(dialect: Database['dialect']): readonly Table[] {
   service text not null, topic text not null, shard int not null, position bigint not null,
   key text not null, body text not null, attempts int not null, due bigint, error text,
   primary key (service, topic, shard, position))`,
+      ],
+    },
+    {
+      // Times in milliseconds. input, result, error, steps, details: JSON. See runs-table.ts.
+      name: 'kit_runs',
+      isOptional: true,
+      statements: [
+        `create table if not exists kit_runs (
+  service text not null, flow text not null, id text not null, revision bigint not null, token bigint not null,
+  state text not null, started_at bigint, ended_at bigint not null, input text, result text, error text,
+  steps text not null, version text, trace text, details text not null,
+  primary key (service, flow, id, revision))`,
+        'create index if not exists kit_runs_ended_at on kit_runs (service, ended_at)',
       ],
     },
   ];

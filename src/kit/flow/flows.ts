@@ -12,6 +12,9 @@ import { runSchedule } from './flow-schedule.ts';
 import type { ScheduledFlow } from './flow-schedule.ts';
 import type { DeclaredFlow } from './run/run-types.ts';
 import { JournalMemory } from './journal-memory.ts';
+import { readRun } from './record/read-run.ts';
+import type { RunDescription } from './record/run-description.ts';
+import type { RunHistory } from './record/run-history.ts';
 import { findRun, sendMessage, startRun } from './requests.ts';
 import type { FoundRun, RunStart } from './requests.ts';
 import { ResultLease } from './result-lease.ts';
@@ -61,6 +64,8 @@ export class Flows implements ServicePart {
   readonly #stalls: StallWatch;
   readonly #kept: KeptAttempts;
   readonly #capacity: RunCapacity;
+  readonly #history: RunHistory | null;
+  #version: string | undefined;
 
   /** `transaction` runs the transactions of `run.tx`. Null for a service without a database. */
   constructor(
@@ -68,7 +73,9 @@ export class Flows implements ServicePart {
     transaction: RunTransaction | null,
     maxJournalBytes?: number,
     capacity: RunCapacity = new RunCapacity(context),
+    history: RunHistory | null = null,
   ) {
+    this.#history = history;
     this.#context = context;
     this.#transaction = transaction;
     this.#capacity = capacity;
@@ -179,6 +186,12 @@ export class Flows implements ServicePart {
     await sendMessage(this.#context, { flow, id, message, data });
   }
 
+  /** Resolves with null if neither the cluster nor the database has the run. */
+  async describe(flow: string, id: string): Promise<RunDescription | null> {
+    const { client, service } = this.#context;
+    return (await readRun(client, { service, flow, id })) ?? (await this.#history?.find({ flow, id })) ?? null;
+  }
+
   /** Like `startRun`. Rejects with ERR_OVERLOADED if there are too many unfinished runs. */
   async #start(start: RunStart): Promise<FoundRun> {
     if (await this.#capacity.tryTake()) {
@@ -196,7 +209,8 @@ export class Flows implements ServicePart {
     return found;
   }
 
-  async start(): Promise<void> {
+  async start(version?: string): Promise<void> {
+    this.#version = version;
     this.#isStarted = true;
     const { client, keys } = this.#context;
     if (this.#flows.size === 0) {
@@ -215,7 +229,7 @@ export class Flows implements ServicePart {
       ...{ context: this.#context, shard, flows: this.#flows },
       ...{ transaction: this.#transaction, resultLease: this.#resultLease },
       ...{ writes: this.#writes, loads: this.#loads, memory: this.#memory },
-      ...{ stalls: this.#stalls, kept: this.#kept },
+      ...{ stalls: this.#stalls, kept: this.#kept, history: this.#history, version: this.#version },
       ...{ failingSteps: this.#failingSteps, isAwaited: (key) => this.#results.isAwaited(key) },
     });
     this.#shards.set(shard.number, runs);

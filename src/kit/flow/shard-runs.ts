@@ -12,7 +12,8 @@ import type { FailingSteps } from './run/failing-steps.ts';
 import type { Journal } from './run/journal.ts';
 import type { KeptAttempts } from './run/kept-attempts.ts';
 import { LiveRun } from './run/live-run.ts';
-import type { DeclaredFlow, OwnedRun, RunOwner } from './run/run-types.ts';
+import type { DeclaredFlow, EndExtras, OwnedRun, RunOwner } from './run/run-types.ts';
+import type { RunHistory } from './record/run-history.ts';
 import type { FinishedRun } from './records.ts';
 import { DECISION_CAUSE, MESSAGE_CAUSE } from './requests.ts';
 import { UnknownFlows } from './run/replay/unknown-flows.ts';
@@ -27,6 +28,8 @@ export interface ShardRunsOptions {
   readonly shard: Shard;
   readonly flows: ReadonlyMap<string, DeclaredFlow>;
   readonly transaction: RunTransaction | null;
+  readonly history: RunHistory | null;
+  readonly version: string | undefined;
   readonly resultLease: ResultLease;
   readonly writes: WriteBatcher;
   /** Limits the runs that this instance reads at the same time. */
@@ -59,6 +62,8 @@ export class ShardRuns implements RunOwner, ShardWork {
   readonly context: KitContext;
   readonly shard: Shard;
   readonly transaction: RunTransaction | null;
+  readonly history: RunHistory | null;
+  readonly version: string | undefined;
   readonly failingSteps: FailingSteps;
   readonly stalls: StallWatch;
   readonly kept: KeptAttempts;
@@ -73,8 +78,8 @@ export class ShardRuns implements RunOwner, ShardWork {
   /** Timer of the cluster → function that cancels its local timer. */
   readonly #timers = new Map<string, () => void>();
   readonly #alarms = new Map<OwnedRun, { readonly due: number; readonly cancel: () => void }>();
-  /** Keys of the results that this owner has written, the oldest first. */
-  readonly #results = new Set<string>();
+  /** Results that this owner has written, the oldest first: key → key of the whole input. */
+  readonly #results = new Map<string, string | null>();
   /** Keys of runs that have left the memory during a step. */
   readonly #interrupted = new Set<string>();
   /** Keys of runs that have continued as new at this owner. */
@@ -91,6 +96,8 @@ export class ShardRuns implements RunOwner, ShardWork {
     this.context = options.context;
     this.shard = options.shard;
     this.transaction = options.transaction;
+    this.history = options.history;
+    this.version = options.version;
     this.failingSteps = options.failingSteps;
     this.stalls = options.stalls;
     this.kept = options.kept;
@@ -182,23 +189,44 @@ export class ShardRuns implements RunOwner, ShardWork {
     return isWritten;
   }
 
-  async finish(run: OwnedRun, result: FinishedRun, operations: readonly Operation[]): Promise<boolean> {
+  async finish(
+    run: OwnedRun,
+    result: FinishedRun,
+    operations: readonly Operation[],
+    { wholeInput, deferredRow }: EndExtras,
+  ): Promise<boolean> {
     const { resultLease } = this.#options;
-    const key = this.context.keys.finished(run.flow.name, run.id);
+    const { keys } = this.context;
+    const key = keys.finished(run.flow.name, run.id);
     const value = JSON.stringify(result);
-    this.#results.add(key);
-    const [oldest] = this.#results;
-    const deleted = this.#results.size > MAX_RESULTS ? [del(oldest!)] : [];
-    if (deleted.length > 0) this.#results.delete(oldest!);
-    const make = async (): Promise<readonly Operation[]> => [
-      put(key, value, { lease: await resultLease.id() }),
-      ...operations,
-      ...deleted,
-    ];
+    const inputKey = wholeInput === null ? null : keys.wholeInput(run.flow.name, run.id);
+    const deleted = this.#addResult(key, inputKey);
+    let hasExtras = true;
+    const make = async (refusals: number): Promise<readonly Operation[]> => {
+      const lease = await resultLease.id();
+      // The first refusal frees the reserve. The extras are not worth the results of other runs.
+      hasExtras = refusals < 2;
+      const input = inputKey === null ? [] : [put(inputKey, JSON.stringify(wholeInput), { lease })];
+      return [put(key, value, { lease }), ...operations, ...deleted, ...(hasExtras ? [...input, ...deferredRow] : [])];
+    };
     const isWritten = await this.#write(make, () => true);
+    if (deferredRow.length > 0) {
+      if (hasExtras) this.history?.moveDeferred();
+      else this.history?.dropped('the database does not answer, and the store of the cluster is full');
+    }
     this.#restarted.delete(this.context.keys.run(run.flow.name, run.id));
     this.#cancelTimers(operations);
     return isWritten;
+  }
+
+  /** Returns the operations that delete the oldest result, if the shard has too many now. */
+  #addResult(key: string, inputKey: string | null): readonly Operation[] {
+    this.#results.delete(key);
+    this.#results.set(key, inputKey);
+    if (this.#results.size <= MAX_RESULTS) return [];
+    const [oldest, oldestInput] = this.#results.entries().next().value!;
+    this.#results.delete(oldest);
+    return oldestInput === null ? [del(oldest)] : [del(oldest), del(oldestInput)];
   }
 
   /**
@@ -207,20 +235,22 @@ export class ShardRuns implements RunOwner, ShardWork {
    * time.
    */
   async #write(
-    make: () => readonly Operation[] | Promise<readonly Operation[]>,
+    make: (refusals: number) => readonly Operation[] | Promise<readonly Operation[]>,
     isEnding: () => boolean,
   ): Promise<boolean> {
     const { resultLease, writes } = this.#options;
     let isRefused = false;
+    let refusals = 0;
     let count = 0;
     const makeWithRoom = async (): Promise<readonly Operation[]> => {
       const hasRoom = !isEnding() || (await resultLease.makeRoom());
       // Another write may have used the reserve, and left enough room for this one.
       if (!hasRoom && isRefused) await this.#deleteOldestResults(++count);
-      return await make();
+      return await make(refusals);
     };
     const onError = (error: unknown): void => {
       isRefused = KvorumError.is(error, 'ERR_QUOTA');
+      if (isRefused) refusals++;
       resultLease.failed(error);
     };
     const isWritten = await writes.write(this.shard, makeWithRoom, onError);
@@ -237,7 +267,10 @@ export class ShardRuns implements RunOwner, ShardWork {
       .slice(0, Math.min(count, MAX_DELETED_RESULTS));
     for (const { key } of oldest) this.#results.delete(key);
     // On its own: a full store refuses a transaction that also puts something.
-    const then = oldest.map(({ key }) => del(key));
+    const then = oldest.flatMap(({ key }) => {
+      const [flow = '', id = ''] = key.split('/').slice(-2).map(decodeURIComponent);
+      return [del(key), del(keys.wholeInput(flow, id))];
+    });
     if (then.length > 0) await client.txn({ if: [owned(this.shard)], then });
   }
 

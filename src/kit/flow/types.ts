@@ -69,6 +69,14 @@ export interface StepOptions extends StepChanges {
   readonly attempts?: number | undefined;
 }
 
+export interface TxStepOptions extends StepChanges {
+  /**
+   * Reverses the transaction if the run fails. It is a transaction, too, and takes effect exactly
+   * once. It is not called if the transaction was rolled back.
+   */
+  readonly undo?: ((tx: Transaction) => unknown) | undefined;
+}
+
 export interface WaitOptions {
   /** Time after which the wait returns null. Default: none. */
   readonly timeout?: Duration | undefined;
@@ -112,9 +120,9 @@ export interface Run<Input = unknown> {
   tx<T>(
     name: string,
     work: (tx: Transaction) => T | Promise<T>,
-    options: StepChanges & { readonly added: 'skip' },
+    options: TxStepOptions & { readonly added: 'skip' },
   ): Promise<T | undefined>;
-  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options?: StepChanges): Promise<T>;
+  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options?: TxStepOptions): Promise<T>;
   /**
    * Waits for a message of `service.send`. Returns null after `timeout`. Messages are kept until
    * the run asks for them, and each is returned once. In a `Promise.race`, pass steps and waits

@@ -1,5 +1,6 @@
 /** Deletes old rows of the kit's tables, in small batches: other transactions wait only briefly. */
 import { pause } from '../../client/environment.ts';
+import type { ClientEnvironment } from '../../client/environment.ts';
 import type { Database } from '../database/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import { dateDone, deleteDone } from './done.ts';
@@ -10,7 +11,8 @@ const DAY_MS = 86_400_000;
 export const OUTBOX_RETENTION_MS = 2 * DAY_MS;
 /** Time within which a repeated transaction gets the stored result. */
 const DONE_RETENTION_MS = 30 * DAY_MS;
-const INTERVAL_MS = 60_000;
+/** Interval at which old rows are deleted. */
+export const CLEANING_MS = 60_000;
 /** Takes SQLite a few milliseconds, during which the event loop stands still. */
 const BATCH_ROWS = 500;
 /** With BATCH_ROWS, this deletes up to 10,000 rows a second. */
@@ -41,7 +43,7 @@ export class Cleaner implements ShardWork {
     const { client, environment, keys, service } = this.#context;
     const { signal } = this.#end;
     for (;;) {
-      await pause(environment, INTERVAL_MS, signal);
+      await pause(environment, CLEANING_MS, signal);
       if (signal.aborted) return;
       const now = Math.floor(environment.wallNow());
       try {
@@ -50,19 +52,24 @@ export class Cleaner implements ShardWork {
         const before = Math.min(published, (now - this.#retentionMs) * 1000);
         // First, so that a relay never misses a deletion.
         await noteDeletion(this.#database, service, before);
-        await this.#inBatches((limit) => deletePublished(this.#database, service, before, limit));
-        await this.#inBatches((limit) => dateDone(this.#database, service, now, limit));
-        await this.#inBatches((limit) => deleteDone(this.#database, service, now - DONE_RETENTION_MS, limit));
+        await inBatches(environment, signal, (limit) => deletePublished(this.#database, service, before, limit));
+        await inBatches(environment, signal, (limit) => dateDone(this.#database, service, now, limit));
+        await inBatches(environment, signal, (limit) =>
+          deleteDone(this.#database, service, now - DONE_RETENTION_MS, limit),
+        );
       } catch (error) {
         // Old rows do no harm until the next attempt.
         if (!signal.aborted) this.#context.report(error, { part: 'deletion of old rows' });
       }
     }
   }
+}
 
-  async #inBatches(batch: (limit: number) => Promise<number>): Promise<void> {
-    while (!this.#end.signal.aborted && (await batch(BATCH_ROWS)) === BATCH_ROWS) {
-      await pause(this.#context.environment, BATCH_PAUSE_MS, this.#end.signal);
-    }
-  }
+/** Repeats a statement that changes up to `limit` rows, until it changes fewer. */
+export async function inBatches(
+  environment: ClientEnvironment,
+  signal: AbortSignal,
+  batch: (limit: number) => Promise<number>,
+): Promise<void> {
+  while (!signal.aborted && (await batch(BATCH_ROWS)) === BATCH_ROWS) await pause(environment, BATCH_PAUSE_MS, signal);
 }

@@ -51,6 +51,13 @@ export async function insertDone(
   return { result: text === null ? undefined : (JSON.parse(text) as unknown) };
 }
 
+/** Whether a transaction with this key was committed. Unlike a select, waits for an open one. */
+export async function isDone(sql: Sql, done: DoneKey): Promise<boolean> {
+  if ((await insertDone(sql, done, UNDATED)) !== null) return true;
+  await sql.query('delete from kit_done where service = $1 and key = $2', [done.service, done.key]);
+  return false;
+}
+
 /** Stores the result, as JSON, in the transaction that has inserted the row. */
 export async function storeResult(sql: Sql, { service, key }: DoneKey, result: string): Promise<void> {
   await sql.query('update kit_done set result = $3 where service = $1 and key = $2', [service, key, result]);

@@ -11,7 +11,7 @@ import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { KitContext } from '../types.ts';
-import { doneKey, insertDone, storeResult, UNDATED } from './done.ts';
+import { doneKey, insertDone, isDone, storeResult, UNDATED } from './done.ts';
 import type { DoneKey } from './done.ts';
 import { EventBatches } from './event-batches.ts';
 import { OutgoingTransaction } from './outgoing.ts';
@@ -71,9 +71,12 @@ export class Transactions {
   }
 
   /** Implements `RunTransaction`. */
-  async run<T>(work: (tx: Transaction) => T | Promise<T>, { shard, key }: RunTransactionOptions): Promise<T> {
+  async run<T>(work: (tx: Transaction) => T | Promise<T>, { shard, key, after }: RunTransactionOptions): Promise<T> {
     if (key === undefined) return await this.#attempt(work, shard, null);
-    return await this.#once(work, shard, doneKey(this.#context.service, 'run', key));
+    const { service } = this.#context;
+    const guarded = async (tx: Transaction): Promise<T> =>
+      (await isDone(tx, doneKey(service, 'run', after!))) ? await work(tx) : (undefined as T);
+    return await this.#once(after === undefined ? work : guarded, shard, doneKey(service, 'run', key));
   }
 
   /**

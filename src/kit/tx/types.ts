@@ -51,6 +51,8 @@ export interface RunTransactionOptions {
    * which is JSON, and does not call the function.
    */
   readonly key?: string | undefined;
+  /** With `key`: the function is called only if the transaction with this key was committed. */
+  readonly after?: string | undefined;
 }
 
 /** Runs transactions for the parts of a service: steps of flows, and event handlers. */

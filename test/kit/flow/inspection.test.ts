@@ -15,7 +15,7 @@ let errors: unknown[];
 beforeEach(async () => {
   cluster = await simCluster({ seed: 12, nodes: 1 });
   errors = [];
-  orders = simService(cluster, 'orders', { onError: (error) => errors.push(error) });
+  orders = simService(cluster, 'orders', { onError: (error, { attempt }) => attempt ?? errors.push(error) });
 });
 
 afterEach(async () => {

@@ -123,7 +123,8 @@ test('a step that only fails does not pause after handoffs', async () => {
     expect(attempts).toBeGreaterThan(before);
     await cluster.run(orders.close());
   }
-  expect(errors).toEqual([]);
+  // Each instance reports its first failure.
+  expect(errors).toEqual(Array.from({ length: 6 }, () => 'Error: no connection'));
 });
 
 /** A run that may be healthy. */

@@ -249,6 +249,26 @@ describe('a flow', () => {
     expect(app.errors).toEqual([]);
   });
 
+  test.each(['all', 'allSettled'] as const)(
+    'awaits a wait and a branch with %s, and onError gets nothing',
+    async (all) => {
+      const [app, outcome] = await begin(async (run, _input, { delay }) => {
+        const check = async (): Promise<void> => {
+          await run.waitFor('check');
+          await run.step('check', () => delay(3000));
+        };
+        const members = [run.waitFor('ok'), check()];
+        await (all === 'all' ? Promise.all(members) : Promise.allSettled(members));
+        return await run.waitFor('ok', { timeout: '1s' });
+      });
+      await send(app, 'check');
+      await cluster.advance('1s');
+      await send(app, 'ok');
+      expect(await cluster.run(outcome)).toBeNull();
+      expect(app.errors).toEqual([]);
+    },
+  );
+
   test('has workers for the same message, which work at the same time', async () => {
     let begun = 0;
     const [app] = await begin((run, _input, { delay }) => {

@@ -41,6 +41,8 @@ export interface FailedAttempt {
   readonly isLast: boolean;
   /** Time for which the receiver has asked the step to wait. Absent or 0 for none. */
   readonly retryAfterMs?: number;
+  /** Time until the next attempt. */
+  readonly pauseMs?: number;
 }
 
 export interface AttemptOptions {
@@ -138,7 +140,7 @@ export async function attempt(
       if ((isRefused || isLast) && !(await requests.ended(context.environment))) isUncertain = true;
       const isOpen = requests.isConflict(error) || (untilSettled && requests.hasOpen());
       const isEnd = isLast || (isRefused && !isOpen);
-      onFailure?.({ error, attempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs });
+      onFailure?.({ error, attempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
       const isSettled = (isRefused || !isUncertain) && !requests.hasOpen(isLast);
       if (isEnd) return { error, isSettled, isAborted: isAborted() };
     }

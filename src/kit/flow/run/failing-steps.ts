@@ -6,6 +6,7 @@
 import { Counter, Gauge } from 'prom-client';
 
 import type { KitContext } from '../../types.ts';
+import { FailureReports } from '../record/failure-reports.ts';
 import type { FailedAttempt } from './attempts.ts';
 
 /** Time after which a step is shown as failing. Most failures are over before. */
@@ -39,6 +40,7 @@ export interface ObservedStep {
 }
 
 export class FailingSteps {
+  readonly reports: FailureReports;
   readonly #context: KitContext;
   readonly #failures: Counter<'flow' | 'code'>;
   readonly #codes = new Set<string>();
@@ -49,6 +51,7 @@ export class FailingSteps {
 
   constructor(context: KitContext, flows: ReadonlyMap<string, unknown>) {
     this.#context = context;
+    this.reports = new FailureReports(context);
     const { registry } = context.metrics;
     this.#failures = new Counter({
       name: 'kvorum_kit_step_failures_total',

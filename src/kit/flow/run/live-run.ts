@@ -172,7 +172,7 @@ export class LiveRun implements OwnedRun, FailedRun {
     }
     const handle = new RunHandle(
       this.#calls,
-      transaction && ((work, key) => transaction(work, { key, shard: this.shard })),
+      transaction && ((work, keys) => transaction(work, { ...keys, shard: this.shard })),
     );
     const call = async (): Promise<unknown> => {
       this.#calls.start();

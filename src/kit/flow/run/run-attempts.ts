@@ -73,6 +73,7 @@ export class RunAttempts {
         failures = earlier.failures + failure.attempts;
         this.#survived();
         observed.failed(failure);
+        failingSteps.reports.failed({ flow: run.flow.name, id: run.id, name, purpose, key }, failure, failures);
         onFailure?.(failure);
       },
     });

@@ -12,6 +12,7 @@ import type { Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitRequest } from './run-types.ts';
 import { keyFields } from './step-key.ts';
+import { undoField } from './undo.ts';
 import type { RunWaits } from './waits/run-waits.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
 
@@ -143,10 +144,12 @@ export class RunCalls implements CalledRun {
     const isReady = await this.#run.saveActive();
     const started = this.#journal.nextStarted();
     const { at = this.#run.now(), attempts: earlier = 0 } = stored ?? {};
+    let failures = earlier;
     const outcome = isReady
       ? await this.#run.attempt(name, step.work, {
           ...{ purpose: 'step', attempts: step.attempts, fields, isRepetition },
-          onFailure: ({ isAttempt }) => {
+          onFailure: ({ isAttempt, attempts }) => {
+            failures = earlier + attempts;
             if (isAttempt) this.#owner.context.metrics.steps.inc({ flow: this.#run.flow.name, result: 'failed' });
           },
           storeFailure: ({ attempts, error }) =>
@@ -167,7 +170,8 @@ export class RunCalls implements CalledRun {
     this.hasNewResult = true;
     const { entry, cause } = this.#record(name, outcome, {
       ...{ ...fields, order: this.#journal.nextOrder(), begun: this.#run.order.begun, at, end, started },
-      ...(step.undo !== undefined && { undo: outcome.isSettled ? 'open' : 'unknown' }),
+      ...(failures > 0 && { attempts: failures }),
+      ...undoField(type, step, outcome),
     });
     this.#stepEnded(name);
     return valueOf(name, entry, cause);

@@ -1,6 +1,7 @@
 /** The last commit of a run: its result, or the record with which it continues as new. */
 import { del, delPrefix } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
+import { finishedRecord } from '../record/finished-record.ts';
 import { RUN_FORMAT } from '../records.ts';
 import type { StoredValue } from '../records.ts';
 import { nextRunId, runIdAfter } from '../run-id.ts';
@@ -22,7 +23,7 @@ interface EndingRun extends OwnedRun {
   report(error: unknown): void;
 }
 
-/** Number of unused steps that the result of a run names, in the space that it has for fields. */
+/** Number of unused steps that the record of a run names. */
 const MAX_UNUSED = 10;
 /** Number of unused steps that a flow reports. Names in loops may contain ids. */
 const MAX_REPORTS = 100;
@@ -41,7 +42,7 @@ export class RunEnd {
   }
 
   async finish(outcome: RunOutcome): Promise<void> {
-    const { context } = this.#owner;
+    const { context, history, shard, version } = this.#owner;
     const run = this.#run;
     const { record, key } = run.journal;
     const name = { flow: run.flow.name, id: run.id };
@@ -49,12 +50,20 @@ export class RunEnd {
     const value = 'error' in outcome ? { error: storedError(outcome.error) } : outcome;
     // The replay of a failed run ends when it has found all undos.
     const unused = record.failure === undefined ? run.unused.slice(0, MAX_UNUSED) : [];
-    const operations = [delPrefix(key), ...this.#waits.oldTimers(null).map((timer) => del(timer))];
     await this.#writer.close();
     if (run.hasLeft) return;
-    const at = Math.round(context.environment.wallNow());
-    const finished = { run: record.run, ...value, at, ...(unused.length > 0 && { unused }) };
-    if (await this.#owner.finish(run, finished, operations)) {
+    const { journal } = run;
+    const finished = finishedRecord({
+      ...{ record: journal.record, entries: [...journal.entries] },
+      ...{ outcome: value, at: run.now(), unused, version },
+    });
+    const row = { ...name, revision: journal.createRevision, token: shard.token, record: finished };
+    const deferredRow = history === null ? [] : await history.store(row);
+    if (this.#run.hasLeft) return this.#owner.resume(run);
+    const mayRestart = 'error' in outcome && finished.isInputShortened === true;
+    const wholeInput = mayRestart ? { run: record.run, input: record.input } : null;
+    const operations = [delPrefix(key), ...this.#waits.oldTimers(null).map((timer) => del(timer))];
+    if (await this.#owner.finish(run, finished, operations, { wholeInput, deferredRow })) {
       context.metrics.runs.inc({ flow: name.flow, result: 'error' in outcome ? 'failed' : 'completed' });
       this.#reportUnused(unused);
       if ('error' in outcome && !isAwaited) this.#reportFailure(outcome.error);
@@ -67,7 +76,7 @@ export class RunEnd {
     await this.#writer.close();
     if (run.hasLeft) return;
     const { journal } = run;
-    const { trace, awaited } = journal.record;
+    const { trace, awaited, repairs } = journal.record;
     const record = {
       run: nextRunId(runIdAfter(journal.record.run, journal.messageIds), state),
       format: RUN_FORMAT,
@@ -75,6 +84,7 @@ export class RunEnd {
       at: run.now(),
       ...(awaited !== undefined && { awaited }),
       ...(trace !== undefined && { trace }),
+      ...(repairs !== undefined && { repairs }),
     };
     const operations = [...journal.restart(record), ...this.#waits.keepDue()];
     // Deletes the results of the steps, so it makes room like an end.

@@ -7,16 +7,17 @@ import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
 import type { Transaction } from '../../tx/types.ts';
 import type { CalledRun, StepTransaction, WaitRequest } from './run-types.ts';
+import { transactionStep } from './transaction-step.ts';
 import { CallPromise } from './waits/call-promise.ts';
 import { asJson } from '../records.ts';
 import { isStandard } from '../../topic/event-schema.ts';
-import type { Run, StepAttempt, StepChanges, StepOptions, WaitOptions } from '../types.ts';
+import type { Run, StepAttempt, StepChanges, StepOptions, TxStepOptions, WaitOptions } from '../types.ts';
 
 type WaitForOptions = WaitOptions & { readonly schema?: StandardSchema | undefined };
 
 const DEFAULT_ATTEMPTS = 10;
-const TX_OPTIONS: OptionNames<StepChanges> = { was: true, added: true };
-const STEP_OPTIONS: OptionNames<StepOptions> = { ...TX_OPTIONS, undo: true, attempts: true };
+const TX_OPTIONS: OptionNames<TxStepOptions> = { was: true, added: true, undo: true };
+const STEP_OPTIONS: OptionNames<StepOptions> = { ...TX_OPTIONS, attempts: true };
 const WAIT_OPTIONS: OptionNames<WaitForOptions> = { timeout: true, schema: true };
 
 export class RunHandle implements Run {
@@ -56,17 +57,18 @@ export class RunHandle implements Run {
     });
   }
 
-  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options: StepChanges = {}): Promise<T> {
+  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options: TxStepOptions = {}): Promise<T> {
     return this.#observed(() => {
       checkOptions('run.tx', options, TX_OPTIONS);
       checkPart('name of a step', name);
       if (typeof work !== 'function') throw invalid('work', `the transaction ${name} needs a function`);
+      const { undo } = options;
+      if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
       const transaction = this.#transaction;
       if (transaction === null) throw invalid('db', 'run.tx needs a service with a database: set the option db');
       return this.#live.perform(name, 'tx', {
         ...changesOf(name, options),
-        work: ({ key }) => transaction(work, key),
-        undo: undefined,
+        ...transactionStep(transaction, work, undo),
         attempts: DEFAULT_ATTEMPTS,
       });
     });

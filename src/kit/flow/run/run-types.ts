@@ -1,10 +1,11 @@
 /** Interfaces between a run, its owner, and the parts of the run. */
 import type { Operation, Shard, StandardSchema } from '../../../client/index.ts';
-import type { RunTransaction, Transaction } from '../../tx/types.ts';
+import type { RunTransaction, RunTransactionOptions, Transaction } from '../../tx/types.ts';
 import type { KitContext } from '../../types.ts';
 import type { AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal } from './journal.ts';
-import type { FinishedRun } from '../records.ts';
+import type { RunHistory } from '../record/run-history.ts';
+import type { FinishedRun, WholeInput } from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
 import type { FailingSteps } from './failing-steps.ts';
 import type { KeptAttempts } from './kept-attempts.ts';
@@ -28,6 +29,10 @@ export interface RunOwner {
   readonly shard: Shard;
   /** Runs the transactions of `run.tx`. Null without a database. */
   readonly transaction: RunTransaction | null;
+  /** Null without a database, or if the service keeps no runs in it. */
+  readonly history: RunHistory | null;
+  /** Option of `Service.start`. */
+  readonly version: string | undefined;
   readonly failingSteps: FailingSteps;
   readonly stalls: StallWatch;
   readonly kept: KeptAttempts;
@@ -44,8 +49,8 @@ export interface RunOwner {
    * will end, so that the write must succeed in a full store, too. Called for each repetition.
    */
   write(operations: readonly Operation[], isEnding?: () => boolean): Promise<boolean>;
-  /** Writes the result of a run together with `operations`. */
-  finish(run: OwnedRun, result: FinishedRun, operations: readonly Operation[]): Promise<boolean>;
+  /** Writes the record of a run together with `operations`. */
+  finish(run: OwnedRun, result: FinishedRun, operations: readonly Operation[], extras: EndExtras): Promise<boolean>;
   /** Removes the timers of a run that does not exist. Resolves with false if it exists now. */
   removeTimers(run: OwnedRun): Promise<boolean>;
   /** Begins a run that has continued as new. */
@@ -62,13 +67,27 @@ export interface RunOwner {
   reload(run: OwnedRun): void;
 }
 
-/** Runs the function of `run.tx` under the idempotency key of its step. */
-export type StepTransaction = (work: (tx: Transaction) => unknown, key: string) => Promise<unknown>;
+/** Parts of a run's last commit that a full store may leave out. */
+export interface EndExtras {
+  readonly wholeInput: WholeInput | null;
+  /** See `RunHistory.store`. */
+  readonly deferredRow: readonly Operation[];
+}
+
+/** Runs a function of `run.tx` under the idempotency key of its step or undo. */
+export type StepTransaction = (
+  work: (tx: Transaction) => unknown,
+  keys: Pick<RunTransactionOptions, 'key' | 'after'>,
+) => Promise<unknown>;
 
 /** A step as the code declares it. */
 export interface DeclaredStep extends StepChanges {
   readonly work: (attempt: StepAttempt) => unknown;
   readonly undo: StepOptions['undo'];
+  /** For a transaction: whether it is certain that the last attempt has not been committed. */
+  readonly isRolledBack?: () => boolean;
+  /** For a transaction: takes the place of `undo` if the step has failed. */
+  readonly undoIfCommitted?: StepOptions['undo'];
   readonly attempts: number;
 }
 

@@ -42,3 +42,8 @@ export function stepKey(service: string, run: KeyedRun, name: string, fields: Ke
   const key = `${joined(service, flow.name, id, stepRun)}/${name}${isUndo ? UNDO : ''}`;
   return hasShortKeys ? shortKey(key) : key;
 }
+
+/** Returns the key of a transaction from the key of its undo. These keys are never shortened. */
+export function keyOfUndone(undoKey: string): string {
+  return undoKey.slice(0, -UNDO.length);
+}

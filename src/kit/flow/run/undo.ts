@@ -1,5 +1,5 @@
 /** Undoes the steps of a failed run, in reverse order. */
-import type { FailedAttempt } from './attempts.ts';
+import type { FailedAttempt, StepOutcome } from './attempts.ts';
 import type { JournalEntry } from '../records.ts';
 import { messageOf } from '../stored-error.ts';
 import type { DeclaredStep, FailedRun, StepFailure } from './run-types.ts';
@@ -8,6 +8,13 @@ type Entries = ReadonlyMap<string, JournalEntry>;
 
 /** Number of failed attempts after which a run is shown as stuck. */
 const STUCK_AFTER = 20;
+
+/** Returns the field `undo` for the entry of a step that has ended. */
+export function undoField(type: 'step' | 'tx', step: DeclaredStep, outcome: StepOutcome): Pick<JournalEntry, 'undo'> {
+  if (step.undo === undefined || ('error' in outcome && step.isRolledBack?.() === true)) return {};
+  // The database knows the outcome of a transaction.
+  return { undo: outcome.isSettled || type === 'tx' ? 'open' : 'unknown' };
+}
 
 /** Steps whose undo has not succeeded, the last one first. */
 export function undoneSteps(entries: Entries): readonly (readonly [name: string, entry: JournalEntry])[] {
@@ -32,7 +39,9 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
   const steps = undoneSteps(journal.entries);
   const common = { attempts: Infinity, beginsAfterStop: true };
   for (const [i, [name, { undoAttempts: earlier = 0, undoError: _undoError, ...entry }]] of steps.entries()) {
-    const { work, undo } = run.steps.get(name)!;
+    const step = run.steps.get(name)!;
+    const { work } = step;
+    const undo = (entry.error === undefined ? undefined : step.undoIfCommitted) ?? step.undo;
     const undoAt = entry.undoAt ?? run.now();
     const storeFailure = ({ attempts, error }: StepFailure): void => {
       const before = journal.entries.get(name)!;
@@ -51,10 +60,20 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
     const undoing: JournalEntry = { ...entry, undo: 'open', undoAt };
     // Part of the next commit.
     journal.set(name, undoing);
-    const onFailure = stuckAfter(run, `the undo of ${title} fails`);
+    const markStuck = stuckAfter(run, `the undo of ${title} fails`);
+    let failures = earlier;
+    const onFailure = (failure: FailedAttempt): void => {
+      failures = earlier + failure.attempts;
+      markStuck(failure);
+    };
     const options = { ...common, untilSuccess: true, fields: entry, onFailure, storeFailure };
     if ((await run.attempt(name, undo!, { ...options, purpose: 'undo' })) === null) return false;
-    journal.set(name, { ...undoing, undo: 'done', undoEnd: run.now() });
+    journal.set(name, {
+      ...undoing,
+      undo: 'done',
+      undoEnd: run.now(),
+      ...(failures > 0 && { undoAttempts: failures }),
+    });
     const { stuck, ...unstuck } = journal.record;
     if (stuck !== undefined) journal.record = unstuck;
     // The end of the run contains the last one.

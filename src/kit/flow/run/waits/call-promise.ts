@@ -19,6 +19,8 @@ const members = new WeakMap<object, Set<object>>();
 export class CallPromise<T> extends ObservedPromise<T> {
   /** Called for each use. */
   onUse: (() => void) | null = null;
+  /** The promise of a wait was passed to `Promise.all` or `allSettled`. Only reports rely on it. */
+  isGathered = false;
   readonly #uses: { readonly use: Use; readonly resolvers?: readonly [resolve: object, reject: object] }[] = [];
   /** `constructor` was just read. A combinator calls `then` next. */
   #isRead = false;
@@ -57,6 +59,7 @@ export class CallPromise<T> extends ObservedPromise<T> {
     this.#isRead = false;
     if (isMember) {
       this.#uses.pop();
+      if (this.onUse !== null) this.isGathered ||= isCalledByAll();
       members.set(onError, (members.get(onError) ?? new Set()).add(onResult));
     }
     this.#uses.push(isMember ? { use: 'member', resolvers: [onResult, onError] } : { use: 'then' });
@@ -99,4 +102,15 @@ export class CallPromise<T> extends ObservedPromise<T> {
 function isResolver<F extends object>(callback: F | null | undefined): callback is F {
   if (typeof callback !== 'function' || Reflect.get(callback, 'name') !== '') return false;
   return Function.prototype.toString.call(callback).includes('[native code]');
+}
+
+/**
+ * Whether `Promise.all` or `allSettled` has called `then`. If all other members are promises of the
+ * program, only the stack tells these combinators from a race. False if the program hides stacks.
+ */
+function isCalledByAll(): boolean {
+  const trace: { stack?: unknown } = {};
+  // oxlint-disable-next-line typescript/unbound-method
+  Error.captureStackTrace(trace, CallPromise.prototype.then);
+  return typeof trace.stack === 'string' && /^.*\n\s*at \w+\.all(?:Settled)? /u.test(trace.stack);
 }

@@ -224,6 +224,7 @@ export class RunWaits {
     // Before the turn: the function gets the result as soon as it is its turn.
     const checked = next === null || schema === null ? next : await checkMessage(schema, next);
     const isOutrun = this.races.isOutrun(name);
+    const mayHaveLost = isOutrun && !this.races.isGathered(name);
     await this.#run.turn(name);
     if (next !== null && this.races.isAbandoned(name)) {
       // A step has won the race meanwhile.
@@ -233,7 +234,7 @@ export class RunWaits {
     this.races.ended(name);
     // The function may have waited for this wait, too, as with `Promise.all`.
     if (isOutrun) this.#unnoticed.clear();
-    if (isOutrun && next !== null) this.#lastOutrun = { message: next.message, begun: order.begun };
+    if (mayHaveLost && next !== null) this.#lastOutrun = { message: next.message, begun: order.begun };
     const taken = message === null ? null : journal.takeMessage(message);
     if (taken !== null) this.#run.beforeMessage();
     const entry: JournalEntry = {

@@ -16,7 +16,7 @@
  */
 import type { CallPromise } from './call-promise.ts';
 
-export type WaitPromise = Pick<CallPromise<unknown>, 'lastUse' | 'isAbandoned' | 'isInAll'>;
+export type WaitPromise = Pick<CallPromise<unknown>, 'lastUse' | 'isAbandoned' | 'isInAll' | 'isGathered'>;
 
 interface OpenWait {
   /** Null for a sleep. */
@@ -65,6 +65,11 @@ export class WaitRaces {
 
   isOutrun(name: string): boolean {
     return (this.#waits.get(name)?.outrunBy ?? null) !== null;
+  }
+
+  /** The function gets the result of the wait when the other members of a `Promise.all` end. */
+  isGathered(name: string): boolean {
+    return this.#waits.get(name)?.promise?.isGathered === true;
   }
 
   isAbandoned(name: string): boolean {

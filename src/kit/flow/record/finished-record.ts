@@ -1,0 +1,131 @@
+/**
+ * Makes the record of a run that ends. Invariant: the record has at most `MAX_RECORD_BYTES` beside
+ * the result or error, which is never shortened.
+ */
+import { bytesOf } from '../records.ts';
+import type { FinishedRun, RecordedStep, RecordedStepFields, RunRecord, StoredValue } from '../records.ts';
+import type { StoredError } from '../stored-error.ts';
+import { inOrder } from './describe-run.ts';
+import type { NamedEntry } from './describe-run.ts';
+import type { RunRepair } from './run-description.ts';
+
+export interface EndedRun {
+  readonly record: RunRecord;
+  readonly entries: readonly NamedEntry[];
+  readonly outcome: StoredValue | { readonly error: StoredError };
+  /** Time of the end, in milliseconds since 1970. */
+  readonly at: number;
+  readonly unused: readonly string[];
+  readonly version: string | undefined;
+}
+
+type Details = Omit<FinishedRun, keyof StoredValue | 'error'>;
+
+export const MAX_RECORD_BYTES = 8 * 1024;
+/** Room for the names of the fields that hold the outcome. */
+const OUTCOME_BYTES = 20;
+/** Room that remains beside a long error. */
+const MIN_ROOM = 2048;
+/** Longest JSON texts of the input and of a step's result or error. The first that fits applies. */
+const LENGTHS = [
+  { input: 4096, step: 1024 },
+  { input: 2048, step: 256 },
+  { input: 1024, step: 64 },
+  { input: 64, step: 16 },
+] as const;
+/** Longest version and trace context, in characters. A commit hash or trace has at most 64. */
+const MAX_LABEL = 64;
+/** Longest author, step and note of repairs that have no room otherwise, in characters. */
+const MAX_NOTE = 100;
+
+export function finishedRecord({ record, entries, outcome, at, unused, version }: EndedRun): FinishedRun {
+  const errorBytes = 'error' in outcome ? jsonBytes(outcome.error) : 0;
+  const room = Math.max(MIN_ROOM, MAX_RECORD_BYTES - OUTCOME_BYTES - errorBytes);
+  const { run, at: started, trace, repairs = [] } = record;
+  const fixed: Details = {
+    ...{ run, at, ...(started !== undefined && { started }) },
+    ...('error' in outcome && record.isCancelled === true && { isCancelled: true }),
+    ...(version !== undefined && { version: cut(version, MAX_LABEL) }),
+    ...(trace !== undefined && { trace: cut(trace, MAX_LABEL) }),
+    ...(unused.length > 0 && { unused: fitting(unused, room / 4) }),
+    ...(repairs.length > 0 && { repairs: newestRepairs(repairs, room / 4) }),
+  };
+  const ordered = inOrder(entries);
+  const inputText = textOf(record.input);
+  const resultTexts = ordered.map(([, { result }]) => textOf(result));
+  let details = fixed;
+  for (const lengths of LENGTHS) {
+    const isShortened = inputText.length > lengths.input;
+    details = {
+      ...fixed,
+      ...(isShortened ? { input: cut(inputText, lengths.input), isInputShortened: true } : { input: record.input }),
+      steps: ordered.map((entry, i) => recordedStep(entry, resultTexts[i]!, started ?? at, lengths.step)),
+    };
+    if (jsonBytes(details) <= room) return { ...outcome, ...details };
+  }
+  return { ...outcome, ...withFewerSteps(details, room) };
+}
+
+/** `base`: time from which the starts count. `length`: longest JSON text of a result or error. */
+function recordedStep([key, entry]: NamedEntry, resultText: string, base: number, length: number): RecordedStep {
+  const { type, at, end, attempts, error, undoAt, undoEnd, undoAttempts = 0 } = entry;
+  const name = decodeURIComponent(key);
+  const [start, ms] = [difference(at, base), difference(end, at)];
+  const isShortened = resultText.length > length;
+  const result = isShortened ? cut(resultText, length) : entry.result;
+  const more: { -readonly [Field in keyof RecordedStepFields]: RecordedStepFields[Field] } = {};
+  if (type !== 'step') more.type = type;
+  if (entry.order === undefined) more.isOpen = true;
+  if (isShortened) more.isShortened = true;
+  if (attempts !== undefined) more.failures = attempts;
+  if (error !== undefined) more.error = shortError(error, length);
+  if (entry.undo === 'done') more.undo = [difference(undoAt, base), difference(undoEnd, undoAt), undoAttempts];
+  if (Object.keys(more).length > 0) return [name, start, ms, result ?? null, more];
+  return result === undefined ? [name, start, ms] : [name, start, ms, result];
+}
+
+/** Keeps the last step that has failed, and then the last and the first steps in turn. */
+function withFewerSteps({ steps = [], ...others }: Details, room: number): Details {
+  const failed = steps.findLast(([, , , , more]) => more?.error !== undefined);
+  const inTurn = steps.map((_, i) => (i % 2 === 0 ? steps.at(-1 - i / 2)! : steps[(i - 1) / 2]!));
+  const ranked = [...new Set(failed === undefined ? inTurn : [failed, ...inTurn])];
+  const kept = new Set(fitting(ranked, room - jsonBytes({ ...others, steps: [], omitted: steps.length })));
+  return { ...others, steps: steps.filter((step) => kept.has(step)), omitted: steps.length - kept.size };
+}
+
+function newestRepairs(repairs: readonly RunRepair[], room: number): readonly RunRepair[] {
+  if (jsonBytes(repairs) <= room) return repairs;
+  const shortText = (field: unknown): unknown => (typeof field === 'string' ? cut(field, MAX_NOTE) : field);
+  const short = repairs.map(
+    (repair) => JSON.parse(JSON.stringify(repair, (_, field: unknown) => shortText(field))) as RunRepair,
+  );
+  return fitting(short.toReversed(), room).toReversed();
+}
+
+function shortError(error: StoredError, length: number): StoredError {
+  if (JSON.stringify(error).length <= length) return error;
+  return { name: cut(error.name, MAX_LABEL), message: cut(error.message, Math.max(length, MAX_LABEL)) };
+}
+
+/** Returns the first items whose JSON texts have `room` bytes together, with their commas. */
+function fitting<T>(items: readonly T[], room: number): readonly T[] {
+  let left = room;
+  const end = items.findIndex((item) => (left -= jsonBytes(item) + 1) < 0);
+  return end === -1 ? items : items.slice(0, end);
+}
+
+function cut(text: string, length: number): string {
+  return text.length <= length ? text : `${text.slice(0, length).replace(/[\uD800-\uDBFF]$/u, '')}…`;
+}
+
+function difference(time: number | undefined, since: number | undefined): number | null {
+  return time === undefined || since === undefined ? null : time - since;
+}
+
+function textOf(value: unknown): string {
+  return value === undefined ? '' : JSON.stringify(value);
+}
+
+function jsonBytes(value: unknown): number {
+  return bytesOf(JSON.stringify(value));
+}

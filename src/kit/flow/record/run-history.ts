@@ -1,0 +1,250 @@
+/**
+ * RunHistory keeps the finished runs of a service in the table kit_runs. The owner stores the row
+ * before the commit that deletes the journal. If the database does not answer, that commit puts the
+ * row into the cluster as a deferred row, and any instance moves it later. So no crash loses a row,
+ * and the end of a run does not depend on the database.
+ */
+import { Backoff } from '../../../client/calls/backoff.ts';
+import { isTransient } from '../../../client/calls/retry.ts';
+import { pause, within } from '../../../client/environment.ts';
+import { del, put } from '../../../client/index.ts';
+import type { Operation, Shard } from '../../../client/index.ts';
+import { KvorumError } from '../../../errors.ts';
+import type { Database } from '../../database/types.ts';
+import { joined, sortable } from '../../keys.ts';
+import { CLEANING_MS, inBatches } from '../../tx/cleaner.ts';
+import type { KitContext, ServicePart, ShardWork } from '../../types.ts';
+import { messageOf } from '../stored-error.ts';
+import { describeFinishedRun } from './describe-run.ts';
+import type { RunName } from './describe-run.ts';
+import type { RunDescription } from './run-description.ts';
+import { deleteRuns, insertRuns, refusalOf, selectRun } from './runs-table.ts';
+import type { RunRow } from './runs-table.ts';
+
+interface WaitingRow {
+  readonly row: RunRow;
+  /** Gets false if the row has to be deferred. */
+  readonly resolve: (isSettled: boolean) => void;
+}
+
+/** Default of `ServiceOptions.keepRuns`. */
+export const KEEP_RUNS = '30d';
+/** The owner of this shard deletes old rows, and moves the deferred rows of other instances. */
+const CLEANING_SHARD = 0;
+/** Rows of one commit. */
+const MAX_ROWS = 50;
+/** Time for which the end of a run waits for a commit of the database. */
+const INSERT_TIMEOUT_MS = 1000;
+/** Like `INSERT_TIMEOUT_MS`, for deferred rows. Nothing waits for them. */
+const MOVE_TIMEOUT_MS = 30_000;
+const MOVE_BACKOFF = { baseMs: 200, maxMs: 5000 };
+/** Time after a failure for which rows are deferred without an attempt. */
+const OUTAGE_MS = 5000;
+/** Size of the rows that an instance defers, in characters. A full store would stop all runs. */
+const MAX_DEFERRED = 64 * 1024 * 1024;
+/** Time for which no row is stored after the database has refused the table. */
+const REFUSED_MS = 60_000;
+/** Shortest time between two reports of the same kind. */
+const REPORT_MS = 600_000;
+
+export class RunHistory implements ServicePart {
+  readonly #context: KitContext;
+  readonly #database: Database;
+  readonly #keepMs: number;
+  readonly #end = new AbortController();
+  readonly #waiting: WaitingRow[] = [];
+  #isInserting = false;
+  #outageUntil = -Infinity;
+  #refusedUntil = -Infinity;
+  /** Size of the rows that this instance has deferred since it has last moved all. */
+  #deferredLength = 0;
+  #isMoving = false;
+  /** Rows may have been deferred since the last read of them began. */
+  #isMoveDue = false;
+  /** Kind of a report → its time. */
+  readonly #reportedAt = new Map<string, number>();
+
+  constructor(context: KitContext, database: Database, keepMs: number) {
+    this.#context = context;
+    this.#database = database;
+    this.#keepMs = keepMs;
+  }
+
+  /**
+   * Stores the row of a run that ends. Resolves with the operations that the last commit of the run
+   * needs if the row is deferred. `moveDeferred` follows that commit. Never rejects.
+   */
+  async store(row: RunRow): Promise<readonly Operation[]> {
+    const now = this.#context.environment.now();
+    if (now < this.#refusedUntil) return [];
+    if (now >= this.#outageUntil && (await this.#enqueue(row))) return [];
+    const value = JSON.stringify(row);
+    if (this.#deferredLength + value.length > MAX_DEFERRED) {
+      this.dropped('too many rows wait for the database');
+      return [];
+    }
+    this.#deferredLength += value.length;
+    return [put(this.#deferredPrefix(row) + sortable(row.revision), value)];
+  }
+
+  /** Reports that a deferred row is lost. */
+  dropped(reason: string): void {
+    this.#report('dropped', new KvorumError('ERR_QUOTA', `finished runs are missing in kit_runs: ${reason}`));
+  }
+
+  /** Moves all deferred rows of the service to the database, as soon as that answers. */
+  moveDeferred(): void {
+    this.#isMoveDue = true;
+    if (!this.#isMoving) void this.#moveUntilDone();
+  }
+
+  /** Returns the run of this id that has ended last. Null if there is none. */
+  async find(name: RunName): Promise<RunDescription | null> {
+    const { client, service } = this.#context;
+    // Before the table: a deferred row is deleted after its insert.
+    const { entries } = await client.list({ prefix: this.#deferredPrefix(name), limit: MAX_ROWS });
+    const newest = entries.at(-1);
+    const deferred = newest && describeFinishedRun(name, (JSON.parse(newest.value) as RunRow).record);
+    try {
+      const stored = await selectRun(this.#database, service, name);
+      return deferred === undefined || (stored !== null && stored.endedAt! > deferred.endedAt!) ? stored : deferred;
+    } catch (error) {
+      if (deferred !== undefined) return deferred;
+      if (refusalOf(error) !== 'table') throw error;
+      this.#tableRefused(error);
+      return null;
+    }
+  }
+
+  acquire(shard: Shard): Promise<ShardWork> {
+    if (shard.number !== CLEANING_SHARD) return Promise.resolve({ stop: () => Promise.resolve() });
+    const end = new AbortController();
+    const cleaning = this.#clean(end.signal);
+    return Promise.resolve({
+      stop: async () => {
+        end.abort();
+        await cleaning;
+      },
+    });
+  }
+
+  /** Waits for no statement: the database may hang, and the cluster has the deferred rows. */
+  stop(): Promise<void> {
+    this.#end.abort();
+    return Promise.resolve();
+  }
+
+  #deferredPrefix({ flow, id }: RunName): string {
+    return `${this.#context.keys.deferredRows}${joined(flow, id)}/`;
+  }
+
+  #enqueue(row: RunRow): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    this.#waiting.push({ row, resolve });
+    if (!this.#isInserting) void this.#insertWaiting();
+    return promise;
+  }
+
+  /** Rows that come during a commit share the next one. */
+  async #insertWaiting(): Promise<void> {
+    this.#isInserting = true;
+    while (this.#waiting.length > 0) {
+      const batch = this.#waiting.splice(0, MAX_ROWS);
+      const rows = batch.map(({ row }) => row);
+      const isSettled = await this.#insertWithin(INSERT_TIMEOUT_MS, rows);
+      if (!isSettled) this.#outageUntil = this.#context.environment.now() + OUTAGE_MS;
+      for (const { resolve } of isSettled ? batch : [...batch, ...this.#waiting.splice(0)]) resolve(isSettled);
+    }
+    this.#isInserting = false;
+  }
+
+  /** Resolves with true if each row is stored, or refused for good. Never rejects. */
+  async #insertWithin(timeoutMs: number, rows: readonly RunRow[]): Promise<boolean> {
+    let isSettled = false;
+    const insert = this.#insert(rows).then(
+      () => (isSettled = true),
+      // Other parts of the service report an outage.
+      (error: unknown) => this.#database.isUnavailable(error) || this.#report('insert', error),
+    );
+    await within(this.#context.environment, timeoutMs, insert);
+    return isSettled;
+  }
+
+  async #insert(rows: readonly RunRow[]): Promise<void> {
+    try {
+      await insertRuns(this.#database, this.#context.service, rows);
+    } catch (error) {
+      const refusal = refusalOf(error);
+      if (refusal === null) throw error;
+      if (refusal === 'table') this.#tableRefused(error);
+      else if (rows.length === 1) this.#report('row', error, rows[0]!.id);
+      else for (const row of rows) await this.#insert([row]);
+    }
+  }
+
+  async #moveUntilDone(): Promise<void> {
+    const { environment } = this.#context;
+    const { signal } = this.#end;
+    const backoff = new Backoff(environment, MOVE_BACKOFF);
+    this.#isMoving = true;
+    while (this.#isMoveDue && !signal.aborted) {
+      this.#isMoveDue = false;
+      try {
+        if (await this.#moveBatch()) continue;
+      } catch (error) {
+        if (!KvorumError.is(error) || !isTransient(error)) this.#report('move', error);
+      }
+      this.#isMoveDue = true;
+      await pause(environment, backoff.next(), signal);
+    }
+    this.#isMoving = false;
+  }
+
+  /** Resolves with false if the database does not answer. */
+  async #moveBatch(): Promise<boolean> {
+    const { client, keys } = this.#context;
+    const { signal } = this.#end;
+    const { entries } = await client.list({ prefix: keys.deferredRows, limit: MAX_ROWS, signal });
+    if (entries.length === 0) {
+      this.#deferredLength = 0;
+      return true;
+    }
+    const rows = entries.map(({ value }) => JSON.parse(value) as RunRow);
+    if (!(await this.#insertWithin(MOVE_TIMEOUT_MS, rows))) return false;
+    this.#outageUntil = -Infinity;
+    await client.txn({ then: entries.map(({ key }) => del(key)) }, { signal });
+    this.#isMoveDue = true;
+    return true;
+  }
+
+  async #clean(signal: AbortSignal): Promise<void> {
+    const { environment, service } = this.#context;
+    while (!signal.aborted) {
+      // An instance may have ended before it could move its rows.
+      this.moveDeferred();
+      await pause(environment, CLEANING_MS, signal);
+      const before = Math.floor(environment.wallNow()) - this.#keepMs;
+      try {
+        await inBatches(environment, signal, (limit) => deleteRuns(this.#database, service, before, limit));
+      } catch (error) {
+        // The next insert reports a missing table. Old rows do no harm until the next attempt.
+        if (refusalOf(error) !== 'table' && !this.#database.isUnavailable(error)) this.#report('deletion', error);
+      }
+    }
+  }
+
+  #tableRefused(cause: unknown): void {
+    this.#refusedUntil = this.#context.environment.now() + REFUSED_MS;
+    const message =
+      `cannot use the table kit_runs: ${messageOf(cause)}. Apply the statements of \`kvorum kit tables\` and ` +
+      'grant access to the table, or set the option keepRuns to 0';
+    this.#report('table', new KvorumError('ERR_CONFIG', message, { cause }));
+  }
+
+  #report(kind: string, error: unknown, key?: string): void {
+    const now = this.#context.environment.now();
+    if (this.#end.signal.aborted || now < (this.#reportedAt.get(kind) ?? -Infinity) + REPORT_MS) return;
+    this.#reportedAt.set(kind, now);
+    this.#context.report(error, { part: 'table kit_runs', ...(key !== undefined && { key }) });
+  }
+}

@@ -1,0 +1,134 @@
+/** Table kit_runs: one row for each finished run of a service with a database. */
+import type { Database, Sql } from '../../database/types.ts';
+import type { FinishedRun } from '../records.ts';
+import { describeFinishedRun } from './describe-run.ts';
+import type { RunName } from './describe-run.ts';
+import type { RunDescription, RunState, StepDescription } from './run-description.ts';
+
+export interface RunRow extends RunName {
+  /** Revision at which the run was started. An id that runs again gets another row. */
+  readonly revision: number;
+  /** Fencing token of the owner. The next owner may end the run again, with another outcome. */
+  readonly token: number;
+  readonly record: FinishedRun;
+}
+
+/** PostgreSQL's drivers give a bigint as text. */
+interface StoredRow {
+  readonly state: RunState;
+  readonly started_at: number | string | null;
+  readonly ended_at: number | string;
+  readonly input: string | null;
+  readonly result: string | null;
+  readonly error: string | null;
+  readonly steps: string;
+  readonly version: string | null;
+  readonly trace: string | null;
+  readonly details: string;
+}
+
+type RowDetails = Partial<
+  Pick<RunDescription, 'isInputShortened' | 'omittedSteps' | 'undoneSteps' | 'unusedSteps' | 'repairs'>
+>;
+
+const KEY = ['service', 'flow', 'id', 'revision'];
+const VALUES = [
+  ...['token', 'state', 'started_at', 'ended_at', 'input', 'result', 'error', 'steps', 'version', 'trace', 'details'],
+];
+const COLUMNS = [...KEY, ...VALUES];
+/** A late statement of an earlier owner must not replace the row. */
+const ON_CONFLICT = `on conflict (${KEY.join(', ')})
+  do update set ${VALUES.map((column) => `${column} = excluded.${column}`).join(', ')}
+  where (kit_runs.token, kit_runs.ended_at) <= (excluded.token, excluded.ended_at)`;
+const INSERT_ONE = insertText(1);
+
+/** Values of the fields that a row leaves out. */
+const EMPTY_STEP = {
+  ...{ startedAt: null, endedAt: null, attempts: 0, result: null, isResultShortened: false },
+  ...{ error: null, due: null, undo: null },
+} as const;
+
+/** Stores rows in one commit. A repetition has no further effect. */
+export async function insertRuns(database: Database, service: string, rows: readonly RunRow[]): Promise<void> {
+  // PostgreSQL refuses a statement that changes a row twice.
+  const unique = new Map(rows.map((row) => [JSON.stringify([row.flow, row.id, row.revision]), row]));
+  const values = [...unique.values()].map((row) => valuesOf(service, row));
+  if (database.dialect === 'postgres') {
+    await database.query(insertText(values.length), values.flat());
+    return;
+  }
+  // One prepared statement, and a commit that other transactions share.
+  await database.transaction(async (sql) => {
+    for (const each of values) await sql.query(INSERT_ONE, each);
+  });
+}
+
+/** Returns the run of this id that has ended last. Null if there is none. */
+export async function selectRun(sql: Sql, service: string, { flow, id }: RunName): Promise<RunDescription | null> {
+  const { rows } = await sql.query<StoredRow>(
+    `select ${VALUES.join(', ')} from kit_runs where service = $1 and flow = $2 and id = $3
+  order by ended_at desc, revision desc limit 1`,
+    [service, flow, id].map(withoutNul),
+  );
+  const [row] = rows;
+  if (row === undefined) return null;
+  const { state, version, trace } = row;
+  const [input, result, error] = [row.input, row.result, row.error].map((text): unknown => JSON.parse(text ?? 'null'));
+  const steps = (JSON.parse(row.steps) as StepDescription[]).map((step) => ({ ...EMPTY_STEP, ...step }));
+  return {
+    ...describeFinishedRun({ flow, id }, { run: '', at: Number(row.ended_at) }),
+    ...{ state, input, result, error: error as RunDescription['error'], steps, version, trace },
+    startedAt: row.started_at === null ? null : Number(row.started_at),
+    ...(JSON.parse(row.details) as RowDetails),
+  };
+}
+
+/** Deletes up to `limit` rows of runs that have ended before a time. Returns their number. */
+export async function deleteRuns(sql: Sql, service: string, before: number, limit: number): Promise<number> {
+  const { rowCount } = await sql.query(
+    `delete from kit_runs where (${KEY.join(', ')}) in (
+  select ${KEY.join(', ')} from kit_runs where service = $1 and ended_at < $2 order by ended_at limit $3)`,
+    [withoutNul(service), before, limit],
+  );
+  return rowCount;
+}
+
+/**
+ * Tells why a statement would fail again. `table`: kit_runs is missing, or the role may not use it.
+ * `row`: the database refuses a value. Null for all other errors.
+ */
+export function refusalOf(error: unknown): 'table' | 'row' | null {
+  const { code, errcode } = (error ?? {}) as { readonly code?: unknown; readonly errcode?: unknown };
+  // SQLite: an error in the statement; a value that is too large, or violates a constraint.
+  if (typeof errcode === 'number') return errcode === 1 ? 'table' : [18, 19].includes(errcode & 0xff) ? 'row' : null;
+  // SQLSTATE: access rules; data, constraints and limits.
+  const kind = typeof code === 'string' ? code.slice(0, 2) : '';
+  return kind === '42' ? 'table' : ['22', '23', '54'].includes(kind) ? 'row' : null;
+}
+
+function insertText(count: number): string {
+  const rows = Array.from({ length: count }, (_, row) => COLUMNS.map((__, i) => `$${row * COLUMNS.length + i + 1}`));
+  return `insert into kit_runs (${COLUMNS.join(', ')}) values ${rows.map((row) => `(${row.join(', ')})`).join(', ')}
+  ${ON_CONFLICT}`;
+}
+
+/** In the order of `COLUMNS`. */
+function valuesOf(service: string, row: RunRow): readonly unknown[] {
+  const run = describeFinishedRun(row, row.record);
+  const { isInputShortened, omittedSteps, undoneSteps, unusedSteps, repairs } = run;
+  const details: RowDetails = { isInputShortened, omittedSteps, undoneSteps, unusedSteps, repairs };
+  const steps = run.steps.map((step) =>
+    Object.fromEntries(Object.entries(step).filter(([field, value]) => value !== Reflect.get(EMPTY_STEP, field))),
+  );
+  return [
+    ...[...[service, row.flow, row.id].map(withoutNul), row.revision, row.token, run.state, run.startedAt, run.endedAt],
+    ...[run.input, run.result, run.error, steps].map((value) => (value === null ? null : JSON.stringify(value))),
+    ...[run.version, run.trace].map((text) => (text === null ? null : withoutNul(text))),
+    JSON.stringify(details),
+  ];
+}
+
+/** PostgreSQL has no NUL in a text. The replacement is the symbol for it. */
+function withoutNul(text: string): string {
+  return text.replaceAll('\0', '␀');
+}
