@@ -1,0 +1,32 @@
+/** Special forms in which Watch, Lock and Election report errors. */
+import { EtcdError, toEtcdError } from '../errors.ts';
+import type { Call } from '../handler.ts';
+
+/** Returns the text of a Go error with a gRPC status, which clients look up in `cancel_reason`. */
+export function cancelReasonOf(error: unknown, call: Call): string {
+  const { status, message } = translate(error, call);
+  const code = status.toLowerCase().replaceAll(/(?:^|_)(.)/gu, (_, letter: string) => letter.toUpperCase());
+  return `rpc error: code = ${code} desc = ${message}`;
+}
+
+/**
+ * Wraps a handler of Lock or Election. etcd reports their refusals with the status UNKNOWN. An
+ * outage keeps its status, so that clients try another member.
+ */
+export function withUnknownStatus<Request, C extends Call, Response>(
+  handler: (request: Request, call: C) => Promise<Response>,
+): (request: Request, call: C) => Promise<Response> {
+  return async (request, call) => {
+    try {
+      return await handler(request, call);
+    } catch (error) {
+      const { status, message } = translate(error, call);
+      const isRefusal = message.startsWith('etcdserver: ') && status !== 'UNAVAILABLE';
+      throw isRefusal ? new EtcdError('UNKNOWN', message, { cause: error }) : error;
+    }
+  };
+}
+
+function translate(error: unknown, { caller }: Call): EtcdError {
+  return toEtcdError(error, caller === null || caller.tokenId !== null);
+}

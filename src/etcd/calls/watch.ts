@@ -1,0 +1,77 @@
+/** The Watch service: reads the requests of a stream, and creates and cancels its watches. */
+import { KvorumError } from '../../errors.ts';
+import type { ApiGate } from '../../api/api-gate.ts';
+import type { Handlers, RequestOf } from '../handler.ts';
+import type { Message } from '../messages.ts';
+import { rangeOf } from './key-values.ts';
+import { cancelReasonOf } from './refusals.ts';
+import { openWatch } from './watch-opener.ts';
+import { NO_WATCH, WatchSender, type WatchCall } from './watch-sender.ts';
+
+/** Interval of `progress_notify`, as in etcd. */
+const PROGRESS_MS = 10 * 60_000;
+/** Limit on the ids of a stream. A compacted watch keeps its id until the client cancels it. */
+const MAX_WATCH_IDS = 100_000;
+const SMALLEST_KEY = Uint8Array.of(0);
+/** Errors that refuse one watch. Any other error ends the stream, and the client resumes. */
+const REFUSALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED', 'ERR_TOO_LARGE', 'ERR_RATE_LIMITED'];
+
+export function watchService(gate: ApiGate, progressMs = PROGRESS_MS): Handlers {
+  return {
+    async Watch(requests, call) {
+      const sender = new WatchSender(call, gate.access, progressMs);
+      try {
+        // The watches continue after the last request. The gateway's clients depend on this.
+        await Promise.all([sender.run(), new WatchRequests(call, sender).read(requests)]);
+      } finally {
+        sender.close();
+      }
+    },
+  };
+}
+
+class WatchRequests {
+  readonly #call: WatchCall;
+  readonly #sender: WatchSender;
+  #nextId = 0n;
+
+  constructor(call: WatchCall, sender: WatchSender) {
+    this.#call = call;
+    this.#sender = sender;
+  }
+
+  async read(requests: AsyncIterable<RequestOf<'Watch'>>): Promise<void> {
+    for await (const { createRequest, cancelRequest, progressRequest } of requests) {
+      if (createRequest !== undefined) await this.#create(createRequest);
+      else if (cancelRequest !== undefined) this.#sender.cancel(cancelRequest.watchId);
+      else if (progressRequest !== undefined) this.#sender.requestProgress();
+      await this.#sender.room();
+    }
+  }
+
+  async #create(request: Message<'WatchCreateRequest'>): Promise<void> {
+    const sender = this.#sender;
+    const range = rangeOf({ key: request.key.length === 0 ? SMALLEST_KEY : request.key, rangeEnd: request.rangeEnd });
+    if (range.start === range.end) return this.#refuse('mvcc: watcher range is empty');
+    if (request.watchId !== 0n && sender.has(request.watchId)) {
+      return this.#refuse('mvcc: duplicate watch ID provided on the WatchStream');
+    }
+    if (sender.size >= MAX_WATCH_IDS) return this.#refuse(`kvorum: a stream has at most ${MAX_WATCH_IDS} watches`);
+    try {
+      const opened = await openWatch(this.#call, range, request);
+      sender.add(request.watchId === 0n ? this.#freeId() : request.watchId, request, opened);
+    } catch (error) {
+      if (!KvorumError.is(error) || !REFUSALS.includes(error.code)) throw error;
+      this.#refuse(cancelReasonOf(error, this.#call));
+    }
+  }
+
+  #freeId(): bigint {
+    while (this.#sender.has(this.#nextId)) this.#nextId++;
+    return this.#nextId++;
+  }
+
+  #refuse(cancelReason: string): void {
+    this.#sender.send({ header: this.#call.header(), watchId: NO_WATCH, created: true, canceled: true, cancelReason });
+  }
+}
