@@ -561,7 +561,8 @@ export class ShardTable {
     this.#number = null;
     space.store(version);
     this.#effects.push({ space: space.name, version, ended: this.#ended });
-    if (this.#ended.length > 0) this.#ended = [];
+    // The effect keeps its array, even an empty one.
+    this.#ended = [];
   }
 }
 
