@@ -5,6 +5,7 @@
  * two's complement: -1 is `18446744073709551615`.
  */
 import type { NestedOutcome, NestedTxn } from '../kv/nested/types.ts';
+import type { ByteKey } from '../kv/types.ts';
 import type { CallOptions, MutationOptions, StateOptions, Written } from './calls.ts';
 import type { LeaseAnswer } from './coordination.ts';
 
@@ -47,6 +48,8 @@ export interface EtcdCalls {
    * Rejects ERR_FEATURE_LEVEL, or ERR_CAS_FAILED (`details.lease`) if the id is in use.
    */
   leaseGrantAs(request: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer>;
+  /** Returns all keys of a lease, in order. Rejects as `leases.get`, which has only the first. */
+  leaseKeys(id: string, options?: StateOptions): Promise<readonly ByteKey[]>;
   /**
    * Hashes the history of this member up to `revision`; 0 is the current one. Members with the same
    * `compactedRevision` have the same hash. An agent returns the hash of the member that serves it.

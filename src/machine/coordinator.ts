@@ -152,10 +152,10 @@ export class Coordinator {
     return { ok: true, type: 'lease', revision: this.#kv.revision, id, ttlMs };
   }
 
-  /** `offset`: see first-number.ts. */
-  grantAs({ id: chosen, ttlMs }: OperationOf<'leaseGrantAs'>, at: At, offset: number): CommandResult {
+  /** `entries`: length of the log, with this entry. */
+  grantAs({ id: chosen, ttlMs }: OperationOf<'leaseGrantAs'>, at: At, entries: number): CommandResult {
     const id = chosen ?? reusableIdOf(at.index);
-    if (this.leases.has(id) || isGivenNumber(id, offset, at.index)) {
+    if (this.leases.has(id) || isGivenNumber(id, at.index, entries)) {
       return this.#refuse('ERR_CAS_FAILED', `the id ${id} belongs to another lease`, { lease: id });
     }
     const shortage = this.#leaseShortage();

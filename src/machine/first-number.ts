@@ -5,7 +5,8 @@
  * created anew. So the numbers of the new cluster must exceed all numbers of the old one. Each
  * number is a log index plus an offset, which is the time of the first command, in microseconds
  * since 2026. No cluster writes a million entries a second for long, so its indexes never catch up
- * with the clock.
+ * with the clock. The offset rises by one whenever a number is skipped, because a caller has chosen
+ * it as the id of a lease.
  */
 import { FIRST_FEATURE_LEVEL } from './feature-level.ts';
 
@@ -45,8 +46,9 @@ const MAX_SMALL_ID = 2 ** 32;
  * Whether a cluster may have given this id to the lease of a lock, a session or a shard instance.
  * Their owners take a renewal as proof that the lease never ended, so such an id is not used again.
  */
-export function isGivenNumber(id: string, offset: number, currentNumber: number): boolean {
-  return Number(id) > Math.max(offset, MAX_SMALL_ID) && Number(id) <= currentNumber;
+export function isGivenNumber(id: string, currentNumber: number, entries: number): boolean {
+  // Each entry has taken one number, and may have made the cluster skip another.
+  return Number(id) > Math.max(currentNumber - 2 * entries, MAX_SMALL_ID) && Number(id) <= currentNumber;
 }
 
 /** Returns the id that the cluster chooses for `leaseGrantAs`. It is above all numbers. */

@@ -426,7 +426,7 @@ export class Machine {
       case 'nestedTxn':
         return this.kv.nestedTxn(operation, this.#txnContext);
       case 'leaseGrantAs':
-        return coordinator.grantAs(operation, at, this.#numberOffset);
+        return coordinator.grantAs(operation, at, this.#appliedIndex + 1);
       case 'compact':
         return this.kv.compact(operation.revision);
       case 'leaseGrant':

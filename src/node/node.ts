@@ -4,6 +4,7 @@
  */
 import type { Registry } from 'prom-client';
 import { KvorumError } from '../errors.ts';
+import type { ByteKey } from '../kv/types.ts';
 import { FIRST_FEATURE_LEVEL } from '../machine/feature-level.ts';
 import type { NodeId, SoftState } from '../raft/types.ts';
 import { AgentGate } from './peers/agent-gate.ts';
@@ -268,6 +269,10 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
 
   leaseGrantAs(request: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer> {
     return this.#serving(({ services }) => services.etcd.leaseGrantAs(request, options));
+  }
+
+  leaseKeys(id: string, options?: StateOptions): Promise<readonly ByteKey[]> {
+    return this.#serving(({ services }) => services.etcd.leaseKeys(id, options));
   }
 
   hashHistory(revision: number, options?: CallOptions): Promise<HistoryHash> {

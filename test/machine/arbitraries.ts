@@ -2,7 +2,9 @@
 import type { KvEntry } from '../../src/kv/types.ts';
 import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import type { CommandResult, Operation } from '../../src/machine/types.ts';
+import { Random } from '../../src/testing/random.ts';
 import { endArbitrary, keyArbitrary, operationArbitrary, txnArbitrary, valueArbitrary } from '../kv/arbitraries.ts';
+import { randomTxn } from '../kv/nested/steps.ts';
 import * as fc from '../property.ts';
 
 const count = fc.constantFrom(0, 1, 127, 128, 2 ** 32, Number.MAX_SAFE_INTEGER);
@@ -15,6 +17,7 @@ const expiry = { lease, counter: count };
 const coordination: fc.Arbitrary<Operation> = fc.oneof(
   fc.record({ type: fc.constant('compact'), revision: count }),
   fc.record({ type: fc.constant('leaseGrant'), ttlMs: count, owner: textOrNull }),
+  fc.record({ type: fc.constant('leaseGrantAs'), id: fc.oneof(lease, textOrNull), ttlMs: count }),
   fc.record({ type: fc.constant('leaseRenew'), leases: fc.array(lease, { maxLength: 20 }) }),
   fc.record({ type: fc.constant('leaseRevoke'), lease }),
   fc.record({ type: fc.constant('leaseExpire'), term: count, leases: fc.array(fc.record(expiry)) }),
@@ -103,7 +106,12 @@ const sharding: fc.Arbitrary<Operation> = fc.oneof(
     .map(([txn, owned]) => ({ ...txn, type: 'shardsTxn' as const, owned })),
 );
 
+const nestedTxn: fc.Arbitrary<Operation> = fc
+  .tuple(fc.nat(), fc.constantFrom(0, 5, 2 ** 40), lease)
+  .map(([seed, revision, id]) => ({ ...randomTxn(new Random(seed), { revision, leases: [id] }), type: 'nestedTxn' }));
+
 export const anyOperation: fc.Arbitrary<Operation> = fc.oneof(
+  { weight: 4, arbitrary: nestedTxn },
   { weight: 8, arbitrary: sharding },
   { weight: 3, arbitrary: operationArbitrary },
   { weight: 4, arbitrary: txnArbitrary },
@@ -152,6 +160,24 @@ const response = fc.oneof(
   fc.record({ type: fc.constant('range'), entries: fc.array(fc.oneof(entry, keyEntry), { maxLength: 4 }), count }),
 );
 
+const nestedLeaf = fc.oneof(
+  fc.record({ type: fc.constant('put'), revision: count, ...change }),
+  fc.record({ type: fc.constant('delete'), revision: count, deleted: count, prev: fc.array(entry, { maxLength: 2 }) }),
+  fc.record({
+    type: fc.constant('range'),
+    revision: count,
+    entries: fc.array(fc.oneof(entry, keyEntry), { maxLength: 2 }),
+    count,
+    more: fc.boolean(),
+  }),
+);
+
+function outcome(step: fc.Arbitrary<unknown>): Record<string, fc.Arbitrary<unknown>> {
+  return { succeeded: fc.boolean(), responses: fc.array(step, { maxLength: 3 }) };
+}
+
+const nestedResponse = fc.oneof(nestedLeaf, fc.record({ type: fc.constant('txn'), ...outcome(nestedLeaf) }));
+
 const refusal = fc.record(
   {
     ok: fc.constant(false),
@@ -180,6 +206,7 @@ export const anyResult = fc
       }),
       refusal,
       answer('txn', { succeeded: fc.boolean(), responses: fc.array(response, { maxLength: 4 }) }),
+      answer('nestedTxn', outcome(nestedResponse)),
       answer('compacted', { compactedRevision: count }),
       answer('lease', { id: lease, ttlMs: count }),
       answer('renewed', { ttlMs: fc.array(fc.option(count)) }),

@@ -145,7 +145,7 @@ describe('the command envelope', () => {
     };
     const head = Uint8Array.of(1, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0);
     fc.assert(
-      fc.property(fc.uint8Array({ maxLength: 60 }), fc.integer({ min: 1, max: 19 }), (tail, kind) => {
+      fc.property(fc.uint8Array({ maxLength: 60 }), fc.integer({ min: 1, max: 33 }), (tail, kind) => {
         refusedOrDecoded(tail);
         const data = new Uint8Array([...head, ...tail]);
         data[2] = kind;

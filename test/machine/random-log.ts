@@ -8,7 +8,9 @@ import type { Machine } from '../../src/machine/machine.ts';
 import type { HolderRef } from '../../src/lock/types.ts';
 import type { AppliedEntry, Once, Operation } from '../../src/machine/types.ts';
 import type { Ownership } from '../../src/shard/types.ts';
+import { Random } from '../../src/testing/random.ts';
 import { endArbitrary, keyArbitrary, operationArbitrary, txnArbitrary, valueArbitrary } from '../kv/arbitraries.ts';
+import { randomTxn } from '../kv/nested/steps.ts';
 import * as fc from '../property.ts';
 import { command, configuration, entry } from './harness.ts';
 
@@ -89,6 +91,14 @@ const coordination: fc.Arbitrary<(scene: Scene) => Operation> = fc.oneof(
   {
     weight: 2,
     arbitrary: scenes((scene) => ({ type: 'leaseRenew', leases: [someLease(scene), '404', someLease(scene)] })),
+  },
+  {
+    weight: 2,
+    arbitrary: scenes((scene) => {
+      const next = String(scene.machine.appliedNumber + 2);
+      const id = pick([null, '7', '18446744073709551615', next, someLease(scene)], scene.random >> 2) ?? null;
+      return { type: 'leaseGrantAs', id, ttlMs: 1 + (scene.random % 99) };
+    }),
   },
   { weight: 1, arbitrary: scenes((scene) => ({ type: 'leaseRevoke', lease: someLease(scene) })) },
   {
@@ -281,6 +291,13 @@ const sharding: fc.Arbitrary<(scene: Scene) => Operation> = fc.oneof(
 );
 
 const storeCommands: fc.Arbitrary<(scene: Scene) => Operation> = fc.oneof(
+  {
+    weight: 4,
+    arbitrary: scenes((scene) => ({
+      ...randomTxn(new Random(scene.random), { revision: scene.machine.revision, leases: [someLease(scene)] }),
+      type: 'nestedTxn',
+    })),
+  },
   {
     weight: 8,
     arbitrary: operationArbitrary.map(

@@ -20,8 +20,8 @@ export class Rules {
     if (entry.kind === 'command' && result !== null) this.#once(entry, result, machine);
     this.#locks(machine);
     nothingIsLeftBehind(machine);
-    for (const { id } of machine.coordinator.leases.all()) {
-      if (this.#leases.has(id)) continue;
+    for (const { id, isReusable } of machine.coordinator.leases.all()) {
+      if (isReusable === true || this.#leases.has(id)) continue;
       assert.equal(id, String(machine.appliedNumber));
       this.#leases.add(id);
     }
@@ -84,7 +84,7 @@ function nothingIsLeftBehind({ coordinator, kv }: Machine): void {
   const using = new Set<string>();
   for (const name of locks.names('', null, 1000)) {
     for (const { lease } of [...(locks.get(name)?.holders ?? []), ...locks.queue(name)]) {
-      assert(leases.has(lease), `${name} is held or waited for by lease ${lease}`);
+      assert(coordinator.hasUniqueLease(lease), `${name} is held or waited for by lease ${lease}`);
       assert(locks.namesOf(lease).includes(name));
       using.add(lease);
     }

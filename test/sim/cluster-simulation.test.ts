@@ -37,6 +37,8 @@ const REACHED = [
   'an expiry of an older term is refused',
   'a result is replayed',
   'a session is expired',
+  'a nested transaction is applied',
+  'the id of a lease is used again',
   'a waiter on a follower gets the lock',
   'a stale holder is fenced out',
   'a watch meets a compacted revision',

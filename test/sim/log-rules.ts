@@ -5,10 +5,12 @@
  */
 import type { OwnedShard, PlainShardOperation } from '../../src/machine/shard-operations.ts';
 import { DEFAULT_KEEP_MS } from '../../src/kv/settings.ts';
+import type { NestedTxn } from '../../src/kv/nested/types.ts';
 import type { TxnOperation } from '../../src/kv/types.ts';
 import { ETCD_FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import type { Once, Operation } from '../../src/machine/types.ts';
 import type { Machine } from '../../src/machine/machine.ts';
+import { comparable, runNaively } from '../kv/nested/model.ts';
 import { Model as Contenders } from '../lock/model.ts';
 import { NaiveStore } from './naive-store.ts';
 import type { Step } from './replay.ts';
@@ -54,6 +56,8 @@ const AN_HOUR_MS = 3_600_000;
 export class LogRules {
   readonly store = new NaiveStore();
   readonly lives = new Map<string, LeaseLife>();
+  /** Lives of leases with chosen ids. `lives` has only the last one of each id. */
+  readonly reusableLives: LeaseLife[] = [];
   readonly grants: Grant[] = [];
   readonly #open = new Set<Grant>();
   /**
@@ -82,6 +86,8 @@ export class LogRules {
   readonly #recent: { readonly time: number; readonly revision: number }[] = [];
   #featureLevel: number = FIRST_FEATURE_LEVEL;
   #floor = 0;
+  /** Oldest readable revision before the current entry. */
+  #compactedBefore = 0;
 
   constructor(marks: CoverageMarks) {
     this.#marks = marks;
@@ -96,6 +102,7 @@ export class LogRules {
     this.#endIdle(step);
     this.#compare(step, machine);
     this.shards.settle(step, machine);
+    this.#compactedBefore = step.compactedRevision;
   }
 
   #demand(condition: boolean, step: Step, what: string): asserts condition {
@@ -172,8 +179,9 @@ export class LogRules {
       case 'shardsTxn':
         return this.#txn(operation, operation.owned, step);
       case 'nestedTxn':
+        return this.#nestedTxn(operation, step);
       case 'leaseGrantAs':
-        return this.#demand(false, step, 'no workload proposes it');
+        return this.#grantAs(operation, step);
       case 'compact':
         if (result.ok) this.#compacted = Math.max(this.#compacted, operation.revision);
         return;
@@ -311,6 +319,32 @@ export class LogRules {
     return this.#revision(step);
   }
 
+  #nestedTxn(operation: NestedTxn, step: Step): void {
+    const { result } = step;
+    if (!result.ok && result.code === 'ERR_QUOTA') return;
+    const isNested = 'message' in result || ('type' in result && result.type === 'nestedTxn');
+    this.#demand(isNested, step, 'it has no answer');
+    // The time of an entry compacts before the transaction, and its writes do so afterwards.
+    const compactedRevision = result.ok ? this.#compactedBefore : step.compactedRevision;
+    const hasLease = (id: string): boolean => this.#leases.has(id);
+    const expected = text(runNaively(operation, { store: this.store, compactedRevision, hasLease }));
+    this.#demand(text(comparable(result)) === expected, step, `its answer is ${expected}`);
+    if (result.ok) this.#marks.hit('a nested transaction is applied');
+    this.#revision(step);
+  }
+
+  #grantAs({ id: chosen, ttlMs }: Extract<Operation, { type: 'leaseGrantAs' }>, step: Step): void {
+    const { result, index, number } = step;
+    const id = chosen ?? String(2n ** 62n + BigInt(number));
+    // The clients choose no number below those of the cluster.
+    const isTaken = this.#leases.has(id) || Number(id) <= number;
+    this.#demand(result.ok !== isTaken, step, isTaken ? 'its id is taken' : 'its id is free');
+    if (!result.ok) return;
+    if (this.lives.has(id)) this.#marks.hit('the id of a lease is used again');
+    this.#grantLease(id, ttlMs, false, index, number);
+    this.reusableLives.push(this.lives.get(id)!);
+  }
+
   #work(operation: PlainShardOperation, step: Step): void {
     const { index, number, result } = step;
     if (operation.type === 'shardsJoin' && result.ok) this.#grantLease(String(number), operation.ttlMs, false, index);
@@ -340,8 +374,9 @@ export class LogRules {
 
   // Leases.
 
-  #grantLease(id: string, ttlMs: number, ofLock: boolean, index: number): void {
-    this.#leases.set(id, { counter: 0, ttlMs, ofLock });
+  #grantLease(id: string, ttlMs: number, ofLock: boolean, index: number, counter = 0): void {
+    this.#demand(!this.#leases.has(id), this.steps[index]!, `lease ${id} exists already`);
+    this.#leases.set(id, { counter, ttlMs, ofLock });
     this.lives.set(id, { id, ttlMs, renewedAt: [index], endedAt: null, expired: false });
   }
 

@@ -45,9 +45,9 @@ export class NaiveStore {
     return this.#changes.get(revision) ?? [];
   }
 
-  /** Existing keys. */
-  keys(): string[] {
-    return [...this.#versions.keys()].filter((key) => this.get(key) !== null).toSorted();
+  /** Keys that exist at a revision. */
+  keys(revision = Infinity): string[] {
+    return [...this.#versions.keys()].filter((key) => this.at(key, revision) !== null).toSorted();
   }
 
   keysOf(lease: string): readonly string[] {

@@ -86,6 +86,8 @@ export interface Coordination {
   readonly leases: number;
   readonly locks: number;
   readonly increments: number;
+  /** Clients with nested transactions and chosen ids of leases. */
+  readonly nested: number;
   /** Instances of a service with a shard space. */
   readonly shards: number;
   /** Mean time between two operations of a client. */
@@ -94,7 +96,15 @@ export interface Coordination {
   readonly keepRevisions: number | null;
 }
 
-export const COORDINATION_KINDS = ['transactions', 'watchers', 'leases', 'locks', 'increments', 'shards'] as const;
+export const COORDINATION_KINDS = [
+  'transactions',
+  'watchers',
+  'leases',
+  'locks',
+  'increments',
+  'shards',
+  'nested',
+] as const;
 
 export interface Plan {
   readonly seed: number;
@@ -215,7 +225,7 @@ function drawUpgrade(random: Random, faultPhaseMs: number, faults: readonly Plan
 export function drawShardPlan(seed: number): Plan {
   const plan = drawPlan(seed);
   const random = new Random(seed + 0.75 * 2 ** 32);
-  const none = { transactions: 0, watchers: 0, leases: 0, locks: 0, increments: 0 };
+  const none = { transactions: 0, watchers: 0, leases: 0, locks: 0, increments: 0, nested: 0 };
   const nodes = random.pick([1, 3, 3, 3, 3]);
   const faultPhaseMs = random.pick([5000, 8000, 12_000]);
   const cut = cutPlan(plan, { nodes, faultPhaseMs, clients: 0 });
@@ -248,6 +258,7 @@ function drawCoordination(random: Random, faultPhaseMs: number): Coordination {
     thinkMs: faultPhaseMs / random.pick([50, 100, 200]),
     keepRevisions: random.pick([null, null, 5, 30, 200]),
     shards: random.chance(0.35) ? random.between(1, 5) : 0,
+    nested: clients(3, 0.4),
   };
 }
 

@@ -17,6 +17,7 @@ import type {
 } from '../../api/coordination.ts';
 import type { StateOptions } from '../../api/calls.ts';
 import type { EtcdCalls, HistoryHash, LeaseRequest, NestedTxn, NestedTxnAnswer } from '../../api/etcd-calls.ts';
+import type { ByteKey } from '../../kv/types.ts';
 import { checkMs, checkTimeout } from '../api/request-handler.ts';
 import { pendingGroups, type Patience } from '../api/pending-api.ts';
 import type { Inspection } from '../../api/inspect.ts';
@@ -108,6 +109,10 @@ export abstract class MemberCalls implements EtcdCalls {
 
   leaseGrantAs(request: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer> {
     return this.#timed(options, (node) => node.leaseGrantAs(request, options));
+  }
+
+  leaseKeys(id: string, options?: StateOptions): Promise<readonly ByteKey[]> {
+    return this.#timed(options, (node) => node.leaseKeys(id, options));
   }
 
   hashHistory(revision: number, options?: CallOptions): Promise<HistoryHash> {

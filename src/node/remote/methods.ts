@@ -89,6 +89,10 @@ export const METHODS: ReadonlyMap<number, Method> = new Map<number, Method>([
   [METHOD.compact, quick((node, a) => node.compact(number(a[2], 'revision'), options(a[3], OPTIONS.mutation)))],
   [METHOD.nestedTxn, quick(nestedTxn)],
   [METHOD.leaseGrantAs, quick(leaseGrantAs)],
+  [
+    METHOD.leaseKeys,
+    quick((node, a) => etcdCallsOf(node).leaseKeys(args.text(a[2], 'id'), options(a[3], OPTIONS.state))),
+  ],
   [METHOD.hashHistory, quick((node, a) => etcdCallsOf(node).hashHistory(number(a[2], 'revision')))],
   [METHOD.cluster, quick((node) => Promise.resolve(node.cluster()))],
   [

@@ -46,6 +46,7 @@ export const METHOD = {
   nestedTxn: 26,
   leaseGrantAs: 27,
   hashHistory: 28,
+  leaseKeys: 29,
 
   // Only for the thread that owns the node. 224 is used up.
   metrics: 225,

@@ -2,7 +2,7 @@
  * A node at the other end of a connection, with the calls of a node in this process (`KvorumNode`).
  */
 import { KvorumError } from '../../errors.ts';
-import type { KeyEntry, KvEntry } from '../../kv/types.ts';
+import type { ByteKey, KeyEntry, KvEntry } from '../../kv/types.ts';
 import type {
   Barriers,
   Counters,
@@ -187,6 +187,10 @@ export class RemoteNode implements CallGroups, EtcdCalls {
 
   leaseGrantAs({ id, ttlMs }: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer> {
     return this.ask(METHOD.leaseGrantAs, [id, ttlMs], options);
+  }
+
+  leaseKeys(id: string, options?: StateOptions): Promise<readonly ByteKey[]> {
+    return this.ask(METHOD.leaseKeys, [id], options);
   }
 
   hashHistory(revision: number, options?: CallOptions): Promise<HistoryHash> {

@@ -63,6 +63,7 @@ const DIRECT: { readonly [K in DirectCall]: readonly unknown[] | null } = {
   txn: [{ then: [{ put: { key: 'a', value: PLANTED } }] }],
   nestedTxn: [{ compare: [], then: [{ ...NESTED_PUT, value: Buffer.from(PLANTED) }], otherwise: [] }],
   leaseGrantAs: [{ id: '77', ttlMs: 60_000 }],
+  leaseKeys: ['77'],
   hashHistory: [0],
   watch: [{ prefix: 'a' }],
   compact: [1],

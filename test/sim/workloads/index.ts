@@ -2,6 +2,7 @@ import type { Random } from '../../../src/testing/random.ts';
 import { Increments } from './increments.ts';
 import { LeaseHolders } from './lease-holders.ts';
 import { LockHolders } from './locks.ts';
+import { NestedTransactions } from './nested-transactions.ts';
 import { ShardOwners } from './shard-owners.ts';
 import { Transactions } from './transactions.ts';
 import { Watchers } from './watchers.ts';
@@ -14,5 +15,6 @@ import type { Stage, Workload } from './workload.ts';
 export function workloads(stage: Stage, random: Random): readonly Workload[] {
   const kinds = [Transactions, Increments, Watchers, LeaseHolders, LockHolders, ShardOwners];
   const all = kinds.map((Kind) => new Kind(stage, random.fork()));
-  return [...all.filter((one) => !(one instanceof LeaseHolders || one instanceof LockHolders)), ...all.slice(3, 5)];
+  const others = all.filter((one) => !(one instanceof LeaseHolders || one instanceof LockHolders));
+  return [...others, ...all.slice(3, 5), new NestedTransactions(stage, random.fork())];
 }

@@ -41,6 +41,7 @@ export const DIRECT_AUDIT: { readonly [K in DirectCall]: AuditRule } = {
   txn: { recorded: recordedOfTxn, subject: subjectOfTxn },
   nestedTxn: { recorded: recordedOfNested, subject: subjectOfNested },
   leaseGrantAs: { recorded: 'writes', subject: ([request]: readonly LeaseRequest[]) => ({ lease: request!.id }) },
+  leaseKeys: { recorded: 'refusals', subject: ([lease]: readonly string[]) => ({ lease }) },
   hashHistory: { recorded: 'refusals', subject: () => NOTHING },
   watch: { recorded: 'refusals', subject: ([options]: readonly WatchOptions[]) => textOfSpan(options ?? {}) },
   compact: { recorded: 'writes', subject: ([upTo]: readonly number[]) => ({ upTo }) },

@@ -49,6 +49,7 @@ export const DIRECT_RULES: { readonly [K in DirectCall]: CallRule } = {
   // Without writes it is a read, which `EtcdApi` checks.
   nestedTxn: 'command',
   leaseGrantAs: 'command',
+  leaseKeys: 'any',
   // Hashes of two revisions would let a caller guess a value.
   hashHistory: 'admin',
   watch: needsOfWatch,

@@ -9,13 +9,13 @@ import { KvorumError } from '../../../errors.ts';
 import { keyToBytes } from '../../../kv/keys.ts';
 import { allSteps, faultOfNested, isReadOnly } from '../../../kv/nested/check.ts';
 import { errorOfFault } from '../../../kv/nested/evaluation.ts';
-import type { KeyRange } from '../../../kv/types.ts';
+import type { ByteKey, KeyRange } from '../../../kv/types.ts';
 import { HistoryHasher } from '../../../kv/versions/history-hash.ts';
 import { needsOf } from '../../../machine/access/needs.ts';
 import { ETCD_FEATURE_LEVEL } from '../../../machine/feature-level.ts';
 import { faultOf, MAX_CHOSEN_TTL_MS } from '../../../machine/limits.ts';
 import { admitToShared } from '../access/permission.ts';
-import { checkCount, invalid, typed, written, type RequestHandler } from '../request-handler.ts';
+import { checkCount, checkLeaseId, invalid, typed, written, type RequestHandler } from '../request-handler.ts';
 
 /** Limit on hashes in progress. Each reads the whole store. */
 const MAX_HASHES = 4;
@@ -83,6 +83,15 @@ export class EtcdApi implements EtcdCalls {
     const operation = isPlain ? ({ type: 'leaseGrant', ttlMs, owner: null } as const) : chosen;
     const result = typed(await this.#calls.propose(operation, options), 'lease');
     return { ...written(result), id: result.id, ttlMs: result.ttlMs };
+  }
+
+  async leaseKeys(id: string, options: StateOptions = {}): Promise<readonly ByteKey[]> {
+    checkLeaseId(id);
+    await this.#calls.confirm(options);
+    this.#calls.checkLeaseOwner(id);
+    const { coordinator, kv } = this.#calls.machine;
+    if (coordinator.leases.has(id)) return kv.keysOf(id);
+    throw new KvorumError('ERR_LEASE_NOT_FOUND', `there is no lease ${id} (any more)`);
   }
 
   async hashHistory(revision: number, options: CallOptions = {}): Promise<HistoryHash> {
