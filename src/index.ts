@@ -22,11 +22,14 @@ import { HostHealth } from './client/transport/host-health.ts';
 import type { ConnectOptions } from './client/options.ts';
 import { DhtAnnouncer } from './client/services/dht-announcer.ts';
 import { KvorumError } from './errors.ts';
+import { isEtcdPath } from './etcd/gateway/paths.ts';
 import { startHttp } from './http/server.ts';
 import { startIsolated } from './isolate/isolated-node.ts';
 import { restrictNode } from './node/api/access/restricted-node.ts';
 import { openNode } from './node/create-node.ts';
+import { DEFAULT_TIMING } from './node/platform/options.ts';
 import { realPlatform } from './node/platform/real-platform.ts';
+import type { GuestOptions } from './api/api-gate.ts';
 import type { KvorumNode, NodeOptions as Options } from './api/kvorum-node.ts';
 
 export { ERRORS, KvorumError, type ErrorCode, type KvorumErrorOptions, type Outcome } from './errors.ts';
@@ -176,7 +179,8 @@ async function startHere(options: Options): Promise<KvorumNode> {
   try {
     const { http, logger, tracer } = options;
     if (http !== undefined && http !== false) {
-      node.serve(await startHttp(node, { ...http, ...(logger && { logger }), ...(tracer && { tracer }) }));
+      const guest = etcdApi(options);
+      node.serve(await startHttp(node, { ...http, guest, ...(logger && { logger }), ...(tracer && { tracer }) }));
     }
     await node.join();
     return options.role === 'agent' ? node : withAnnouncer(node);
@@ -184,6 +188,15 @@ async function startHere(options: Options): Promise<KvorumNode> {
     await node.close({ drainTimeoutMs: 0 });
     throw error;
   }
+}
+
+/** etcd's API on the HTTP port. A node without such clients never loads it. */
+function etcdApi({ timing }: Options): GuestOptions {
+  const electionTimeoutMs = timing?.electionTimeoutMs ?? DEFAULT_TIMING.electionTimeoutMs;
+  return {
+    hasPath: isEtcdPath,
+    load: async (gate) => (await import('./etcd/etcd-server.ts')).createEtcdServer(gate, { electionTimeoutMs }),
+  };
 }
 
 /**

@@ -1,5 +1,13 @@
-/** Interface through which the calls of other protocols on the HTTP port enter a node. */
-import type { NodeAccess } from './access.ts';
+/**
+ * Interface between the HTTP server and a guest: another API on the same port, such as etcd's. The
+ * server keeps the port, the tokens, the limits and the audit log, and each call of the guest
+ * enters through them.
+ */
+import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+
+import type { KvorumError } from '../errors.ts';
+import type { Caller, NodeAccess } from './access.ts';
 import type { AuditTrail } from './audit.ts';
 import type { KvorumNode, Logger } from './kvorum-node.ts';
 
@@ -10,4 +18,87 @@ export interface ApiGate {
   readonly access: NodeAccess | null;
   readonly audit: AuditTrail | null;
   readonly logger: Logger | null;
+  readonly timing: GateTiming;
+  /** Registers a route, which gets its own series in the metrics. */
+  route(rules: GateRules): GateRoute;
+  /**
+   * Counts something that lasts, such as a watch, as an event stream. Returns the function that
+   * ends the count. Throws ERR_OVERLOADED at the limit.
+   */
+  holdStream(): () => void;
+  /** Returns the CORS headers of an answer as a flat list of names and values. */
+  corsHeaders(request: IncomingMessage): readonly string[];
+}
+
+/** Time limits of the HTTP server, in milliseconds. */
+export interface GateTiming {
+  /** Time within which a request must arrive. */
+  readonly requestTimeoutMs: number;
+  /** Time for which a client may leave its responses unread. */
+  readonly stallMs: number;
+  /** Interval at which the token of a stream is checked again. */
+  readonly tokenCheckMs: number;
+  /** Interval of the checks of these limits. */
+  readonly checkMs: number;
+}
+
+export interface GateRules {
+  readonly method: string;
+  readonly path: string;
+  /** Answered without a token. */
+  readonly isOpen: boolean;
+  /** Answered even under overload and while closing. */
+  readonly isProbe: boolean;
+  /** Not refused because of the limits of its caller. */
+  readonly isUnlimited: boolean;
+}
+
+export interface GateRoute {
+  /** Counts a request. The guest must check `refusal`, and call `finish` in any case. */
+  enter(request: GateRequest): GatePass;
+}
+
+export interface GateRequest {
+  readonly socket: Socket;
+  readonly headers: IncomingHttpHeaders;
+  /** Access token or HTTP token, without a scheme. */
+  readonly token: string | undefined;
+  /** Set for HTTP/1.1, which web pages can send. */
+  readonly message: IncomingMessage | null;
+}
+
+/** Place of one request within the limits of the server. */
+export interface GatePass {
+  /** Null if the request is admitted. */
+  readonly refusal: KvorumError | null;
+  /** Null: nothing restricts the caller. */
+  readonly caller: Caller | null;
+  /** Runs a part of the request for its caller, whose permissions the node checks. */
+  run<T>(task: () => T): T;
+  /** Counts received bytes until `release` or `finish`. Throws ERR_OVERLOADED at the limit. */
+  reserve(bytes: number): void;
+  release(bytes: number): void;
+  /** Counts the request as an event stream from now on. Throws ERR_OVERLOADED at the limit. */
+  becomeStream(): void;
+  /** Checks the token again, for a call that lasts. */
+  isAdmitted(): boolean;
+  /** Ends all counts. `status`: HTTP status for the metrics. `error`: why the request failed. */
+  finish(status: number, error?: unknown): void;
+}
+
+/** Another API on the HTTP port. */
+export interface Guest {
+  /** Takes over a connection that begins with the preface of HTTP/2. */
+  accept(socket: Socket): void;
+  /** Answers an HTTP/1.1 request for a path of the guest. */
+  answer(request: IncomingMessage, response: ServerResponse): void;
+  /** Ends all streams, and asks clients to leave. Requests in progress go on. */
+  stopAccepting(): void;
+}
+
+export interface GuestOptions {
+  /** True if the guest answers HTTP/1.1 requests for this path. */
+  hasPath(path: string): boolean;
+  /** Loads the guest, when its first client arrives. */
+  load(gate: ApiGate): Promise<Guest>;
 }

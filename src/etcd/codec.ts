@@ -4,11 +4,21 @@
  */
 import protobuf from 'protobufjs/minimal.js';
 
+import { etcdError } from './errors.ts';
 import { isOmitted, layoutOf, nestedLayout, setField, type Field, type Fields, type Layout } from './layout.ts';
 import type { Message, MessageInit, MessageName } from './messages.ts';
 
 /** Limits the nesting of a message, as protoc does. A nested transaction takes two levels. */
 export const MAX_DEPTH = 100;
+
+/**
+ * Limits the items of all lists in a request. An item of two bytes becomes an object of a hundred.
+ * The largest nested transaction that etcd accepts has fewer.
+ */
+export const MAX_REQUEST_ITEMS = 65_536;
+
+/** Reader that counts the items of lists. */
+type Reader = protobuf.Reader & { itemsLeft: number };
 
 const VARINT = 0;
 const DELIMITED = 2;
@@ -21,9 +31,14 @@ export function encode<N extends MessageName>(name: N, message: MessageInit<N>, 
   return writer.finish();
 }
 
-/** Decodes a message, and skips unknown fields. Throws an Error if the bytes are damaged. */
-export function decode<N extends MessageName>(name: N, bytes: Uint8Array): Message<N> {
-  return readMessage(protobuf.Reader.create(bytes), layoutOf(name), 0) as Message<N>;
+/**
+ * Decodes a message, and skips unknown fields. Throws an Error if the bytes are damaged.
+ * `isRequest`: `MAX_REQUEST_ITEMS` applies.
+ */
+export function decode<N extends MessageName>(name: N, bytes: Uint8Array, isRequest = false): Message<N> {
+  const reader = protobuf.Reader.create(bytes) as Reader;
+  reader.itemsLeft = isRequest ? MAX_REQUEST_ITEMS : bytes.length;
+  return readMessage(reader, layoutOf(name), 0) as Message<N>;
 }
 
 function wireTypeOf({ type }: Field): number {
@@ -65,7 +80,7 @@ function writeValue(writer: protobuf.Writer, field: Field, value: unknown): prot
 }
 
 /** Reads fields up to `reader.len`. */
-function readMessage(reader: protobuf.Reader, layout: Layout, depth: number): Fields {
+function readMessage(reader: Reader, layout: Layout, depth: number): Fields {
   if (depth > MAX_DEPTH) throw new RangeError(`the message has more than ${MAX_DEPTH} levels`);
   const message = { ...layout.empty };
   while (reader.pos < reader.len) {
@@ -96,7 +111,8 @@ function enterDelimited(reader: protobuf.Reader): number {
   return outerEnd;
 }
 
-function readValue(reader: protobuf.Reader, field: Field, depth: number): unknown {
+function readValue(reader: Reader, field: Field, depth: number): unknown {
+  if (field.isRepeated && --reader.itemsLeft < 0) throw etcdError('tooManyOperations');
   switch (field.type) {
     case 'bytes':
       return reader.bytes();

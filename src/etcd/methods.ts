@@ -7,7 +7,7 @@ export interface MethodSpec {
   /** Full name of the gRPC service. */
   readonly service: string;
   readonly kind: MethodKind;
-  /** Path at the gateway, behind `/v3/`. */
+  /** Path at the gateway, behind `/v3/`; empty if only gRPC has the method. */
   readonly path: string;
   readonly request: MessageName;
   readonly response: MessageName;
@@ -31,6 +31,7 @@ const maintenance = serviceOf('etcdserverpb.Maintenance');
 const auth = serviceOf('etcdserverpb.Auth');
 const lock = serviceOf('v3lockpb.Lock');
 const election = serviceOf('v3electionpb.Election');
+const health = serviceOf('grpc.health.v1.Health');
 
 export const METHODS = {
   Range: kv('unary', 'kv/range', 'RangeRequest', 'RangeResponse'),
@@ -94,6 +95,7 @@ export const METHODS = {
   Leader: election('unary', 'election/leader', 'LeaderRequest', 'LeaderResponse'),
   Observe: election('serverStream', 'election/observe', 'LeaderRequest', 'LeaderResponse'),
   Resign: election('unary', 'election/resign', 'ResignRequest', 'ResignResponse'),
+  Check: health('unary', '', 'HealthCheckRequest', 'HealthCheckResponse'),
 } as const satisfies Readonly<Record<string, MethodSpec>>;
 
 export type MethodName = keyof typeof METHODS;

@@ -17,6 +17,7 @@ export const ENUMS = {
   FilterType: ['NOPUT', 'NODELETE'],
   AlarmType: ['NONE', 'NOSPACE', 'CORRUPT'],
   AlarmAction: ['GET', 'ACTIVATE', 'DEACTIVATE'],
+  ServingStatus: ['UNKNOWN', 'SERVING', 'NOT_SERVING'],
   PermissionType: ['READ', 'WRITE', 'READWRITE'],
 } as const;
 
@@ -197,6 +198,8 @@ const MAINTENANCE = {
   SnapshotResponse: { header, remaining_bytes: [2, 'uint64'], blob: [3, 'bytes'] },
   MoveLeaderRequest: { targetID: [1, 'uid'] },
   MoveLeaderResponse: { header },
+  HealthCheckRequest: { service: [1, 'string'] },
+  HealthCheckResponse: { status: [1, 'ServingStatus'] },
 } as const satisfies MessageTable;
 
 const AUTH = {

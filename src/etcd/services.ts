@@ -1,9 +1,19 @@
 /** List of the services that answer etcd's methods. A method without a handler is UNIMPLEMENTED. */
+import { clusterService } from './calls/cluster.ts';
 import { electionService } from './calls/election.ts';
 import { kvService } from './calls/kv.ts';
 import { leaseService } from './calls/lease.ts';
 import { lockService } from './calls/lock.ts';
+import { maintenanceService } from './calls/maintenance.ts';
 import { watchService } from './calls/watch.ts';
 import type { Service } from './handler.ts';
 
-export const SERVICES: readonly Service[] = [kvService, watchService, leaseService, lockService, electionService];
+export const SERVICES: readonly Service[] = [
+  kvService,
+  watchService,
+  leaseService,
+  lockService,
+  electionService,
+  clusterService,
+  maintenanceService,
+];

@@ -18,11 +18,12 @@ import { isUnlimited } from '../node/api/access/caller-shares.ts';
 import type { KvorumNode } from '../api/kvorum-node.ts';
 import { answerClientError } from './client-error.ts';
 import { connectionOf } from './connection.ts';
+import { GuestPort } from './guest/guest-port.ts';
 import { docsPageOf } from './openapi/docs-page.ts';
 import { RequestContext } from './request/request-context.ts';
 import { KEY_PREFIX } from './request/key-path.ts';
 import { openApiOf } from './openapi/openapi.ts';
-import { maxHeaderBytes } from './options.ts';
+import { headersTimeoutOf, maxHeaderBytes } from './options.ts';
 import type { ServeOptions } from './options.ts';
 import type { RouteRules } from './request/route-rules.ts';
 import { methodsOf, ROUTES } from './routes/routes.ts';
@@ -47,7 +48,7 @@ export function buildApp(node: KvorumNode, options: ServeOptions = {}): FastifyI
 export function createApp(
   node: KvorumNode,
   options: ServeOptions,
-): { app: FastifyInstance; serverContext: ServerContext } {
+): { app: FastifyInstance; serverContext: ServerContext; guestPort: GuestPort | null } {
   const serverContext = new ServerContext(node, options, documents());
   const app = fastify({
     logger: false,
@@ -65,7 +66,7 @@ export function createApp(
     requestTimeout: options.requestTimeoutMs ?? 30_000,
     http: {
       maxHeaderSize: maxHeaderBytes(node.limits),
-      headersTimeout: Math.min(options.headersTimeoutMs ?? 10_000, options.requestTimeoutMs ?? 30_000),
+      headersTimeout: headersTimeoutOf(options),
       connectionsCheckingInterval: options.timeoutCheckMs ?? 1000,
       // Checked by the request context, which answers with a problem.
       requireHostHeader: false,
@@ -101,13 +102,14 @@ export function createApp(
       });
     }
   }
-  app.setNotFoundHandler((request, reply) => answerNoRoute(serverContext, request.raw, reply.raw));
+  const guestPort = options.guest === undefined ? null : new GuestPort(app.server, serverContext, options.guest);
+  app.setNotFoundHandler((request, reply) => answerNoRoute(serverContext, guestPort, request.raw, reply.raw));
   app.addHook('onClose', (_app, done) => {
     serverContext.close();
     done();
   });
-  watchConnections(app, serverContext);
-  return { app, serverContext };
+  watchConnections(app, serverContext, guestPort);
+  return { app, serverContext, guestPort };
 }
 
 /** Returns the path for the router. */
@@ -136,14 +138,29 @@ function open(
   return { context, admitted: context.admit() };
 }
 
-/** Answers 404, 405 if other methods have a route, or a CORS preflight request. */
-function answerNoRoute(serverContext: ServerContext, request: IncomingMessage, response: ServerResponse): void {
+/**
+ * Answers 404, 405 if other methods have a route, or a CORS preflight request. Passes other
+ * requests for a path of the guest on.
+ */
+function answerNoRoute(
+  serverContext: ServerContext,
+  guestPort: GuestPort | null,
+  request: IncomingMessage,
+  response: ServerResponse,
+): void {
   const path = request.url ?? '/';
   const methods: string[] = ROUTES.filter((route) => PATTERNS.get(route.path)!.test(path)).flatMap(methodsOf);
   const preflight =
     request.method === 'OPTIONS' &&
     'access-control-request-method' in request.headers &&
     serverContext.corsOf(request) !== null;
+  if (guestPort?.hasPath(path) === true) {
+    if (!preflight) {
+      guestPort.answer(request, response);
+      return;
+    }
+    methods.push('GET', 'POST');
+  }
   // A browser sends no credentials with a preflight.
   const route = { ...NOT_FOUND, open: preflight || !path.startsWith('/v1/') };
   const { context, admitted } = open(serverContext, route, request, response);
@@ -171,7 +188,7 @@ const PATTERNS: ReadonlyMap<string, RegExp> = new Map(
   ]),
 );
 
-function watchConnections(app: FastifyInstance, serverContext: ServerContext): void {
+function watchConnections(app: FastifyInstance, serverContext: ServerContext, guestPort: GuestPort | null): void {
   const { server } = app;
   // A client may close its sending side after the request, and still read the answer.
   (server as Server & { httpAllowHalfOpen: boolean }).httpAllowHalfOpen = true;
@@ -186,6 +203,7 @@ function watchConnections(app: FastifyInstance, serverContext: ServerContext): v
     connectionOf(socket);
     serverContext.connections++;
     socket.once('close', () => serverContext.connections--);
+    guestPort?.take(socket);
   });
   // The request context sends "100 Continue" only if it reads the body.
   server.on('checkContinue', (request: IncomingMessage, response: ServerResponse) => {

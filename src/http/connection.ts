@@ -54,8 +54,8 @@ export class Connection {
   /** Sends bytes that clients ignore. If the client is gone, its machine resets the connection. */
   probe = (): void => this.#sendProcessing();
   readonly #socket: Socket;
-  /** Authorization header of the last request, and its token. */
-  #authorization: string | undefined;
+  /** Authorization header of the last request, and its token. Null after `plainToken`. */
+  #authorization: string | undefined | null;
   #token: string | undefined;
   /** Caller with that token, until a time of the monotonic clock. */
   caller: Caller | null = null;
@@ -89,6 +89,16 @@ export class Connection {
     if (authorization !== this.#authorization) {
       this.#authorization = authorization;
       this.#token = /^Bearer +([^ ]+) *$/iu.exec(authorization ?? '')?.[1];
+      this.callerUntil = -Infinity;
+    }
+    return this.#token;
+  }
+
+  /** Like `bearerToken`, for a token that has arrived without a scheme. */
+  plainToken(token: string | undefined): string | undefined {
+    if (token !== this.#token) {
+      this.#authorization = null;
+      this.#token = token;
       this.callerUntil = -Infinity;
     }
     return this.#token;

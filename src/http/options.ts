@@ -1,10 +1,13 @@
 /** Options and limits of the HTTP server. */
+import type { GuestOptions } from '../api/api-gate.ts';
 import type { HttpOptions, Limits, Logger } from '../api/kvorum-node.ts';
 import type { Tracer } from '../tracing.ts';
 
 export interface ServeOptions extends HttpOptions {
   /** Default: no log. */
   readonly logger?: Logger;
+  /** Another API on the same port. Default: none. */
+  readonly guest?: GuestOptions;
   /** Default: no spans. */
   readonly tracer?: Tracer;
   /**
@@ -49,6 +52,11 @@ export interface ServeOptions extends HttpOptions {
  */
 export function maxHeaderBytes({ maxKeyBytes }: Limits): number {
   return Math.max(32 * 1024, 3 * maxKeyBytes + 16 * 1024);
+}
+
+/** Returns the time within which the head of a request must arrive, in milliseconds. */
+export function headersTimeoutOf({ headersTimeoutMs = 10_000, requestTimeoutMs = 30_000 }: ServeOptions): number {
+  return Math.min(headersTimeoutMs, requestTimeoutMs);
 }
 
 /** Limit for JSON bodies without values, in bytes. */

@@ -1,6 +1,7 @@
 /** Shared state of all requests: the node, limits, access control and metrics. */
 import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
+import type { Socket } from 'node:net';
 
 import { Registry } from 'prom-client';
 
@@ -142,7 +143,7 @@ export class ServerContext {
       inflightRequests: this.limiter.inflightRequests,
       inflightBodyBytes: this.limiter.inflightBodyBytes,
       connections: this.connections,
-      streams: this.streams.size,
+      streams: this.streams.size + this.streams.held,
       eventLoopDelayMs: this.limiter.eventLoopDelayMs,
       auditLost: this.audit?.lost ?? 0,
       tls: this.tls,
@@ -176,10 +177,14 @@ export class ServerContext {
    * caller, because it may lag behind the first policy. `now`: monotonic clock in milliseconds.
    */
   callerOf({ headers, socket }: IncomingMessage, now: number): Caller | 'everyone' | null {
+    return this.callerOfToken(socket, connectionOf(socket).bearerToken(headers.authorization), now);
+  }
+
+  /** Like `callerOf`. `token` is the one that the connection of `socket` has returned last. */
+  callerOfToken(socket: Socket, token: string | undefined, now: number): Caller | 'everyone' | null {
     const { access } = this;
     if (this.#tokens === null && access === null) return 'everyone';
     const connection = connectionOf(socket);
-    const token = connection.bearerToken(headers.authorization);
     if (now < connection.callerUntil) return connection.caller;
     // The HTTP token has the role admin.
     if (token !== undefined && this.#tokens?.has(token) === true) return 'everyone';

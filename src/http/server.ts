@@ -9,6 +9,7 @@ import type { KvorumNode, TlsOptions } from '../api/kvorum-node.ts';
 import { createApp } from './app.ts';
 import { addressesOf, closeServer, listenFurther } from './further-addresses.ts';
 import { isLoopbackHost } from '../hosts.ts';
+import type { GuestPort } from './guest/guest-port.ts';
 import type { ServeOptions } from './options.ts';
 import type { ServerContext } from './server-context.ts';
 import { TlsListener } from './tls/tls-listener.ts';
@@ -37,7 +38,7 @@ export interface HttpServer {
  * be used.
  */
 export async function startHttp(node: KvorumNode, options: ServeOptions = {}): Promise<HttpServer> {
-  const { app, serverContext } = createApp(node, options);
+  const { app, serverContext, guestPort } = createApp(node, options);
   const { host = '127.0.0.1', port = 7101, logger, plain = true, tls } = options;
   if (!plain && tls === undefined) throw new KvorumError('ERR_CONFIG', 'http.plain is false, and http.tls is missing');
   let url: string | null = null;
@@ -82,8 +83,12 @@ export async function startHttp(node: KvorumNode, options: ServeOptions = {}): P
   return {
     url: url ?? secureUrl!,
     secureUrl,
-    stopAccepting: () => serverContext.stopAccepting(),
-    close: ({ drainTimeoutMs = 2000 } = {}) => (closing ??= shutDown(app, further, serverContext, drainTimeoutMs)),
+    stopAccepting: () => {
+      serverContext.stopAccepting();
+      guestPort?.stopAccepting();
+    },
+    close: ({ drainTimeoutMs = 2000 } = {}) =>
+      (closing ??= shutDown(app, further, serverContext, guestPort, drainTimeoutMs)),
   };
 }
 
@@ -119,14 +124,20 @@ async function shutDown(
   app: FastifyInstance,
   further: readonly Closable[],
   serverContext: ServerContext,
+  guestPort: GuestPort | null,
   drainTimeoutMs: number,
 ): Promise<void> {
   serverContext.stopAccepting();
+  guestPort?.stopAccepting();
   await serverContext.limiter.drained(drainTimeoutMs);
   const closed = Promise.all([app.close(), ...further.map((server) => server.close())]);
   // Idle connections would keep the server open. The others get some time to send their answers.
   app.server.closeIdleConnections();
-  const timer = setTimeout(() => app.server.closeAllConnections(), 250);
+  guestPort?.closeIdleConnections();
+  const timer = setTimeout(() => {
+    app.server.closeAllConnections();
+    guestPort?.closeAllConnections();
+  }, 250);
   await closed;
   clearTimeout(timer);
 }

@@ -10,7 +10,8 @@ import type { UnhealthyMembers } from './inspect/member-status.ts';
 import type { Inspector } from './inspect/inspector.ts';
 import type { PeerDiscovery } from './dht/peer-discovery.ts';
 import type { Replica } from './replica/replica.ts';
-import type { ClusterInfo, MemberInfo } from '../api/kvorum-node.ts';
+import type { ClusterInfo, Limits, MemberInfo } from '../api/kvorum-node.ts';
+import type { ReplicaStatus } from '../api/replica-status.ts';
 import { ownVersions, versionsOf, type NodeVersions } from './types/versions.ts';
 
 export interface MemberSources {
@@ -51,6 +52,18 @@ export function describeCluster(sources: MemberSources): ClusterInfo {
     members: describeMembers(sources),
     featureLevel: replica.machine.featureLevel,
     leaderSinceMs: sources.inspector.inspect.leaderSinceMs,
+  };
+}
+
+export function describeReplica(replica: Replica, { maxValueBytes }: Limits): ReplicaStatus {
+  const { kv, appliedIndex } = replica.machine;
+  const { quotaBytes } = kv.settings;
+  return {
+    leaderId: replica.softState.leader,
+    commitIndex: replica.core.status().commit,
+    appliedIndex,
+    bytes: kv.bytes,
+    isFull: quotaBytes > 0 && quotaBytes - kv.bytes < Math.min(maxValueBytes, quotaBytes / 10),
   };
 }
 

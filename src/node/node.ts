@@ -28,6 +28,7 @@ import type { StateOptions } from '../api/calls.ts';
 import type { EtcdCalls, HistoryHash, LeaseRequest, NestedTxn, NestedTxnAnswer } from '../api/etcd-calls.ts';
 import { ClockWatch } from './platform/clock-watch.ts';
 import { pendingGroups } from './api/pending-api.ts';
+import type { ReplicaStatus } from '../api/replica-status.ts';
 import type { OwnDht } from '../api/dht.ts';
 import { DhtApi } from './dht/dht-api.ts';
 import { ClusterStartup } from './membership/cluster-startup.ts';
@@ -36,7 +37,7 @@ import { Loop } from './replica/loop.ts';
 import { MemberApi } from './membership/member-api.ts';
 import type { Members } from '../api/members.ts';
 import type { Inspection } from '../api/inspect.ts';
-import { describeCluster, type MemberSources } from './cluster-info.ts';
+import { describeCluster, describeReplica, type MemberSources } from './cluster-info.ts';
 import { registerMetrics } from './metrics.ts';
 import { resolveOptions, type ResolvedOptions } from './platform/options.ts';
 import { raftOptions } from './replica/raft-options.ts';
@@ -337,6 +338,10 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       term: replica?.term ?? 0,
       servedBy: this.name,
     };
+  }
+
+  get replicaStatus(): ReplicaStatus | null {
+    return this.#joined === null ? null : describeReplica(this.#joined.replica, this.limits);
   }
 
   readiness(): Readiness {

@@ -122,6 +122,11 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
   },
   {
     from: 'src/index.ts',
+    to: 'src/etcd/',
+    reason: 'entry point: startNode() puts the etcd API on the HTTP port; loaded for its first client',
+  },
+  {
+    from: 'src/index.ts',
     to: 'src/isolate/isolated-node.ts',
     reason: 'entry point, for a node in a separate thread',
   },

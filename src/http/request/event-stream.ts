@@ -61,13 +61,25 @@ export class EventStreams {
   #timer: NodeJS.Timeout | null = null;
   #scheduled = false;
   size = 0;
+  /** Streams of a guest, which count towards the same limit. */
+  held = 0;
 
   constructor(limits: StreamLimits) {
     this.limits = limits;
   }
 
   get full(): boolean {
-    return this.size >= this.limits.maxStreams;
+    return this.size + this.held >= this.limits.maxStreams;
+  }
+
+  /** Counts a stream of a guest, until the first call of the returned function. */
+  hold(): () => void {
+    let isHeld = true;
+    this.held++;
+    return () => {
+      if (isHeld) this.held--;
+      isHeld = false;
+    };
   }
 
   add(stream: EventStream): void {

@@ -7,7 +7,7 @@ import type { RequestOrigin } from '../../node/platform/caller.ts';
 import type { Caller } from '../../api/access.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 
-export function originOf({ socket }: IncomingMessage, requestId: string): RequestOrigin {
+export function originOf({ socket }: Pick<IncomingMessage, 'socket'>, requestId: string): RequestOrigin {
   return { address: socket.remoteAddress ?? null, requestId };
 }
 

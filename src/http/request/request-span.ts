@@ -4,7 +4,11 @@ import type { IncomingMessage } from 'node:http';
 import { parseTraceparent, startRemoteChild, STATUS_ERROR, type Span, type Tracer } from '../../tracing.ts';
 import type { RouteRules } from './route-rules.ts';
 
-export function startSpan(tracer: Tracer, { headers, method = '' }: IncomingMessage, route: RouteRules): Span | null {
+export function startSpan(
+  tracer: Tracer,
+  { headers, method = '' }: Pick<IncomingMessage, 'headers' | 'method'>,
+  route: RouteRules,
+): Span | null {
   const parent = parseTraceparent(headers.traceparent);
   if (parent === null) return null;
   return startRemoteChild(tracer, `kvorum ${route.operationId ?? method}`, parent, { 'http.request.method': method });

@@ -19,6 +19,9 @@ const READ_EVERY_MS = 10_000;
 const WARN_BEFORE_MS = 21 * DAY_MS;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 
+/** HTTP/1.1 comes first: curl and browsers offer both, and only gRPC is served over HTTP/2. */
+const PROTOCOLS = ['http/1.1', 'h2'];
+
 export interface TlsListenerOptions extends TlsOptions {
   readonly logger: Logger | null;
   readonly maxConnections: number;
@@ -49,7 +52,7 @@ export class TlsListener {
       throw new KvorumError('ERR_CONFIG', message, { cause });
     }
     this.#server = createServer(
-      { ...this.#pair, ALPNProtocols: ['http/1.1'], handshakeTimeout: HANDSHAKE_TIMEOUT_MS, noDelay: true },
+      { ...this.#pair, ALPNProtocols: PROTOCOLS, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, noDelay: true },
       (socket) => http.emit('connection', socket),
     );
     // Also counts connections without a handshake yet, which the HTTP server does not know.

@@ -1,0 +1,20 @@
+/** Serves etcd's v3 API as a guest on the HTTP port: gRPC, and the JSON gateway. */
+import type { ApiGate, Guest } from '../api/api-gate.ts';
+import { Gateway } from './gateway/gateway.ts';
+import { GrpcConnection, grpcEndpoints } from './grpc/grpc-connection.ts';
+import { SERVICES } from './services.ts';
+import { ServerState, type ServerOptions } from './serving/server-state.ts';
+
+export function createEtcdServer(
+  gate: ApiGate,
+  options: Omit<ServerOptions, 'services'> & Partial<ServerOptions>,
+): Guest {
+  const server = new ServerState(gate, { services: SERVICES, ...options });
+  const endpoints = grpcEndpoints(server);
+  const gateway = new Gateway(server);
+  return {
+    accept: (socket) => server.supervise(new GrpcConnection(server, endpoints, socket)),
+    answer: (request, response) => gateway.answer(request, response),
+    stopAccepting: () => server.stopAccepting(),
+  };
+}

@@ -1,0 +1,133 @@
+/** Call through the gateway: JSON in HTTP/1.1. A stream has one JSON object in each line. */
+import { Buffer } from 'node:buffer';
+import { STATUS_CODES, type IncomingMessage, type ServerResponse } from 'node:http';
+
+import type { ApiGate } from '../../api/api-gate.ts';
+import { STATUS, type EtcdError } from '../errors.ts';
+import type { MethodName } from '../methods.ts';
+import { parseTimeout } from '../grpc/metadata.ts';
+import { HTTP_STATUS, MalformedRequest } from '../serving/call-errors.ts';
+import { ServerCall } from '../serving/server-call.ts';
+import type { Endpoint, ServerState } from '../serving/server-state.ts';
+import { tokenOf } from '../serving/token.ts';
+import { JsonReader } from './json-reader.ts';
+import { toJson } from './json.ts';
+
+/** Methods with one response that may wait for any time. */
+const WAITING: ReadonlySet<MethodName> = new Set(['Lock', 'Campaign']);
+
+/** JSON with base64 takes less than twice the bytes of protobuf. */
+const JSON_GROWTH = 2;
+
+/** Silence after which TCP probes the client of a call that lasts. */
+const KEEP_ALIVE_MS = 120_000;
+
+/** Limits the bytes of a refused body that are dropped, so that the client reads the answer. */
+const MAX_DISCARDED_BYTES = 8 * 1024 * 1024;
+
+export class GatewayCall extends ServerCall {
+  readonly #request: IncomingMessage;
+  readonly #response: ServerResponse;
+  #discardedBytes = 0;
+
+  constructor(server: ServerState, endpoint: Endpoint, request: IncomingMessage, response: ServerResponse) {
+    const { socket, headers } = request;
+    const reader = new JsonReader(endpoint.request, JSON_GROWTH * server.maxRequestBytes, endpoint.kind === 'twoWay');
+    const timeoutMs = parseTimeout(headers['grpc-timeout']);
+    const token = tokenOf({ ...headers, token: headers['grpc-metadata-token'] });
+    super(server, endpoint, { socket, headers, token, message: request }, reader, timeoutMs || Infinity);
+    this.#request = request;
+    this.#response = response;
+    request.on('data', (chunk: Buffer) => (response.writableEnded ? this.#discard(chunk) : this.onData(chunk)));
+    request.on('end', () => this.onInputEnd());
+    response.on('drain', () => this.onDrain());
+    this.#watchClient();
+  }
+
+  override begin(): void {
+    super.begin();
+    const isAwaited = this.#request.httpVersion === '1.1' && /100-continue/iu.test(this.#request.headers.expect ?? '');
+    if (isAwaited && !this.#response.headersSent) this.#response.writeContinue();
+  }
+
+  override metadata(name: string): string | undefined {
+    return super.metadata(`grpc-metadata-${name}`);
+  }
+
+  protected writeOnly(response: object): void {
+    this.#sendJson(200, toJson(this.endpoint.response, response));
+  }
+
+  protected writeNext(response: object): boolean {
+    const line = JSON.stringify({ result: toJson(this.endpoint.response, response) });
+    this.#beginStream(200);
+    return this.#response.write(`${line}\n`);
+  }
+
+  protected writeEnd(error: EtcdError | null): void {
+    const response = this.#response;
+    this.#request.resume();
+    if (error === null) {
+      this.#beginStream(200);
+      response.end();
+    } else if (this.endpoint.kind === 'unary' || (error instanceof MalformedRequest && !response.headersSent)) {
+      const { message, status } = error;
+      this.#sendJson(HTTP_STATUS[status], { error: message, message, code: STATUS[status] });
+    } else {
+      const status = HTTP_STATUS[error.status];
+      const { message } = error;
+      const fields = { grpc_code: STATUS[error.status], http_code: status, message, http_status: STATUS_CODES[status] };
+      this.#beginStream(status);
+      response.end(JSON.stringify({ error: fields }));
+    }
+  }
+
+  protected reset(): void {
+    this.#request.socket.destroy();
+  }
+
+  protected setPaused(isPaused: boolean): void {
+    if (isPaused) this.#request.pause();
+    else this.#request.resume();
+  }
+
+  /** Ends the call when its client is gone. A call that lasts has no limit on silence. */
+  #watchClient(): void {
+    const { socket } = this.#request;
+    const isLasting = this.endpoint.kind !== 'unary' || WAITING.has(this.endpoint.name);
+    const onClose = (): void => this.onGone();
+    const onEnd = (): void => this.reset();
+    // The response of a pipelined request does not learn that its socket has closed.
+    socket.on('close', onClose);
+    if (isLasting) socket.setTimeout(0).setKeepAlive(true, KEEP_ALIVE_MS).on('end', onEnd);
+    if (isLasting && socket.readableEnded) this.reset();
+    this.#response.once('finish', () => socket.off('close', onClose).off('end', onEnd));
+  }
+
+  #beginStream(status: number): void {
+    if (this.#response.headersSent) return;
+    this.#response.writeHead(status, headersOf(this.server.gate, this.#request, 'application/json'));
+  }
+
+  #sendJson(status: number, json: object): void {
+    sendText(this.server.gate, this.#response, status, 'application/json', JSON.stringify(json));
+  }
+
+  #discard(chunk: Buffer): void {
+    this.#discardedBytes += chunk.length;
+    if (this.#discardedBytes > MAX_DISCARDED_BYTES) this.reset();
+  }
+}
+
+/** Sends a whole answer. */
+export function sendText(gate: ApiGate, response: ServerResponse, status: number, type: string, text: string): void {
+  const headers = headersOf(gate, response.req, type);
+  response.writeHead(status, [...headers, 'Content-Length', String(Buffer.byteLength(text))]).end(text);
+}
+
+function headersOf(gate: ApiGate, request: IncomingMessage, type: string): string[] {
+  return [
+    ...['Content-Type', type, 'Cache-Control', 'no-store', 'X-Content-Type-Options', 'nosniff'],
+    ...['Cross-Origin-Resource-Policy', 'same-origin', ...gate.corsHeaders(request)],
+  ];
+}

@@ -1,0 +1,78 @@
+/** Cuts the body of a gateway request into JSON objects. A stream sends them one after another. */
+import type { Buffer } from 'node:buffer';
+
+import { EtcdError, etcdError } from '../errors.ts';
+import type { MessageName } from '../messages.ts';
+import { MalformedRequest } from '../serving/call-errors.ts';
+import { ReceivedBytes } from '../serving/received-bytes.ts';
+import type { RequestReader } from '../serving/server-call.ts';
+import { fromJson } from './json.ts';
+
+const SPACE = 0x20;
+const QUOTE = 0x22;
+const BACKSLASH = 0x5c;
+const OPENING_BRACE = 0x7b;
+const CLOSING_BRACE = 0x7d;
+
+export class JsonReader implements RequestReader {
+  readonly #name: MessageName;
+  readonly #maxBytes: number;
+  readonly #isStream: boolean;
+  readonly #received = new ReceivedBytes();
+  /** State of the scan for the end of the next object. */
+  #position = 0;
+  #depth = 0;
+  #isInString = false;
+
+  constructor(name: MessageName, maxBytes: number, isStream: boolean) {
+    this.#name = name;
+    this.#maxBytes = maxBytes;
+    this.#isStream = isStream;
+  }
+
+  get bufferedBytes(): number {
+    return this.#received.length;
+  }
+
+  push(chunk: Buffer): void {
+    this.#received.push(chunk);
+  }
+
+  read(isLast: boolean): object | null {
+    const received = this.#received;
+    if (this.#isStream && this.#position === 0) this.#skipSpace();
+    const end = this.#scan();
+    if ((end ?? received.length) > this.#maxBytes) throw etcdError('requestTooLarge');
+    if (end === null && (!isLast || (this.#isStream && received.length === 0))) return null;
+    this.#position = 0;
+    const text = received.take(end ?? received.length).toString();
+    try {
+      // An empty body is an empty request.
+      return fromJson(this.#name, text.trim() || '{}');
+    } catch (error) {
+      if (error instanceof EtcdError) throw error;
+      const status = this.#isStream ? 'UNKNOWN' : 'INVALID_ARGUMENT';
+      throw new MalformedRequest(status, `kvorum: the request is invalid: ${(error as Error).message}`);
+    }
+  }
+
+  #skipSpace(): void {
+    const { bytes, length } = this.#received;
+    let count = 0;
+    while (count < length && bytes[count]! <= SPACE) count++;
+    this.#received.take(count);
+  }
+
+  /** Returns the end of the first object; null if it has not arrived. */
+  #scan(): number | null {
+    const { bytes, length } = this.#received;
+    while (this.#position < length) {
+      const byte = bytes[this.#position++];
+      if (byte === QUOTE) this.#isInString = !this.#isInString;
+      else if (this.#isInString) this.#position += byte === BACKSLASH ? 1 : 0;
+      else if (byte === OPENING_BRACE) this.#depth++;
+      else if (byte === CLOSING_BRACE && --this.#depth <= 0) return this.#position;
+    }
+    return null;
+  }
+}

@@ -1,0 +1,313 @@
+/**
+ * One call from its admission to its end: reads the requests, runs the handler and applies the
+ * limits. Subclasses move the bytes, over gRPC or through the gateway.
+ */
+import { performance } from 'node:perf_hooks';
+
+import type { Caller } from '../../api/access.ts';
+import type { GatePass, GateRequest } from '../../api/api-gate.ts';
+import type { KvorumNode } from '../../api/kvorum-node.ts';
+import { KvorumError } from '../../errors.ts';
+import { EtcdError, etcdError } from '../errors.ts';
+import type { StreamCall } from '../handler.ts';
+import type { Message } from '../messages.ts';
+import { clientErrorOf, deadlineExceeded, metricStatusOf, STATUS_HUNG_UP, streamTokenEnded } from './call-errors.ts';
+import { RequestQueue } from './request-queue.ts';
+import type { Endpoint, ServerState, Supervised } from './server-state.ts';
+
+/** Cuts received bytes into requests. Its methods throw an EtcdError for bad input. */
+export interface RequestReader {
+  /** Bytes that were pushed and are not part of a returned request. */
+  readonly bufferedBytes: number;
+  push(chunk: Buffer): void;
+  /** Returns the next request; null if it is not complete. `isLast`: no more bytes follow. */
+  read(isLast: boolean): object | null;
+}
+
+type AnyHandler = (input: object, call: ServerCall) => object | undefined | Promise<object | undefined>;
+
+/** Default time limit of the node's calls. A later deadline does not extend it. */
+const NODE_TIMEOUT_MS = 4000;
+
+/** Longest delay that a timer can have. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
+
+export abstract class ServerCall implements StreamCall<object>, Supervised {
+  protected readonly server: ServerState;
+  protected readonly endpoint: Endpoint;
+  readonly #request: GateRequest;
+  readonly #reader: RequestReader;
+  readonly #pass: GatePass;
+  /** Times by the monotonic clock. */
+  readonly #deadline: number;
+  #tokenCheckedAt: number;
+  /** Begin of the wait for the rest of a request; null if none is awaited. */
+  #readingSince: number | null;
+  /** Begin of the wait for the client to read; null if it does not lag. */
+  #laggingSince: number | null = null;
+  #queue: RequestQueue<object> | null = null;
+  #isInputEnded = false;
+  #isStarted = false;
+  #isRunning = false;
+  #hasSent = false;
+  #isEnded = false;
+  /** Status for the metrics, once the call has ended. */
+  #status = 200;
+  #controller: AbortController | null = null;
+  #deadlineTimer: NodeJS.Timeout | null = null;
+  #drain: PromiseWithResolvers<void> | null = null;
+
+  /** `timeoutMs`: time limit that the client has set, Infinity for none. */
+  constructor(server: ServerState, endpoint: Endpoint, request: GateRequest, reader: RequestReader, timeoutMs: number) {
+    this.server = server;
+    this.endpoint = endpoint;
+    this.#request = request;
+    this.#reader = reader;
+    const now = performance.now();
+    this.#deadline = now + timeoutMs;
+    this.#tokenCheckedAt = now;
+    this.#readingSince = now;
+    this.#pass = endpoint.route.enter(request);
+  }
+
+  /** Sends the only response of a call, and ends the call. */
+  protected abstract writeOnly(response: object): void;
+  /** Sends a response of a stream. Returns false if the client lags; `onDrain` follows then. */
+  protected abstract writeNext(response: object): boolean;
+  /** Ends the call; null: with success. */
+  protected abstract writeEnd(error: EtcdError | null): void;
+  /** Drops the call with its unsent responses. */
+  protected abstract reset(): void;
+  /** Stops or resumes the delivery of received bytes. */
+  protected abstract setPaused(isPaused: boolean): void;
+
+  get node(): KvorumNode {
+    return this.server.gate.node;
+  }
+
+  get caller(): Caller | null {
+    return this.#pass.caller;
+  }
+
+  get signal(): AbortSignal {
+    if (this.#controller === null) {
+      this.#controller = new AbortController();
+      if (this.#isEnded) this.#controller.abort();
+      else this.#armDeadline();
+    }
+    return this.#controller.signal;
+  }
+
+  get timeoutMs(): number | undefined {
+    if (this.#deadline === Infinity) return undefined;
+    const leftMs = Math.ceil(this.#deadline - performance.now());
+    return leftMs < NODE_TIMEOUT_MS ? Math.max(0, leftMs) : undefined;
+  }
+
+  metadata(name: string): string | undefined {
+    const value = this.#request.headers[name];
+    return Array.isArray(value) ? value[0] : value;
+  }
+
+  header(revision?: number): Message<'ResponseHeader'> {
+    return this.server.header(revision);
+  }
+
+  send(response: object): boolean {
+    if (this.#isEnded) return true;
+    this.#hasSent = true;
+    if (this.writeNext(response)) return true;
+    this.#laggingSince ??= performance.now();
+    return false;
+  }
+
+  drained(): Promise<void> {
+    if (this.#isEnded || this.#laggingSince === null) return Promise.resolve();
+    return (this.#drain ??= Promise.withResolvers()).promise;
+  }
+
+  /** Admits the call, or answers with the reason for refusing it. */
+  begin(): void {
+    this.server.supervise(this);
+    try {
+      this.#admit();
+      if (this.endpoint.kind !== 'twoWay') return;
+      this.#readingSince = null;
+      this.#queue = new RequestQueue({ take: () => this.#takeFromStream() });
+      this.#start(this.#queue);
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  checkLimits(now: number): void {
+    const { requestTimeoutMs, stallMs, tokenCheckMs } = this.server.gate.timing;
+    if (now - (this.#laggingSince ?? now) > stallMs) {
+      this.onGone();
+      this.reset();
+    } else if (now >= this.#deadline) {
+      this.fail(deadlineExceeded());
+    } else if (now - (this.#readingSince ?? now) > requestTimeoutMs) {
+      this.fail(new KvorumError('ERR_REQUEST_TIMEOUT', 'the request did not arrive in time'));
+    } else if (this.endpoint.kind !== 'unary' && this.server.isLeaderLost && this.#needsLeader) {
+      this.fail(etcdError('noLeader'));
+    } else if (this.endpoint.kind !== 'unary' && now - this.#tokenCheckedAt > tokenCheckMs) {
+      this.#tokenCheckedAt = now;
+      if (!this.#pass.isAdmitted()) this.fail(streamTokenEnded());
+    }
+  }
+
+  stopAccepting(): void {
+    if (this.endpoint.kind !== 'unary') this.fail(etcdError('stopped'));
+  }
+
+  /** Called with received bytes. A call with one request ignores all bytes behind it. */
+  protected onData(chunk: Buffer): void {
+    if (this.#isEnded || (this.#isStarted && this.#queue === null)) return;
+    try {
+      this.#pass.reserve(chunk.length);
+      this.#reader.push(chunk);
+      if (this.#queue === null) this.#readOnlyRequest();
+      else if (this.#queue.isAwaited) this.#queue.wake();
+      else this.setPaused(true);
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  /** Called when the client has closed its side. */
+  protected onInputEnd(): void {
+    this.#isInputEnded = true;
+    this.#queue?.end();
+    if (this.#isEnded || this.#isStarted) return;
+    try {
+      this.#readOnlyRequest();
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  /** Called when a lagging client has caught up. */
+  protected onDrain(): void {
+    this.#laggingSince = null;
+    this.#drain?.resolve();
+    this.#drain = null;
+  }
+
+  /** Called when the client has cancelled the call, or is gone. */
+  protected onGone(): void {
+    if (!this.#isEnded) this.#end(STATUS_HUNG_UP, null);
+  }
+
+  protected fail(thrown: unknown): void {
+    if (this.#isEnded) return;
+    const { access, logger } = this.server.gate;
+    const credentials = { access, caller: this.caller, hasToken: this.#hasToken, isStreaming: this.#hasSent };
+    const error = performance.now() >= this.#deadline ? deadlineExceeded() : clientErrorOf(thrown, credentials);
+    if (error.status === 'INTERNAL' && error !== thrown) {
+      logger?.error({ err: thrown, method: this.endpoint.name }, 'etcd call failed with an internal error');
+    }
+    this.writeEnd(error);
+    this.#end(metricStatusOf(error), error.cause);
+  }
+
+  get #hasToken(): boolean {
+    return this.#request.token !== undefined;
+  }
+
+  get #needsLeader(): boolean {
+    return this.metadata('hasleader') === 'true';
+  }
+
+  #admit(): void {
+    const { refusal, caller } = this.#pass;
+    if (refusal !== null) throw refusal;
+    // The HTTP API treats an unknown token as none. A client of etcd must learn to replace it.
+    if (this.#hasToken && caller?.tokenId === null) {
+      throw new KvorumError('ERR_UNAUTHENTICATED', 'this call has an unknown token');
+    }
+    if (this.#needsLeader && !this.server.hasLeader()) throw etcdError('noLeader');
+  }
+
+  #readOnlyRequest(): void {
+    const request = this.#reader.read(this.#isInputEnded);
+    if (request === null) return;
+    this.#readingSince = null;
+    if (this.timeoutMs === 0) throw deadlineExceeded();
+    this.#start(request);
+  }
+
+  #takeFromStream(): object | null {
+    if (this.#isEnded) return null;
+    try {
+      const reader = this.#reader;
+      const before = reader.bufferedBytes;
+      const request = before === 0 ? null : reader.read(this.#isInputEnded);
+      this.#pass.release(before - reader.bufferedBytes);
+      const isPartial = request === null && reader.bufferedBytes > 0;
+      this.#readingSince = isPartial ? (this.#readingSince ?? performance.now()) : null;
+      if (request === null) this.setPaused(false);
+      return request;
+    } catch (error) {
+      this.fail(error);
+      return null;
+    }
+  }
+
+  #start(input: object): void {
+    const { name, kind, service } = this.endpoint;
+    const handler = this.server.handlers[name] as AnyHandler | undefined;
+    if (handler === undefined) throw new EtcdError('UNIMPLEMENTED', `unknown method ${name} for service ${service}`);
+    this.#isStarted = true;
+    if (kind !== 'unary') {
+      this.#pass.becomeStream();
+      this.#armDeadline();
+    }
+    const result = Promise.resolve(this.#pass.run(() => handler(input, this)));
+    this.#isRunning = true;
+    result.then(
+      (response) => {
+        if (this.#endHandler()) this.#succeed(response);
+      },
+      (error: unknown) => {
+        if (this.#endHandler()) this.fail(error);
+      },
+    );
+  }
+
+  /** Returns false if the call has ended before its handler. */
+  #endHandler(): boolean {
+    this.#isRunning = false;
+    if (this.#isEnded) this.#pass.finish(this.#status);
+    return !this.#isEnded;
+  }
+
+  #succeed(response: object | undefined): void {
+    try {
+      if (this.endpoint.kind === 'unary') this.writeOnly(response!);
+      else this.writeEnd(null);
+      this.#end(200, null);
+    } catch (thrown) {
+      this.fail(thrown);
+    }
+  }
+
+  /** Sets an exact timer for a call that waits. Short calls pass `timeoutMs` to the node. */
+  #armDeadline(): void {
+    const leftMs = this.#deadline - performance.now();
+    if (leftMs > MAX_TIMER_MS) return;
+    this.#deadlineTimer ??= setTimeout(() => this.fail(deadlineExceeded()), Math.max(0, leftMs)).unref();
+  }
+
+  #end(status: number, cause: unknown): void {
+    this.#isEnded = true;
+    this.#status = status;
+    this.server.forget(this);
+    if (this.#deadlineTimer !== null) clearTimeout(this.#deadlineTimer);
+    // A cancelled call counts until its handler returns. Else a client could exceed every limit.
+    if (!this.#isRunning) this.#pass.finish(status, cause);
+    this.#controller?.abort();
+    this.#queue?.end();
+    this.onDrain();
+  }
+}

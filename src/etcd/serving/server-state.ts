@@ -1,0 +1,124 @@
+/** State that all calls of one server share: handlers, routes, and the calls in progress. */
+import { performance } from 'node:perf_hooks';
+
+import type { ApiGate, GateRoute } from '../../api/api-gate.ts';
+import { replicaStatusOf } from '../../api/replica-status.ts';
+import type { Handlers, Service } from '../handler.ts';
+import type { Message } from '../messages.ts';
+import type { MethodName, MethodSpec } from '../methods.ts';
+
+export interface ServerOptions {
+  readonly services: readonly Service[];
+  readonly electionTimeoutMs: number;
+  /** Silence after which a connection gets a PING. Default 2 min. */
+  readonly pingAfterMs?: number | undefined;
+  /** Time for the answer to a PING. Default 20 s. */
+  readonly pingTimeoutMs?: number | undefined;
+}
+
+/** Method at one of its paths. */
+export interface Endpoint extends MethodSpec {
+  readonly name: MethodName;
+  readonly route: GateRoute;
+  /** Answered without a token. */
+  readonly isOpen: boolean;
+}
+
+/** Call or connection with time limits. */
+export interface Supervised {
+  /** Called regularly, with the time of the monotonic clock. */
+  checkLimits(now: number): void;
+  /** Called when the node begins to close. */
+  stopAccepting(): void;
+}
+
+/** Methods that a client calls before it has a token. */
+const OPEN: ReadonlySet<MethodName> = new Set(['Authenticate', 'Check']);
+
+/** As in the HTTP API, a limited caller keeps its leases, and can free what it holds. */
+const UNLIMITED: ReadonlySet<MethodName> = new Set(['LeaseKeepAlive', 'LeaseRevoke', 'Unlock', 'Resign']);
+
+/** Streams with `hasleader` end after this many election time-outs without a leader. */
+const LEADERLESS_ELECTIONS = 3;
+
+/** Size limit of a request in etcd. It grows with the node's limits on keys and values. */
+const MAX_REQUEST_BYTES = 2 * 1024 * 1024;
+const REQUEST_OVERHEAD_BYTES = 512 * 1024;
+
+export class ServerState {
+  readonly gate: ApiGate;
+  readonly options: ServerOptions;
+  readonly handlers: Handlers;
+  /** Limits the bytes of one request in protobuf. */
+  readonly maxRequestBytes: number;
+  /** The node has known no leader for several election time-outs. */
+  isLeaderLost = false;
+  readonly #supervised = new Set<Supervised>();
+  readonly #memberId: bigint;
+  readonly #head: ApiGate['node']['head'];
+  #clusterId = 0n;
+  #timer: NodeJS.Timeout | null = null;
+  #leaderlessSince: number | null = null;
+
+  constructor(gate: ApiGate, options: ServerOptions) {
+    this.gate = gate;
+    this.options = options;
+    this.handlers = Object.assign({}, ...options.services.map((service) => service(gate))) as Handlers;
+    const { maxKeyBytes, maxValueBytes } = gate.node.limits;
+    this.maxRequestBytes = Math.max(MAX_REQUEST_BYTES, maxKeyBytes + maxValueBytes + REQUEST_OVERHEAD_BYTES);
+    this.#memberId = BigInt(gate.node.id);
+    this.#head = gate.node.head.bind(gate.node);
+  }
+
+  /** Registers a method at a path. */
+  endpoint(name: MethodName, spec: MethodSpec, path: string): Endpoint {
+    const isOpen = OPEN.has(name);
+    const rules = { method: 'POST', path, isOpen, isProbe: name === 'Check', isUnlimited: UNLIMITED.has(name) };
+    return { ...spec, name, isOpen, route: this.gate.route(rules) };
+  }
+
+  header(revision: number | undefined): Message<'ResponseHeader'> {
+    const head = this.#head();
+    // A node has no cluster id until it has joined.
+    if (this.#clusterId === 0n) this.#clusterId = BigInt(this.gate.node.clusterId);
+    return {
+      clusterId: this.#clusterId,
+      memberId: this.#memberId,
+      revision: Math.max(1, revision ?? head.revision),
+      raftTerm: head.term,
+    };
+  }
+
+  /** An agent has no replica: it counts as led while it reaches a member. */
+  hasLeader(): boolean {
+    const { node } = this.gate;
+    const status = replicaStatusOf(node);
+    return status === null ? node.readiness().ready : status.leaderId !== null;
+  }
+
+  /** Checks the time limits of `item` until `forget`. One timer serves all calls. */
+  supervise(item: Supervised): void {
+    this.#supervised.add(item);
+    const intervalMs = Math.min(this.gate.timing.checkMs, this.options.electionTimeoutMs);
+    this.#timer ??= setInterval(() => this.#checkLimits(), intervalMs).unref();
+  }
+
+  forget(item: Supervised): void {
+    this.#supervised.delete(item);
+  }
+
+  stopAccepting(): void {
+    for (const item of this.#supervised) item.stopAccepting();
+  }
+
+  #checkLimits(): void {
+    const now = performance.now();
+    const isIdle = this.#supervised.size === 0;
+    this.#leaderlessSince = isIdle || this.hasLeader() ? null : (this.#leaderlessSince ?? now);
+    this.isLeaderLost = now - (this.#leaderlessSince ?? now) >= LEADERLESS_ELECTIONS * this.options.electionTimeoutMs;
+    for (const item of this.#supervised) item.checkLimits(now);
+    if (!isIdle || this.#timer === null) return;
+    clearInterval(this.#timer);
+    this.#timer = null;
+  }
+}

@@ -1,0 +1,155 @@
+/** Admits the calls of a guest by the same rules as the requests of the HTTP API. */
+import { performance } from 'node:perf_hooks';
+
+import type { Caller } from '../../api/access.ts';
+import type { ApiGate, GatePass, GateRequest, GateRules } from '../../api/api-gate.ts';
+import { KvorumError } from '../../errors.ts';
+import type { CallerShare } from '../../node/api/access/caller-shares.ts';
+import { runAs, runFrom, type RequestOrigin } from '../../node/platform/caller.ts';
+import { runInSpan } from '../../node/platform/current-span.ts';
+import type { Span } from '../../tracing.ts';
+import { connectionOf } from '../connection.ts';
+import type { RouteMetrics } from '../metrics.ts';
+import { enterShare, leaveShare } from '../request/caller-share.ts';
+import { originOf, recordRefusal } from '../request/request-audit.ts';
+import { endSpan, startSpan } from '../request/request-span.ts';
+import type { RouteRules } from '../request/route-rules.ts';
+import type { ServerContext } from '../server-context.ts';
+
+export function createGate(context: ServerContext): ApiGate {
+  const { node, access, audit, logger, options, streams } = context;
+  return {
+    node,
+    access,
+    audit,
+    logger,
+    timing: {
+      requestTimeoutMs: options.requestTimeoutMs ?? 30_000,
+      stallMs: streams.limits.stallMs,
+      tokenCheckMs: streams.limits.heartbeatMs,
+      checkMs: options.timeoutCheckMs ?? 1000,
+    },
+    route: (rules) => {
+      const route = routeOf(context, rules);
+      return { enter: (request) => new Pass(context, route, request) };
+    },
+    holdStream: () => holdStream(context),
+    corsHeaders: (request) => context.corsOf(request) ?? [],
+  };
+}
+
+interface Route extends RouteRules {
+  readonly method: string;
+  readonly operationId: string;
+  readonly metrics: RouteMetrics;
+}
+
+function routeOf(context: ServerContext, { method, path, isOpen, isProbe, isUnlimited }: GateRules): Route {
+  const metrics = context.metrics.of({ method, path });
+  return { method, operationId: path, metrics, open: isOpen, always: isProbe, unlimited: isUnlimited, mutating: true };
+}
+
+function holdStream(context: ServerContext): () => void {
+  const refusal = context.streamRefusal();
+  if (refusal !== null) throw refusal;
+  return context.streams.hold();
+}
+
+class Pass implements GatePass {
+  readonly refusal: KvorumError | null;
+  caller: Caller | null = null;
+  readonly #context: ServerContext;
+  readonly #route: Route;
+  readonly #request: GateRequest;
+  readonly #startedAt = performance.now();
+  readonly #origin: RequestOrigin | null;
+  readonly #span: Span | null;
+  /** The request counts towards the limit of requests in progress. */
+  #isCounted = false;
+  #share: CallerShare | null = null;
+  #bodyBytes = 0;
+  /** Set once the request is a stream. */
+  #releaseStream: (() => void) | null = null;
+
+  constructor(context: ServerContext, route: Route, request: GateRequest) {
+    this.#context = context;
+    this.#route = route;
+    this.#request = request;
+    const { headers } = request;
+    const { audit, tracer } = context;
+    this.#origin = audit === null ? null : originOf(request, context.requestId(headers['x-request-id']));
+    this.#span = tracer === null ? null : startSpan(tracer, { headers, method: route.method }, route);
+    this.refusal = this.#admit();
+  }
+
+  run<T>(task: () => T): T {
+    const span = this.#span;
+    const origin = this.#origin;
+    const traced = span === null ? task : () => runInSpan(span, task);
+    const recorded = origin === null ? traced : () => runFrom(origin, traced);
+    return this.caller === null ? recorded() : runAs(this.caller, recorded);
+  }
+
+  reserve(bytes: number): void {
+    if (!this.#context.limiter.reserve(bytes)) throw this.#context.shed('body_bytes');
+    this.#bodyBytes += bytes;
+  }
+
+  release(bytes: number): void {
+    this.#context.limiter.inflightBodyBytes -= bytes;
+    this.#bodyBytes -= bytes;
+  }
+
+  becomeStream(): void {
+    if (this.#context.limiter.closing) throw this.#context.shed('closing');
+    this.#releaseStream = holdStream(this.#context);
+    // Recorded now, because the duration of a stream says nothing about the speed of this node.
+    this.#endRequest(200);
+  }
+
+  isAdmitted(): boolean {
+    return this.#identify(performance.now()) !== null;
+  }
+
+  finish(status: number, error?: unknown): void {
+    const { audit } = this.#context;
+    if (audit !== null && this.#origin !== null) {
+      const request = `${this.#route.method} ${this.#route.operationId}`;
+      recordRefusal(audit, error, { request, caller: this.caller, origin: this.#origin });
+    }
+    this.release(this.#bodyBytes);
+    if (this.#releaseStream === null) this.#endRequest(status);
+    else this.#releaseStream();
+  }
+
+  #admit(): KvorumError | null {
+    const context = this.#context;
+    const { socket, message } = this.#request;
+    const refusal =
+      (this.#route.always ? null : context.refusal()) ??
+      (message === null ? null : context.browsers.refusal(message, false));
+    if (refusal !== null) return refusal;
+    context.limiter.enter();
+    this.#isCounted = true;
+    const caller = this.#identify(this.#startedAt);
+    if (caller === null) return new KvorumError('ERR_UNAUTHENTICATED', 'this call needs the right token');
+    if (caller !== 'everyone') this.caller = caller;
+    const share = enterShare(context.shares, this.caller, { connection: connectionOf(socket), socket }, this.#route);
+    if (share instanceof KvorumError) return share;
+    this.#share = share;
+    return null;
+  }
+
+  #identify(now: number): Caller | 'everyone' | null {
+    if (this.#route.open) return 'everyone';
+    const { socket, token } = this.#request;
+    return this.#context.callerOfToken(socket, connectionOf(socket).plainToken(token), now);
+  }
+
+  #endRequest(status: number): void {
+    if (this.#span !== null) endSpan(this.#span, status);
+    this.#route.metrics.record(status, (performance.now() - this.#startedAt) / 1000);
+    if (this.#isCounted) this.#context.limiter.leave(0);
+    if (this.#share !== null) leaveShare(this.#context.shares, this.#share);
+  }
+}
