@@ -1,6 +1,7 @@
 /** `kvorum access apply | show | token | revoke | check` */
 import { KvorumError } from '../../src/errors.ts';
 import type { AccessAnswer } from '../../src/api/access.ts';
+import { MAX_POLICY_BYTES } from '../../src/api/limits.ts';
 import type { NewAccessToken } from '../../src/transport/handshake/access-token.ts';
 import type { Connection, Request } from '../client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
@@ -16,7 +17,6 @@ import type { TokenIssuer } from '../token-issuer.ts';
 type ClientValues = Values<typeof CLIENT_OPTIONS>;
 
 const DAY_MS = 86_400_000;
-const MAX_POLICY_BYTES = 512 * 1024;
 const PERMISSIONS = ['read', 'write', 'monitor', 'operate', 'admin'] as const;
 
 async function ask<T>(
@@ -43,11 +43,11 @@ async function show(values: ClientValues, answer: AccessAnswer): Promise<ExitCod
     await write('There is no access policy: every caller may do everything.\n');
     return EXIT.ok;
   }
-  const lines = [
-    JSON.stringify(policy, null, 2),
-    '',
-    `revision ${revision}; refusals are ${policy.enforce ? 'enforced' : 'only counted'}`,
-  ];
+  const effect =
+    policy.open === true
+      ? 'the policy is open: every caller may do everything, and change the policy'
+      : `refusals are ${policy.enforce ? 'enforced' : 'only counted'}`;
+  const lines = [JSON.stringify(policy, null, 2), '', `revision ${revision}; ${effect}`];
   for (const { reason, count } of refusals) lines.push(`${count} times: ${printable(reason)}`);
   for (const { principal, lastUsedMs } of oldSecret)
     lines.push(`token of the old secret: last used by ${principal} at ${new Date(lastUsedMs).toISOString()}`);
@@ -222,8 +222,8 @@ const check: CommandDeclaration<typeof CLIENT_OPTIONS> = {
     if (isKey !== (key !== undefined)) throw new UsageError(`${permission} ${isKey ? 'needs a key' : 'takes no key'}`);
     const { policy } = await ask<AccessAnswer>(connectionOf(values), { method: 'GET', path: '/v1/access' });
     const { AccessRules } = await import('../../src/machine/access/policy.ts');
-    const { needName } = await import('../../src/machine/access/needs.ts');
-    const need = isKey ? needName(permission, key ?? '') : { role: permission };
+    const { blind, needName } = await import('../../src/machine/access/needs.ts');
+    const need = isKey ? blind(needName(permission, key ?? '')) : { role: permission };
     const rules = policy === null ? null : new AccessRules({ policy, revoked: {} });
     const principal = { name, tokenId: null };
     if (rules !== null && rules.missing(principal, [need]) !== null) {

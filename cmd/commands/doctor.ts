@@ -158,6 +158,7 @@ interface CallerRules {
   readonly read?: readonly string[];
   readonly write?: readonly string[];
   readonly roles?: readonly string[];
+  readonly keyRoles?: readonly string[];
 }
 
 function isUnrestricted({ principal, enforce, rules }: AccessCaller): boolean {
@@ -166,12 +167,13 @@ function isUnrestricted({ principal, enforce, rules }: AccessCaller): boolean {
 }
 
 /** Says what the rules allow, after "may". */
-function rightsOf({ read = [], write = [], roles = [] }: CallerRules): string {
+function rightsOf({ read = [], write = [], roles = [], keyRoles = [] }: CallerRules): string {
   const keys = (prefixes: readonly string[]): string => (prefixes.includes('') ? 'all keys' : prefixes.join(', '));
   const rights = [
     ...(write.length > 0 ? [`read and write ${keys(write)}`] : []),
     ...(read.length > 0 ? [`read ${keys(read)}`] : []),
     ...(roles.length > 0 ? [`use the role ${roles.join(', ')}`] : []),
+    ...(keyRoles.length > 0 ? [`use the key role ${keyRoles.join(', ')}`] : []),
   ];
   return rights.length > 0 ? rights.join('; ') : 'see the members';
 }

@@ -9,6 +9,7 @@ export interface Caller {
     readonly read?: readonly string[];
     readonly write?: readonly string[];
     readonly roles?: readonly string[];
+    readonly keyRoles?: readonly string[];
   } | null;
 }
 
@@ -20,6 +21,8 @@ export function readablePrefixes({ rules }: Caller): readonly string[] {
 /** True if the cluster refuses every change of this caller. */
 export function isReadOnly({ principal, enforce, rules }: Caller): boolean {
   if (principal === null || !enforce) return false;
-  const { write = [], roles = [] } = rules ?? {};
+  const { write = [], roles = [], keyRoles = [] } = rules ?? {};
+  // A key role may allow writes.
+  if (keyRoles.length > 0) return false;
   return write.length === 0 && !roles.includes('operate') && !roles.includes('admin');
 }

@@ -34,6 +34,22 @@ export interface Caller extends Principal {
   readonly expiresMs?: number;
 }
 
+/** Change of a part of the policy. */
+export interface PolicyEdit {
+  /** Fields for the audit log, such as `{ change: 'UserAdd', name: 'alice' }`. */
+  readonly subject: Readonly<Record<string, string>>;
+  /**
+   * Returns the new policy, or throws to refuse the change. Called again if another change comes
+   * between. If it returns its argument and no password is set, nothing is written.
+   */
+  readonly apply: (policy: AccessPolicy) => AccessPolicy;
+  /** New password of a principal. Tokens that were issued for the old password end. */
+  readonly password?: { readonly name: string; readonly text: string };
+}
+
+/** Stands for a missing policy in a `PolicyEdit`. */
+export const OPEN_POLICY: AccessPolicy = { enforce: false, open: true, principals: {} };
+
 export interface NodeAccess {
   /** Revision of the policy that this node knows; 0 without one. */
   readonly revision: number;
@@ -50,6 +66,21 @@ export interface NodeAccess {
    * caller.
    */
   apply(policy: unknown, options?: CallOptions & { readonly ifRevision?: number | undefined }): Promise<AccessAnswer>;
+  /**
+   * Changes a part of the policy, without losing concurrent changes. Needs the role `admin`, unless
+   * the policy is open. Rejects ERR_CONFIG if it begins to enforce in a cluster without a secret.
+   */
+  edit(edit: PolicyEdit, options?: CallOptions): Promise<{ readonly revision: number }>;
+  /**
+   * Returns a token of one hour for the password of a principal. An access token of the principal
+   * is accepted in place of the password, and returned. Rejects ERR_FORBIDDEN, the same for a wrong
+   * name and a wrong password, or ERR_OVERLOADED.
+   */
+  logIn(
+    name: string,
+    password: string,
+    options?: CallOptions,
+  ): Promise<{ readonly token: string; readonly id: string }>;
   /** Creates a token for a principal of the policy. Default TTL: 90 days. */
   createToken(
     name: string,

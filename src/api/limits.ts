@@ -50,6 +50,11 @@ export const DEFAULT_INSTANCE_TTL_MS = 5000;
 /** Longest drain timeout and stabilization time. */
 export const MAX_SHARD_DURATION_MS = HOUR_MS;
 
+// Access control.
+
+/** Access policy as JSON. */
+export const MAX_POLICY_BYTES = 512 * 1024;
+
 // Members and the DHT.
 
 export const DEFAULT_JOIN_TOKEN_MS = HOUR_MS;

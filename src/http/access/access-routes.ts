@@ -2,6 +2,7 @@
 import { KvorumError } from '../../errors.ts';
 import { currentCaller } from '../../node/platform/caller.ts';
 import type { AccessAnswer, NodeAccess } from '../../api/access.ts';
+import { MAX_POLICY_BYTES } from '../../api/limits.ts';
 import { bodyParser, durationField, objectOf, required, textField } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
 import { conditionOf } from '../request/conditions.ts';
@@ -10,7 +11,6 @@ import { JSON_BODY_ERRORS, jsonAnswer, jsonBody, READS, TIMEOUT_QUERY } from '..
 import type { Route } from '../request/route.ts';
 
 const TOKENS = '/v1/access/tokens/';
-const MAX_POLICY_BYTES = 512 * 1024;
 
 const parseTokenRequest = bodyParser({
   name: required(textField('Name of the principal', { minBytes: 1, maxBytes: 63 })),

@@ -1,6 +1,7 @@
 /** JSON schemas of the calls for access control. Part of schemas.ts. */
 import { Type } from 'typebox';
 
+import { KEY_ACCESS } from '../../machine/access/key-roles.ts';
 import { ROLES } from '../../machine/access/policy.ts';
 import { count, nullable, revision } from './schema-fields.ts';
 
@@ -10,13 +11,27 @@ const AccessRules = Type.Object({
   read: prefixes('Beginnings of keys and names that the principal may read'),
   write: prefixes('Beginnings of keys and names that it may read and write'),
   roles: Type.Optional(Type.Array(Type.Union(ROLES.map((role) => Type.Literal(role))))),
+  keyRoles: Type.Optional(Type.Array(Type.String(), { description: 'Names of key roles', maxItems: 100 })),
   rate: Type.Optional(count('Requests a second that each member takes from the principal')),
 });
+
+const policyKey = Type.Union([Type.String(), Type.Object({ hex: Type.String() })]);
+
+const KeyPermission = Type.Object(
+  {
+    access: Type.Union(KEY_ACCESS.map((access) => Type.Literal(access))),
+    key: policyKey,
+    end: Type.Optional(nullable(policyKey)),
+  },
+  { description: 'Access to one key, or to the keys from `key` up to `end`; `end` null: up to the last key' },
+);
 
 const AccessPolicy = Type.Object(
   {
     enforce: Type.Optional(Type.Boolean({ description: 'False (default): refusals are only counted' })),
+    open: Type.Optional(Type.Boolean({ description: 'True: every caller may do everything, and change the policy' })),
     principals: Type.Record(Type.String(), AccessRules),
+    keyRoles: Type.Optional(Type.Record(Type.String(), Type.Array(KeyPermission))),
   },
   { description: 'Which principal may do what' },
 );

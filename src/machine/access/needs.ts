@@ -17,7 +17,7 @@ export function needRole(role: Role): readonly Need[] {
 }
 
 /** Principals of callers without an access token. */
-const WITHOUT_TOKEN: readonly string[] = ['anonymous', 'agents'];
+export const WITHOUT_TOKEN: readonly string[] = ['anonymous', 'agents'];
 
 /**
  * Only the principal that created a lease may use it. For all others it takes a role. A lease from
@@ -82,14 +82,25 @@ export function needRange(access: 'read' | 'write', start: ByteKey, end: ByteKey
   return { access, start, end };
 }
 
+/** Marks the need of a write that returns nothing stored. A key role may allow only such writes. */
+export function blind(need: Need): Need {
+  return 'role' in need ? need : { ...need, isBlind: true };
+}
+
+/** `isBlind`: see `blind`. */
+function needWrite(key: ByteKey, isBlind: boolean): Need {
+  return key === ACCESS_KEY ? { role: 'admin' } : { access: 'write', start: key, isBlind };
+}
+
 /** Returns the permissions that an operation needs. */
 export function needsOf(operation: Operation): readonly Need[] {
   switch (operation.type) {
     case 'put':
     case 'delete':
-      return [needKey('write', operation.key)];
+      // A failed condition returns the stored entry.
+      return [needWrite(operation.key, !operation.prev && operation.condition === null)];
     case 'deleteRange':
-      return [needRange('write', operation.start, operation.end)];
+      return [blind(needRange('write', operation.start, operation.end))];
     case 'txn':
     case 'shardsTxn':
       return [
@@ -139,9 +150,9 @@ export function needsOf(operation: Operation): readonly Need[] {
 function needsOfNestedStep(step: NestedStep): readonly Need[] {
   if (step.type === 'txn') return step.compare.map(({ start, end }) => needRange('read', start, end));
   if (step.type === 'range') return [needRange('read', step.start, step.end)];
-  const accesses = step.prev ? (['write', 'read'] as const) : (['write'] as const);
-  if (step.type === 'put') return accesses.map((access) => needKey(access, step.key));
-  return deletableRanges(step).flatMap(({ start, end }) => accesses.map((access) => needRange(access, start, end)));
+  if (step.type === 'put') return [needWrite(step.key, !step.prev)];
+  const needs = deletableRanges(step).map(({ start, end }) => needRange('write', start, end));
+  return step.prev ? needs : needs.map(blind);
 }
 
 function needOfCompare(compare: Compare): Need {
@@ -152,9 +163,9 @@ function needOfStep(step: TxnStep): Need {
   switch (step.type) {
     case 'put':
     case 'delete':
-      return needKey('write', step.key);
+      return needWrite(step.key, !step.prev);
     case 'deleteRange':
-      return needRange('write', step.start, step.end);
+      return blind(needRange('write', step.start, step.end));
     case 'get':
       return needKey('read', step.key);
     case 'range':

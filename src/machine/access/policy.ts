@@ -7,12 +7,15 @@
  *   "principals": { "orders": { "write": ["orders/"] }, "root": { "roles": ["admin"] } } }
  * ```
  */
-import { KvorumError } from '../../errors.ts';
-import { REGISTRY_PREFIX, textToKey } from '../../kv/keys.ts';
+import { prefixEnd, REGISTRY_PREFIX, textToKey } from '../../kv/keys.ts';
 import type { ByteKey } from '../../kv/types.ts';
+import { isKeyRoles, parseKeyRoles, permissionsOf, rangeOf, type KeyPermission, type KeyRoles } from './key-roles.ts';
+import { passwordIdOf, type StoredPassword } from './password-tokens.ts';
+import { checkNoOthers, invalid, isObject, isTexts, objectOf } from './policy-fields.ts';
 import { PrefixSet } from './prefix-set.ts';
+import { RangeSet } from './range-set.ts';
 
-/** Key with the policy and the revoked tokens. Only the calls for access write it. */
+/** Key with the policy, revoked tokens and passwords. Only the calls for access write it. */
 export const ACCESS_KEY: ByteKey = '_kvorum/access';
 
 export const ROLES = ['monitor', 'operate', 'admin'] as const;
@@ -23,6 +26,8 @@ export interface PrincipalRules {
   readonly read?: readonly string[];
   readonly write?: readonly string[];
   readonly roles?: readonly Role[];
+  /** Names of key roles of the policy. */
+  readonly keyRoles?: readonly string[];
   /** Requests a second to each member. Replicas ignore it. */
   readonly rate?: number;
 }
@@ -30,7 +35,13 @@ export interface PrincipalRules {
 export interface AccessPolicy {
   /** False: calls that the rules do not allow are only counted. */
   readonly enforce: boolean;
+  /**
+   * True: every caller may do everything, even change the policy, as in etcd before `auth enable`.
+   * Excludes `enforce`.
+   */
+  readonly open?: boolean;
   readonly principals: Readonly<Record<string, PrincipalRules>>;
+  readonly keyRoles?: KeyRoles;
 }
 
 /** Content of the key. */
@@ -38,6 +49,11 @@ export interface AccessRecord {
   readonly policy: AccessPolicy;
   /** Id of each revoked token → its expiry, milliseconds since the epoch. */
   readonly revoked: Readonly<Record<string, number>>;
+  /**
+   * Passwords by principal. They are outside `policy`, so no call that returns the policy has them.
+   * Once set, the field stays, since older versions of the key have hashes.
+   */
+  readonly passwords?: Readonly<Record<string, StoredPassword>>;
 }
 
 /** Caller of an operation, as it is written into its command. */
@@ -51,8 +67,16 @@ export interface Principal {
 export type Need =
   /** `leaseOf`: principal whose lease needs the role; null for a caller with full access. */
   | { readonly role: Role; readonly leaseOf?: string | null }
-  /** Keys and names from `start` to `end`. `end` null: no end; unset: only `start`. */
-  | { readonly access: 'read' | 'write'; readonly start: ByteKey; readonly end?: ByteKey | null };
+  /**
+   * Keys and names from `start` to `end`. `end` null: no end; unset: only `start`. `write` includes
+   * `read`, unless `isBlind`: the write returns nothing that was stored.
+   */
+  | {
+      readonly access: 'read' | 'write';
+      readonly start: ByteKey;
+      readonly end?: ByteKey | null;
+      readonly isBlind?: boolean;
+    };
 
 export const PRINCIPAL_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 const MAX_PRINCIPALS = 1000;
@@ -62,26 +86,51 @@ const MAX_RATE = 1_000_000;
 
 /** Parses a policy. Throws ERR_INVALID_ARGUMENT, which names the wrong field. */
 export function parsePolicy(value: unknown): AccessPolicy {
-  const { enforce = false, principals, ...others } = objectOf(value, 'the policy');
+  const { enforce = false, open = false, principals, keyRoles, ...others } = objectOf(value, 'the policy');
   checkNoOthers(others, 'the policy');
   if (typeof enforce !== 'boolean') throw invalid('enforce must be true or false');
+  if (typeof open !== 'boolean') throw invalid('open must be true or false');
+  if (open && enforce) throw invalid('an open policy cannot be enforced: remove "open": true');
+  const roles = keyRoles === undefined ? undefined : parseKeyRoles(keyRoles);
   const entries = Object.entries(objectOf(principals, 'principals'));
   if (entries.length > MAX_PRINCIPALS) throw invalid(`at most ${MAX_PRINCIPALS} principals are allowed`);
-  return { enforce, principals: Object.fromEntries(entries.map(([name, rules]) => [name, parseRules(name, rules)])) };
+  return {
+    enforce,
+    ...(open && { open }),
+    principals: Object.fromEntries(entries.map(([name, rules]) => [name, parseRules(name, rules, roles)])),
+    ...(roles !== undefined && { keyRoles: roles }),
+  };
 }
 
-function parseRules(name: string, value: unknown): PrincipalRules {
+/** Returns true if a record has fields that members below feature level 5 would ignore. */
+export function hasEtcdFields({ policy, passwords }: AccessRecord): boolean {
+  if (passwords !== undefined || policy.open === true || policy.keyRoles !== undefined) return true;
+  return Object.values(policy.principals).some(({ keyRoles }) => keyRoles !== undefined);
+}
+
+/** Returns null if the policy has no such principal. */
+export function rulesOf({ principals }: AccessPolicy, name: string): PrincipalRules | null {
+  return Object.hasOwn(principals, name) ? principals[name]! : null;
+}
+
+function parseRules(name: string, value: unknown, definedRoles: KeyRoles | undefined): PrincipalRules {
   if (!PRINCIPAL_NAME.test(name)) {
     throw invalid(`principals: ${JSON.stringify(name)} must be 1 to 63 letters, digits, '-', '_' or '.'`);
   }
-  const { read, write, roles, rate, ...others } = objectOf(value, `principals.${name}`);
+  const { read, write, roles, keyRoles, rate, ...others } = objectOf(value, `principals.${name}`);
   checkNoOthers(others, `principals.${name}`);
   const wrong = roles === undefined ? undefined : listOf(roles, `${name}.roles`).find((role) => !isRole(role));
   if (wrong !== undefined) throw invalid(`principals.${name}.roles: ${wrong} is none of ${ROLES.join(', ')}`);
+  const granted = keyRoles === undefined ? undefined : listOf(keyRoles, `${name}.keyRoles`);
+  const unknown = granted?.find((role) => permissionsOf(definedRoles, role) === null);
+  if (unknown !== undefined) {
+    throw invalid(`principals.${name}.keyRoles: the policy has no key role ${JSON.stringify(unknown)}`);
+  }
   return {
     ...(read !== undefined && { read: listOf(read, `${name}.read`) }),
     ...(write !== undefined && { write: listOf(write, `${name}.write`) }),
     ...(roles !== undefined && { roles: roles as Role[] }),
+    ...(granted !== undefined && { keyRoles: granted }),
     ...(rate !== undefined && { rate: rateOf(name, rate) }),
   };
 }
@@ -102,64 +151,70 @@ function listOf(value: unknown, field: string): readonly string[] {
   throw invalid(`principals.${field} must be a list of up to ${MAX_PREFIXES} texts`);
 }
 
-/** Whether the value is a list of texts that have a UTF-8 form. */
-function isTexts(value: unknown): value is readonly string[] {
-  return Array.isArray(value) && value.every((text) => typeof text === 'string' && text.isWellFormed());
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
-function objectOf(value: unknown, what: string): Record<string, unknown> {
-  if (isObject(value)) return value;
-  throw invalid(`${what} must be an object`);
-}
-
-function checkNoOthers(others: object, what: string): void {
-  const [unknown] = Object.keys(others);
-  if (unknown !== undefined) throw invalid(`${what} has the unknown field ${JSON.stringify(unknown)}`);
-}
-
-function invalid(message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message);
-}
-
 /** Policy that is ready for checks. */
 export class AccessRules {
   readonly record: AccessRecord;
-  readonly #principals: ReadonlyMap<string, CompiledRules>;
+  /** Rules of the principals that have called. Many principals may share large key roles. */
+  readonly #compiled = new Map<string, CompiledRules>();
   readonly #revoked: ReadonlySet<string>;
+  readonly #passwords: ReadonlyMap<string, StoredPassword>;
 
   constructor(record: AccessRecord) {
     this.record = record;
     this.#revoked = new Set(Object.keys(record.revoked));
-    this.#principals = new Map(
-      Object.entries(record.policy.principals).map(([name, rules]) => [name, new CompiledRules(rules)]),
-    );
+    this.#passwords = new Map(Object.entries(record.passwords ?? {}));
   }
 
   get enforce(): boolean {
     return this.record.policy.enforce;
   }
 
-  isRevoked({ tokenId }: Principal): boolean {
-    return this.#revoked.size > 0 && tokenId !== null && this.#revoked.has(tokenId);
+  passwordOf(name: string): StoredPassword | null {
+    return this.#passwords.get(name) ?? null;
+  }
+
+  /** A token is also revoked if it was issued for a password that the principal no longer has. */
+  isRevoked({ name, tokenId }: Principal): boolean {
+    if (tokenId === null) return false;
+    if (this.#revoked.size > 0 && this.#revoked.has(tokenId)) return true;
+    const passwordId = passwordIdOf(tokenId);
+    return passwordId !== null && passwordId !== this.#passwords.get(name)?.id;
   }
 
   /** Returns the first need that the principal does not meet; null if it meets all. */
   missing({ name }: Principal, needs: readonly Need[]): Need | null {
-    if (needs.length === 0) return null;
-    const rules = this.#principals.get(name);
+    if (needs.length === 0 || this.record.policy.open === true) return null;
+    const rules = this.#compiled.get(name) ?? this.#compile(name);
     // Without closures, since this runs for each request.
     for (const need of needs) if (rules?.allows(need) !== true) return need;
     return null;
   }
 
+  #compile(name: string): CompiledRules | null {
+    const { policy } = this.record;
+    const rules = rulesOf(policy, name);
+    if (rules === null) return null;
+    const permissions = (rules.keyRoles ?? []).flatMap((role) => permissionsOf(policy.keyRoles, role) ?? []);
+    const compiled = new CompiledRules(rules, permissions);
+    this.#compiled.set(name, compiled);
+    return compiled;
+  }
+
+  /**
+   * Like `missing`, without the needs whose refusals are only counted. An admin can read the hashes
+   * of passwords, so a policy with passwords always enforces that role.
+   */
+  refused(caller: Principal, needs: readonly Need[]): Need | null {
+    if (this.enforce) return this.missing(caller, needs);
+    if (this.record.passwords === undefined) return null;
+    const ofAdmin = needs.filter((need) => 'role' in need && need.role === 'admin');
+    return this.missing(caller, ofAdmin);
+  }
+
   /** Returns why a call is refused; null if it is allowed, or if refusals are only counted. */
   refusal(caller: Principal, needs: readonly Need[]): string | null {
     if (this.isRevoked(caller)) return `the token ${caller.tokenId} of ${caller.name} was revoked`;
-    const missing = this.enforce ? this.missing(caller, needs) : null;
+    const missing = this.refused(caller, needs);
     return missing === null ? null : this.explain(caller, missing);
   }
 
@@ -174,6 +229,7 @@ export class AccessRules {
     const key = ruleTextOf(need.start);
     const rules = this.record.policy.principals[name];
     const has = [...(rules?.[access] ?? []), ...(access === 'read' ? (rules?.write ?? []) : [])];
+    has.push(...(rules?.keyRoles ?? []).map((role) => `as the key role ${role} allows`));
     const may = has.length === 0 ? `it may ${access} nothing` : `it may ${access} ${has.join(', ')}`;
     const prefix = key.slice(0, key.indexOf('/') + 1) || key;
     return `${name} may not ${access} ${key || 'all keys'}; ${may}. Add "${access}": [${JSON.stringify(prefix)}]`;
@@ -182,14 +238,18 @@ export class AccessRules {
 
 class CompiledRules {
   /** Keys, and names of locks and others. */
-  readonly #read: PrefixSet;
-  readonly #write: PrefixSet;
+  readonly #read: PrefixSet | RangeSet;
+  readonly #write: PrefixSet | RangeSet;
+  /** True if a key role allows writes without reads. */
+  readonly #hasWriteOnly: boolean;
   readonly #roles: ReadonlySet<Role>;
   readonly #isAdmin: boolean;
 
-  constructor({ read = [], write = [], roles = [] }: PrincipalRules) {
-    this.#write = new PrefixSet(write.flatMap(keyPrefixes));
-    this.#read = new PrefixSet([...write, ...read].flatMap(keyPrefixes));
+  constructor({ read = [], write = [], roles = [] }: PrincipalRules, permissions: readonly KeyPermission[]) {
+    const without = (excluded: string) => permissions.filter(({ access }) => access !== excluded);
+    this.#write = keySetOf(write.flatMap(keyPrefixes), without('read'));
+    this.#read = keySetOf([...write, ...read].flatMap(keyPrefixes), without('write'));
+    this.#hasWriteOnly = permissions.some(({ access }) => access === 'write');
     this.#roles = new Set(roles);
     this.#isAdmin = this.#roles.has('admin');
   }
@@ -199,9 +259,19 @@ class CompiledRules {
     if ('role' in need) {
       return this.#roles.has(need.role) || (need.role === 'monitor' && this.#roles.has('operate'));
     }
-    const allowed = need.access === 'read' ? this.#read : this.#write;
-    return need.end === undefined ? allowed.has(need.start) : allowed.hasRange(need.start, need.end);
+    if (!covers(need.access === 'read' ? this.#read : this.#write, need)) return false;
+    return !this.#hasWriteOnly || need.isBlind === true || covers(this.#read, need);
   }
+}
+
+function covers(allowed: PrefixSet | RangeSet, need: Exclude<Need, { role: Role }>): boolean {
+  return need.end === undefined ? allowed.has(need.start) : allowed.hasRange(need.start, need.end);
+}
+
+/** Adjacent ranges add up, as in etcd. Prefixes alone do not, as on replicas of feature level 4. */
+function keySetOf(prefixes: readonly ByteKey[], permissions: readonly KeyPermission[]): PrefixSet | RangeSet {
+  if (permissions.length === 0) return new PrefixSet(prefixes);
+  return new RangeSet([...prefixes.map((start) => ({ start, end: prefixEnd(start) })), ...permissions.map(rangeOf)]);
 }
 
 /**
@@ -253,7 +323,10 @@ export function decodePrincipal(text: string): Principal {
 export function readRecord(value: Uint8Array): AccessRecord {
   try {
     const record: unknown = JSON.parse(new TextDecoder().decode(value));
-    if (isRecord(record)) return { policy: record.policy, revoked: record.revoked };
+    if (isRecord(record)) {
+      const { policy, revoked, passwords } = record;
+      return { policy, revoked, ...(passwords !== undefined && { passwords }) };
+    }
   } catch {
     // Not JSON.
   }
@@ -262,11 +335,18 @@ export function readRecord(value: Uint8Array): AccessRecord {
 
 function isRecord(value: unknown): value is AccessRecord {
   if (!isObject(value) || !isObject(value['policy']) || !isObject(value['revoked'])) return false;
-  const { enforce, principals } = value['policy'];
+  const { enforce, principals, keyRoles = {} } = value['policy'];
+  const { passwords = {} } = value;
+  if (!isKeyRoles(keyRoles) || !isObject(passwords) || !Object.values(passwords).every(isPassword)) return false;
   return typeof enforce === 'boolean' && isObject(principals) && Object.values(principals).every(isRules);
 }
 
 function isRules(value: unknown): boolean {
   if (!isObject(value)) return false;
-  return [value['read'], value['write'], value['roles']].every((list) => list === undefined || isTexts(list));
+  const { read, write, roles, keyRoles } = value;
+  return [read, write, roles, keyRoles].every((list) => list === undefined || isTexts(list));
+}
+
+function isPassword(value: unknown): boolean {
+  return isObject(value) && typeof value['id'] === 'string' && typeof value['hash'] === 'string';
 }

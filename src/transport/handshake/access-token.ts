@@ -33,9 +33,13 @@ export interface NewAccessToken {
   readonly expiresMs: number;
 }
 
+export function newTokenId(): string {
+  return randomBytes(TOKEN_ID_BYTES).toString('hex');
+}
+
 /** Creates a token with a new id. */
 export function newAccessToken(secret: string, claims: Omit<AccessClaims, 'id'>): NewAccessToken {
-  const id = randomBytes(TOKEN_ID_BYTES).toString('hex');
+  const id = newTokenId();
   return { token: createAccessToken(secret, { ...claims, id }), id, expiresMs: claims.expiresMs };
 }
 

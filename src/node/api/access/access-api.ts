@@ -2,26 +2,33 @@
 import { KvorumError } from '../../../errors.ts';
 import {
   ACCESS_KEY,
+  hasEtcdFields,
   parsePolicy,
   readRecord,
+  rulesOf,
   type AccessPolicy,
   type AccessRecord,
   type Need,
 } from '../../../machine/access/policy.ts';
-import { ACCESS_FEATURE_LEVEL, featureLevelMessage } from '../../../machine/feature-level.ts';
+import { passwordTokenId, type StoredPassword } from '../../../machine/access/password-tokens.ts';
+import { ACCESS_FEATURE_LEVEL, ETCD_FEATURE_LEVEL, featureLevelMessage } from '../../../machine/feature-level.ts';
 import {
+  createAccessToken,
   DEFAULT_TOKEN_TTL_MS,
   MAX_TOKEN_TTL_MS,
   newAccessToken,
+  newTokenId,
   parseAccessToken,
   verifyAccessToken,
 } from '../../../transport/handshake/access-token.ts';
 import { currentCaller, runAs } from '../../platform/caller.ts';
-import type { AccessAnswer, Caller, NodeAccess } from '../../../api/access.ts';
+import { OPEN_POLICY, type AccessAnswer, type Caller, type NodeAccess, type PolicyEdit } from '../../../api/access.ts';
 import type { CallOptions } from '../../../api/calls.ts';
+import { MAX_POLICY_BYTES } from '../../../api/limits.ts';
 import type { AccessGate } from './access-gate.ts';
 import { CallerLimiter } from './caller-limiter.ts';
 import { checkMs, invalid, type RequestHandler } from '../request-handler.ts';
+import { PasswordHasher } from './password-hasher.ts';
 import { TokenUses } from './token-uses.ts';
 
 /**
@@ -36,7 +43,9 @@ const MAX_VERIFIED = 10_000;
  * wrong if most voters' clocks are, and a forgotten revocation lets a stolen token work again.
  */
 const KEPT_REVOCATIONS = 1000;
-const TOKEN_ID = /^[0-9a-f]{16}$/u;
+const TOKEN_ID = /^[0-9a-f]{16}(?:-[0-9a-f]{16})?$/u;
+/** Lifetime of a token for a password. Clients of etcd log in again when it has expired. */
+const PASSWORD_TOKEN_TTL_MS = 3_600_000;
 const ADMIN: readonly Need[] = [{ role: 'admin' }];
 
 export interface AccessApiOptions {
@@ -60,6 +69,7 @@ export class AccessApi implements NodeAccess {
   /** Text of a token → its claims, so that a request costs no HMAC. */
   readonly #verified = new Map<string, Verified>();
   readonly #uses = new TokenUses();
+  readonly #hasher = new PasswordHasher();
   /** Secrets when they were last read. All verified tokens share this. */
   #read: { readonly accepted: readonly string[]; readonly checkAtMs: number } = { accepted: [], checkAtMs: -Infinity };
 
@@ -123,11 +133,58 @@ export class AccessApi implements NodeAccess {
         const message = `this policy would lock out its sender: give ${caller.name} the role admin, or use \`kvorum access apply FILE --secret-file SECRET\``;
         throw new KvorumError('ERR_FORBIDDEN', message, { details: { principal: caller.name, permission: 'admin' } });
       }
-      return { policy, revoked: record?.revoked ?? {} };
+      return withPolicy(record, policy);
     });
     // This node may not have applied the change yet.
     await this.#options.calls.confirm(options);
     return this.#answer();
+  }
+
+  async edit({ apply, password }: PolicyEdit, options: CallOptions = {}): Promise<{ readonly revision: number }> {
+    const { calls, secrets } = this.#options;
+    let newPasswords = {};
+    if (password !== undefined) {
+      // Only an admin may spend the time for a hash.
+      await calls.confirm(options);
+      this.#checkAdmin();
+      newPasswords = { [password.name]: await this.#hasher.hash(password.text, options.signal) };
+    }
+    await this.#change(options, (record) => {
+      const before = record?.policy ?? OPEN_POLICY;
+      const edited = apply(before);
+      if (edited === before && password === undefined) return null;
+      const policy = parsePolicy(edited);
+      if (policy.enforce && !before.enforce && secrets().length === 0) throw noSecret();
+      if (Buffer.byteLength(JSON.stringify(policy)) > MAX_POLICY_BYTES) {
+        throw invalid(`the access policy would have more than ${MAX_POLICY_BYTES} bytes`);
+      }
+      return withPolicy(record, policy, newPasswords);
+    });
+    await calls.confirm(options);
+    return { revision: calls.machine.revision };
+  }
+
+  async logIn(
+    name: string,
+    password: string,
+    options: CallOptions = {},
+  ): Promise<{ readonly token: string; readonly id: string }> {
+    const { calls, clusterId, gate, secrets } = this.#options;
+    await runAs(null, () => calls.confirm(options));
+    const bearer = this.authenticate(password);
+    const isPrincipal = rulesOf(this.policy() ?? OPEN_POLICY, name) !== null;
+    if (bearer?.name === name && isPrincipal && gate.ended(bearer) === null) {
+      return { token: password, id: bearer.tokenId! };
+    }
+    const stored = calls.machine.access?.passwordOf(name) ?? null;
+    const matches = await this.#hasher.verify(password, stored, options.signal);
+    if (!matches || stored === null) throw new KvorumError('ERR_FORBIDDEN', 'the name or the password is wrong');
+    const [secret] = secrets();
+    if (secret === undefined) throw noSecret();
+    // If the password has changed since the read, this token has ended already.
+    const id = passwordTokenId(newTokenId(), stored.id);
+    const expiresMs = Math.round(gate.now() + PASSWORD_TOKEN_TTL_MS);
+    return { token: createAccessToken(secret, { clusterId, name, id, expiresMs }), id };
   }
 
   async createToken(
@@ -244,10 +301,13 @@ export class AccessApi implements NodeAccess {
       throw new KvorumError('ERR_FORBIDDEN', reason, { details: { principal: caller.name, permission: 'admin' } });
   }
 
-  /** Changes the record. Another change in between is repeated on top of it. */
+  /**
+   * Changes the record, unless `change` returns null. Another change in between is repeated on top
+   * of it.
+   */
   async #change(
     options: CallOptions,
-    change: (record: AccessRecord | null, revision: number) => AccessRecord,
+    change: (record: AccessRecord | null, revision: number) => AccessRecord | null,
   ): Promise<void> {
     const { calls } = this.#options;
     for (;;) {
@@ -261,6 +321,11 @@ export class AccessApi implements NodeAccess {
       const entry = machine.kv.get(ACCESS_KEY);
       const revision = entry?.modRevision ?? 0;
       const record = change(entry === null ? null : readRecord(entry.value), revision);
+      if (record === null) return;
+      if (machine.featureLevel < ETCD_FEATURE_LEVEL && hasEtcdFields(record)) {
+        const what = 'a policy with passwords, keyRoles or "open"';
+        throw new KvorumError('ERR_FEATURE_LEVEL', featureLevelMessage(what, ETCD_FEATURE_LEVEL, machine.featureLevel));
+      }
       const value = new TextEncoder().encode(JSON.stringify(record));
       const condition = entry === null ? ({ type: 'absent' } as const) : ({ type: 'modRevision', revision } as const);
       try {
@@ -285,6 +350,24 @@ export class AccessApi implements NodeAccess {
       }
     }
   }
+}
+
+/** Returns the record with another policy. Principals that stay keep their passwords. */
+function withPolicy(
+  record: AccessRecord | null,
+  policy: AccessPolicy,
+  newPasswords: Readonly<Record<string, StoredPassword>> = {},
+): AccessRecord {
+  const revoked = record?.revoked ?? {};
+  const passwords = Object.entries({ ...record?.passwords, ...newPasswords });
+  if (passwords.length === 0 && record?.passwords === undefined) return { policy, revoked };
+  const kept = passwords.filter(([name]) => rulesOf(policy, name) !== null);
+  return { policy, revoked, passwords: Object.fromEntries(kept) };
+}
+
+function noSecret(): KvorumError {
+  const advice = 'restart the node with --secret-file FILE';
+  return new KvorumError('ERR_CONFIG', `authentication needs a cluster secret, which signs the tokens: ${advice}`);
 }
 
 /** Removes the oldest revocations above KEPT_REVOCATIONS, if their tokens have expired. */

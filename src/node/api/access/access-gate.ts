@@ -94,7 +94,9 @@ export class AccessGate {
     if (missing === null) return null;
     const reason = rules.explain(caller, missing);
     this.count(caller.name, reason);
-    return rules.enforce ? forbidden(caller, missing, reason) : null;
+    if (rules.enforce) return forbidden(caller, missing, reason);
+    const refused = rules.refused(caller, needs);
+    return refused === null ? null : forbidden(caller, refused, rules.explain(caller, refused));
   }
 
   /** Remembers a refusal for `refusals`. */

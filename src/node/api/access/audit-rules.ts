@@ -3,7 +3,7 @@
  * demand a row for each call. Values are never taken from the arguments.
  */
 import type { KeySpan, TxnAnswer, TxnRequest, TxnRequestStep, WatchOptions } from '../../../api/coordination.ts';
-import type { NodeAccess } from '../../../api/access.ts';
+import type { NodeAccess, PolicyEdit } from '../../../api/access.ts';
 import {
   GROUP_CALLS,
   type ArgumentKind,
@@ -112,6 +112,11 @@ const GROUP_RECORDED: {
 export const ACCESS_AUDIT = {
   get: { recorded: 'refusals', subject: () => NOTHING },
   apply: { recorded: 'always', subject: () => NOTHING },
+  edit: { recorded: 'always', subject: ([edit]: readonly PolicyEdit[]) => edit!.subject },
+  logIn: {
+    recorded: 'always',
+    subject: ([name]: readonly string[], answer: { readonly id: string } | null) => ({ name, id: answer?.id ?? null }),
+  },
   createToken: {
     recorded: 'always',
     subject: ([name]: readonly string[], answer: { readonly id: string } | null) => ({ name, id: answer?.id ?? null }),

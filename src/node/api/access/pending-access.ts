@@ -16,6 +16,8 @@ export function pendingAccess(
     policy: () => current()?.policy() ?? null,
     get: (options) => serving((access) => access.get(options)),
     apply: (policy, options) => serving((access) => access.apply(policy, options)),
+    edit: (edit, options) => serving((access) => access.edit(edit, options)),
+    logIn: (name, password, options) => serving((access) => access.logIn(name, password, options)),
     createToken: (name, options) => serving((access) => access.createToken(name, options)),
     revoke: (token, options) => serving((access) => access.revoke(token, options)),
     refresh: (options) => serving((access) => access.refresh(options)),
