@@ -1,5 +1,7 @@
 /** `kvorum snapshot restore FILE`: starts a new cluster from a snapshot. */
+import type { EtcdSnapshot } from '../../src/etcd/bolt/etcd-import.ts';
 import type { NewCluster } from '../../src/node/backup/new-cluster.ts';
+import type { RestoreOptions } from '../../src/node/backup/restore.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { keepOwner } from '../process/directory-owner.ts';
 import { EXIT } from '../exit.ts';
@@ -61,12 +63,14 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
   description:
     'Create a cluster of one member from a snapshot, in an empty data directory. Then start the node with `kvorum start`,\n' +
     'and let the other nodes join it, each with an empty data directory.\n' +
-    'All leases end. Revisions and fencing tokens continue above those of the old cluster.',
+    'All leases end. Revisions and fencing tokens continue above those of the old cluster.\n' +
+    'FILE may be a snapshot of etcd. Its keys, history, leases, users and roles are restored, without passwords.',
   args: [FILE],
   options: OPTIONS,
   examples: [
     ['kvorum snapshot restore backup.kvorum --data-dir /var/lib/kvorum', ''],
     ['kvorum snapshot restore backup.kvorum --config /etc/kvorum.json', 'options as for `kvorum start`'],
+    ['kvorum snapshot restore etcd.db --data-dir /var/lib/kvorum', 'a file of `etcdctl snapshot save`'],
   ],
   run: async ({ args: [given = ''], values }) => {
     const { name, listen, advertise = null, above = null } = values;
@@ -76,11 +80,49 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
     const { realPlatform } = await import('../../src/node/platform/real-platform.ts');
     const address = listen === undefined ? null : showHostPort(listen);
     const options = { file, dataDir, name, listen: address, advertise, above };
+    const { withEtcdSnapshot } = await import('../etcd-snapshot.ts');
+    const imported = await fromFile(file, () => withEtcdSnapshot(file, (etcd) => importEtcd(etcd, options)));
+    if (imported !== null) {
+      for (const warning of imported.warnings) console.error(`kvorum: warning: ${warning}`);
+      await printAnswer(values, { dataDir, ...imported }, shownImport(imported));
+      return EXIT.ok;
+    }
     const cluster = await keepOwner(dataDir, () => fromFile(file, () => restoreSnapshot(options, realPlatform)));
     await printAnswer(values, { dataDir, ...cluster }, shown(cluster));
     return EXIT.ok;
   },
 };
+
+interface Imported extends NewCluster {
+  readonly versions: number;
+  readonly leases: number;
+  readonly users: number;
+  readonly roles: number;
+  readonly warnings: readonly string[];
+}
+
+async function importEtcd(etcd: EtcdSnapshot, options: RestoreOptions): Promise<Imported> {
+  const { warningsOf } = await import('../etcd-snapshot.ts');
+  const { checkLimits } = await import('../../src/node/backup/content-limits.ts');
+  const { restoreContent } = await import('../../src/node/backup/restore.ts');
+  const { realPlatform } = await import('../../src/node/platform/real-platform.ts');
+  const warnings = [...(await checkLimits(etcd)), ...warningsOf(etcd)];
+  return {
+    ...(await keepOwner(options.dataDir, () => restoreContent(etcd, options, realPlatform))),
+    versions: etcd.versionCount,
+    leases: etcd.leases.length,
+    users: Object.keys(etcd.policy?.principals ?? {}).length,
+    roles: Object.keys(etcd.policy?.keyRoles ?? {}).length,
+    warnings,
+  };
+}
+
+function shownImport({ clusterId, revision, nextRevision, versions, leases, users, roles }: Imported): string {
+  return (
+    `restored revision ${revision} of etcd into the new cluster ${clusterId}; next revision ${nextRevision}; ` +
+    `versions of keys: ${versions}, leases: ${leases}, users: ${users}, roles: ${roles}\n`
+  );
+}
 
 function shown({ clusterId, revision, time, nextRevision, endedLeases }: NewCluster): string {
   const written = time === 0 ? '' : ` of ${new Date(time).toISOString()}`;

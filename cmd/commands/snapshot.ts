@@ -105,12 +105,23 @@ function shown({ revision, clusterId, time, bytes }: Checked): string {
 const verify: CommandDeclaration<typeof OUTPUT_OPTION> = {
   name: 'verify',
   summary: 'check a snapshot',
-  description: 'Read the whole snapshot and check it. Exit code 1 if any byte has changed or is missing.',
+  description:
+    'Read the whole snapshot and check it. Exit code 1 if any byte has changed or is missing.\nFILE may be a snapshot of etcd.',
   args: [FILE],
   options: OUTPUT_OPTION,
   examples: [['kvorum snapshot verify backup.kvorum', '']],
   run: async ({ args: [given = ''], values }) => {
     const path = filePath(given, { base: process.cwd() });
+    const { withEtcdSnapshot } = await import('../etcd-snapshot.ts');
+    const etcd = await fromFile(path, () =>
+      withEtcdSnapshot(path, ({ revision, hasChecksum }, bytes) => ({ format: 'etcd', revision, hasChecksum, bytes })),
+    );
+    if (etcd !== null) {
+      const verdict = etcd.hasChecksum ? 'is complete' : 'is readable, and has no SHA-256';
+      const text = `${path} ${verdict}: revision ${etcd.revision} of etcd, ${showMeasuredBytes(etcd.bytes)}\n`;
+      await printAnswer(values, { file: path, ...etcd }, text);
+      return EXIT.ok;
+    }
     const checked = await fromFile(path, () => check(createReadStream(path)));
     await printAnswer(values, { file: path, ...checked }, `${path} is complete: ${shown(checked)}\n`);
     return EXIT.ok;

@@ -1,4 +1,6 @@
 /** List of the services that answer etcd's methods. A method without a handler is UNIMPLEMENTED. */
+import { authService } from './auth/auth-service.ts';
+import { snapshotService } from './bolt/snapshot-service.ts';
 import { clusterService } from './calls/cluster.ts';
 import { electionService } from './calls/election.ts';
 import { kvService } from './calls/kv.ts';
@@ -16,4 +18,6 @@ export const SERVICES: readonly Service[] = [
   electionService,
   clusterService,
   maintenanceService,
+  snapshotService,
+  authService,
 ];

@@ -7,6 +7,9 @@
  * · for each mark: f64 time · f64 revision
  * ```
  *
+ * Format 2 has `f64 importedRevision` before the marks. Only a store that began with the history of
+ * an etcd is written in it.
+ *
  * `keepRevisions` is in the meta record instead, beside the revision (`KvState`).
  */
 import { KvorumError, invariant } from '../errors.ts';
@@ -14,8 +17,10 @@ import { xxh32 } from './checksum.ts';
 
 const SETTINGS = 0x6b;
 const FORMAT = 1;
+const IMPORT_FORMAT = 2;
 const CHECKED_FROM = 5;
 const FIXED_BYTES = 29;
+const IMPORT_BYTES = 8;
 const MARK_BYTES = 16;
 
 /**
@@ -54,6 +59,8 @@ export interface SettingsRecord {
   readonly quotaBytes: number;
   /** Oldest revision that can be read, whether or not older versions are dropped already. */
   readonly floor: number;
+  /** Revision at which the store began with an imported history; unset without one. */
+  readonly importedRevision?: number;
   /** Marks, oldest first. */
   readonly marks: readonly Mark[];
 }
@@ -74,14 +81,15 @@ export function checkSettings(settings: Partial<StoreSettings>): void {
   invariant(Number.isSafeInteger(quotaBytes) && quotaBytes >= 0, 'quotaBytes is a whole number');
 }
 
-export function encodeSettings({ keepMs, quotaBytes, floor, marks }: SettingsRecord): Uint8Array {
-  const bytes = new Uint8Array(FIXED_BYTES + marks.length * MARK_BYTES);
+export function encodeSettings({ keepMs, quotaBytes, floor, importedRevision = 0, marks }: SettingsRecord): Uint8Array {
+  let at = importedRevision === 0 ? FIXED_BYTES : FIXED_BYTES + IMPORT_BYTES;
+  const bytes = new Uint8Array(at + marks.length * MARK_BYTES);
   const view = new DataView(bytes.buffer);
-  view.setUint8(0, FORMAT);
+  view.setUint8(0, importedRevision === 0 ? FORMAT : IMPORT_FORMAT);
   view.setFloat64(5, keepMs);
   view.setFloat64(13, quotaBytes);
   view.setFloat64(21, floor);
-  let at = FIXED_BYTES;
+  if (importedRevision !== 0) view.setFloat64(FIXED_BYTES, importedRevision);
   for (const { time, revision } of marks) {
     view.setFloat64(at, time);
     view.setFloat64(at + 8, revision);
@@ -101,18 +109,25 @@ export function decodeSettings(bytes: Uint8Array): SettingsRecord {
     throw new KvorumError('ERR_CORRUPT', 'The settings record of the state fails its checksum');
   }
   const format = view.getUint8(0);
-  if (format !== FORMAT) {
+  if (format !== FORMAT && format !== IMPORT_FORMAT) {
     throw new KvorumError(
       'ERR_DATA_VERSION',
-      `The settings record of the state has format ${format}; this version reads ${FORMAT}`,
+      `The settings record of the state has format ${format}; this version reads up to ${IMPORT_FORMAT}`,
     );
   }
-  if ((bytes.length - FIXED_BYTES) % MARK_BYTES !== 0) {
+  const marksAt = format === FORMAT ? FIXED_BYTES : FIXED_BYTES + IMPORT_BYTES;
+  if ((bytes.length - marksAt) % MARK_BYTES !== 0) {
     throw new KvorumError('ERR_CORRUPT', 'The settings record of the state is malformed');
   }
   const marks: Mark[] = [];
-  for (let at = FIXED_BYTES; at < bytes.length; at += MARK_BYTES) {
+  for (let at = marksAt; at < bytes.length; at += MARK_BYTES) {
     marks.push({ time: view.getFloat64(at), revision: view.getFloat64(at + 8) });
   }
-  return { keepMs: view.getFloat64(5), quotaBytes: view.getFloat64(13), floor: view.getFloat64(21), marks };
+  return {
+    keepMs: view.getFloat64(5),
+    quotaBytes: view.getFloat64(13),
+    floor: view.getFloat64(21),
+    marks,
+    ...(format === IMPORT_FORMAT && { importedRevision: view.getFloat64(FIXED_BYTES) }),
+  };
 }

@@ -25,6 +25,7 @@ import type {
 import { History } from './versions/history.ts';
 import { KeyIndex, VisibleKeys } from './versions/key-index.ts';
 import { type KeyVersion, versionAt } from './versions/key-version.ts';
+import { RevisionGaps } from './versions/revision-gaps.ts';
 
 export interface FolderResult extends Pick<RangeResult, 'entries' | 'count' | 'more'> {
   readonly folders: readonly Folder[];
@@ -37,6 +38,7 @@ export class StoreReader {
   protected readonly history: History;
   protected readonly leaseKeys = new LeaseKeys();
   protected lastRevision = 0;
+  protected gaps = new RevisionGaps();
   readonly #visible: VisibleKeys;
   readonly #hiddenKey: () => ByteKey | null;
 
@@ -208,14 +210,20 @@ export class StoreReader {
 
   /**
    * Returns the changes of one revision, in order: all, or the first ones up to `limit`. Every
-   * revision above compactedRevision has at least one, except for `EMPTY_REVISION`.
+   * revision above compactedRevision has at least one, except for `EMPTY_REVISION` and the gaps of
+   * an imported history.
    *
    * Throws ERR_COMPACTED (`details.compactRevision`: only later revisions still have all their
    * changes) or ERR_FUTURE_REVISION (`details.revision`).
    */
   changes(revision: number, limit?: number): readonly Change[] {
     this.#checkChanges(revision);
-    return this.history.changes(revision, limit);
+    return this.gaps.skip(revision) === revision ? this.history.changes(revision, limit) : [];
+  }
+
+  /** Returns the next revision that can have changes. It passes over the gaps of an import. */
+  revisionAfter(revision: number): number {
+    return this.gaps.skip(revision + 1);
   }
 
   /**

@@ -45,6 +45,7 @@ import { costOf, EMPTY_REVISION } from './versions/history.ts';
 import { type KeyVersion, versionClass } from './versions/key-version.ts';
 import { Restoration, shared } from './versions/restoration.ts';
 import { Retention } from './versions/retention.ts';
+import { RevisionGaps } from './versions/revision-gaps.ts';
 
 export { DEFAULT_KEEP_MS, DEFAULT_KEEP_REVISIONS, DEFAULT_QUOTA_BYTES, isSettingsKey } from './settings.ts';
 export type { StoreSettings } from './settings.ts';
@@ -452,6 +453,18 @@ export class KvStore extends StoreReader {
   }
 
   /**
+   * Continues after `revision` with an imported history, which stays readable. The store must be
+   * restored from its records before its changes are read.
+   */
+  continueImport(revision: number): void {
+    this.#assertReady();
+    invariant(revision >= this.lastRevision, 'revisions never go back');
+    this.lastRevision = revision;
+    this.#retention.markImport(revision);
+    this.#writeSettings();
+  }
+
+  /**
    * Writes the keys that were written after `revision` again, each with a new revision. Another
    * cluster may have given their present revisions to other values.
    */
@@ -481,9 +494,9 @@ export class KvStore extends StoreReader {
 
   /** Drops versions that are due, oldest first. Called after each command that wrote. */
   #dropSuperseded(writes: number): void {
-    const { floor, keepRevisions, quotaBytes } = this.#retention;
+    const { floor, quotaBytes } = this.#retention;
     const history = this.history;
-    const due = this.lastRevision - keepRevisions;
+    const due = this.#retention.dueByCount(this.lastRevision);
     const drops = history.isDue(floor) ? MAX_DROPS_BELOW_FLOOR : MAX_DROPS_PER_WRITE;
     history.dropUntil(Math.max(due, floor), drops * writes);
     if (quotaBytes > 0 && history.bytes > quotaBytes * HIGH_WATER) {
@@ -540,6 +553,7 @@ export class KvStore extends StoreReader {
     this.index.build(newest);
     for (const { key, lease } of newest) if (lease !== null) this.leaseKeys.move(key, null, lease);
     this.history.restore(restoration.versions, state.compactedRevision, state.digest);
+    this.gaps = new RevisionGaps(restoration.versions, state.compactedRevision, restoration.settings?.importedRevision);
   }
 
   #assertReady(): void {

@@ -92,6 +92,8 @@ export interface NextCluster {
   readonly featureLevel: number;
   /** Encoded configuration with the members of the new cluster. */
   readonly configuration: Uint8Array;
+  /** True for the state of an etcd, whose history and leases stay. */
+  readonly isImport?: boolean;
 }
 
 const NO_NEEDS: readonly Need[] = [];
@@ -507,17 +509,21 @@ export class Machine {
    * that were written after `committedRevision` get new ones. All
    * leases end, so nobody holds a lock without knowing it. Returns their number.
    */
-  enterCluster({ above, committedRevision, timeMs, featureLevel, configuration }: NextCluster): number {
+  enterCluster({ above, committedRevision, timeMs, featureLevel, configuration, isImport }: NextCluster): number {
     invariant(this.#ready, 'the machine must be restored before it enters another cluster');
     invariant(above >= Math.max(this.appliedNumber, this.revision), 'no number is given twice');
     this.#time = Math.max(this.#time, timeMs);
     this.#featureLevel = Math.max(this.#featureLevel, featureLevel);
     this.#numberOffset = above - this.#appliedIndex;
+    this.#configure(configuration);
+    if (isImport === true) {
+      this.kv.continueImport(above);
+      return 0;
+    }
     this.kv.skipTo(above);
     const ended = this.#coordinator.endAll({ index: above, time: this.#time });
     this.kv.renewAfter(committedRevision);
     this.#coordinator.shards.table.raiseNumber(shardNumberOf(above));
-    this.#configure(configuration);
     return ended;
   }
 

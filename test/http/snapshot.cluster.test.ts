@@ -28,6 +28,7 @@ class Exporter extends FakeNode implements SnapshotSource {
   snapshot: SnapshotSource['snapshot'] = async () => ({
     revision: 77,
     file: this.#file(),
+    content: () => Promise.reject(new Error('the HTTP API sends the file')),
     completed: () => void this.completed++,
     close: () => void this.closed++,
   });

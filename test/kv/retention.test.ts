@@ -315,3 +315,28 @@ describe('the settings record', () => {
     expect(() => next.restored(state)).toThrow(expect.objectContaining({ code: 'ERR_CORRUPT' }));
   });
 });
+
+describe('an imported history', () => {
+  it('counts as one revision, and its gap as none', () => {
+    const view = new MemoryView();
+    const imported = new KvStore(view, { keepRevisions: 3 });
+    const write = { key: 'a', value: new Uint8Array(1), contentType: null, lease: null, prev: false, condition: null };
+    imported.put(write);
+    imported.put(write);
+    imported.continueImport(1e12);
+
+    const store = new KvStore(view);
+    for (const { key, value } of view.records()) {
+      if (isSettingsKey(key)) store.restoreSettings(value);
+      else store.restore(key, value);
+    }
+    store.restored(imported.state);
+    expect([store.revisionAfter(1), store.revisionAfter(2)]).toEqual([2, 1e12 + 1]);
+    expect(store.changes(3)).toEqual([]);
+    store.put(write);
+    store.put(write);
+    expect(store.getAt('a', 1)).toMatchObject({ version: 1 });
+    store.put(write);
+    expect(store.compactedRevision).toBe(2);
+  });
+});

@@ -29,6 +29,7 @@ export class Retention {
   #keepMs = 0;
   #quotaBytes = 0;
   #floor = 0;
+  #importedRevision = 0;
   #marks: Mark[] = [];
   /**
    * Settings for a state that has none. The first command that can change them stores them, so the
@@ -68,7 +69,27 @@ export class Retention {
   }
 
   get record(): SettingsRecord {
-    return { keepMs: this.#keepMs, quotaBytes: this.#quotaBytes, floor: this.#floor, marks: this.#marks };
+    return {
+      keepMs: this.#keepMs,
+      quotaBytes: this.#quotaBytes,
+      floor: this.#floor,
+      marks: this.#marks,
+      ...(this.#importedRevision > 0 && { importedRevision: this.#importedRevision }),
+    };
+  }
+
+  /** Records that the history up to this revision was imported. */
+  markImport(revision: number): void {
+    this.#importedRevision = revision;
+  }
+
+  /**
+   * Returns the revision up to which superseded versions are too old by count. An imported history
+   * counts as one revision, because the revisions after it continue from the clock.
+   */
+  dueByCount(revision: number): number {
+    const due = revision - this.#keepRevisions;
+    return due < this.#importedRevision ? 0 : due;
   }
 
   /** Records that `revision` is current at `time`. Returns whether the stored settings changed. */
@@ -115,7 +136,7 @@ export class Retention {
       this.#keepRevisions = keepRevisions;
       // Versions beyond the new number are dropped as fast as compacted ones, instead of a few with
       // each write.
-      this.raiseFloor(revision - keepRevisions);
+      this.raiseFloor(this.dueByCount(revision));
     }
     if (keepMs !== undefined) {
       this.#keepMs = keepMs;
@@ -135,6 +156,7 @@ export class Retention {
     this.#keepMs = record.keepMs;
     this.#quotaBytes = record.quotaBytes;
     this.#floor = record.floor;
+    this.#importedRevision = record.importedRevision ?? 0;
     this.#marks = record.marks.slice();
     this.#plan();
   }

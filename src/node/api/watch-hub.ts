@@ -188,7 +188,8 @@ export class WatchHub {
       for (const group of this.#groups.values()) this.#behind(group, first, woken);
       return;
     }
-    for (let at = first; this.#synced > 0 && at <= this.#head; at++) this.#match(at, woken);
+    const { kv } = this.machine;
+    for (let at = first; this.#synced > 0 && at <= this.#head; at = kv.revisionAfter(at)) this.#match(at, woken);
   }
 
   #match(revision: number, woken: HubWatch[]): void {
@@ -350,7 +351,7 @@ class HubWatch implements Watch {
         return { revision: position - 1, events: [] };
       }
       const batch = hub.batchAt(position, this.#group);
-      position++;
+      position = hub.machine.kv.revisionAfter(position);
       if (batch.events.length === 0) continue;
       this.#position = position;
       return batch;

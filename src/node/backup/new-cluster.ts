@@ -28,6 +28,8 @@ export interface Origin {
   readonly entries: Iterable<readonly Entry[]>;
   /** Entries up to this index are committed. The old cluster may have replaced the others. */
   readonly committed: number;
+  /** True for the state of an etcd, whose history and leases stay. */
+  readonly isImport?: boolean;
 }
 
 export interface NewClusterOptions {
@@ -64,6 +66,7 @@ const FLUSH_BYTES = 4 * 1024 * 1024;
  */
 export async function createClusterFrom(store: Store, origin: Origin, options: NewClusterOptions): Promise<NewCluster> {
   const { group } = options;
+  const { isImport = false } = origin;
   const target = store.group(group);
   await copyState(store, target, origin);
   const machine = await loadMachine(target);
@@ -86,12 +89,13 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
     timeMs: wallTime,
     featureLevel: FEATURE_LEVEL,
     configuration: encodeConfiguration(configuration),
+    isImport,
   });
   // Versions that can no longer be read would take part of the quota.
   do {
-    machine.kv.compact(machine.revision);
+    if (!isImport) machine.kv.compact(machine.revision);
     await flush(store, target, machine);
-  } while (machine.kv.supersededVersions > 0);
+  } while (!isImport && machine.kv.supersededVersions > 0);
 
   const { appliedIndex: index, appliedTerm: term } = machine;
   target.log.reset(index, term);

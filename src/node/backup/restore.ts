@@ -1,11 +1,13 @@
 /** Restores a snapshot file into an empty data directory, as a cluster of one member. */
 import { createReadStream } from 'node:fs';
+import type { StoreContent } from '../../api/snapshot.ts';
 import { DirectoryReplacement } from '../../storage/directory/directory-replacement.ts';
 import { SnapshotReader } from '../../storage/snapshot-file/snapshot-reader.ts';
 import type { Store } from '../../storage/types.ts';
 import { stageAddresses } from '../platform/addresses.ts';
 import { processId, type Platform } from '../platform/platform.ts';
-import { createClusterFrom, type NewCluster, type NewClusterOptions } from './new-cluster.ts';
+import { createClusterFrom, type NewCluster, type NewClusterOptions, type Origin } from './new-cluster.ts';
+import { originOf } from './store-content.ts';
 
 /** The only Raft group today. */
 export const GROUP = 1;
@@ -26,30 +28,44 @@ export interface RestoreOptions extends Pick<NewClusterOptions, 'name' | 'above'
  * Rejects as `SnapshotReader`, `DirectoryReplacement.ofEmpty` and `createClusterFrom`. Then the
  * directory is as it was.
  */
-export async function restoreSnapshot(
-  { file, dataDir, name, above, listen, advertise }: RestoreOptions,
-  platform: Platform,
-): Promise<NewCluster> {
-  const stream = createReadStream(file);
-  let replacement: DirectoryReplacement | null = null;
+export async function restoreSnapshot(options: RestoreOptions, platform: Platform): Promise<NewCluster> {
+  const stream = createReadStream(options.file);
   try {
     const reader = await SnapshotReader.open(stream);
-    replacement = await DirectoryReplacement.ofEmpty(dataDir);
     const { index, term } = reader.header;
+    const origin = { position: { index, term }, records: reader.chunks(), entries: [], committed: index };
+    return await restoreFrom(origin, options, platform);
+  } finally {
+    stream.destroy();
+  }
+}
+
+/** Restores the content of an etcd, with its history and leases. Rejects as `restoreSnapshot`. */
+export async function restoreContent(
+  content: StoreContent,
+  options: Omit<RestoreOptions, 'file'>,
+  platform: Platform,
+): Promise<NewCluster> {
+  return { ...(await restoreFrom(originOf(content), options, platform)), revision: content.revision };
+}
+
+async function restoreFrom(
+  origin: Origin,
+  { dataDir, name, above, listen, advertise }: Omit<RestoreOptions, 'file'>,
+  platform: Platform,
+): Promise<NewCluster> {
+  const replacement = await DirectoryReplacement.ofEmpty(dataDir);
+  try {
     const cluster = await buildStore(replacement, platform, async (store) => {
       if (listen !== null) stageAddresses(store, { listen, advertise });
-      return await createClusterFrom(
-        store,
-        { position: { index, term }, records: reader.chunks(), entries: [], committed: index },
-        { ...optionsOf(platform), name, above, address: advertise ?? listen ?? ANY_ADDRESS },
-      );
+      const address = advertise ?? listen ?? ANY_ADDRESS;
+      return await createClusterFrom(store, origin, { ...optionsOf(platform), name, above, address });
     });
     await replacement.commit(null);
     await replacement.finish();
     return cluster;
   } finally {
-    stream.destroy();
-    await replacement?.close();
+    await replacement.close();
   }
 }
 

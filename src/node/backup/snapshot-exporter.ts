@@ -11,6 +11,7 @@ import type { Environment } from '../platform/env.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import type { Snapshot } from '../../api/snapshot.ts';
+import { contentOf } from './store-content.ts';
 
 /** Limits the disk space that open iterators keep from being freed. */
 const MAX_EXPORTS = 4;
@@ -80,7 +81,8 @@ export class SnapshotExporter {
   }
 
   async #start(): Promise<Snapshot> {
-    const { completed, env } = this.#options;
+    const { completed, env, replica } = this.#options;
+    const policy = replica.machine.access?.record.policy ?? null;
     const takenMs = Math.round(env.wallTime());
     const state = this.#options.state.openSnapshot();
     this.#open.add(state);
@@ -95,6 +97,7 @@ export class SnapshotExporter {
       return {
         revision: kv.revision,
         file: snapshotFile(header, state),
+        content: () => contentOf(state, kv, policy),
         completed: () => completed(takenMs),
         close: () => this.#close(state),
       };

@@ -37,7 +37,7 @@ export const DEFAULT_TIMING: Timing = { tickMs: 10, heartbeatMs: 100, electionTi
  * Allowed ranges. They keep a cluster alive: a key must fit into an index entry, and a value into a
  * frame and the memory of a follower.
  */
-const LIMIT_BOUNDS: Readonly<Record<keyof Limits, readonly [number, number]>> = {
+export const LIMIT_BOUNDS: Readonly<Record<keyof Limits, readonly [number, number]>> = {
   maxKeyBytes: [1, 64 * 1024],
   maxValueBytes: [1, 8 * 1024 * 1024],
   maxUncommittedBytes: [1024, 1024 * 1024 * 1024],

@@ -1,0 +1,45 @@
+/**
+ * RevisionGaps knows the revisions without changes in a history that was imported from etcd. The
+ * largest gap follows the import, because revisions then continue from the clock.
+ */
+import type { KeyVersion } from './key-version.ts';
+
+/** Revisions from `start` up to `end`, without `end`. */
+interface Gap {
+  readonly start: number;
+  readonly end: number;
+}
+
+export class RevisionGaps {
+  /** In the order of their revisions. */
+  readonly #gaps: Gap[] = [];
+  readonly #importedRevision: number;
+
+  /**
+   * Finds the gaps above `compactedRevision`. `versions` are in the order of their revisions. Above
+   * `importedRevision`, a revision without a version is damage, and no gap.
+   */
+  constructor(versions: readonly KeyVersion[] = [], compactedRevision = 0, importedRevision = 0) {
+    this.#importedRevision = importedRevision;
+    let start = compactedRevision + 1;
+    for (const { modRevision } of versions) {
+      if (modRevision > importedRevision) break;
+      if (modRevision > start) this.#gaps.push({ start, end: modRevision });
+      start = Math.max(start, modRevision + 1);
+    }
+    if (start <= importedRevision) this.#gaps.push({ start, end: importedRevision + 1 });
+  }
+
+  /** Returns the first revision from this one on that is in no gap. */
+  skip(revision: number): number {
+    if (revision > this.#importedRevision) return revision;
+    let low = 0;
+    let high = this.#gaps.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (this.#gaps[middle]!.start <= revision) low = middle + 1;
+      else high = middle;
+    }
+    return Math.max(revision, this.#gaps[low - 1]?.end ?? 0);
+  }
+}
