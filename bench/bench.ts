@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { CASES, type CaseName, type CaseOptions, type Round } from './cases.ts';
 import { whyNoEtcd } from './etcd-cluster.ts';
+import { whyNoPrograms } from './etcd-load.ts';
 import type { Via } from './cluster.ts';
 import { isMemoryFileSystem, machineInfo } from './machine.ts';
 import { PEER_CASES, preparePeer, type MeasurePeer, type PeerName } from './peers.ts';
@@ -117,6 +118,7 @@ Examples:
   npm run bench -- put --clients 64 --vs etcd --load-program DIR
   npm run bench -- flows --vs dbos                     and events --vs bullmq
   npm run bench -- put --clients 64 --via stream       the client library over kvorum://
+  npm run bench -- put --via etcd --vs etcd            etcd's Go client on both servers
   npm run bench -- put --clients 64 --rate 2000        open loop: latency from the intended start
   npm run bench -- failover --rounds 5 -o json`,
   )
@@ -170,8 +172,11 @@ Examples:
     number(1, 1e6, false),
   )
   .addOption(
-    new Option('--via <way>', 'put, get, lock, events and flows: how Kvorum is used (embedded: only put and get)')
-      .choices(['http', 'stream', 'embedded'])
+    new Option(
+      '--via <way>',
+      'put, get, lock, events and flows: how Kvorum is used (etcd: only put, get and lock; embedded: only put and get)',
+    )
+      .choices(['http', 'stream', 'etcd', 'embedded'])
       .default('http'),
   )
   .option('--stale', 'get: reads that skip the round of heartbeats (etcd: serializable)', false)
@@ -192,6 +197,7 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
 
   const options: CaseOptions = {
     via: flags.via,
+    loadPrograms: flags.loadProgram ?? null,
     clients: flags.clients,
     workers: flags.workers,
     same: flags.same,
@@ -210,14 +216,16 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
     database: flags.db ?? null,
   };
   const ways: Readonly<Partial<Record<CaseName, readonly Via[]>>> = {
-    put: ['http', 'stream', 'embedded'],
-    get: ['http', 'stream', 'embedded'],
-    lock: ['http', 'stream'],
+    put: ['http', 'stream', 'etcd', 'embedded'],
+    get: ['http', 'stream', 'etcd', 'embedded'],
+    lock: ['http', 'stream', 'etcd'],
     events: ['http', 'stream'],
     flows: ['http', 'stream'],
   };
   if (!(ways[name] ?? ['http']).includes(flags.via)) throw new Error(`${name} is not measured via ${flags.via}`);
   if (flags.via !== 'http' && flags.rate !== undefined) throw new Error('an open loop is measured via http only');
+  const missing = flags.via === 'etcd' ? whyNoPrograms(flags.loadProgram) : null;
+  if (missing !== null) throw new Error(missing);
   let skipped: string | null = null;
   if (flags.vs === 'etcd') {
     skipped = whyNoEtcd(flags.loadProgram);

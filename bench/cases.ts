@@ -36,6 +36,8 @@ export type CaseName =
 
 export interface CaseOptions {
   readonly via: Via;
+  /** Folder of the load programs for etcd's API; null if none is given. */
+  readonly loadPrograms: string | null;
   readonly clients: number;
   /** `lock`: number of workers, and whether they all use the same lock. */
   readonly workers: number;
@@ -294,7 +296,7 @@ async function create(
   kind: 'kvorum' | 'etcd',
   name: string,
 ): Promise<Cluster> {
-  if (kind === 'kvorum') return await KvorumCluster.create(sandbox, name, options.via);
+  if (kind === 'kvorum') return await KvorumCluster.create(sandbox, name, options.via, options.loadPrograms);
   if (etcdPrograms === null) throw new Error('etcd without its load programs');
   return await EtcdCluster.create(sandbox, name, etcdPrograms);
 }

@@ -9,8 +9,8 @@ export const NODES = 3;
 const START_TIMEOUT_MS = 60_000;
 const ASK_TIMEOUT_MS = 1000;
 
-/** Way to use Kvorum: HTTP, `kvorum://`, or a node in the process of the user. */
-export type Via = 'http' | 'stream' | 'embedded';
+/** Way to use Kvorum: HTTP, `kvorum://`, etcd's API, or a node in the process of the user. */
+export type Via = 'http' | 'stream' | 'etcd' | 'embedded';
 
 export interface Messages {
   readonly frames: number;

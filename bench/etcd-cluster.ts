@@ -1,54 +1,29 @@
-/**
- * etcd cluster with defaults. Its load programs are written in Go and use the client of etcd. The
- * user provides their folder. Each program prints a line of JSON. See docs/benchmarks.md.
- * - `kv put|get|sget ENDPOINTS CONNECTIONS CLIENTS SECONDS`
- * - `bulk ENDPOINTS N`
- * - `lock own|same ENDPOINTS WORKERS SECONDS`
- * - `failover ENDPOINTS PID PID PID`
- */
-import { accessSync, constants, mkdirSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+/** etcd cluster with defaults. */
+import { mkdirSync } from 'node:fs';
 import { askJson, Cluster, NODES, type LoadRequest, type LockRequest } from './cluster.ts';
+import { EtcdLoad, whyNoPrograms } from './etcd-load.ts';
 import { etcdVersion } from './machine.ts';
 import type { LoadResult } from './result.ts';
 import { freeAddresses, type ServerProcess, type ProcessSandbox } from './process-sandbox.ts';
 
-const PROGRAMS = ['kv', 'bulk', 'failover', 'lock'] as const;
 const BULK = 100;
-/** Of 3, 6, 16 and 64 connections for 64 clients, 6 gave the most puts. Gets did not differ. */
-const MAX_CONNECTIONS = 6;
 
 /** Returns why etcd cannot be measured here, null if it can. */
 export function whyNoEtcd(programs: string | undefined): string | null {
-  if (etcdVersion() === null) return 'etcd is not on PATH';
-  if (programs === undefined) return 'no load programs for etcd: --load-program DIR or KVORUM_ETCD_LOAD';
-  for (const program of PROGRAMS) {
-    if (!isProgram(join(programs, program))) return `no load program ${join(programs, program)}`;
-  }
-  return null;
-}
-
-/** Folders are executable too, and the folder of the sources may have the same name. */
-function isProgram(file: string): boolean {
-  try {
-    accessSync(file, constants.X_OK);
-    return statSync(file).isFile();
-  } catch {
-    return false;
-  }
+  return etcdVersion() === null ? 'etcd is not on PATH' : whyNoPrograms(programs);
 }
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
 
 export class EtcdCluster extends Cluster {
   readonly kind = 'etcd';
-  readonly #programs: string;
+  readonly #load: EtcdLoad;
   readonly #clientAddresses: readonly string[];
   readonly #peerAddresses: readonly string[];
 
   private constructor(sandbox: ProcessSandbox, name: string, programs: string, addresses: readonly string[]) {
     super(sandbox, name);
-    this.#programs = programs;
+    this.#load = new EtcdLoad(sandbox, programs, addresses.slice(0, NODES));
     this.#clientAddresses = addresses.slice(0, NODES);
     this.#peerAddresses = addresses.slice(NODES);
   }
@@ -91,7 +66,7 @@ export class EtcdCluster extends Cluster {
 
   async fill(which: 'load' | 'bulk', count: number): Promise<{ seconds: number }> {
     if (which === 'bulk') {
-      return JSON.parse(await this.#run('bulk', [this.#clientAddresses.join(','), String(count)])) as {
+      return JSON.parse(await this.#load.run('bulk', [this.#clientAddresses.join(','), String(count)])) as {
         seconds: number;
       };
     }
@@ -115,54 +90,20 @@ export class EtcdCluster extends Cluster {
   }
 
   async load(request: LoadRequest): Promise<LoadResult> {
-    if (request.rate !== null) throw new Error("etcd's load program has a closed loop only");
-    const op = request.op === 'get' && request.stale ? 'sget' : request.op;
-    const run = async (seconds: number): Promise<LoadResult> => {
-      const connections = Math.min(request.clients, MAX_CONNECTIONS);
-      const result = JSON.parse(
-        await this.#run('kv', [
-          ...[op, this.#clientAddresses.join(','), String(connections)],
-          ...[String(request.clients), String(seconds)],
-        ]),
-      ) as { perSecond: number; p50Ms: number; p99Ms: number; p999Ms: number };
-      return { ...result, seconds, ops: Math.round(result.perSecond * seconds), errors: {} };
-    };
-    if (request.warmupSeconds > 0) await run(request.warmupSeconds);
-    request.measuring();
-    return await run(request.seconds);
+    return await this.#load.load(request);
   }
 
-  async lock({ mode, workers, seconds, warmupSeconds, measuring }: LockRequest): Promise<LoadResult> {
-    const run = async (time: number): Promise<LoadResult> => {
-      const args = [mode, this.#clientAddresses.join(','), String(workers), String(time)];
-      const { perSecond, p50Ms, p99Ms } = JSON.parse(await this.#run('lock', args)) as LoadResult;
-      // The program reports no other figures.
-      return {
-        ops: Math.round(perSecond * time),
-        seconds: time,
-        perSecond,
-        p50Ms,
-        p99Ms,
-        p999Ms: Number.NaN,
-        errors: {},
-      };
-    };
-    if (warmupSeconds > 0) await run(warmupSeconds);
-    measuring();
-    return await run(seconds);
+  async lock(request: LockRequest): Promise<LoadResult> {
+    return await this.#load.lock(request);
   }
 
   async failover(): Promise<{ killed: number; ms: number }> {
     const killed = await this.leader();
     if (killed === null) throw new Error('etcd has no leader');
     const pids = this.pids().map(String);
-    const { failoverMs } = JSON.parse(await this.#run('failover', [this.#clientAddresses.join(','), ...pids])) as {
+    const { failoverMs } = JSON.parse(await this.#load.run('failover', [this.#clientAddresses.join(','), ...pids])) as {
       failoverMs: number;
     };
     return { killed, ms: failoverMs };
-  }
-
-  async #run(program: (typeof PROGRAMS)[number], args: readonly string[]): Promise<string> {
-    return await this.sandbox.run(join(this.#programs, program), args);
   }
 }

@@ -13,6 +13,7 @@ import {
   type Via,
 } from './cluster.ts';
 import type { CallerOptions, ClientLoadOptions } from './client-load.ts';
+import { EtcdLoad } from './etcd-load.ts';
 import type { EventLoadOptions } from './event-load.ts';
 import type { EventResult } from './event-phases.ts';
 import type { EmbeddedLoadOptions } from './embedded-load.ts';
@@ -50,18 +51,33 @@ export class KvorumCluster extends Cluster {
   /** Control address of the embedded load. */
   readonly #control: string;
   readonly #via: Via;
+  /** Null unless the load uses etcd's API. */
+  readonly #etcdLoad: EtcdLoad | null;
   readonly #secret = randomBytes(32).toString('hex');
 
-  private constructor(sandbox: ProcessSandbox, name: string, via: Via, addresses: readonly string[]) {
+  private constructor(
+    sandbox: ProcessSandbox,
+    name: string,
+    via: Via,
+    addresses: readonly string[],
+    programs: string | null,
+  ) {
     super(sandbox, name);
     this.#via = via;
     this.#httpAddresses = addresses.slice(0, NODES);
     this.#peerAddresses = addresses.slice(NODES, 2 * NODES);
     this.#control = String(addresses[2 * NODES]);
+    this.#etcdLoad = via === 'etcd' && programs !== null ? new EtcdLoad(sandbox, programs, this.#httpAddresses) : null;
   }
 
-  static async create(sandbox: ProcessSandbox, name: string, via: Via): Promise<KvorumCluster> {
-    const cluster = new KvorumCluster(sandbox, name, via, await freeAddresses(2 * NODES + 1));
+  /** `programs`: folder of the load programs for etcd's API. */
+  static async create(
+    sandbox: ProcessSandbox,
+    name: string,
+    via: Via,
+    programs: string | null = null,
+  ): Promise<KvorumCluster> {
+    const cluster = new KvorumCluster(sandbox, name, via, await freeAddresses(2 * NODES + 1), programs);
     mkdirSync(cluster.folder);
     writeFileSync(cluster.#secretFile(), cluster.#secret, { mode: 0o600 });
     return cluster;
@@ -144,7 +160,9 @@ export class KvorumCluster extends Cluster {
     return { seconds: (performance.now() - began) / 1000 };
   }
 
-  async load({ op, clients, seconds, warmupSeconds, stale, rate, measuring }: LoadRequest): Promise<LoadResult> {
+  async load(request: LoadRequest): Promise<LoadResult> {
+    if (this.#etcdLoad !== null) return await this.#etcdLoad.load(request);
+    const { op, clients, seconds, warmupSeconds, stale, rate, measuring } = request;
     const callers: CallerOptions = { ...LOAD, op, clients, seconds, warmupSeconds, keys: LOAD_KEYS, stale };
     if (this.#via === 'embedded') return await this.#loadEmbedded(callers, measuring);
     if (this.#via === 'stream') {
@@ -167,6 +185,7 @@ export class KvorumCluster extends Cluster {
   }
 
   async lock({ measuring, ...request }: LockRequest): Promise<LoadResult> {
+    if (this.#etcdLoad !== null) return await this.#etcdLoad.lock({ ...request, measuring });
     const options: LockLoadOptions = {
       ...request,
       endpoints: this.#endpoints(),

@@ -1,0 +1,91 @@
+/**
+ * Runs the load programs for etcd's API. They are written in Go and use the client of etcd. The
+ * user provides their folder. Each program prints a line of JSON. See docs/benchmarks.md.
+ * - `kv put|get|sget ENDPOINTS CONNECTIONS CLIENTS SECONDS`
+ * - `bulk ENDPOINTS N`
+ * - `lock own|same ENDPOINTS WORKERS SECONDS`
+ * - `failover ENDPOINTS PID PID PID`
+ */
+import { accessSync, constants, statSync } from 'node:fs';
+import { join } from 'node:path';
+import type { LoadRequest, LockRequest } from './cluster.ts';
+import type { LoadResult } from './result.ts';
+import type { ProcessSandbox } from './process-sandbox.ts';
+
+const PROGRAMS = ['kv', 'bulk', 'failover', 'lock'] as const;
+/** Of 3, 6, 16 and 64 connections for 64 clients, 6 gave the most puts. Gets did not differ. */
+const MAX_CONNECTIONS = 6;
+
+/** Returns why the load programs cannot run, null if they can. */
+export function whyNoPrograms(programs: string | undefined): string | null {
+  if (programs === undefined) return 'no load programs for etcd: --load-program DIR or KVORUM_ETCD_LOAD';
+  for (const program of PROGRAMS) {
+    if (!isProgram(join(programs, program))) return `no load program ${join(programs, program)}`;
+  }
+  return null;
+}
+
+/** Folders are executable too, and the folder of the sources may have the same name. */
+function isProgram(file: string): boolean {
+  try {
+    accessSync(file, constants.X_OK);
+    return statSync(file).isFile();
+  } catch {
+    return false;
+  }
+}
+
+export class EtcdLoad {
+  readonly #sandbox: ProcessSandbox;
+  readonly #programs: string;
+  readonly #endpoints: string;
+
+  /** `programs`: their folder. `addresses`: HOST:PORT of each server. */
+  constructor(sandbox: ProcessSandbox, programs: string, addresses: readonly string[]) {
+    this.#sandbox = sandbox;
+    this.#programs = programs;
+    this.#endpoints = addresses.join(',');
+  }
+
+  async load(request: LoadRequest): Promise<LoadResult> {
+    if (request.rate !== null) throw new Error("etcd's load program has a closed loop only");
+    const op = request.op === 'get' && request.stale ? 'sget' : request.op;
+    const run = async (seconds: number): Promise<LoadResult> => {
+      const connections = Math.min(request.clients, MAX_CONNECTIONS);
+      const result = JSON.parse(
+        await this.run('kv', [
+          ...[op, this.#endpoints, String(connections)],
+          ...[String(request.clients), String(seconds)],
+        ]),
+      ) as { perSecond: number; p50Ms: number; p99Ms: number; p999Ms: number };
+      return { ...result, seconds, ops: Math.round(result.perSecond * seconds), errors: {} };
+    };
+    if (request.warmupSeconds > 0) await run(request.warmupSeconds);
+    request.measuring();
+    return await run(request.seconds);
+  }
+
+  async lock({ mode, workers, seconds, warmupSeconds, measuring }: LockRequest): Promise<LoadResult> {
+    const run = async (time: number): Promise<LoadResult> => {
+      const args = [mode, this.#endpoints, String(workers), String(time)];
+      const { perSecond, p50Ms, p99Ms } = JSON.parse(await this.run('lock', args)) as LoadResult;
+      // The program reports no other figures.
+      return {
+        ops: Math.round(perSecond * time),
+        seconds: time,
+        perSecond,
+        p50Ms,
+        p99Ms,
+        p999Ms: Number.NaN,
+        errors: {},
+      };
+    };
+    if (warmupSeconds > 0) await run(warmupSeconds);
+    measuring();
+    return await run(seconds);
+  }
+
+  async run(program: (typeof PROGRAMS)[number], args: readonly string[]): Promise<string> {
+    return await this.#sandbox.run(join(this.#programs, program), args);
+  }
+}
