@@ -65,8 +65,8 @@ export class Cluster {
     this.nodes = nodes;
   }
 
-  /** Prepares a cluster without starting it. It is removed at the end of the test. */
-  static async prepare(options: ClusterOptions = {}): Promise<Cluster> {
+  /** Prepares a cluster without starting it. The caller destroys it. */
+  static async create(options: ClusterOptions = {}): Promise<Cluster> {
     const count = options.nodes ?? 3;
     const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-test-'));
     const secretFile = path.join(directory, 'secret');
@@ -83,7 +83,12 @@ export class Cluster {
         wrap: options.wrap?.(name, directory) ?? [],
       });
     });
-    const cluster = new Cluster(directory, secretFile, nodes);
+    return new Cluster(directory, secretFile, nodes);
+  }
+
+  /** Prepares a cluster without starting it. It is removed at the end of the test. */
+  static async prepare(options: ClusterOptions = {}): Promise<Cluster> {
+    const cluster = await Cluster.create(options);
     onTestFinished(async ({ task }) => {
       if (task.result?.state === 'fail') report(cluster.logTails());
       await cluster.destroy();
