@@ -13,6 +13,7 @@ import { showParked, showSubscribers, showTopics } from '../output/kit-output.ts
 import { printableName } from '../output/lock-output.ts';
 import { printAnswer } from '../output/output.ts';
 import { flag, text } from '../parse.ts';
+import { lookUpRun } from './kit-run.ts';
 import { continueHeld, exportJournals, runs } from './kit-runs.ts';
 
 type ClientValues = Values<typeof CLIENT_OPTIONS>;
@@ -267,6 +268,7 @@ export const kit: CommandGroup = {
     replay,
     drop,
     runs,
+    lookUpRun,
     continueHeld,
     exportJournals,
     tables,

@@ -1,0 +1,41 @@
+/** `kvorum kit run` */
+import { KvorumError } from '../../src/errors.ts';
+import type { CommandDeclaration } from '../command.ts';
+import { CLIENT_OPTIONS } from '../connection.ts';
+import { EXIT } from '../exit.ts';
+import { withKit } from '../kit-client.ts';
+import { printAnswer } from '../output/output.ts';
+import { showRun } from '../output/run-output.ts';
+
+export const lookUpRun: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+  name: 'run',
+  summary: 'show one run with its steps, open or finished',
+  description:
+    'Show the state, input, steps, result and error of a run.\n' +
+    'The cluster knows a finished run for up to a day. A service with a database also has it in the table kit_runs.\n' +
+    'Exit code 3 if the cluster has no such run.',
+  args: [
+    ['<SERVICE>', 'name of the service'],
+    ['<FLOW>', 'name of the flow'],
+    ['<ID>', 'id of the run'],
+  ],
+  options: CLIENT_OPTIONS,
+  examples: [
+    ['kvorum kit run orders checkout 42', ''],
+    ['kvorum kit run orders checkout 42 -o json', ''],
+  ],
+  run: async ({ args: [service = '', flow = '', id = ''], values }) => {
+    const { readRun } = await import('../../src/kit/flow/record/read-run.ts');
+    return await withKit(values, { service }, async (client) => {
+      const run = await readRun(client, { service, flow, id });
+      if (run === null) {
+        const message =
+          `the cluster has no run ${JSON.stringify(id)} of the flow ${JSON.stringify(flow)}. It keeps finished runs ` +
+          "for up to a day: look for older ones in the table kit_runs of the service's database";
+        throw new KvorumError('ERR_NOT_FOUND', message);
+      }
+      await printAnswer(values, run, showRun(run));
+      return EXIT.ok;
+    });
+  },
+};

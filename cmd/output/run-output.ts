@@ -1,0 +1,112 @@
+/** One run of a flow as text. */
+import type {
+  RunDescription,
+  RunError,
+  RunRepair,
+  StepDescription,
+  UndoDescription,
+} from '../../src/kit/flow/record/run-description.ts';
+import { printable, table } from './output.ts';
+
+type Fact = readonly [name: string, text: string | null];
+
+/** Longest result of a step in its line, in characters. `-o json` has all that is stored. */
+const MAX_RESULT = 100;
+
+export function showRun(run: RunDescription): string {
+  const facts = factsOf(run).filter(([, text]) => text !== null && text !== '');
+  const width = Math.max(...facts.map(([name]) => name.length));
+  const parts = [facts.map(([name, text]) => `${name.padEnd(width)}  ${printable(text!)}\n`).join('')];
+  if (run.steps.length > 0 || run.omittedSteps > 0) {
+    const rows = [...run.steps.map(stepRow), ...undoRows(run.steps)].map((row) => row.map(printable));
+    const omitted =
+      run.omittedSteps === 0 ? '' : `further steps, for which the record had no room: ${run.omittedSteps}\n`;
+    parts.push(table(['STEP', 'STATE', 'STARTED', 'TOOK', 'ATTEMPTS', 'OUTCOME'], rows) + omitted);
+  }
+  if (run.repairs.length > 0) {
+    const rows = run.repairs.map((repair) => repairRow(repair).map(printable));
+    parts.push(table(['REPAIR', 'AT', 'BY', 'STEP', 'NOTE'], rows));
+  }
+  return parts.join('\n');
+}
+
+function factsOf(run: RunDescription): readonly Fact[] {
+  const { reason, error, input, result } = run;
+  return [
+    ['flow', run.flow],
+    ['id', run.id],
+    ['state', run.state],
+    ['reason', reason === error?.message ? null : reason],
+    ['started', run.startedAt === null ? null : timeOf(run.startedAt)],
+    ['ended', run.endedAt === null ? null : timeOf(run.endedAt)],
+    ['input', input === null ? null : jsonOf(input, run.isInputShortened)],
+    ['result', result === null ? null : JSON.stringify(result)],
+    ...errorFacts('error', error),
+    ['undone', run.undoneSteps.join(', ')],
+    ['unused', run.unusedSteps.join(', ')],
+    ['version', run.version],
+    ['trace', run.trace],
+  ];
+}
+
+function errorFacts(name: string, error: RunError | null | undefined): readonly Fact[] {
+  if (error === null || error === undefined) return [];
+  const fields = error.fields === undefined ? '' : ` ${JSON.stringify(error.fields)}`;
+  return [[name, errorText(error) + fields], ...errorFacts('cause', error.cause)];
+}
+
+function stepRow(step: StepDescription): readonly string[] {
+  const isWait = step.type === 'message' || step.type === 'sleep';
+  return [step.name, step.state, ...timeCells(step), isWait ? '-' : String(step.attempts), outcomeOf(step)];
+}
+
+/** In the order of the undos. */
+function undoRows(steps: readonly StepDescription[]): readonly (readonly string[])[] {
+  return steps.toReversed().flatMap(({ name, undo }) => {
+    if (undo === null) return [];
+    const { state, attempts, error } = undo;
+    return [[`undo of ${name}`, state, ...timeCells(undo), String(attempts), error === null ? '-' : errorText(error)]];
+  });
+}
+
+function repairRow({ action, at, author, step = '-', note = '-' }: RunRepair): readonly string[] {
+  return [action, timeOf(at), author, step, note];
+}
+
+function outcomeOf({ type, state, result, isResultShortened, error, due }: StepDescription): string {
+  if (error !== null) return errorText(error);
+  if (state === 'open') return due === null ? '-' : `until ${timeOf(due)}`;
+  if (result === null) return type === 'message' ? 'timeout' : '-';
+  const text = jsonOf(result, isResultShortened);
+  return text.length > MAX_RESULT ? `${text.slice(0, MAX_RESULT).toWellFormed()}…` : text;
+}
+
+function timeCells({ startedAt, endedAt }: StepDescription | UndoDescription): readonly string[] {
+  if (startedAt === null) return ['-', '-'];
+  return [timeOf(startedAt), endedAt === null ? '-' : durationOf(endedAt - startedAt)];
+}
+
+/** A shortened value is the beginning of its JSON text. */
+function jsonOf(value: unknown, isShortened: boolean): string {
+  return isShortened ? String(value) : JSON.stringify(value);
+}
+
+function errorText({ name, message }: RunError): string {
+  return `${name}: ${message}`;
+}
+
+function timeOf(time: number): string {
+  return new Date(time).toISOString();
+}
+
+/** Duration in its largest unit, for example `1.5s`. */
+function durationOf(ms: number): string {
+  const units = [
+    ['d', 86_400_000],
+    ['h', 3_600_000],
+    ['m', 60_000],
+    ['s', 1000],
+  ] as const;
+  const [unit, factor] = units.find(([, each]) => ms >= each) ?? ['ms', 1];
+  return `${Number((Math.max(0, ms) / factor).toFixed(1))}${unit}`;
+}
