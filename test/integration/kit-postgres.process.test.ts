@@ -5,8 +5,11 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 
 import type { Client } from '../../src/client/index.ts';
 import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
+import { describeFinishedRun } from '../../src/kit/flow/record/describe-run.ts';
+import { deleteRuns, insertRuns, refusalOf, selectRun } from '../../src/kit/flow/record/runs-table.ts';
+import type { RunRow } from '../../src/kit/flow/record/runs-table.ts';
 import { KitMetrics } from '../../src/kit/health/metrics.ts';
-import { postgres } from '../../src/kit/index.ts';
+import { kitTableStatements, postgres } from '../../src/kit/index.ts';
 import type { Database, Sql } from '../../src/kit/index.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import { noteDeletion, Outbox } from '../../src/kit/tx/outbox.ts';
@@ -176,6 +179,41 @@ describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
       'PostgreSQL stores no \0',
     ]);
     cluster.close();
+  });
+
+  test('kit_runs takes many rows at once, keeps that of the newest owner, and is cleaned', async () => {
+    const database = open();
+    await database.createTables();
+    const row = (id: string, token: number): RunRow => ({
+      ...{ flow: 'checkout', id, revision: 2 ** 50, token },
+      record: { run: 'a', at: 1_700_000_000_000 + token, input: '\0\uD800', result: token, steps: [['a', 0, 1]] },
+    });
+    await insertRuns(database, 'shop', [row('1', 7), row('1', 8), row('a\0b', 5)]);
+    await insertRuns(database, 'shop', [row('1', 7)]);
+    for (const newest of [row('1', 8), row('a\0b', 5)]) {
+      expect(await selectRun(database, 'shop', newest)).toEqual(describeFinishedRun(newest, newest.record));
+    }
+    expect(await deleteRuns(database, 'shop', 1_700_000_000_006, 10)).toBe(1);
+    expect((await database.query(`select id from kit_runs where service = 'shop'`)).rows).toEqual([{ id: '1' }]);
+  });
+
+  test('a role that may not create tables starts without kit_runs, and not without the others', async () => {
+    const admin = open();
+    await admin.query('create role clerk login; create schema old; grant usage on schema old to clerk');
+    const url = Object.assign(new URL(server.url), { username: 'clerk' });
+    const options = '-c search_path=old';
+    const clerk = open({ connectionString: url.href, options });
+    await expect(clerk.createTables()).rejects.toMatchObject({ code: '42501' });
+    const migration = open({ options });
+    const statements = kitTableStatements('postgres');
+    for (const statement of statements) if (!statement.includes('kit_runs')) await migration.query(statement);
+    await clerk.createTables();
+    const select = (): Promise<unknown> => selectRun(clerk, 'shop', { flow: 'checkout', id: '1' }).catch(refusalOf);
+    expect(await select()).toBe('table');
+    for (const statement of statements) await migration.query(statement);
+    expect(await select()).toBe('table');
+    await migration.query('grant select on kit_runs to clerk');
+    expect(await select()).toBeNull();
   });
 
   test('payments take effect once while the server is killed during commits', async () => {

@@ -120,3 +120,15 @@ test('a result that is larger than the reserve replaces the oldest results', asy
     [5, 6, 7, 8, 9].map((i) => `kit/s/orders/d/${SHARD}/old-${i}/${id}`),
   );
 });
+
+test('a failed run ends in a full store that has no room for its whole input', async () => {
+  const released = Promise.withResolvers<void>();
+  const owner = await ownerOf((flows) => {
+    flows.declare('large', (run) => run.step('step', () => released.promise, { attempts: 1 }));
+  });
+  const result = owner.flows.execute('large', id, 'x'.repeat(150_000)).catch(String);
+  await cluster.advance(100);
+  await fillStore();
+  released.reject(new Error('declined'));
+  expect(await cluster.run(result)).toBe('Error: declined');
+});
