@@ -26,6 +26,11 @@ export interface ApiGate {
    * ends the count. Throws ERR_OVERLOADED at the limit.
    */
   holdStream(): () => void;
+  /**
+   * If the event loop is late, runs `start` when it has caught up, or after a short time. Returns
+   * false without running `start` if there is no reason or no room to wait.
+   */
+  deferWhileLate(start: () => void): boolean;
   /** Returns the CORS headers of an answer as a flat list of names and values. */
   corsHeaders(request: IncomingMessage): readonly string[];
 }

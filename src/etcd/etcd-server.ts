@@ -2,6 +2,7 @@
 import type { ApiGate, Guest } from '../api/api-gate.ts';
 import { Gateway } from './gateway/gateway.ts';
 import { GrpcConnection, grpcEndpoints } from './grpc/grpc-connection.ts';
+import { repairOpening } from './grpc/opening.ts';
 import { SERVICES } from './services.ts';
 import { ServerState, type ServerOptions } from './serving/server-state.ts';
 
@@ -13,7 +14,7 @@ export function createEtcdServer(
   const endpoints = grpcEndpoints(server);
   const gateway = new Gateway(server);
   return {
-    accept: (socket) => server.supervise(new GrpcConnection(server, endpoints, socket)),
+    accept: (socket) => repairOpening(socket, () => server.supervise(new GrpcConnection(server, endpoints, socket))),
     answer: (request, response) => gateway.answer(request, response),
     stopAccepting: () => server.stopAccepting(),
   };

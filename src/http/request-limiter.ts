@@ -14,6 +14,10 @@ export interface RequestLimits {
   readonly maxEventLoopDelayMs: number;
 }
 
+/** Limit the number of requests that wait for a late event loop, and their time. */
+const MAX_DEFERRED = 1000;
+const MAX_DEFERRED_MS = 2000;
+
 export class RequestLimiter {
   readonly limits: RequestLimits;
   readonly #delay: LoopDelay;
@@ -21,10 +25,11 @@ export class RequestLimiter {
   inflightBodyBytes = 0;
   closing = false;
   #idle: (() => void)[] = [];
+  readonly #deferred: { readonly start: () => void; readonly until: number }[] = [];
 
   constructor(limits: RequestLimits) {
     this.limits = limits;
-    this.#delay = new LoopDelay(limits.maxEventLoopDelayMs);
+    this.#delay = new LoopDelay(limits.maxEventLoopDelayMs, () => this.#startDeferred());
   }
 
   get eventLoopDelayMs(): number {
@@ -36,6 +41,23 @@ export class RequestLimiter {
     if (this.closing) return 'closing';
     if (this.inflightRequests >= this.limits.maxInflightRequests) return 'requests';
     return this.#delay.late ? 'event_loop' : null;
+  }
+
+  /**
+   * Lets a request wait until the event loop has caught up. Clients of etcd never repeat a refused
+   * call, so a single pause of the process must not fail their calls.
+   */
+  deferWhileLate(start: () => void): boolean {
+    if (!this.#delay.late || this.closing || this.#deferred.length >= MAX_DEFERRED) return false;
+    this.#deferred.push({ start, until: performance.now() + MAX_DEFERRED_MS });
+    return true;
+  }
+
+  #startDeferred(): void {
+    const deferred = this.#deferred;
+    while (deferred.length > 0 && (!this.#delay.late || deferred[0]!.until <= performance.now())) {
+      deferred.shift()!.start();
+    }
   }
 
   enter(): void {
@@ -84,9 +106,12 @@ class LoopDelay {
   ms = 0;
   late = false;
 
-  constructor(limitMs: number) {
+  constructor(limitMs: number, sampled: () => void) {
     this.#limitMs = limitMs;
-    this.#timer = setInterval(() => this.#sample(), SAMPLE_MS);
+    this.#timer = setInterval(() => {
+      this.#sample();
+      sampled();
+    }, SAMPLE_MS);
     this.#timer.unref();
   }
 

@@ -10,7 +10,7 @@ import type { Endpoint, ServerState, Supervised } from '../serving/server-state.
 import { endWithoutResponse, GrpcCall, isClosed, type CallConnection } from './grpc-call.ts';
 import { isGrpcType, parseTimeout } from './metadata.ts';
 
-const MAX_STREAMS = 1000;
+export const MAX_STREAMS = 1000;
 
 /** Limits the bytes of finished responses that a client has not read, plus one response. */
 const MAX_UNREAD_BYTES = 128 * 1024 * 1024;
@@ -62,7 +62,7 @@ export class GrpcConnection implements CallConnection, Supervised {
     const session = performServerHandshake(socket, SESSION_OPTIONS);
     this.#session = session;
     session.setLocalWindowSize(WINDOW_BYTES);
-    session.on('stream', (stream, headers) => this.#startCall(stream, headers));
+    session.on('stream', (stream, headers) => this.#takeStream(stream, headers));
     session.on('error', (error: Error) => {
       server.gate.logger?.debug({ address: socket.remoteAddress, error: error.message }, 'HTTP/2 connection failed');
     });
@@ -113,9 +113,14 @@ export class GrpcConnection implements CallConnection, Supervised {
     });
   }
 
-  #startCall(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  #takeStream(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     this.touch();
     stream.on('error', ignore);
+    const start = (): void => this.#startCall(stream, headers);
+    if (!this.server.gate.deferWhileLate(start)) start();
+  }
+
+  #startCall(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     if (isClosed(stream)) return;
     if (headers[':method'] !== 'POST' || !isGrpcType(headers['content-type'])) {
       refuseOtherProtocol(stream);

@@ -42,16 +42,21 @@ export function streamTokenEnded(): EtcdError {
   return new EtcdError('UNAVAILABLE', 'kvorum: the token of this stream is not valid any more');
 }
 
-export interface Credentials {
+export interface FailedCall {
   readonly access: NodeAccess | null;
   readonly caller: Caller | null;
   readonly hasToken: boolean;
+  readonly isStream: boolean;
   /** The call is a stream that has sent a response. */
-  readonly isStreaming: boolean;
+  readonly hasSent: boolean;
 }
 
 /** Translates the error of a call. A refusal tells the client whether a new token would help. */
-export function clientErrorOf(thrown: unknown, { access, caller, hasToken, isStreaming }: Credentials): EtcdError {
+export function clientErrorOf(thrown: unknown, { access, caller, hasToken, isStream, hasSent }: FailedCall): EtcdError {
+  if (isStream && (KvorumError.is(thrown, 'ERR_OVERLOADED') || KvorumError.is(thrown, 'ERR_RATE_LIMITED'))) {
+    // Clients open a stream again only after UNAVAILABLE.
+    return new EtcdError('UNAVAILABLE', `kvorum: ${thrown.message}`, { cause: thrown });
+  }
   if (!KvorumError.is(thrown, 'ERR_FORBIDDEN')) return toEtcdError(thrown, hasToken);
   const options = { cause: thrown };
   // No token helps a foreign web page.
@@ -59,7 +64,7 @@ export function clientErrorOf(thrown: unknown, { access, caller, hasToken, isStr
   if (caller === null || access === null || access.ended(caller) === null) {
     return toEtcdError(thrown, hasToken || caller === null);
   }
-  return isStreaming ? streamTokenEnded() : etcdError('invalidAuthToken', options);
+  return hasSent ? streamTokenEnded() : etcdError('invalidAuthToken', options);
 }
 
 /** Returns the status under which the metrics count an error: 500 only for a fault of the node. */

@@ -202,8 +202,9 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
   protected fail(thrown: unknown): void {
     if (this.#isEnded) return;
     const { access, logger } = this.server.gate;
-    const credentials = { access, caller: this.caller, hasToken: this.#hasToken, isStreaming: this.#hasSent };
-    const error = performance.now() >= this.#deadline ? deadlineExceeded() : clientErrorOf(thrown, credentials);
+    const isStream = this.endpoint.kind !== 'unary';
+    const call = { access, caller: this.caller, hasToken: this.#hasToken, isStream, hasSent: this.#hasSent };
+    const error = performance.now() >= this.#deadline ? deadlineExceeded() : clientErrorOf(thrown, call);
     if (error.status === 'INTERNAL' && error !== thrown) {
       logger?.error({ err: thrown, method: this.endpoint.name }, 'etcd call failed with an internal error');
     }

@@ -34,6 +34,7 @@ export function createGate(context: ServerContext): ApiGate {
       return { enter: (request) => new Pass(context, route, request) };
     },
     holdStream: () => holdStream(context),
+    deferWhileLate: (start) => context.limiter.deferWhileLate(start),
     corsHeaders: (request) => context.corsOf(request) ?? [],
   };
 }
