@@ -3,6 +3,7 @@ import { authService } from './auth/auth-service.ts';
 import { snapshotService } from './bolt/snapshot-service.ts';
 import { clusterService } from './calls/cluster.ts';
 import { electionService } from './calls/election.ts';
+import { hashService } from './calls/hash.ts';
 import { kvService } from './calls/kv.ts';
 import { leaseService } from './calls/lease.ts';
 import { lockService } from './calls/lock.ts';
@@ -18,6 +19,7 @@ export const SERVICES: readonly Service[] = [
   electionService,
   clusterService,
   maintenanceService,
+  hashService,
   snapshotService,
   authService,
 ];

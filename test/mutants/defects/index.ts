@@ -11,6 +11,7 @@ import { kit } from './kit.ts';
 import { machine } from './machine.ts';
 import { members } from './members.ts';
 import { membership } from './membership.ts';
+import { nested } from './nested.ts';
 import { reads } from './reads.ts';
 import { replica } from './replica.ts';
 import { replication } from './replication.ts';
@@ -24,6 +25,7 @@ export const DEFECTS: readonly Defect[] = [
   ...reads,
   ...membership,
   ...machine,
+  ...nested,
   ...storage,
   ...replica,
   ...transport,
