@@ -25,3 +25,9 @@ export async function checkNames(client: Client, { service, topic }: KitNames): 
   if (service !== undefined) await checkService(client, service);
   if (topic !== undefined) await checkTopic(client, topic);
 }
+
+/** Rejects with ERR_NOT_FOUND for a flow that the code lacks. Call it only if no run was found. */
+export async function checkFlowName(client: Client, service: string, flow: string | undefined): Promise<void> {
+  const { checkFlow } = await import('../src/kit/names/known-names.ts');
+  if (flow !== undefined) await checkFlow(client, service, flow);
+}

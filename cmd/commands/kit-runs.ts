@@ -2,7 +2,7 @@
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS } from '../connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { withKit } from '../kit-client.ts';
+import { checkFlowName, withKit } from '../kit-client.ts';
 import { option, type Option, type Options } from '../options.ts';
 import { showRuns } from '../output/kit-output.ts';
 import { printAnswer, write } from '../output/output.ts';
@@ -47,6 +47,7 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
     return await withKit(values, { service }, async (client) => {
       const now = Date.now();
       const found = await listRuns(client, service, { flow: values.flow, limit: values.limit, now });
+      if (found.runs.length === 0) await checkFlowName(client, service, values.flow);
       await printAnswer(values, found, showRuns(found.runs, now));
       if (found.hasMore && values.output === 'text') {
         console.error(`there are more than ${values.limit} runs: see --limit and --flow`);

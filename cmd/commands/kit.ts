@@ -15,6 +15,8 @@ import { printAnswer } from '../output/output.ts';
 import { flag, text } from '../parse.ts';
 import { lookUpRun } from './kit-run.ts';
 import { continueHeld, exportJournals, runs } from './kit-runs.ts';
+import { reset } from './kit-reset.ts';
+import { set, settings } from './kit-settings.ts';
 
 type ClientValues = Values<typeof CLIENT_OPTIONS>;
 
@@ -256,7 +258,7 @@ const tables: CommandDeclaration<typeof CONFIG_OPTION> = {
 
 export const kit: CommandGroup = {
   name: 'kit',
-  summary: 'topics, parked events and runs of services',
+  summary: 'topics, parked events, runs and settings of services',
   description:
     'Shows the topics and runs of services that use kvorum/kit, and handles events and runs that cannot continue.',
   commands: [
@@ -271,6 +273,9 @@ export const kit: CommandGroup = {
     lookUpRun,
     continueHeld,
     exportJournals,
+    settings,
+    set,
+    reset,
     tables,
   ],
 };

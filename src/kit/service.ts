@@ -252,7 +252,7 @@ export class Service implements AsyncDisposable {
    * `initial` applies while no value is stored. `SERVICE/NAME` is a setting of another service. The
    * schema must not have asynchronous checks.
    *
-   * From outside, a setting is changed as JSON: `kvorum put kit/s/orders/s/vat 21`.
+   * From outside, a setting is changed as JSON: `kvorum kit set orders vat 21`.
    *
    * @example
    * const vat = orders.setting('vat', z.number(), 19);
@@ -271,8 +271,7 @@ export class Service implements AsyncDisposable {
    * instance, and has a timeout, retries, a circuit breaker and a limit on calls at the same time.
    *
    * Inside of a step, the requests carry its idempotency key. An operator opens the breaker of all
-   * instances by a setting: `kvorum put kit/s/orders/s/breaker.payments '"open"'`; `"auto"` ends
-   * this.
+   * instances by a setting: `kvorum kit set orders breaker.payments '"open"'`; `"auto"` ends this.
    *
    * @example
    * const payments = orders.httpClient('payments', { timeout: '5s' });
@@ -330,7 +329,9 @@ export class Service implements AsyncDisposable {
     options: FlowOptions = {},
   ): Flow<Input, Awaited<Output>> {
     checkOptions('flow', options, FLOW_OPTIONS);
-    return this.#flows.declare(name, work, options) as Flow<Input, Awaited<Output>>;
+    const flow = this.#flows.declare(name, work, options) as Flow<Input, Awaited<Output>>;
+    this.#settings.declareFlow(name);
+    return flow;
   }
 
   /**

@@ -1,11 +1,13 @@
 /** Tests `kvorum kit` against one real node. Each test has services and topics of its own. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { z } from 'zod';
 
 import type { Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { service } from '../../src/kit/index.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 let directory: string;
@@ -37,6 +39,8 @@ describe('names', () => {
     ['runs nosuch'],
     ['export nosuch'],
     ['parked nosuch'],
+    ['settings nosuch'],
+    ['set nosuch vat 1'],
     ['continue nosuch checkout 1 --skip x'],
     ['replay nosuch news 1'],
     ['replay nosuch news --dead'],
@@ -65,4 +69,35 @@ describe('names', () => {
   test('the beginning of a name is not known, and export prints nothing for it', async () => {
     expect(await kit('export', 'a')).toMatchObject({ code: 3, stdout: '' });
   });
+});
+
+test('settings are listed, checked and stored, until a reset deletes the stopped service', async () => {
+  const shop = service('shop', { cluster: client });
+  shop.setting('rules', z.object({ vat: z.number() }), { vat: 19 });
+  shop.flow('checkout', () => Promise.resolve());
+  await shop.start();
+  const row = async (): Promise<string | undefined> => (await kit('settings', 'shop')).stdout.split('\n')[1];
+  try {
+    expect(await row()).toBe('rules  (default)  {"vat":19}  shop');
+    expect(await kit('set', 'shop', 'rules', '{"vat":"x"}')).toMatchObject({ code: 2, stdout: '' });
+    expect(await kit('set', 'shop', 'rule', '{}')).toMatchObject({ code: 3, stdout: '' });
+    expect((await kit('set', 'shop', 'rules', '{vat:21}')).stderr).toContain('If the shell has removed the quotes');
+    // As PowerShell saves a file.
+    const file = join(directory, 'rules.json');
+    writeFileSync(file, Buffer.from('\uFEFF{\r\n  "vat": 21, // since July\r\n}\r\n', 'utf16le'));
+    expect(await kit('set', 'shop', 'rules', '--file', file)).toMatchObject({ code: 0, stderr: '' });
+    expect(await row()).toBe('rules  {"vat":21}  {"vat":19}  shop');
+    expect(await kit('runs', 'shop', '--flow', 'chekout')).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining('there is no flow "chekout"; known: "checkout"'),
+    });
+    expect((await kit('reset', 'shop', '--yes')).code).toBe(4);
+  } finally {
+    await shop.close();
+  }
+  await inProcess(['kit', 'set', 'shop', 'rules'], { KVORUM_ENDPOINTS: node.url! }, [], '\uFEFF{"vat":7}\r\n');
+  expect(await kit('reset', 'shop')).toMatchObject({ code: 2, stderr: expect.stringContaining('confirm with --yes') });
+  expect(await row()).toBe('rules  {"vat":7}  {"vat":19}  shop');
+  expect(await kit('reset', 'shop', '--yes')).toMatchObject({ code: 0, stdout: expect.stringContaining('kit_done') });
+  expect([(await kit('settings', 'shop')).code, (await kit('reset', 'shop', '--yes')).code]).toEqual([3, 3]);
 });

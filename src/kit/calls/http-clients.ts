@@ -1,6 +1,6 @@
 /** HTTP clients of a service, with the state of their circuit breakers on all instances. */
 import { durationMs } from '../../client/duration.ts';
-import type { Picker, StandardSchema } from '../../client/index.ts';
+import type { Picker, SchemaResult, StandardSchema } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import type { Settings } from '../setting/settings.ts';
@@ -23,14 +23,14 @@ export interface OpenBreaker {
 /** Value of the setting `breaker.CLIENT`. */
 type BreakerMode = 'auto' | 'open';
 
-const MODE: StandardSchema<BreakerMode> = {
-  '~standard': {
-    version: 1,
-    vendor: 'kvorum',
-    validate: (value) =>
-      value === 'auto' || value === 'open' ? { value } : { issues: [{ message: 'must be "auto" or "open"' }] },
-  },
-};
+const MODE_RULES = {
+  version: 1,
+  vendor: 'kvorum',
+  validate: (value: unknown): SchemaResult<BreakerMode> =>
+    value === 'auto' || value === 'open' ? { value } : { issues: [{ message: 'must be "auto" or "open"' }] },
+  jsonSchema: { input: () => ({ enum: ['auto', 'open'] }) },
+} as const;
+const MODE: StandardSchema<BreakerMode> = { '~standard': MODE_RULES };
 
 export class HttpClients implements ServicePart {
   readonly #context: KitContext;

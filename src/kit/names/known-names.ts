@@ -5,6 +5,7 @@
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkPart, ServiceKeys, SHARDS, TopicKeys } from '../keys.ts';
+import { readDeclaration } from '../setting/declarations.ts';
 import { readTopic, registrationOf } from '../topic/topic-list.ts';
 
 /** Limit on the names in a message. `details.known` has the same names. */
@@ -21,6 +22,15 @@ export async function checkService(client: Client, service: string): Promise<voi
 export async function checkTopic(client: Client, topic: string): Promise<void> {
   if ((await unlessForbidden(isTopic(client, topic))) !== false) return;
   throw unknownName('topic', topic, await unlessForbidden(listTopicNames(client)));
+}
+
+/**
+ * Rejects with ERR_NOT_FOUND if the last start of the service has not declared the flow. Call it
+ * only if no run was found: runs outlast their flow.
+ */
+export async function checkFlow(client: Client, service: string, flow: string): Promise<void> {
+  const flows = (await readDeclaration(client, service))?.flows;
+  if (flows !== undefined && !flows.includes(flow)) throw unknownName('flow', flow, flows.toSorted());
 }
 
 export async function isService(client: Client, service: string): Promise<boolean> {

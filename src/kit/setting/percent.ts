@@ -85,6 +85,8 @@ export function percent(): PercentSchema {
     const isValid = typeof given === 'number' && given >= 0 && given <= 100;
     return isValid ? { value: new Percentage(given) } : { issues: [{ message: MESSAGE }] };
   };
+  const jsonSchema = (): object => ({ type: 'number', minimum: 0, maximum: 100 });
+  const standard = { version: 1, vendor: 'kvorum', validate, jsonSchema: { input: jsonSchema } } as const;
   const internals = {
     def: { type: 'custom' },
     traits: new Set(['$ZodType']),
@@ -95,10 +97,10 @@ export function percent(): PercentSchema {
       else payload.issues.push({ code: 'custom', message: MESSAGE, input: payload.value, path: [] });
       return payload;
     },
-    toJSONSchema: () => ({ type: 'number', minimum: 0, maximum: 100 }),
+    toJSONSchema: jsonSchema,
   };
   return {
-    '~standard': { version: 1, vendor: 'kvorum', validate },
+    '~standard': standard,
     // The types of input and output have no value.
     _zod: internals as unknown as PercentSchema['_zod'],
   };

@@ -7,9 +7,13 @@ import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { ownCopy } from '../own-copy.ts';
 import type { KitContext } from '../types.ts';
+import type { LiveSetting } from './declarations.ts';
 import { lastValidValue } from './last-valid-value.ts';
 import { Percentage } from './percent.ts';
 import type { SettingStore } from './setting-store.ts';
+
+/** Limit on the reason of a refusal, which the instance stores in the cluster. */
+const MAX_PROBLEM_LENGTH = 2000;
 
 interface Parsed<Value> {
   readonly json: string;
@@ -38,16 +42,21 @@ export class Setting<Value, Input = Value> {
   #isKnown = false;
   /** Stored value that does not match the schema, until its replacement is found. */
   #invalidValue: Uint8Array | null = null;
+  /** Reason for which the stored value is refused; null if it is valid. */
+  #problem: string | null = null;
   #isSearching = false;
+  readonly #onState: () => void;
 
-  /** @internal Use `service.setting`. */
+  /** @internal Use `service.setting`. `onState` is called when `state` may have changed. */
   constructor(
     context: KitContext,
     store: SettingStore,
     names: { readonly name: string; readonly key: string; readonly fallbackKey: string },
     schema: StandardSchema<Input, Value>,
     initial: Input,
+    onState: () => void,
   ) {
+    this.#onState = onState;
     this.#context = context;
     this.#schema = schema;
     this.#store = store;
@@ -84,6 +93,23 @@ export class Setting<Value, Input = Value> {
     return () => void this.#listeners.delete(listener);
   }
 
+  /** @internal */
+  get state(): Pick<LiveSetting, 'initial' | 'outdated'> {
+    const initial: unknown = JSON.parse(this.#initial.json);
+    if (this.#problem === null) return { initial };
+    return { initial, outdated: { inUse: JSON.parse(this.#current.json), reason: this.#problem } };
+  }
+
+  /** @internal Returns the reason for which the schema refuses JSON text; null if it is valid. */
+  problemOf(text: string): string | null {
+    try {
+      this.#parse(text);
+      return null;
+    } catch (error) {
+      return messageOf(error);
+    }
+  }
+
   /**
    * @internal Replaces an invalid stored value by the last valid one. Rejects with ERR_CONFIG if
    * that is lost.
@@ -92,7 +118,7 @@ export class Setting<Value, Input = Value> {
     for (let invalid = this.#invalidValue; invalid !== null; invalid = this.#invalidValue) {
       const json = await lastValidValue(this.#context, {
         ...{ key: this.#key, fallbackKey: this.#fallbackKey },
-        isValid: (text) => this.#isValid(text),
+        isValid: (text) => this.problemOf(text) === null,
         inUse: this.#isKnown ? { json: this.#current === this.#initial ? null : this.#current.json } : undefined,
       });
       // The key may have changed meanwhile.
@@ -107,10 +133,13 @@ export class Setting<Value, Input = Value> {
     } catch (error) {
       this.#report(error);
       this.#invalidValue = stored;
+      this.#problem = messageOf(error);
+      this.#onState();
       // During the start, `Settings` waits for the replacement.
       if (this.#store.hasStarted) void this.#searchValid();
       return;
     }
+    this.#problem = null;
     this.#use(parsed);
   }
 
@@ -141,6 +170,7 @@ export class Setting<Value, Input = Value> {
     this.#current = parsed;
     this.#isKnown = true;
     this.#invalidValue = null;
+    this.#onState();
     if (parsed.json === before) return;
     for (const listener of this.#listeners) {
       try {
@@ -153,15 +183,6 @@ export class Setting<Value, Input = Value> {
 
   #report(error: unknown): void {
     this.#context.report(error, { part: `setting ${this.name}` });
-  }
-
-  #isValid(text: string): boolean {
-    try {
-      this.#parse(text);
-      return true;
-    } catch {
-      return false;
-    }
   }
 
   /** Validates JSON text. Throws ERR_INVALID_ARGUMENT. */
@@ -191,6 +212,10 @@ export class Setting<Value, Input = Value> {
   #invalid(problem: string, cause?: unknown): KvorumError {
     return invalidSetting(this.name, problem, cause);
   }
+}
+
+function messageOf(error: unknown): string {
+  return (error instanceof Error ? error.message : String(error)).slice(0, MAX_PROBLEM_LENGTH);
 }
 
 function jsonOf(name: string, value: unknown): string {

@@ -1,9 +1,20 @@
 /** Settings that a service uses: its own, and those of other services. */
 import type { SchemaInput, SchemaOutput, StandardSchema } from '../../client/index.ts';
+import { textOf } from '../../client/bytes.ts';
 import { checkPart, ServiceKeys } from '../keys.ts';
-import type { KitContext, ServicePart } from '../types.ts';
+import { jsonSchemaOf } from '../topic/event-schema.ts';
+import type { KitContext, ServicePart, ShardWork } from '../types.ts';
+import { DeclarationWriter } from './declaration-writer.ts';
+import { proposalKey } from './declarations.ts';
+import type { DeclaredSetting, LiveSetting, Proposal } from './declarations.ts';
 import { Setting } from './setting.ts';
 import { SettingStore } from './setting-store.ts';
+
+/** A setting that this instance reads. Parts of a program may each declare it, with own schemas. */
+interface Declaration extends Omit<DeclaredSetting, 'initial'> {
+  readonly uses: Pick<Setting<unknown>, 'state' | 'problemOf'>[];
+  proposal: Proposal | null;
+}
 
 export class Settings implements ServicePart {
   readonly #context: KitContext;
@@ -11,10 +22,26 @@ export class Settings implements ServicePart {
   readonly #stores = new Map<string, SettingStore>();
   /** Settings that `start` has to check. */
   readonly #unchecked: Pick<Setting<unknown>, 'replaceInvalid'>[] = [];
+  /** By the key of the setting. */
+  readonly #declarations = new Map<string, Declaration>();
+  readonly #flows = new Set<string>();
+  readonly #writer: DeclarationWriter;
+  #version: string | null = null;
   #isStarted = false;
 
   constructor(context: KitContext) {
     this.#context = context;
+    this.#writer = new DeclarationWriter(context, () => ({
+      version: this.#version,
+      flows: [...this.#flows],
+      settings: [...this.#declarations.values()].map(liveSettingOf),
+    }));
+  }
+
+  /** Adds a flow to the declaration of the service. */
+  declareFlow(name: string): void {
+    this.#flows.add(name);
+    this.#writer.update();
   }
 
   /** `name` is that of an own setting, or `SERVICE/NAME`. */
@@ -34,13 +61,17 @@ export class Settings implements ServicePart {
       { name, key: keys.setting(own), fallbackKey: this.#context.keys.fallback(service, own) },
       schema,
       initial,
+      () => this.#writer.update(),
     );
+    this.#declarationOf(store, { service, name: own }, schema).uses.push(setting);
+    this.#writer.update();
     if (!store.hasStarted) this.#unchecked.push(setting);
     return setting;
   }
 
   /** Rejects with ERR_CONFIG if a stored value is invalid, and the last valid one is lost. */
-  async start(): Promise<void> {
+  async start(version?: string): Promise<void> {
+    this.#version = version ?? null;
     this.#isStarted = true;
     const stores = [...this.#stores.values()];
     await Promise.all(stores.map((store) => store.start()));
@@ -49,8 +80,36 @@ export class Settings implements ServicePart {
     await Promise.all(this.#unchecked.map((setting) => setting.replaceInvalid()));
   }
 
+  async joined(): Promise<void> {
+    await this.#writer.begin();
+  }
+
+  /** An instance with a new lease gets its shards anew. */
+  acquire(): Promise<ShardWork> {
+    this.#writer.checkLease();
+    return Promise.resolve({ stop: () => Promise.resolve() });
+  }
+
   async stop(): Promise<void> {
+    await this.#writer.stop();
     await Promise.all([...this.#stores.values()].map((store) => store.stop()));
+  }
+
+  #declarationOf(
+    store: SettingStore,
+    { service, name }: Pick<DeclaredSetting, 'service' | 'name'>,
+    schema: StandardSchema,
+  ): Declaration {
+    const keys = new ServiceKeys(service);
+    const known = this.#declarations.get(keys.setting(name));
+    if (known !== undefined) return known;
+    const declaration: Declaration = { service, name, schema: jsonSchemaOf(schema), uses: [], proposal: null };
+    this.#declarations.set(keys.setting(name), declaration);
+    store.subscribe(proposalKey(keys, name), (stored) => {
+      declaration.proposal = stored === null ? null : proposalOf(stored);
+      this.#writer.update();
+    });
+    return declaration;
   }
 
   #storeOf(service: string, keys: ServiceKeys): SettingStore {
@@ -61,5 +120,26 @@ export class Settings implements ServicePart {
     store.hasStarted = this.#isStarted;
     if (this.#isStarted) store.start().catch((error: unknown) => this.#context.report(error, { part: 'settings' }));
     return store;
+  }
+}
+
+function liveSettingOf({ uses, proposal, ...declared }: Declaration): LiveSetting {
+  const states = uses.map(({ state }) => state);
+  const problems = proposal === null ? [] : uses.map((setting) => setting.problemOf(proposal.json));
+  return {
+    ...declared,
+    initial: states[0]!.initial,
+    outdated: states.find(({ outdated }) => outdated !== undefined)?.outdated,
+    answer: proposal === null ? undefined : { id: proposal.id, problem: problems.find((one) => one !== null) ?? null },
+  };
+}
+
+/** Returns null for a value that `changeSetting` has not written. */
+function proposalOf(stored: Uint8Array): Proposal | null {
+  try {
+    const { id, json } = JSON.parse(textOf(stored) ?? '') as Partial<Proposal>;
+    return typeof id === 'string' && typeof json === 'string' ? { id, json } : null;
+  } catch {
+    return null;
   }
 }

@@ -51,7 +51,7 @@ export interface CompiledSchema {
 export function compileSchema(what: string, schema: EventSchema): CompiledSchema {
   if (isStandard(schema)) {
     const validate = (name: string, data: unknown): unknown => approved(name, schema['~standard'].validate(data));
-    return { check: () => undefined, validate, json: jsonOf(schema) };
+    return { check: () => undefined, validate, json: jsonSchemaOf(schema) };
   }
   if (typeof schema !== 'object' || schema === null || Array.isArray(schema)) {
     throw invalid(`${what} needs a schema: zod, valibot, arktype or JSON Schema`);
@@ -89,7 +89,7 @@ export function isStandard(schema: unknown): schema is StandardSchema {
 }
 
 /** Returns null for a schema that its library cannot convert. */
-function jsonOf(schema: StandardSchema): JsonSchema | null {
+export function jsonSchemaOf(schema: StandardSchema): JsonSchema | null {
   const { vendor, jsonSchema } = (schema as WithJsonSchema)['~standard'];
   try {
     return jsonSchema?.input({ target: 'draft-2020-12', libraryOptions: PARTIAL.get(vendor) }) ?? null;

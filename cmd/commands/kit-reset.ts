@@ -1,0 +1,58 @@
+/** `kvorum kit reset` */
+import { withClient } from '../cluster-client.ts';
+import type { CommandDeclaration } from '../command.ts';
+import { CLIENT_OPTIONS } from '../connection.ts';
+import { EXIT, UsageError } from '../exit.ts';
+import { option, type Options } from '../options.ts';
+import { printAnswer } from '../output/output.ts';
+import { databaseStatements, showPlan, showRemains } from '../output/reset-output.ts';
+import { flag, oneOf } from '../parse.ts';
+import { ask } from '../question.ts';
+
+const OPTIONS = {
+  only: option({
+    flags: '--only <kind>',
+    description: 'if a service and a topic have the name: reset only the service, or only the topic',
+    parse: oneOf('service', 'topic'),
+    fallback: undefined,
+    callOnly: true,
+  }),
+  yes: option({
+    flags: '--yes',
+    description: 'do not ask',
+    parse: flag,
+    fallback: false,
+    callOnly: true,
+  }),
+  ...CLIENT_OPTIONS,
+} satisfies Options;
+
+export const reset: CommandDeclaration<typeof OPTIONS> = {
+  name: 'reset',
+  summary: 'delete all data of a service or topic, for development',
+  description:
+    'Delete all that the kit has stored in the cluster for a service or a topic, after a question.\n' +
+    'Open runs are not undone. The databases of the services stay as they are.\n' +
+    'Exit code 3 if there is no such name, 4 while instances of the service, publisher or subscribers run.',
+  args: [['<NAME>', 'name of the service or topic']],
+  options: OPTIONS,
+  examples: [
+    ['kvorum kit reset orders', ''],
+    ['kvorum kit reset orders --only topic --yes', ''],
+  ],
+  run: async ({ args: [name = ''], values }) => {
+    const { performReset, planReset } = await import('../../src/kit/names/reset.ts');
+    return await withClient(values, async (client) => {
+      const plan = await planReset(client, name, values.only);
+      if (!values.yes) {
+        if (values.output === 'text' || process.stdin.isTTY) console.error(showPlan(plan));
+        const answer = await ask('Delete? Type yes: ');
+        if (answer.toLowerCase() !== 'yes') throw new UsageError('the answer is not "yes": nothing was deleted');
+      }
+      const deleted = await performReset(client, plan);
+      const answer = { deleted, service: plan.service, topic: plan.topic, sql: databaseStatements(plan) };
+      await printAnswer(values, answer, `deleted keys: ${deleted}\n${showRemains(plan)}`);
+      return EXIT.ok;
+    });
+  },
+};
