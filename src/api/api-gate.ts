@@ -18,6 +18,8 @@ export interface ApiGate {
   readonly access: NodeAccess | null;
   readonly audit: AuditTrail | null;
   readonly logger: Logger | null;
+  /** Tokens with full access; null if the server admits callers without a token. */
+  readonly httpTokens: { has(token: string): boolean } | null;
   readonly timing: GateTiming;
   /** Registers a route, which gets its own series in the metrics. */
   route(rules: GateRules): GateRoute;

@@ -107,7 +107,7 @@ export class ServerContext {
   /** Error that has stopped the node, null while it runs. */
   failure: Error | null = null;
   readonly documents: Documents;
-  readonly #tokens: BearerTokens | null;
+  readonly httpTokens: BearerTokens | null;
   readonly #refusals: RefusalLog | null;
   readonly #idPrefix = `${randomBytes(6).toString('base64url')}-`;
   #idCount = 0;
@@ -156,7 +156,7 @@ export class ServerContext {
     });
     this.#cors = this.browsers.allowedOrigin === null ? null : corsHeaders(this.browsers.allowedOrigin);
     this.#refusals = this.logger === null ? null : new RefusalLog(this.logger);
-    this.#tokens =
+    this.httpTokens =
       options.token === undefined
         ? null
         : new BearerTokens(options.token, this.logger, () => this.audit?.record({ call: 'reloadHttpToken' }));
@@ -183,19 +183,19 @@ export class ServerContext {
   /** Like `callerOf`. `token` is the one that the connection of `socket` has returned last. */
   callerOfToken(socket: Socket, token: string | undefined, now: number): Caller | 'everyone' | null {
     const { access } = this;
-    if (this.#tokens === null && access === null) return 'everyone';
+    if (this.httpTokens === null && access === null) return 'everyone';
     const connection = connectionOf(socket);
     if (now < connection.callerUntil) return connection.caller;
     // The HTTP token has the role admin.
-    if (token !== undefined && this.#tokens?.has(token) === true) return 'everyone';
+    if (token !== undefined && this.httpTokens?.has(token) === true) return 'everyone';
     const isAccessToken = token !== undefined && token.startsWith(ACCESS_TOKEN_PREFIX);
-    const caller = isAccessToken ? access?.authenticate(token) : this.#tokens === null ? ANONYMOUS : null;
+    const caller = isAccessToken ? access?.authenticate(token) : this.httpTokens === null ? ANONYMOUS : null;
     if (caller !== null && caller !== undefined) {
       if (isAccessToken) connection.keepCaller(caller, now + CALLER_MS);
       return caller;
     }
     // Without a policy, a node without an HTTP token ignores tokens.
-    if (this.#tokens === null && access?.revision === 0) return ANONYMOUS;
+    if (this.httpTokens === null && access?.revision === 0) return ANONYMOUS;
     this.#refusals?.record(socket.remoteAddress);
     return null;
   }

@@ -82,11 +82,16 @@ async function authenticate(
   { name, password }: RequestOf<'Authenticate'>,
   call: Call,
 ): Promise<ResponseOf<'Authenticate'>> {
-  const access = accessIn(gate);
-  await access.refresh(optionsOf(call));
-  if ((access.policy() ?? OPEN_POLICY).open === true) throw etcdError('authNotEnabled');
+  const { httpTokens } = gate;
+  // A password is the only credential that most clients of etcd can send.
+  if (httpTokens?.has(password) === true) return { header: call.header(), token: password };
+  await gate.access?.refresh(optionsOf(call));
+  // After this answer a client calls without a token, which a node with an HTTP token refuses.
+  if (httpTokens === null && gate.access !== null && (gate.access.policy() ?? OPEN_POLICY).open === true) {
+    throw etcdError('authNotEnabled');
+  }
   try {
-    const { token } = await access.logIn(name, password, optionsOf(call));
+    const { token } = await accessIn(gate).logIn(name, password, optionsOf(call));
     return { header: call.header(), token };
   } catch (error) {
     throw KvorumError.is(error, 'ERR_FORBIDDEN') ? etcdError('authFailed', { cause: error }) : withAdvice(error);

@@ -17,12 +17,13 @@ import type { RouteRules } from '../request/route-rules.ts';
 import type { ServerContext } from '../server-context.ts';
 
 export function createGate(context: ServerContext): ApiGate {
-  const { node, access, audit, logger, options, streams } = context;
+  const { node, access, audit, logger, httpTokens, options, streams } = context;
   return {
     node,
     access,
     audit,
     logger,
+    httpTokens,
     timing: {
       requestTimeoutMs: options.requestTimeoutMs ?? 30_000,
       stallMs: streams.limits.stallMs,

@@ -24,8 +24,8 @@ const MAX_WAITING_CHARACTERS = 1024 * 1024;
 /** Outcomes of calls that no caller can make. */
 const INVALID: ReadonlySet<string> = new Set<ErrorCode>(['ERR_INVALID_ARGUMENT', 'ERR_TOO_LARGE']);
 const REFUSED: ReadonlySet<string> = new Set([...INVALID, 'ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED']);
-/** Events of peers. */
-const ADMISSIONS: ReadonlySet<string> = new Set(['connect', 'join']);
+/** Events of peers, and of callers that have no token yet. */
+const ADMISSIONS: ReadonlySet<string> = new Set(['connect', 'join', 'access.logIn']);
 /** Repeated refusals of this time become one line. */
 const INTERVAL_MS = 60_000;
 /** Limit for refusals, so that a flood of them leaves room for changes. */
