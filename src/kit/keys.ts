@@ -25,7 +25,9 @@ export function shardOf(key: string): number {
 export function checkPart(what: string, part: unknown): string {
   if (typeof part !== 'string' || part === '') throw invalid(what, 'must be a string that is not empty');
   if (!part.isWellFormed()) throw invalid(what, 'contains half of a surrogate pair');
-  if (encoder.encode(part).length > MAX_PART_BYTES) throw invalid(what, `is longer than ${MAX_PART_BYTES} bytes`);
+  // A character has at most three bytes.
+  const isLong = part.length * 3 > MAX_PART_BYTES && encoder.encode(part).length > MAX_PART_BYTES;
+  if (isLong) throw invalid(what, `is longer than ${MAX_PART_BYTES} bytes`);
   return part;
 }
 

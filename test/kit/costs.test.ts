@@ -7,6 +7,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import * as z from 'zod';
 
 import { transportRequestOf } from '../../src/testing/processes/transport-request.ts';
+import type { TxnRequest } from '../../src/api/coordination.ts';
 import { createClient } from '../../src/client/client.ts';
 import { text } from '../../src/client/codec.ts';
 import type { Client } from '../../src/client/index.ts';
@@ -21,10 +22,13 @@ type Counts = Record<string, number>;
 
 let cluster: SimCluster;
 let counts: Counts;
+/** Puts in the transactions of the cluster. */
+let puts: { readonly key: string; readonly bytes: number }[];
 
 beforeEach(async () => {
   cluster = await simCluster({ seed: 31, nodes: 1 });
   counts = {};
+  puts = [];
 });
 
 afterEach(() => cluster.close());
@@ -36,12 +40,17 @@ function counted<T extends object>(target: T): T {
       const member: unknown = Reflect.get(target, name, target);
       if (typeof member !== 'function') return member;
       return (...args: unknown[]): unknown => {
-        const { method } = transportRequestOf(String(name), args);
+        const { method, request } = transportRequestOf(String(name), args);
+        if (method === 'txn') puts.push(...putsOf(request as TxnRequest));
         counts[method] = (counts[method] ?? 0) + 1;
         return Reflect.apply(member, target, args);
       };
     },
   });
+}
+
+function putsOf({ then = [] }: TxnRequest): typeof puts {
+  return then.flatMap((step) => ('put' in step ? { key: String(step.put.key), bytes: step.put.value.length } : []));
 }
 
 function countedClient(): Client {
@@ -66,6 +75,29 @@ test('a step takes one commit and no read, its run one more commit and one read'
   expect(await execute(2)).toEqual({ txn: 3, list: 1 });
   expect(await execute(12)).toEqual({ txn: 13, list: 1 });
   await cluster.run(orders.close());
+});
+
+test.each([false, true])('a run of 20 steps takes 21 commits and 22 small puts (database: %s)', async (hasDatabase) => {
+  const connection = new DatabaseSync(':memory:');
+  const db = hasDatabase ? counted(sqlite(connection, { environment: kitEnvironment(cluster) })) : undefined;
+  const orders = service('orders', { cluster: countedClient(), environment: kitEnvironment(cluster), db });
+  const steps = orders.flow('steps', async (run) => {
+    for (let i = 0; i < 20; i++) await run.step(`step-${i}`, () => i);
+  });
+  await cluster.run(orders.start());
+  await cluster.advance(5000);
+  await cluster.run(orders.execute(steps, 'first'));
+  [counts, puts] = [{}, []];
+  await cluster.run(orders.execute(steps, 'second'));
+  // The relay polls the outbox. The row of kit_runs takes the transaction.
+  const { query: _, ...calls } = counts;
+  expect(calls).toEqual({ txn: 21, list: 1, ...(hasDatabase && { transaction: 1 }) });
+  // The run and its timer, all steps except the last, and the record.
+  expect(puts.map(({ key }) => key.split('/')[3]).join('')).toBe(`fw${'f'.repeat(19)}d`);
+  expect(puts.at(-1)!.bytes).toBeLessThan(500);
+  expect(puts.reduce((sum, { bytes }) => sum + bytes, 0)).toBeLessThan(3400);
+  await cluster.run(orders.close());
+  connection.close();
 });
 
 test('a start and a message of a transaction share the commit of the outbox', async () => {

@@ -223,7 +223,7 @@ export function resultName(step: string): string {
 
 const encoder = new TextEncoder();
 
-/** Size of a text in UTF-8. */
+/** Size of a text in UTF-8. The encoder allocates, which costs more than a search. */
 export function bytesOf(text: string): number {
-  return encoder.encode(text).length;
+  return /[\u0080-\u{10FFFF}]/u.test(text) ? encoder.encode(text).length : text.length;
 }

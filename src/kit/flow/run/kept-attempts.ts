@@ -31,7 +31,8 @@ export class KeptAttempts {
 
   /** The entry stays: another step may block the event loop before the outcome is stored. */
   get(id: string): KeptAttempt | undefined {
-    return this.#entries.get(id)?.kept;
+    // Mostly empty, and a look-up would hash the long id of each step.
+    return this.#entries.size === 0 ? undefined : this.#entries.get(id)?.kept;
   }
 
   set(id: string, kept: KeptAttempt): void {

@@ -10,6 +10,9 @@ import type { Journal } from './journal.ts';
 
 const UNDO = '/undo';
 
+/** Beginning of the last key of each run. The next key mostly has it, too. */
+const prefixes = new WeakMap<Journal, { readonly stepRun: string; readonly prefix: string }>();
+
 export interface KeyedRun {
   readonly flow: { readonly name: string };
   readonly id: string;
@@ -39,7 +42,12 @@ export function stepKey(service: string, run: KeyedRun, name: string, fields: Ke
   const { flow, id, journal } = run;
   const { messages = 0, hasShortKeys = false } = fields;
   const stepRun = runIdAfter(journal.record.run, messages === 0 ? [] : journal.messageIds.slice(0, messages));
-  const key = `${joined(service, flow.name, id, stepRun)}/${name}${isUndo ? UNDO : ''}`;
+  let last = prefixes.get(journal);
+  if (last?.stepRun !== stepRun) {
+    last = { stepRun, prefix: joined(service, flow.name, id, stepRun) };
+    prefixes.set(journal, last);
+  }
+  const key = `${last.prefix}/${name}${isUndo ? UNDO : ''}`;
   return hasShortKeys ? shortKey(key) : key;
 }
 

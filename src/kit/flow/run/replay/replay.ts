@@ -6,7 +6,6 @@
  * The function may await promises of its own, for example of a cache. So the code has changed only
  * if the replay has not moved for `REPLAY_MS`.
  */
-import { joined } from '../../../keys.ts';
 import type { KitEnvironment } from '../../../types.ts';
 import type { JournalEntry, RunDecisions } from '../../records.ts';
 import type { StepChanges } from '../../types.ts';
@@ -104,9 +103,10 @@ export class Replay {
 
   /** Returns the name of a step in the journal, and how a run that is past the step treats it. */
   identify(given: string, { was, added }: StepChanges): readonly [name: string, added: StepChanges['added']] {
-    const own = joined(given);
+    const own = encodeURIComponent(given);
     const decided = this.#decisions.steps?.find(({ name }) => name === given);
-    const earlier = joined(decided?.was ?? was ?? given);
+    const before = decided?.was ?? was;
+    const earlier = before === undefined ? own : encodeURIComponent(before);
     // A version without `was` may have begun the step under its new name.
     return [this.#begun.has(own) && !this.#begun.has(earlier) ? own : earlier, decided?.added ?? added];
   }

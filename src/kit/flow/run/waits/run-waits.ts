@@ -45,6 +45,8 @@ export class RunWaits {
   readonly races = new WaitRaces();
   /** Timers that others may have written: earlier owners, and senders of early messages. */
   readonly #earlier = new Set<string>();
+  /** Timer that is always due. The start of a run sets it. */
+  readonly #timerOfNow: string;
   readonly #owner: RunOwner;
   readonly #run: WaitingRun;
   readonly #writer: JournalWriter;
@@ -64,6 +66,7 @@ export class RunWaits {
     this.#owner = owner;
     this.#run = run;
     this.timers = new Set(timers);
+    this.#timerOfNow = owner.context.keys.timer(NOW, run.flow.name, run.id, '');
     this.#writer = writer;
   }
 
@@ -177,13 +180,13 @@ export class RunWaits {
    * has to be due, so that the next owner continues it.
    */
   keepDue(): readonly Operation[] {
+    if (this.timers.has(this.#timerOfNow)) return [];
     const { keys, environment } = this.#owner.context;
     const { flow, id } = this.#run;
     const future = keys.timer(Math.floor(environment.wallNow()) + 1, flow.name, id, '');
     if ([...this.timers].some((key) => key < future)) return [];
-    const timer = keys.timer(NOW, flow.name, id, '');
-    this.timers.add(timer);
-    return [put(timer, '')];
+    this.timers.add(this.#timerOfNow);
+    return [put(this.#timerOfNow, '')];
   }
 
   /** Returns the name of the wait that ends next. Messages come in the order of their arrival. */
