@@ -1,0 +1,71 @@
+/**
+ * `node test/etcd/go.ts` runs `concurrency.Mutex` and `Election` of etcd's Go client on three
+ * nodes, and kills the leader five times. Exit code 1: two holders, a lost session, or no progress.
+ */
+import { execFileSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+
+import { Cluster } from '../integration/cluster.ts';
+import { until } from '../integration/until.ts';
+import { removeAfterDeath } from '../processes/leftovers.ts';
+import { ClientProcess, whyMissing } from './clients/client-process.ts';
+
+/** Folder of Debian's Go libraries. */
+const GOPATH = '/usr/share/gocode';
+const KILLS = 5;
+/** Locks and terms between two kills. Together the rounds last longer than a session's TTL. */
+const ENTRIES = 150;
+const TIME_LIMIT_MS = 600_000;
+
+function countsOf({ stdout }: ClientProcess): { readonly locks: number; readonly terms: number } {
+  const [locks = 0, terms = 0] = (stdout.split('\n').at(-2) ?? '').split(' ').map(Number);
+  return { locks, terms };
+}
+
+async function awaitProgress(recipes: ClientProcess): Promise<void> {
+  const before = countsOf(recipes);
+  const hasProgressed = (): boolean => {
+    const { locks, terms } = countsOf(recipes);
+    return !recipes.isRunning || (locks >= before.locks + ENTRIES && terms >= before.terms + ENTRIES);
+  };
+  await until(hasProgressed, { what: `${ENTRIES} more locks and terms`, pollMs: 200, explain: () => recipes.stderr });
+}
+
+async function run(cluster: Cluster): Promise<void> {
+  const program = join(cluster.directory, 'recipes');
+  execFileSync('go', ['build', '-o', program, join(import.meta.dirname, 'clients/recipes.go')], {
+    env: { ...process.env, GOPATH, GO111MODULE: 'off' },
+    timeout: TIME_LIMIT_MS,
+  });
+  await cluster.startAll();
+  const recipes = new ClientProcess([program, ...cluster.nodes.map(({ url }) => url)], TIME_LIMIT_MS);
+  await awaitProgress(recipes);
+  for (let kill = 1; kill <= KILLS && recipes.isRunning; kill++) {
+    const leader = await cluster.leader();
+    const { locks, terms } = countsOf(recipes);
+    console.log(`${locks} locks, ${terms} terms: kill -9 ${leader.name}, the leader`);
+    await leader.kill('SIGKILL');
+    await awaitProgress(recipes);
+    await leader.restart();
+  }
+  await recipes.output();
+  const { locks, terms } = countsOf(recipes);
+  console.log(`PASSED: ${locks} locks and ${terms} terms, each with one holder; no session has expired.`);
+}
+
+const hasClient = existsSync(join(GOPATH, 'src/go.etcd.io/etcd/clientv3'));
+const missing = whyMissing('Go', 'go', 'version') ?? (hasClient ? null : 'golang-etcd-server-dev is not installed');
+if (missing === null) {
+  const cluster = await Cluster.create();
+  removeAfterDeath(cluster.directory);
+  try {
+    await run(cluster);
+  } catch (error) {
+    console.log(`${cluster.logTails()}\nFAILED: ${(error as Error).message}`);
+    process.exitCode = 1;
+  }
+  await cluster.destroy();
+  process.exit();
+}
+console.log(`skipped: ${missing}`);
