@@ -41,7 +41,7 @@ rm -rf "$1"
 `;
 
 /** Directory of the server's programs. Debian has one for each version, and none in the PATH. */
-const programs = [...globSync('/usr/lib/postgresql/*/bin').toSorted().toReversed(), ...pathFolders()].find(
+export const programs = [...globSync('/usr/lib/postgresql/*/bin').toSorted().toReversed(), ...pathFolders()].find(
   (directory) => existsSync(path.join(directory, 'initdb')) && existsSync(path.join(directory, 'postgres')),
 );
 
@@ -123,12 +123,12 @@ export class PostgresServer {
 }
 
 /** PostgreSQL refuses to run as root. Null: this process is not root. */
-function unprivilegedUser(): { readonly uid: number; readonly gid: number } | null {
+export function unprivilegedUser(): { readonly uid: number; readonly gid: number } | null {
   if (process.getuid?.() !== 0) return null;
   const id = (option: string): number => Number(spawnSync('id', [option, 'nobody'], { encoding: 'utf8' }).stdout);
   return { uid: id('-u'), gid: id('-g') };
 }
 
-function pathFolders(): string[] {
+export function pathFolders(): string[] {
   return (process.env['PATH'] ?? '').split(path.delimiter).filter((folder) => folder !== '');
 }
