@@ -5,6 +5,8 @@
  * and ends with the consistency check: exit code 0 if it passes, 1 if it fails. `--scenario NAME`
  * does the same with one of the situations in scenarios.ts.
  */
+import { PatroniCluster } from '../../test/etcd/patroni/patroni-cluster.ts';
+import { whyNoPatroni } from '../../test/etcd/patroni/patroni-member.ts';
 import { PostgresServer } from '../../test/integration/postgres.ts';
 import type { CheckResult } from './check.ts';
 import { orderAll, PRICES, Regulars } from './customers.ts';
@@ -13,6 +15,7 @@ import { readOptions } from './options.ts';
 import type { Options } from './options.ts';
 import { servePage } from './page-server.ts';
 import type { ShopPage } from './page-server.ts';
+import { killPrimaryHalfway } from './primary-killed.ts';
 import { randomFrom } from './random.ts';
 import { aboutOf } from './scenarios.ts';
 import type { Scenario } from './scenarios.ts';
@@ -80,17 +83,21 @@ async function printResult(shop: Shop, { paid, cancelled, open, problems }: Chec
 
 async function main(options: Options): Promise<void> {
   const stock = Object.fromEntries(Object.keys(PRICES).map((item) => [item, options.scenario?.pieces ?? PIECES]));
+  if (options.db === 'patroni' && whyNoPatroni !== null) {
+    throw new Error(`${whyNoPatroni}. On Debian: apt-get install patroni python3-etcd postgresql`);
+  }
+  const patroni = options.db === 'patroni' ? new PatroniCluster() : null;
   const server = options.db === 'postgres' ? await PostgresServer.start() : null;
   const { patienceMs } = options;
-  const postgres = server?.url ?? (options.db === 'sqlite' ? null : options.db);
+  const postgres = server?.url ?? (await patroni?.listen()) ?? (options.db === 'sqlite' ? null : options.db);
   const canCutOff = options.orders === null && options.scenario === null; // the page has buttons for it
-  const shop = new Shop({ random: randomFrom(options.seed + 1), stock, postgres, canCutOff, patienceMs });
+  const shop = new Shop({ random: randomFrom(options.seed + 1), stock, postgres, patroni, canCutOff, patienceMs });
   let page: ShopPage | null = null;
   const close = async (code: number): Promise<never> => {
     await page?.close();
     await shop.close({ keep: options.keep });
     await server?.stop();
-    if (options.keep) console.log(`Databases and logs: ${shop.folder}`);
+    if (options.keep) console.log(`${patroni === null ? 'Databases and logs' : 'Logs'}: ${shop.folder}`);
     process.exit(code);
   };
   let closing: Promise<never> | null = null;
@@ -98,6 +105,7 @@ async function main(options: Options): Promise<void> {
   process.once('SIGINT', () => void stop(130));
   process.once('SIGTERM', () => void stop(143));
   console.log('Starting three nodes, and two instances each of orders, payments and inventory.');
+  if (patroni !== null) console.log('Their databases are on three PostgreSQL servers under Patroni.');
   try {
     await shop.start();
     if (options.scenario !== null) {
@@ -110,7 +118,10 @@ async function main(options: Options): Promise<void> {
     }
     const random = randomFrom(options.seed);
     const began = performance.now();
-    await orderAll(shop, options.orders, random, killer(shop, options, random));
+    await Promise.all([
+      orderAll(shop, options.orders, random, killer(shop, options, random)),
+      options.kill > 0 ? killPrimaryHalfway(shop, options.orders) : null,
+    ]);
     const result = await shop.settle();
     const seconds = (performance.now() - began) / 1000;
     console.log(

@@ -8,13 +8,15 @@ import type { Scenario } from './scenarios.ts';
 export const HELP = `npm run shop [-- options]
 
   --orders <n>   send n orders without the page, then check the shop and end
-  --kill <n>     kill n random processes meanwhile (default 0)
+  --kill <n>     kill n random processes meanwhile, and Patroni's primary (default 0)
   --scenario <name>
                  play a scenario, then check the shop and end; 'list' shows them
   --kill <n>, --time <s>
                  with a scenario: number of its kills, length of its outage
   --db <url>     keep the databases on a PostgreSQL server, postgres://USER@HOST/;
                  'postgres' starts one from Debian's postgresql-15 (default: SQLite)
+  --db patroni   keep them on three servers under Patroni, which uses the shop's nodes
+                 as its etcd; without --orders, --scenario or --port, play primary-killed
   --patience <s> time without progress after which the check ends, and the longest
                  wait of a customer (default: 330 s, and 120 s for a customer)
   --seed <n>     seed of all random choices (default 1)
@@ -27,7 +29,7 @@ export interface Options {
   readonly orders: number | null;
   readonly kill: number;
   readonly scenario: Scenario | null;
-  /** URL of a server, 'postgres' for one that the shop starts, or 'sqlite'. */
+  /** URL of a server, 'postgres' or 'patroni' for servers that the shop starts, or 'sqlite'. */
   readonly db: string;
   /** Null: default. */
   readonly patienceMs: number | null;
@@ -44,10 +46,10 @@ export function readOptions(): Options | string {
       kill: { type: 'string' },
       time: { type: 'string' },
       scenario: { type: 'string' },
-      db: { type: 'string', default: 'sqlite' },
+      db: { type: 'string' },
       patience: { type: 'string' },
       seed: { type: 'string', default: '1' },
-      port: { type: 'string', default: '7300' },
+      port: { type: 'string' },
       keep: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
@@ -64,16 +66,19 @@ export function readOptions(): Options | string {
   };
   const kill = values.kill === undefined ? undefined : number('kill', values.kill);
   const seconds = values.time === undefined ? undefined : number('time', values.time);
-  const scenario = values.scenario === undefined ? null : scenarioOf(values.scenario, { kill, seconds });
+  const db = values.db?.trim() ?? null;
+  const showsPatroni = db?.toLowerCase() === 'patroni' && values.orders === undefined && values.port === undefined;
+  const name = values.scenario ?? (showsPatroni ? 'primary-killed' : null);
+  const scenario = name === null ? null : scenarioOf(name, { kill, seconds });
   if (scenario === null && seconds !== undefined) throw new Error('--time needs a scenario with an outage');
   return {
     orders: values.orders === undefined ? null : number('orders', values.orders),
     kill: kill ?? 0,
     scenario,
-    db: databaseOf(values.db.trim(), scenario),
+    db: databaseOf(db ?? (scenario?.needsPatroni === true ? 'patroni' : 'sqlite'), scenario),
     patienceMs: values.patience === undefined ? null : number('patience', values.patience) * 1000,
     seed: number('seed', values.seed),
-    port: number('port', values.port),
+    port: number('port', values.port ?? '7300'),
     keep: values.keep,
   };
 }
@@ -96,11 +101,17 @@ function scenarioOf(
 
 function databaseOf(text: string, scenario: Scenario | null): string {
   const name = text.toLowerCase();
+  if (scenario?.needsPatroni === true && name !== 'patroni') {
+    throw new Error('this scenario needs Patroni: leave --db out');
+  }
   if (scenario?.killsDatabase === true) {
-    if (isPostgres(text)) throw new Error('this scenario kills a PostgreSQL server that it starts: leave --db out');
+    if (isPostgres(text) || name === 'patroni')
+      throw new Error('this scenario kills a PostgreSQL server that it starts: leave --db out');
     return 'postgres';
   }
-  if (name === 'sqlite' || name === 'postgres') return name;
+  if (name === 'sqlite' || name === 'postgres' || name === 'patroni') return name;
   if (isPostgres(text) && URL.canParse(text)) return text;
-  throw new Error(`--db must be 'sqlite', 'postgres' or a URL postgres://USER@HOST/, not ${JSON.stringify(text)}`);
+  throw new Error(
+    `--db must be 'sqlite', 'postgres', 'patroni' or a URL postgres://USER@HOST/, not ${JSON.stringify(text)}`,
+  );
 }

@@ -16,6 +16,7 @@ import {
   until,
   waitingForParcels,
 } from './operations.ts';
+import { primaryKilled } from './primary-killed.ts';
 import { slowConsumer } from './slow-consumer.ts';
 import type { Stage } from './stage.ts';
 
@@ -28,6 +29,7 @@ export interface Scenario {
   readonly outageSeconds?: number | undefined;
   /** The scenario needs a PostgreSQL server that it can kill. */
   readonly killsDatabase?: boolean;
+  readonly needsPatroni?: boolean;
   /** Resolves with the problems that only this scenario can see. */
   readonly play: (stage: Stage) => Promise<readonly string[]>;
 }
@@ -246,6 +248,12 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
     about: 'PostgreSQL fails over to a replica that lacks its last second',
     killsDatabase: true,
     play: databaseFailover,
+  },
+  'primary-killed': {
+    about: 'kill -9 of the primary under Patroni, each second time with the leader of Kvorum',
+    kills: 2,
+    needsPatroni: true,
+    play: primaryKilled,
   },
   'no-majority': {
     about: 'two of three nodes are down, and the shop is open',

@@ -5,6 +5,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
+import type { PatroniCluster } from '../../test/etcd/patroni/patroni-cluster.ts';
 import { Bank } from './bank.ts';
 import { checkShop } from './check.ts';
 import type { CheckResult } from './check.ts';
@@ -29,6 +30,8 @@ export interface ShopOptions {
   readonly stock: Readonly<Record<string, number>>;
   /** URL of a PostgreSQL server. Null: SQLite. */
   readonly postgres: string | null;
+  /** Servers behind that URL, which need the nodes of the shop. The shop starts and stops them. */
+  readonly patroni: PatroniCluster | null;
   /**
    * Lets all connections to the nodes pass through proxies, so that processes can be cut off. The
    * proxies take CPU time for each order.
@@ -42,6 +45,7 @@ export class Shop {
   readonly folder = mkdtempSync(join(tmpdir(), 'kvorum-shop-'));
   readonly bank: Bank;
   readonly databases: ShopDatabases;
+  readonly patroni: PatroniCluster | null;
   readonly nodes: ShopProcess[] = [];
   readonly instances: ShopProcess[] = [];
   /** HTTP addresses of the order service. */
@@ -61,6 +65,7 @@ export class Shop {
 
   constructor(options: ShopOptions) {
     this.#options = options;
+    this.patroni = options.patroni;
     this.bank = new Bank(options.random);
     this.databases = new ShopDatabases(this.folder, options.postgres);
   }
@@ -68,6 +73,7 @@ export class Shop {
   async start(): Promise<void> {
     this.#bankUrl = await this.bank.listen();
     this.#peers = await this.#startNodes();
+    await this.patroni?.start(this.nodeUrls, this.folder);
     for (const service of SERVICES) {
       for (let number = 1; number <= INSTANCES; number++) await this.addInstance(service, number);
     }
@@ -188,10 +194,11 @@ export class Shop {
 
   async close({ keep = false }: { readonly keep?: boolean } = {}): Promise<void> {
     await Promise.all(this.instances.map((instance) => instance.stop()));
+    await this.patroni?.stop();
     await Promise.all(this.nodes.map((node) => node.stop()));
     for (const proxy of this.#proxies) proxy.close();
     this.bank.close();
-    await this.databases.close({ keep });
+    await this.databases.close({ keep: keep || this.patroni !== null }); // Patroni's data is gone
     if (!keep) rmSync(this.folder, { recursive: true, force: true, maxRetries: 5 });
   }
 

@@ -42,7 +42,8 @@ test.runIf(whyNoPostgres === null)(
 
 test.for([
   [['--orders', 'many'], '--orders must be a whole number, not "many"'],
-  [['--db', 'mysql://localhost/'], "--db must be 'sqlite', 'postgres' or a URL postgres://USER@HOST/"],
+  [['--db', 'mysql://localhost/'], "--db must be 'sqlite', 'postgres', 'patroni' or a URL postgres://USER@HOST/"],
+  [['--scenario', 'primary-killed', '--db', 'sqlite'], 'this scenario needs Patroni'],
   [['--scenario', 'sold-out', '--time', '5'], '--time does not apply to sold-out'],
   [['--scenario', 'database-killed', '--db', 'postgres://localhost/'], 'a PostgreSQL server that it starts'],
 ] as const)('a wrong option is named: %s', ([args, message]) => {
