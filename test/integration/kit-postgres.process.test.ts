@@ -189,7 +189,12 @@ describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
       record: { run: 'a', at: 1_700_000_000_000 + token, input: '\0\uD800', result: token, steps: [['a', 0, 1]] },
     });
     await insertRuns(database, 'shop', [row('1', 7), row('1', 8), row('a\0b', 5)]);
-    await insertRuns(database, 'shop', [row('1', 7)]);
+    await insertRuns(database, 'shop', [row('1', 7)], 5000);
+    const other = open();
+    await database.transaction(async (sql) => {
+      await sql.query('lock table kit_runs');
+      await expect(insertRuns(other, 'shop', [row('2', 1)], 10)).rejects.toMatchObject({ code: '55P03' });
+    });
     for (const newest of [row('1', 8), row('a\0b', 5)]) {
       expect(await selectRun(database, 'shop', newest)).toEqual(describeFinishedRun(newest, newest.record));
     }

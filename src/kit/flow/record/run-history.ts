@@ -37,9 +37,9 @@ const MAX_ROWS = 50;
 const INSERT_TIMEOUT_MS = 1000;
 /** Like `INSERT_TIMEOUT_MS`, for deferred rows. Nothing waits for them. */
 const MOVE_TIMEOUT_MS = 30_000;
+/** Time for which deferred rows wait for a locked table. The server then frees the connection. */
+const LOCK_TIMEOUT_MS = 5000;
 const MOVE_BACKOFF = { baseMs: 200, maxMs: 5000 };
-/** Time after a failure for which rows are deferred without an attempt. */
-const OUTAGE_MS = 5000;
 /** Size of the rows that an instance defers, in characters. A full store would stop all runs. */
 const MAX_DEFERRED = 64 * 1024 * 1024;
 /** Time for which no row is stored after the database has refused the table. */
@@ -54,7 +54,11 @@ export class RunHistory implements ServicePart {
   readonly #end = new AbortController();
   readonly #waiting: WaitingRow[] = [];
   #isInserting = false;
-  #outageUntil = -Infinity;
+  /**
+   * Rows are deferred without an attempt until the others move. If the table is locked, each
+   * attempt would keep a connection of the pool.
+   */
+  #isDeferring = false;
   #refusedUntil = -Infinity;
   /** Size of the rows that this instance has deferred since it has last moved all. */
   #deferredLength = 0;
@@ -75,9 +79,8 @@ export class RunHistory implements ServicePart {
    * needs if the row is deferred. `moveDeferred` follows that commit. Never rejects.
    */
   async store(row: RunRow): Promise<readonly Operation[]> {
-    const now = this.#context.environment.now();
-    if (now < this.#refusedUntil) return [];
-    if (now >= this.#outageUntil && (await this.#enqueue(row))) return [];
+    if (this.#context.environment.now() < this.#refusedUntil) return [];
+    if (!this.#isDeferring && (await this.#enqueue(row))) return [];
     const value = JSON.stringify(row);
     if (this.#deferredLength + value.length > MAX_DEFERRED) {
       this.dropped('too many rows wait for the database');
@@ -89,6 +92,8 @@ export class RunHistory implements ServicePart {
 
   /** Reports that a deferred row is lost. */
   dropped(reason: string): void {
+    // Only a move ends the deferring.
+    this.moveDeferred();
     this.#report('dropped', new KvorumError('ERR_QUOTA', `finished runs are missing in kit_runs: ${reason}`));
   }
 
@@ -119,13 +124,9 @@ export class RunHistory implements ServicePart {
   acquire(shard: Shard): Promise<ShardWork> {
     if (shard.number !== CLEANING_SHARD) return Promise.resolve({ stop: () => Promise.resolve() });
     const end = new AbortController();
-    const cleaning = this.#clean(end.signal);
-    return Promise.resolve({
-      stop: async () => {
-        end.abort();
-        await cleaning;
-      },
-    });
+    void this.#clean(end.signal);
+    // A deletion may wait for a lock, and does no harm beside the next owner.
+    return Promise.resolve({ stop: () => Promise.resolve(end.abort()) });
   }
 
   /** Waits for no statement: the database may hang, and the cluster has the deferred rows. */
@@ -151,17 +152,17 @@ export class RunHistory implements ServicePart {
     while (this.#waiting.length > 0) {
       const batch = this.#waiting.splice(0, MAX_ROWS);
       const rows = batch.map(({ row }) => row);
-      const isSettled = await this.#insertWithin(INSERT_TIMEOUT_MS, rows);
-      if (!isSettled) this.#outageUntil = this.#context.environment.now() + OUTAGE_MS;
+      const isSettled = await this.#settlesWithin(INSERT_TIMEOUT_MS, this.#insert(rows));
+      if (!isSettled) this.#isDeferring = true;
       for (const { resolve } of isSettled ? batch : [...batch, ...this.#waiting.splice(0)]) resolve(isSettled);
     }
     this.#isInserting = false;
   }
 
   /** Resolves with true if each row is stored, or refused for good. Never rejects. */
-  async #insertWithin(timeoutMs: number, rows: readonly RunRow[]): Promise<boolean> {
+  async #settlesWithin(timeoutMs: number, inserting: Promise<void>): Promise<boolean> {
     let isSettled = false;
-    const insert = this.#insert(rows).then(
+    const insert = inserting.then(
       () => (isSettled = true),
       // Other parts of the service report an outage.
       (error: unknown) => this.#database.isUnavailable(error) || this.#report('insert', error),
@@ -170,15 +171,15 @@ export class RunHistory implements ServicePart {
     return isSettled;
   }
 
-  async #insert(rows: readonly RunRow[]): Promise<void> {
+  async #insert(rows: readonly RunRow[], lockTimeoutMs?: number): Promise<void> {
     try {
-      await insertRuns(this.#database, this.#context.service, rows);
+      await insertRuns(this.#database, this.#context.service, rows, lockTimeoutMs);
     } catch (error) {
       const refusal = refusalOf(error);
       if (refusal === null) throw error;
       if (refusal === 'table') this.#tableRefused(error);
       else if (rows.length === 1) this.#report('row', error, rows[0]!.id);
-      else for (const row of rows) await this.#insert([row]);
+      else for (const row of rows) await this.#insert([row], lockTimeoutMs);
     }
   }
 
@@ -207,11 +208,12 @@ export class RunHistory implements ServicePart {
     const { entries } = await client.list({ prefix: keys.deferredRows, limit: MAX_ROWS, signal });
     if (entries.length === 0) {
       this.#deferredLength = 0;
+      this.#isDeferring = false;
       return true;
     }
     const rows = entries.map(({ value }) => JSON.parse(value) as RunRow);
-    if (!(await this.#insertWithin(MOVE_TIMEOUT_MS, rows))) return false;
-    this.#outageUntil = -Infinity;
+    if (!(await this.#settlesWithin(MOVE_TIMEOUT_MS, this.#insert(rows, LOCK_TIMEOUT_MS)))) return false;
+    this.#isDeferring = false;
     await client.txn({ then: entries.map(({ key }) => del(key)) }, { signal });
     this.#isMoveDue = true;
     return true;

@@ -48,13 +48,26 @@ const EMPTY_STEP = {
   ...{ error: null, due: null, undo: null },
 } as const;
 
-/** Stores rows in one commit. A repetition has no further effect. */
-export async function insertRuns(database: Database, service: string, rows: readonly RunRow[]): Promise<void> {
+/**
+ * Stores rows in one commit. A repetition has no further effect. `lockTimeoutMs` limits the wait
+ * for a lock of PostgreSQL, at the price of three more round trips.
+ */
+export async function insertRuns(
+  database: Database,
+  service: string,
+  rows: readonly RunRow[],
+  lockTimeoutMs?: number,
+): Promise<void> {
   // PostgreSQL refuses a statement that changes a row twice.
   const unique = new Map(rows.map((row) => [JSON.stringify([row.flow, row.id, row.revision]), row]));
   const values = [...unique.values()].map((row) => valuesOf(service, row));
   if (database.dialect === 'postgres') {
-    await database.query(insertText(values.length), values.flat());
+    const insert = (sql: Sql): Promise<unknown> => sql.query(insertText(values.length), values.flat());
+    if (lockTimeoutMs === undefined) await insert(database);
+    else
+      await database.transaction((sql) =>
+        sql.query(`set local lock_timeout = ${lockTimeoutMs}`).then(() => insert(sql)),
+      );
     return;
   }
   // One prepared statement, and a commit that other transactions share.

@@ -132,6 +132,17 @@ describe('a service with a database', () => {
     },
   );
 
+  test('does not use a connection for each run while the table is locked', async () => {
+    const { orders, flow } = await start();
+    beforeInsert = FAULTS.hangs;
+    for (let id = 0; id < 20; id++) {
+      await cluster.run(orders.execute(flow, `${id}`, id));
+      await cluster.advance('1s');
+    }
+    // The first run, and the move of its row.
+    expect(commits).toBe(2);
+  });
+
   test('stores the deferred rows of an instance that has ended', async () => {
     const first = await start();
     beforeInsert = FAULTS.hangs;
