@@ -2,31 +2,41 @@
  * Sends the same calls to a real etcd and to Kvorum, and compares answers, status codes and error
  * texts. Exits with 1 if they differ in a way that compare/differences.ts does not list.
  *
- *     node test/etcd/compare.ts [--only PATTERN] [--verbose]
+ *     node test/etcd/compare.ts [--only PATTERN] [--seed 1] [--seeds 10] [--verbose]
  */
 import { parseArgs } from 'node:util';
 
 import { CASES } from './compare/all-cases.ts';
+import { randomCase } from './compare/cases/random-cases.ts';
 import { Comparison, shorten } from './compare/comparison.ts';
 import { whyNoEtcd } from './etcd-server.ts';
 
 /** Later differences of a case mostly follow from the first ones. */
 const MAX_FAULTS_SHOWN = 8;
+const RANDOM_CALLS = 500;
 
 const { values } = parseArgs({
   options: {
     only: { type: 'string', default: '' },
+    seed: { type: 'string', default: '1' },
+    seeds: { type: 'string', default: '10' },
     verbose: { type: 'boolean', default: false },
   },
 });
-const cases = CASES.filter(({ name }) => new RegExp(values.only, 'i').test(name));
+const [seed, seeds] = [Number(values.seed), Number(values.seeds)];
+if (!Number.isSafeInteger(seed) || !Number.isSafeInteger(seeds) || seeds < 0) {
+  console.error('--seed and --seeds take whole numbers');
+  process.exit(2);
+}
+const random = Array.from({ length: seeds }, (_, at) => randomCase(seed + at, RANDOM_CALLS));
+const cases = [...CASES, ...random].filter(({ name }) => new RegExp(values.only, 'i').test(name));
 const refusal = whyNoEtcd ?? (cases.length === 0 ? `no case matches ${values.only}` : null);
 if (refusal !== null) {
   console.error(`cannot compare: ${refusal}`);
   process.exit(2);
 }
 
-const comparison = await Comparison.start();
+const comparison = await Comparison.start({ hasSlowCases: cases.some(({ isSlow }) => isSlow === true) });
 const total = { steps: 0, intended: 0, faults: 0 };
 try {
   for (const subject of cases) {

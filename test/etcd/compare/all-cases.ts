@@ -1,8 +1,16 @@
 /** The cases of the comparison, in the order in which they run. */
 import { KV_CASES } from './cases/kv-cases.ts';
+import { LEASE_CASES } from './cases/lease-cases.ts';
+import { LOCK_CASES } from './cases/lock-cases.ts';
+import { TXN_CASES } from './cases/txn-cases.ts';
+import { WATCH_CASES } from './cases/watch-cases.ts';
 import type { Case } from './side.ts';
 
 export const CASES: readonly Case[] = [
   // The first case needs new clusters.
   ...KV_CASES,
+  ...TXN_CASES,
+  ...WATCH_CASES,
+  ...LEASE_CASES,
+  ...LOCK_CASES,
 ];

@@ -8,8 +8,11 @@ import { GrpcClient, type Message } from './grpc-client.ts';
 import { Side, type Case, type Step } from './side.ts';
 
 const MEMBERS = 3;
-/** A busy machine must not cause an election, whose errors only one side would record. */
-const ETCD_ARGS = ['--election-timeout', '5000', '--heartbeat-interval', '100'];
+/**
+ * A busy machine must not cause an election, whose errors only one side would record. But etcd
+ * derives its shortest TTL from this timeout, so the slow cases need the default.
+ */
+const PATIENT_ETCD = ['--election-timeout', '5000'];
 const KVORUM_ARGS = ['--election-timeout', '5s'];
 const ALL_KEYS = { key: '\0', range_end: '\0' };
 const MAX_SHOWN = 700;
@@ -35,9 +38,9 @@ export class Comparison {
     this.#clusters = clusters;
   }
 
-  static async start(): Promise<Comparison> {
+  static async start({ hasSlowCases }: { readonly hasSlowCases: boolean }): Promise<Comparison> {
     const started = await Promise.allSettled([
-      EtcdServers.start({ members: MEMBERS, args: ETCD_ARGS }),
+      EtcdServers.start({ members: MEMBERS, args: hasSlowCases ? [] : PATIENT_ETCD }),
       startKvorumServers({ members: MEMBERS, args: KVORUM_ARGS }),
     ]);
     const running = started.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));

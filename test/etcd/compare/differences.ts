@@ -9,4 +9,35 @@ export interface Difference {
   readonly reason: string;
 }
 
-export const DIFFERENCES: readonly Difference[] = [];
+export const DIFFERENCES: readonly Difference[] = [
+  {
+    case: 'KV: limits of keys and values',
+    etcd: /^"accepted"$/,
+    kvorum: /etcdserver: request is too large/,
+    reason: 'a key has at most 4 KiB and a value 1 MiB, because large entries delay heartbeats; options raise both',
+  },
+  {
+    case: 'KV: sizes',
+    etcd: /^"accepted"$/,
+    kvorum: /etcdserver: request is too large/,
+    reason: 'a transaction returns at most 8 MiB, because each member evaluates it in one step',
+  },
+  {
+    case: 'KV: reserved keys',
+    etcd: /^2$/,
+    kvorum: /^1$/,
+    reason: 'keys below _kvorum/ belong to the cluster: only a deletion within that prefix removes them',
+  },
+  {
+    case: 'KV: reserved keys',
+    etcd: /^"accepted"$/,
+    kvorum: /etcdserver: permission denied/,
+    reason: 'the key of the access policy cannot be written',
+  },
+  {
+    case: 'Lock: a waiter loses its lease',
+    etcd: /"key":"a\/2"/,
+    kvorum: /mutex: session is expired|election: not leader/,
+    reason: 'a waiter whose lease has ended fails; etcd 3.4 grants it the name, and the next caller too',
+  },
+];

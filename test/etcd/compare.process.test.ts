@@ -1,0 +1,29 @@
+/** Short run of the comparison with a real etcd. `node test/etcd/compare.ts` is the whole run. */
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+
+import { TEST_SEED } from '../seed.ts';
+import { CASES } from './compare/all-cases.ts';
+import { randomCase } from './compare/cases/random-cases.ts';
+import { Comparison } from './compare/comparison.ts';
+import { whyNoEtcd } from './etcd-server.ts';
+
+const TIMEOUT_MS = 120_000;
+const cases = [...CASES.filter(({ isSlow }) => isSlow !== true), randomCase(TEST_SEED, 200)];
+
+describe('etcd and Kvorum give the same answers', { timeout: TIMEOUT_MS }, () => {
+  let comparison: Comparison | null = null;
+
+  beforeAll(async () => {
+    if (whyNoEtcd === null) comparison = await Comparison.start({ hasSlowCases: false });
+  }, TIMEOUT_MS);
+  afterAll(() => comparison?.stop());
+
+  for (const subject of cases) {
+    it(subject.name, async ({ skip }) => {
+      if (comparison === null) return skip(`skipped: ${whyNoEtcd}`);
+      const { steps, faults } = await comparison.run(subject);
+      expect(faults).toEqual([]);
+      expect(steps).not.toEqual([]);
+    });
+  }
+});
