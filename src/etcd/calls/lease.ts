@@ -70,7 +70,10 @@ async function timeToLive(request: RequestOf<'LeaseTimeToLive'>, call: Call): Pr
   const { ID } = request;
   const id = leaseIdOf(ID);
   const lease = await unlessEnded(call.node.leases.get(id, { timeoutMs: call.timeoutMs }));
-  const keys = request.keys ? (lease?.keys ?? null) : [];
+  let keys = request.keys ? (lease?.keys ?? null) : [];
+  if (keys?.length === MAX_PAGE) {
+    keys = await unlessEnded(etcdCallsOf(call.node).leaseKeys(id, { timeoutMs: call.timeoutMs }));
+  }
   if (lease === null || keys === null) return { header: call.header(), ID, TTL: -1 };
   return {
     header: call.header(),

@@ -24,6 +24,8 @@ const RESPONSE_BYTES = 256 * 1024;
 const RESPONSE_REVISIONS = 1000;
 /** Longest time for which a stream occupies the event loop at once. */
 const SLICE_MS = 5;
+/** Interval of `progress_notify`, as in etcd. */
+const PROGRESS_MS = 10 * 60_000;
 /** Limit on unanswered progress requests. Further ones share their answers. */
 const MAX_PROGRESS_REQUESTS = 16;
 
@@ -45,7 +47,6 @@ interface Watcher {
 export class WatchSender {
   readonly #call: WatchCall;
   readonly #access: NodeAccess | null;
-  readonly #progressMs: number;
   readonly #watchers = new Map<bigint, Watcher>();
   /** Watchers that may have events, in the order of their turns. */
   readonly #ready = new Set<Watcher>();
@@ -57,10 +58,9 @@ export class WatchSender {
   #isCongested = false;
   #isClosed = false;
 
-  constructor(call: WatchCall, access: NodeAccess | null, progressMs: number) {
+  constructor(call: WatchCall, access: NodeAccess | null) {
     this.#call = call;
     this.#access = access;
-    this.#progressMs = progressMs;
   }
 
   get size(): number {
@@ -93,7 +93,7 @@ export class WatchSender {
     this.send({ header: this.#call.header(revision), watchId: id, created: true });
     if (watch === null) return this.#sendCompacted(id, compactRevision);
     this.#sendEvents(watcher, firstEvents, watch.position - 1);
-    if (watcher.wantsProgress) this.#progressTimer ??= setInterval(() => this.#notifyProgress(), this.#progressMs);
+    if (watcher.wantsProgress) this.#progressTimer ??= setInterval(() => this.#notifyProgress(), PROGRESS_MS);
     watcher.markReady();
   }
 

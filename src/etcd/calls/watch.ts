@@ -1,34 +1,29 @@
 /** The Watch service: reads the requests of a stream, and creates and cancels its watches. */
 import { KvorumError } from '../../errors.ts';
-import type { ApiGate } from '../../api/api-gate.ts';
-import type { Handlers, RequestOf } from '../handler.ts';
+import type { RequestOf, Service } from '../handler.ts';
 import type { Message } from '../messages.ts';
 import { rangeOf } from './key-values.ts';
 import { cancelReasonOf } from './refusals.ts';
 import { openWatch } from './watch-opener.ts';
 import { NO_WATCH, WatchSender, type WatchCall } from './watch-sender.ts';
 
-/** Interval of `progress_notify`, as in etcd. */
-const PROGRESS_MS = 10 * 60_000;
 /** Limit on the ids of a stream. A compacted watch keeps its id until the client cancels it. */
 const MAX_WATCH_IDS = 100_000;
 const SMALLEST_KEY = Uint8Array.of(0);
 /** Errors that refuse one watch. Any other error ends the stream, and the client resumes. */
 const REFUSALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED', 'ERR_TOO_LARGE', 'ERR_RATE_LIMITED'];
 
-export function watchService(gate: ApiGate, progressMs = PROGRESS_MS): Handlers {
-  return {
+export const watchService: Service = ({ access }) => ({
     async Watch(requests, call) {
-      const sender = new WatchSender(call, gate.access, progressMs);
+      const sender = new WatchSender(call, access);
       try {
         // The watches continue after the last request. The gateway's clients depend on this.
         await Promise.all([sender.run(), new WatchRequests(call, sender).read(requests)]);
       } finally {
         sender.close();
       }
-    },
-  };
-}
+},
+});
 
 class WatchRequests {
   readonly #call: WatchCall;

@@ -38,9 +38,20 @@ export const KV_CASES: readonly Case[] = [
       await side.call('Lease.LeaseGrant', { ID: 7, TTL: LONG_TTL });
       const options = [
         ...[{ ignore_value: true }, { ignore_lease: true }, { ignore_value: true, lease: 8 }],
-        ...[{ value: '1', prev_kv: true }, { value: '2', prev_kv: true, lease: 7 }, { value: '3', lease: 8 }],
-        ...[{ value: '4', ignore_lease: true, prev_kv: true }, { ignore_value: true, ignore_lease: true }],
-        ...[{ ignore_value: true, prev_kv: true }, { ignore_value: true, lease: 7 }, { ignore_value: true, lease: 8 }],
+        ...[
+          { value: '1', prev_kv: true },
+          { value: '2', prev_kv: true, lease: 7 },
+          { value: '3', lease: 8 },
+        ],
+        ...[
+          { value: '4', ignore_lease: true, prev_kv: true },
+          { ignore_value: true, ignore_lease: true },
+        ],
+        ...[
+          { ignore_value: true, prev_kv: true },
+          { ignore_value: true, lease: 7 },
+          { ignore_value: true, lease: 8 },
+        ],
         ...[{ value: 'x', ignore_value: true }, { lease: 7, ignore_lease: true }, { lease: -1 }, {}],
         ...[{ key: '' }, { key: '', value: 'x', ignore_value: true }],
       ];

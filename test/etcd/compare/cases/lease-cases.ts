@@ -88,7 +88,8 @@ export const LEASE_CASES: readonly Case[] = [
     async run(side) {
       const watch = side.stream('Watch.Watch');
       await exchange(side, watch, { create_request: { key: 'a', prev_kv: true } });
-      for (const [ID, TTL] of [MIN_INT64, -1, 0, 1, 2].entries()) await side.call('Lease.LeaseGrant', { ID: ID + 1, TTL });
+      for (const [ID, TTL] of [MIN_INT64, -1, 0, 1, 2].entries())
+        await side.call('Lease.LeaseGrant', { ID: ID + 1, TTL });
       await put(side, 'a', '1', { lease: 5 });
       side.record('the put', await watch.next());
       side.record('the expiry', await watch.next());

@@ -112,9 +112,15 @@ class Sequence {
       const kind = this.#random();
       if (kind < 0.4) return { request_put: this.#put(mayKeep) };
       if (kind < 0.55 && !mayKeep) return { request_delete_range: this.#delete() };
-      return kind < 0.85 || depth === 0 ? { request_range: this.#range() } : { request_txn: this.#txn(depth - 1, mayKeep) };
+      return kind < 0.85 || depth === 0
+        ? { request_range: this.#range() }
+        : { request_txn: this.#txn(depth - 1, mayKeep) };
     };
-    return { compare: several(2, () => this.#compare()), success: several(3, operation), failure: several(3, operation) };
+    return {
+      compare: several(2, () => this.#compare()),
+      success: several(3, operation),
+      failure: several(3, operation),
+    };
   }
 
   #compare(): Message {

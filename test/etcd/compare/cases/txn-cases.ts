@@ -24,7 +24,13 @@ export const TXN_CASES: readonly Case[] = [
         // Operands of another target, none, and an unknown target.
         ...[{ target: 'MOD', version: 1 }, { target: 'VALUE' }, { target: 9 }],
       ];
-      const spans = [{ key: 'a' }, { key: 'b' }, { key: 'x' }, { key: 'a', range_end: 'c' }, { key: 'x', range_end: '\0' }];
+      const spans = [
+        { key: 'a' },
+        { key: 'b' },
+        { key: 'x' },
+        { key: 'a', range_end: 'c' },
+        { key: 'x', range_end: '\0' },
+      ];
       for (const span of spans) {
         for (const operand of operands) {
           // The deletion has no effect, but the transaction runs as a command.
@@ -46,7 +52,13 @@ export const TXN_CASES: readonly Case[] = [
         [],
         [getOp('a'), getOp('x'), getOp('a', { keys_only: true }), getOp('a', { count_only: true })],
         [getOp('a', { serializable: true })],
-        [getOp('a'), deleteOp('x'), putOp('a', 'new', { prev_kv: true }), getOp('a'), putOp('n', '', { prev_kv: true })],
+        [
+          getOp('a'),
+          deleteOp('x'),
+          putOp('a', 'new', { prev_kv: true }),
+          getOp('a'),
+          putOp('n', '', { prev_kv: true }),
+        ],
         [getOp('b', { min_mod_revision: now }), deleteOp('b', { prev_kv: true }), deleteOp('b'), getOp('b')],
         [{ request_range: ALL }, putOp('g', 'g'), { request_range: { ...ALL, limit: 2, sort_order: 'DESCEND' } }],
         [putOp('g', '', { ignore_value: true }), getOp('a', { revision: now - 8 }), getOp('g')],
@@ -67,11 +79,17 @@ export const TXN_CASES: readonly Case[] = [
     name: 'Txn: nesting',
     async run(side) {
       const isNew = { key: 'a', target: 'VERSION', result: 'EQUAL', version: 0 };
-      const inner = txnOp({ compare: [isNew], success: [putOp('b', 'then'), getOp('a')], failure: [putOp('b', 'else')] });
+      const inner = txnOp({
+        compare: [isNew],
+        success: [putOp('b', 'then'), getOp('a')],
+        failure: [putOp('b', 'else')],
+      });
       for (let round = 0; round < 2; round++) {
         await side.call('KV.Txn', { success: [putOp('a', '1'), inner, txnOp({}), getOp('b')] });
       }
-      await side.call('KV.Txn', { success: [txnOp({ success: [txnOp({ compare: [FALSE], failure: [getOp('a')] })] })] });
+      await side.call('KV.Txn', {
+        success: [txnOp({ success: [txnOp({ compare: [FALSE], failure: [getOp('a')] })] })],
+      });
       await side.call('KV.Txn', { success: [txnOp({ success: [putOp('c')] }), txnOp({ success: [deleteOp('c')] })] });
       let deep: Message = { success: [putOp('deep')] };
       for (let level = 1; level < 20; level++) deep = { success: [txnOp(deep)] };

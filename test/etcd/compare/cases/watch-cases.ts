@@ -13,7 +13,7 @@ const PROGRESS = { progress_request: {} };
  */
 export async function eventsUntil(stream: GrpcStream, last: string, count = 1): Promise<Record<string, Message[]>> {
   const events: Record<string, Message[]> = {};
-  for (let ended = 0; ended < count; ) {
+  for (let ended = 0; ended < count;) {
     const answer = await stream.next();
     if (answer['created'] === true && answer['canceled'] !== true) continue;
     const next = answer['events'] as Message[] | undefined;
@@ -92,7 +92,7 @@ export const WATCH_CASES: readonly Case[] = [
       await put(side, '\0');
       await side.call('KV.DeleteRange', { key: '\0' });
       const events: Message[][] = requests.map(() => []);
-      for (let count = 0; count < 52; ) {
+      for (let count = 0; count < 52;) {
         const answer = await stream.next();
         events[(answer['watch_id'] ?? 0) as number]!.push(...(answer['events'] as Message[]));
         count += answer['events'].length as number;
@@ -112,7 +112,8 @@ export const WATCH_CASES: readonly Case[] = [
       }
       await watchPast(side, { key: 'e', start_revision: now });
       const stream = side.stream('Watch.Watch');
-      for (const start_revision of [now + 5, MAX_INT64]) await exchange(side, stream, create({ key: 'a', start_revision }));
+      for (const start_revision of [now + 5, MAX_INT64])
+        await exchange(side, stream, create({ key: 'a', start_revision }));
       await exchange(side, stream, PROGRESS);
       // The watches outlive the last request.
       stream.end();
@@ -142,7 +143,8 @@ export const WATCH_CASES: readonly Case[] = [
     isSlow: true,
     async run(side) {
       const stream = side.stream('Watch.Watch');
-      for (let at = 0; at < 1000; at++) stream.send(create({ key: `k${String(at).padStart(5, '0')}`, range_end: '\0' }));
+      for (let at = 0; at < 1000; at++)
+        stream.send(create({ key: `k${String(at).padStart(5, '0')}`, range_end: '\0' }));
       for (let at = 0; at < 1000; at++) side.record('created', await stream.next());
       await putMany(side, 'k', 130);
       await put(side, 'last');

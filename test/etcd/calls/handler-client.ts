@@ -1,0 +1,162 @@
+/** HandlerClient calls the handlers of etcd's API on a simulated node, without a transport. */
+import { Readable } from 'node:stream';
+import { onTestFinished } from 'vitest';
+
+import { accessOf, type Caller } from '../../../src/api/access.ts';
+import type { ApiGate } from '../../../src/api/api-gate.ts';
+import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
+import { electionService } from '../../../src/etcd/calls/election.ts';
+import { kvService } from '../../../src/etcd/calls/kv.ts';
+import { leaseService } from '../../../src/etcd/calls/lease.ts';
+import { lockService } from '../../../src/etcd/calls/lock.ts';
+import { watchService } from '../../../src/etcd/calls/watch.ts';
+import { decode, encode } from '../../../src/etcd/codec.ts';
+import { toEtcdError } from '../../../src/etcd/errors.ts';
+import type { Call, Handlers, StreamCall } from '../../../src/etcd/handler.ts';
+import type { Message, MessageInit, MessageName } from '../../../src/etcd/messages.ts';
+import { METHODS, type MethodName } from '../../../src/etcd/methods.ts';
+import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
+import { runAs } from '../../../src/node/platform/caller.ts';
+import { SimCluster, type SimClusterOptions } from '../../../src/testing/index.ts';
+
+type Request<M extends MethodName> = MessageInit<(typeof METHODS)[M]['request']>;
+export type Response<M extends MethodName> = Message<(typeof METHODS)[M]['response']>;
+type AnyHandler = (input: unknown, call: Call) => Promise<unknown>;
+
+export const bytes = (text: string): Uint8Array => Buffer.from(text, 'latin1');
+export const textOf = (value: Uint8Array): string => Buffer.from(value).toString('latin1');
+export const ALL = { key: bytes('\0'), rangeEnd: bytes('\0') };
+
+/** Returns a running cluster, which ends with the test. */
+export async function startCluster(options: SimClusterOptions = {}): Promise<SimCluster> {
+  const cluster = new SimCluster({ nodes: 1, ...options });
+  onTestFinished(() => cluster.close());
+  await cluster.start();
+  return cluster;
+}
+
+export interface HandlerStream<M extends MethodName> {
+  readonly responses: Response<M>[];
+  /** Text of the error that has ended the stream; '' for a regular end, null while it runs. */
+  status: string | null;
+  write(request: Request<M>): void;
+  /** From now on, each response fills the buffer of the client. */
+  pause(): void;
+  resume(): void;
+  cancel(): void;
+}
+
+export class HandlerClient {
+  readonly node: KvorumNode;
+  readonly #cluster: SimCluster;
+  readonly #caller: Caller | null;
+  readonly #handlers: Handlers;
+
+  constructor(cluster: SimCluster, name = 'n1', caller: Caller | null = null) {
+    this.node = guardNode(cluster.node(name).node);
+    this.#cluster = cluster;
+    this.#caller = caller;
+    const gate = { node: this.node, access: accessOf(this.node), logger: null } as ApiGate;
+    const services = [kvService, watchService, leaseService, lockService, electionService];
+    this.#handlers = Object.assign({}, ...services.map((service) => service(gate))) as Handlers;
+  }
+
+  /** Makes a call, and advances time until it is answered. Rejects with an EtcdError. */
+  call<M extends MethodName>(method: M, request: Request<M>): Promise<Response<M>> {
+    return this.#cluster.run(this.begin(method, request));
+  }
+
+  /** Like `call`, but time stands still. */
+  async begin<M extends MethodName>(
+    method: M,
+    request: Request<M>,
+    signal = new AbortController().signal,
+  ): Promise<Response<M>> {
+    const answer = await this.#run(method, recode(METHODS[method].request, request), this.#callOf(signal));
+    return recode(METHODS[method].response, answer) as Response<M>;
+  }
+
+  async put(key: string, value = '', lease = 0n): Promise<number> {
+    return (await this.call('Put', { key: bytes(key), value: bytes(value), lease })).header!.revision;
+  }
+
+  async keys(): Promise<string[]> {
+    return (await this.call('Range', ALL)).kvs.map(({ key }) => textOf(key));
+  }
+
+  /** Opens a stream. `request`: that of a call with one request. */
+  stream<M extends MethodName>(method: M, request?: Request<M>): HandlerStream<M> {
+    const spec = METHODS[method];
+    const requests = new Readable({ objectMode: true, read: () => undefined });
+    const abort = new AbortController();
+    let drain: PromiseWithResolvers<void> | null = null;
+    const stream: HandlerStream<M> = {
+      responses: [],
+      status: null,
+      write: (next) => void requests.push(recode(spec.request, next)),
+      pause: () => void (drain = Promise.withResolvers()),
+      resume() {
+        drain?.resolve();
+        drain = null;
+      },
+      cancel() {
+        if (!abort.signal.aborted) requests.push(null);
+        abort.abort();
+        stream.resume();
+      },
+    };
+    const call: StreamCall<unknown> = {
+      ...this.#callOf(abort.signal),
+      send(response) {
+        if (!abort.signal.aborted) stream.responses.push(recode(spec.response, response) as Response<M>);
+        return drain === null;
+      },
+      drained: async () => await drain?.promise,
+    };
+    const end = (status: string): void => {
+      stream.status = status;
+      stream.cancel();
+    };
+    this.#run(method, request === undefined ? requests : recode(spec.request, request), call).then(
+      () => end(''),
+      (error: Error) => end(error.message),
+    );
+    onTestFinished(() => stream.cancel());
+    return stream;
+  }
+
+  async #run(method: MethodName, input: unknown, call: Call): Promise<unknown> {
+    try {
+      return await runAs(this.#caller, () => (this.#handlers[method] as AnyHandler)(input, call));
+    } catch (error) {
+      throw toEtcdError(error);
+    }
+  }
+
+  #callOf(signal: AbortSignal): Call {
+    const { node } = this;
+    return {
+      node,
+      signal,
+      caller: this.#caller,
+      timeoutMs: undefined,
+      metadata: () => undefined,
+      header: (revision = node.head().revision) => ({ clusterId: 1n, memberId: 1n, revision, raftTerm: 1 }),
+    };
+  }
+}
+
+/** Returns the message as its receiver sees it. */
+function recode(name: MessageName, message: unknown): unknown {
+  return decode(name, encode(name, message as never));
+}
+
+/** Applies a policy in which `app` may write below `app/`, and returns a client of `app`. */
+export async function restrictedClient(cluster: SimCluster, ttlMs?: number): Promise<HandlerClient> {
+  const access = accessOf(cluster.node('n1').node)!;
+  await cluster.run(access.apply({ enforce: true, principals: { ...ADMINS, app: { write: ['app/'] } } }));
+  const { token } = await cluster.run(access.createToken('app', { ttlMs }));
+  return new HandlerClient(cluster, 'n1', access.authenticate(token));
+}
+
+export const ADMINS = { root: { roles: ['admin'] } };

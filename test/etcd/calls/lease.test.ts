@@ -1,0 +1,46 @@
+import { expect, test } from 'vitest';
+
+import { HandlerClient, startCluster } from './handler-client.ts';
+
+test('a lease gets at least 2 s, and lives as long as it is renewed', async () => {
+  const cluster = await startCluster();
+  const client = new HandlerClient(cluster);
+  expect(await client.call('LeaseGrant', { ID: -1n, TTL: 0 })).toMatchObject({ ID: -1n, TTL: 2 });
+  await client.put('a', '', -1n);
+  const stream = client.stream('LeaseKeepAlive');
+  for (let second = 0; second < 5; second++) {
+    stream.write({ ID: -1n });
+    await cluster.advance('1s');
+  }
+  expect(await client.keys()).toEqual(['a']);
+  await cluster.advance('3s');
+  stream.write({ ID: -1n });
+  expect(await client.keys()).toEqual([]);
+  await cluster.until(() => stream.responses.length === 6, 'the last answer');
+  expect(stream.responses.map(({ TTL }) => TTL)).toEqual([2, 2, 2, 2, 2, 0]);
+  expect(await client.call('LeaseTimeToLive', { ID: -1n })).toMatchObject({ TTL: -1 });
+});
+
+test('3,000 renewals of a stream share a few commits, and are answered in order', async () => {
+  const cluster = await startCluster({ writeMs: () => 10 });
+  const client = new HandlerClient(cluster);
+  await client.call('LeaseGrant', { ID: 5n, TTL: 60 });
+  const stream = client.stream('LeaseKeepAlive');
+  const ids = Array.from({ length: 3000 }, (_, at) => BigInt(at % 7));
+  for (const ID of ids) stream.write({ ID });
+  // One commit for each renewal would take 30 s of simulated time.
+  await cluster.until(() => stream.responses.length === ids.length, 'all answers', 1000);
+  expect(stream.responses.map(({ ID, TTL }) => [ID, TTL])).toEqual(ids.map((ID) => [ID, ID === 5n ? 60 : 0]));
+});
+
+test('a renewal without a leader ends the stream, and never reports the lease as ended', async () => {
+  const cluster = await startCluster({ nodes: 3 });
+  const client = new HandlerClient(cluster);
+  const { ID } = await client.call('LeaseGrant', { TTL: 60 });
+  cluster.partition(['n1'], ['n2', 'n3']);
+  await cluster.advance('5s');
+  const stream = client.stream('LeaseKeepAlive');
+  stream.write({ ID });
+  await cluster.until(() => stream.status !== null, 'the end of the stream');
+  expect([stream.status, stream.responses]).toEqual(['etcdserver: no leader', []]);
+});

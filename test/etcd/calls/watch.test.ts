@@ -1,0 +1,197 @@
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+
+import { accessOf } from '../../../src/api/access.ts';
+import { FRAGMENT_BYTES } from '../../../src/etcd/calls/watch-responses.ts';
+import { encode } from '../../../src/etcd/codec.ts';
+import type { MessageInit } from '../../../src/etcd/messages.ts';
+import type { SimCluster } from '../../../src/testing/index.ts';
+import {
+  ADMINS,
+  ALL,
+  bytes,
+  HandlerClient,
+  restrictedClient,
+  startCluster,
+  type HandlerStream,
+} from './handler-client.ts';
+
+type Stream = HandlerStream<'Watch'>;
+
+const KIB = 1024;
+const OWN = { key: bytes('app/'), rangeEnd: bytes('app0') };
+
+/** Opens a stream with these watches. Its responses begin after their `created`. */
+async function watch(cluster: SimCluster, client: HandlerClient, ...requests: MessageInit<'WatchCreateRequest'>[]) {
+  const stream = client.stream('Watch');
+  for (const createRequest of requests) stream.write({ createRequest });
+  const created = (): number => stream.responses.filter((response) => response.created).length;
+  await cluster.until(() => created() === requests.length, 'the watches are created');
+  const others = stream.responses.filter((response) => !response.created || response.canceled);
+  stream.responses.splice(0, Infinity, ...others);
+  return stream;
+}
+
+function revisionsOf(stream: Stream, id = 0n): number[] {
+  const own = stream.responses.filter(({ watchId }) => watchId === id);
+  return own.flatMap(({ events }) => events.map(({ kv }) => kv!.modRevision));
+}
+
+describe('a client that does not read', () => {
+  test('gets one response, and later all revisions in few responses', async () => {
+    const cluster = await startCluster();
+    const client = new HandlerClient(cluster);
+    const stream = await watch(cluster, client, ALL, ALL);
+    stream.pause();
+    const revisions: number[] = [];
+    for (let put = 0; put < 40; put++) revisions.push(await client.put('a', 'v'.repeat(20 * KIB)));
+    expect(stream.responses).toHaveLength(1);
+    stream.resume();
+    await cluster.until(() => revisionsOf(stream).length + revisionsOf(stream, 1n).length === 80, 'all events');
+    expect([revisionsOf(stream), revisionsOf(stream, 1n)]).toEqual([revisions, revisions]);
+    expect(stream.responses.length).toBeLessThan(20);
+    for (const response of stream.responses) {
+      expect(encode('WatchResponse', response).length).toBeLessThan(300 * KIB);
+      expect(response.header!.revision).toBe(response.events.at(-1)!.kv!.modRevision);
+    }
+  });
+
+  test('learns of a compaction that has dropped its next events', async () => {
+    const cluster = await startCluster();
+    const client = new HandlerClient(cluster);
+    const stream = await watch(cluster, client, ALL);
+    stream.pause();
+    const first = await client.put('a');
+    const { header } = await client.call('DeleteRange', ALL);
+    await client.call('Compact', { revision: header!.revision });
+    stream.resume();
+    await cluster.until(() => stream.responses.length === 2, 'the end of the watch');
+    expect(revisionsOf(stream)).toEqual([first]);
+    expect(stream.responses[1]).toMatchObject({ canceled: true, compactRevision: header!.revision });
+  });
+
+  test('gets requested progress only after the events before it', async () => {
+    const cluster = await startCluster();
+    const client = new HandlerClient(cluster);
+    const stream = await watch(cluster, client, { key: bytes('a') }, { key: bytes('a') });
+    stream.pause();
+    for (const key of 'aab') await client.put(key);
+    stream.write({ progressRequest: {} });
+    await cluster.advance(10);
+    stream.resume();
+    await cluster.until(() => stream.responses.some(({ watchId }) => watchId === -1n), 'the progress');
+    expect([revisionsOf(stream), revisionsOf(stream, 1n)]).toEqual([
+      [2, 3],
+      [2, 3],
+    ]);
+    expect(stream.responses.at(-1)).toMatchObject({ watchId: -1n, header: { revision: 4 } });
+  });
+});
+
+test('a large revision is one response, or fragments in a row', async () => {
+  const cluster = await startCluster();
+  const client = new HandlerClient(cluster);
+  for (const key of 'abcde') await client.put(key, 'v'.repeat(800 * KIB));
+  const stream = await watch(cluster, client, { ...ALL, prevKv: true, fragment: true }, { ...ALL, prevKv: true });
+  await client.call('DeleteRange', ALL);
+  await cluster.until(() => stream.responses.length === 4, 'the responses');
+  const shapes = stream.responses.map(({ watchId, events, fragment }) => `${watchId}: ${events.length} ${fragment}`);
+  expect(shapes).toEqual(['0: 2 true', '0: 2 true', '0: 1 false', '1: 5 false']);
+  expect(encode('WatchResponse', stream.responses[0]!).length).toBeLessThan(FRAGMENT_BYTES);
+});
+
+test('each of 3,000 watches of a stream gets its own events, and all end with the stream', async () => {
+  const cluster = await startCluster();
+  const client = new HandlerClient(cluster);
+  const requests = Array.from({ length: 3000 }, (_, at) => ({ key: bytes(`k${at % 3}`), startRevision: 2 }));
+  const stream = await watch(cluster, client, ...requests);
+  await client.put('k1');
+  await cluster.until(() => stream.responses.length === 1000, 'the events');
+  expect(new Set(stream.responses.map(({ watchId }) => watchId % 3n))).toEqual(new Set([1n]));
+  const registry = client.node.registry as { getSingleMetricAsString(name: string): Promise<string> };
+  expect(await registry.getSingleMetricAsString('kvorum_watches')).toMatch(/ 3000$/);
+  stream.cancel();
+  await cluster.until(() => stream.status === '', 'the end of the stream');
+  expect(await registry.getSingleMetricAsString('kvorum_watches')).toMatch(/ 0$/);
+});
+
+test('progress_notify reports only for watches without events in the last 10 minutes', async () => {
+  const cluster = await startCluster();
+  const client = new HandlerClient(cluster);
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const [a, b, progressNotify] = [bytes('a'), bytes('b'), true];
+  const stream = await watch(
+    cluster,
+    client,
+    ...[{ key: a, progressNotify }, { key: b, progressNotify }, { key: b }],
+    { key: b, progressNotify, startRevision: 100 },
+  );
+  const revision = await client.put('a');
+  await cluster.until(() => stream.responses.length === 1, 'the event');
+  const nextProgress = (): unknown[] => {
+    stream.responses.length = 0;
+    vi.advanceTimersByTime(10 * 60_000);
+    return stream.responses.map(({ watchId, header }) => `${watchId} at ${header!.revision}`);
+  };
+  expect(nextProgress()).toEqual([`1 at ${revision}`]);
+  expect(nextProgress()).toEqual([`0 at ${revision}`, `1 at ${revision}`]);
+  stream.cancel();
+  expect(vi.getTimerCount()).toBe(0);
+});
+
+test('a watch needs no leader, and continues when its member is back', async () => {
+  const cluster = await startCluster({ nodes: 3 });
+  cluster.partition(['n1'], ['n2', 'n3']);
+  await cluster.advance('5s');
+  const stream = await watch(cluster, new HandlerClient(cluster), ALL);
+  const revision = await new HandlerClient(cluster, 'n2').put('a');
+  cluster.heal();
+  await cluster.until(() => stream.responses.length > 0, 'the event');
+  expect(revisionsOf(stream)).toEqual([revision]);
+});
+
+test('an agent serves watches and their progress', async () => {
+  const cluster = await startCluster();
+  cluster.add('agent', { role: 'agent' });
+  await cluster.start();
+  const client = new HandlerClient(cluster, 'agent');
+  const stream = await watch(cluster, client, { key: bytes('a') });
+  const [first, last] = [await client.put('a'), await client.put('b')];
+  stream.write({ progressRequest: {} });
+  await cluster.until(() => stream.responses.length === 2, 'the event and the progress');
+  expect(revisionsOf(stream)).toEqual([first]);
+  expect(stream.responses[1]).toMatchObject({ watchId: -1n, header: { revision: last } });
+});
+
+test('the stream ends with "server stopped" when its node closes', async () => {
+  const cluster = await startCluster();
+  const client = new HandlerClient(cluster);
+  const stream = await watch(cluster, client, ALL);
+  await cluster.run(client.node.close());
+  expect(stream.status).toBe('etcdserver: server stopped');
+});
+
+describe('with an access policy', () => {
+  const cancelReason = 'rpc error: code = PermissionDenied desc = etcdserver: permission denied';
+
+  test('a watch is refused without the permission, and cancelled when it loses it', async () => {
+    const cluster = await startCluster();
+    const stream = await watch(cluster, await restrictedClient(cluster), ALL, OWN);
+    expect(stream.responses.splice(0)).toMatchObject([{ watchId: -1n, created: true, canceled: true, cancelReason }]);
+    const root = new HandlerClient(cluster);
+    await cluster.run(accessOf(root.node)!.apply({ enforce: true, principals: { ...ADMINS, app: {} } }));
+    await root.put('app/1');
+    await cluster.until(() => stream.responses.length > 0, 'the end of the watch');
+    expect(stream.responses).toMatchObject([{ watchId: 0n, canceled: true, cancelReason, events: [] }]);
+    expect(stream.status).toBeNull();
+  });
+
+  test('an expired token ends the stream, so that the client resumes with a new token', async () => {
+    const cluster = await startCluster();
+    const stream = await watch(cluster, await restrictedClient(cluster, 5000), OWN);
+    await cluster.advance('6s');
+    await new HandlerClient(cluster).put('app/1');
+    await cluster.until(() => stream.status !== null, 'the end of the stream');
+    expect([stream.status, stream.responses]).toEqual(['kvorum: the token of this stream has expired', []]);
+  });
+});
