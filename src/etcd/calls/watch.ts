@@ -14,15 +14,15 @@ const SMALLEST_KEY = Uint8Array.of(0);
 const REFUSALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED', 'ERR_TOO_LARGE', 'ERR_RATE_LIMITED'];
 
 export const watchService: Service = ({ access }) => ({
-    async Watch(requests, call) {
-      const sender = new WatchSender(call, access);
-      try {
-        // The watches continue after the last request. The gateway's clients depend on this.
-        await Promise.all([sender.run(), new WatchRequests(call, sender).read(requests)]);
-      } finally {
-        sender.close();
-      }
-},
+  async Watch(requests, call) {
+    const sender = new WatchSender(call, access);
+    try {
+      // The watches continue after the last request. The gateway's clients depend on this.
+      await Promise.all([sender.run(), new WatchRequests(call, sender).read(requests)]);
+    } finally {
+      sender.close();
+    }
+  },
 });
 
 class WatchRequests {

@@ -38,7 +38,11 @@ describe('a range of several pages', () => {
       const { kvs, more } = await client.call('Range', { ...ALL, limit: 2, ...options });
       return [...kvs.map(({ key }) => textOf(key)), more];
     };
-    expect(await keys({ sortTarget: 'VALUE', sortOrder: 'ASCEND', keysOnly: true })).toEqual(['k12099', 'k12098', true]);
+    expect(await keys({ sortTarget: 'VALUE', sortOrder: 'ASCEND', keysOnly: true })).toEqual([
+      'k12099',
+      'k12098',
+      true,
+    ]);
     expect(await keys({ sortTarget: 'VERSION', sortOrder: 'DESCEND' })).toEqual(['k11500', 'k10000', true]);
     expect(await keys({ minModRevision: newest })).toEqual(['k11500', false]);
   });
@@ -88,11 +92,15 @@ describe('with an access policy', () => {
     const key = bytes('_kvorum/access');
     expect(await client.keys()).toEqual([]);
     expect(await client.call('Range', { key })).toMatchObject({ count: 0 });
-    const { responses } = await client.call('Txn', { success: [{ requestPut: { key: a } }, { requestRange: { key } }] });
+    const { responses } = await client.call('Txn', {
+      success: [{ requestPut: { key: a } }, { requestRange: { key } }],
+    });
     expect(responses[1]!.responseRange).toMatchObject({ count: 0 });
     await expect(client.call('Put', { key })).rejects.toMatchObject(DENIED);
     await expect(client.call('DeleteRange', { key })).rejects.toMatchObject(DENIED);
-    expect(await client.call('DeleteRange', { key, rangeEnd: bytes('_kvorum/access\0') })).toMatchObject({ deleted: 0 });
+    expect(await client.call('DeleteRange', { key, rangeEnd: bytes('_kvorum/access\0') })).toMatchObject({
+      deleted: 0,
+    });
   });
 });
 

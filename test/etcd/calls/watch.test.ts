@@ -120,12 +120,11 @@ test('progress_notify reports only for watches without events in the last 10 min
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   onTestFinished(() => void vi.useRealTimers());
   const [a, b, progressNotify] = [bytes('a'), bytes('b'), true];
-  const stream = await watch(
-    cluster,
-    client,
-    ...[{ key: a, progressNotify }, { key: b, progressNotify }, { key: b }],
-    { key: b, progressNotify, startRevision: 100 },
-  );
+  const stream = await watch(cluster, client, ...[{ key: a, progressNotify }, { key: b, progressNotify }, { key: b }], {
+    key: b,
+    progressNotify,
+    startRevision: 100,
+  });
   const revision = await client.put('a');
   await cluster.until(() => stream.responses.length === 1, 'the event');
   const nextProgress = (): unknown[] => {
