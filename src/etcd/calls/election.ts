@@ -18,7 +18,7 @@ export const electionService: Service = ({ logger }) => ({
   Campaign: withUnknownStatus((request: RequestOf<'Campaign'>, call: Call) => campaign(request, call, logger)),
   Proclaim: withUnknownStatus(proclaim),
   Leader: withUnknownStatus(leader),
-  Observe: withUnknownStatus(observe),
+  Observe: observe,
   Resign: withUnknownStatus(resign),
 });
 

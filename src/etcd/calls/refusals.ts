@@ -1,6 +1,8 @@
 /** Special forms in which Watch, Lock and Election report errors. */
-import { EtcdError, toEtcdError } from '../errors.ts';
+import { accessOf } from '../../api/access.ts';
+import { EtcdError } from '../errors.ts';
 import type { Call } from '../handler.ts';
+import { clientErrorOf } from '../serving/call-errors.ts';
 
 /** Returns the text of a Go error with a gRPC status, which clients look up in `cancel_reason`. */
 export function cancelReasonOf(error: unknown, call: Call): string {
@@ -27,6 +29,7 @@ export function withUnknownStatus<Request, C extends Call, Response>(
   };
 }
 
-function translate(error: unknown, { caller }: Call): EtcdError {
-  return toEtcdError(error, caller === null || caller.tokenId !== null);
+function translate(error: unknown, { node, caller }: Call): EtcdError {
+  const hasToken = caller === null || caller.tokenId !== null;
+  return clientErrorOf(error, { access: accessOf(node), caller, hasToken, isStreaming: false });
 }

@@ -6,10 +6,9 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
-import type { NodeAccess } from '../../api/access.ts';
+import type { ApiGate } from '../../api/api-gate.ts';
 import type { Watch, WatchEvent } from '../../api/coordination.ts';
 import { KvorumError } from '../../errors.ts';
-import { EtcdError } from '../errors.ts';
 import type { ResponseOf, StreamCall } from '../handler.ts';
 import type { Message } from '../messages.ts';
 import { cancelReasonOf } from './refusals.ts';
@@ -42,11 +41,13 @@ interface Watcher {
   /** No event was sent in this interval of `progress_notify`. */
   isQuiet: boolean;
   readonly markReady: () => void;
+  /** Ends the count as an event stream, which lasts as long as the id. */
+  readonly release: () => void;
 }
 
 export class WatchSender {
   readonly #call: WatchCall;
-  readonly #access: NodeAccess | null;
+  readonly #gate: ApiGate;
   readonly #watchers = new Map<bigint, Watcher>();
   /** Watchers that may have events, in the order of their turns. */
   readonly #ready = new Set<Watcher>();
@@ -58,26 +59,23 @@ export class WatchSender {
   #isCongested = false;
   #isClosed = false;
 
-  constructor(call: WatchCall, access: NodeAccess | null) {
+  constructor(call: WatchCall, gate: ApiGate) {
     this.#call = call;
-    this.#access = access;
-  }
-
-  get size(): number {
-    return this.#watchers.size;
+    this.#gate = gate;
   }
 
   has(id: bigint): boolean {
     return this.#watchers.has(id);
   }
 
-  /** Takes over an opened watch, and answers `created`. */
+  /** Takes over an opened watch, and answers `created`. Throws ERR_OVERLOADED at the limit. */
   add(id: bigint, request: Message<'WatchCreateRequest'>, opened: OpenedWatch): void {
     const { watch, compactRevision, firstEvents } = opened;
     if (this.#isClosed) return watch?.close();
     const watcher: Watcher = {
       id,
       watch,
+      release: this.#holdStream(watch),
       mayFragment: request.fragment,
       isMuted: request.filters.includes('NOPUT') && request.filters.includes('NODELETE'),
       wantsProgress: request.progressNotify,
@@ -97,11 +95,21 @@ export class WatchSender {
     watcher.markReady();
   }
 
+  #holdStream(watch: Watch | null): () => void {
+    try {
+      return this.#gate.holdStream();
+    } catch (error) {
+      watch?.close();
+      throw error;
+    }
+  }
+
   /** An unknown id gets no answer. */
   cancel(id: bigint): void {
     const watcher = this.#watchers.get(id);
     if (watcher === undefined) return;
     this.#watchers.delete(id);
+    watcher.release();
     this.#stop(watcher);
     this.send({ header: this.#call.header(), watchId: id, canceled: true });
     // A progress request may have waited for this watch.
@@ -151,7 +159,10 @@ export class WatchSender {
   close(): void {
     this.#isClosed = true;
     clearInterval(this.#progressTimer ?? undefined);
-    for (const watcher of this.#watchers.values()) this.#stop(watcher);
+    for (const watcher of this.#watchers.values()) {
+      watcher.release();
+      this.#stop(watcher);
+    }
     this.#watchers.clear();
     this.#wake?.();
   }
@@ -205,10 +216,8 @@ export class WatchSender {
     if (compactRevision !== null) return this.#sendCompacted(watcher.id, compactRevision);
     if (!KvorumError.is(error, 'ERR_FORBIDDEN') && !KvorumError.is(error, 'ERR_UNAUTHENTICATED')) throw error;
     const { caller } = this.#call;
-    // After UNAVAILABLE a client authenticates again, and resumes all its watches.
-    if (caller !== null && this.#access?.hasExpired(caller) === true) {
-      throw new EtcdError('UNAVAILABLE', 'kvorum: the token of this stream has expired', { cause: error });
-    }
+    // If the token has ended, so does the stream. The client then resumes with a new token.
+    if (caller !== null && (this.#gate.access?.ended(caller) ?? null) !== null) throw error;
     const cancelReason = cancelReasonOf(error, this.#call);
     this.send({ header: this.#call.header(), watchId: watcher.id, canceled: true, cancelReason });
   }

@@ -7,15 +7,13 @@ import { cancelReasonOf } from './refusals.ts';
 import { openWatch } from './watch-opener.ts';
 import { NO_WATCH, WatchSender, type WatchCall } from './watch-sender.ts';
 
-/** Limit on the ids of a stream. A compacted watch keeps its id until the client cancels it. */
-const MAX_WATCH_IDS = 100_000;
 const SMALLEST_KEY = Uint8Array.of(0);
 /** Errors that refuse one watch. Any other error ends the stream, and the client resumes. */
-const REFUSALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED', 'ERR_TOO_LARGE', 'ERR_RATE_LIMITED'];
+const REFUSALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED', 'ERR_TOO_LARGE', 'ERR_OVERLOADED'];
 
-export const watchService: Service = ({ access }) => ({
+export const watchService: Service = (gate) => ({
   async Watch(requests, call) {
-    const sender = new WatchSender(call, access);
+    const sender = new WatchSender(call, gate);
     try {
       // The watches continue after the last request. The gateway's clients depend on this.
       await Promise.all([sender.run(), new WatchRequests(call, sender).read(requests)]);
@@ -51,7 +49,6 @@ class WatchRequests {
     if (request.watchId !== 0n && sender.has(request.watchId)) {
       return this.#refuse('mvcc: duplicate watch ID provided on the WatchStream');
     }
-    if (sender.size >= MAX_WATCH_IDS) return this.#refuse(`kvorum: a stream has at most ${MAX_WATCH_IDS} watches`);
     try {
       const opened = await openWatch(this.#call, range, request);
       sender.add(request.watchId === 0n ? this.#freeId() : request.watchId, request, opened);

@@ -1,10 +1,12 @@
 /** HandlerClient calls the handlers of etcd's API on a simulated node, without a transport. */
-import { Readable } from 'node:stream';
+import { EventEmitter, on } from 'node:events';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { onTestFinished } from 'vitest';
 
 import { accessOf, type Caller } from '../../../src/api/access.ts';
 import type { ApiGate } from '../../../src/api/api-gate.ts';
 import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
+import { KvorumError } from '../../../src/errors.ts';
 import { electionService } from '../../../src/etcd/calls/election.ts';
 import { kvService } from '../../../src/etcd/calls/kv.ts';
 import { leaseService } from '../../../src/etcd/calls/lease.ts';
@@ -35,6 +37,22 @@ export async function startCluster(options: SimClusterOptions = {}): Promise<Sim
   return cluster;
 }
 
+/** Like `cluster.until`, but the event loop turns too: long reads and streams yield to it. */
+export async function until(cluster: SimCluster, condition: () => boolean, what: string, limitMs = 60_000) {
+  const end = cluster.now + limitMs;
+  for (await nextTurn(); !condition(); await nextTurn()) {
+    if (cluster.now > end) throw new Error(`${what}: not within ${limitMs} simulated milliseconds`);
+    await cluster.advance(1);
+  }
+}
+
+export async function settle<T>(cluster: SimCluster, promise: Promise<T>): Promise<T> {
+  let isSettled = false;
+  void Promise.allSettled([promise]).then(() => (isSettled = true));
+  await until(cluster, () => isSettled, 'the answer');
+  return await promise;
+}
+
 export interface HandlerStream<M extends MethodName> {
   readonly responses: Response<M>[];
   /** Text of the error that has ended the stream; '' for a regular end, null while it runs. */
@@ -48,6 +66,7 @@ export interface HandlerStream<M extends MethodName> {
 
 export class HandlerClient {
   readonly node: KvorumNode;
+  freeStreams = 10_000;
   readonly #cluster: SimCluster;
   readonly #caller: Caller | null;
   readonly #handlers: Handlers;
@@ -56,14 +75,19 @@ export class HandlerClient {
     this.node = guardNode(cluster.node(name).node);
     this.#cluster = cluster;
     this.#caller = caller;
-    const gate = { node: this.node, access: accessOf(this.node), logger: null } as ApiGate;
+    const holdStream = (): (() => void) => {
+      if (this.freeStreams === 0) throw new KvorumError('ERR_OVERLOADED', 'too many streams');
+      this.freeStreams--;
+      return () => void this.freeStreams++;
+    };
+    const gate = { node: this.node, access: accessOf(this.node), logger: null, holdStream } as ApiGate;
     const services = [kvService, watchService, leaseService, lockService, electionService];
     this.#handlers = Object.assign({}, ...services.map((service) => service(gate))) as Handlers;
   }
 
   /** Makes a call, and advances time until it is answered. Rejects with an EtcdError. */
   call<M extends MethodName>(method: M, request: Request<M>): Promise<Response<M>> {
-    return this.#cluster.run(this.begin(method, request));
+    return settle(this.#cluster, this.begin(method, request));
   }
 
   /** Like `call`, but time stands still. */
@@ -87,20 +111,24 @@ export class HandlerClient {
   /** Opens a stream. `request`: that of a call with one request. */
   stream<M extends MethodName>(method: M, request?: Request<M>): HandlerStream<M> {
     const spec = METHODS[method];
-    const requests = new Readable({ objectMode: true, read: () => undefined });
+    const input = new EventEmitter();
+    const arrivals = on(input, 'request', { close: ['end'] });
+    const requests = (async function* () {
+      for await (const [next] of arrivals) yield next as unknown;
+    })();
     const abort = new AbortController();
     let drain: PromiseWithResolvers<void> | null = null;
     const stream: HandlerStream<M> = {
       responses: [],
       status: null,
-      write: (next) => void requests.push(recode(spec.request, next)),
+      write: (next) => void input.emit('request', recode(spec.request, next)),
       pause: () => void (drain = Promise.withResolvers()),
       resume() {
         drain?.resolve();
         drain = null;
       },
       cancel() {
-        if (!abort.signal.aborted) requests.push(null);
+        input.emit('end');
         abort.abort();
         stream.resume();
       },

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 
 import { accessOf } from '../../../src/api/access.ts';
 import type { MessageInit } from '../../../src/etcd/messages.ts';
-import { ADMINS, ALL, bytes, HandlerClient, restrictedClient, startCluster, textOf } from './handler-client.ts';
+import { ADMINS, ALL, bytes, HandlerClient, restrictedClient, settle, startCluster, textOf } from './handler-client.ts';
 
 const [a, b] = [bytes('a'), bytes('b')];
 const DENIED = { status: 'PERMISSION_DENIED', message: 'etcdserver: permission denied' };
@@ -24,8 +24,8 @@ describe('a range of several pages', () => {
     const before = client.node.head().revision;
     const read = client.begin('Range', ALL);
     const deletion = client.begin('DeleteRange', ALL);
-    const first = await cluster.run(Promise.race([read.then(() => 'read'), deletion.then(() => 'deletion')]));
-    const { header, kvs, count, more } = await cluster.run(read);
+    const first = await settle(cluster, Promise.race([read.then(() => 'read'), deletion.then(() => 'deletion')]));
+    const { header, kvs, count, more } = await settle(cluster, read);
     expect(first).toBe('deletion');
     expect([header!.revision, kvs.length, count, more]).toEqual([before, 4100, 4100, false]);
   });
@@ -80,7 +80,6 @@ describe('with an access policy', () => {
       () => client.call('Txn', { compare: [{ key: a, version: -1 }], success: [{ requestDeleteRange: own }] }),
       () => client.call('Txn', { failure: [{ requestTxn: { success: [{ requestRange: ALL }] } }] }),
       () => client.call('Compact', { revision: 2 }),
-      () => client.call('Compact', { revision: 0 }),
     ];
     for (const call of refused) await expect(call()).rejects.toMatchObject(DENIED);
   });

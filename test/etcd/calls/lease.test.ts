@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { HandlerClient, startCluster } from './handler-client.ts';
+import { HandlerClient, startCluster, until } from './handler-client.ts';
 
 test('a lease gets at least 2 s, and lives as long as it is renewed', async () => {
   const cluster = await startCluster();
@@ -16,7 +16,7 @@ test('a lease gets at least 2 s, and lives as long as it is renewed', async () =
   await cluster.advance('3s');
   stream.write({ ID: -1n });
   expect(await client.keys()).toEqual([]);
-  await cluster.until(() => stream.responses.length === 6, 'the last answer');
+  await until(cluster, () => stream.responses.length === 6, 'the last answer');
   expect(stream.responses.map(({ TTL }) => TTL)).toEqual([2, 2, 2, 2, 2, 0]);
   expect(await client.call('LeaseTimeToLive', { ID: -1n })).toMatchObject({ TTL: -1 });
 });
@@ -29,7 +29,7 @@ test('3,000 renewals of a stream share a few commits, and are answered in order'
   const ids = Array.from({ length: 3000 }, (_, at) => BigInt(at % 7));
   for (const ID of ids) stream.write({ ID });
   // One commit for each renewal would take 30 s of simulated time.
-  await cluster.until(() => stream.responses.length === ids.length, 'all answers', 1000);
+  await until(cluster, () => stream.responses.length === ids.length, 'all answers', 1000);
   expect(stream.responses.map(({ ID, TTL }) => [ID, TTL])).toEqual(ids.map((ID) => [ID, ID === 5n ? 60 : 0]));
 });
 
@@ -41,6 +41,6 @@ test('a renewal without a leader ends the stream, and never reports the lease as
   await cluster.advance('5s');
   const stream = client.stream('LeaseKeepAlive');
   stream.write({ ID });
-  await cluster.until(() => stream.status !== null, 'the end of the stream');
+  await until(cluster, () => stream.status !== null, 'the end of the stream');
   expect([stream.status, stream.responses]).toEqual(['etcdserver: no leader', []]);
 });

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import type { SimCluster } from '../../../src/testing/index.ts';
-import { bytes, HandlerClient, startCluster, textOf } from './handler-client.ts';
+import { bytes, HandlerClient, startCluster, textOf, until } from './handler-client.ts';
 
 const name = bytes('x');
 
@@ -57,11 +57,11 @@ test('an observer that lags behind a compaction continues with the present leade
   const client = await holding(cluster);
   const observer = client.stream('Observe', { name });
   observer.pause();
-  await cluster.until(() => observer.responses.length === 1, 'the first leader');
+  await until(cluster, () => observer.responses.length === 1, 'the first leader');
   await client.call('LeaseRevoke', { ID: 1n });
   const { header } = await client.call('Campaign', { name, lease: 2n, value: bytes('second') });
   await client.call('Compact', { revision: header!.revision });
   observer.resume();
-  await cluster.until(() => observer.responses.length === 2, 'the second leader');
+  await until(cluster, () => observer.responses.length === 2, 'the second leader');
   expect(observer.responses.map(({ kv }) => textOf(kv!.value))).toEqual(['first', 'second']);
 });

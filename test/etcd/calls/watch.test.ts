@@ -12,6 +12,7 @@ import {
   HandlerClient,
   restrictedClient,
   startCluster,
+  until,
   type HandlerStream,
 } from './handler-client.ts';
 
@@ -25,7 +26,7 @@ async function watch(cluster: SimCluster, client: HandlerClient, ...requests: Me
   const stream = client.stream('Watch');
   for (const createRequest of requests) stream.write({ createRequest });
   const created = (): number => stream.responses.filter((response) => response.created).length;
-  await cluster.until(() => created() === requests.length, 'the watches are created');
+  await until(cluster, () => created() === requests.length, 'the watches are created');
   const others = stream.responses.filter((response) => !response.created || response.canceled);
   stream.responses.splice(0, Infinity, ...others);
   return stream;
@@ -46,7 +47,7 @@ describe('a client that does not read', () => {
     for (let put = 0; put < 40; put++) revisions.push(await client.put('a', 'v'.repeat(20 * KIB)));
     expect(stream.responses).toHaveLength(1);
     stream.resume();
-    await cluster.until(() => revisionsOf(stream).length + revisionsOf(stream, 1n).length === 80, 'all events');
+    await until(cluster, () => revisionsOf(stream).length + revisionsOf(stream, 1n).length === 80, 'all events');
     expect([revisionsOf(stream), revisionsOf(stream, 1n)]).toEqual([revisions, revisions]);
     expect(stream.responses.length).toBeLessThan(20);
     for (const response of stream.responses) {
@@ -64,7 +65,7 @@ describe('a client that does not read', () => {
     const { header } = await client.call('DeleteRange', ALL);
     await client.call('Compact', { revision: header!.revision });
     stream.resume();
-    await cluster.until(() => stream.responses.length === 2, 'the end of the watch');
+    await until(cluster, () => stream.responses.length === 2, 'the end of the watch');
     expect(revisionsOf(stream)).toEqual([first]);
     expect(stream.responses[1]).toMatchObject({ canceled: true, compactRevision: header!.revision });
   });
@@ -78,7 +79,7 @@ describe('a client that does not read', () => {
     stream.write({ progressRequest: {} });
     await cluster.advance(10);
     stream.resume();
-    await cluster.until(() => stream.responses.some(({ watchId }) => watchId === -1n), 'the progress');
+    await until(cluster, () => stream.responses.some(({ watchId }) => watchId === -1n), 'the progress');
     expect([revisionsOf(stream), revisionsOf(stream, 1n)]).toEqual([
       [2, 3],
       [2, 3],
@@ -93,7 +94,7 @@ test('a large revision is one response, or fragments in a row', async () => {
   for (const key of 'abcde') await client.put(key, 'v'.repeat(800 * KIB));
   const stream = await watch(cluster, client, { ...ALL, prevKv: true, fragment: true }, { ...ALL, prevKv: true });
   await client.call('DeleteRange', ALL);
-  await cluster.until(() => stream.responses.length === 4, 'the responses');
+  await until(cluster, () => stream.responses.length === 4, 'the responses');
   const shapes = stream.responses.map(({ watchId, events, fragment }) => `${watchId}: ${events.length} ${fragment}`);
   expect(shapes).toEqual(['0: 2 true', '0: 2 true', '0: 1 false', '1: 5 false']);
   expect(encode('WatchResponse', stream.responses[0]!).length).toBeLessThan(FRAGMENT_BYTES);
@@ -105,13 +106,30 @@ test('each of 3,000 watches of a stream gets its own events, and all end with th
   const requests = Array.from({ length: 3000 }, (_, at) => ({ key: bytes(`k${at % 3}`), startRevision: 2 }));
   const stream = await watch(cluster, client, ...requests);
   await client.put('k1');
-  await cluster.until(() => stream.responses.length === 1000, 'the events');
+  await until(cluster, () => stream.responses.length === 1000, 'the events');
   expect(new Set(stream.responses.map(({ watchId }) => watchId % 3n))).toEqual(new Set([1n]));
   const registry = client.node.registry as { getSingleMetricAsString(name: string): Promise<string> };
   expect(await registry.getSingleMetricAsString('kvorum_watches')).toMatch(/ 3000$/);
   stream.cancel();
-  await cluster.until(() => stream.status === '', 'the end of the stream');
+  await until(cluster, () => stream.status === '', 'the end of the stream');
   expect(await registry.getSingleMetricAsString('kvorum_watches')).toMatch(/ 0$/);
+});
+
+test('a watch beyond the limit of streams is refused, and a cancellation makes room', async () => {
+  const cluster = await startCluster();
+  const client = new HandlerClient(cluster);
+  client.freeStreams = 1;
+  const stream = await watch(cluster, client, ALL, ALL);
+  stream.write({ cancelRequest: { watchId: 0n } });
+  stream.write({ createRequest: ALL });
+  await until(cluster, () => stream.responses.length === 3, 'the answers');
+  expect(stream.responses).toMatchObject([
+    { canceled: true, cancelReason: 'rpc error: code = ResourceExhausted desc = etcdserver: too many requests' },
+    { watchId: 0n, canceled: true },
+    { created: true, canceled: false },
+  ]);
+  stream.cancel();
+  expect(client.freeStreams).toBe(1);
 });
 
 test('progress_notify reports only for watches without events in the last 10 minutes', async () => {
@@ -126,7 +144,7 @@ test('progress_notify reports only for watches without events in the last 10 min
     startRevision: 100,
   });
   const revision = await client.put('a');
-  await cluster.until(() => stream.responses.length === 1, 'the event');
+  await until(cluster, () => stream.responses.length === 1, 'the event');
   const nextProgress = (): unknown[] => {
     stream.responses.length = 0;
     vi.advanceTimersByTime(10 * 60_000);
@@ -145,7 +163,7 @@ test('a watch needs no leader, and continues when its member is back', async () 
   const stream = await watch(cluster, new HandlerClient(cluster), ALL);
   const revision = await new HandlerClient(cluster, 'n2').put('a');
   cluster.heal();
-  await cluster.until(() => stream.responses.length > 0, 'the event');
+  await until(cluster, () => stream.responses.length > 0, 'the event');
   expect(revisionsOf(stream)).toEqual([revision]);
 });
 
@@ -157,7 +175,7 @@ test('an agent serves watches and their progress', async () => {
   const stream = await watch(cluster, client, { key: bytes('a') });
   const [first, last] = [await client.put('a'), await client.put('b')];
   stream.write({ progressRequest: {} });
-  await cluster.until(() => stream.responses.length === 2, 'the event and the progress');
+  await until(cluster, () => stream.responses.length === 2, 'the event and the progress');
   expect(revisionsOf(stream)).toEqual([first]);
   expect(stream.responses[1]).toMatchObject({ watchId: -1n, header: { revision: last } });
 });
@@ -180,17 +198,17 @@ describe('with an access policy', () => {
     const root = new HandlerClient(cluster);
     await cluster.run(accessOf(root.node)!.apply({ enforce: true, principals: { ...ADMINS, app: {} } }));
     await root.put('app/1');
-    await cluster.until(() => stream.responses.length > 0, 'the end of the watch');
+    await until(cluster, () => stream.responses.length > 0, 'the end of the watch');
     expect(stream.responses).toMatchObject([{ watchId: 0n, canceled: true, cancelReason, events: [] }]);
     expect(stream.status).toBeNull();
   });
 
-  test('an expired token ends the stream, so that the client resumes with a new token', async () => {
+  test('an expired token ends the whole stream, so that the client can resume with a new token', async () => {
     const cluster = await startCluster();
     const stream = await watch(cluster, await restrictedClient(cluster, 5000), OWN);
     await cluster.advance('6s');
     await new HandlerClient(cluster).put('app/1');
-    await cluster.until(() => stream.status !== null, 'the end of the stream');
-    expect([stream.status, stream.responses]).toEqual(['kvorum: the token of this stream has expired', []]);
+    await until(cluster, () => stream.status !== null, 'the end of the stream');
+    expect([stream.status, stream.responses]).toEqual(['etcdserver: permission denied', []]);
   });
 });

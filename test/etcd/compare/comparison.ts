@@ -1,10 +1,11 @@
 /** Comparison runs cases on a real etcd and on Kvorum, each a cluster of three. */
+import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 
 import { EtcdServers, type Servers } from '../etcd-server.ts';
 import { startKvorumServers } from '../kvorum-servers.ts';
 import { DIFFERENCES, type Difference } from './differences.ts';
-import { GrpcClient, type Message } from './grpc-client.ts';
+import { GrpcClient, type CallOptions, type Message } from './grpc-client.ts';
 import { Side, type Case, type Step } from './side.ts';
 
 const MEMBERS = 3;
@@ -15,6 +16,7 @@ const MEMBERS = 3;
 const PATIENT_ETCD = ['--election-timeout', '5000'];
 const KVORUM_ARGS = ['--election-timeout', '5s'];
 const ALL_KEYS = { key: '\0', range_end: '\0' };
+const MAX_ATTEMPTS = 100;
 const MAX_SHOWN = 700;
 
 export interface Verdict {
@@ -53,7 +55,7 @@ export class Comparison {
       running.map((servers, at) => ({
         kind: at === 0 ? 'etcd' : 'kvorum',
         servers,
-        clients: servers.urls.map((url) => new GrpcClient(url)),
+        clients: servers.urls.map((url) => new PatientClient(url)),
       })),
     );
   }
@@ -72,6 +74,17 @@ export class Comparison {
   async stop(): Promise<void> {
     for (const { clients } of this.#clusters) for (const client of clients) client.close();
     await Promise.all(this.#clusters.map(({ servers }) => servers.stop()));
+  }
+}
+
+/** On a busy machine a node sheds load. A shed call has no effect, so it is repeated. */
+class PatientClient extends GrpcClient {
+  override async call(name: string, request?: Message, options?: CallOptions): Promise<Message> {
+    for (let attempt = 1; ; attempt++) {
+      const answer = await super.call(name, request, options);
+      if (answer['error']?.text !== 'etcdserver: too many requests' || attempt === MAX_ATTEMPTS) return answer;
+      await delay(100);
+    }
   }
 }
 
