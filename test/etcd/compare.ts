@@ -40,8 +40,10 @@ const comparison = await Comparison.start({ hasSlowCases: cases.some(({ isSlow }
 const total = { steps: 0, intended: 0, faults: 0 };
 try {
   for (const subject of cases) {
+    const began = performance.now();
     const { steps, intended, faults } = await comparison.run(subject);
-    console.log(`${faults.length === 0 ? 'same   ' : 'DIFFERS'} ${subject.name} (${steps.length} steps)`);
+    const seconds = ((performance.now() - began) / 1000).toFixed(1);
+    console.log(`${faults.length === 0 ? 'same   ' : 'DIFFERS'} ${subject.name} (${steps.length} steps, ${seconds} s)`);
     for (const { what, outcome } of values.verbose ? steps : []) {
       console.log(`  ${shorten(what)}\n    etcd: ${shorten(JSON.stringify(outcome))}`);
     }
