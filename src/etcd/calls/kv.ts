@@ -1,8 +1,8 @@
 /** The KV service: Range, Put, DeleteRange, Txn and Compact. */
-import type { NestedResponse, NestedStep } from '../../api/etcd-calls.ts';
+import type { NestedPut, NestedResponse, NestedStep } from '../../api/etcd-calls.ts';
 import { KvorumError } from '../../errors.ts';
 import { runAs } from '../../node/platform/caller.ts';
-import { etcdError } from '../errors.ts';
+import { EtcdError, etcdError } from '../errors.ts';
 import type { Call, RequestOf, ResponseOf, Service } from '../handler.ts';
 import {
   clamp,
@@ -35,13 +35,25 @@ async function range(request: RequestOf<'Range'>, call: Call): Promise<ResponseO
 async function put(request: RequestOf<'Put'>, call: Call): Promise<ResponseOf<'Put'>> {
   const { revision, prev } =
     request.ignoreValue || request.ignoreLease
-      ? await runStep(call, putStepOf(request))
+      ? await putPart(call, putStepOf(request))
       : await call.node.put(writtenKey(request.key), request.value, {
           lease: optionalLeaseIdOf(request.lease) ?? undefined,
           prev: request.prevKv,
           timeoutMs: call.timeoutMs,
         });
   return { header: call.header(revision), prevKv: optionalKeyValueOf(prev) };
+}
+
+/** Runs a put that keeps the value or the lease of the key. */
+async function putPart(call: Call, step: NestedPut): Promise<NestedResponse & { type: 'put' }> {
+  try {
+    return await runStep(call, step);
+  } catch (error) {
+    // Outside a transaction, etcd reports a missing lease before a missing key.
+    const isKeyMissing = error instanceof EtcdError && error.message === etcdError('keyNotFound').message;
+    if (isKeyMissing && step.lease !== null) await call.node.leases.get(step.lease, { timeoutMs: call.timeoutMs });
+    throw error;
+  }
 }
 
 async function deleteRange(request: RequestOf<'DeleteRange'>, call: Call): Promise<ResponseOf<'DeleteRange'>> {

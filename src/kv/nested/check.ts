@@ -49,8 +49,8 @@ interface Writes {
  * inner transaction exclude each other, so they may write the same key.
  *
  * The rule is that of etcd, with its two gaps, since programs depend on them. A deletion without an
- * end conflicts only with a put of its first key. The puts of an inner transaction are not compared
- * with the deletions of a later one. The store writes such a key twice at one revision.
+ * end conflicts with no put. The puts of an inner transaction are not compared with the deletions
+ * of a later one. The store writes such a key twice at one revision.
  */
 function writesOf(steps: readonly NestedStep[]): Writes | null {
   const deletes: KeyRange[] = steps.filter((step) => step.type === 'delete');
@@ -71,7 +71,7 @@ function writesOf(steps: readonly NestedStep[]): Writes | null {
 }
 
 function conflicts({ start, end }: KeyRange, key: ByteKey): boolean {
-  return key === start || (end !== null && key > start && key < end);
+  return end !== null && key >= start && key < end;
 }
 
 /** Returns the steps of both branches and of all levels, inner transactions included. */

@@ -348,18 +348,22 @@ export class RequestHandler {
   }
 
   key(key: Key): ByteKey {
-    const byteKey = this.bound(key);
+    const byteKey = this.#limited(key, 0);
     if (byteKey.length === 0) throw new KvorumError('ERR_BAD_KEY', 'a key has at least one byte');
     return byteKey;
   }
 
-  /** Converts a key, or an end of a range, which may be empty. */
+  /** Converts an end of a range. It may be empty, or the longest key and one byte to pass that. */
   bound(key: Key): ByteKey {
+    return this.#limited(key, 1);
+  }
+
+  #limited(key: Key, extraBytes: number): ByteKey {
     if (typeof key !== 'string' && !(key instanceof Uint8Array))
       throw new KvorumError('ERR_BAD_KEY', 'a key is a string or bytes');
     const byteKey = typeof key === 'string' ? textToKey(key) : bytesToKey(key);
     const { maxKeyBytes } = this.#limits;
-    if (byteKey.length > maxKeyBytes) {
+    if (byteKey.length > maxKeyBytes + extraBytes) {
       throw new KvorumError('ERR_TOO_LARGE', `the key has ${byteKey.length} bytes, ${maxKeyBytes} are allowed`, {
         details: { limit: maxKeyBytes },
       });

@@ -61,13 +61,14 @@ describe('a client that does not read', () => {
     const client = new HandlerClient(cluster);
     const stream = await watch(cluster, client, ALL);
     stream.pause();
-    const first = await client.put('a');
+    // The node still has the revision that woke the watch in its cache.
+    const delivered = [await client.put('a'), await client.put('a')];
     const { header } = await client.call('DeleteRange', ALL);
     await client.call('Compact', { revision: header!.revision });
     stream.resume();
-    await until(cluster, () => stream.responses.length === 2, 'the end of the watch');
-    expect(revisionsOf(stream)).toEqual([first]);
-    expect(stream.responses[1]).toMatchObject({ canceled: true, compactRevision: header!.revision });
+    await until(cluster, () => stream.responses.some(({ canceled }) => canceled), 'the end of the watch');
+    expect(revisionsOf(stream)).toEqual(delivered);
+    expect(stream.responses.at(-1)).toMatchObject({ canceled: true, compactRevision: header!.revision });
   });
 
   test('gets requested progress only after the events before it', async () => {

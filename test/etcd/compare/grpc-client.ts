@@ -44,15 +44,17 @@ export class GrpcClient {
     });
   }
 
-  /** `name`: service and method, such as `KV.Put`. Never rejects. */
+  /** `name`: service and method, such as `KV.Put`. Throws only for a malformed request. */
   call(name: string, request: Message = {}, options: CallOptions = {}): Promise<Message> {
     const { route, encode, decode } = methodOf(name);
+    // grpc-js would report a failure of this step as a status, which looks like one of the server.
+    const bytes = encode(request);
     const deadline = Date.now() + (options.timeoutMs ?? TIMEOUT_MS);
     return new Promise((resolve) => {
       const done: Grpc.requestCallback<Message> = (error, answer) => resolve(error === null ? answer! : failure(error));
       const call = this.#client.makeUnaryRequest(
         route,
-        encode,
+        () => bytes,
         decode,
         request,
         metadataOf(options),
@@ -67,7 +69,10 @@ export class GrpcClient {
   stream(name: string, options: CallOptions = {}): GrpcStream {
     const { route, encode, decode } = methodOf(name);
     const limit = options.timeoutMs === undefined ? {} : { deadline: Date.now() + options.timeoutMs };
-    return new GrpcStream(this.#client.makeBidiStreamRequest(route, encode, decode, metadataOf(options), limit));
+    return new GrpcStream(
+      this.#client.makeBidiStreamRequest(route, (bytes: Buffer) => bytes, decode, metadataOf(options), limit),
+      encode,
+    );
   }
 
   close(): void {
@@ -76,12 +81,14 @@ export class GrpcClient {
 }
 
 export class GrpcStream {
-  readonly #call: Grpc.ClientDuplexStream<Message, Message>;
+  readonly #call: Grpc.ClientDuplexStream<Buffer, Message>;
+  readonly #encode: (request: Message) => Buffer;
   readonly #answers: Message[] = [];
   #status: Message | null = null;
   #wake = (): void => undefined;
 
-  constructor(call: Grpc.ClientDuplexStream<Message, Message>) {
+  constructor(call: Grpc.ClientDuplexStream<Buffer, Message>, encode: (request: Message) => Buffer) {
+    this.#encode = encode;
     this.#call = call;
     const finish = (status: Message): void => {
       this.#status ??= status;
@@ -96,7 +103,7 @@ export class GrpcStream {
   }
 
   send(request: Message): void {
-    this.#call.write(request);
+    this.#call.write(this.#encode(request));
   }
 
   /** Tells the server that no request follows. */
@@ -153,12 +160,19 @@ function toWire(type: protobuf.Type, message: Message): Message {
         if (resolvedType instanceof protobuf.Type) return toWire(resolvedType, item as Message);
         if (typeof item !== 'string') return item;
         if (resolvedType === null) return field.bytes ? Buffer.from(item, 'latin1') : item;
-        if (!(item in resolvedType.values)) throw new Error(`${resolvedType.name} has no value ${item}`);
-        return resolvedType.values[item];
+        return enumValueOf(resolvedType, item);
       };
       return [name, field.repeated ? (value as unknown[]).map(convert) : convert(value)];
     }),
   );
+}
+
+/** The npm client spells `NOT_EQUAL` as `NotEqual`. */
+function enumValueOf({ name, values }: protobuf.Enum, wanted: string): number {
+  const letters = (text: string): string => text.replaceAll('_', '').toUpperCase();
+  const found = Object.entries(values).find(([known]) => letters(known) === letters(wanted));
+  if (found === undefined) throw new Error(`${name} has no value ${wanted}`);
+  return found[1];
 }
 
 function fromWire(type: protobuf.Type, message: Message): Message {

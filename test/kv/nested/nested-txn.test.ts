@@ -62,7 +62,6 @@ describe('duplicate keys', () => {
   test.each<[string, NestedStep[]]>([
     ['two puts', [put('b'), put('b')]],
     ['a put and a deleted range', [put('b'), del(between)]],
-    ['a put of the first key of a deletion without an end', [del({ start: 'b', end: null }), put('b')]],
     ['a put beside a put of an inner transaction', [txn([], [put('b')]), put('b')]],
     ['puts of two inner transactions', [txn([put('b')]), txn([], [put('b')])]],
     ['a put beside a deletion of an inner transaction', [put('b'), txn([txn([del(between)])])]],
@@ -78,6 +77,8 @@ describe('duplicate keys', () => {
     ['a put in one branch and a deletion in the other', [txn([put('b')], [del(between)])]],
     ['deletions that overlap', [del(between), del(only('b'))]],
     ['a put of the end of a deleted range', [del(between), put('c')]],
+    ['a put of the first key of a deletion without an end', [del({ start: 'b', end: null }), put('b')]],
+    ['a put of the start of an empty deletion', [del({ start: 'b', end: 'b' }), put('b')]],
     ['a put within a deletion without an end, as in etcd', [del({ start: 'a', end: null }), put('b')]],
     ['an inner put before an inner deletion, as in etcd', [txn([put('b')]), txn([del(between)])]],
   ])('%s are valid', (_, steps) => {

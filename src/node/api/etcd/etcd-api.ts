@@ -68,7 +68,7 @@ export class EtcdApi implements EtcdCalls {
   #checkRange({ start, end }: KeyRange): void {
     this.#calls.bound(keyToBytes(start));
     // The range of the longest key ends one byte after it.
-    if (end !== null) this.#calls.bound(keyToBytes(end.endsWith('\0') ? end.slice(0, -1) : end));
+    if (end !== null) this.#calls.bound(keyToBytes(end));
   }
 
   async leaseGrantAs({ id, ttlMs }: LeaseRequest, options: MutationOptions = {}): Promise<LeaseAnswer> {

@@ -19,6 +19,7 @@ class Sequence {
   readonly #side: Side;
   readonly #random: () => number;
   #revision = 0;
+  #compacted = 0;
 
   constructor(side: Side, seed: number) {
     this.#side = side;
@@ -29,6 +30,7 @@ class Sequence {
     const side = this.#side;
     // Earlier cases may have left different histories.
     this.#revision = await put(side, 'a');
+    this.#compacted = this.#revision;
     await side.call('KV.Compact', { revision: this.#revision });
     const watch = side.stream('Watch.Watch');
     await exchange(side, watch, { create_request: ALL });
@@ -48,7 +50,7 @@ class Sequence {
     const kind = this.#random();
     const ID = this.#pick(LEASES);
     if (kind < 0.25) await this.#call('KV.Put', this.#put(true));
-    else if (kind < 0.5) await this.#call('KV.Range', this.#range());
+    else if (kind < 0.5) await this.#call('KV.Range', this.#range(this.#nearRevision()));
     else if (kind < 0.55) await this.#call('KV.DeleteRange', this.#delete());
     else if (kind < 0.88) await this.#call('KV.Txn', this.#txn(2));
     else if (kind < 0.9) await this.#compact();
@@ -63,6 +65,7 @@ class Sequence {
     // The member with the watch must have applied the revisions that are dropped.
     await Promise.all(this.#side.clients.map((client) => client.call('KV.Range', { key: 'a' })));
     await this.#call('KV.Compact', { revision });
+    if (revision <= this.#revision) this.#compacted = Math.max(this.#compacted, revision);
   }
 
   async #call(name: string, request: Message): Promise<void> {
@@ -87,12 +90,12 @@ class Sequence {
     return { ...this.#span(0.3), prev_kv: this.#chance(0.5) };
   }
 
-  #range(): Message {
+  #range(revision: number): Message {
     const sometimes = (chance: number, value: unknown): unknown => (this.#chance(chance) ? value : undefined);
     return {
       ...this.#span(0.7),
       limit: sometimes(0.4, this.#pick([1, 2, 3])),
-      revision: sometimes(0.2, this.#nearRevision()),
+      revision: sometimes(0.2, revision),
       sort_order: sometimes(0.4, this.#pick(['ASCEND', 'DESCEND'])),
       sort_target: sometimes(0.4, this.#pick(['VERSION', 'CREATE', 'MOD', 'VALUE'])),
       serializable: sometimes(0.2, true),
@@ -113,7 +116,7 @@ class Sequence {
       if (kind < 0.4) return { request_put: this.#put(mayKeep) };
       if (kind < 0.55 && !mayKeep) return { request_delete_range: this.#delete() };
       return kind < 0.85 || depth === 0
-        ? { request_range: this.#range() }
+        ? { request_range: this.#range(this.#readableRevision()) }
         : { request_txn: this.#txn(depth - 1, mayKeep) };
     };
     return {
@@ -144,6 +147,11 @@ class Sequence {
   /** Mostly a recent revision, sometimes a future or a compacted one. */
   #nearRevision(): number {
     return Math.max(1, this.#revision + 1 - Math.floor(this.#random() * 12));
+  }
+
+  /** The members of etcd 3.4 diverge if a transaction writes, and reads any other revision. */
+  #readableRevision(): number {
+    return Math.max(this.#compacted, this.#nearRevision() - 1);
   }
 
   #chance(probability: number): boolean {

@@ -65,7 +65,8 @@ export const TXN_CASES: readonly Case[] = [
         [deleteOp('c', { range_end: 'e' }), deleteOp('a', { range_end: 'f', prev_kv: true }), { request_range: ALL }],
         [putOp('z', '1'), deleteOp('h', { range_end: '\0' }), getOp('z')],
         [deleteOp('h', { range_end: '\0' }), putOp('z', '2'), getOp('z')],
-        [deleteOp('z', { range_end: 'a' }), putOp('m')],
+        [deleteOp('z', { range_end: '\0' }), putOp('z', '3'), getOp('z')],
+        [deleteOp('z', { range_end: 'a' }), putOp('m'), putOp('z')],
       ];
       for (const steps of branches) {
         await side.call('KV.Txn', { success: steps, failure: [putOp('never')] });
@@ -107,7 +108,6 @@ export const TXN_CASES: readonly Case[] = [
         [putOp('a'), putOp('a')],
         [putOp('a'), deleteOp('a')],
         [deleteOp('a', { range_end: 'c' }), putOp('b')],
-        [deleteOp('a', { range_end: '\0' }), putOp('a')],
         [putOp('a'), txnOp({ failure: [putOp('a')] })],
         [txnOp({ success: [deleteOp('a')] }), txnOp({ failure: [putOp('a')] })],
         ...[[putOp('')], [getOp('')], [deleteOp('')], [{}], [txnOp({ compare: [{}] })]],
@@ -116,8 +116,10 @@ export const TXN_CASES: readonly Case[] = [
         [putOp('a', '', { ignore_lease: true, lease: 1 })],
         [putOp('b'), putOp('c', '', { ignore_value: true })],
         [putOp('b'), putOp('c', '', { lease: 99 })],
-        [putOp('b'), getOp('a', { revision: now + 100 })],
-        [putOp('b'), getOp('a', { revision: now - 1 })],
+        // With a write that has an effect, the members of etcd 3.4 would diverge: only the member
+        // that answers checks the ranges.
+        [deleteOp('missing'), getOp('a', { revision: now + 100 })],
+        [deleteOp('missing'), getOp('a', { revision: now - 1 })],
         [getOp('a', { revision: now - 1 })],
         [getOp('a', { revision: now - 1 }), putOp('c', '', { lease: 99 })],
       ];
