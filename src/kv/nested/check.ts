@@ -65,7 +65,7 @@ function writesOf(steps: readonly NestedStep[]): Writes | null {
     const [then, otherwise] = [writesOf(step.then), writesOf(step.otherwise)];
     if (then === null || otherwise === null) return null;
     for (const key of new Set([...then.puts, ...otherwise.puts])) if (!addPut(key)) return null;
-    for (const range of [...then.deletes, ...otherwise.deletes]) if (range.end !== null) deletes.push(range);
+    deletes.push(...then.deletes, ...otherwise.deletes);
   }
   return steps.every((step) => step.type !== 'put' || addPut(step.key)) ? { puts, deletes } : null;
 }

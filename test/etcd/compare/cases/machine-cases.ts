@@ -1,5 +1,5 @@
 /** Cases for the state machine: random nested transactions, and hashes of the history. */
-import { allSteps } from '../../../../src/kv/nested/check.ts';
+import { allSteps, isReadOnly } from '../../../../src/kv/nested/check.ts';
 import type { NestedStep, NestedTxn, RangeCompare } from '../../../../src/kv/nested/types.ts';
 import type { KeyRange } from '../../../../src/kv/types.ts';
 import { Random } from '../../../../src/testing/random.ts';
@@ -23,9 +23,10 @@ async function sendRandomTxns(side: Side, seed: number, count: number): Promise<
   const random = new Random(seed);
   for (const id of LEASES) await side.call('Lease.LeaseGrant', { ID: signed(id), TTL: 600 });
   let revision = (await side.call('KV.Put', { key: 'e1' }))['header'].revision as number;
+  const first = revision;
   for (let i = 0; i < count; i++) {
     const txn = randomTxn(random, { revision, leases: [...LEASES, ...LEASES, '404'] });
-    if (canStopEtcd(txn)) continue;
+    if (canStopEtcd(txn) || canSplitEtcd(txn, first, revision)) continue;
     revision = ((await side.call('KV.Txn', requestOf(txn)))['header']?.revision as number | undefined) ?? revision;
   }
 }
@@ -37,6 +38,16 @@ function canStopEtcd(txn: NestedTxn): boolean {
     steps.some((step) => step.type === 'put' && (step.keepValue || step.keepLease)) &&
     steps.some((step) => step.type === 'delete' && step.end === null)
   );
+}
+
+/**
+ * The members of etcd diverge if a transaction writes, and is refused for the revision of a range.
+ * Only the asked member checks the ranges. `first` and `last`: revisions that can be read.
+ */
+function canSplitEtcd(txn: NestedTxn, first: number, last: number): boolean {
+  const isRefused = (step: NestedStep): boolean =>
+    step.type === 'range' && step.revision !== 0 && (step.revision < first || step.revision > last);
+  return !isReadOnly(txn) && [...txn.then, ...txn.otherwise].some(isRefused);
 }
 
 async function compareHashes(side: Side): Promise<void> {
