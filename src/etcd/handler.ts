@@ -2,6 +2,7 @@
 import type { Caller } from '../api/access.ts';
 import type { ApiGate } from '../api/api-gate.ts';
 import type { KvorumNode } from '../api/kvorum-node.ts';
+import type { LongRange } from './long-range.ts';
 import type { Message, MessageInit } from './messages.ts';
 import type { MethodName, METHODS } from './methods.ts';
 
@@ -54,7 +55,7 @@ export type RequestOf<M extends MethodName> = Message<(typeof METHODS)[M]['reque
 export type ResponseOf<M extends MethodName> = MessageInit<(typeof METHODS)[M]['response']>;
 
 export type Handler<M extends MethodName> = {
-  unary: UnaryHandler<RequestOf<M>, ResponseOf<M>>;
+  unary: UnaryHandler<RequestOf<M>, ResponseOf<M> | (M extends 'Range' ? LongRange : never)>;
   serverStream: ServerStreamHandler<RequestOf<M>, ResponseOf<M>>;
   twoWay: TwoWayHandler<RequestOf<M>, ResponseOf<M>>;
 }[(typeof METHODS)[M]['kind']];

@@ -5,11 +5,29 @@ import { report } from '../integration/report.ts';
 import { TEST_SEED } from '../seed.ts';
 import { CASES } from './compare/all-cases.ts';
 import { randomCase } from './compare/cases/random-cases.ts';
-import { Comparison } from './compare/comparison.ts';
+import { Comparison, judge } from './compare/comparison.ts';
 import { whyNoEtcd } from './etcd-server.ts';
 
 const TIMEOUT_MS = 120_000;
 const cases = [...CASES.filter(({ isSlow }) => isSlow !== true), randomCase(TEST_SEED, 200)];
+
+describe('the verdict on a case', () => {
+  const stepsOf = (...outcomes: unknown[]) => outcomes.map((outcome) => ({ what: 'a call', outcome }));
+  const listed = [{ case: 'a', etcd: /^1$/, kvorum: /^2$/, reason: 'intended' }];
+
+  it('accepts a listed difference only in its case, and only with its outcomes', () => {
+    expect(judge('a', stepsOf(0, 1), stepsOf(0, 2), listed)).toMatchObject({ faults: [], intended: listed });
+    expect(judge('b', stepsOf(1), stepsOf(2), listed).faults).toHaveLength(1);
+    expect(judge('a', stepsOf(1, 1), stepsOf(2, 3), listed).faults).toHaveLength(1);
+  });
+
+  it('reports a missing step, and a listed difference that is gone', () => {
+    expect(judge('a', stepsOf(1, 1), stepsOf(1), listed).faults).toEqual([
+      expect.stringContaining('Kvorum: no step'),
+      'a listed difference did not appear: intended',
+    ]);
+  });
+});
 
 if (whyNoEtcd !== null) report(`comparison with etcd: skipped: ${whyNoEtcd}`);
 

@@ -4,6 +4,7 @@ import { KvorumError } from '../../errors.ts';
 import { runAs } from '../../node/platform/caller.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { Call, RequestOf, ResponseOf, Service } from '../handler.ts';
+import { LongRange, PART_KEYS, type RangePart } from '../long-range.ts';
 import {
   clamp,
   isSingleKey,
@@ -12,6 +13,7 @@ import {
   optionalLeaseIdOf,
   spanOf,
   writtenKey,
+  type Entry,
 } from './key-values.ts';
 import { readRange } from './range-reader.ts';
 import { deleteStepOf, putStepOf, rangeStepOf } from './request-steps.ts';
@@ -25,11 +27,18 @@ export const kvService: Service = () => ({
   Compact: compact,
 });
 
-async function range(request: RequestOf<'Range'>, call: Call): Promise<ResponseOf<'Range'>> {
+async function range(request: RequestOf<'Range'>, call: Call): Promise<ResponseOf<'Range'> | LongRange> {
   const consistency = request.serializable ? 'stale' : 'linearizable';
   const { revision, entries, more, count } = await readRange(call, rangeStepOf(request), consistency);
-  const kvs = entries.map((entry) => keyValueOf(entry, request.keysOnly));
-  return { header: call.header(revision), kvs, more, count };
+  const header = call.header(revision);
+  if (entries.length > PART_KEYS) return new LongRange({ header, more, count }, partsOf(entries, request.keysOnly));
+  return { header, kvs: entries.map((entry) => keyValueOf(entry, request.keysOnly)), more, count };
+}
+
+function* partsOf(entries: readonly Entry[], keysOnly: boolean): Iterable<RangePart> {
+  for (let from = 0; from < entries.length; from += PART_KEYS) {
+    yield entries.slice(from, from + PART_KEYS).map((entry) => keyValueOf(entry, keysOnly));
+  }
 }
 
 async function put(request: RequestOf<'Put'>, call: Call): Promise<ResponseOf<'Put'>> {

@@ -4,6 +4,7 @@ import { STATUS_CODES, type IncomingMessage, type ServerResponse } from 'node:ht
 
 import type { ApiGate } from '../../api/api-gate.ts';
 import { STATUS, type EtcdError } from '../errors.ts';
+import type { LongRange } from '../long-range.ts';
 import type { MethodName } from '../methods.ts';
 import { parseTimeout } from '../grpc/metadata.ts';
 import { HTTP_STATUS, MalformedRequest } from '../serving/call-errors.ts';
@@ -54,8 +55,19 @@ export class GatewayCall extends ServerCall {
     return super.metadata(`grpc-metadata-${name}`);
   }
 
+  protected async encodeLong(response: LongRange): Promise<Uint8Array> {
+    const parts = await response.mapParts(
+      (kvs) => Buffer.from(kvs.map((each) => `,${JSON.stringify(toJson('KeyValue', each))}`).join('')),
+      this.signal,
+    );
+    const open = `${JSON.stringify(toJson('RangeResponse', response.rest)).slice(0, -1)},"kvs":[`;
+    // The first key has no comma before it.
+    return Buffer.concat([Buffer.from(open), parts[0]!.subarray(1), ...parts.slice(1), Buffer.from(']}')]);
+  }
+
   protected writeOnly(response: object): void {
-    this.#sendJson(200, toJson(this.endpoint.response, response));
+    if (response instanceof Uint8Array) sendText(this.server.gate, this.#response, 200, 'application/json', response);
+    else this.#sendJson(200, toJson(this.endpoint.response, response));
   }
 
   protected writeNext(response: object): boolean {
@@ -120,7 +132,13 @@ export class GatewayCall extends ServerCall {
 }
 
 /** Sends a whole answer. */
-export function sendText(gate: ApiGate, response: ServerResponse, status: number, type: string, text: string): void {
+export function sendText(
+  gate: ApiGate,
+  response: ServerResponse,
+  status: number,
+  type: string,
+  text: string | Uint8Array,
+): void {
   const headers = headersOf(gate, response.req, type);
   response.writeHead(status, [...headers, 'Content-Length', String(Buffer.byteLength(text))]).end(text);
 }

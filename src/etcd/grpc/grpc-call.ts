@@ -1,9 +1,11 @@
 /** Call on a stream of HTTP/2. */
+import { Buffer } from 'node:buffer';
 import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 
 import { encode } from '../codec.ts';
 import { EtcdError } from '../errors.ts';
+import type { LongRange } from '../long-range.ts';
 import { ServerCall } from '../serving/server-call.ts';
 import type { Endpoint, ServerState } from '../serving/server-state.ts';
 import { tokenOf } from '../serving/token.ts';
@@ -51,10 +53,16 @@ export class GrpcCall extends ServerCall {
     if (endpoint.kind !== 'unary') stream.on('drain', () => this.onDrain());
   }
 
+  /** In protobuf, messages in a row are one message with all their fields. */
+  protected async encodeLong(response: LongRange): Promise<Uint8Array> {
+    const parts = await response.mapParts((kvs) => encode('RangeResponse', { kvs }), this.signal);
+    return withLength(Buffer.concat([encode('RangeResponse', response.rest, FRAME_HEAD_BYTES), ...parts]));
+  }
+
   protected writeOnly(response: object): void {
     const stream = this.#stream;
     if (isClosed(stream)) return;
-    const frame = this.#frame(response);
+    const frame = response instanceof Uint8Array ? response : this.#frame(response);
     if (frame.length > LARGE_RESPONSE_BYTES && !this.#connection.holdUnread(stream, frame.length)) {
       throw new EtcdError('RESOURCE_EXHAUSTED', 'kvorum: this connection has too many unread responses');
     }
@@ -94,14 +102,18 @@ export class GrpcCall extends ServerCall {
   }
 
   #frame(response: object): Uint8Array {
-    const frame = encode(this.endpoint.response, response, FRAME_HEAD_BYTES);
-    const length = frame.length - FRAME_HEAD_BYTES;
-    frame[1] = length >>> 24;
-    frame[2] = length >>> 16;
-    frame[3] = length >>> 8;
-    frame[4] = length;
-    return frame;
+    return withLength(encode(this.endpoint.response, response, FRAME_HEAD_BYTES));
   }
+}
+
+/** Writes the length of its message into the head of a frame. */
+function withLength(frame: Uint8Array): Uint8Array {
+  const length = frame.length - FRAME_HEAD_BYTES;
+  frame[1] = length >>> 24;
+  frame[2] = length >>> 16;
+  frame[3] = length >>> 8;
+  frame[4] = length;
+  return frame;
 }
 
 /** Ends a call that has sent nothing: its status goes into the headers. */

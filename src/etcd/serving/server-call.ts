@@ -10,6 +10,7 @@ import type { KvorumNode } from '../../api/kvorum-node.ts';
 import { KvorumError } from '../../errors.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { StreamCall } from '../handler.ts';
+import { LongRange } from '../long-range.ts';
 import type { Message } from '../messages.ts';
 import { clientErrorOf, deadlineExceeded, metricStatusOf, STATUS_HUNG_UP, streamTokenEnded } from './call-errors.ts';
 import { RequestQueue } from './request-queue.ts';
@@ -70,7 +71,9 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
     this.#pass = endpoint.route.enter(request);
   }
 
-  /** Sends the only response of a call, and ends the call. */
+  /** Returns the bytes of a long response, for `writeOnly`. */
+  protected abstract encodeLong(response: LongRange): Promise<Uint8Array>;
+  /** Sends the only response of a call, a message or its bytes, and ends the call. */
   protected abstract writeOnly(response: object): void;
   /** Sends a response of a stream. Returns false if the client lags; `onDrain` follows then. */
   protected abstract writeNext(response: object): boolean;
@@ -266,9 +269,14 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
     }
     const result = Promise.resolve(this.#pass.run(() => handler(input, this)));
     this.#isRunning = true;
+    this.#answerWith(result);
+  }
+
+  #answerWith(result: Promise<object | undefined>): void {
     result.then(
       (response) => {
-        if (this.#endHandler()) this.#succeed(response);
+        if (response instanceof LongRange) this.#answerWith(this.encodeLong(response));
+        else if (this.#endHandler()) this.#succeed(response);
       },
       (error: unknown) => {
         if (this.#endHandler()) this.fail(error);

@@ -15,6 +15,7 @@ import { watchService } from '../../../src/etcd/calls/watch.ts';
 import { decode, encode } from '../../../src/etcd/codec.ts';
 import { toEtcdError } from '../../../src/etcd/errors.ts';
 import type { Call, Handlers, StreamCall } from '../../../src/etcd/handler.ts';
+import { LongRange } from '../../../src/etcd/long-range.ts';
 import type { Message, MessageInit, MessageName } from '../../../src/etcd/messages.ts';
 import { METHODS, type MethodName } from '../../../src/etcd/methods.ts';
 import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
@@ -97,7 +98,11 @@ export class HandlerClient {
     signal = new AbortController().signal,
   ): Promise<Response<M>> {
     const answer = await this.#run(method, recode(METHODS[method].request, request), this.#callOf(signal));
-    return recode(METHODS[method].response, answer) as Response<M>;
+    const whole =
+      answer instanceof LongRange
+        ? { ...answer.rest, kvs: (await answer.mapParts((part) => part, signal)).flat() }
+        : answer;
+    return recode(METHODS[method].response, whole) as Response<M>;
   }
 
   async put(key: string, value = '', lease = 0n): Promise<number> {

@@ -17,6 +17,7 @@ const PATIENT_ETCD = ['--election-timeout', '5000'];
 const KVORUM_ARGS = ['--election-timeout', '5s'];
 const ALL_KEYS = { key: '\0', range_end: '\0' };
 const MAX_ATTEMPTS = 100;
+const SHED_STREAM = 'the event loop of this node is overloaded';
 const MAX_SHOWN = 700;
 
 export interface Verdict {
@@ -62,6 +63,12 @@ export class Comparison {
 
   /** Runs a case. The members take turns in serving the cases. */
   async run(subject: Case): Promise<Verdict> {
+    const verdict = await this.#runOnce(subject);
+    // On a busy machine a node may refuse a stream, which only a new run of the case can repeat.
+    return verdict.faults.some((fault) => fault.includes(SHED_STREAM)) ? await this.#runOnce(subject) : verdict;
+  }
+
+  async #runOnce(subject: Case): Promise<Verdict> {
     const member = this.#runs++ % MEMBERS;
     const sides = this.#clusters.map(({ kind, servers, clients }) => new Side(kind, servers.urls, clients, member));
     // The first case sees the clusters as they have started.

@@ -123,6 +123,9 @@ export const KV_CASES: readonly Case[] = [
         { limit: 2, min_mod_revision: now - 1 },
       ];
       for (const option of options) await side.call('KV.Range', { ...ALL, ...option });
+      const body = JSON.stringify({ key: 'AA==', range_end: 'AA==', limit: 2050 });
+      const response = await fetch(`${side.urls[side.member]}/v3/kv/range`, { method: 'POST', body });
+      side.record('a long range through the gateway', await response.json());
       await side.call('KV.Txn', { success: [{ request_range: ALL }, deleteOp('k00001')] });
       await side.call('KV.DeleteRange', { ...ALL, prev_kv: true });
     },
