@@ -1,23 +1,27 @@
 /** Opens snapshot files of etcd, and describes what their import does not carry over. */
+import { createReadStream } from 'node:fs';
 import { open, stat, type FileHandle } from 'node:fs/promises';
+import { buffer } from 'node:stream/consumers';
 
 import { META } from '../src/etcd/bolt/bolt-format.ts';
 import { corrupt, isBoltFile, type ByteSource } from '../src/etcd/bolt/bolt-reader.ts';
 import type { EtcdSnapshot } from '../src/etcd/bolt/etcd-import.ts';
 
-/**
- * Checks the file, and calls `use` while it is open. Resolves with null if the file is not of etcd.
- * A pipe is not read, since a snapshot of Kvorum may come through it.
- */
+/** Does not read a pipe, since a snapshot of Kvorum may come through it. */
+export async function isEtcdSnapshot(path: string): Promise<boolean> {
+  if (!(await stat(path)).isFile()) return false;
+  return isBoltFile(await buffer(createReadStream(path, { end: META.end })));
+}
+
+/** Checks the file, and calls `use` while it is open. Returns null if the file is not of etcd. */
 export async function withEtcdSnapshot<T>(
   path: string,
   use: (snapshot: EtcdSnapshot, bytes: number) => Promise<T> | T,
 ): Promise<T | null> {
-  if (!(await stat(path)).isFile()) return null;
+  if (!(await isEtcdSnapshot(path))) return null;
   const file = await open(path);
   try {
     const source = sourceOf(file, (await file.stat()).size);
-    if (!isBoltFile(await source.read(0, Math.min(source.size, META.end)))) return null;
     const { readEtcdSnapshot } = await import('../src/etcd/bolt/etcd-import.ts');
     return await use(await readEtcdSnapshot(source), source.size);
   } finally {
@@ -29,9 +33,10 @@ function sourceOf(file: FileHandle, size: number): ByteSource {
   return {
     size,
     read: async (offset, length) => {
-      const { buffer, bytesRead } = await file.read(Buffer.alloc(length), 0, length, offset);
+      const bytes = Buffer.alloc(length);
+      const { bytesRead } = await file.read(bytes, 0, length, offset);
       if (bytesRead < length) throw corrupt('it was truncated while it was read');
-      return buffer;
+      return bytes;
     },
   };
 }

@@ -3,7 +3,7 @@ import { KvorumError } from '../../src/errors.ts';
 import type { ByteKey, KeyEntry, KvEntry } from '../../src/kv/types.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { KEY_ENCODING_OPTION } from '../connection.ts';
-import { EXIT } from '../exit.ts';
+import { EXIT, UsageError } from '../exit.ts';
 import { option, type Options } from '../options.ts';
 import { printableKey, printableValue, write, type JsonEntry } from '../output/output.ts';
 import { filePath, flag } from '../parse.ts';
@@ -24,6 +24,12 @@ async function withKeys<T>(
   use: (found: Found) => Promise<T>,
 ): Promise<T> {
   const { SnapshotKeys } = await import('../../src/node/backup/snapshot-keys.ts');
+  const { isEtcdSnapshot } = await import('../etcd-snapshot.ts');
+  if (await fromFile(path, () => isEtcdSnapshot(path))) {
+    throw new UsageError(
+      `${path} is a snapshot of etcd: to read its keys, restore it with \`kvorum snapshot restore\``,
+    );
+  }
   const found = await fromFile(path, () => SnapshotKeys.open(path, wants));
   try {
     const { header, keys } = found;

@@ -102,6 +102,18 @@ test('open watches of both APIs get no event after their permission was revoked'
   watch.cancel();
 });
 
+test('a change of its own password succeeds for root, and its stream is told to log in again', async () => {
+  const { client } = await serveNode({ secret: SECRET });
+  await enableAuth(client);
+  const token = await logIn(client, 'root');
+  const watch = client.stream('Watch.Watch', { metadata: { token } });
+  watch.send({ create_request: { key: 'a' } });
+  expect(await watch.next()).toMatchObject({ created: true });
+  await must(client, 'Auth.UserChangePassword', { name: 'root', password: 'next' }, token);
+  await must(client, 'KV.Put', { key: 'a' }, await logIn(client, 'root', 'next'));
+  expect(await watch.next()).toEqual({ error: { code: 14, text: expect.stringContaining('not valid any more') } });
+});
+
 test('an access token is the password of its own principal only, and the last admin stays', async () => {
   const { node, client } = await serveNode({ secret: SECRET });
   const access = accessOf(node)!;

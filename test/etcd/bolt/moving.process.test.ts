@@ -105,6 +105,7 @@ describe.skipIf(whySkipped !== null)('snapshots', { timeout: 120_000 }, () => {
     });
     expect(existsSync(dataDir!)).toBe(false);
     expect((await inProcess(['snapshot', 'verify', file!])).stdout).toMatch(/is complete: revision 15 of etcd/u);
+    expect((await inProcess(['snapshot', 'ls', file!])).stderr).toMatch(/is a snapshot of etcd/u);
     const { stdout, stderr } = await restore(file!);
     expect(stdout).toMatch(/restored revision 15 of etcd .* leases: 2, users: 2, roles: 1/u);
     expect(stderr).toMatch(/"large" \(1200000 bytes\).*--max-value-bytes/u);
