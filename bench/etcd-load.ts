@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import type { LoadRequest, LockRequest } from './cluster.ts';
 import type { LoadResult } from './result.ts';
 import type { ProcessSandbox } from './process-sandbox.ts';
+import { warmUpInRuns } from './warm-up.ts';
 
 const PROGRAMS = ['kv', 'bulk', 'failover', 'lock'] as const;
 /** Of 3, 6, 16 and 64 connections for 64 clients, 6 gave the most puts. Gets did not differ. */
@@ -60,7 +61,7 @@ export class EtcdLoad {
       ) as { perSecond: number; p50Ms: number; p99Ms: number; p999Ms: number };
       return { ...result, seconds, ops: Math.round(result.perSecond * seconds), errors: {} };
     };
-    if (request.warmupSeconds > 0) await run(request.warmupSeconds);
+    await warmUpInRuns(request.warmupSeconds, async (seconds) => (await run(seconds)).ops);
     request.measuring();
     return await run(request.seconds);
   }
@@ -80,7 +81,7 @@ export class EtcdLoad {
         errors: {},
       };
     };
-    if (warmupSeconds > 0) await run(warmupSeconds);
+    await warmUpInRuns(warmupSeconds, async (time) => (await run(time)).ops);
     measuring();
     return await run(seconds);
   }

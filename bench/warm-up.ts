@@ -14,10 +14,21 @@ const MAX_SECONDS = 30;
 export async function warmUp(minSeconds: number, acknowledged: () => number): Promise<void> {
   if (minSeconds === 0) return;
   const counts = [acknowledged()];
-  while (counts.length <= MAX_SECONDS && !(counts.length > minSeconds && isSteady(counts))) {
+  while (isWarming(counts, minSeconds)) {
     await sleep(1000);
     counts.push(acknowledged());
   }
+}
+
+/** Like `warmUp`, for a load that runs for a given time and returns its number of operations. */
+export async function warmUpInRuns(minSeconds: number, run: (seconds: number) => Promise<number>): Promise<void> {
+  if (minSeconds === 0) return;
+  const counts = [0];
+  while (isWarming(counts, minSeconds)) counts.push(counts.at(-1)! + (await run(1)));
+}
+
+function isWarming(counts: readonly number[], minSeconds: number): boolean {
+  return counts.length <= MAX_SECONDS && !(counts.length > minSeconds && isSteady(counts));
 }
 
 /** `counts` has the number of operations after each second. */
