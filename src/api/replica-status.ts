@@ -7,7 +7,7 @@ export interface ReplicaStatus {
   readonly appliedIndex: number;
   /** Bytes of keys, values and history that count towards the quota. */
   readonly bytes: number;
-  /** The quota has no room for the largest value, and less than a tenth of it is free. */
+  /** The quota has no room for the largest value, and less than 5 % of it is free. */
   readonly isFull: boolean;
 }
 

@@ -63,7 +63,7 @@ export function describeReplica(replica: Replica, { maxValueBytes }: Limits): Re
     commitIndex: replica.core.status().commit,
     appliedIndex,
     bytes: kv.bytes,
-    isFull: quotaBytes > 0 && quotaBytes - kv.bytes < Math.min(maxValueBytes, quotaBytes / 10),
+    isFull: quotaBytes > 0 && quotaBytes - kv.bytes < Math.min(maxValueBytes, quotaBytes / 20),
   };
 }
 

@@ -8,11 +8,12 @@ export const clusterService: Service = () => ({
   MemberList: (_, call) => memberList(call),
 
   async MemberRemove({ ID }, call) {
-    const { id } = findMember(call.node, ID);
-    await call.node.members.remove(id, { timeoutMs: call.timeoutMs });
+    const member = findMember(call.node, ID);
+    if (breaksQuorum(membersOf(call.node), member)) throw etcdError('unhealthy');
+    await call.node.members.remove(member.id, { timeoutMs: call.timeoutMs });
     // This node may not have applied the change yet.
     const { header, members } = memberList(call);
-    return { header, members: members.filter((member) => member.ID !== ID) };
+    return { header, members: members.filter((other) => other.ID !== ID) };
   },
 
   async MemberPromote({ ID }, call) {
@@ -39,6 +40,13 @@ export const clusterService: Service = () => ({
 /** Returns the voters and learners that this node knows. */
 export function membersOf(node: KvorumNode): readonly MemberInfo[] {
   return node.cluster().members.filter(({ role }) => role !== 'agent');
+}
+
+/** True if too few of the other voters are alive to form a quorum without `removed`. */
+export function breaksQuorum(members: readonly MemberInfo[], removed: MemberInfo): boolean {
+  if (removed.role !== 'voter' || removed.health !== 'alive') return false;
+  const others = members.filter(({ id, role }) => role === 'voter' && id !== removed.id);
+  return others.length > 0 && 2 * others.filter(({ health }) => health === 'alive').length <= others.length;
 }
 
 function findMember(node: KvorumNode, id: bigint): MemberInfo {

@@ -110,7 +110,7 @@ export class GatewayCall extends ServerCall {
     const onClose = (): void => this.onGone();
     const onEnd = (): void => this.reset();
     // The response of a pipelined request does not learn that its socket has closed.
-    socket.on('close', onClose);
+    socket.setMaxListeners(0).on('close', onClose);
     if (isLasting) socket.setTimeout(0).setKeepAlive(true, KEEP_ALIVE_MS).on('end', onEnd);
     if (isLasting && socket.readableEnded) this.reset();
     this.#response.once('finish', () => socket.off('close', onClose).off('end', onEnd));
