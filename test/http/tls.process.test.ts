@@ -1,16 +1,19 @@
 /** Tests HTTPS with certificates that openssl makes. */
 import { execFileSync, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import https from 'node:https';
 import os from 'node:os';
 import path from 'node:path';
-import type { TLSSocket } from 'node:tls';
+import tls, { type TLSSocket } from 'node:tls';
 
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
 import type { AuditEvent, AuditTrail } from '../../src/api/audit.ts';
 import type { ServeOptions } from '../../src/http/options.ts';
 import { startHttp, type HttpServer } from '../../src/http/server.ts';
+import { frame } from '../etcd/wire/frames.ts';
+import { connect, guestOf, RawCall } from '../etcd/wire/served.ts';
 import { FakeNode } from './fake-node.ts';
 import { eventually } from './wire.ts';
 
@@ -114,6 +117,22 @@ async function serveTls(options: ServeOptions = {}, recorded: AuditEvent[] = [],
     });
   return { server, lines, get };
 }
+
+test.runIf(hasOpenssl)('HTTPS serves gRPC, and a client that offers both protocols gets HTTP/1.1', async () => {
+  const { server, get } = await serveTls({ guest: guestOf() });
+  const ca = readFileSync(file('one.crt'));
+  // Without settings, the client begins as that of Go does.
+  for (const settings of [{ enablePush: false }, {}]) {
+    const call = new RawCall(connect(server.secureUrl!, { ca, settings }), 'Range');
+    expect(await call.end(frame('RangeRequest'))).toMatchObject({ status: 0 });
+  }
+  const port = Number(new URL(server.secureUrl!).port);
+  const socket = tls.connect({ host: '127.0.0.1', port, ca, ALPNProtocols: ['h2', 'http/1.1'] });
+  await once(socket, 'secureConnect');
+  expect(socket.alpnProtocol).toBe('http/1.1');
+  socket.destroy();
+  expect((await get('/version')).status).toBe(200);
+});
 
 test.runIf(hasOpenssl)('HTTP and HTTPS serve the same application', async () => {
   const { server, get } = await serveTls();

@@ -2,6 +2,7 @@
 import { KV_CASES } from './cases/kv-cases.ts';
 import { LEASE_CASES } from './cases/lease-cases.ts';
 import { LOCK_CASES } from './cases/lock-cases.ts';
+import { SERVER_CASES } from './cases/server-cases.ts';
 import { TXN_CASES } from './cases/txn-cases.ts';
 import { WATCH_CASES } from './cases/watch-cases.ts';
 import type { Case } from './side.ts';
@@ -13,4 +14,5 @@ export const CASES: readonly Case[] = [
   ...WATCH_CASES,
   ...LEASE_CASES,
   ...LOCK_CASES,
+  ...SERVER_CASES,
 ];

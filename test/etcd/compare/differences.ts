@@ -40,4 +40,10 @@ export const DIFFERENCES: readonly Difference[] = [
     kvorum: /mutex: session is expired|election: not leader/,
     reason: 'a waiter whose lease has ended fails; etcd 3.4 grants it the name, and the next caller too',
   },
+  {
+    case: 'Cluster: members',
+    etcd: /^"accepted"$|Peer URLs already exists/,
+    kvorum: /kvorum start --join/,
+    reason: 'members are added and moved by starting them, because a node proves its identity when it joins',
+  },
 ];
