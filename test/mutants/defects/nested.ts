@@ -32,7 +32,7 @@ export const nested = inArea('machine', [
     file: EVALUATION,
     about: 'No key is attached to a lease that has ended.',
     find: 'lease === null || context.leaseExists(lease)',
-    replace: 'lease === null || context.leaseExists(lease) || keepValue',
+    replace: 'lease === null || context.leaseExists(lease) || !keepValue',
   },
   {
     name: 'nested-limit-before-sort',

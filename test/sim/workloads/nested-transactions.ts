@@ -14,6 +14,8 @@ import { clockBounds, contradict, thinkMs, type Stage, type Workload } from './w
 /** The first two are one number for JavaScript. The last one is -1 for etcd. */
 const IDS = ['9007199254740992', '9007199254740993', '18446744073709551615'];
 const TTL_MS = 1000;
+/** Transactions that a client sends at once. Many random ones are refused, or write nothing. */
+const BURST = 6;
 
 interface Answered {
   readonly txn: NestedTxn;
@@ -28,6 +30,8 @@ export class NestedTransactions implements Workload {
   readonly #random: Random;
   readonly #answers: Answered[] = [];
   #requests = 0;
+  /** Id of the last grant, whose lease most likely exists. */
+  #lease = IDS[0]!;
 
   constructor(stage: Stage, random: Random) {
     this.#stage = stage;
@@ -44,7 +48,7 @@ export class NestedTransactions implements Workload {
       await this.#stage.asking.sleep(thinkMs(this.#stage, rng));
       if (this.#stage.stopped) return;
       const choice = rng.float();
-      if (choice < 0.75) await this.#transact(name, rng);
+      if (choice < 0.6) await Promise.all(Array.from({ length: BURST }, () => this.#transact(name, rng.fork())));
       else if (choice < 0.95) await this.#grantAgain(name, rng);
       else await this.#takeNextNumber(name, rng);
     }
@@ -54,7 +58,7 @@ export class NestedTransactions implements Workload {
     const { asking } = this.#stage;
     const floor = asking.acknowledged;
     // Without open ranges, the keys of other workloads stay as they are.
-    const txn = randomTxn(rng, { revision: floor, leases: [rng.pick(IDS)], isReadOnly: rng.chance(0.2) }, false);
+    const txn = randomTxn(rng, { revision: floor, leases: [this.#lease], isReadOnly: rng.chance(0.2) }, false);
     const key = `${name} nested ${++this.#requests}`;
     for (let tries = 1; tries <= 3 && !this.#stage.stopped; tries++) {
       const node = rng.pick(asking.cluster.nodes);
@@ -71,6 +75,7 @@ export class NestedTransactions implements Workload {
   async #grantAgain(name: string, rng: Random): Promise<void> {
     const { asking } = this.#stage;
     const id = rng.pick(IDS);
+    this.#lease = id;
     const node = rng.pick(asking.cluster.nodes);
     await asking.ask({ what: `${name} grants ${id} again on ${node.name}`, node, timeoutMs: 500 }, (running) =>
       Promise.allSettled([
