@@ -112,6 +112,9 @@ export function buildCommand<O extends Options>(
     const remark = remarks.length === 0 ? '' : ` (${remarks.join(', ')})`;
     const made = new CommanderOption(declared.flags, declared.description + remark);
     if (declared.group !== undefined) made.helpGroup(declared.group);
+    if (declared.parse.repeats) {
+      made.argParser((value, before: string | undefined) => (before === undefined ? value : `${before}\0${value}`));
+    }
     command.addOption(made);
   }
   const width = Math.max(...declaration.examples.map(([line]) => line.length).filter((length) => length < 60));

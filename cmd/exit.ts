@@ -41,6 +41,7 @@ export function exitCodeOf(error: unknown): ExitCode {
     case 'ERR_LEASE_NOT_FOUND':
       return EXIT.notFound;
     case 'ERR_CAS_FAILED':
+    case 'ERR_RUN_FINISHED':
     case 'ERR_LOCK_HELD':
     case 'ERR_MEMBER_EXISTS':
     case 'ERR_MEMBERSHIP_BUSY':

@@ -21,12 +21,20 @@ export interface Parse<T> {
   readonly choices?: readonly string[];
   /** The value is the path of a file. */
   readonly files?: true;
+  /** The flag may be repeated. The text has its values, separated by NUL, which no argument has. */
+  readonly repeats?: true;
 }
 
 export const text: Parse<string> = (value) => {
   if (value === '') throw new Error('is empty');
   return value;
 };
+
+/** The values of a flag that may be repeated. */
+export const texts: Parse<readonly string[]> = Object.assign(
+  (values: string, context: ParseContext) => values.split('\0').map((value) => text(value, context)),
+  { repeats: true } as const,
+);
 
 export const filePath: Parse<string> = Object.assign(
   (value: string, { base }: ParseContext) => {

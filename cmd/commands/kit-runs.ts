@@ -6,7 +6,8 @@ import { checkFlowName, withKit } from '../kit-client.ts';
 import { option, type Option, type Options } from '../options.ts';
 import { showRuns } from '../output/kit-output.ts';
 import { printAnswer, write } from '../output/output.ts';
-import { integer, text } from '../parse.ts';
+import { integer, text, texts } from '../parse.ts';
+import { localUser } from './kit-repair.ts';
 
 const SERVICE: readonly [string, string] = ['<SERVICE>', 'name of the service'];
 
@@ -57,8 +58,8 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
   },
 };
 
-function nameOption(flags: string, description: string): Option<string | undefined> {
-  return option({ flags, description, parse: text, fallback: undefined, callOnly: true });
+function nameOption(flags: string, description: string): Option<readonly string[]> {
+  return option({ flags, description, parse: texts, fallback: [], callOnly: true });
 }
 
 const CONTINUE_OPTIONS = {
@@ -74,7 +75,7 @@ export const continueHeld: CommandDeclaration<typeof CONTINUE_OPTIONS> = {
   summary: 'decide how a held run continues',
   description:
     'Decide for one held run how the code has changed. `kvorum kit runs` names the steps.\n' +
-    'Repeat the command for further steps. The options was, added and removed in the code decide for all runs.\n' +
+    'Each option may be repeated. The options was, added and removed in the code decide for all runs.\n' +
     'Exit code 3 if there is no such unfinished run, 4 if it is not held.',
   args: [SERVICE, ['<FLOW>', 'name of the flow'], ['<ID>', 'id of the run']],
   options: CONTINUE_OPTIONS,
@@ -85,14 +86,14 @@ export const continueHeld: CommandDeclaration<typeof CONTINUE_OPTIONS> = {
   run: async ({ args: [service = '', flow = '', id = ''], values }) => {
     const { step, run, skip, removed } = values;
     const steps = [
-      ...(step === undefined ? [] : [renamed(step)]),
-      ...(run === undefined ? [] : [{ name: run, added: 'run' } as const]),
-      ...(skip === undefined ? [] : [{ name: skip, added: 'skip' } as const]),
+      ...step.map(renamed),
+      ...run.map((name) => ({ name, added: 'run' }) as const),
+      ...skip.map((name) => ({ name, added: 'skip' }) as const),
     ];
-    if (steps.length === 0 && removed === undefined) throw new UsageError('give --step, --run, --skip or --removed');
+    if (steps.length === 0 && removed.length === 0) throw new UsageError('give --step, --run, --skip or --removed');
     const { continueRun } = await import('../../src/kit/flow/run/replay/decisions.ts');
     return await withKit(values, { service }, async (client) => {
-      await continueRun(client, { service, flow, id }, { steps, removed: removed === undefined ? [] : [removed] });
+      await continueRun(client, { service, flow, id }, { steps, removed }, localUser());
       await printAnswer(values, { decided: true }, 'decided: the run is replayed as soon as an instance owns it\n');
       return EXIT.ok;
     });

@@ -14,6 +14,7 @@ import { printableName } from '../output/lock-output.ts';
 import { printAnswer } from '../output/output.ts';
 import { flag, text } from '../parse.ts';
 import { lookUpRun } from './kit-run.ts';
+import { cancel, restart, retry, settle } from './kit-repair.ts';
 import { continueHeld, exportJournals, runs } from './kit-runs.ts';
 import { reset } from './kit-reset.ts';
 import { set, settings } from './kit-settings.ts';
@@ -271,6 +272,7 @@ export const kit: CommandGroup = {
     drop,
     runs,
     lookUpRun,
+    ...[cancel, retry, settle, restart],
     continueHeld,
     exportJournals,
     settings,

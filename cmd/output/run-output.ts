@@ -42,6 +42,7 @@ function factsOf(run: RunDescription): readonly Fact[] {
     ['input', input === null ? null : jsonOf(input, run.isInputShortened)],
     ['result', result === null ? null : JSON.stringify(result)],
     ...errorFacts('error', error),
+    ['requested', run.requestedRepairs?.join(', ') ?? null],
     ['undone', run.undoneSteps.join(', ')],
     ['unused', run.unusedSteps.join(', ')],
     ['version', run.version],
@@ -69,8 +70,9 @@ function undoRows(steps: readonly StepDescription[]): readonly (readonly string[
   });
 }
 
-function repairRow({ action, at, author, step = '-', note = '-' }: RunRepair): readonly string[] {
-  return [action, timeOf(at), author, step, note];
+function repairRow({ action, at, author, claimedAuthor, step = '-', note = '-' }: RunRepair): readonly string[] {
+  const by = claimedAuthor === undefined ? author : `principal ${author} (${claimedAuthor})`;
+  return [action, timeOf(at), by, step, note];
 }
 
 function outcomeOf({ type, state, result, isResultShortened, error, due }: StepDescription): string {

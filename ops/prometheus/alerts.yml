@@ -213,7 +213,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }}: {{ $value }} steps of the flow {{ $labels.flow }} fail'
-          description: 'Their runs wait: `kvorum kit runs` shows them with their errors.'
+          description: 'Their runs wait: `kvorum kit runs` shows them with their errors. Runbook at docs/kit.md#an-order-is-stuck'
 
       - alert: KvorumRunsFail
         # Some runs fail as intended, for example if a card is declined.
@@ -242,7 +242,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }}: all steps of the flow {{ $labels.flow }} fail'
-          description: '`kvorum kit runs` shows the unfinished runs with their errors.'
+          description: '`kvorum kit runs` shows the unfinished runs with their errors. Runbook at docs/kit.md#an-order-is-stuck'
 
       - alert: KvorumRunsStuck
         expr: sum by (job, flow) (kvorum_kit_stuck_runs) > 0
@@ -250,7 +250,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has {{ $value }} stuck runs of {{ $labels.flow }}'
-          description: 'They need help: `kvorum kit runs` shows the reasons.'
+          description: 'They need help: `kvorum kit runs` shows the reasons. Runbook at docs/kit.md#an-order-is-stuck'
 
       - alert: KvorumRunsWithoutProgress
         expr: max by (job, flow) (kvorum_kit_run_lag_seconds) > 1800
@@ -258,4 +258,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }}: a run of {{ $labels.flow }} has made no progress for {{ $value | humanizeDuration }}'
-          description: Its step takes too long, or no instance has a version with this flow. See `kvorum kit runs`.
+          description: Its step takes too long, or no instance has a version with this flow. See `kvorum kit runs`. Runbook at docs/kit.md#an-order-is-stuck

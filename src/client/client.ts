@@ -170,6 +170,12 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     return entryOrNull(entry, this.#codec);
   }
 
+  /** @internal Principal that has written the newest version of a key. Null without a policy. */
+  async authorOf(key: string): Promise<string | null> {
+    const { author } = await this.#read({}, (transport, attempt) => transport.get({ key, isAuthor: true }, attempt));
+    return author ?? null;
+  }
+
   /**
    * Writes a key. Resolves with the revision of the put. Rejects with ERR_CAS_FAILED if `condition`
    * does not hold, and with ERR_LEASE_NOT_FOUND if `lease` has ended.

@@ -348,8 +348,8 @@ function scopedTransport(to: ClientTransport, scope: Scope): ClientTransport {
     },
     put: async (request, attempt) => scope.conditional(to.put({ ...request, key: scope.key(request.key) }, attempt)),
     get: async (request, attempt) => {
-      const { entry } = await to.get({ ...request, key: scope.key(request.key) }, attempt);
-      return { entry: entry === null ? null : scope.entry(entry) };
+      const { entry, author } = await to.get({ ...request, key: scope.key(request.key) }, attempt);
+      return { entry: entry === null ? null : scope.entry(entry), author };
     },
     delete: async (request, attempt) =>
       scope.conditional(to.delete({ ...request, key: scope.key(request.key) }, attempt)),

@@ -28,6 +28,9 @@ import type { Database } from './database/types.ts';
 import { Flows } from './flow/flows.ts';
 import type { RunDescription } from './flow/record/run-description.ts';
 import { KEEP_RUNS, RunHistory } from './flow/record/run-history.ts';
+import type { RepairResult } from './flow/repair/repair-calls.ts';
+import { repairOwnRun } from './flow/repair/repair-options.ts';
+import type { CancelOptions, RepairOptions, RestartOptions, SettleOptions } from './flow/repair/repair-options.ts';
 import { flowItemWrite, performFlowItem } from './flow/requests.ts';
 import { RunCapacity } from './flow/run-capacity.ts';
 import type { ExecuteOptions, Flow, FlowFunction, FlowOptions, RunArguments } from './flow/types.ts';
@@ -377,6 +380,46 @@ export class Service implements AsyncDisposable {
    */
   async run<Input, Output>(flow: Flow<Input, Output>, id: string): Promise<RunDescription<Output> | null> {
     return (await this.#flows.describe(nameOfFlow(flow, this.name), id)) as RunDescription<Output> | null;
+  }
+
+  /**
+   * Cancels a run: no further step begins, its steps are undone, and it ends with `CancelledError`.
+   * Like the other repairs, resolves when the owner of the run has stored the effect, or after 5 s.
+   * Rejects with ERR_NOT_FOUND, ERR_RUN_FINISHED, or ERR_CAS_FAILED if the state does not allow it.
+   *
+   * @example
+   * await orders.cancel(checkout, order.id, { reason: 'the customer has called' });
+   */
+  async cancel(flow: Flow<unknown, unknown>, id: string, options: CancelOptions = {}): Promise<RepairResult> {
+    return await repairOwnRun(this.#context, 'cancel', { flow: nameOfFlow(flow, this.name), id }, options);
+  }
+
+  /** Tries the failing steps or undos of a run at once, and replays a stuck run. */
+  async retry(flow: Flow<unknown, unknown>, id: string, options: RepairOptions = {}): Promise<RepairResult> {
+    return await repairOwnRun(this.#context, 'retry', { flow: nameOfFlow(flow, this.name), id }, options);
+  }
+
+  /**
+   * Ends the attempts of a step, and gives it a result. In a failed or cancelled run, declares its
+   * undo as done. Rejects with ERR_CAS_FAILED if an attempt succeeds first.
+   *
+   * @example
+   * await orders.settle(checkout, order.id, { step: 'charge', note: 'refunded by phone' });
+   */
+  async settle(flow: Flow<unknown, unknown>, id: string, options: SettleOptions): Promise<RepairResult> {
+    return await repairOwnRun(this.#context, 'settle', { flow: nameOfFlow(flow, this.name), id }, options);
+  }
+
+  /**
+   * Starts a failed or cancelled run again, under new idempotency keys. From then on, `execute`
+   * waits for the new result.
+   */
+  async restart<Input>(
+    flow: Flow<Input, unknown>,
+    id: string,
+    options: RestartOptions<Input> = {},
+  ): Promise<RepairResult> {
+    return await repairOwnRun(this.#context, 'restart', { flow: nameOfFlow(flow, this.name), id }, options);
   }
 
   /**

@@ -76,12 +76,15 @@ export interface GetRequest {
   readonly key: Key;
   readonly revision?: number | undefined;
   readonly consistency?: Consistency | undefined;
+  /** Reads the author of the newest version in place of the entry. */
+  readonly isAuthor?: true;
 }
 
 /** `linearizable`: never older than any earlier answer. `stale`: the state of the node, at once. */
 export type Consistency = NonNullable<StateOptions['consistency']>;
 
 export interface GetAnswer {
+  readonly author?: string | null | undefined;
   readonly entry: RawEntry | null;
 }
 

@@ -124,7 +124,11 @@ export class FetchTransport implements ClientTransport {
     return { revision: number(answer, 'revision'), created: boolean(answer, 'created'), ...prevOf(answer) };
   }
 
-  async get({ key, revision, consistency }: GetRequest, attempt: Attempt): Promise<GetAnswer> {
+  async get({ key, revision, consistency, isAuthor }: GetRequest, attempt: Attempt): Promise<GetAnswer> {
+    if (isAuthor) {
+      const answer = await this.#link.call({ method: 'GET', path: keyPath(key, { versions: true }) }, attempt);
+      return { entry: null, author: stringOrNull(object(array(answer, 'versions')[0], 'a version'), 'modifiedBy') };
+    }
     const request: HttpRequest = {
       method: 'GET',
       path: keyPath(key, { revision, consistency }),

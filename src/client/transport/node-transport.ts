@@ -63,6 +63,7 @@ export interface NodeCalls
   readonly members: Pick<Members, 'list' | 'watch' | 'upgrade'>;
   /** Absent in nodes of earlier versions. */
   readonly shards?: Shards | undefined;
+  readonly inspect?: Pick<KvorumNode['inspect'], 'versions'> | undefined;
 }
 
 type Open<T> = { -readonly [K in keyof T]: T[K] };
@@ -116,8 +117,14 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     return this.on(attempt, (node) => node.put(key, value, options));
   }
 
-  get({ key, revision, consistency }: GetRequest, attempt: Attempt): Promise<GetAnswer> {
+  get({ key, revision, consistency, isAuthor }: GetRequest, attempt: Attempt): Promise<GetAnswer> {
     const options: Open<ReadOptions> = { timeoutMs: attempt.timeoutMs };
+    if (isAuthor) {
+      return this.on(attempt, async ({ inspect }) => ({
+        entry: null,
+        author: (await inspect?.versions(key, options))?.versions[0]?.modifiedBy,
+      }));
+    }
     if (revision !== undefined) options.revision = revision;
     if (consistency !== undefined) options.consistency = consistency;
     return this.on(attempt, (node) => node.get(key, options));

@@ -31,7 +31,6 @@ import { restoredError } from './stored-error.ts';
 import { TimerWatch } from './timer-watch.ts';
 import { WriteBatcher } from './write-batcher.ts';
 import { asJson } from './records.ts';
-import type { FinishedRun } from './records.ts';
 import type { ExecuteOptions, Flow, FlowFunction, FlowOptions } from './types.ts';
 
 /**
@@ -154,11 +153,11 @@ export class Flows implements ServicePart {
     // Before the first await: the caller may change its object.
     const input = asJson('input', given);
     let isSent = false;
-    const start = async (): Promise<FinishedRun | null> => {
+    const start = async (): Promise<FoundRun> => {
       isSent = true;
-      const { isNew, result } = await this.#start({ ...run, input, isAwaited: true });
-      if (!isNew && result === null) await storeCaller(this.#context, run, true);
-      return result;
+      const found = await this.#start({ ...run, input, isAwaited: true });
+      if (!found.isNew && found.result === null) await storeCaller(this.#context, run, true);
+      return found;
     };
     const { signal } = options;
     const wait = this.#results.wait(run, start, signal);

@@ -5,6 +5,7 @@ import { checkPart, ServiceKeys } from '../keys.ts';
 import { isOpenWait, reasonOf, stateOf } from './record/describe-run.ts';
 import type { RunName } from './record/describe-run.ts';
 import type { ExportedRun, JournalEntry, RunRecord } from './records.ts';
+import { NEVER } from './repair/repair-request.ts';
 import { Journal } from './run/journal.ts';
 
 export interface RunInfo {
@@ -105,7 +106,7 @@ export async function* exportRuns(client: Client, service: string): AsyncGenerat
   yield '\n]}\n';
 }
 
-/** Runs with a timer that is due, by the key of the run. */
+/** Runs with a timer that is due or with the request of an operator, by the key of the run. */
 async function activeRuns(
   client: Client,
   keys: ServiceKeys,
@@ -117,7 +118,7 @@ async function activeRuns(
   await visitKeys(client, prefix, (key) => {
     const [shard, due, ...parts] = key.slice(prefix.length).split('/') as [string, string, string, string];
     // The character after the slash: the next shard begins there.
-    if (Number(due) > until) return `${prefix}${shard}0`;
+    if (due !== NEVER && Number(due) > until) return `${prefix}${shard}0`;
     const [name, id] = parts.map(decodeURIComponent) as [string, string];
     if (flow === undefined || name === flow) runs.set(keys.run(name, id), { flow: name, id });
     return null;

@@ -26,6 +26,8 @@ export interface FoundRun {
   readonly isNew: boolean;
   /** Null if the run has not finished. */
   readonly result: FinishedRun | null;
+  /** Revision at which the run was started or found. */
+  readonly revision: number;
 }
 
 export interface RunMessage {
@@ -82,10 +84,10 @@ function messageWrite(context: KitContext, { flow, id, message, data }: RunMessa
 export async function startRun(context: KitContext, start: RunStart, given?: string): Promise<FoundRun> {
   const write = startWrite(context, start, given);
   const finished = context.keys.finished(start.flow, start.id);
-  const { succeeded, responses } = await context.client.txn({ ...write, else: [get(finished)] });
-  if (succeeded) return { isNew: true, result: null };
+  const { succeeded, responses, revision } = await context.client.txn({ ...write, else: [get(finished)] });
+  if (succeeded) return { isNew: true, result: null, revision };
   const { entry } = responses[0];
-  return { isNew: false, result: entry === null ? null : (JSON.parse(entry.value) as FinishedRun) };
+  return { isNew: false, result: entry === null ? null : (JSON.parse(entry.value) as FinishedRun), revision };
 }
 
 /** Resolves with null if there is no such run. */
@@ -97,8 +99,9 @@ export async function findRun(
   const run = await client.keys({ start: key, end: `${key}\0` });
   // After the run itself: it may finish meanwhile.
   const finished = run.entries.length > 0 ? null : await client.get(keys.finished(flow, id));
-  if (finished !== null) return { isNew: false, result: JSON.parse(finished.value) as FinishedRun };
-  return run.entries.length > 0 ? { isNew: false, result: null } : null;
+  const { revision } = run;
+  if (finished !== null) return { isNew: false, result: JSON.parse(finished.value) as FinishedRun, revision };
+  return run.entries.length > 0 ? { isNew: false, result: null, revision } : null;
 }
 
 /**

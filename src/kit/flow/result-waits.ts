@@ -16,8 +16,15 @@ interface Caller {
   readonly run: AwaitedRun;
   /** The cluster has confirmed that the run exists. */
   isStarted: boolean;
-  readonly resolve: (result: FinishedRun) => void;
+  /** `revision`: that at which the result was written. */
+  readonly resolve: (result: FinishedRun, revision: number) => void;
   readonly reject: (error: Error) => void;
+}
+
+/** State of a run at a revision. `result` is null if the run has not finished. */
+export interface StartedRun {
+  readonly result: FinishedRun | null;
+  readonly revision: number;
 }
 
 /**
@@ -39,27 +46,36 @@ export class ResultWaits {
   }
 
   /**
-   * Calls `start`, which resolves with the result if it exists. Otherwise waits for the result.
+   * Calls `start`, and waits for the result unless that has found one.
    * Rejects with the reason of the signal, with ERR_CLOSED, or with ERR_NOT_FOUND if the cluster
    * has lost the run.
    */
-  async wait(run: AwaitedRun, start: () => Promise<FinishedRun | null>, signal?: AbortSignal): Promise<FinishedRun> {
+  async wait(run: AwaitedRun, start: () => Promise<StartedRun>, signal?: AbortSignal): Promise<FinishedRun> {
     signal?.throwIfAborted();
     const { promise, resolve, reject } = Promise.withResolvers<FinishedRun>();
     const onAbort = (): void => reject(signal!.reason as Error);
     const onClose = (): void =>
       reject(new KvorumError('ERR_CLOSED', 'the service was closed: the run continues', { outcome: 'unknown' }));
     const key = this.#context.keys.finished(run.flow, run.id);
-    const caller: Caller = { run, isStarted: false, resolve, reject };
+    // The watch may still deliver the result that a restart has replaced.
+    const early: (readonly [result: FinishedRun, revision: number])[] = [];
+    let startedAt = 0;
+    const offer: Caller['resolve'] = (result, revision) => {
+      if (!caller.isStarted) early.push([result, revision]);
+      else if (revision > startedAt) resolve(result);
+    };
+    const caller: Caller = { run, isStarted: false, resolve: offer, reject };
     const callers = this.#waiting.get(key) ?? new Set();
     this.#waiting.set(key, callers.add(caller));
     signal?.addEventListener('abort', onAbort, { once: true });
     this.#ended.signal.addEventListener('abort', onClose, { once: true });
     try {
       await Promise.race([this.#begin(), promise]);
-      const finished = await start();
+      const { result, revision } = await start();
       caller.isStarted = true;
-      return finished ?? (await promise);
+      startedAt = revision;
+      for (const each of early) offer(...each);
+      return result ?? (await promise);
     } finally {
       callers.delete(caller);
       if (callers.size === 0) this.#waiting.delete(key);
@@ -111,14 +127,14 @@ export class ResultWaits {
     // Results that were written before the watch started again.
     for (const key of this.#waiting.keys()) {
       const entry = await client.get(key);
-      if (entry !== null) this.#deliver(key, entry.value);
+      if (entry !== null) this.#deliver(key, entry);
     }
     ready.resolve();
     const silent = new SilentWatch(environment);
     return await silent.follow(
       watch,
       ({ events }) => {
-        for (const event of events) if (event.type === 'put') this.#deliver(event.key, event.value);
+        for (const event of events) if (event.type === 'put') this.#deliver(event.key, event);
       },
       (signal) => this.#read(silent, signal),
     );
@@ -146,22 +162,26 @@ export class ResultWaits {
     if (started[0] === undefined) return false;
     const { flow, id } = started[0].run;
     const start = keys.run(flow, id);
-    if ((await client.keys({ start, end: `${start}\0`, signal })).entries.length > 0) return false;
+    const exists = async (): Promise<boolean> =>
+      (await client.keys({ start, end: `${start}\0`, signal })).entries.length > 0;
+    if (await exists()) return false;
     // After the run itself: one commit deletes the run and stores its result.
     const entry = await client.get(key, { signal });
     if (entry === null) {
+      // One commit of a restart deletes the result and stores the run.
+      if (await exists()) return false;
       for (const { reject } of started) reject(lostRun(flow, id));
       return true;
     }
     // Ends a watch that has missed the result.
     silent.isMissing(entry.modRevision);
-    this.#deliver(key, entry.value);
+    this.#deliver(key, entry);
     return false;
   }
 
-  #deliver(key: string, value: string): void {
+  #deliver(key: string, { value, modRevision }: { readonly value: string; readonly modRevision: number }): void {
     // Each caller gets a result of its own.
-    for (const { resolve } of this.#waiting.get(key) ?? []) resolve(JSON.parse(value) as FinishedRun);
+    for (const { resolve } of this.#waiting.get(key) ?? []) resolve(JSON.parse(value) as FinishedRun, modRevision);
   }
 }
 

@@ -15,6 +15,8 @@ import { LiveRun } from './run/live-run.ts';
 import type { DeclaredFlow, EndExtras, OwnedRun, RunOwner } from './run/run-types.ts';
 import type { RunHistory } from './record/run-history.ts';
 import type { FinishedRun } from './records.ts';
+import { RepairInbox } from './repair/repair-inbox.ts';
+import { NEVER } from './repair/repair-request.ts';
 import { DECISION_CAUSE, MESSAGE_CAUSE } from './requests.ts';
 import { UnknownFlows } from './run/replay/unknown-flows.ts';
 import type { ActiveRun } from './run/run-gauges.ts';
@@ -67,6 +69,7 @@ export class ShardRuns implements RunOwner, ShardWork {
   readonly failingSteps: FailingSteps;
   readonly stalls: StallWatch;
   readonly kept: KeptAttempts;
+  readonly repairs: RepairInbox;
   readonly #options: ShardRunsOptions;
   readonly #stop = new AbortController();
   /** By key. */
@@ -101,6 +104,7 @@ export class ShardRuns implements RunOwner, ShardWork {
     this.failingSteps = options.failingSteps;
     this.stalls = options.stalls;
     this.kept = options.kept;
+    this.repairs = new RepairInbox(this.context, options.resultLease, (make) => this.#write(make, () => true));
     this.#unknownFlows = new UnknownFlows(this, options.flows);
   }
 
@@ -133,6 +137,7 @@ export class ShardRuns implements RunOwner, ShardWork {
       .slice(this.context.keys.timers(this.shard.number).length)
       .split('/')
       .map(decodeURIComponent);
+    if (due === NEVER) return this.#request(flow, id, key);
     const messageRevision = cause.startsWith(MESSAGE_CAUSE) ? revision : 0;
     const delayMs = Number(due) - this.context.environment.wallNow();
     if (delayMs > HORIZON_MS) return;
@@ -152,6 +157,12 @@ export class ShardRuns implements RunOwner, ShardWork {
       true,
     );
     this.#timers.set(key, cancel);
+  }
+
+  /** An operator has requested a repair. It waits for an owner that knows the flow. */
+  #request(flow: string, id: string, key: string): void {
+    if (!this.#options.flows.has(flow)) this.#unknownFlows.add(flow, id, this.context.environment.wallNow());
+    else if (this.repairs.add(this.context.keys.run(flow, id), key)) this.#wake(flow, id, null, 0);
   }
 
   /** Runs of the shard that do more than wait, and the due runs of unknown flows. */
@@ -362,6 +373,7 @@ export class ShardRuns implements RunOwner, ShardWork {
       this.#idle.delete(run);
       this.#alarms.get(run)?.cancel();
       this.#alarms.delete(run);
+      if (run.repairs.hasRequests) this.#wake(run.flow.name, run.id, null, 0);
     });
     void run.begin();
   }

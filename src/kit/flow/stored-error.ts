@@ -6,6 +6,7 @@ import { ERRORS, KvorumError } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';
 import { ownCopy } from '../own-copy.ts';
 import { NonRetryableError } from './non-retryable-error.ts';
+import { CancelledError } from './repair/cancelled-error.ts';
 
 export interface StoredError {
   readonly name: string;
@@ -138,7 +139,8 @@ function errorOf({ name, message, type, fields: kept = {} }: StoredError, option
     const known: ErrorCode = code !== undefined && code in ERRORS ? code : 'ERR_INTERNAL';
     return new KvorumError(known, message, { ...options, outcome, details });
   }
-  const error = type === 'nonRetryable' ? new NonRetryableError(message, options) : new Error(message, options);
+  const Type = type !== 'nonRetryable' ? Error : name === 'CancelledError' ? CancelledError : NonRetryableError;
+  const error = new Type(message, options);
   error.name = name;
   return Object.assign(error, fields);
 }

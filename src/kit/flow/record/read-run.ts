@@ -1,6 +1,7 @@
 /** Reads one run from the cluster, whether it has finished or not. Also runs in a browser. */
 import { checkPart, ServiceKeys } from '../../keys.ts';
 import type { FinishedRun, JournalEntry, RunRecord, WholeInput } from '../records.ts';
+import { actionOf, requestsKey } from '../repair/repair-request.ts';
 import { describeFinishedRun, describeOpenRun } from './describe-run.ts';
 import type { NamedEntry, RunName } from './describe-run.ts';
 import type { RunDescription } from './run-description.ts';
@@ -32,7 +33,11 @@ export async function readRun(reader: RunReader, run: ServiceRun): Promise<RunDe
   const keys = new ServiceKeys(checkPart('service', run.service));
   const key = keys.run(checkPart('flow', run.flow), checkPart('id', run.id));
   const open = await readOpenRun(reader, run, key);
-  if (open !== null) return open;
+  if (open !== null) {
+    const { entries } = await reader.list({ prefix: requestsKey(keys, run), limit: PAGE });
+    const requestedRepairs = entries.flatMap((entry) => actionOf(entry.key) ?? []);
+    return requestedRepairs.length === 0 ? open : { ...open, requestedRepairs };
+  }
   // After the run itself: one commit deletes the run and stores its record.
   const finished = await reader.get(keys.finished(run.flow, run.id));
   if (finished !== null) return describeFinishedRun(run, JSON.parse(finished.value) as FinishedRun);

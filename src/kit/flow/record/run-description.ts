@@ -45,6 +45,8 @@ export interface RunDescription<Output = unknown> {
   readonly trace: string | null;
   /** The oldest first. */
   readonly repairs: readonly RunRepair[];
+  /** Repairs of an unfinished run that wait for its owner. Absent if there are none. */
+  readonly requestedRepairs?: readonly RunRepair['action'][];
 }
 
 export interface StepDescription {
@@ -81,7 +83,12 @@ export interface UndoDescription {
 /** An action of an operator on a run. */
 export interface RunRepair {
   readonly action: 'cancel' | 'retry' | 'settle' | 'restart' | 'continue';
+  /** The principal of the access policy, or else the name that the caller has given. */
   readonly author: string;
+  /** `author` is a principal. */
+  readonly isAuthenticated?: true;
+  /** Name that an authenticated caller has given, for example the user of the command line. */
+  readonly claimedAuthor?: string;
   readonly at: number;
   readonly step?: string;
   /** The note of `settle`, or the reason of `cancel`. */

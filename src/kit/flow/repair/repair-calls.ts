@@ -17,8 +17,8 @@ import type { RunReader, ServiceRun } from '../record/read-run.ts';
 import { asJson, bytesOf, RUN_FORMAT } from '../records.ts';
 import type { FinishedRun, RunRecord } from '../records.ts';
 import { refusalKey, requestsKey } from './repair-request.ts';
-import type { Repair, RepairAction, RepairRefusal, RepairRequest } from './repair-request.ts';
-import { conflict, refusalOf } from './repair-rules.ts';
+import type { Repair, RepairRefusal, RepairRequest } from './repair-request.ts';
+import { conflict, HAS_FAILED, refusalOf } from './repair-rules.ts';
 
 interface StoredEntry {
   readonly value: string;
@@ -42,12 +42,16 @@ export interface RepairSettings {
   readonly author: string;
   /** Time to wait for the answer of the owner. Default 5000. */
   readonly waitMs?: number | undefined;
+  /** `startedAt` of the run that the operator has looked at. Another run of the id is refused. */
+  readonly startedAt?: number | null | undefined;
   readonly environment?: ClientEnvironment | undefined;
 }
 
 export interface RepairResult {
   /** False: the request is stored, and takes effect as soon as an instance can perform it. */
   readonly isApplied: boolean;
+  /** Only for `settle`: whether it concerns the undo of the step. */
+  readonly isUndo?: boolean;
 }
 
 export interface ParkedEvent {
@@ -78,7 +82,7 @@ export async function repairRun(
   client: RepairClient,
   run: ServiceRun,
   repair: Repair,
-  { author, waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: RepairSettings,
+  { author, startedAt, waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: RepairSettings,
 ): Promise<RepairResult> {
   const { action } = repair;
   const keys = new ServiceKeys(checkPart('service', run.service));
@@ -92,15 +96,19 @@ export async function repairRun(
     const entry = await client.get(action === 'restart' ? keys.finished(run.flow, run.id) : keys.run(run.flow, run.id));
     const description = await readRun(client, run);
     if (description === null) throw refuse({ code: 'ERR_NOT_FOUND', message: `${run.service} has no such run` });
+    if (startedAt !== undefined && startedAt !== description.startedAt) break;
     if (action === 'cancel' && description.repairs.some((each) => each.action === 'cancel')) return { isApplied: true };
     const refusal = refusalOf(description, action, fields.step);
     if (refusal !== null) throw refuse(refusal);
+    const target = repair.action === 'settle' ? { isUndo: description.error !== null } : {};
+    if (repair.action === 'settle' && (repair.isUndo ?? target.isUndo) !== target.isUndo) break;
+    if (target.isUndo === true && fields.result !== undefined) throw refuse(conflict(HAS_FAILED));
     if (entry === null) continue;
-    if ((await client.list({ prefix, limit: MAX_REQUESTS })).entries.length >= MAX_REQUESTS) {
+    if ((description.requestedRepairs?.length ?? 0) >= MAX_REQUESTS) {
       throw refuse(conflict(`it has ${MAX_REQUESTS} requests without an answer. Start an instance of ${run.service}`));
     }
     const request: RepairRequest = {
-      ...{ ...fields, run: (JSON.parse(entry.value) as RunRecord | FinishedRun).run },
+      ...{ ...fields, ...target, run: (JSON.parse(entry.value) as RunRecord | FinishedRun).run },
       ...(action !== 'restart' && { createRevision: entry.createRevision }),
     };
     const commit =
@@ -110,10 +118,10 @@ export async function repairRun(
     const { succeeded } = await client.txn({ ...commit, then: [putJson(key, request), ...commit.then] });
     if (!succeeded && action === 'restart') throw refuse(conflict('it was restarted meanwhile'));
     if (!succeeded) throw refuse({ code: 'ERR_RUN_FINISHED', message: 'it has ended meanwhile' });
-    if (!(await isAnswered(client, key, waitMs, environment))) return { isApplied: false };
+    if (!(await isAnswered(client, key, waitMs, environment))) return { isApplied: false, ...target };
     const refused = await client.get(refusalKey(keys, key));
     if (refused !== null) throw refuse(JSON.parse(refused.value) as RepairRefusal);
-    return { isApplied: true };
+    return { isApplied: true, ...target };
   }
   throw refuse(conflict('it has changed meanwhile. Look at it again'));
 }
@@ -126,7 +134,7 @@ export async function repairParked(
   client: RepairClient,
   { service, topic, key, position }: ParkedEvent,
   action: 'retry' | 'drop',
-  { waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: Omit<RepairSettings, 'author'> = {},
+  { waitMs = WAIT_MS, environment = REAL_ENVIRONMENT }: Pick<RepairSettings, 'waitMs' | 'environment'> = {},
 ): Promise<RepairResult> {
   const keys = new ServiceKeys(checkPart('service', service));
   const shard = shardOf(checkPart('key', key));
@@ -146,7 +154,7 @@ export async function repairParked(
 
 export function refusalError(
   { flow, id }: Pick<ServiceRun, 'flow' | 'id'>,
-  action: RepairAction,
+  action: RepairRequest['action'],
   { code, message }: RepairRefusal,
 ): KvorumError {
   return new KvorumError(code, `cannot ${action} the run ${id} of ${flow}: ${message}`);
@@ -221,6 +229,6 @@ async function isAnswered(
   return false;
 }
 
-function putJson(key: string, value: RepairRequest | RunRecord): Operation {
+export function putJson(key: string, value: RepairRequest | RunRecord): Operation {
   return put(key, JSON.stringify(value), { contentType: text.contentType });
 }

@@ -8,11 +8,19 @@
 import { joined, shardOf } from '../../keys.ts';
 import type { ServiceKeys } from '../../keys.ts';
 import type { RunName } from '../record/describe-run.ts';
+import type { RunRepair } from '../record/run-description.ts';
 
 export type Repair =
   | { readonly action: 'cancel'; readonly reason?: string | undefined }
   | { readonly action: 'retry' }
-  | { readonly action: 'settle'; readonly step: string; readonly result?: unknown; readonly note: string }
+  | {
+      readonly action: 'settle';
+      readonly step: string;
+      readonly result?: unknown;
+      readonly note: string;
+      /** Whether the undo is meant, or the step. Default: the undo if the run has failed. */
+      readonly isUndo?: boolean | undefined;
+    }
   /** Without the property `input`, the run gets the input that it had. */
   | { readonly action: 'restart'; readonly input?: unknown };
 
@@ -20,7 +28,8 @@ export type RepairAction = Repair['action'];
 
 /** Value of the key of a request. */
 export interface RepairRequest {
-  readonly action: RepairAction;
+  /** The commit of `restart` and `continue` has their effect. The owner only records them. */
+  readonly action: RunRepair['action'];
   /** Name that the caller gives for itself. */
   readonly author: string;
   /**
@@ -32,6 +41,8 @@ export interface RepairRequest {
   readonly run: string;
   /** Name in the journal, without `encodeURIComponent`. */
   readonly step?: string;
+  /** The run had failed, so `settle` concerns the undo of the step. */
+  readonly isUndo?: boolean;
   readonly result?: unknown;
   readonly note?: string;
 }
@@ -45,14 +56,21 @@ export interface RepairRefusal {
 /** Due time in the key of a request. It sorts before all digits, and is a number for JavaScript. */
 export const NEVER = '+Infinity';
 
+const ACTIONS = ['cancel', 'retry', 'settle', 'restart', 'continue'] as const;
+
 /** Prefix of the requests for a run. `ACTION-ID` follows, so that the audit log has the action. */
 export function requestsKey(keys: ServiceKeys, { flow, id }: RunName): string {
   return `${keys.timers(shardOf(id))}${NEVER}/${joined(flow, id)}/`;
 }
 
 /** Returns `ACTION-ID` of the key of a request. */
-export function requestName(request: string): string {
+function requestName(request: string): string {
   return request.slice(request.lastIndexOf('/') + 1);
+}
+
+/** Returns the action of a request by its key. Null for an action of a newer version. */
+export function actionOf(request: string): RunRepair['action'] | null {
+  return ACTIONS.find((action) => requestName(request).startsWith(`${action}-`)) ?? null;
 }
 
 /** Key that tells the caller why its request was refused. It expires like the record of a run. */

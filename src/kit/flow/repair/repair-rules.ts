@@ -20,6 +20,8 @@ export function refusalOf(run: RunDescription, action: RepairAction, step?: stri
 
 export const IS_UNDONE = 'it is being undone already. If an undo cannot succeed, settle it';
 
+export const HAS_FAILED = 'it has failed or was cancelled, so only undos can be settled, without a result';
+
 export function conflict(message: string): RepairRefusal {
   return { code: 'ERR_CAS_FAILED', message };
 }

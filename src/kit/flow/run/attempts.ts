@@ -1,7 +1,6 @@
 /** Attempts of a step or of its undo, with back-off. */
 import type { Shard } from '../../../client/index.ts';
 import { Backoff } from '../../../client/calls/backoff.ts';
-import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
 import { retryAfterMs } from '../../calls/http-exchange.ts';
@@ -61,6 +60,8 @@ export interface AttemptOptions {
   readonly stop: AbortSignal;
   /** Makes the first attempt also after `stop`. */
   readonly beginsAfterStop?: boolean | undefined;
+  /** Makes the pauses. A repair may end the attempts, which then count as failed. */
+  readonly control: { readonly isEnded: boolean; pause(delayMs: number, stop: AbortSignal): Promise<void> };
   readonly shard: Shard;
   /** Whether the function may have the signal from elsewhere than its argument. */
   readonly isSignalUsed: () => boolean;
@@ -79,6 +80,8 @@ export type AttemptResult = ({ readonly result: unknown } | { readonly error: un
 /** Like `AttemptResult`, with the result as the journal stores it. */
 export type StepOutcome = ({ readonly value: StoredValue } | { readonly error: unknown }) & {
   readonly isSettled: boolean;
+  /** Called when the journal has the outcome, before its next commit. */
+  readonly onRecorded?: () => void;
 };
 
 /**
@@ -88,7 +91,7 @@ export async function attempt(
   work: (attempt: StepAttempt) => unknown,
   options: AttemptOptions,
 ): Promise<AttemptResult | null> {
-  const { context, shard, stop, trace, onFailure, isRepetition } = options;
+  const { context, shard, stop, trace, onFailure, isRepetition, control } = options;
   const { untilSuccess = false, untilSettled = false } = options;
   const { key, signal } = options.attempt;
   const backoff = new Backoff(context.environment, BACKOFF);
@@ -110,10 +113,16 @@ export async function attempt(
     },
   };
   const callWork = async (): Promise<unknown> => work(given);
+  let lastError: unknown;
   let refusals = 0;
   let successes = 0;
   let isDue = options.beginsAfterStop === true;
   for (let attempts = 0; (isDue || !stop.aborted) && isOwned(shard); isDue = false) {
+    if (control.isEnded) {
+      if (!(await requests.ended(context.environment))) isUncertain = true;
+      const error = lastError ?? new Error('a repair has ended the attempts');
+      return { error, isSettled: !isUncertain && !requests.hasOpen(), isAborted: isAborted() };
+    }
     let pauseMs: number;
     try {
       const result = await requests.run(() => runInContext({ idempotencyKey: key, trace, signal }, callWork));
@@ -129,6 +138,7 @@ export async function attempt(
         shard.release();
         return null;
       }
+      lastError = error;
       if (!requests.hasThrown(error)) isUncertain = true;
       const isRefused = NonRetryableError.is(error) && !untilSuccess;
       if (isRefused) refusals++;
@@ -144,7 +154,7 @@ export async function attempt(
       const isSettled = (isRefused || !isUncertain) && !requests.hasOpen(isLast);
       if (isEnd) return { error, isSettled, isAborted: isAborted() };
     }
-    await pause(context.environment, pauseMs, stop);
+    await control.pause(pauseMs, stop);
   }
   return null;
 }

@@ -55,7 +55,7 @@ export class Journal {
   readonly #unwritten = new Map<string, string>();
   #messages: Message[] = [];
   readonly #taken: Set<string>;
-  /** Keys that the next commit deletes: messages that were taken, and `#lossesKey`. */
+  /** Keys that the next commit deletes: messages that were taken, `#lossesKey`, and requests. */
   readonly #consumed = new Set<string>();
   #bytes = 0;
   /** Name of an entry → its size. */
@@ -132,6 +132,11 @@ export class Journal {
     this.#isCounted = false;
     if (this.losses === 0) this.#consumed.add(this.#lossesKey);
     else this.#unwritten.set(this.#lossesKey, String(this.losses));
+  }
+
+  /** Deletes a key with the commit that has all changes so far. */
+  consume(key: string): void {
+    this.#consumed.add(key);
   }
 
   get hasUnwritten(): boolean {

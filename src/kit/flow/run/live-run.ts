@@ -16,6 +16,7 @@ import type { StepOutcome } from './attempts.ts';
 import { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
 import { storedValue } from '../records.ts';
+import { RunRepairs } from '../repair/run-repairs.ts';
 import { Replay, REPLAY_MS } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import { RunHold } from './replay/run-hold.ts';
@@ -40,6 +41,7 @@ export class LiveRun implements OwnedRun, FailedRun {
   readonly shard: Shard;
   /** Resolves when the run has left the memory, and no step of it runs any more. */
   readonly left: Promise<void>;
+  readonly repairs: RunRepairs;
   readonly #setLeft: () => void;
   readonly #owner: RunOwner;
   readonly #createdAt: number;
@@ -52,6 +54,7 @@ export class LiveRun implements OwnedRun, FailedRun {
   readonly #hold: RunHold;
   readonly #ending: RunEnd;
   #startedReplay: Replay | null = null;
+  #handle: RunHandle | null = null;
   /** Revisions at which the journal was read, and of the last decision of an operator. */
   #readAt = 0;
   #decidedAt = 0;
@@ -60,6 +63,8 @@ export class LiveRun implements OwnedRun, FailedRun {
   /** The function has returned or thrown. `#outcome` follows when the replay has ended. */
   hasReturned = false;
   #outcome: Outcome | null = null;
+  /** The run has decided how it ends, and a cancel comes too late. */
+  isEnding = false;
   /** Error with which the function has failed. Null if an earlier owner had it. */
   #failure: unknown = null;
   #isUndoing = false;
@@ -87,6 +92,11 @@ export class LiveRun implements OwnedRun, FailedRun {
       moved: () => this.#moved(),
       tryUndo: () => this.#beginUndo(false),
       halt: (reason) => this.#halt(reason),
+    });
+    this.repairs = new RunRepairs(owner, this, this.#key, {
+      check: () => this.#check(),
+      cancel: (error, isStill) => void this.#contain(this.#cancel(error, isStill)),
+      tryUndo: () => this.#beginUndo(false),
     });
     this.#hold = new RunHold(owner, this);
     this.#ending = new RunEnd(owner, this, this.#waits, this.#writer);
@@ -119,6 +129,17 @@ export class LiveRun implements OwnedRun, FailedRun {
 
   get steps(): ReadonlyMap<string, DeclaredStep> {
     return this.#calls.steps;
+  }
+
+  get openSteps(): readonly string[] {
+    return this.#calls.openSteps;
+  }
+
+  /** The function has asked for every step that an earlier owner may have begun. */
+  get isAtRest(): boolean {
+    if (!this.replay.isComplete || !this.order.isComplete) return false;
+    // Without a due timer, the earlier owner has only waited.
+    return !this.isTakenOver || (!this.#waits.isEmpty && !this.#waits.hasDueTimer);
   }
 
   get isSignalUsed(): boolean {
@@ -166,6 +187,7 @@ export class LiveRun implements OwnedRun, FailedRun {
       environment,
       onStill: () => this.#check(),
     });
+    this.repairs.begin(stuck !== undefined);
     if (record.failure !== undefined) {
       environment.after(FAILED_REPLAY_MS, () => this.#beginUndo(true), true);
       this.#beginUndo(false);
@@ -174,6 +196,7 @@ export class LiveRun implements OwnedRun, FailedRun {
       this.#calls,
       transaction && ((work, keys) => transaction(work, { ...keys, shard: this.shard })),
     );
+    this.#handle = handle;
     const call = async (): Promise<unknown> => {
       this.#calls.start();
       return this.flow.work(handle, ownCopy(record.input));
@@ -209,6 +232,7 @@ export class LiveRun implements OwnedRun, FailedRun {
     if (this.#calls.hasOpenStep) this.hasOpenStep = true;
     this.#cancelCheck?.();
     this.#startedReplay?.stop();
+    this.repairs.stop();
     if (!this.#attempts.isRunning) this.#setLeft();
   }
 
@@ -244,6 +268,7 @@ export class LiveRun implements OwnedRun, FailedRun {
         const { journal, revision } = await this.#owner.load(this, () => Journal.read(context.client, this.#key));
         this.#waits.read(revision);
         this.#readAt = revision;
+        if (this.repairs.hasRequests) await this.repairs.read(journal, revision);
         if (journal !== null) return journal;
         const isRemoved = await this.#owner.removeTimers(this);
         if (isRemoved && wakes === this.#waits.wakes) {
@@ -267,6 +292,7 @@ export class LiveRun implements OwnedRun, FailedRun {
 
   #moved(): void {
     this.replay.moved();
+    this.repairs.moved();
     this.#hold.release();
   }
 
@@ -289,8 +315,12 @@ export class LiveRun implements OwnedRun, FailedRun {
       if (this.#hasLeft || this.#journal === null) return;
       if (this.order.quiet()) this.#check();
       else if (this.#isBusy) this.#isCheckDue = true;
-      else if (this.#outcome === null && !this.#isUndoing) void this.#advance();
+      else if (this.#runsForward || this.repairs.hasRequests) void this.#advance();
     });
+  }
+
+  get #runsForward(): boolean {
+    return this.#outcome === null && !this.#isUndoing;
   }
 
   async #advance(): Promise<void> {
@@ -309,11 +339,18 @@ export class LiveRun implements OwnedRun, FailedRun {
 
   /** Returns whether there may be more to do. */
   async #advanceOnce(): Promise<boolean> {
+    if (this.repairs.hasRequests && !this.#owner.stopping.aborted) {
+      await this.repairs.read(this.journal, this.#readAt);
+      this.repairs.advance();
+      if (!(await this.save())) return false;
+    }
+    if (!this.#runsForward) return false;
     if (this.#owner.stopping.aborted) {
       if (!this.#calls.hasOpenStep && (await this.save())) this.leave();
       return false;
     }
     const state = this.replay.advance(this.#calls.hasOpenStep);
+    if (this.repairs.isCancelDue || this.journal.record.isCancelled === true) return false;
     if (typeof state === 'object') await this.#hold.hold(state.held);
     if (state !== 'free') return false;
     if (await this.#waits.advance(this.#calls.hasOpenStep)) return true;
@@ -342,6 +379,8 @@ export class LiveRun implements OwnedRun, FailedRun {
       if (await this.save()) this.leave();
       return;
     }
+    this.repairs.beforeEnd();
+    this.isEnding = true;
     if (this.journal.record.failure !== undefined) {
       this.#beginUndo(true);
       return;
@@ -364,6 +403,24 @@ export class LiveRun implements OwnedRun, FailedRun {
     }
   }
 
+  /**
+   * Makes the cancel the failure of the run. So a replay begins no further step, whatever the
+   * function does with the error. `isStill`: the function asks for no further step.
+   */
+  async #cancel(error: Error, isStill: boolean): Promise<void> {
+    this.#calls.cancel(error);
+    this.#hold.release();
+    this.#failure = error;
+    this.journal.record = { ...this.journal.record, failure: storedError(error), isCancelled: true };
+    if (!(await this.saveActive())) return;
+    this.#waits.cancel(error);
+    // Otherwise the function may still be on its way to an undo.
+    if (missingUndo(this.journal.entries, this.steps) === null) this.#handle?.cancel(error);
+    if (this.#calls.hasOpenStep) await this.#calls.stepsEnded();
+    if (!isStill) this.#owner.context.environment.after(FAILED_REPLAY_MS, () => this.#beginUndo(true), true);
+    this.#beginUndo(isStill);
+  }
+
   /** Failure of a step without `await`, which would be lost. Null if there is none. */
   async #ignoredFailure({ ignored }: RunHandle): Promise<{ readonly error: unknown } | null> {
     // The outcome of the last step arrives in this turn of the event loop.
@@ -373,7 +430,7 @@ export class LiveRun implements OwnedRun, FailedRun {
 
   /** `isComplete`: the function has no more steps to begin. */
   #beginUndo(isComplete: boolean): void {
-    if (this.#isUndoing || this.#hasLeft) return;
+    if (this.#isUndoing || this.#hasLeft || this.#calls.hasOpenStep || this.#calls.isInterrupted) return;
     const reason = missingUndo(this.journal.entries, this.steps);
     if (reason !== null) {
       this.#isUndoing = isComplete;
@@ -385,6 +442,8 @@ export class LiveRun implements OwnedRun, FailedRun {
   }
 
   async #undo(): Promise<void> {
+    // The cancel may not be stored yet.
+    if (this.journal.record.isCancelled === true && !(await this.save())) return;
     const isDone = await undoSteps(this);
     const { failure } = this.journal.record;
     if (isDone) await this.#ending.finish({ error: restoredError(failure!, this.#failure) });
@@ -394,6 +453,7 @@ export class LiveRun implements OwnedRun, FailedRun {
   /** The run waits for another version of the code, on another instance. */
   async #halt(reason: string, cause?: unknown): Promise<void> {
     this.journal.record = { ...this.journal.record, stuck: reason };
+    this.repairs.refuseAll(reason);
     this.report(new KvorumError('ERR_RUN_STUCK', `the run is stuck: ${reason}`, { cause }));
     await this.save();
     this.leave();

@@ -8,8 +8,8 @@
  * then end before the next loss.
  */
 import { exists, owned } from '../../../client/index.ts';
-import { pause } from '../../../client/environment.ts';
 import { lossesText, MAX_LOSSES } from '../record/describe-run.ts';
+import type { AttemptControl } from '../repair/attempt-control.ts';
 import type { Journal } from './journal.ts';
 import type { RunOwner } from './run-types.ts';
 
@@ -28,14 +28,18 @@ interface RepeatedRun {
  * Resolves with true when the run may repeat its step or undo, and with false if the owner has to
  * stop before.
  */
-export async function pauseAfterLosses(owner: RunOwner, run: RepeatedRun): Promise<boolean> {
-  if (run.journal.losses >= MAX_LOSSES && !(await pauseRun(owner, run))) return false;
+export async function pauseAfterLosses(owner: RunOwner, run: RepeatedRun, control: AttemptControl): Promise<boolean> {
+  if (run.journal.losses >= MAX_LOSSES && !(await pauseRun(owner, run, control))) return false;
   // Not before the pause: processes that end meanwhile do not end because of this run.
   await countOwner(owner, run.journal);
   return true;
 }
 
-async function pauseRun({ context, failingSteps, stopping }: RunOwner, run: RepeatedRun): Promise<boolean> {
+async function pauseRun(
+  { context, failingSteps, stopping }: RunOwner,
+  run: RepeatedRun,
+  control: AttemptControl,
+): Promise<boolean> {
   const { environment } = context;
   const { losses } = run.journal;
   const meanMs = Math.min(MAX_PAUSE_MS, FIRST_PAUSE_MS * 4 ** (losses - MAX_LOSSES));
@@ -44,7 +48,7 @@ async function pauseRun({ context, failingSteps, stopping }: RunOwner, run: Repe
   run.report(error);
   const observed = failingSteps.observe(run.flow.name, () => undefined);
   observed.failed({ error, attempts: losses, isAttempt: true, isLast: false });
-  await pause(environment, pauseMs, stopping);
+  await control.pause(pauseMs, stopping);
   observed.end();
   return !stopping.aborted;
 }

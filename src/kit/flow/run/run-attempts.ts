@@ -2,6 +2,8 @@
 import { KvorumError } from '../../../errors.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import { resultName, storedValue } from '../records.ts';
+import type { AttemptControl } from '../repair/attempt-control.ts';
+import type { RunRepairs } from '../repair/run-repairs.ts';
 import { storedError } from '../stored-error.ts';
 import { attempt } from './attempts.ts';
 import type { AttemptResult, StepOutcome } from './attempts.ts';
@@ -12,6 +14,7 @@ import { stepKey } from './step-key.ts';
 import type { KeyedRun } from './step-key.ts';
 
 interface AttemptedRun extends KeyedRun {
+  readonly repairs: RunRepairs;
   readonly hasLeft: boolean;
   /** An earlier owner may have begun the same step or undo. */
   readonly isTakenOver: boolean;
@@ -42,7 +45,22 @@ export class RunAttempts {
   }
 
   /** Resolves with null if the owner has to stop before the outcome. */
-  async call(name: string, work: DeclaredStep['work'], given: RunAttemptOptions): Promise<StepOutcome | null> {
+  call(name: string, work: DeclaredStep['work'], given: RunAttemptOptions): Promise<StepOutcome | null> {
+    const { repairs } = this.#run;
+    const control = repairs.control(name, given);
+    const outcome = this.#call(control, work, given);
+    const release = (): void => repairs.release(control);
+    // Before the caller gets the outcome, and without a further turn of the event queue.
+    outcome.then(release, release);
+    return outcome;
+  }
+
+  async #call(
+    control: AttemptControl,
+    work: DeclaredStep['work'],
+    given: RunAttemptOptions,
+  ): Promise<StepOutcome | null> {
+    const { name } = control;
     const { purpose, fields, isRepetition = true, onFailure, storeFailure, ...options } = given;
     const { context, stopping, shard, failingSteps, stalls, kept } = this.#owner;
     const run = this.#run;
@@ -51,9 +69,9 @@ export class RunAttempts {
     const earlier = kept.get(id) ?? { outcome: null, failures: 0 };
     if (earlier.outcome !== null) {
       if (!this.isRunning) run.journal.survived();
-      return earlier.outcome;
+      return control.settle === null ? earlier.outcome : await run.repairs.settled(control, earlier.outcome, key);
     }
-    if (run.isTakenOver && !(await (this.#mayRepeat ??= pauseAfterLosses(this.#owner, run)))) return null;
+    if (run.isTakenOver && !(await (this.#mayRepeat ??= pauseAfterLosses(this.#owner, run, control)))) return null;
     if (run.hasLeft) return null;
     this.#running++;
     const observed = failingSteps.observe(run.flow.name, ({ error, attempts }) => {
@@ -64,12 +82,13 @@ export class RunAttempts {
     });
     let { failures } = earlier;
     const stallOf = stalls.begin();
-    const result = await attempt(work, {
-      ...{ ...options, context, shard, isRepetition, stop: stopping, trace: run.journal.record.trace },
+    const attempts = attempt(work, {
+      ...{ ...options, context, shard, control, isRepetition, stop: stopping, trace: run.journal.record.trace },
       attempt: { key, signal: shard.signal },
       attempts: Math.max(1, options.attempts - earlier.failures),
       isSignalUsed: () => run.isSignalUsed,
       onFailure: (failure) => {
+        if (control.isAbandoned) return;
         failures = earlier.failures + failure.attempts;
         this.#survived();
         observed.failed(failure);
@@ -77,16 +96,18 @@ export class RunAttempts {
         onFailure?.(failure);
       },
     });
+    const result = await control.watch(attempts, () => run.repairs.reportLateSuccess(control));
     observed.end();
-    const outcome = result === null ? null : outcomeOf(result, purpose === 'step' ? name : null);
+    let outcome = result === null ? null : outcomeOf(result, purpose === 'step' ? name : null);
     const stall = stallOf();
     if (stall !== null) {
       // The database knows the outcome of a transaction, also of one that another owner has made.
-      const isValid = outcome !== null && result?.isAborted === false && fields.type !== 'tx';
-      kept.set(id, { outcome: isValid ? asRepetition(outcome) : null, failures });
+      const isValid = result?.isAborted === false && fields.type !== 'tx' && !control.isEnded;
+      kept.set(id, { outcome: isValid && outcome !== null ? asRepetition(outcome) : null, failures });
       this.#reportStall(stall, `${purpose === 'undo' ? 'the undo of' : 'the step'} ${decodeURIComponent(name)}`);
     }
     if (result !== null) this.#survived();
+    if (outcome !== null && control.settle !== null) outcome = await run.repairs.settled(control, outcome, key);
     if (--this.#running === 0) this.#onEnd();
     return outcome;
   }

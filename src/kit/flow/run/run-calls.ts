@@ -3,6 +3,7 @@ import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { MAX_STEPS } from '../records.ts';
 import type { JournalEntry } from '../records.ts';
+import type { RunRepairs } from '../repair/run-repairs.ts';
 import { storedError, withUnknownOutcome } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
 import { forever, otherType, valueOf } from './call-results.ts';
@@ -12,6 +13,7 @@ import type { Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitRequest } from './run-types.ts';
 import { keyFields } from './step-key.ts';
+import type { KeyFields } from './step-key.ts';
 import { undoField } from './undo.ts';
 import type { RunWaits } from './waits/run-waits.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
@@ -19,6 +21,7 @@ import type { WaitPromise } from './waits/wait-races.ts';
 interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'attempt'> {
   readonly replay: Replay;
   readonly order: ResultOrder;
+  readonly repairs: RunRepairs;
   readonly hasLeft: boolean;
   /** The function has returned or thrown. */
   readonly hasReturned: boolean;
@@ -62,7 +65,11 @@ export class RunCalls implements CalledRun {
   readonly #names = new Set<string>();
   /** Steps whose result is not in the journal yet, with the fields of their entries. */
   readonly #open = new Map<string, JournalEntry>();
-  #onStepsEnded: (() => void) | null = null;
+  /** Steps that wait for the replay or for a cancel, and that an earlier owner may have begun. */
+  readonly #uncertain = new Map<string, JournalEntry>();
+  #stepsEnded: PromiseWithResolvers<void> | null = null;
+  /** Null unless this owner has cancelled the run. */
+  #cancelError: Error | null = null;
   /** Both are set by `start`. */
   #messages!: MessageCounts;
   #context: object | null = null;
@@ -78,6 +85,10 @@ export class RunCalls implements CalledRun {
 
   get hasOpenStep(): boolean {
     return this.#open.size > 0;
+  }
+
+  get openSteps(): readonly string[] {
+    return [...this.#open.keys()];
   }
 
   get #journal(): Journal {
@@ -96,7 +107,28 @@ export class RunCalls implements CalledRun {
 
   /** Resolves when the last open step ends. */
   stepsEnded(): Promise<void> {
-    return new Promise((resolve) => (this.#onStepsEnded = resolve));
+    return (this.#stepsEnded ??= Promise.withResolvers()).promise;
+  }
+
+  /**
+   * Gives each step that may have begun an entry with an undo, so that the next owner undoes it,
+   * too. A step that the code does not have may need an undo: the run is stuck with it.
+   */
+  cancel(error: Error): void {
+    this.#cancelError = error;
+    const { entries } = this.#journal;
+    const unasked = this.#replay.unasked.map(
+      (name) => [name, this.#fieldsOf(name, 'step', entries.get(name))] as const,
+    );
+    for (const [name, fields] of [...unasked, ...this.#uncertain, ...this.#open]) {
+      const stored = entries.get(name);
+      if (stored?.order !== undefined) continue;
+      const entry = { isOptional: false, at: this.#run.now(), ...fields, ...stored };
+      const step = this.steps.get(name);
+      // The database knows the outcome of a transaction.
+      const undo = step !== undefined && step.undo === undefined ? null : entry.type === 'tx' ? 'open' : 'unknown';
+      this.#journal.set(name, { ...entry, started: this.#journal.nextStarted(), ...(undo !== null && { undo }) });
+    }
   }
 
   async perform(given: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown> {
@@ -111,6 +143,8 @@ export class RunCalls implements CalledRun {
     this.steps.set(name, step);
     const stored = this.#journal.entries.get(name);
     if (stored?.order !== undefined && stored.type !== type) {
+      this.steps.delete(name);
+      if (this.#run.repairs.isCancelDue || this.#journal.record.isCancelled === true) return forever();
       return this.#events.halt(otherType(name, type, stored.type)).then(forever);
     }
     const hasFailed = this.#journal.record.failure !== undefined;
@@ -120,20 +154,23 @@ export class RunCalls implements CalledRun {
       this.#waits.races.ended(name);
       return valueOf(name, stored);
     }
+    if (this.#cancelError !== null && this.#isInStep) throw this.#cancelError;
     // A failed run passes an added step on the way to its undos.
     if (hasFailed && added !== undefined && !this.#replay.isComplete) return undefined;
     if (hasFailed || (this.#run.hasReturned && !this.#replay.hasBegun(name))) return forever();
     const isInner = this.#isInStep;
     // As when the function asks, not when the step begins: the fields decide the idempotency key.
-    const fields = {
-      ...keyFields(this.#owner.context.service, this.#run, name, { type, messages: this.#messages.of(stored) }),
-      isOptional: isInner || added !== undefined,
-    };
+    const fields = { ...this.#fieldsOf(name, type, stored), isOptional: isInner || added !== undefined };
     if (!this.#mayBegin) return this.#postpone(name, fields);
     if (!this.#replay.isComplete && !isInner) {
+      if (this.#replay.hasBegun(name)) this.#uncertain.set(name, fields);
       const isSkipped = await this.#replay.beforeStep(name, added);
       if (!this.#mayBegin || this.#run.hasOutcome) return forever();
       if (isSkipped) return this.#skip(name, fields);
+    }
+    if (this.#run.repairs.isCancelDue && !isInner) {
+      if (this.#run.isTakenOver) this.#uncertain.set(name, fields);
+      return forever();
     }
     this.#open.set(name, { ...fields, at: this.#run.now() });
     this.#messages.keep(name, this.#open.get(name)!);
@@ -153,7 +190,7 @@ export class RunCalls implements CalledRun {
             if (isAttempt) this.#owner.context.metrics.steps.inc({ flow: this.#run.flow.name, result: 'failed' });
           },
           storeFailure: ({ attempts, error }) =>
-            this.#journal.set(name, { ...fields, at, attempts: earlier + attempts, error }),
+            this.#journal.set(name, { ...this.#undoOf(name), ...fields, at, attempts: earlier + attempts, error }),
         })
       : null;
     if (outcome === null || this.#run.hasLeft) {
@@ -173,8 +210,19 @@ export class RunCalls implements CalledRun {
       ...(failures > 0 && { attempts: failures }),
       ...undoField(type, step, outcome),
     });
+    outcome.onRecorded?.();
     this.#stepEnded(name);
-    return valueOf(name, entry, cause);
+    return this.#cancelError === null || isInner ? valueOf(name, entry, cause) : forever();
+  }
+
+  #fieldsOf(name: string, type: 'step' | 'tx', stored: JournalEntry | undefined): KeyFields {
+    return keyFields(this.#owner.context.service, this.#run, name, { type, messages: this.#messages.of(stored) });
+  }
+
+  /** Fields that a cancel has given to the entry of an open step. */
+  #undoOf(name: string): Pick<JournalEntry, 'undo' | 'started'> {
+    const { undo, started = 0 } = this.#journal.entries.get(name) ?? {};
+    return undo === undefined ? {} : { undo, started };
   }
 
   /** The owner stops, and leaves a step to the next owner. */
@@ -205,6 +253,7 @@ export class RunCalls implements CalledRun {
       if (stored.message !== undefined) this.#messages.replayed(name);
       return valueOf(name, stored) ?? null;
     }
+    if (this.#cancelError !== null && this.#isInStep) throw this.#cancelError;
     if (!this.#mayBegin) return forever();
     try {
       return await this.#waits.add(name, request, stored, this.#isInStep);
@@ -283,7 +332,9 @@ export class RunCalls implements CalledRun {
   #stepEnded(name: string): void {
     this.#open.delete(name);
     this.#events.check();
-    if (this.#open.size === 0) this.#onStepsEnded?.();
+    if (this.#open.size > 0) return;
+    this.#stepsEnded?.resolve();
+    this.#stepsEnded = null;
   }
 
   /**

@@ -64,9 +64,10 @@ export class RunEnd {
     const wholeInput = mayRestart ? { run: record.run, input: record.input } : null;
     const operations = [delPrefix(key), ...this.#waits.oldTimers(null).map((timer) => del(timer))];
     if (await this.#owner.finish(run, finished, operations, { wholeInput, deferredRow })) {
-      context.metrics.runs.inc({ flow: name.flow, result: 'error' in outcome ? 'failed' : 'completed' });
+      const result = record.isCancelled === true ? 'cancelled' : 'error' in outcome ? 'failed' : 'completed';
+      context.metrics.runs.inc({ flow: name.flow, result });
       this.#reportUnused(unused);
-      if ('error' in outcome && !isAwaited) this.#reportFailure(outcome.error);
+      if ('error' in outcome && result === 'failed' && !isAwaited) this.#reportFailure(outcome.error);
     }
     run.leave();
   }

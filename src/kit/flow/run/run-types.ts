@@ -6,6 +6,7 @@ import type { AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal } from './journal.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import type { FinishedRun, WholeInput } from '../records.ts';
+import type { RepairInbox } from '../repair/repair-inbox.ts';
 import type { StoredError } from '../stored-error.ts';
 import type { FailingSteps } from './failing-steps.ts';
 import type { KeptAttempts } from './kept-attempts.ts';
@@ -36,6 +37,7 @@ export interface RunOwner {
   readonly failingSteps: FailingSteps;
   readonly stalls: StallWatch;
   readonly kept: KeptAttempts;
+  readonly repairs: RepairInbox;
   /** Aborts when no further step may begin. */
   readonly stopping: AbortSignal;
   /** Whether a caller in this process waits for the result of the run. */

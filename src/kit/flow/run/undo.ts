@@ -9,6 +9,9 @@ type Entries = ReadonlyMap<string, JournalEntry>;
 /** Number of failed attempts after which a run is shown as stuck. */
 const STUCK_AFTER = 20;
 
+/** Begins the reason of a run that is stuck because of `missingUndo`. */
+export const NO_UNDO = 'the run has failed, and the code has no undo for its step';
+
 /** Returns the field `undo` for the entry of a step that has ended. */
 export function undoField(type: 'step' | 'tx', step: DeclaredStep, outcome: StepOutcome): Pick<JournalEntry, 'undo'> {
   if (step.undo === undefined || ('error' in outcome && step.isRolledBack?.() === true)) return {};
@@ -27,7 +30,7 @@ export function undoneSteps(entries: Entries): readonly (readonly [name: string,
 export function missingUndo(entries: Entries, steps: ReadonlyMap<string, DeclaredStep>): string | null {
   const [name] = undoneSteps(entries).find(([each]) => steps.get(each)?.undo === undefined) ?? [];
   if (name === undefined) return null;
-  return `the run has failed, and the code has no undo for its step ${decodeURIComponent(name)} any more`;
+  return `${NO_UNDO} ${decodeURIComponent(name)} any more`;
 }
 
 /**
@@ -39,9 +42,12 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
   const steps = undoneSteps(journal.entries);
   const common = { attempts: Infinity, beginsAfterStop: true };
   for (const [i, [name, { undoAttempts: earlier = 0, undoError: _undoError, ...entry }]] of steps.entries()) {
+    const isSettledByHand = (): boolean => journal.entries.get(name)!.undo === 'done';
+    if (isSettledByHand()) continue;
     const step = run.steps.get(name)!;
     const { work } = step;
-    const undo = (entry.error === undefined ? undefined : step.undoIfCommitted) ?? step.undo;
+    const hasSucceeded = entry.error === undefined && entry.order !== undefined;
+    const undo = (hasSucceeded ? undefined : step.undoIfCommitted) ?? step.undo;
     const undoAt = entry.undoAt ?? run.now();
     const storeFailure = ({ attempts, error }: StepFailure): void => {
       const before = journal.entries.get(name)!;
@@ -54,8 +60,10 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       const options = { ...common, untilSettled: true, fields: entry, onFailure, storeFailure };
       const outcome = await run.attempt(name, work, { ...options, purpose: 'repetition' });
       if (outcome === null) return false;
-      journal.set(name, { ...entry, undo: 'open' });
+      if (!isSettledByHand()) journal.set(name, { ...entry, undo: 'open' });
+      clearStuck(run);
       if (!(await run.save())) return false;
+      if (isSettledByHand()) continue;
     }
     const undoing: JournalEntry = { ...entry, undo: 'open', undoAt };
     // Part of the next commit.
@@ -74,12 +82,16 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       undoEnd: run.now(),
       ...(failures > 0 && { undoAttempts: failures }),
     });
-    const { stuck, ...unstuck } = journal.record;
-    if (stuck !== undefined) journal.record = unstuck;
+    clearStuck(run);
     // The end of the run contains the last one.
     if (i < steps.length - 1 && !(await run.save())) return false;
   }
   return true;
+}
+
+function clearStuck({ journal }: FailedRun): void {
+  const { stuck, ...unstuck } = journal.record;
+  if (stuck !== undefined) journal.record = unstuck;
 }
 
 function stuckAfter(run: FailedRun, what: string): (failure: FailedAttempt) => void {

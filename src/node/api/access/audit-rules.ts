@@ -157,7 +157,15 @@ export function groupAudit(group: keyof CallGroups, method: string): AuditRule {
 function recordedOfTxn({ then = [], else: otherwise = [] }: TxnRequest): RecordedWhen {
   const steps = [...then, ...otherwise];
   if (steps.some((step) => 'delete' in step && !('key' in step.delete))) return 'always';
+  if (steps.some((step) => 'put' in step && isKitRequest(step.put.key))) return 'always';
   return steps.some(isChange) ? 'writes' : 'refusals';
+}
+
+/** Keys with which operators request the repair of a run, or of a parked event, of `kvorum/kit`. */
+const KIT_REQUEST = /kit\/s\/[^/]+\/(?:w\/\d+\/\+Infinity|q\/\d+)\//u;
+
+function isKitRequest(key: Key): boolean {
+  return KIT_REQUEST.test(textOfKey(key));
 }
 
 /** Changes of the branch that has run, or of both if that is not known. */

@@ -1,12 +1,17 @@
 /** Decisions of an operator for one held run. They have the effect of the options in the code. */
 import { missing, modRevision } from '../../../../client/index.ts';
 import type { Client } from '../../../../client/index.ts';
+import { REAL_ENVIRONMENT } from '../../../../client/environment.ts';
+import { randomId } from '../../../../client/random-id.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { checkPart, ServiceKeys } from '../../../keys.ts';
 import { HELD } from '../../records.ts';
 import type { RunDecisions, RunRecord } from '../../records.ts';
+import { putJson } from '../../repair/repair-calls.ts';
+import { requestsKey } from '../../repair/repair-request.ts';
 import { DECISION_CAUSE, NOW } from '../../requests.ts';
 import { decisionsKey, Journal } from '../journal.ts';
+import { NO_UNDO } from '../undo.ts';
 import { putText } from '../waits/early-messages.ts';
 
 export interface DecidedRun {
@@ -17,12 +22,14 @@ export interface DecidedRun {
 
 /**
  * Stores decisions beside the earlier ones, and wakes the run. Rejects with ERR_NOT_FOUND if there
- * is no such unfinished run, and with ERR_CAS_FAILED if it is not held.
+ * is no such unfinished run, and with ERR_CAS_FAILED if it is not held. A failed run that
+ * lacks the undo of a renamed step counts as held. `author`: for the record of the run.
  */
 export async function continueRun(
   client: Client,
   { service, flow, id }: DecidedRun,
   { steps = [], removed = [] }: RunDecisions,
+  author = 'unknown',
 ): Promise<void> {
   const keys = new ServiceKeys(checkPart('service', service));
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
@@ -32,7 +39,8 @@ export async function continueRun(
   const { journal } = await Journal.read(client, key);
   if (record === null || journal === null)
     throw new KvorumError('ERR_NOT_FOUND', `${what} has finished, or never began`);
-  if ((JSON.parse(record.value) as RunRecord).stuck?.startsWith(HELD) !== true) {
+  const { run, stuck = '' } = JSON.parse(record.value) as RunRecord;
+  if (!stuck.startsWith(HELD) && !stuck.startsWith(NO_UNDO)) {
     throw new KvorumError('ERR_CAS_FAILED', `${what} is not held`);
   }
   const begun = new Set(
@@ -57,6 +65,9 @@ export async function continueRun(
     then: [
       putText(decisionsKey(key), JSON.stringify(decisions)),
       putText(keys.timer(NOW, flow, id, DECISION_CAUSE), ''),
+      putJson(`${requestsKey(keys, { flow, id })}continue-${randomId(REAL_ENVIRONMENT)}`, {
+        ...{ action: 'continue', author, run, createRevision: record.createRevision },
+      }),
     ],
   });
   if (!succeeded) throw new KvorumError('ERR_CAS_FAILED', `${what} has changed meanwhile: look at it again`);

@@ -89,6 +89,11 @@ export class Replay {
     return [...this.#unused].map(decodeURIComponent);
   }
 
+  /** Like `unused` and `olderUnused` together, as the journal names them. */
+  get unasked(): readonly string[] {
+    return [...this.#unused, ...this.#olderUnused];
+  }
+
   get olderUnused(): readonly string[] {
     return [...this.#olderUnused].map(decodeURIComponent);
   }

@@ -180,13 +180,21 @@ export class RunWaits {
    * has to be due, so that the next owner continues it.
    */
   keepDue(): readonly Operation[] {
-    if (this.timers.has(this.#timerOfNow)) return [];
-    const { keys, environment } = this.#owner.context;
-    const { flow, id } = this.#run;
-    const future = keys.timer(Math.floor(environment.wallNow()) + 1, flow.name, id, '');
-    if ([...this.timers].some((key) => key < future)) return [];
+    if (this.hasDueTimer) return [];
     this.timers.add(this.#timerOfNow);
     return [put(this.#timerOfNow, '')];
+  }
+
+  get hasDueTimer(): boolean {
+    if (this.timers.has(this.#timerOfNow)) return true;
+    const { keys, environment } = this.#owner.context;
+    const future = keys.timer(Math.floor(environment.wallNow()) + 1, this.#run.flow.name, this.#run.id, '');
+    return [...this.timers].some((key) => key < future);
+  }
+
+  /** Ends the waits that steps have called: a cancelled run waits for the end of its steps. */
+  cancel(error: Error): void {
+    for (const { isOptional, reject } of this.#waits.values()) if (isOptional) reject(error);
   }
 
   /** Returns the name of the wait that ends next. Messages come in the order of their arrival. */

@@ -1,0 +1,257 @@
+/** `kvorum kit cancel | retry | settle | restart`, for one run or for several. */
+import { hostname, userInfo } from 'node:os';
+
+import type { Client } from '../../src/client/index.ts';
+import { KvorumError } from '../../src/errors.ts';
+import type { RunName } from '../../src/kit/flow/record/describe-run.ts';
+import type { RepairResult } from '../../src/kit/flow/repair/repair-calls.ts';
+import type { Repair } from '../../src/kit/flow/repair/repair-request.ts';
+import type { SelectedRun } from '../../src/kit/flow/repair/run-selection.ts';
+import type { CommandDeclaration } from '../command.ts';
+import { CLIENT_OPTIONS } from '../connection.ts';
+import { EXIT, exitCodeOf, UsageError, type ExitCode } from '../exit.ts';
+import { checkFlowName, withKit } from '../kit-client.ts';
+import { option, type Option, type Options, type Values } from '../options.ts';
+import { printable, printAnswer, table } from '../output/output.ts';
+import { duration, flag, json, oneOf, text, type Parse } from '../parse.ts';
+import { ask } from '../question.ts';
+
+const ARGS: readonly (readonly [string, string])[] = [
+  ['<SERVICE>', 'name of the service'],
+  ['[FLOW]', 'name of the flow'],
+  ['[ID]', 'id of the run'],
+];
+
+const SEVERAL = 'Several runs, in place of FLOW and ID:';
+const EXITS = 'Exit code 3 if there is no such run, 4 if its state does not allow this.';
+const YEAR_MS = 365 * 86_400_000;
+
+function callOption<T>(flags: string, description: string, parse: Parse<T>): Option<T | undefined> {
+  return option({ flags, description, parse, fallback: undefined, callOnly: true });
+}
+
+function filterOption<T>(flags: string, description: string, parse: Parse<T>): Option<T | undefined> {
+  return { ...callOption(flags, description, parse), group: SEVERAL };
+}
+
+const OPEN_OPTIONS = {
+  flow: filterOption('--flow <name>', 'the runs of this flow', text),
+  failed: filterOption('--failed', 'the runs with a step or undo that fails, and stuck runs', flag),
+  state: filterOption(
+    '--state <state>',
+    'the runs in this state',
+    oneOf('running', 'waiting', 'held', 'stuck', 'undoing'),
+  ),
+  since: filterOption('--since <duration>', 'the runs that have started within this time', duration(1, YEAR_MS)),
+  yes: filterOption('--yes', 'do not ask after the list', flag),
+  ...CLIENT_OPTIONS,
+} satisfies Options;
+
+const RESTART_OPTIONS = {
+  input: callOption('--input <json>', 'input of the new run, in place of the stored one', json),
+  ...OPEN_OPTIONS,
+  failed: filterOption('--failed', 'the failed runs', flag),
+  state: filterOption('--state <state>', 'the runs in this state', oneOf('failed', 'cancelled')),
+  since: filterOption('--since <duration>', 'the runs that have ended within this time', duration(1, YEAR_MS)),
+} satisfies Options;
+
+type RepairValues = Values<typeof OPEN_OPTIONS> | Values<typeof RESTART_OPTIONS>;
+
+const CANCEL_OPTIONS = {
+  reason: callOption('--reason <text>', 'why, for the record of the run', text),
+  ...OPEN_OPTIONS,
+} satisfies Options;
+
+export const cancel: CommandDeclaration<typeof CANCEL_OPTIONS> = {
+  name: 'cancel',
+  summary: 'end a run, and undo its steps',
+  description:
+    'Cancel a run: no further step begins, and its steps are undone, also a step that is under way.\n' + EXITS,
+  args: ARGS,
+  options: CANCEL_OPTIONS,
+  examples: [
+    ["kvorum kit cancel orders checkout 42 --reason 'customer has called'", ''],
+    ['kvorum kit cancel orders --flow checkout --state held', ''],
+  ],
+  run: ({ args, values }) => repair(args, values, { action: 'cancel', reason: values.reason }),
+};
+
+export const retry: CommandDeclaration<typeof OPEN_OPTIONS> = {
+  name: 'retry',
+  summary: 'try a failing step or undo again now',
+  description:
+    'End the pause of the failing steps or undos of a run, and replay a stuck run.\n' +
+    'With a topic and a key in place of FLOW and ID, try the parked event again, like `kvorum kit replay`.\n' +
+    EXITS,
+  args: ARGS,
+  options: OPEN_OPTIONS,
+  examples: [
+    ['kvorum kit retry orders checkout 42', ''],
+    ['kvorum kit retry orders --failed --yes', ''],
+  ],
+  run: ({ args, values }) => repair(args, values, { action: 'retry' }),
+};
+
+const SETTLE_OPTIONS = {
+  step: callOption('--step <name>', 'the step, as `kvorum kit run` names it; required', text),
+  note: callOption('--note <text>', 'what you do in its place, for the record of the run; required', text),
+  result: callOption('--result <json>', 'value that the flow gets from the step; an undo has none', json),
+  ...OPEN_OPTIONS,
+} satisfies Options;
+
+export const settle: CommandDeclaration<typeof SETTLE_OPTIONS> = {
+  name: 'settle',
+  summary: 'declare a step or undo as done by hand',
+  description:
+    'End the attempts of a step that cannot succeed, and let the run continue as if it had.\n' +
+    'If the run has failed or was cancelled, this concerns the undo of the step.\n' +
+    'Settle first, then do the work by hand: an attempt that is under way may still succeed, and refuses this.\n' +
+    EXITS,
+  args: ARGS,
+  options: SETTLE_OPTIONS,
+  examples: [
+    ["kvorum kit settle orders checkout 42 --step charge --note 'refunded by phone'", ''],
+    [`kvorum kit settle orders checkout 43 --step ship --result '{"parcel":"4711"}' --note 'by courier'`, ''],
+  ],
+  run: async ({ args, values }) => {
+    const { step, note, result } = values;
+    if (step === undefined || note === undefined) throw new UsageError('give --step and --note');
+    return await repair(args, values, { action: 'settle', step, note, result });
+  },
+};
+
+export const restart: CommandDeclaration<typeof RESTART_OPTIONS> = {
+  name: 'restart',
+  summary: 'start a failed or cancelled run again',
+  description:
+    'Start a failed or cancelled run again from its first step, under new idempotency keys.\n' +
+    'Steps that had no undo take effect a second time.\n' +
+    EXITS,
+  args: ARGS,
+  options: RESTART_OPTIONS,
+  examples: [
+    ['kvorum kit restart orders checkout 42', ''],
+    ['kvorum kit restart orders --flow checkout --failed --since 1h', ''],
+  ],
+  run: async ({ args, values }) => {
+    const { input, failed, state } = values;
+    if (args.length === 1 && input !== undefined) throw new UsageError('--input needs FLOW and ID');
+    if (args.length === 1 && failed !== true && state === undefined) {
+      throw new UsageError('give FLOW and ID, --failed, or --state cancelled');
+    }
+    return await repair(args, values, { action: 'restart', ...(input !== undefined && { input }) });
+  },
+};
+
+/** Name of the person at the command line, as far as the system knows it. */
+export function localUser(): string {
+  try {
+    return `${userInfo().username}@${hostname()}`;
+  } catch {
+    // A container may run under a number that has no name.
+    return hostname();
+  }
+}
+
+async function repair(args: readonly string[], values: RepairValues, what: Repair): Promise<ExitCode> {
+  const [service = '', flow, id] = args;
+  const hasFilter = [values.flow, values.failed, values.state, values.since].some((each) => each !== undefined);
+  if (hasFilter ? flow !== undefined : id === undefined) {
+    throw new UsageError('give either FLOW and ID, or select runs with --flow, --failed, --state or --since');
+  }
+  return await withKit(values, { service }, (client) =>
+    flow === undefined || id === undefined
+      ? repairSeveral(client, service, values, what)
+      : repairOne(client, { service, flow, id }, values, what),
+  );
+}
+
+async function repairOne(
+  client: Client,
+  run: RunName & { readonly service: string },
+  values: RepairValues,
+  what: Repair,
+): Promise<ExitCode> {
+  const { repairRun, repairParked } = await import('../../src/kit/flow/repair/repair-calls.ts');
+  const settings = { author: localUser(), waitMs: values.timeout };
+  const result = await repairRun(client, run, what, settings).catch(async (error: unknown) => {
+    if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
+    const { listParked } = await import('../../src/kit/topic/inspection.ts');
+    const parked = (await listParked(client, run.service)).find(
+      ({ topic, key }) => topic === run.flow && key === run.id,
+    );
+    if (parked !== undefined && what.action === 'retry') {
+      return await repairParked(client, { ...parked, service: run.service }, 'retry', settings);
+    }
+    await checkFlowName(client, run.service, run.flow);
+    throw error;
+  });
+  await printAnswer(values, result, `${outcomeText(what, result)}\n`);
+  return EXIT.ok;
+}
+
+async function repairSeveral(client: Client, service: string, values: RepairValues, what: Repair): Promise<ExitCode> {
+  const { repairRun } = await import('../../src/kit/flow/repair/repair-calls.ts');
+  const { inParallel } = await import('../../src/kit/in-parallel.ts');
+  const runs = await select(client, service, values, what);
+  if (runs.length === 0 && values.flow !== undefined) await checkFlowName(client, service, values.flow);
+  if (runs.length === 0) throw new KvorumError('ERR_NOT_FOUND', `${service} has no such run to ${what.action}`);
+  if (values.yes !== true) {
+    const rows = runs.map(({ flow, id, state, reason }) =>
+      [flow, id, state, reason ?? '-'].map((each) => printable(each)),
+    );
+    console.error(table(['FLOW', 'ID', 'STATE', 'REASON'], rows).trimEnd());
+    const answer = await ask(`${what.action} ${runs.length === 1 ? 'this run' : `these ${runs.length} runs`}? [y/N] `);
+    if (!/^y(?:es)?$/iu.test(answer)) throw new UsageError('nothing was changed');
+  }
+  let waitMs = values.timeout;
+  let code: ExitCode = EXIT.ok;
+  const outcomes = await inParallel(runs, async ({ flow, id, state, startedAt }) => {
+    try {
+      // A run that has failed since the list must keep its undo.
+      const listed = what.action === 'settle' && state === 'running' ? { ...what, isUndo: false } : what;
+      const result = await repairRun(client, { service, flow, id }, listed, { author: localUser(), waitMs, startedAt });
+      // Probably no instance runs, and each further request would wait as long.
+      if (!result.isApplied) waitMs = 0;
+      return { flow, id, ...result };
+    } catch (error) {
+      if (!KvorumError.is(error)) throw error;
+      code = Math.max(code, exitCodeOf(error));
+      return { flow, id, code: error.code, error: error.message };
+    }
+  });
+  const rows = outcomes.map((each) =>
+    [each.flow, each.id, 'error' in each ? each.error : outcomeText(what, each)].map((cell) => printable(cell)),
+  );
+  await printAnswer(values, { runs: outcomes }, table(['FLOW', 'ID', 'OUTCOME'], rows));
+  return code;
+}
+
+/** Leaves out the runs whose state does not allow the repair, unless `--state` names it. */
+async function select(
+  client: Client,
+  service: string,
+  values: RepairValues,
+  { action }: Repair,
+): Promise<SelectedRun[]> {
+  const { selectEndedRuns, selectOpenRuns } = await import('../../src/kit/flow/repair/run-selection.ts');
+  const now = Date.now();
+  const { flow, state, failed: isFailed = false, since } = values;
+  const filter = { flow, state, isFailed, since: since === undefined ? undefined : now - since };
+  if (action === 'restart') return await selectEndedRuns(client, service, filter);
+  const runs = await selectOpenRuns(client, service, filter, now);
+  const isPointless = (run: SelectedRun): boolean =>
+    action === 'cancel'
+      ? run.state === 'undoing'
+      : run.state === 'held' || (run.state === 'waiting' && run.reason === null);
+  return runs.filter((run) => state !== undefined || !isPointless(run));
+}
+
+function outcomeText(what: Repair, { isApplied, isUndo }: RepairResult): string {
+  if (what.action === 'restart' && !isApplied) return 'restarted: the run begins as soon as an instance owns it';
+  if (!isApplied) return 'requested, but not done yet: `kvorum kit run` shows whether an instance has done it';
+  if (what.action !== 'settle') {
+    return { cancel: 'cancelled: its steps are being undone', retry: 'tried again', restart: 'restarted' }[what.action];
+  }
+  return `settled: the ${isUndo === true ? 'undo of' : 'step'} ${printable(what.step)} is not tried again`;
+}

@@ -1,0 +1,89 @@
+/** AttemptControl lets a repair hasten or end the attempts of one step or undo. */
+import type { KitEnvironment } from '../../types.ts';
+import type { AttemptResult } from '../run/attempts.ts';
+import type { RunAttemptOptions } from '../run/run-types.ts';
+import type { ReceivedRequest } from './repair-inbox.ts';
+
+/**
+ * Time for which `settle` waits for the attempt that is under way. Three times the default time
+ * limit of `httpClient`. A function that takes longer may never end.
+ */
+const PATIENCE_MS = 30_000;
+
+export class AttemptControl {
+  readonly name: string;
+  readonly purpose: RunAttemptOptions['purpose'];
+  readonly isTransaction: boolean;
+  /** No further attempt begins. */
+  isEnded = false;
+  /** The run has gone on without the end of the last attempt. */
+  isAbandoned = false;
+  /** Request that takes effect unless the attempt that is under way succeeds. */
+  settle: ReceivedRequest | null = null;
+  readonly #environment: KitEnvironment;
+  #skipsPause = false;
+  #wake: (() => void) | null = null;
+  #abandon: (() => void) | null = null;
+  #cancelTimer: (() => void) | null = null;
+
+  constructor(environment: KitEnvironment, name: string, { purpose, fields }: RunAttemptOptions) {
+    this.#environment = environment;
+    this.name = name;
+    this.purpose = purpose;
+    this.isTransaction = fields.type === 'tx';
+  }
+
+  /** Resolves after `delayMs`, when `stop` aborts, or with a repair. */
+  pause(delayMs: number, stop: AbortSignal): Promise<void> {
+    const isSkipped = this.#skipsPause || this.isEnded || stop.aborted;
+    this.#skipsPause = false;
+    if (isSkipped) return Promise.resolve();
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        cancel();
+        stop.removeEventListener('abort', wake);
+        this.#wake = null;
+        resolve();
+      };
+      const cancel = this.#environment.after(delayMs, wake);
+      stop.addEventListener('abort', wake);
+      this.#wake = wake;
+    });
+  }
+
+  /** Ends the present pause, or else the next one. */
+  retry(): void {
+    this.#skipsPause = this.#wake === null;
+    this.#wake?.();
+  }
+
+  end(): void {
+    this.isEnded = true;
+    this.#wake?.();
+  }
+
+  /** Ends the attempts for `settle`. A transaction is never abandoned: it has its row locked. */
+  endFor(request: ReceivedRequest): void {
+    this.settle = request;
+    this.end();
+    if (!this.isTransaction) this.#cancelTimer = this.#environment.after(PATIENCE_MS, () => this.#abandon?.(), true);
+  }
+
+  /** Resolves like `attempts`, or with a failure if `settle` has waited too long for them. */
+  watch(attempts: Promise<AttemptResult | null>, onLateSuccess: () => void): Promise<AttemptResult | null> {
+    return new Promise((resolve, reject) => {
+      this.#abandon = () => {
+        this.isAbandoned = true;
+        resolve({ error: new Error('the last attempt has not ended'), isSettled: false, isAborted: false });
+      };
+      attempts.then((result) => {
+        if (this.isAbandoned && result !== null && 'result' in result) onLateSuccess();
+        resolve(result);
+      }, reject);
+    });
+  }
+
+  close(): void {
+    this.#cancelTimer?.();
+  }
+}

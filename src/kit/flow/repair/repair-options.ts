@@ -1,0 +1,56 @@
+/** Options and results of the repairs of a `Service`, and their common implementation. */
+import { checkOptions } from '../../options.ts';
+import type { OptionNames } from '../../options.ts';
+import type { KitContext } from '../../types.ts';
+import type { RunName } from '../record/describe-run.ts';
+import { repairRun } from './repair-calls.ts';
+import type { RepairResult } from './repair-calls.ts';
+import type { Repair, RepairAction } from './repair-request.ts';
+
+export interface RepairOptions {
+  /**
+   * Name for the record of the run, for example that of the customer or the clerk. Default: the
+   * name of the service. With an access policy, the record also has the principal.
+   */
+  readonly author?: string | undefined;
+}
+
+export interface CancelOptions extends RepairOptions {
+  /** For the record and the message of the error. Up to 500 bytes. */
+  readonly reason?: string | undefined;
+}
+
+export interface SettleOptions extends RepairOptions {
+  /** Name of the step, as `run` shows it. If the run has failed, its undo is settled. */
+  readonly step: string;
+  /** Value that the flow gets as the result of the step. An undo has none. */
+  readonly result?: unknown;
+  /** What was done in place of the step or undo. Up to 500 bytes. */
+  readonly note: string;
+}
+
+export interface RestartOptions<Input> extends RepairOptions {
+  /** Default: the input of the run. */
+  readonly input?: Input | undefined;
+}
+
+const OPTIONS = {
+  cancel: { author: true, reason: true } satisfies OptionNames<CancelOptions>,
+  retry: { author: true } satisfies OptionNames<RepairOptions>,
+  settle: { author: true, step: true, result: true, note: true } satisfies OptionNames<SettleOptions>,
+  restart: { author: true, input: true } satisfies OptionNames<RestartOptions<unknown>>,
+};
+
+export async function repairOwnRun(
+  context: KitContext,
+  action: RepairAction,
+  run: RunName,
+  options: RepairOptions & { readonly input?: unknown },
+): Promise<RepairResult> {
+  checkOptions<RepairOptions>(action, options, OPTIONS[action]);
+  const { service, client, environment } = context;
+  const { author = service, input, ...fields } = options;
+  // `repairRun` validates the fields.
+  const repair = { action, ...fields, ...(input !== undefined && { input }) } as Repair;
+  return await repairRun(client, { service, ...run }, repair, { author, environment });
+}

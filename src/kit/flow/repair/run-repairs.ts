@@ -1,0 +1,352 @@
+/**
+ * RunRepairs performs the requests of operators for one run, in the memory of its owner. One commit
+ * has the effect of a request, its entry in the record and its deletion. A run without requests
+ * causes no read, write or timer here.
+ *
+ * A new owner first has to find out which steps the previous owner may have begun. So a cancel, and
+ * a request that finds no attempt, wait until the replay is at rest.
+ */
+import { pause } from '../../../client/environment.ts';
+import { KvorumError } from '../../../errors.ts';
+import { joined } from '../../keys.ts';
+import type { RunRepair } from '../record/run-description.ts';
+import { bytesOf, MAX_RUN_BYTES } from '../records.ts';
+import type { FinishedRun } from '../records.ts';
+import type { StepOutcome } from '../run/attempts.ts';
+import type { Journal } from '../run/journal.ts';
+import { REPLAY_MS } from '../run/replay/replay.ts';
+import type { OwnedRun, RunAttemptOptions, RunOwner } from '../run/run-types.ts';
+import { AttemptControl } from './attempt-control.ts';
+import { CancelledError } from './cancelled-error.ts';
+import type { ReceivedRequest } from './repair-inbox.ts';
+import type { RepairRefusal } from './repair-request.ts';
+import { conflict, HAS_FAILED, IS_UNDONE } from './repair-rules.ts';
+
+interface RepairedRun extends OwnedRun {
+  readonly journal: Journal;
+  readonly hasLeft: boolean;
+  /** The function has asked for every step that an earlier owner may have begun. */
+  readonly isAtRest: boolean;
+  /** The run has decided how it ends. */
+  readonly isEnding: boolean;
+  /** Steps that have begun at this owner, and have no outcome in the journal yet. */
+  readonly openSteps: readonly string[];
+  now(): number;
+  save(): Promise<boolean>;
+  report(error: unknown): void;
+}
+
+interface RepairEvents {
+  /** The run may have something to do. */
+  check(): void;
+  /** Puts the failure into the journal. `isStill`: the function asks for no further step. */
+  cancel(error: CancelledError, isStill: boolean): void;
+  /** An undo is no longer needed, so the run may have all the others. */
+  tryUndo(): void;
+}
+
+/** Number of repairs that the record of a run keeps. Retries leave first. */
+const MAX_REPAIRS = 10;
+/** Space for the other fields of the entry of a settled step. */
+const ENTRY_BYTES = 1024;
+/** Pause after the database has failed to store the result of a settled transaction. */
+const DATABASE_PAUSE_MS = 2000;
+
+export class RunRepairs {
+  readonly #owner: RunOwner;
+  readonly #run: RepairedRun;
+  readonly #key: string;
+  readonly #events: RepairEvents;
+  /** Keys of the requests that were read. */
+  readonly #read = new Set<string>();
+  readonly #unanswered = new Set<ReceivedRequest>();
+  /** Unanswered requests that do not wait for the end of an attempt, the oldest first. */
+  #waiting: readonly ReceivedRequest[] = [];
+  readonly #controls = new Map<string, AttemptControl>();
+  /** Time at which the replay has last moved. */
+  #movedAt = 0;
+  #cancelTimer: (() => void) | null = null;
+
+  constructor(owner: RunOwner, run: RepairedRun, key: string, events: RepairEvents) {
+    this.#owner = owner;
+    this.#run = run;
+    this.#key = key;
+    this.#events = events;
+  }
+
+  get hasRequests(): boolean {
+    return this.#owner.repairs.of(this.#key) !== undefined;
+  }
+
+  /** A cancel waits for the replay, and no step may begin. */
+  get isCancelDue(): boolean {
+    return this.#waiting.some(({ action }) => action === 'cancel');
+  }
+
+  /**
+   * Reads the new requests, and answers those for runs that have ended. `journal`: the run as it
+   * was read at `revision`, or null if there was none.
+   */
+  async read(journal: Journal | null, revision: number): Promise<void> {
+    const { repairs } = this.#owner;
+    for (const key of repairs.of(this.#key) ?? []) {
+      if (this.#read.has(key)) continue;
+      const request = await repairs.read(this.#key, key);
+      if (this.#run.hasLeft) return;
+      if (request === null) continue;
+      const { createRevision = request.revision } = request;
+      if (createRevision === journal?.createRevision) {
+        this.#unanswered.add(request);
+        this.#waiting = [...this.#waiting, request].toSorted((a, b) => a.revision - b.revision);
+      } else if (createRevision <= revision) await this.#answerLate(request);
+      // Otherwise the request is for the next run of this id.
+      this.#read.add(key);
+    }
+  }
+
+  /** The journal was loaded, and the function is called next. `wasStuck`: until now. */
+  begin(wasStuck: boolean): void {
+    this.moved();
+    for (const request of this.#waiting) if (wasStuck && request.action === 'retry') this.#apply(request);
+    this.advance();
+  }
+
+  moved(): void {
+    this.#movedAt = this.#owner.context.environment.now();
+  }
+
+  /** Performs or refuses the requests whose time has come. */
+  advance(): void {
+    if (this.#waiting.length === 0 || this.#run.hasLeft || this.#owner.stopping.aborted) return;
+    const { environment } = this.#owner.context;
+    const leftMs = this.#movedAt + REPLAY_MS - environment.now();
+    const isStill = leftMs <= 0;
+    for (const request of this.#waiting) {
+      if (this.#waiting.includes(request)) this.#perform(request, isStill || this.#run.isAtRest, isStill);
+    }
+    this.#cancelTimer?.();
+    if (this.#waiting.length > 0 && !isStill) this.#cancelTimer = environment.after(leftMs, () => this.#events.check());
+  }
+
+  /** The function has ended. A cancel that has come before still counts. */
+  beforeEnd(): void {
+    const cancel = this.#waiting.find(({ action }) => action === 'cancel');
+    if (cancel !== undefined) this.#perform(cancel, true, true);
+  }
+
+  /** The run leaves the memory, and would be stuck again if the requests woke it. */
+  refuseAll(reason: string): void {
+    for (const request of this.#unanswered) this.#refuse(request, conflict(`it is stuck: ${reason}`));
+  }
+
+  stop(): void {
+    this.#cancelTimer?.();
+  }
+
+  /** Called before the first attempt of a step or undo. `release` follows. */
+  control(name: string, options: RunAttemptOptions): AttemptControl {
+    const control = new AttemptControl(this.#owner.context.environment, name, options);
+    this.#controls.set(name, control);
+    if (options.purpose === 'step' && this.#run.journal.record.isCancelled === true) control.end();
+    for (const request of this.#waiting) if (request.action !== 'cancel') this.#perform(request, false, false);
+    return control;
+  }
+
+  release(control: AttemptControl): void {
+    control.close();
+    this.#controls.delete(control.name);
+    if (this.#waiting.length > 0) this.#events.check();
+  }
+
+  /**
+   * Returns the outcome of attempts that `settle` has ended. A success wins: the operator has
+   * decided without knowing of it. `key`: idempotency key of the attempts.
+   */
+  async settled(control: AttemptControl, outcome: StepOutcome, key: string): Promise<StepOutcome | null> {
+    const { name, purpose } = control;
+    const request = control.settle!;
+    const found = 'error' in outcome && control.isTransaction ? await this.#fence(request, outcome, key) : outcome;
+    if (found === null || this.#run.hasLeft) return null;
+    if ('value' in found) {
+      const what = `${purpose === 'undo' ? 'the undo of' : 'its step'} ${request.step!}`;
+      this.#refuse(request, conflict(`${what} has succeeded meanwhile. Reverse what you have done by hand`));
+      return found;
+    }
+    if (purpose !== 'step') this.#settleUndo(name, request);
+    else if (request.isUndo === true) return { ...found, onRecorded: () => this.#settleUndo(name, request) };
+    else {
+      const value = request.result === undefined ? {} : { result: request.result };
+      return { value, isSettled: found.isSettled, onRecorded: () => this.#apply(request) };
+    }
+    return found;
+  }
+
+  /** An attempt that `settle` has abandoned has succeeded after all. */
+  reportLateSuccess({ name, purpose }: AttemptControl): void {
+    const what = `${purpose === 'undo' ? 'the undo of' : 'the step'} ${decodeURIComponent(name)}`;
+    const message = `${what} has succeeded after it was settled by hand: check whether it has taken effect twice`;
+    this.#run.report(new KvorumError('ERR_CAS_FAILED', message));
+  }
+
+  #perform(request: ReceivedRequest, isAtRest: boolean, isStill: boolean): void {
+    switch (request.action) {
+      case 'cancel':
+        if (isAtRest || this.#run.journal.record.failure !== undefined) this.#cancel(request, isStill);
+        return;
+      case 'retry':
+        return this.#retry(request, isAtRest);
+      case 'settle':
+        return this.#settle(request, isAtRest);
+      case 'restart':
+      case 'continue':
+        // The caller has written the effect itself.
+        return this.#apply(request);
+    }
+  }
+
+  #cancel(request: ReceivedRequest, isStill: boolean): void {
+    const { isCancelled, failure } = this.#run.journal.record;
+    if (isCancelled === true) this.#acknowledge(request);
+    else if (failure !== undefined) this.#refuse(request, conflict(IS_UNDONE));
+    else if (!this.#run.isEnding) {
+      const reason = request.note === undefined ? '' : `: ${request.note}`;
+      this.#events.cancel(new CancelledError(`the run was cancelled${reason}`), isStill);
+      for (const control of this.#controls.values()) control.end();
+      this.#apply(request);
+    }
+  }
+
+  #retry(request: ReceivedRequest, isAtRest: boolean): void {
+    if (this.#controls.size > 0) {
+      for (const control of this.#controls.values()) control.retry();
+      this.#apply(request);
+    } else if (isAtRest && this.#run.openSteps.length === 0 && !this.#run.isEnding) {
+      this.#refuse(request, conflict('none of its steps is being tried'));
+    }
+  }
+
+  #settle(request: ReceivedRequest, isAtRest: boolean): void {
+    const name = joined(request.step!);
+    const refusal = this.#settleRefusal(name, request);
+    const control = this.#controls.get(name);
+    const { journal, openSteps } = this.#run;
+    if (refusal !== null) this.#refuse(request, refusal);
+    else if (control !== undefined) {
+      // A second request waits for the outcome of the first one.
+      if (control.settle !== null) return;
+      this.#take(request);
+      control.endFor(request);
+    } else if (openSteps.includes(name)) return;
+    else if (request.isUndo === true) {
+      const undo = journal.entries.get(name)?.undo;
+      if (undo === 'open' || undo === 'unknown') this.#settleUndo(name, request);
+      else this.#refuse(request, conflict(`its step ${request.step!} has no undo that is left to do`));
+    } else if (isAtRest) {
+      const open = openSteps.length === 0 ? '' : `. It is at: ${openSteps.map(decodeURIComponent).join(', ')}`;
+      this.#refuse(request, { code: 'ERR_NOT_FOUND', message: `it is not at the step ${request.step!}${open}` });
+    }
+  }
+
+  /** Returns null unless the run has changed since the operator has looked at it. */
+  #settleRefusal(name: string, { run, step, isUndo = false, result }: ReceivedRequest): RepairRefusal | null {
+    const { record, entries, bytes } = this.#run.journal;
+    if (run !== record.run) return conflict('it has continued as new meanwhile');
+    if (isUndo) return null;
+    if (record.failure !== undefined) return conflict(HAS_FAILED);
+    const entry = entries.get(name);
+    if (entry?.order !== undefined) {
+      return conflict(`its step ${step!} has ${entry.error === undefined ? 'succeeded' : 'failed'} meanwhile`);
+    }
+    const isTooLarge = result !== undefined && bytes + bytesOf(JSON.stringify(result)) + ENTRY_BYTES > MAX_RUN_BYTES;
+    return isTooLarge ? { code: 'ERR_TOO_LARGE', message: 'with the result, it would have more than 1 MiB' } : null;
+  }
+
+  #settleUndo(name: string, request: ReceivedRequest): void {
+    const { journal } = this.#run;
+    const { undoError: _undoError, ...entry } = journal.entries.get(name)!;
+    const now = this.#run.now();
+    if (entry.undo !== undefined)
+      journal.set(name, { ...entry, undo: 'done', undoAt: entry.undoAt ?? now, undoEnd: now });
+    this.#apply(request);
+    this.#events.tryUndo();
+  }
+
+  /**
+   * Commits the result of the operator under the key of a transaction, which then cannot commit any
+   * more. Resolves with its own result if it has committed, and with null if the owner has to stop.
+   */
+  async #fence({ result }: ReceivedRequest, failure: StepOutcome, key: string): Promise<StepOutcome | null> {
+    const { context, shard, stopping, transaction } = this.#owner;
+    while (!stopping.aborted) {
+      try {
+        let hasCommitted = true;
+        const work = (): unknown => {
+          hasCommitted = false;
+          return result;
+        };
+        const stored = await transaction!(work, { key, shard });
+        const value = stored === undefined ? {} : { result: stored };
+        return { ...(hasCommitted ? { value } : failure), isSettled: true };
+      } catch (error) {
+        if (KvorumError.is(error, 'ERR_SHARD_LOST')) shard.release();
+        else this.#run.report(error);
+      }
+      await pause(context.environment, DATABASE_PAUSE_MS, stopping);
+    }
+    return null;
+  }
+
+  /** Answers a request whose run has ended, perhaps at an owner of an older version. */
+  async #answerLate(request: ReceivedRequest): Promise<void> {
+    const { context, repairs } = this.#owner;
+    const { flow, id } = this.#run;
+    if (request.action === 'continue') return repairs.drop(this.#key, request);
+    if (request.action !== 'restart') {
+      return this.#refuse(request, { code: 'ERR_RUN_FINISHED', message: 'it has ended before the request arrived' });
+    }
+    // The owner repeats the last commit of a run if it has missed the answer.
+    const entry = await context.client.get(context.keys.finished(flow.name, id));
+    const isOverwritten = entry !== null && (JSON.parse(entry.value) as FinishedRun).run === request.run;
+    if (isOverwritten) this.#refuse(request, conflict('its end was still being stored. Restart it again'));
+    else repairs.drop(this.#key, request);
+  }
+
+  /** Called when the journal has the effect of the request. */
+  #apply(request: ReceivedRequest): void {
+    const { journal } = this.#run;
+    const { action, author, principal, step, note } = request;
+    const repair: RunRepair = {
+      ...{ action, at: this.#run.now() },
+      ...(principal === null ? { author } : { author: principal, isAuthenticated: true, claimedAuthor: author }),
+      ...(step !== undefined && { step }),
+      ...(note !== undefined && { note }),
+    };
+    journal.record = { ...journal.record, repairs: [...withRoom(journal.record.repairs ?? []), repair] };
+    this.#acknowledge(request);
+  }
+
+  #acknowledge(request: ReceivedRequest): void {
+    this.#take(request);
+    this.#unanswered.delete(request);
+    this.#run.journal.consume(request.key);
+    this.#owner.busy(this.#run);
+    this.#owner.repairs.answer(this.#key, request, this.#run.save());
+    this.#events.check();
+  }
+
+  #refuse(request: ReceivedRequest, refusal: RepairRefusal): void {
+    this.#take(request);
+    this.#unanswered.delete(request);
+    this.#owner.repairs.refuse({ flow: this.#run.flow.name, id: this.#run.id }, request, refusal);
+  }
+
+  #take(request: ReceivedRequest): void {
+    this.#waiting = this.#waiting.filter((each) => each !== request);
+  }
+}
+
+function withRoom(repairs: readonly RunRepair[]): readonly RunRepair[] {
+  if (repairs.length < MAX_REPAIRS) return repairs;
+  const retry = repairs.findIndex(({ action }) => action === 'retry');
+  return repairs.toSpliced(retry === -1 ? repairs.findIndex(({ action }) => action !== 'cancel') : retry, 1);
+}

@@ -1,0 +1,55 @@
+/** Finds the runs that one repair concerns together. */
+import type { Client } from '../../../client/index.ts';
+import { ServiceKeys } from '../../keys.ts';
+import { listRuns } from '../inspection.ts';
+import { finalState } from '../record/describe-run.ts';
+import type { RunName } from '../record/describe-run.ts';
+import type { RunState } from '../record/run-description.ts';
+import type { FinishedRun } from '../records.ts';
+
+export interface RunFilter {
+  readonly flow?: string | undefined;
+  readonly state?: RunState | undefined;
+  /** Only runs that have ended with an error, or unfinished runs that are not well. */
+  readonly isFailed: boolean;
+  /** Earliest end of a finished run, or start of an unfinished run, in milliseconds since 1970. */
+  readonly since?: number | undefined;
+}
+
+export interface SelectedRun extends RunName {
+  readonly state: RunState;
+  readonly startedAt: number | null;
+  /** The error of a finished run, or why an unfinished run is not well. */
+  readonly reason: string | null;
+}
+
+/** Reads the failed and cancelled runs whose records the cluster has, the oldest first. */
+export async function selectEndedRuns(client: Client, service: string, filter: RunFilter): Promise<SelectedRun[]> {
+  const prefix = `${new ServiceKeys(service).prefix}d/`;
+  const found: (readonly [at: number, run: SelectedRun])[] = [];
+  for await (const { key, value } of client.entries({ prefix })) {
+    const [, flow = '', id = ''] = key.slice(prefix.length).split('/').map(decodeURIComponent);
+    if (flow !== (filter.flow ?? flow)) continue;
+    const record = JSON.parse(value) as FinishedRun;
+    const { at, error, started = null } = record;
+    const state = finalState(record);
+    if (error === undefined || state !== (filter.state ?? state) || (filter.isFailed && state !== 'failed')) continue;
+    if (at >= (filter.since ?? 0)) found.push([at, { flow, id, state, startedAt: started, reason: error.message }]);
+  }
+  return found.toSorted(([a], [b]) => a - b).map(([, run]) => run);
+}
+
+/** Reads unfinished runs. `now`: milliseconds since 1970. */
+export async function selectOpenRuns(
+  client: Client,
+  service: string,
+  filter: RunFilter,
+  now: number,
+): Promise<SelectedRun[]> {
+  const { runs } = await listRuns(client, service, { flow: filter.flow, limit: Infinity, now });
+  return runs
+    .filter(({ state }) => state === (filter.state ?? state))
+    .filter(({ state, reason }) => !filter.isFailed || (reason !== null && state !== 'held'))
+    .filter(({ startedAt }) => (startedAt ?? 0) >= (filter.since ?? 0))
+    .map(({ flow, id, state, startedAt, reason }) => ({ flow, id, state, startedAt, reason }));
+}
