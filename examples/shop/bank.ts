@@ -24,6 +24,9 @@ export class Bank {
   readonly bookings: Booking[] = [];
   /** Orders whose charges are never declined. */
   readonly guaranteed = new Set<string>();
+  /** Orders whose refunds are refused. */
+  readonly closedAccounts = new Set<string>();
+  #mayAnswer: Promise<void> = Promise.resolve();
   readonly #random: () => number;
   readonly #server: Server;
 
@@ -35,6 +38,13 @@ export class Bank {
   async listen(): Promise<string> {
     await new Promise<void>((resolve) => this.#server.listen(0, '127.0.0.1', resolve));
     return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+  }
+
+  /** Books as usual, and answers only after a call of the returned function. */
+  delayAnswers(): () => void {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#mayAnswer = promise;
+    return resolve;
   }
 
   close(): void {
@@ -53,6 +63,7 @@ export class Bank {
     const answer = this.#answers.get(key) ?? this.#book(request.url ?? '', JSON.parse(text) as Booking);
     this.#answers.set(key, answer);
     await new Promise((resolve) => setTimeout(resolve, LATENCY_MS));
+    await this.#mayAnswer;
     if (this.#random() < LOST_ANSWERS) {
       request.socket.destroy();
       return;
@@ -63,6 +74,9 @@ export class Bank {
   #book(url: string, { order, amount }: Booking): { readonly status: number; readonly body: object } {
     const isDeclined = url === '/charges' && this.#random() < DECLINED && !this.guaranteed.has(order);
     if (isDeclined) return { status: 402, body: { message: 'card declined' } };
+    if (url === '/refunds' && this.closedAccounts.has(order)) {
+      return { status: 422, body: { message: 'the account is closed' } };
+    }
     this.bookings.push({ order, amount: url === '/refunds' ? -amount : amount });
     return { status: 200, body: { amount } };
   }

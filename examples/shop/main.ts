@@ -109,7 +109,10 @@ async function main(options: Options): Promise<void> {
   try {
     await shop.start();
     if (options.scenario !== null) {
-      await stop((await play(options.scenario, shop, server, options.seed)) ? 0 : 1);
+      const hasPassed = await play(options.scenario, shop, server, options.seed);
+      if (options.scenario.isExercise !== true) await stop(hasPassed ? 0 : 1);
+      console.log('Ctrl-C closes the shop.');
+      return;
     }
     if (options.orders === null) {
       page = await servePage(shop, options.port);

@@ -51,11 +51,19 @@ export async function until(
 }
 
 /** Runs `kvorum kit`, as an operator would. */
-async function kvorum(shop: Shop, ...args: readonly string[]): Promise<string> {
+export async function kvorum(shop: Shop, ...args: readonly string[]): Promise<string> {
   const file = join(import.meta.dirname, '../../cmd/kvorum.ts');
   const options = ['--endpoints', shop.nodeUrls.join(','), '--timeout', '30s', '--output', 'json'];
   const { stdout } = await promisify(execFile)(process.execPath, [file, 'kit', ...args, ...options]);
   return stdout;
+}
+
+/** Resolves with the exit code of `kvorum`. */
+export function exitCodeOf(command: Promise<string>): Promise<unknown> {
+  return command.then(
+    () => 0,
+    (error: { readonly code?: unknown }) => error.code,
+  );
 }
 
 /** Keys of the events that the inventory could not process. */

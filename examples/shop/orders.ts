@@ -1,5 +1,6 @@
 /** Order service: accepts orders, and leads each of them from the reservation to the parcel. */
-import { NonRetryableError, service } from '../../src/kit/index.ts';
+import { KvorumError, NonRetryableError, service } from '../../src/kit/index.ts';
+import type { Transaction } from '../../src/kit/index.ts';
 import { inventoryEvents, Order, orderEvents, Packed } from './contracts.ts';
 import { instance } from './instance.ts';
 
@@ -12,9 +13,12 @@ const { app, db, cluster, run } = instance(`
 const orders = service('orders', { cluster, db });
 const inventory = orders.httpClient('inventory', { timeout: '5s', concurrency: 50 });
 const payments = orders.httpClient('payments', { timeout: '10s', concurrency: 50 });
+const bank = orders.httpClient('bank', { url: process.env['SHOP_BANK'], timeout: '2s' });
 
 /** The scenario `rolling-deploy` adds and reorders steps while orders are open, and goes back. */
 const isNextVersion = process.env['SHOP_VERSION'] === '2';
+/** In `renamed-step`, a step of this name calls the bank itself, under the key of the step. */
+const { SHOP_BANK_STEP: bankStep, SHOP_BANK_STEP_WAS: was } = process.env;
 const packingTimeout = process.env['SHOP_PACKING_TIMEOUT'] ?? '2d';
 
 const checkout = orders.flow('checkout', async (flow, order: Order) => {
@@ -34,18 +38,21 @@ const checkout = orders.flow('checkout', async (flow, order: Order) => {
     await reserve();
   } else {
     await reserve();
-    await charge();
+    if (bankStep === undefined) await charge();
+    else await flow.step(bankStep, () => bank.post('/charges', { order: order.id, amount: order.total }), { was });
   }
   await flow.tx('order the parcel', (tx) => tx.publish(orderEvents.charged, { order: order.id }));
 
   const packed = await flow.waitFor('packed', { timeout: packingTimeout, schema: Packed });
   if (packed === null) throw new NonRetryableError('the order was not packed in time');
 
-  await flow.tx('confirm', async (tx) => {
+  const confirm = async (tx: Transaction): Promise<void> => {
     await tx.query(`update orders set state = 'paid', parcel = $2 where id = $1`, [order.id, packed.data.parcel]);
     const { id, ...sale } = order;
     tx.publish(orderEvents.paid, { order: id, ...sale });
-  });
+  };
+  // A cancel may come during the last step, too.
+  await flow.tx('confirm', confirm, { undo: (tx) => addSale(tx, order.item, -order.quantity, -order.total) });
 });
 
 orders.on(inventoryEvents.packed, ({ data }, tx) => {
@@ -53,14 +60,16 @@ orders.on(inventoryEvents.packed, ({ data }, tx) => {
 });
 
 // A projection: each paid order counts once.
-orders.on(orderEvents.paid, async ({ data }, tx) => {
+orders.on(orderEvents.paid, ({ data }, tx) => addSale(tx, data.item, data.quantity, data.total));
+
+async function addSale(tx: Transaction, item: string, quantity: number, total: number): Promise<void> {
   await tx.query(
     `insert into sales (item, sold, revenue) values ($1, $2, $3)
      on conflict (item) do update
        set sold = sales.sold + excluded.sold, revenue = sales.revenue + excluded.revenue`,
-    [data.item, data.quantity, data.total],
+    [item, quantity, total],
   );
-});
+}
 
 app.post('/orders', ({ body, headers }) => {
   const order = Order.parse(body);
@@ -75,6 +84,25 @@ app.post('/orders', ({ body, headers }) => {
     },
     { once: headers['idempotency-key'] },
   );
+});
+
+// Answers when all is undone. Status 404: the checkout has not started yet.
+app.delete<{ Params: { id: string } }>('/orders/:id', async ({ params: { id } }, reply) => {
+  const found = await orders.run(checkout, id);
+  if (found === null) return reply.code(404).send({ message: `order ${id} has no checkout` });
+  await orders.cancel(checkout, id, { author: 'customer' }).catch((error: unknown) => {
+    // The checkout has ended, or is being undone.
+    if (!KvorumError.is(error, 'ERR_RUN_FINISHED') && !KvorumError.is(error, 'ERR_CAS_FAILED')) throw error;
+  });
+  try {
+    await orders.execute(checkout, id, Order.parse(found.input));
+    return reply.code(409).send({ message: `order ${id} is paid` });
+  } catch (error) {
+    // A CancelledError, or the error of a declined card.
+    if (!NonRetryableError.is(error)) throw error;
+    await setState(id, 'cancelled'); // a checkout that had not begun has undone nothing
+    return { state: 'cancelled' };
+  }
 });
 
 async function setState(order: string, state: string): Promise<void> {

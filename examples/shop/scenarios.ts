@@ -17,6 +17,7 @@ import {
   waitingForParcels,
 } from './operations.ts';
 import { primaryKilled } from './primary-killed.ts';
+import { cancelledOrders, lateCharge, refusedRefund, renamedStep } from './repairs.ts';
 import { slowConsumer } from './slow-consumer.ts';
 import type { Stage } from './stage.ts';
 
@@ -30,6 +31,8 @@ export interface Scenario {
   /** The scenario needs a PostgreSQL server that it can kill. */
   readonly killsDatabase?: boolean;
   readonly needsPatroni?: boolean;
+  /** A person takes part, and the shop stays open after the check. */
+  readonly isExercise?: boolean;
   /** Resolves with the problems that only this scenario can see. */
   readonly play: (stage: Stage) => Promise<readonly string[]>;
 }
@@ -264,6 +267,18 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   'nodes-first': { about: 'all nodes are killed, then all instances, while orders arrive', play: nodesFirst },
   poison: { about: 'one event throws, and one ends its process; all others continue', play: poison },
   'rolling-deploy': { about: 'steps are added, removed and reordered while orders are open', play: rollingDeploy },
+  'renamed-step': { about: 'the step that charges is renamed while 200 orders are open', play: renamedStep },
+  'cancelled-orders': {
+    about: 'orders are cancelled at any point, with kill -9 of instances',
+    kills: 4,
+    play: cancelledOrders,
+  },
+  'late-charge': { about: 'a charge is settled by hand while the bank is at work on it', play: lateCharge },
+  'refused-refund': {
+    about: 'the bank refuses a refund, and waits for you to settle it',
+    isExercise: true,
+    play: refusedRefund,
+  },
   'sold-out': {
     about: `${BUYERS} customers want ${PIECES_FOR_BUYERS} pieces`,
     pieces: PIECES_FOR_BUYERS,

@@ -1,9 +1,9 @@
 /**
  * `npm run mutants:shop`: shows that the consistency check of the example shop notices a missing
- * protection of the kit: the shard token, the key `o` or the table kit_done. Each defect is tried
- * in the scenario in which it matters, and the same scenario must pass without the defect. Exits
- * with 0 only if both is the case for all of them. `npm run mutants:shop -- kit_done` plays the
- * trials whose names contain this text.
+ * protection of the kit: the shard token, the key `o`, the table kit_done or the hold of changed
+ * code. Each defect is tried in the scenario in which it matters, and the same scenario must pass
+ * without the defect. Exits with 0 only if both is the case for all of them.
+ * `npm run mutants:shop -- kit_done` plays the trials whose names contain this text.
  */
 import { DEFECTS } from './defects/index.ts';
 import { DEAF_RUNS } from './defects/kit.ts';
@@ -57,6 +57,13 @@ const TRIALS: readonly Trial[] = [
     edits: defects('transaction-without-stored-result'),
     scenario: 'double-click',
     problem: /^ +order \S+ was not accepted .*\bUNIQUE constraint failed: orders\.id\b/mu,
+  },
+  { about: 'no defect, with the hold of a renamed step', edits: [], scenario: 'renamed-step', problem: null },
+  {
+    about: 'no hold of changed code',
+    edits: defects('changed-code-is-not-held'),
+    scenario: 'renamed-step',
+    problem: /^ +order \S+ was charged twice$/mu,
   },
 ];
 
