@@ -1,4 +1,5 @@
 /** The cases of the comparison, in the order in which they run. */
+import { AUTH_CASES } from './cases/auth-cases.ts';
 import { KV_CASES } from './cases/kv-cases.ts';
 import { LEASE_CASES } from './cases/lease-cases.ts';
 import { LOCK_CASES } from './cases/lock-cases.ts';
@@ -15,4 +16,5 @@ export const CASES: readonly Case[] = [
   ...LEASE_CASES,
   ...LOCK_CASES,
   ...SERVER_CASES,
+  ...AUTH_CASES,
 ];

@@ -46,4 +46,46 @@ export const DIFFERENCES: readonly Difference[] = [
     kvorum: /kvorum start --join/,
     reason: 'members are added and moved by starting them, because a node proves its identity when it joins',
   },
+  {
+    case: 'Auth: passwords and tokens',
+    etcd: /no password user/,
+    kvorum: /invalid user ID or password/,
+    reason: 'a refused login does not tell whether the user exists',
+  },
+  {
+    case: 'Auth: watches and snapshots',
+    etcd: /"code":2,"text":"auth: /,
+    kvorum: /"text":"etcdserver: (permission denied|user name is empty)/,
+    reason: 'a refused snapshot has the errors of all other calls; etcd 3.4 sends the status UNKNOWN',
+  },
+  {
+    case: 'Auth: stricter permissions',
+    etcd: /^\{"header":\{[^}]*\}\}$/,
+    kvorum: /permission denied/,
+    reason: 'a lease belongs to the user that created it',
+  },
+  {
+    case: 'Auth: stricter permissions',
+    etcd: /"prev_kv"/,
+    kvorum: /permission denied/,
+    reason: 'a put in a transaction returns the previous value only to a user who may read it',
+  },
+  {
+    case: 'Auth: stricter permissions',
+    etcd: /"response_txn"/,
+    kvorum: /permission denied/,
+    reason: 'a nested transaction needs permissions, too; etcd 3.4 does not check them',
+  },
+  {
+    case: 'Auth: stricter permissions',
+    etcd: /^\{"header"/,
+    kvorum: /the name of a user has/,
+    reason: 'a user is a principal, whose name is part of its tokens and commands',
+  },
+  {
+    case: 'Auth: revisions',
+    etcd: /^0$/,
+    kvorum: /^1$/,
+    reason: 'users and roles are stored in the key of the access policy',
+  },
 ];

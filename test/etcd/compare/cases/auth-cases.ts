@@ -6,7 +6,6 @@ type Caller = (name: string, request?: Message) => Promise<Message>;
 
 /** A change of users or roles takes a revision in Kvorum. Only one case shows that. */
 const REVISIONS = new Set(['revision', 'create_revision', 'mod_revision']);
-const INTERNAL = 13;
 
 function masked(answer: Message): Message {
   const text = JSON.stringify(answer, (name, value: unknown) =>
@@ -19,8 +18,6 @@ function masked(answer: Message): Message {
 function callerOf(side: Side, who: string, token?: string): Caller {
   return async (name, request = {}) => {
     const answer = await side.client.call(name, request, token === undefined ? {} : { metadata: { token } });
-    // A request that the client cannot encode would fail alike on both sides.
-    if (answer['error']?.code === INTERNAL) throw new Error(answer['error'].text as string);
     side.record(`${who}: ${name} ${JSON.stringify(request)}`, masked(answer));
     return answer;
   };
@@ -75,7 +72,10 @@ function enabled(name: string, perms: readonly Message[], run: (root: Caller, si
 const NO_PASSWORD = { no_password: true };
 const SHOP = [{ permType: 'Readwrite', key: 'shop/', range_end: 'shop0' }];
 
-export const AUTH_CASES: readonly Case[] = [
+/** Cases of the short run. All together take many seconds, since passwords are hashed. */
+const SHORT = ['Auth: roles and permissions', 'Auth: management with authentication', 'Auth: permissions for keys'];
+
+const CASES: readonly Case[] = [
   disabled('Auth: users', async (call) => {
     await call('Auth.UserList');
     await call('Auth.UserAdd', { name: '', password: 'x' });
@@ -259,3 +259,5 @@ export const AUTH_CASES: readonly Case[] = [
     side.record('revisions that RoleAdd takes', after - before);
   }),
 ];
+
+export const AUTH_CASES = CASES.map((each): Case => ({ ...each, isSlow: !SHORT.includes(each.name) }));
