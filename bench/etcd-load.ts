@@ -61,7 +61,7 @@ export class EtcdLoad {
       ) as { perSecond: number; p50Ms: number; p99Ms: number; p999Ms: number };
       return { ...result, seconds, ops: Math.round(result.perSecond * seconds), errors: {} };
     };
-    await warmUpInRuns(request.warmupSeconds, async (seconds) => (await run(seconds)).ops);
+    await warmUpInRuns(request.warmupSeconds, async (seconds) => (await run(seconds)).perSecond);
     request.measuring();
     return await run(request.seconds);
   }
@@ -81,7 +81,7 @@ export class EtcdLoad {
         errors: {},
       };
     };
-    await warmUpInRuns(warmupSeconds, async (time) => (await run(time)).ops);
+    await warmUpInRuns(warmupSeconds, async (time) => (await run(time)).perSecond);
     measuring();
     return await run(seconds);
   }

@@ -14,21 +14,21 @@ const MAX_SECONDS = 30;
 export async function warmUp(minSeconds: number, acknowledged: () => number): Promise<void> {
   if (minSeconds === 0) return;
   const counts = [acknowledged()];
-  while (isWarming(counts, minSeconds)) {
+  while (counts.length <= MAX_SECONDS && !(counts.length > minSeconds && isSteady(counts))) {
     await sleep(1000);
     counts.push(acknowledged());
   }
 }
 
-/** Like `warmUp`, for a load that runs for a given time and returns its number of operations. */
+/** Like `warmUp`, for a load that runs for a given time and returns its operations a second. */
 export async function warmUpInRuns(minSeconds: number, run: (seconds: number) => Promise<number>): Promise<void> {
   if (minSeconds === 0) return;
-  const counts = [0];
-  while (isWarming(counts, minSeconds)) counts.push(counts.at(-1)! + (await run(1)));
-}
-
-function isWarming(counts: readonly number[], minSeconds: number): boolean {
-  return counts.length <= MAX_SECONDS && !(counts.length > minSeconds && isSteady(counts));
+  let before = await run(minSeconds);
+  for (let seconds = minSeconds; seconds < MAX_SECONDS; seconds += WINDOW) {
+    const now = await run(WINDOW);
+    if (now <= before * TOLERANCE) return;
+    before = now;
+  }
 }
 
 /** `counts` has the number of operations after each second. */
