@@ -57,9 +57,15 @@ app.post('/charges', async ({ body }, reply) => {
   }
 });
 
-app.post('/refunds', ({ body }) => {
+app.post('/refunds', async ({ body }, reply) => {
   const request = Refund.parse(body);
-  return payments.execute(refund, request.order, request);
+  try {
+    return await payments.execute(refund, request.order, request);
+  } catch (error) {
+    if (!(error instanceof NonRetryableError)) throw error;
+    // Status 500 would open the breaker of the caller, for the charges of other orders too.
+    return reply.code(422).send({ message: error.message });
+  }
 });
 
 await run(payments);
