@@ -38,21 +38,30 @@ async function build(): Promise<void> {
     input: join(root, 'console', 'main.tsx'),
     platform: 'browser',
     tsconfig: join(root, 'console', 'tsconfig.json'),
+    // The script of the flows then imports the shared modules from the main script.
+    preserveEntrySignatures: false,
   });
-  const { output } = await bundle.generate({ format: 'esm', minify: true, comments: false, codeSplitting: false });
+  const { output } = await bundle.generate({
+    format: 'esm',
+    minify: true,
+    comments: false,
+    entryFileNames: 'console-[hash].js',
+    chunkFileNames: '[name]-[hash].js',
+    hashCharacters: 'hex',
+  });
   await bundle.close();
 
   const font = read(`${FONT}/files/inter-latin-wght-normal.woff2`);
   const fontName = `inter-${hashOf(font)}.woff2`;
   const styles = smaller(read('console/styles.css').toString()).replace('url(FONT)', `url(${fontName})`);
-  const script = output[0].code;
-  const scriptName = `console-${hashOf(script)}.js`;
+  const scripts = output.filter((file) => file.type === 'chunk');
+  const scriptName = output[0].fileName;
   const stylesName = `console-${hashOf(styles)}.css`;
 
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
   writeFileSync(join(folder, fontName), font);
-  writeFileSync(join(folder, `${scriptName}.gz`), gzipSync(script, { level: 9 }));
+  for (const { fileName, code } of scripts) writeFileSync(join(folder, `${fileName}.gz`), gzipSync(code, { level: 9 }));
   writeFileSync(join(folder, `${stylesName}.gz`), gzipSync(styles, { level: 9 }));
   writeFileSync(join(folder, 'LICENSES.txt'), PACKAGES.map(licenseOf).join(`\n\n${'-'.repeat(80)}\n\n`));
   const page = [
@@ -64,7 +73,11 @@ async function build(): Promise<void> {
     `<script type="module" src="console/${scriptName}"></script></head>`,
     '<body><noscript>The console needs JavaScript. The HTTP API is described at /docs.</noscript></body></html>\n',
   ].join('\n');
-  const files = { [fontName]: 'font/woff2', [scriptName]: 'text/javascript', [stylesName]: 'text/css' };
+  const files = {
+    [fontName]: 'font/woff2',
+    [stylesName]: 'text/css',
+    ...Object.fromEntries(scripts.map(({ fileName }) => [fileName, 'text/javascript'])),
+  };
   writeFileSync(list, `${JSON.stringify({ version, page, files }, null, 2)}\n`);
 }
 

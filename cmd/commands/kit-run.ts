@@ -3,7 +3,7 @@ import { KvorumError } from '../../src/errors.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS } from '../connection.ts';
 import { EXIT } from '../exit.ts';
-import { withKit } from '../kit-client.ts';
+import { checkFlowName, withKit } from '../kit-client.ts';
 import { printAnswer } from '../output/output.ts';
 import { showRun } from '../output/run-output.ts';
 
@@ -29,6 +29,7 @@ export const lookUpRun: CommandDeclaration<typeof CLIENT_OPTIONS> = {
     return await withKit(values, { service }, async (client) => {
       const run = await readRun(client, { service, flow, id });
       if (run === null) {
+        await checkFlowName(client, service, flow);
         const message =
           `the cluster has no run ${JSON.stringify(id)} of the flow ${JSON.stringify(flow)}. It keeps finished runs ` +
           "for up to a day: look for older ones in the table kit_runs of the service's database";

@@ -13,7 +13,7 @@ export interface Column {
   /** Left out on narrow screens. */
   readonly isOptional?: boolean;
   /** Kind of the content, which determines the width. Columns without it share the rest. */
-  readonly width?: 'count' | 'time' | 'status' | 'id' | 'dots' | 'bar';
+  readonly width?: 'count' | 'time' | 'status' | 'id' | 'dots' | 'bar' | 'text';
 }
 
 interface Props<T> {

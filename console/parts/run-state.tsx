@@ -1,24 +1,33 @@
 /** State of a run, and the instance that works on it. */
 import type { JSX } from 'preact';
 
-import type { Run } from '../state/runs.ts';
+import type { RunState as State } from '../../src/kit/flow/record/run-description.ts';
 import type { ShardMap } from '../state/types.ts';
 import { Name } from './basics.tsx';
 import { useLoad } from './use-load.ts';
 
-export const STATES = { stuck: 'Stuck', undoing: 'Undo', waiting: 'Waiting', running: 'Running' } as const;
+export const STATES = {
+  ...{ held: 'Held', stuck: 'Stuck', undoing: 'Undo', waiting: 'Waiting', running: 'Running' },
+  ...{ finished: 'Finished', failed: 'Failed', cancelled: 'Cancelled' },
+} as const;
+
+const CLASSES: Readonly<Record<State, string>> = {
+  ...{ held: 'chip warn', stuck: 'chip bad', undoing: 'chip warn', waiting: 'soft', running: 'soft' },
+  ...{ finished: 'chip', failed: 'chip bad', cancelled: 'chip warn' },
+};
 
 interface Props {
-  readonly run: Run;
-  /** Shows why the run is stuck, or has failed. Default: true. */
-  readonly withReason?: boolean;
+  readonly state: State;
+  /** Message that the run waits for. */
+  readonly message?: string | null;
+  /** Why the run is held or stuck, or has failed. */
+  readonly reason?: string | null;
 }
 
-export function RunState({ run: { state, message, reason }, withReason = true }: Props): JSX.Element {
-  const isTrouble = state === 'stuck' || state === 'undoing';
+export function RunState({ state, message = null, reason = null }: Props): JSX.Element {
   return (
-    <span class="cut block">
-      <span class={isTrouble ? `chip ${state === 'stuck' ? 'bad' : 'warn'}` : 'soft'}>
+    <span class="run-state">
+      <span class={CLASSES[state]}>
         {STATES[state]}
         {state === 'waiting' && message !== null && (
           <>
@@ -27,9 +36,9 @@ export function RunState({ run: { state, message, reason }, withReason = true }:
           </>
         )}
       </span>
-      {withReason && reason !== null && (
+      {reason !== null && (
         <span class="soft">
-          {' '}
+          {state === 'waiting' || state === 'running' ? '. ' : ' '}
           <Name text={reason} />
         </span>
       )}

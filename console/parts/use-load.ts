@@ -22,7 +22,9 @@ type State<T> = Omit<Loaded<T>, 'reload'> & { readonly path: string | null };
 
 const NOTHING = { data: null, revision: 0, at: 0, isOld: false, error: null } as const;
 
-export interface LoadOptions {
+export interface LoadOptions<T> {
+  /** Reads the data with several requests. The path then only identifies the data. */
+  readonly read?: (signal: AbortSignal) => Promise<T>;
   readonly headers?: Readonly<Record<string, string>>;
   /**
    * The answer changes only if this does, such as the revision of a value. Absent: whenever the
@@ -32,7 +34,7 @@ export interface LoadOptions {
 }
 
 /** `path`: null loads nothing. */
-export function useLoad<T>(path: string | null, { headers, stamp }: LoadOptions = {}): Loaded<T> {
+export function useLoad<T>(path: string | null, { headers, stamp, read: readData }: LoadOptions<T> = {}): Loaded<T> {
   const [state, setState] = useState<State<T>>({ path, ...NOTHING });
   const load = useRef<() => void>(() => undefined);
   useEffect(() => {
@@ -51,7 +53,10 @@ export function useLoad<T>(path: string | null, { headers, stamp }: LoadOptions 
       let pauseMs = pauseAfter(0);
       const request = { method: 'GET', path, ...(headers !== undefined && { headers }) } as const;
       try {
-        const { data, revision } = await connection.call<T>(request, { signal: ending.signal });
+        const { data, revision } =
+          readData === undefined
+            ? await connection.call<T>(request, { signal: ending.signal })
+            : { data: await readData(ending.signal), revision: 0 };
         const workMs = performance.now() - startedAt - (connection.state.peek().roundTripMs ?? 0);
         // The first answer is often late, because the page is still being loaded.
         if (fastestMs !== null) pauseMs = pauseAfter(Math.min(fastestMs, workMs));

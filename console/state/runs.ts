@@ -1,12 +1,10 @@
 /** Unfinished runs of flows, from the keys that `kvorum/kit` stores them under. */
+import { HELD } from '../../src/kit/flow/records.ts';
 import { decodeText } from './address.ts';
-import { withQuery } from './key-path.ts';
-import type { Entry, KeyList } from './types.ts';
+import type { Entry, EntryList, KeyList, ListKeys } from './types.ts';
 
 /** Lists the services that have keys of the kit, as folders. */
-export const SERVICES_PATH = withQuery('/v1/kv', {
-  ...{ prefix: 'kit/s/', delimiter: '/', keysOnly: 'true', consistency: 'stale', limit: 1000 },
-});
+export const SERVICES_QUERY = { prefix: 'kit/s/', delimiter: '/', keysOnly: 'true', limit: 1000 } as const;
 
 export function servicesOf({ folders = [] }: Pick<KeyList, 'folders'>): readonly string[] {
   return folders.map(({ prefix }) => decodeText(prefix.split('/')[2]!));
@@ -28,13 +26,8 @@ interface StepRecord {
   readonly type: 'step' | 'tx' | 'message' | 'sleep';
   readonly order?: number;
   readonly error?: Failure;
-  readonly due?: number;
-  readonly undo?: 'open' | 'unknown' | 'done';
-  /** Begin and end, ms since the epoch. Older services store no times. */
+  /** Begin, ms since the epoch. Older services store no times. */
   readonly at?: number;
-  readonly end?: number;
-  readonly undoAt?: number;
-  readonly undoEnd?: number;
   /** Last error of an undo that fails at present. */
   readonly undoError?: Failure;
 }
@@ -48,12 +41,12 @@ export interface Run {
   readonly id: string;
   /** Its owner is the owner of this shard. */
   readonly shard: number;
-  /** `stuck`: it cannot continue without help. `undoing`: it has failed, and is being undone. */
-  readonly state: 'stuck' | 'undoing' | 'waiting' | 'running';
+  /** See `RunState` of the kit. */
+  readonly state: 'held' | 'stuck' | 'undoing' | 'waiting' | 'running';
   /** Message that the run waits for; null for none. */
   readonly message: string | null;
   readonly startedAt: number | null;
-  /** Why the run is stuck, which of its steps fails at present, or why the run has failed. */
+  /** Why the run is held or stuck, which of its steps fails at present, or why it has failed. */
   readonly reason: string | null;
   /**
    * In the order in which they have begun. If a time is missing: in the order in which they have
@@ -64,7 +57,7 @@ export interface Run {
 
 /**
  * Reads runs from entries in the order of their keys: `PREFIX SHARD/FLOW/ID/`, and below it
- * `s/STEP`. The stuck ones come first.
+ * `s/STEP`. The held and stuck ones come first.
  */
 export function runsOf(prefix: string, entries: readonly Pick<Entry, 'key' | 'value'>[]): readonly Run[] {
   const found = new Map<string, { flow: string; id: string; shard: number; record: RunRecord | null; steps: Step[] }>();
@@ -85,7 +78,12 @@ export function runsOf(prefix: string, entries: readonly Pick<Entry, 'key' | 'va
     else if (kind === 's') known.steps.push({ ...(stored as StepRecord), name: name.join('/') });
   }
   const runs = [...found.values()].flatMap(({ record, ...run }) => (record === null ? [] : [runOf(run, record)]));
-  return [...runs.filter(({ state }) => state === 'stuck'), ...runs.filter(({ state }) => state !== 'stuck')];
+  return byUrgency(runs);
+}
+
+function byUrgency(runs: readonly Run[]): readonly Run[] {
+  const rankOf = ({ state }: Run): number => (state === 'held' ? 0 : state === 'stuck' ? 1 : 2);
+  return runs.toSorted((a, b) => rankOf(a) - rankOf(b));
 }
 
 /** Returns null for a value that the kit has not written. */
@@ -98,14 +96,8 @@ export function parsedRecord(value: string): object | null {
   }
 }
 
-/** Entries of the runs without those of their steps. */
-export interface RecordPage {
-  readonly entries: readonly Pick<Entry, 'key' | 'value'>[];
-  readonly nextCursor: string | null;
-}
-
 export interface RunSearch {
-  /** Runs that are stuck or being undone, without their steps. */
+  /** Runs that are held, stuck or being undone, without their steps. */
   readonly troubled: readonly Run[];
   /** Number of unfinished runs that were read. */
   readonly total: number;
@@ -119,29 +111,26 @@ export interface RunSearch {
 const MAX_PAGES = 20;
 
 /** Reads the records of the runs, page by page, and returns the runs that need attention. */
-export async function searchRuns(
-  prefix: string,
-  read: (cursor: string | undefined) => Promise<RecordPage>,
-): Promise<RunSearch> {
+export async function searchRuns(prefix: string, list: ListKeys): Promise<RunSearch> {
   const troubled: Run[] = [];
   let total = 0;
   let cursor: string | null | undefined;
   for (let page = 0; page < MAX_PAGES && cursor !== null; page++) {
-    const { entries, nextCursor } = await read(cursor);
+    // Steps have `/s/` behind the key of their run, so each run has one folder for all its steps.
+    const { entries, nextCursor }: EntryList = await list({ prefix, delimiter: '/s/', limit: 1000, cursor });
     const runs = runsOf(prefix, entries);
     total += runs.length;
-    troubled.push(...runs.filter(({ state }) => state === 'stuck' || state === 'undoing'));
+    troubled.push(...runs.filter(({ state }) => state !== 'running'));
     cursor = nextCursor;
   }
   return { troubled, total, isComplete: cursor === null };
 }
 
-/** Adds runs that the list lacks. The stuck ones come first. */
+/** Adds runs that the list lacks. The held and stuck ones come first. */
 export function mergeRuns(runs: readonly Run[], more: readonly Run[]): readonly Run[] {
   const nameOf = ({ flow, id }: Run): string => JSON.stringify([flow, id]);
   const known = new Set(runs.map(nameOf));
-  const all = [...more.filter((run) => !known.has(nameOf(run))), ...runs];
-  return [...all.filter(({ state }) => state === 'stuck'), ...all.filter(({ state }) => state !== 'stuck')];
+  return byUrgency([...more.filter((run) => !known.has(nameOf(run))), ...runs]);
 }
 
 interface RunSteps {
@@ -154,11 +143,12 @@ interface RunSteps {
 function runOf({ flow, id, shard, steps }: RunSteps, { at, failure, stuck }: RunRecord): Run {
   const waits = steps.filter(({ type, order }) => (type === 'message' || type === 'sleep') && order === undefined);
   const wait = waits.find(({ type }) => type === 'message');
-  const state =
-    stuck !== undefined ? 'stuck' : failure !== undefined ? 'undoing' : waits.length > 0 ? 'waiting' : 'running';
+  const held = stuck?.startsWith(HELD) === true ? stuck.slice(HELD.length) : undefined;
+  const problem = held !== undefined ? 'held' : stuck !== undefined ? 'stuck' : null;
+  const state = problem ?? (failure !== undefined ? 'undoing' : waits.length > 0 ? 'waiting' : 'running');
   return {
     ...{ flow, id, shard, state, startedAt: at ?? null },
-    reason: stuck ?? failingStep(steps) ?? failure?.message ?? null,
+    reason: held ?? stuck ?? failingStep(steps) ?? failure?.message ?? null,
     message: wait === undefined ? null : messageOf(wait.name),
     steps: inOrder(steps),
   };
@@ -179,7 +169,7 @@ function inOrder(steps: readonly Step[]): readonly Step[] {
 }
 
 /** The name of a wait is `wait/MESSAGE/NUMBER`. */
-export function messageOf(name: string): string {
+function messageOf(name: string): string {
   return decodeText(name.split('/')[1] ?? '');
 }
 
@@ -188,4 +178,16 @@ export function lastStep({ steps }: Run): Step | undefined {
   return steps
     .filter(({ order, type }) => order !== undefined && (type === 'step' || type === 'tx'))
     .reduce<Step | undefined>((last, step) => (step.order! > (last?.order ?? -1) ? step : last), undefined);
+}
+
+/** Returns the flows in the declaration of a service; null if it has no declaration. */
+export function declaredFlows(entry: Pick<Entry, 'value'> | null): readonly unknown[] | null {
+  const { flows }: { readonly flows?: unknown } = parsedRecord(entry?.value ?? '') ?? {};
+  return Array.isArray(flows) ? flows : null;
+}
+
+/** A waiting run of a removed flow is held only when it wakes. Until then, its reason says so. */
+export function withMissingFlow(run: Run, flows: readonly unknown[] | null): Run {
+  if (flows === null || run.reason !== null || flows.includes(run.flow)) return run;
+  return { ...run, reason: 'The version that started last does not have this flow' };
 }

@@ -1,7 +1,5 @@
 /** Steps of a run on one time axis. */
-import { decodeText } from './address.ts';
-import { messageOf } from './runs.ts';
-import type { Run, Step } from './runs.ts';
+import type { RunDescription, StepDescription } from '../../src/kit/flow/record/run-description.ts';
 
 export interface Bar {
   readonly kind: 'step' | 'failed' | 'wait' | 'undo';
@@ -18,7 +16,7 @@ export interface Row {
   /** Time of the step or wait, without that of its undo. Null if it is not known. */
   readonly tookMs: number | null;
   readonly isOpen: boolean;
-  readonly step: Step | null;
+  readonly step: StepDescription | null;
 }
 
 export interface Timeline {
@@ -26,6 +24,8 @@ export interface Timeline {
   readonly axis: { readonly from: number; readonly to: number } | null;
   readonly rows: readonly Row[];
 }
+
+export type TimedRun = Pick<RunDescription, 'steps' | 'state' | 'startedAt' | 'endedAt'>;
 
 interface Span {
   readonly kind: Bar['kind'];
@@ -36,16 +36,19 @@ interface Span {
 /**
  * `most`: number of rows; the last ones are kept. `now`: end of what is open, ms since the epoch.
  */
-export function timelineOf({ steps, state, startedAt }: Run, most: number, now: number): Timeline {
+export function timelineOf(run: TimedRun, most: number, now: number): Timeline {
+  const { steps, state, startedAt, endedAt } = run;
   const shown = steps.slice(-most);
-  const spans = shown.map((step) => spansOf(step, now));
+  const spans = shown.map((step) => spansOf(step, endedAt ?? now));
   const isWhole = shown.length === steps.length;
-  const lastEnd = Math.max(...steps.map(({ end }) => end ?? -Infinity), isWhole ? (startedAt ?? -Infinity) : -Infinity);
-  // The journal gets a step when it ends.
+  const lastEnd = Math.max(
+    ...steps.map((step) => step.endedAt ?? -Infinity),
+    isWhole ? (startedAt ?? -Infinity) : -Infinity,
+  );
+  // The journal may get a step only when it ends.
+  const isWorking = state === 'running' && steps.every((step) => step.state !== 'open');
   const current: Span[] =
-    state === 'running' && Number.isFinite(lastEnd)
-      ? [{ kind: 'step', from: lastEnd, to: Math.max(now, lastEnd) }]
-      : [];
+    isWorking && Number.isFinite(lastEnd) ? [{ kind: 'step', from: lastEnd, to: Math.max(now, lastEnd) }] : [];
   const all = [...spans.flat(), ...current];
   const from = Math.min(...all.map((span) => span.from), isWhole ? (startedAt ?? Infinity) : Infinity);
   const to = Math.max(...all.map((span) => span.to), from + 1);
@@ -57,9 +60,9 @@ export function timelineOf({ steps, state, startedAt }: Run, most: number, now: 
     }));
   const rows = shown.map((step, at): Row => {
     const [first] = spans[at]!;
-    const isOpen = step.order === undefined;
+    const isOpen = step.state === 'open';
     const tookMs = first === undefined || first.kind === 'undo' ? null : first.to - first.from;
-    return { name: step.name, text: textOf(step), bars: barsOf(spans[at]!), tookMs, isOpen, step };
+    return { name: step.name, text: textOf(step, endedAt !== null), bars: barsOf(spans[at]!), tookMs, isOpen, step };
   });
   const [span] = current;
   if (span !== undefined) {
@@ -69,23 +72,25 @@ export function timelineOf({ steps, state, startedAt }: Run, most: number, now: 
   return { axis: all.length === 0 ? null : { from, to }, rows };
 }
 
-function spansOf({ type, order, error, at, end, undo, undoAt, undoEnd }: Step, now: number): Span[] {
+function spansOf({ type, state, error, startedAt, endedAt, undo }: StepDescription, now: number): Span[] {
   const isWait = type === 'message' || type === 'sleep';
-  const kind = isWait ? 'wait' : error === undefined ? 'step' : 'failed';
-  const until = end ?? (order === undefined ? now : undefined);
-  const undone = undoEnd ?? (undo === 'done' ? undefined : now);
+  const kind = isWait ? 'wait' : error === null ? 'step' : 'failed';
+  const spanOf = (each: Bar['kind'], from: number | null, end: number | null, isOpen: boolean): Span[] => {
+    const to = end ?? (isOpen ? now : null);
+    return from === null || to === null ? [] : [{ kind: each, from, to: Math.max(from, to) }];
+  };
   return [
-    ...(at === undefined || until === undefined ? [] : [{ kind, from: at, to: Math.max(at, until) } as const]),
-    ...(undoAt === undefined || undone === undefined
-      ? []
-      : [{ kind: 'undo', from: undoAt, to: Math.max(undoAt, undone) } as const]),
+    ...spanOf(kind, startedAt, endedAt, state === 'open'),
+    ...(undo === null ? [] : spanOf('undo', undo.startedAt, undo.endedAt, undo.state === 'open')),
   ];
 }
 
 /** `Waiting for "packed"` while the run waits, and `Message "packed"` afterwards. */
-function textOf({ type, name, order }: Step): string {
-  if (type === 'sleep') return order === undefined ? 'Waiting for a time' : 'Pause';
-  if (type !== 'message') return decodeText(name);
-  const message = `"${messageOf(name)}"`;
-  return order === undefined ? `Waiting for ${message}` : `Message ${message}`;
+function textOf({ type, name, state }: StepDescription, hasEnded: boolean): string {
+  const isOpen = state === 'open';
+  if (type === 'sleep') return isOpen && !hasEnded ? 'Waiting for a time' : 'Pause';
+  if (type !== 'message') return name;
+  // The name of a wait is `wait/MESSAGE/NUMBER`.
+  const message = `"${name.split('/').slice(1, -1).join('/')}"`;
+  return isOpen ? `${hasEnded ? 'Waited' : 'Waiting'} for ${message}` : `Message ${message}`;
 }

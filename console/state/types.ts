@@ -58,6 +58,13 @@ export interface KeyList {
   readonly nextCursor: string | null;
 }
 
+export interface EntryList extends KeyList {
+  readonly entries: readonly Entry[];
+}
+
+/** Sends `GET /v1/kv` with these parameters. */
+export type ListKeys = (query: Readonly<Record<string, string | number | undefined>>) => Promise<EntryList>;
+
 /** A deletion has no fields but its revision. */
 export interface Version extends Partial<Omit<KeyEntry, 'key' | 'keyEncoding'>> {
   readonly type: 'put' | 'delete';

@@ -1,27 +1,35 @@
 /** Flows of services that use `kvorum/kit`: unfinished runs, and events that were not processed. */
-import { useEffect, useState } from 'preact/hooks';
+import { useEffect, useRef, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import { address } from '../address-bar.ts';
-import { connection } from '../live.ts';
+import { readerOf, staleList } from '../net/kit-client.ts';
 import { Age, Empty, isCurrent, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { HeldTable } from '../parts/held-table.tsx';
 import { RunState, STATES, useOwners } from '../parts/run-state.tsx';
+import { flowProblems } from '../parts/use-flow-problems.ts';
 import { useLoad } from '../parts/use-load.ts';
 import { addressOfParts, decodeText } from '../state/address.ts';
+import { mostUrgent, problemsText, sumOf } from '../state/flow-problems.ts';
 import { count, counted } from '../state/format.ts';
 import { withQuery } from '../state/key-path.ts';
 import { pauseAfter } from '../state/read-pause.ts';
-import { lastStep, mergeRuns, parsedRecord, runsOf, searchRuns, SERVICES_PATH, servicesOf } from '../state/runs.ts';
-import type { RecordPage, Run, RunSearch } from '../state/runs.ts';
-import type { Entry, KeyList } from '../state/types.ts';
+import {
+  declaredFlows,
+  lastStep,
+  mergeRuns,
+  runsOf,
+  searchRuns,
+  SERVICES_QUERY,
+  servicesOf,
+  withMissingFlow,
+} from '../state/runs.ts';
+import type { Run, RunSearch } from '../state/runs.ts';
+import type { EntryList, KeyList } from '../state/types.ts';
+import { ParkedEvents } from './parked-events.tsx';
 import { RunPage } from './run.tsx';
-
-interface Entries extends Omit<KeyList, 'entries'> {
-  readonly entries: readonly Entry[];
-}
 
 function entriesWith(prefix: string, limit: number, cursor?: string): string {
   return withQuery('/v1/kv', { prefix, consistency: 'stale', limit, cursor });
@@ -29,35 +37,62 @@ function entriesWith(prefix: string, limit: number, cursor?: string): string {
 
 export function FlowsPage(): JSX.Element {
   const [service, flow, id] = address.value.parts;
-  const { data, error } = useLoad<KeyList>(SERVICES_PATH);
   if (service !== undefined && flow !== undefined && id !== undefined) {
-    return <RunPage key={`${flow} ${id}`} {...{ service, flow, id }} />;
+    return <RunPage key={JSON.stringify([service, flow, id])} {...{ service, flow, id }} />;
   }
+  return <Services service={service} />;
+}
+
+function Services({ service }: { readonly service: string | undefined }): JSX.Element {
+  const { data, error } = useLoad<KeyList>(withQuery('/v1/kv', { ...SERVICES_QUERY, consistency: 'stale' }));
   const names = data === null ? [] : servicesOf(data);
-  const shown = service ?? names[0];
+  const problems = flowProblems.value;
+  // The page stays on its service when the problems change.
+  const first = useRef<string | undefined>(undefined);
+  if (service !== undefined) first.current = undefined;
+  else if (problems !== null) first.current ??= mostUrgent(problems) ?? names[0];
+  const shown = service ?? first.current;
+  const isUnknown = service !== undefined && data?.nextCursor === null && !names.includes(service);
   return (
     <>
       <h1>Flows</h1>
       {error !== null && data === null && <Problem error={error} />}
-      {data === null && error === null && <Loading />}
-      {data !== null && names.length === 0 && (
+      {shown === undefined && error === null && (data === null || names.length > 0) && <Loading />}
+      {data !== null && names.length === 0 && !isUnknown && (
         <section class="card">
           <Empty text="No flows yet." />
         </section>
       )}
-      {names.length > 1 && (
+      {names.length > (isUnknown ? 0 : 1) && (
         <div class="filters">
           <nav class="tabs" aria-label="Service">
             {names.map((name) => (
               <a key={name} href={addressOfParts('flows', [name])} aria-current={isCurrent(name === shown)}>
                 <Name text={name} />
+                <ProblemCount service={name} />
               </a>
             ))}
           </nav>
         </div>
       )}
-      {shown !== undefined && <Runs key={shown} service={shown} />}
+      {isUnknown && (
+        <p class="soft run-state">
+          The cluster has no runs or events of a service <Name text={service} />.
+        </p>
+      )}
+      {shown !== undefined && !isUnknown && <Runs key={shown} service={shown} />}
     </>
+  );
+}
+
+function ProblemCount({ service }: { readonly service: string }): JSX.Element | null {
+  const own = (flowProblems.value ?? []).filter((each) => each.service === service);
+  const problems = sumOf(own, 'held', 'stuck', 'parked');
+  if (problems === 0) return null;
+  return (
+    <span class="chip warn" title={problemsText(own)}>
+      {count(problems)}
+    </span>
   );
 }
 
@@ -74,22 +109,14 @@ function useSearch(service: string, isNeeded: boolean): RunSearch | null {
     const ending = new AbortController();
     const { signal } = ending;
     let timer: ReturnType<typeof setTimeout> | undefined;
-    const read = async (cursor: string | undefined): Promise<RecordPage> => {
-      // Steps have `/s/` behind the key of their run, so each run has one folder for all its steps.
-      const path = withQuery('/v1/kv', { prefix, delimiter: '/s/', consistency: 'stale', limit: 1000, cursor });
-      return (await connection.call<Entries>({ method: 'GET', path }, { signal })).data;
-    };
-    const withSteps = async (run: Run): Promise<Run> => {
-      const key = keys.run(run.flow, run.id);
-      const path = entriesWith(key, 1000);
-      const { data } = await connection.call<Entries>({ method: 'GET', path }, { signal });
-      return runsOf(keys.allRuns, data.entries)[0] ?? run;
-    };
+    const list = staleList(signal);
+    const withSteps = async (run: Run): Promise<Run> =>
+      runsOf(prefix, (await list({ prefix: keys.run(run.flow, run.id), limit: 1000 })).entries)[0] ?? run;
     const update = async (): Promise<void> => {
       const startedAt = performance.now();
       try {
         if (!document.hidden) {
-          const search = await searchRuns(prefix, read);
+          const search = await searchRuns(prefix, list);
           // The first ones are on the screen.
           const first = await Promise.all(search.troubled.slice(0, MOST_WITH_STEPS).map(withSteps));
           setFound({ ...search, troubled: [...first, ...search.troubled.slice(MOST_WITH_STEPS)] });
@@ -112,13 +139,15 @@ function useSearch(service: string, isNeeded: boolean): RunSearch | null {
 function Runs({ service }: { readonly service: string }): JSX.Element {
   const prefix = new ServiceKeys(service).allRuns;
   const { from } = address.value.options;
-  const loaded = useLoad<Entries>(entriesWith(prefix, 1000, from));
+  const loaded = useLoad<EntryList>(entriesWith(prefix, 1000, from));
   const { data, error } = loaded;
+  const key = `${new ServiceKeys(service).prefix}declared`;
+  const declared = useLoad(key, { read: async (signal) => declaredFlows(await readerOf(staleList(signal)).get(key)) });
   const ownerOf = useOwners(service, loaded.at);
   const search = useSearch(service, from !== undefined || typeof data?.nextCursor === 'string');
   if (data === null) return error === null ? <Loading rows={8} /> : <Problem error={error} />;
   const listed = runsOf(prefix, data.entries);
-  const runs = mergeRuns(listed, search?.troubled ?? []);
+  const runs = mergeRuns(listed, search?.troubled ?? []).map((run) => withMissingFlow(run, declared.data));
   const total = search?.total ?? listed.length;
   const isAll = search?.isComplete ?? (from === undefined && data.nextCursor === null);
   return (
@@ -134,14 +163,14 @@ function Runs({ service }: { readonly service: string }): JSX.Element {
           )}
         </header>
         <Age {...loaded} />
-        {runs.length === 0 && <p class="soft">All runs have finished.</p>}
+        {runs.length === 0 && <p class="soft">No unfinished runs. The search finds a finished run by its id.</p>}
         {runs.length > 0 && (
           <HeldTable<Run>
             label="Runs"
             scope={String(from)}
             columns={[
               { title: 'Run' },
-              { title: 'State' },
+              { title: 'State', width: 'text' },
               { title: 'Owner', isOptional: true },
               { title: 'Last step', isOptional: true },
               { title: 'Started', isOptional: true, width: 'time' },
@@ -149,12 +178,12 @@ function Runs({ service }: { readonly service: string }): JSX.Element {
             rows={runs}
             keyOf={({ flow, id }) => `${flow} ${id}`}
             cellsOf={(run) => [
-              <a class="cut block" href={addressOfParts('flows', [service, run.flow, run.id])}>
+              <a class="run-state" href={addressOfParts('flows', [service, run.flow, run.id])}>
                 <span class="link">
                   <Name text={`${run.flow} ${run.id}`} />
                 </span>
               </a>,
-              <RunState run={run} />,
+              <RunState {...run} />,
               <Cell text={ownerOf(run.shard)} />,
               <Cell text={decodeText(lastStep(run)?.name ?? '')} />,
               run.startedAt === null ? '' : <Time ms={run.startedAt} />,
@@ -186,36 +215,5 @@ function Cell({ text }: { readonly text: string | null }): JSX.Element {
     <span class="cut block">
       <Name text={text ?? ''} />
     </span>
-  );
-}
-
-interface Parked {
-  readonly event: { readonly event: string; readonly key: string };
-  readonly attempts: number;
-  readonly error: string | null;
-}
-
-function ParkedEvents({ service }: { readonly service: string }): JSX.Element | null {
-  const { data } = useLoad<Entries>(entriesWith(new ServiceKeys(service).allParked, 100));
-  if (data === null || data.count === 0) return null;
-  return (
-    <section class="card span-12">
-      <header>
-        <h2>Parked events: {count(data.count)}</h2>
-      </header>
-      <ul class="rows">
-        {data.entries.map(({ key, value }) => {
-          const { event, attempts, error } = (parsedRecord(value) ?? {}) as Partial<Parked>;
-          if (event === undefined || attempts === undefined) return null;
-          return (
-            <li key={key}>
-              <Name text={`${event.event} ${event.key}`} />
-              <span class="cut soft">{typeof error === 'string' && <Name text={error} />}</span>
-              <span class="end">{counted(attempts, 'attempt')}</span>
-            </li>
-          );
-        })}
-      </ul>
-    </section>
   );
 }

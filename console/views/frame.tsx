@@ -15,7 +15,7 @@ import { switchTheme } from '../theme.ts';
 import { ActivityPage } from './activity.tsx';
 import { DhtPage } from './dht.tsx';
 import { ElectionsPage } from './elections.tsx';
-import { FlowsPage } from './flows.tsx';
+import { FlowsLoader } from './flows-loader.tsx';
 import { KeysPage } from './keys.tsx';
 import { LeasesPage } from './leases.tsx';
 import { LocksPage } from './locks.tsx';
@@ -37,7 +37,7 @@ const VIEWS: Readonly<Partial<Record<PageName, FunctionComponent>>> = {
   leases: LeasesPage,
   services: ServicesPage,
   shards: ShardsPage,
-  flows: FlowsPage,
+  flows: FlowsLoader,
   dht: DhtPage,
   members: MembersPage,
 };

@@ -7,8 +7,10 @@ import { RecentEvents } from '../parts/event-list.tsx';
 import { MemberTable } from '../parts/member-table.tsx';
 import { Metrics } from '../parts/metrics.tsx';
 import { QuorumBar } from '../parts/quorum-bar.tsx';
+import { flowProblems } from '../parts/use-flow-problems.ts';
 import { addressOf } from '../state/address.ts';
 import type { ClusterStatus } from '../state/cluster-status.ts';
+import { problemsHeading, problemsText } from '../state/flow-problems.ts';
 import { moment, utc } from '../state/format.ts';
 import type { Cluster } from '../state/types.ts';
 import { KeysCard, LocksCard, ServicesCard } from './overview-lists.tsx';
@@ -25,14 +27,25 @@ export function Overview(): JSX.Element {
       </>
     );
   }
+  const problems = flowProblems.value ?? [];
+  // A problem of the members comes first.
+  const runsHeading = state.tone === 'live' ? problemsHeading(problems) : null;
   return (
     <>
       <section class="status">
         <div>
-          <h1 aria-live="polite" class={state.tone}>
-            {phase === 'lost' ? 'No connection to the cluster' : state.heading}
+          <h1 aria-live="polite" class={runsHeading === null ? state.tone : 'warn'}>
+            {phase === 'lost' ? 'No connection to the cluster' : (runsHeading ?? state.heading)}
           </h1>
           {phase !== 'lost' && <Sentence cluster={shown} status={state} />}
+          {phase !== 'lost' && problemsText(problems) !== '' && (
+            <p>
+              {problemsText(problems)}.{' '}
+              <a class="strong link" href={addressOf('flows')}>
+                Show flows
+              </a>
+            </p>
+          )}
         </div>
         <QuorumBar quorum={state.quorum} />
       </section>
@@ -74,7 +87,7 @@ function Sentence({
   if (!hasLeader) {
     return (
       <p>
-        Reads continue. Writes wait for a leader.{' '}
+        Only stale reads continue. Writes and all other reads wait for a leader.{' '}
         <a class="strong link" href={addressOf('members')}>
           Show members
         </a>

@@ -1,80 +1,67 @@
-/** One run of a flow, with its steps on one time axis. */
+/** One run of a flow, whether it has finished or not. */
 import type { JSX } from 'preact';
 
-import { ServiceKeys } from '../../src/kit/keys.ts';
-import { address } from '../address-bar.ts';
-import { clusterNow } from '../live.ts';
+import { KvorumError } from '../../src/errors.ts';
+import { readRun } from '../../src/kit/flow/record/read-run.ts';
+import type { RunDescription } from '../../src/kit/flow/record/run-description.ts';
+import { shardOf } from '../../src/kit/keys.ts';
+import { readerOf, staleList } from '../net/kit-client.ts';
 import { Age, Loading, Name, Problem, Time } from '../parts/basics.tsx';
+import { CommandLine } from '../parts/change-button.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
 import { RunState, useOwners } from '../parts/run-state.tsx';
 import { useLoad } from '../parts/use-load.ts';
-import { useNow } from '../parts/use-now.ts';
 import { addressOfParts } from '../state/address.ts';
-import { clockSeconds, count, elapsed, moment, utc } from '../state/format.ts';
-import { withQuery } from '../state/key-path.ts';
-import { runsOf } from '../state/runs.ts';
-import type { Run } from '../state/runs.ts';
-import { timelineOf } from '../state/timeline.ts';
-import type { Row, Timeline } from '../state/timeline.ts';
-import type { Entry } from '../state/types.ts';
+import { kitCommand } from '../state/repair-form.ts';
+import { errorLines, jsonText, repairText } from '../state/run-facts.ts';
+import type { FoundRun } from '../state/run-search.ts';
+import { showValue } from '../state/value.ts';
+import { RunActions } from './run-actions.tsx';
+import { Steps } from './run-steps.tsx';
 
-/** Steps that are shown at first. A run has up to 1,000. */
-const FIRST_ROWS = 100;
-const MOST_ROWS = 1000;
-
-interface Entries {
-  readonly entries: readonly Entry[];
-}
-
-interface Props {
-  readonly service: string;
-  readonly flow: string;
-  readonly id: string;
-}
-
-export function RunPage({ service, flow, id }: Props): JSX.Element {
-  const keys = new ServiceKeys(service);
-  const key = keys.run(flow, id);
-  const list = (prefix: string, limit: number): string => withQuery('/v1/kv', { prefix, consistency: 'stale', limit });
-  // The record has the first key. The messages are between it and the steps.
-  const loaded = useLoad<Entries>(list(key, 1));
-  const journal = useLoad<Entries>(list(`${key}s/`, MOST_ROWS));
-  const ownerOf = useOwners(service, loaded.at);
-  const error = loaded.error ?? journal.error;
-  const isComplete = loaded.data !== null && journal.data !== null;
-  const [run] = isComplete ? runsOf(keys.allRuns, [...loaded.data.entries, ...journal.data.entries]) : [];
+export function RunPage({ service, flow, id }: FoundRun): JSX.Element {
+  const here = addressOfParts('flows', [service, flow, id]);
+  const loaded = useLoad(here, { read: (signal) => read({ service, flow, id }, signal) });
+  const { data, error } = loaded;
+  const run = data?.run ?? null;
+  const isOpen = run?.endedAt === null;
+  const ownerOf = useOwners(service, isOpen ? loaded.at : 0);
   return (
     <>
-      <ItemHeading page="flows" list="Flows" name={`${flow} ${id}`} />
-      {error !== null && !isComplete && <Problem error={error} />}
-      {!isComplete && error === null && <Loading />}
-      {isComplete && run === undefined && <p class="soft">The run has finished.</p>}
-      {run !== undefined && (
-        <section class="card">
-          <Age {...loaded} isOld={loaded.isOld || journal.isOld} />
+      <ItemHeading page="flows" list="Flows" name={`${flow} ${id}`}>
+        {run !== null && <RunActions service={service} run={run} onChange={loaded.reload} />}
+      </ItemHeading>
+      {data === null && (error === null ? <Loading /> : <Problem error={error} />)}
+      {data !== null && run === null && (
+        <section class="card run">
+          <Age {...loaded} />
+          <p>
+            The cluster has no such run of <Name text={service} />.
+          </p>
+          <p class="soft">
+            It has not started, or its record has expired. Records stay for up to a day. A service with a database keeps
+            them longer, in its table <code>kit_runs</code>.
+          </p>
+        </section>
+      )}
+      {run !== null && (
+        <section class="card run">
+          <Age {...loaded} />
           <Facts>
             <Fact name="Service">
-              <Name text={service} />
+              <a class="link" href={addressOfParts('flows', [service])}>
+                <Name text={service} />
+              </a>
             </Fact>
             <Fact name="State">
-              <RunState run={run} withReason={false} />
+              <RunState state={run.state} />
             </Fact>
-            <Fact name="Owner">
-              <Name text={ownerOf(run.shard) ?? '–'} />
-            </Fact>
-            {run.startedAt !== null && (
-              <Fact name="Started">
-                <Time ms={run.startedAt} />
-              </Fact>
-            )}
+            <Text name="Owner" text={isOpen ? (ownerOf(shardOf(id)) ?? '–') : null} />
+            <Moment name="Started" ms={run.startedAt} />
+            <Moment name="Ended" ms={run.endedAt} />
+            <Text name="Version" text={run.version} />
           </Facts>
-          {run.reason !== null && (
-            <Facts isWide>
-              <Fact name={run.state === 'stuck' ? 'Stuck' : 'Failure'}>
-                <Name text={run.reason} />
-              </Fact>
-            </Facts>
-          )}
+          <Details service={service} run={run} />
           <Steps run={run} here={(rows) => addressOfParts('flows', [service, flow, id], { rows })} />
         </section>
       )}
@@ -82,84 +69,78 @@ export function RunPage({ service, flow, id }: Props): JSX.Element {
   );
 }
 
-interface StepsProps {
-  readonly run: Run;
-  /** Address of this page with a number of rows. */
-  readonly here: (rows: number) => string;
+async function read(name: FoundRun, signal: AbortSignal): Promise<{ readonly run: RunDescription | null }> {
+  try {
+    return { run: await readRun(readerOf(staleList(signal)), name) };
+  } catch (cause) {
+    if (KvorumError.is(cause) || signal.aborted) throw cause;
+    throw new KvorumError('ERR_CORRUPT', 'The keys of this run have values that the kit has not written.', { cause });
+  }
 }
 
-function Steps({ run, here }: StepsProps): JSX.Element {
-  const now = useNow(clusterNow);
-  const rows = Math.min(MOST_ROWS, Number(address.value.options['rows']) || FIRST_ROWS);
-  const timeline = timelineOf(run, rows, now);
-  const { length } = run.steps;
+function Details({ service, run }: { readonly service: string; readonly run: RunDescription }): JSX.Element {
+  const { flow, id, reason, error, input, result, repairs } = run;
   return (
-    <>
-      <h2 class="part">Steps</h2>
-      {timeline.rows.length === 0 && <p class="soft">None</p>}
-      {length > rows && (
-        <a class="button" href={here(MOST_ROWS)}>
-          Show all {count(length)}
-        </a>
+    <Facts isWide>
+      <Text name="Reason" text={reason === error?.message ? null : reason} />
+      {run.state === 'held' && (
+        <Fact name="Ways on">
+          <p>
+            Nothing is executed or undone. A deploy with code that fits continues the run by itself. If a step has
+            changed, you can also decide for this run: <code>--step NEW=OLD</code> for a renamed step,{' '}
+            <code>--run NEW</code> or <code>--skip NEW</code> for an added step, <code>--removed OLD</code> for a
+            removed step.
+          </p>
+          <CommandLine title="Command" text={kitCommand('continue', [service, flow, id], ['--step', 'NEW=OLD'])} />
+        </Fact>
       )}
-      <Axis timeline={timeline} now={now} />
-      <ol class={`timeline ${timeline.axis === null ? 'untimed' : ''}`}>
-        {timeline.rows.map((row) => (
-          <Line key={row.name ?? ''} row={row} />
-        ))}
-      </ol>
-    </>
+      {errorLines(error).map((line, at) => (
+        <Text key={at} name={at === 0 ? 'Error' : 'Cause'} text={line} />
+      ))}
+      <Text name="Requested, not done yet" text={run.requestedRepairs?.join(', ') ?? null} />
+      {repairs.length > 0 && (
+        <Fact name="Repairs">
+          {repairs.map((repair, at) => (
+            <p key={at}>
+              <Time ms={repair.at} /> <Name text={repairText(repair)} />
+            </p>
+          ))}
+        </Fact>
+      )}
+      {input !== null && <Value name="Input" json={jsonText(input, run.isInputShortened)} />}
+      {result !== null && <Value name="Result" json={jsonText(result, false)} />}
+      <Text name="Steps that the code no longer asked for" text={run.unusedSteps.join(', ') || null} />
+      <Text name="Trace" text={run.trace} />
+    </Facts>
   );
 }
 
-function Axis({ timeline: { axis }, now }: { readonly timeline: Timeline; readonly now: number }): JSX.Element | null {
-  if (axis === null) return null;
-  const { from, to } = axis;
-  const textOf = (ms: number): string => {
-    const text = moment(ms, now);
-    return to - from < 600_000 ? `${text.slice(0, -5)}${clockSeconds(ms)}` : text;
-  };
+function Text({ name, text }: { readonly name: string; readonly text: string | null }): JSX.Element | null {
+  if (text === null) return null;
   return (
-    <p class="timeline-axis">
-      <time title={utc(from)}>{textOf(from)}</time>
-      <time title={utc(to)}>{to >= now ? 'now' : textOf(to)}</time>
-    </p>
+    <Fact name={name}>
+      <Name text={text} />
+    </Fact>
   );
 }
 
-function Line({ row: { text, bars, tookMs, isOpen, step } }: { readonly row: Row }): JSX.Element {
-  const { undo, undoAt, due, error } = step ?? {};
-  const isUndone = undo === 'done' || undoAt !== undefined;
+function Moment({ name, ms }: { readonly name: string; readonly ms: number | null }): JSX.Element | null {
+  if (ms === null) return null;
   return (
-    <li>
-      <span class="cut">
-        <Name text={text} />
-      </span>
-      <span class="track">
-        {bars.map(({ kind, start, length }) => (
-          <i
-            key={kind}
-            class={`${kind} ${isOpen ? 'open' : ''}`}
-            style={{ left: `${start * 100}%`, width: `${length * 100}%` }}
-          />
-        ))}
-      </span>
-      <span class="num soft">{tookMs !== null && elapsed(tookMs)}</span>
-      {(error !== undefined || isUndone || (isOpen && due !== undefined)) && (
-        <small>
-          {isUndone && <span class="chip warn">{undo === 'done' ? 'Undone' : 'Undo'}</span>}
-          {error !== undefined && (
-            <span class="bad">
-              <Name text={error.message} />
-            </span>
-          )}
-          {isOpen && due !== undefined && (
-            <>
-              Until <Time ms={due} />
-            </>
-          )}
-        </small>
-      )}
-    </li>
+    <Fact name={name}>
+      <Time ms={ms} />
+    </Fact>
+  );
+}
+
+function Value({ name, json }: { readonly name: string; readonly json: string }): JSX.Element {
+  const { text, isCut } = showValue(new TextEncoder().encode(json), 'json');
+  return (
+    <Fact name={name}>
+      <pre class="value" tabIndex={0}>
+        {text}
+        {isCut && '…'}
+      </pre>
+    </Fact>
   );
 }

@@ -1,14 +1,17 @@
-/** Search: keys and locks by prefix, services and members by a part of their name. */
+/** Search: runs by id, keys and locks by prefix, services and members by a part of their name. */
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
 import { KvorumError } from '../../src/errors.ts';
 import { open } from '../address-bar.ts';
 import { cluster, connection, services } from '../live.ts';
+import { staleList } from '../net/kit-client.ts';
 import { Name } from '../parts/basics.tsx';
 import { Icon } from '../parts/icon.tsx';
 import type { IconName } from '../parts/icon.tsx';
+import { flowProblems } from '../parts/use-flow-problems.ts';
 import { addressOf, addressOfParts, keyAddress } from '../state/address.ts';
+import { findRuns } from '../state/run-search.ts';
 import type { KeyList, LockList } from '../state/types.ts';
 
 interface Found {
@@ -86,8 +89,8 @@ export function Search(): JSX.Element {
         id="search"
         type="text"
         role="combobox"
-        placeholder="Search keys, locks, services, members"
-        aria-label="Search keys, locks, services, members"
+        placeholder="Search keys, locks, runs, services"
+        aria-label="Search keys, locks, runs, services, members"
         aria-expanded={isShown}
         aria-controls="found"
         aria-activedescendant={isShown && isCurrent && found.length > 0 ? `found-${at}` : undefined}
@@ -136,7 +139,9 @@ export function Search(): JSX.Element {
 
 async function search(text: string, signal: AbortSignal): Promise<readonly Found[]> {
   const prefix = encodeURIComponent(text);
-  const [keys, locks] = await Promise.all([
+  const [runs, keys, locks] = await Promise.all([
+    // No request for a caller that may not read the keys of the kit.
+    flowProblems.value?.length === 0 ? null : orNull(findRuns(staleList(signal), text), signal),
     read<KeyList>(`/v1/kv?prefix=${prefix}&keysOnly=true&limit=${MOST}&consistency=stale`, signal),
     read<LockList>(`/v1/locks?prefix=${prefix}&summary=true&limit=${MOST}&consistency=stale`, signal),
   ]);
@@ -144,6 +149,11 @@ async function search(text: string, signal: AbortSignal): Promise<readonly Found
   const matches = <T extends { readonly name: string }>(list: readonly T[] | undefined): readonly T[] =>
     (list ?? []).filter(({ name }) => name.toLowerCase().includes(part)).slice(0, MOST);
   return [
+    ...(runs ?? []).slice(0, MOST).map(({ service, flow, id }) => ({
+      icon: 'flows' as const,
+      name: `${flow} ${id} (${service})`,
+      href: addressOfParts('flows', [service, flow, id]),
+    })),
     ...matches(cluster.value?.members).map(({ name }) => ({
       icon: 'members' as const,
       name,
@@ -163,10 +173,14 @@ async function search(text: string, signal: AbortSignal): Promise<readonly Found
   ];
 }
 
-/** Null if the cluster gives no answer: the other kinds of results are shown all the same. */
 async function read<T>(path: string, signal: AbortSignal): Promise<T | null> {
+  return (await orNull(connection.call<T>({ method: 'GET', path }, { signal }), signal))?.data ?? null;
+}
+
+/** Null if the cluster gives no answer: the other kinds of results are shown all the same. */
+async function orNull<T>(answer: Promise<T>, signal: AbortSignal): Promise<T | null> {
   try {
-    return (await connection.call<T>({ method: 'GET', path }, { signal })).data;
+    return await answer;
   } catch (error) {
     if (!signal.aborted && !KvorumError.is(error)) throw error;
     return null;

@@ -7,9 +7,10 @@ import { address } from '../address-bar.ts';
 import { cluster, connection, locks, needsToken, series, services, status } from '../live.ts';
 import { Icon, Logo } from '../parts/icon.tsx';
 import type { IconName } from '../parts/icon.tsx';
-import { useRunCount } from '../parts/use-run-count.ts';
+import { flowProblems, useFlowProblems } from '../parts/use-flow-problems.ts';
 import { addressOf, folderAddress } from '../state/address.ts';
 import type { PageName } from '../state/address.ts';
+import { problemsText, sumOf } from '../state/flow-problems.ts';
 import { shortCount } from '../state/format.ts';
 
 interface Item {
@@ -100,11 +101,20 @@ function Count({ page }: { readonly page: PageName }): JSX.Element | null {
 }
 
 function RunCount(): JSX.Element | null {
-  const runs = useRunCount();
-  if (runs === null) return null;
+  useFlowProblems();
+  const all = flowProblems.value ?? [];
+  if (all.length === 0) return null;
+  const problems = sumOf(all, 'held', 'stuck', 'parked');
+  if (problems > 0) {
+    return (
+      <span class="chip warn" title={problemsText(all)}>
+        {shortCount(problems)}
+      </span>
+    );
+  }
   return (
     <span class="count" title="Runs that work, or wait until a time">
-      {shortCount(runs)}
+      {shortCount(sumOf(all, 'active'))}
     </span>
   );
 }

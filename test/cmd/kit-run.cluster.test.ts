@@ -70,7 +70,7 @@ test('-o json prints what service.run returns', async () => {
 
 test.each([
   ['orders checkout 404', 'the cluster has no run "404" of the flow "checkout"'],
-  ['orders nosuch 1', 'the cluster has no run "1" of the flow "nosuch"'],
+  ['orders nosuch 1', 'there is no flow "nosuch"; known: "checkout"'],
   ['nosuch checkout 1', 'there is no service "nosuch"'],
 ])('kit run %s exits with 3', async (line, message) => {
   expect(await kitRun(...line.split(' '))).toMatchObject({

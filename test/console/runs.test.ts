@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest';
 
-import { mergeRuns, runsOf, searchRuns, servicesOf } from '../../console/state/runs.ts';
+import { declaredFlows, mergeRuns, runsOf, searchRuns, servicesOf, withMissingFlow } from '../../console/state/runs.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
+import { listOf } from './key-list.ts';
 
 const keys = new ServiceKeys('orders');
 
-test('runs are read from the keys of the kit, the stuck ones first', () => {
+test('runs are read from the keys of the kit, the held and stuck ones first', () => {
   const run = (id: string, record: object, steps: Readonly<Record<string, object>> = {}) => {
     const key = keys.run('check/out', id);
     const entries = Object.entries(steps).map(([name, step]) => ({
@@ -26,15 +27,17 @@ test('runs are read from the keys of the kit, the stuck ones first', () => {
     ),
     ...run('b', { run: '2', failure: { message: 'declined' } }),
     ...run('c', { run: '3', stuck: 'undo fails' }),
+    ...run('e', { run: '4', stuck: 'held: renamed' }),
     // A message may wait for a run that has not started.
     { key: `${keys.run('check/out', 'd')}m/1`, value: '{"message":"x"}' },
   ];
   expect(runsOf(keys.allRuns, entries)).toMatchObject([
+    { id: 'e', state: 'held', reason: 'renamed' },
     { id: 'c', state: 'stuck', reason: 'undo fails' },
     { flow: 'check/out', id: 'a b', state: 'waiting', message: 'packed/1', startedAt: 5 },
     { id: 'b', state: 'undoing', reason: 'declined' },
   ]);
-  expect(runsOf(keys.allRuns, entries)[1]!.steps.map(({ name }) => name)).toEqual([
+  expect(runsOf(keys.allRuns, entries)[2]!.steps.map(({ name }) => name)).toEqual([
     'charge',
     'reserve',
     'wait/packed%2F1/1',
@@ -76,18 +79,21 @@ test('names that the kit has not encoded stay as they are', () => {
 });
 
 test('a stuck run is found behind the first page', async () => {
-  const run = (id: string, record: object) => ({ key: keys.run('checkout', id), value: JSON.stringify(record) });
-  const pages = [
-    [run('a', {}), run('b', {})],
-    [run('c', {}), run('d', { stuck: 'undo fails' })],
-  ];
-  const read = (cursor = '0') =>
-    Promise.resolve({ entries: pages[Number(cursor)]!, nextCursor: cursor === '0' ? '1' : null });
-  const { troubled, total, isComplete } = await searchRuns(keys.allRuns, read);
+  const stored = Object.fromEntries(['a', 'b', 'c'].map((id) => [keys.run('checkout', id), {}]));
+  const list = listOf({ ...stored, [`${keys.allRuns}999/checkout/d/`]: { stuck: 'undo fails' } }, 2);
+  const { troubled, total, isComplete } = await searchRuns(keys.allRuns, list);
   expect([total, isComplete]).toEqual([4, true]);
-  const listed = runsOf(keys.allRuns, pages[0]!);
-  expect(mergeRuns(listed, troubled).map(({ id }) => id)).toEqual(['d', 'a', 'b']);
+  const listed = runsOf(keys.allRuns, (await list({ prefix: keys.allRuns })).entries);
+  expect(mergeRuns(listed, troubled).map(({ id }) => id)).toEqual(['d', ...listed.map(({ id }) => id)]);
   expect(mergeRuns(troubled, troubled)).toHaveLength(1);
-  const endless = await searchRuns(keys.allRuns, () => Promise.resolve({ entries: pages[0]!, nextCursor: 'x' }));
+  const endless = await searchRuns(keys.allRuns, (query) => list({ ...query, cursor: undefined }));
   expect(endless.isComplete).toBe(false);
+});
+
+test('a waiting run names its flow as missing only if the service has declared other flows', () => {
+  const [run] = runsOf(keys.allRuns, [{ key: keys.run('refund', '1'), value: '{}' }]);
+  const declarations = [{ value: '{"flows":["checkout"]}' }, { value: '{"flows":["refund"]}' }, { value: '' }, null];
+  expect(declarations.map((entry) => withMissingFlow(run!, declaredFlows(entry)).reason)).toEqual([
+    ...[expect.stringContaining('does not have this flow'), null, null, null],
+  ]);
 });

@@ -1,13 +1,21 @@
 import { expect, test } from 'vitest';
 
-import type { Run, Step } from '../../console/state/runs.ts';
 import { timelineOf } from '../../console/state/timeline.ts';
+import type { TimedRun } from '../../console/state/timeline.ts';
+import { describeOpenRun } from '../../src/kit/flow/record/describe-run.ts';
+import type { JournalEntry } from '../../src/kit/flow/records.ts';
 
-const run = (steps: readonly Step[], more: Partial<Run> = {}): Run => ({
-  ...{ flow: 'checkout', id: '7', shard: 3, state: 'waiting', message: null, startedAt: 1000, reason: null },
-  steps,
-  ...more,
-});
+type Step = JournalEntry & { readonly name: string };
+
+function run(steps: readonly Step[], more: Partial<TimedRun> = {}): TimedRun {
+  const entries = steps.map((step) => [step.name, step] as const);
+  const record = { run: 'r', input: null, at: 1000 };
+  return {
+    ...describeOpenRun({ flow: 'checkout', id: '7' }, { record, entries, losses: 0 }),
+    state: 'waiting',
+    ...more,
+  };
+}
 const reserve: Step = { name: 'reserve', type: 'step', order: 1, at: 1000, end: 3000 };
 const packed: Step = { name: 'wait/packed%2F1/1', type: 'message', at: 3000 };
 
@@ -22,25 +30,38 @@ test('steps and an open wait are bars on one axis, which ends now', () => {
 
 test('an undo has a bar of its own, and a failed step another colour', () => {
   const undone = { ...reserve, undo: 'done', undoAt: 5000, undoEnd: 6000 } as const;
-  const failed: Step = { name: 'charge', type: 'step', order: 2, at: 3000, end: 5000, error: { message: 'declined' } };
-  const open = { ...reserve, name: 'label', undo: 'open', undoAt: 6000 } as const;
+  const failed: Step = {
+    name: 'charge',
+    type: 'step',
+    order: 2,
+    at: 3000,
+    end: 5000,
+    error: { name: 'Error', message: 'declined' },
+  };
+  const open = { ...reserve, name: 'label', order: 3, undo: 'open', undoAt: 6000 } as const;
   const { rows } = timelineOf(run([undone, failed, open], { state: 'undoing' }), 100, 11_000);
   expect(rows.map(({ bars }) => bars.map(({ kind, start, length }) => [kind, start, length]))).toEqual([
     [
       ['step', 0, 0.2],
       ['undo', 0.4, 0.1],
     ],
-    [['failed', 0.2, 0.2]],
     [
       ['step', 0, 0.2],
       ['undo', 0.5, 0.5],
     ],
+    [['failed', 0.2, 0.2]],
   ]);
 });
 
 test('a run that works has a row for the step that is not in the journal yet', () => {
   const { rows } = timelineOf(run([reserve], { state: 'running' }), 100, 5000);
   expect(rows.at(-1)).toMatchObject({ name: null, text: 'Next step', tookMs: 2000, isOpen: true });
+});
+
+test('the axis of a finished run ends with the run, also if a wait was still open', () => {
+  const { axis, rows } = timelineOf(run([reserve, packed], { state: 'cancelled', endedAt: 5000 }), 100, 99_000);
+  expect(axis).toEqual({ from: 1000, to: 5000 });
+  expect(rows.map(({ text }) => text)).toEqual(['reserve', 'Waited for "packed/1"']);
 });
 
 test('entries of older services have rows without a time', () => {

@@ -8,6 +8,9 @@ import { serve } from './wire.ts';
 /** Limit for the script and the styles together, compressed. */
 const MAX_BYTES = 60_000;
 
+/** Limit for the script of the flows, which the page loads after its start. */
+const MAX_FLOWS_BYTES = 15_000;
+
 const HTML = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' };
 
 test('a browser gets the page with a strict policy, without a token', async () => {
@@ -69,6 +72,16 @@ test('its files are compressed, small, and cached for ever', async () => {
     expect(gunzipSync(bytes).equals(plain.bytes)).toBe(true);
   }
   expect(size).toBeLessThan(MAX_BYTES);
+});
+
+test('the script of the flows is the only further script, and is small', async () => {
+  const { send } = await serve();
+  const [, main] = /"(console\/[^"]+\.js)"/u.exec((await send('/', { headers: HTML })).text)!;
+  const names = [...(await send(`/${main}`)).text.matchAll(/\.\/([\w-]+\.js)/gu)].map(([, name]) => name);
+  expect(names).toEqual([expect.stringMatching(/^flows-/u)]);
+  const { status, bytes } = await send(`/console/${names[0]}`, { headers: { 'accept-encoding': 'gzip' } });
+  expect(status).toBe(200);
+  expect(bytes.length).toBeLessThan(MAX_FLOWS_BYTES);
 });
 
 test('only files of the console are served', async () => {

@@ -1,7 +1,8 @@
 /** The dialogs of the web console that change the cluster, in a real browser. */
 import type { Locator, Page } from 'playwright-core';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 
+import { NonRetryableError, service, topic } from '../../src/kit/index.ts';
 import { json } from './api.ts';
 import type { Api } from './api.ts';
 import { Cluster } from './cluster.ts';
@@ -182,6 +183,69 @@ test('each dialog names the consequences, and does what it says', async () => {
   await page.getByText('There is no such member.').waitFor();
   // Chromium reports the lease that has ended.
   expect(errors.filter((error) => !/status of (?:404|410)/u.test(error))).toEqual([]);
+});
+
+test('runs are found, retried, settled, restarted and cancelled, and parked events retried and dropped', async () => {
+  const { open } = browser;
+  if (open === null) return;
+  const { url } = (await Cluster.start({ nodes: 1 })).nodes[0]!;
+  const markup = '<img src=x onerror=alert(1)>';
+  const sales = topic('sales', { paid: { type: 'object', properties: { id: { type: 'string' } } } }, { key: 'id' });
+  const orders = service('orders', { cluster: url, onError: () => undefined });
+  let [events, undos] = [0, 0];
+  const checkout = orders.flow('checkout', async (run, isPaid: boolean) => {
+    if (isPaid) return await run.waitFor('packed');
+    const undo = (): never => {
+      undos++;
+      throw new Error('the bank refuses');
+    };
+    await run.step('charge', () => markup, { undo });
+    throw new NonRetryableError('the address is unknown');
+  });
+  const fail = (): never => {
+    events++;
+    throw new Error(markup);
+  };
+  orders.on(sales.paid, fail, { attempts: 1 });
+  await orders.start();
+  onTestFinished(() => orders.close());
+  await orders.startRun(checkout, 'a/7', false);
+  await orders.publish(sales.paid, { id: '7' });
+  await expect.poll(() => undos, { timeout: 30_000 }).toBeGreaterThan(0);
+
+  const { page, errors } = await open(`${url}/#/flows/orders/checkout/8`);
+  const state = (name: string): Promise<void> => page.locator('dl').getByText(name, { exact: true }).waitFor();
+  const submit = async (title: string, fields: Readonly<Record<string, string>>): Promise<void> => {
+    const dialog = page.getByRole('dialog', { name: title });
+    await page.getByRole('button', { name: title }).click();
+    for (const [label, text] of Object.entries(fields)) await dialog.getByLabel(label).fill(text);
+    await dialog.getByRole('button', { name: title }).click();
+    await dialog.waitFor({ state: 'detached' });
+  };
+  await page.getByText('The cluster has no such run').waitFor();
+  await page.getByRole('combobox').fill('a/7');
+  await page.getByRole('option', { name: 'checkout a/7' }).click();
+  await page.getByText(markup).waitFor();
+  expect(await page.locator('main .item button').count()).toBe(0);
+  await page.getByRole('button', { name: 'Read-only' }).click();
+  await submit('Retry now', {});
+  await page.getByText('retry, by console').waitFor();
+  await submit('Settle step', { Step: 'charge', Note: 'refunded by phone' });
+  await state('Failed');
+  await page.getByText('settle charge, by console: refunded by phone').waitFor();
+  await submit('Restart run', { 'New input': 'true' });
+  await state('Waiting');
+  await submit('Cancel run', { Reason: 'customer has called' });
+  await state('Cancelled');
+  expect(await violations(page)).toEqual([]);
+
+  await page.getByRole('link', { name: 'orders', exact: true }).click();
+  await page.locator('.parked').getByText(markup).waitFor();
+  await submit('Retry now', {});
+  await expect.poll(() => events, { timeout: 30_000 }).toBe(2);
+  await submit('Drop', {});
+  await page.locator('.parked').waitFor({ state: 'detached' });
+  expect(errors).toEqual([]);
 });
 
 test('a caller without the permission to change anything finds a read-only page', async () => {

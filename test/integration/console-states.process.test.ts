@@ -4,7 +4,7 @@ import { networkInterfaces } from 'node:os';
 import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
-import type { ClusterInfo, MemberInfo } from '../../src/api/kvorum-node.ts';
+import type { ClusterInfo, ListOptions, MemberInfo } from '../../src/api/kvorum-node.ts';
 import type { EventsOptions } from '../../src/api/inspect.ts';
 import { FakeNode } from '../http/fake-node.ts';
 import type { Served } from '../http/wire.ts';
@@ -58,6 +58,7 @@ test.each([
   await page.getByRole('heading', { name: heading }).waitFor();
   await page.getByRole('img', { name: quorum }).waitFor();
   await page.getByText('invoice').first().waitFor();
+  expect(await page.getByText('Only stale reads continue.').count()).toBe(down < 3 ? 0 : 1);
   for (const width of [1440, 1280, 1100, 760, 390]) {
     await page.setViewportSize({ width, height: 1000 });
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
@@ -184,7 +185,14 @@ test('a change that needs an upgrade says how to finish it', async () => {
 });
 
 /** Stores a run as `kvorum/kit` does, with the timer of a run that works. */
-async function putRun({ put }: Served, id: string, record: object, steps: Readonly<Record<string, object>>) {
+async function putRun({ node, put }: Served, id: string, record: object, steps: Readonly<Record<string, object>>) {
+  // The fake node has no folders of its own.
+  node.script.set('list', (...args) => {
+    const { prefix, delimiter } = args.at(-1) as ListOptions;
+    const folders = ['kit/s/idle/', 'kit/s/orders/'].map((each) => ({ prefix: each, count: 1 }));
+    const isServices = prefix === 'kit/s/' && delimiter === '/';
+    return isServices ? { revision: 1, entries: [], folders, count: 2, nextCursor: null } : undefined;
+  });
   const keys = new ServiceKeys('orders');
   const key = keys.run('checkout', id);
   const entries = { [key]: record, [keys.timer(0, 'checkout', id, '')]: '' };
@@ -237,7 +245,7 @@ test('a run has its steps on one time axis, and an owner', async () => {
   expect(widths[0]! / widths[1]!).toBeCloseTo(3, 1);
   // The last step has ended 29 s before the time of the cluster.
   await rows.last().getByText('29 s', { exact: true }).waitFor();
-  await page.getByRole('navigation', { name: 'Views' }).getByText('2', { exact: true }).waitFor();
+  await page.getByRole('link', { name: 'Flows' }).getByText('2', { exact: true }).waitFor();
 
   await page.goto(`${server.url}/#/flows/orders/checkout/long`);
   await page.getByText('Next step').waitFor();
@@ -246,6 +254,21 @@ test('a run has its steps on one time axis, and an owner', async () => {
   await rows.getByText('page-0', { exact: true }).waitFor();
   expect(await rows.count()).toBe(1001);
   expect(errors).toEqual([]);
+});
+
+test('held and stuck runs show on the overview, and Flows opens on their service', async () => {
+  const { open } = browser;
+  if (open === null) return;
+  const served = await clusterWith(0);
+  await putRun(served, '1', { stuck: 'held: the step is renamed' }, {});
+  await putRun(served, '2', { stuck: 'the undo fails' }, {});
+  await putRun(served, '3', {}, {});
+  const { page } = await open(served.server.url);
+  await page.getByRole('heading', { name: '2 runs need help' }).waitFor();
+  expect(await page.getByTitle('1 held run, 1 stuck run').innerText()).toBe('2');
+  await page.getByRole('link', { name: 'Show flows' }).click();
+  await page.getByRole('row', { name: 'checkout 1 Held the step is renamed' }).getByRole('link').click();
+  await page.getByText('kvorum kit continue orders checkout 1').waitFor();
 });
 
 test('a service counts the instances that drain, and dates each of them', async () => {
@@ -368,6 +391,7 @@ const ADDRESSES = {
   flows: 'Flows',
   'flows/orders/checkout/7': 'checkout 7',
   'flows/orders/checkout/old': 'checkout old',
+  'flows/orders/checkout/held': 'checkout held',
   members: 'Members',
   'members/n1': 'n1',
   dht: 'DHT',
@@ -393,6 +417,7 @@ test('each address opens directly, without an error', async () => {
     },
   );
   await putRun(served, 'old', { stuck: LONG }, { [LONG]: { type: 'step', order: 1 } });
+  await putRun(served, 'held', { stuck: `held: ${LONG}`, input: { [LONG]: LONG } }, {});
   const instance = JSON.stringify({ address: `${LONG}:1`, version: LONG, status: 'warning', note: LONG });
   const json = { 'content-type': 'application/json' };
   await put('/v1/services/pay/a', '{"address":"h:1"}', json);

@@ -4,7 +4,8 @@ import { createHash } from 'node:crypto';
 import fs from 'node:fs';
 import { join } from 'node:path';
 
-const INPUTS = '{console/**/*,src/client/**/*.ts,src/errors.ts,src/hosts.ts,package-lock.json,scripts/*console.ts}';
+const INPUTS =
+  '{console/**/*,src/client/**/*.ts,src/kit/**/*.ts,src/errors.ts,src/hosts.ts,package-lock.json,scripts/*console.ts}';
 
 /** `root`: folder of the checkout. Null in a package, which has only the built files. */
 export function sourceVersion(root: string): string | null {

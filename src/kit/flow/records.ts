@@ -4,7 +4,7 @@ import { dataText, lossError } from '../json.ts';
 import type { LostPart } from '../json.ts';
 import type { RunRepair } from './record/run-description.ts';
 import type { StoredError } from './stored-error.ts';
-import type { StepChanges } from './types.ts';
+import type { StepChanges } from './run/replay/step-changes.ts';
 
 /** Value of the key of a run. */
 export interface RunRecord {

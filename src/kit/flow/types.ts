@@ -1,6 +1,9 @@
 /** Flows and their runs, as programs use them. */
 import type { Duration, SchemaOutput, StandardSchema } from '../../client/index.ts';
 import type { StartableFlow, Transaction } from '../tx/types.ts';
+import type { StepChanges } from './run/replay/step-changes.ts';
+
+export type { StepChanges };
 
 /** A declared flow. `service.execute`, `startRun`, `send` and `tx.start` take it. */
 export interface Flow<Input, Output> extends StartableFlow<Input> {
@@ -46,17 +49,6 @@ export interface StepAttempt {
   readonly key: string;
   /** Aborts when another instance may continue the run. */
   readonly signal: AbortSignal;
-}
-
-/** Changes of a step for the runs that were begun with earlier code. */
-export interface StepChanges {
-  /** Earlier name of the step. The journal and the idempotency key keep it, also in new runs. */
-  readonly was?: string | undefined;
-  /**
-   * The step is new. Runs that are past it execute it now (`run`), or leave it out and get the
-   * result undefined (`skip`).
-   */
-  readonly added?: 'run' | 'skip' | undefined;
 }
 
 export interface StepOptions extends StepChanges {

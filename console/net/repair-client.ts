@@ -1,0 +1,21 @@
+/** The calls with which the functions of `kvorum/kit` repair runs, over the HTTP API. */
+import { text } from '../../src/client/codec.ts';
+import { txnJson } from '../../src/client/transport/wire-json.ts';
+import { txnRequest } from '../../src/client/txn.ts';
+import type { RepairClient } from '../../src/kit/flow/repair/repair-calls.ts';
+import { change } from '../changes.ts';
+import { connection } from '../live.ts';
+import { withQuery } from '../state/key-path.ts';
+import type { EntryList } from '../state/types.ts';
+import { readerOf } from './kit-client.ts';
+
+/** Its reads are linearizable, and its writes pass the guards of changes. */
+export const repairClient: RepairClient = {
+  ...readerOf(async (query) => {
+    return (await connection.call<EntryList>({ method: 'GET', path: withQuery('/v1/kv', query) })).data;
+  }),
+  txn: async (commit) => {
+    const json = txnJson(await txnRequest(commit, text));
+    return (await change<{ readonly succeeded: boolean }>({ method: 'POST', path: '/v1/txn', json })).data;
+  },
+};

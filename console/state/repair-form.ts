@@ -1,0 +1,65 @@
+/** Turns the fields of a dialog into a repair of a run, and into the equivalent command. */
+import { KvorumError } from '../../src/errors.ts';
+import type { RunDescription } from '../../src/kit/flow/record/run-description.ts';
+import type { Repair, RepairAction } from '../../src/kit/flow/repair/repair-request.ts';
+import { refusalOf } from '../../src/kit/flow/repair/repair-rules.ts';
+import { commandLine, nameWords } from './command-line.ts';
+import type { FoundRun } from './run-search.ts';
+
+export interface RepairFields {
+  readonly step: string;
+  /** The note of `settle`, or the reason of `cancel`. */
+  readonly note: string;
+  /** The result of `settle`, or the input of `restart`. Empty: none. */
+  readonly json: string;
+}
+
+/** A string or a number of JSON text. */
+const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/gu;
+
+/** Returns the repairs that the run allows. A waiting run has nothing to retry or settle. */
+export function actionsOf(run: RunDescription): readonly RepairAction[] {
+  const isIdle = run.state === 'waiting' && run.reason === null;
+  const actions = isIdle ? (['cancel'] as const) : (['retry', 'settle', 'restart', 'cancel'] as const);
+  return actions.filter((action) => refusalOf(run, action) === null);
+}
+
+/** Throws ERR_INVALID_ARGUMENT for a field that is not JSON. */
+export function repairOf(action: RepairAction, { step, note, json }: RepairFields): Repair {
+  const hasJson = json.trim() !== '';
+  if (action === 'retry') return { action };
+  if (action === 'cancel') return note.trim() === '' ? { action } : { action, reason: note };
+  if (action === 'restart') return hasJson ? { action, input: parsed('input', json) } : { action };
+  return { action, step, note, ...(hasJson && { result: parsed('result', json) }) };
+}
+
+export function repairCommand(action: RepairAction, run: FoundRun, { step, note, json }: RepairFields): string {
+  const given = (flag: string, value: string): string[] => (value.trim() === '' ? [] : [flag, value]);
+  const options = {
+    cancel: given('--reason', note),
+    retry: [],
+    settle: ['--step', step, ...given('--result', json), '--note', note],
+    restart: given('--input', json),
+  };
+  return kitCommand(action, [run.service, run.flow, run.id], options[action]);
+}
+
+export function kitCommand(name: string, names: readonly string[], options: readonly string[] = []): string {
+  const words = nameWords(...names);
+  // No option may follow `--`.
+  const rest = words.length > names.length ? [...options, ...words] : [...words, ...options];
+  return commandLine(['kvorum', 'kit', name, ...rest]);
+}
+
+function parsed(field: string, json: string): unknown {
+  let value: unknown;
+  try {
+    value = JSON.parse(json);
+  } catch (cause) {
+    const message = `The ${field} is not JSON. Text needs double quotes. ${(cause as Error).message}`;
+    throw new KvorumError('ERR_INVALID_ARGUMENT', message, { cause });
+  }
+  const inexact = json.match(TOKEN)?.find((token) => /^-?\d{16,}$/u.test(token) && String(Number(token)) !== token);
+  if (inexact === undefined) return value;
+  throw new KvorumError('ERR_INVALID_ARGUMENT', `The number ${inexact} is too large to be exact. Put it in quotes.`);
+}

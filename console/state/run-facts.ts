@@ -1,0 +1,30 @@
+/** Texts for the values and errors of a run. */
+import type { RunError, RunRepair, StepDescription } from '../../src/kit/flow/record/run-description.ts';
+
+/** Longest result of a step in its row, in characters. */
+const MOST_RESULT = 300;
+
+/** A shortened value is the beginning of its JSON text. */
+export function jsonText(value: unknown, isShortened: boolean): string {
+  return isShortened ? String(value) : JSON.stringify(value);
+}
+
+/** Returns the error and each of its causes, with their fields. */
+export function errorLines(error: RunError | null | undefined): readonly string[] {
+  if (error === null || error === undefined) return [];
+  const { name, message, fields, cause } = error;
+  const kind = typeof name === 'string' && name !== 'Error' ? `${name}: ` : '';
+  return [`${kind}${message}${fields === undefined ? '' : ` ${JSON.stringify(fields)}`}`, ...errorLines(cause)];
+}
+
+/** Returns null for a step without a result. */
+export function resultText({ type, state, result, isResultShortened }: StepDescription): string | null {
+  if (result === null) return type === 'message' && state === 'finished' ? 'Timeout' : null;
+  const text = jsonText(result, isResultShortened);
+  return text.length > MOST_RESULT ? `${text.slice(0, MOST_RESULT).toWellFormed()}…` : text;
+}
+
+/** `settle charge, by ann: refunded by phone` */
+export function repairText({ action, author, step, note }: RunRepair): string {
+  return `${action}${step === undefined ? '' : ` ${step}`}, by ${author}${note === undefined ? '' : `: ${note}`}`;
+}

@@ -1,0 +1,117 @@
+/** Steps, waits and undos of a run on one time axis. */
+import type { JSX } from 'preact';
+
+import type { RunDescription, StepDescription } from '../../src/kit/flow/record/run-description.ts';
+import { address } from '../address-bar.ts';
+import { clusterNow } from '../live.ts';
+import { Name, Time } from '../parts/basics.tsx';
+import { useNow } from '../parts/use-now.ts';
+import { clockSeconds, count, counted, elapsed, moment, utc } from '../state/format.ts';
+import { errorLines, resultText } from '../state/run-facts.ts';
+import { timelineOf } from '../state/timeline.ts';
+import type { Row, Timeline } from '../state/timeline.ts';
+
+/** Steps that are shown at first. A run has up to 1,000. */
+const FIRST_ROWS = 100;
+const MOST_ROWS = 1000;
+
+interface StepsProps {
+  readonly run: RunDescription;
+  /** Address of this page with a number of rows. */
+  readonly here: (rows: number) => string;
+}
+
+export function Steps({ run, here }: StepsProps): JSX.Element {
+  const now = useNow(clusterNow);
+  const rows = Math.min(MOST_ROWS, Number(address.value.options['rows']) || FIRST_ROWS);
+  const timeline = timelineOf(run, rows, now);
+  const { length } = run.steps;
+  return (
+    <>
+      <h2 class="part">Steps</h2>
+      {timeline.rows.length === 0 && run.omittedSteps === 0 && <p class="soft">None stored</p>}
+      {length > rows && (
+        <a class="button" href={here(MOST_ROWS)}>
+          Show all {count(length)}
+        </a>
+      )}
+      <Axis timeline={timeline} now={now} />
+      <ol class={`timeline ${timeline.axis === null ? 'untimed' : ''}`}>
+        {timeline.rows.map((row) => (
+          <Line key={row.name ?? ''} row={row} />
+        ))}
+      </ol>
+      {run.omittedSteps > 0 && <p class="soft">The record had no room for {counted(run.omittedSteps, 'more step')}.</p>}
+    </>
+  );
+}
+
+function Axis({ timeline: { axis }, now }: { readonly timeline: Timeline; readonly now: number }): JSX.Element | null {
+  if (axis === null) return null;
+  const { from, to } = axis;
+  const textOf = (ms: number): string => {
+    const text = moment(ms, now);
+    return to - from < 600_000 ? `${text.slice(0, -5)}${clockSeconds(ms)}` : text;
+  };
+  return (
+    <p class="timeline-axis">
+      <time title={utc(from)}>{textOf(from)}</time>
+      <time title={utc(to)}>{to >= now ? 'now' : textOf(to)}</time>
+    </p>
+  );
+}
+
+function Line({ row: { text, bars, tookMs, isOpen, step } }: { readonly row: Row }): JSX.Element {
+  return (
+    <li>
+      <span>
+        <Name text={text} />
+      </span>
+      <span class="track">
+        {bars.map(({ kind, start, length }) => (
+          <i
+            key={kind}
+            class={`${kind} ${isOpen ? 'open' : ''}`}
+            style={{ left: `${start * 100}%`, width: `${length * 100}%` }}
+          />
+        ))}
+      </span>
+      <span class="num soft">{tookMs !== null && elapsed(tookMs)}</span>
+      {step !== null && <Outcome step={step} />}
+    </li>
+  );
+}
+
+function Outcome({ step }: { readonly step: StepDescription }): JSX.Element {
+  const { state, attempts, error, due, undo } = step;
+  const result = resultText(step);
+  return (
+    <>
+      <small>
+        {attempts > 1 && <span>{counted(attempts, 'attempt')}</span>}
+        {error !== null && <Failure lines={errorLines(error)} />}
+        {result !== null && <Name text={result} mono />}
+        {state === 'open' && due !== null && (
+          <span>
+            Until <Time ms={due} />
+          </span>
+        )}
+      </small>
+      {undo !== null && (
+        <small>
+          <span class="chip warn">{undo.state === 'finished' ? 'Undone' : 'Undo'}</span>
+          {undo.attempts > 1 && <span>{counted(undo.attempts, 'attempt')}</span>}
+          {undo.error !== null && <Failure lines={errorLines(undo.error)} />}
+        </small>
+      )}
+    </>
+  );
+}
+
+function Failure({ lines }: { readonly lines: readonly string[] }): JSX.Element {
+  return (
+    <span class="bad">
+      <Name text={lines.join('. Cause: ')} />
+    </span>
+  );
+}
