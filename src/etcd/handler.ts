@@ -23,7 +23,10 @@ export interface Call {
   readonly timeoutMs: number | undefined;
   /** Returns a field of the gRPC metadata, by its name in lower case. */
   metadata(name: string): string | undefined;
-  /** Returns the header of a response. Default: this node's revision. It is at least 1. */
+  /**
+   * Returns the header of a response. Default: the highest revision that this node has applied or
+   * answered. It is at least 1.
+   */
   header(revision?: number): Message<'ResponseHeader'>;
 }
 

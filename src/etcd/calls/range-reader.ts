@@ -10,12 +10,13 @@ import { ACCESS_KEY } from '../../machine/access/policy.ts';
 import { EtcdError } from '../errors.ts';
 import type { Call } from '../handler.ts';
 import { bytesOf, isSingleKey, sizeOf, type Entry } from './key-values.ts';
+import { readWith, type ReadLimits } from './own-writes.ts';
 
 /** Limit on one answer. The node holds the answer twice while it encodes it. */
 export const MAX_RANGE_BYTES = 512 * 1024 * 1024;
 
 export type RangeAnswer = Omit<Extract<NestedResponse, { type: 'range' }>, 'type'>;
-type Consistency = 'linearizable' | 'stale';
+type Consistency = ReadLimits['consistency'];
 
 /** Returns the step that reads a whole range at the current revision, with some other options. */
 export function rangeStep(range: KeyRange, options: Partial<NestedRange> = {}): NestedRange {
@@ -36,8 +37,9 @@ export function readRange(call: Call, step: NestedRange, consistency: Consistenc
 }
 
 async function readKey(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
-  const options = { consistency, revision: step.revision || undefined, timeoutMs: call.timeoutMs };
-  const { revision, entry } = await call.node.get(bytesOf(step.start), options);
+  const { revision, entry } = await readWith(call, consistency, ({ consistency: chosen, timeoutMs }) =>
+    call.node.get(bytesOf(step.start), { consistency: chosen, timeoutMs, revision: step.revision || undefined }),
+  );
   return answerOfKey(step, entry, revision);
 }
 
@@ -50,23 +52,22 @@ export function answerOfKey(step: NestedRange, entry: KvEntry | null, revision: 
 async function readPages(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
   const selection = new Selection(step);
   const options: ListOptions = {
-    consistency,
     start: bytesOf(step.start),
     end: step.end === null ? undefined : bytesOf(step.end),
     revision: step.revision || undefined,
     countOnly: step.countOnly,
     keysOnly: step.keysOnly && step.sortTarget !== 'value',
   };
-  const list = (cursor?: string) =>
-    call.node.list({ ...options, cursor, limit: Math.min(selection.wanted, MAX_PAGE), timeoutMs: call.timeoutMs });
-  let page = await list();
+  const list = (limits: ReadLimits, cursor?: string) =>
+    call.node.list({ ...options, ...limits, cursor, limit: Math.min(selection.wanted, MAX_PAGE) });
+  let page = await readWith(call, consistency, list);
   const { count } = page;
   const revision = step.revision === 0 ? page.revision : Math.max(page.revision, call.node.head().revision);
   for (selection.add(page.entries); page.nextCursor !== null && selection.wanted > 0; selection.add(page.entries)) {
     // A stale read never waits, so a large range would delay the heartbeats.
     await nextTurn();
     call.signal.throwIfAborted();
-    page = await list(page.nextCursor);
+    page = await list({ consistency, timeoutMs: call.timeoutMs }, page.nextCursor);
   }
   return { revision, count, ...selection.finish() };
 }

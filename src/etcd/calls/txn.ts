@@ -15,6 +15,7 @@ import type { Call } from '../handler.ts';
 import type { Message, MessageInit } from '../messages.ts';
 import { flatten, nestedAnswerOf } from './flat-txn.ts';
 import { keyValueOf, optionalKeyValueOf } from './key-values.ts';
+import { readWith } from './own-writes.ts';
 import { txnOf } from './request-steps.ts';
 
 export async function answerTxn(request: Message<'TxnRequest'>, call: Call): Promise<MessageInit<'TxnResponse'>> {
@@ -40,7 +41,7 @@ export async function runTxn(
   let flat = isReadOnly(txn) ? null : flatten(txn, false);
   if (flat === null) {
     try {
-      return await etcdCallsOf(call.node).nestedTxn(txn, { consistency, timeoutMs: call.timeoutMs });
+      return await readWith(call, consistency, (limits) => etcdCallsOf(call.node).nestedTxn(txn, limits));
     } catch (error) {
       if (!KvorumError.is(error)) throw error;
       if (error.details['fault'] !== undefined) throw etcdError(error.details['fault'] as NestedFault);

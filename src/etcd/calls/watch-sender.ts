@@ -11,6 +11,7 @@ import type { Watch, WatchEvent } from '../../api/coordination.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ResponseOf, StreamCall } from '../handler.ts';
 import type { Message } from '../messages.ts';
+import { answeredRevision } from './own-writes.ts';
 import { cancelReasonOf } from './refusals.ts';
 import { compactRevisionOf, type OpenedWatch } from './watch-opener.ts';
 import { responsesOf, sizeOfEvents } from './watch-responses.ts';
@@ -25,6 +26,8 @@ const RESPONSE_REVISIONS = 1000;
 const SLICE_MS = 5;
 /** Interval of `progress_notify`, as in etcd. */
 const PROGRESS_MS = 10 * 60_000;
+/** Interval at which a progress request checks whether this node has caught up. */
+const PROGRESS_RETRY_MS = 20;
 /** Limit on unanswered progress requests. Further ones share their answers. */
 const MAX_PROGRESS_REQUESTS = 16;
 
@@ -53,6 +56,7 @@ export class WatchSender {
   readonly #ready = new Set<Watcher>();
   #wake: (() => void) | null = null;
   #progressTimer: NodeJS.Timeout | null = null;
+  #retryTimer: NodeJS.Timeout | null = null;
   #progressRequests = 0;
   /** Lower bound of the next progress. A lower revision would make a client repeat events. */
   #progressFloor = 0;
@@ -116,10 +120,10 @@ export class WatchSender {
     this.#wake?.();
   }
 
-  /** Answers once all watches have sent their events up to this node's current revision. */
+  /** Answers once all watches have sent their events up to the last answered revision. */
   requestProgress(): void {
     this.#progressRequests = Math.min(this.#progressRequests + 1, MAX_PROGRESS_REQUESTS);
-    this.#progressFloor = Math.max(this.#progressFloor, this.#call.node.head().revision);
+    this.#progressFloor = Math.max(this.#progressFloor, answeredRevision(this.#call));
     this.#answerProgress();
   }
 
@@ -159,6 +163,7 @@ export class WatchSender {
   close(): void {
     this.#isClosed = true;
     clearInterval(this.#progressTimer ?? undefined);
+    clearTimeout(this.#retryTimer ?? undefined);
     for (const watcher of this.#watchers.values()) {
       watcher.release();
       this.#stop(watcher);
@@ -235,12 +240,19 @@ export class WatchSender {
   }
 
   #answerProgress(): void {
-    if (this.#progressRequests === 0 || this.#ready.size > 0) return;
+    if (this.#isClosed || this.#progressRequests === 0 || this.#ready.size > 0) return;
     let revision = Math.max(this.#progressFloor, this.#call.node.head().revision);
     for (const { watch } of this.#watchers.values()) {
       if (watch !== null) revision = Math.min(revision, watch.position - 1);
     }
-    if (revision < this.#progressFloor) return;
+    if (revision < this.#progressFloor) {
+      // Idle watches advance without a wake-up when the node applies writes to other keys.
+      this.#retryTimer ??= setTimeout(() => {
+        this.#retryTimer = null;
+        this.#answerProgress();
+      }, PROGRESS_RETRY_MS);
+      return;
+    }
     const response = { header: this.#call.header(revision), watchId: NO_WATCH };
     for (; this.#progressRequests > 0; this.#progressRequests--) this.send(response);
   }

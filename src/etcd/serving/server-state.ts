@@ -57,6 +57,8 @@ export class ServerState {
   readonly #memberId: bigint;
   readonly #head: ApiGate['node']['head'];
   #clusterId = 0n;
+  /** Highest revision of any header. A follower answers a write before it has applied the write. */
+  #answeredRevision = 1;
   #timer: NodeJS.Timeout | null = null;
   #leaderlessSince: number | null = null;
 
@@ -81,10 +83,11 @@ export class ServerState {
     const head = this.#head();
     // A node has no cluster id until it has joined.
     if (this.#clusterId === 0n) this.#clusterId = BigInt(this.gate.node.clusterId);
+    this.#answeredRevision = Math.max(this.#answeredRevision, revision ?? head.revision);
     return {
       clusterId: this.#clusterId,
       memberId: this.#memberId,
-      revision: Math.max(1, revision ?? head.revision),
+      revision: Math.max(1, revision ?? this.#answeredRevision),
       raftTerm: head.term,
     };
   }

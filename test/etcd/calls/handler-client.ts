@@ -71,6 +71,7 @@ export class HandlerClient {
   readonly #cluster: SimCluster;
   readonly #caller: Caller | null;
   readonly #handlers: Handlers;
+  #answered = 1;
 
   constructor(cluster: SimCluster, name = 'n1', caller: Caller | null = null) {
     this.node = guardNode(cluster.node(name).node);
@@ -174,7 +175,10 @@ export class HandlerClient {
       caller: this.#caller,
       timeoutMs: undefined,
       metadata: () => undefined,
-      header: (revision = node.head().revision) => ({ clusterId: 1n, memberId: 1n, revision, raftTerm: 1 }),
+      header: (revision) => {
+        this.#answered = Math.max(this.#answered, revision ?? node.head().revision);
+        return { clusterId: 1n, memberId: 1n, revision: revision ?? this.#answered, raftTerm: 1 };
+      },
     };
   }
 }

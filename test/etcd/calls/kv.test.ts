@@ -53,6 +53,23 @@ test('an unknown sort option is refused', async () => {
   await expect(client.call('Range', { ...ALL, sortTarget: 9 })).rejects.toThrow('etcdserver: invalid sort option');
 });
 
+test('a serializable read at a follower shows the write that the follower has answered', async () => {
+  const cluster = await startCluster({ nodes: 3, writeMs: (name) => (name === 'n1' ? 50 : 0.3) });
+  await cluster.run(cluster.leader!.node.transferLeadership('n2'));
+  const client = new HandlerClient(cluster);
+  const stale = { ...ALL, serializable: true };
+  const reads = [
+    () => client.begin('Range', stale),
+    () => client.begin('Range', { key: a, serializable: true }),
+    () => client.begin('Txn', { success: [{ requestRange: stale }] }),
+  ];
+  for (const read of reads) {
+    const written = await cluster.run(client.begin('Put', { key: a }));
+    expect(client.node.head().revision).toBeLessThan(written.header!.revision);
+    expect((await cluster.run<{ header: unknown }>(read())).header).toEqual(written.header);
+  }
+});
+
 test('without a leader, only serializable reads are answered', async () => {
   const cluster = await startCluster({ nodes: 3 });
   const client = new HandlerClient(cluster);

@@ -1,6 +1,6 @@
 /** Cases of Put, Range, DeleteRange and Compact. */
 import type { Case } from '../side.ts';
-import { ALL, deleteOp, getOp, LONG_TTL, MAX_INT64, MIN_INT64, put, putMany, putSample } from './requests.ts';
+import { ALL, deleteOp, exchange, getOp, LONG_TTL, MAX_INT64, MIN_INT64, put, putMany, putSample } from './requests.ts';
 
 const SPANS = [
   { key: 'a' },
@@ -58,6 +58,22 @@ export const KV_CASES: readonly Case[] = [
       for (const option of options) {
         await side.call('KV.Put', { key: 'a', ...option });
         await side.call('KV.Range', { key: 'a' });
+      }
+    },
+  },
+  {
+    name: 'KV: each member shows the writes that it has answered',
+    async run(side) {
+      for (const member of side.clients.keys()) {
+        side.member = member;
+        const stream = side.stream('Watch.Watch');
+        await exchange(side, stream, { create_request: { key: 'other' } });
+        for (const value of '123') {
+          await put(side, 'a', value);
+          await side.call('KV.Range', { key: 'a', serializable: true }, { metadata: { hasleader: 'true' } });
+          await put(side, 'a', value);
+          await exchange(side, stream, { progress_request: {} });
+        }
       }
     },
   },
