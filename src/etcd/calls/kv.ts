@@ -92,6 +92,8 @@ async function compact(request: RequestOf<'Compact'>, call: Call): Promise<Respo
   const isRepeated = request.revision < 0 || (await isCompacted(call, Math.max(0, revision - 1)));
   const answer = revision === 0 ? call.node.head() : await call.node.compact(revision, { timeoutMs: call.timeoutMs });
   if (isRepeated) throw etcdError('compacted');
+  // This read waits until a follower has applied the compaction, which its stale reads then show.
+  await isCompacted(call, revision);
   return { header: call.header(answer.revision) };
 }
 

@@ -28,6 +28,8 @@ export async function eventsUntil(stream: GrpcStream, last: string, count = 1): 
 
 /** Records all answers of a watch of the past: `created`, and its events or its end. */
 async function watchPast(side: Side, request: Message): Promise<GrpcStream> {
+  // The first response has the events that the member has applied.
+  await side.call('KV.Range', { key: 'a' });
   const stream = side.stream('Watch.Watch');
   await exchange(side, stream, create(request));
   side.record('the next answer', await stream.next());
