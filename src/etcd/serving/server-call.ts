@@ -230,7 +230,10 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
     if (this.#hasToken && caller?.tokenId === null) {
       throw new KvorumError('ERR_UNAUTHENTICATED', 'this call has an unknown token');
     }
-    if (this.#needsLeader && !this.server.hasLeader()) throw etcdError('noLeader');
+    if (!this.#needsLeader || this.server.hasLeader()) return;
+    // Go's client ends its watches for good at this error. It resumes them during an election, and
+    // at a node that has just started. So a new stream gets as much time as an open one.
+    if (this.endpoint.kind === 'unary' || this.server.isLeaderLost) throw etcdError('noLeader');
   }
 
   #readOnlyRequest(): void {

@@ -13,7 +13,7 @@ import { currentCaller } from '../../../src/node/platform/caller.ts';
 import { FakeNode } from '../../http/fake-node.ts';
 import { eventually } from '../../http/wire.ts';
 import { frame, frameHead } from './frames.ts';
-import { serveEtcd, type RawCall, type ServedEtcd } from './served.ts';
+import { guestOf, serveEtcd, type RawCall, type ServedEtcd } from './served.ts';
 
 const KEY = frame('RangeRequest', { key: Buffer.from('a') });
 const RENEWAL = frame('LeaseKeepAliveRequest', { ID: 1n });
@@ -199,6 +199,13 @@ test('without a leader, hasleader fails calls and ends streams; other streams st
   expect(await served.call('Range', KEY, hasleader)).toEqual(noLeader);
   expect(await strict.outcome).toEqual(noLeader);
   expect([await served.call('Range', KEY), await lenient.end()]).toEqual([OK, OK]);
+});
+
+test('a stream with hasleader that begins during an election is served', async () => {
+  const served = await serveEtcd({}, { guest: guestOf({}, { electionTimeoutMs: 60_000 }) });
+  served.node.ready = false;
+  const stream = served.open('LeaseKeepAlive', { hasleader: 'true' });
+  expect(await stream.end(RENEWAL)).toEqual(OK);
 });
 
 test('an unexpected error is logged, and its text stays on the node', async () => {
