@@ -61,7 +61,7 @@ export class RunAttempts {
     given: RunAttemptOptions,
   ): Promise<StepOutcome | null> {
     const { name } = control;
-    const { purpose, fields, isRepetition = true, onFailure, storeFailure, ...options } = given;
+    const { purpose, fields, isRepetition = true, onFailure, storeFailure } = given;
     const { context, stopping, shard, failingSteps, stalls, kept } = this.#owner;
     const run = this.#run;
     const key = stepKey(context.service, run, name, fields, purpose === 'undo');
@@ -82,10 +82,19 @@ export class RunAttempts {
     });
     let { failures } = earlier;
     const stallOf = stalls.begin();
+    // Without a spread: this code runs for each step.
     const attempts = attempt(work, {
-      ...{ ...options, context, shard, control, isRepetition, stop: stopping, trace: run.journal.record.trace },
+      context,
+      shard,
+      control,
+      isRepetition,
+      stop: stopping,
+      trace: run.journal.record.trace,
+      untilSuccess: given.untilSuccess,
+      untilSettled: given.untilSettled,
+      beginsAfterStop: given.beginsAfterStop,
       attempt: { key, signal: shard.signal },
-      attempts: Math.max(1, options.attempts - earlier.failures),
+      attempts: Math.max(1, given.attempts - earlier.failures),
       isSignalUsed: () => run.isSignalUsed,
       onFailure: (failure) => {
         if (control.isAbandoned) return;
