@@ -3,6 +3,7 @@ import { AUTH_CASES } from './cases/auth-cases.ts';
 import { KV_CASES } from './cases/kv-cases.ts';
 import { LEASE_CASES } from './cases/lease-cases.ts';
 import { LOCK_CASES } from './cases/lock-cases.ts';
+import { MACHINE_CASES } from './cases/machine-cases.ts';
 import { SERVER_CASES } from './cases/server-cases.ts';
 import { TXN_CASES } from './cases/txn-cases.ts';
 import { WATCH_CASES } from './cases/watch-cases.ts';
@@ -15,6 +16,7 @@ export const CASES: readonly Case[] = [
   ...WATCH_CASES,
   ...LEASE_CASES,
   ...LOCK_CASES,
+  ...MACHINE_CASES,
   ...SERVER_CASES,
   ...AUTH_CASES,
 ];
