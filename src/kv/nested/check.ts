@@ -55,23 +55,34 @@ interface Writes {
 function writesOf(steps: readonly NestedStep[]): Writes | null {
   const deletes: KeyRange[] = steps.filter((step) => step.type === 'delete');
   const puts = new Set<ByteKey>();
-  const addPut = (key: ByteKey): boolean => {
-    if (puts.has(key) || deletes.some((range) => conflicts(range, key))) return false;
-    puts.add(key);
-    return true;
+  const addPuts = (keys: readonly ByteKey[]): boolean => {
+    const expectedSize = puts.size + keys.length;
+    for (const key of keys) puts.add(key);
+    return puts.size === expectedSize && !conflicts(deletes, keys);
   };
   for (const step of steps) {
     if (step.type !== 'txn') continue;
     const [then, otherwise] = [writesOf(step.then), writesOf(step.otherwise)];
     if (then === null || otherwise === null) return null;
-    for (const key of new Set([...then.puts, ...otherwise.puts])) if (!addPut(key)) return null;
+    if (!addPuts([...new Set([...then.puts, ...otherwise.puts])])) return null;
     deletes.push(...then.deletes, ...otherwise.deletes);
   }
-  return steps.every((step) => step.type !== 'put' || addPut(step.key)) ? { puts, deletes } : null;
+  return addPuts(steps.filter((step) => step.type === 'put').map(({ key }) => key)) ? { puts, deletes } : null;
 }
 
-function conflicts({ start, end }: KeyRange, key: ByteKey): boolean {
-  return end !== null && key >= start && key < end;
+/** Searches the sorted keys: comparing each pair would take 0.3 s for the largest transaction. */
+function conflicts(deletes: readonly KeyRange[], keys: readonly ByteKey[]): boolean {
+  if (deletes.length === 0 || keys.length === 0) return false;
+  const sorted = keys.toSorted();
+  return deletes.some(({ start, end }) => {
+    let [low, high] = [0, sorted.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (sorted[middle]! < start) low = middle + 1;
+      else high = middle;
+    }
+    return end !== null && low < sorted.length && sorted[low]! < end;
+  });
 }
 
 /** Returns the steps of both branches and of all levels, inner transactions included. */
