@@ -90,6 +90,11 @@ export interface NodeAccess {
   revoke(token: string, options?: CallOptions): Promise<{ readonly id: string }>;
   /** Returns the principal of a token that is genuine and not expired; null for any other text. */
   authenticate(token: string): Caller | null;
+  /**
+   * Like `authenticate` for a token that `logIn` has made for a password, but ignores its expiry.
+   * The caller still ends with the password, or when the token is revoked.
+   */
+  authenticateLogin(token: string): Caller | null;
   /** True if the caller's token was valid and has expired since. */
   hasExpired(caller: Caller): boolean;
   /** Like `hasExpired`, up to 0.1 s later. Cheap enough for each request. */

@@ -24,11 +24,6 @@ export interface ApiGate {
   /** Registers a route, which gets its own series in the metrics. */
   route(rules: GateRules): GateRoute;
   /**
-   * Counts something that lasts, such as a watch, as an event stream. Returns the function that
-   * ends the count. Throws ERR_OVERLOADED at the limit.
-   */
-  holdStream(): () => void;
-  /**
    * If the event loop is late, runs `start` when it has caught up, or after a short time. Returns
    * false without running `start` if there is no reason or no room to wait.
    */
@@ -58,6 +53,8 @@ export interface GateRules {
   readonly isProbe: boolean;
   /** Not refused because of the limits of its caller. */
   readonly isUnlimited: boolean;
+  /** A token for a password is accepted after its expiry, until the password changes. */
+  readonly acceptsExpiredLogin?: boolean;
 }
 
 export interface GateRoute {
@@ -85,7 +82,12 @@ export interface GatePass {
   /** Counts received bytes until `release` or `finish`. Throws ERR_OVERLOADED at the limit. */
   reserve(bytes: number): void;
   release(bytes: number): void;
-  /** Counts the request as an event stream from now on. Throws ERR_OVERLOADED at the limit. */
+  /**
+   * Counts something that lasts, such as a watch, as an event stream of the caller. Returns the
+   * function that ends the count. Throws ERR_OVERLOADED or ERR_RATE_LIMITED at a limit.
+   */
+  holdStream(): () => void;
+  /** Counts the request as an event stream from now on. Throws as `holdStream`. */
   becomeStream(): void;
   /** Checks the token again, for a call that lasts. */
   isAdmitted(): boolean;

@@ -2,7 +2,7 @@
 import type { KvorumError } from '../errors.ts';
 import type { Principal } from '../machine/access/policy.ts';
 
-export const LIMIT_REASONS = ['rate', 'requests', 'connections'] as const;
+export const LIMIT_REASONS = ['rate', 'requests', 'connections', 'streams'] as const;
 export type LimitReason = (typeof LIMIT_REASONS)[number];
 
 /** Parts of a shared limit: `own` is used by the caller, `free` by no caller. */
@@ -29,6 +29,8 @@ export interface CallerLimits {
   refusal(caller: Principal | null, from: string, usage: Usage): KvorumError | null;
   /** Returns the error for another connection of a caller; null if it is admitted. */
   connectionRefusal(caller: Principal | null, usage: Usage): KvorumError | null;
+  /** Returns the error for another stream or watch of etcd's API; null if it is admitted. */
+  streamRefusal(caller: Principal | null, usage: Usage): KvorumError | null;
 }
 
 /** Callers with the same key share their limits. `from`: address or connection. */

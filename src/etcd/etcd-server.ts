@@ -1,4 +1,6 @@
 /** Serves etcd's v3 API as a guest on the HTTP port: gRPC, and the JSON gateway. */
+import type { ServerHttp2Stream } from 'node:http2';
+
 import type { ApiGate, Guest } from '../api/api-gate.ts';
 import { Gateway } from './gateway/gateway.ts';
 import { GrpcConnection, grpcEndpoints } from './grpc/grpc-connection.ts';
@@ -13,8 +15,10 @@ export function createEtcdServer(
   const server = new ServerState(gate, { services: SERVICES, ...options });
   const endpoints = grpcEndpoints(server);
   const gateway = new Gateway(server);
+  const smallUnread = new Set<ServerHttp2Stream>();
   return {
-    accept: (socket) => repairOpening(socket, () => server.supervise(new GrpcConnection(server, endpoints, socket))),
+    accept: (socket) =>
+      repairOpening(socket, () => server.supervise(new GrpcConnection(server, endpoints, socket, smallUnread))),
     answer: (request, response) => gateway.answer(request, response),
     stopAccepting: () => server.stopAccepting(),
   };

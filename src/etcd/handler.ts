@@ -39,6 +39,8 @@ export interface StreamCall<Response> extends Call {
   send(response: Response): boolean;
   /** Resolves when the client has caught up, or the call has ended. Never rejects. */
   drained(): Promise<void>;
+  /** Counts a watch as an event stream of the caller: see `GatePass.holdStream`. */
+  holdStream(): () => void;
 }
 
 export type UnaryHandler<Request, Response> = (request: Request, call: Call) => Response | Promise<Response>;

@@ -72,7 +72,7 @@ export class WatchSender {
     return this.#watchers.has(id);
   }
 
-  /** Takes over an opened watch, and answers `created`. Throws ERR_OVERLOADED at the limit. */
+  /** Takes over an opened watch, and answers `created`. Throws at a limit on streams. */
   add(id: bigint, request: Message<'WatchCreateRequest'>, opened: OpenedWatch): void {
     const { watch, compactRevision, firstEvents } = opened;
     if (this.#isClosed) return watch?.close();
@@ -101,7 +101,7 @@ export class WatchSender {
 
   #holdStream(watch: Watch | null): () => void {
     try {
-      return this.#gate.holdStream();
+      return this.#call.holdStream();
     } catch (error) {
       watch?.close();
       throw error;

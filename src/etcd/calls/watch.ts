@@ -9,7 +9,7 @@ import { NO_WATCH, WatchSender, type WatchCall } from './watch-sender.ts';
 
 const SMALLEST_KEY = Uint8Array.of(0);
 /** Errors that refuse one watch. Any other error ends the stream, and the client resumes. */
-const REFUSALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED', 'ERR_TOO_LARGE', 'ERR_OVERLOADED'];
+const REFUSALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED', 'ERR_TOO_LARGE', 'ERR_OVERLOADED', 'ERR_RATE_LIMITED'];
 
 export const watchService: Service = (gate) => ({
   async Watch(requests, call) {

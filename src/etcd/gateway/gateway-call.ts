@@ -33,7 +33,7 @@ export class GatewayCall extends ServerCall {
 
   constructor(server: ServerState, endpoint: Endpoint, request: IncomingMessage, response: ServerResponse) {
     const { socket, headers } = request;
-    const reader = new JsonReader(endpoint.request, JSON_GROWTH * server.maxRequestBytes, endpoint.kind === 'twoWay');
+    const reader = new JsonReader(endpoint.request, JSON_GROWTH * endpoint.maxRequestBytes, endpoint.kind === 'twoWay');
     const timeoutMs = parseTimeout(headers['grpc-timeout']);
     const token = tokenOf({ ...headers, token: headers['grpc-metadata-token'] });
     super(server, endpoint, { socket, headers, token, message: request }, reader, timeoutMs || Infinity);

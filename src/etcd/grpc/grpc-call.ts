@@ -25,9 +25,6 @@ export interface CallConnection {
 const WITH_TRAILERS = { waitForTrailers: true, sendDate: false };
 const WITHOUT_BODY = { endStream: true, sendDate: false };
 
-/** Size from which a response counts towards the unread bytes of its connection. */
-const LARGE_RESPONSE_BYTES = 16 * 1024;
-
 export class GrpcCall extends ServerCall {
   readonly #connection: CallConnection;
   readonly #stream: ServerHttp2Stream;
@@ -40,7 +37,7 @@ export class GrpcCall extends ServerCall {
     timeoutMs: number,
   ) {
     const { server, socket } = connection;
-    const reader = new FrameReader(endpoint.request, server.maxRequestBytes, endpoint.kind === 'twoWay');
+    const reader = new FrameReader(endpoint.request, endpoint.maxRequestBytes, endpoint.kind === 'twoWay');
     super(server, endpoint, { socket, headers, token: tokenOf(headers), message: null }, reader, timeoutMs);
     this.#connection = connection;
     this.#stream = stream;
@@ -63,7 +60,7 @@ export class GrpcCall extends ServerCall {
     const stream = this.#stream;
     if (isClosed(stream)) return;
     const frame = response instanceof Uint8Array ? response : this.#frame(response);
-    if (frame.length > LARGE_RESPONSE_BYTES && !this.#connection.holdUnread(stream, frame.length)) {
+    if (!this.#connection.holdUnread(stream, frame.length)) {
       throw new EtcdError('RESOURCE_EXHAUSTED', 'kvorum: this connection has too many unread responses');
     }
     stream.respond(RESPONSE_HEADERS, WITH_TRAILERS);

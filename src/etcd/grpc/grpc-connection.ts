@@ -15,6 +15,15 @@ export const MAX_STREAMS = 1000;
 /** Limits the bytes of finished responses that a client has not read, plus one response. */
 const MAX_UNREAD_BYTES = 128 * 1024 * 1024;
 
+/** Size up to which a response is never refused. */
+const SMALL_RESPONSE_BYTES = 16 * 1024;
+
+/**
+ * Limits the small responses that the clients of all connections have not read. A client needs no
+ * permission for them, and each keeps its stream in memory. The oldest is dropped first.
+ */
+const MAX_SMALL_UNREAD = 16_384;
+
 const SESSION_OPTIONS: ServerOptions = {
   settings: { maxConcurrentStreams: MAX_STREAMS, maxHeaderListSize: 16 * 1024, headerTableSize: 4096 },
   maxDeflateDynamicTableSize: 4096,
@@ -50,12 +59,20 @@ export class GrpcConnection implements CallConnection, Supervised {
   /** Streams of ended calls with unread bytes, and when their calls ended. */
   readonly #unread = new Map<ServerHttp2Stream, number>();
   #unreadBytes = 0;
+  /** Streams of all connections with a small unread response, oldest first. */
+  readonly #smallUnread: Set<ServerHttp2Stream>;
   /** The client has sent something since the last check. */
   #isTouched = false;
   #silentSince = performance.now();
   #pingedAt: number | null = null;
 
-  constructor(server: ServerState, endpoints: ReadonlyMap<string, Endpoint>, socket: Socket) {
+  constructor(
+    server: ServerState,
+    endpoints: ReadonlyMap<string, Endpoint>,
+    socket: Socket,
+    smallUnread: Set<ServerHttp2Stream>,
+  ) {
+    this.#smallUnread = smallUnread;
     this.server = server;
     this.socket = socket;
     this.#endpoints = endpoints;
@@ -74,14 +91,25 @@ export class GrpcConnection implements CallConnection, Supervised {
   }
 
   holdUnread(stream: ServerHttp2Stream, bytes: number): boolean {
-    if (this.#unreadBytes > MAX_UNREAD_BYTES) return false;
+    const isSmall = bytes <= SMALL_RESPONSE_BYTES;
+    if (isSmall) this.#addSmall(stream);
+    else if (this.#unreadBytes > MAX_UNREAD_BYTES) return false;
     this.#unreadBytes += bytes;
     this.#unread.set(stream, performance.now());
     stream.once('close', () => {
       this.#unreadBytes -= bytes;
       this.#unread.delete(stream);
+      this.#smallUnread.delete(stream);
     });
     return true;
+  }
+
+  #addSmall(stream: ServerHttp2Stream): void {
+    const streams = this.#smallUnread.add(stream);
+    if (streams.size <= MAX_SMALL_UNREAD) return;
+    const [oldest] = streams;
+    streams.delete(oldest!);
+    oldest!.close(constants.NGHTTP2_CANCEL);
   }
 
   checkLimits(now: number): void {

@@ -129,6 +129,10 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
     return (this.#drain ??= Promise.withResolvers()).promise;
   }
 
+  holdStream(): () => void {
+    return this.#pass.holdStream();
+  }
+
   /** Admits the call, or answers with the reason for refusing it. */
   begin(): void {
     this.server.supervise(this);

@@ -20,8 +20,8 @@ export interface ServerOptions {
 export interface Endpoint extends MethodSpec {
   readonly name: MethodName;
   readonly route: GateRoute;
-  /** Answered without a token. */
-  readonly isOpen: boolean;
+  /** Limits the bytes of one request in protobuf. */
+  readonly maxRequestBytes: number;
 }
 
 /** Call or connection with time limits. */
@@ -38,22 +38,29 @@ const OPEN: ReadonlySet<MethodName> = new Set(['Authenticate', 'Check']);
 /** As in the HTTP API, a limited caller keeps its leases, and can free what it holds. */
 const UNLIMITED: ReadonlySet<MethodName> = new Set(['LeaseKeepAlive', 'LeaseRevoke', 'Unlock', 'Resign']);
 
+/**
+ * Methods for which etcd checks no token. Patroni and npm `etcd3` do not log in again when these
+ * are refused, and would lose their leases an hour after each login.
+ */
+const AFTER_EXPIRY: ReadonlySet<MethodName> = new Set(['LeaseKeepAlive', 'MemberList']);
+
 /** Streams with `hasleader` end after this many election time-outs without a leader. */
 const LEADERLESS_ELECTIONS = 3;
 
 /** Size limit of a request in etcd. It grows with the node's limits on keys and values. */
 const MAX_REQUEST_BYTES = 2 * 1024 * 1024;
 const REQUEST_OVERHEAD_BYTES = 512 * 1024;
+/** Size limit of a request that needs no token. It has at most a name and a password. */
+const MAX_OPEN_REQUEST_BYTES = 16 * 1024;
 
 export class ServerState {
   readonly gate: ApiGate;
   readonly options: ServerOptions;
   readonly handlers: Handlers;
-  /** Limits the bytes of one request in protobuf. */
-  readonly maxRequestBytes: number;
   /** The node has known no leader for several election time-outs. */
   isLeaderLost = false;
   readonly #supervised = new Set<Supervised>();
+  readonly #maxRequestBytes: number;
   readonly #memberId: bigint;
   readonly #head: ApiGate['node']['head'];
   #clusterId = 0n;
@@ -67,7 +74,7 @@ export class ServerState {
     this.options = options;
     this.handlers = Object.assign({}, ...options.services.map((service) => service(gate))) as Handlers;
     const { maxKeyBytes, maxValueBytes } = gate.node.limits;
-    this.maxRequestBytes = Math.max(MAX_REQUEST_BYTES, maxKeyBytes + maxValueBytes + REQUEST_OVERHEAD_BYTES);
+    this.#maxRequestBytes = Math.max(MAX_REQUEST_BYTES, maxKeyBytes + maxValueBytes + REQUEST_OVERHEAD_BYTES);
     this.#memberId = BigInt(gate.node.id);
     this.#head = gate.node.head.bind(gate.node);
   }
@@ -76,7 +83,8 @@ export class ServerState {
   endpoint(name: MethodName, spec: MethodSpec, path: string): Endpoint {
     const isOpen = OPEN.has(name);
     const rules = { method: 'POST', path, isOpen, isProbe: name === 'Check', isUnlimited: UNLIMITED.has(name) };
-    return { ...spec, name, isOpen, route: this.gate.route(rules) };
+    const route = this.gate.route({ ...rules, acceptsExpiredLogin: AFTER_EXPIRY.has(name) });
+    return { ...spec, name, route, maxRequestBytes: isOpen ? MAX_OPEN_REQUEST_BYTES : this.#maxRequestBytes };
   }
 
   header(revision: number | undefined): Message<'ResponseHeader'> {

@@ -4,6 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { onTestFinished } from 'vitest';
 
+import type { ServeOptions } from '../../../src/http/options.ts';
 import { startNode, type EmbeddedNode, type NodeOptions } from '../../../src/index.ts';
 import { GrpcClient, type Message } from '../compare/grpc-client.ts';
 
@@ -21,9 +22,12 @@ export function temporaryDirectory(): string {
   return directory;
 }
 
-export async function serveNode(options: Partial<NodeOptions> = {}, token?: string): Promise<ServedNode> {
+export async function serveNode(
+  options: Partial<NodeOptions> & { readonly http?: ServeOptions } = {},
+  token?: string,
+): Promise<ServedNode> {
   // A busy machine must not make the node refuse a call.
-  const http = { port: 0, maxEventLoopDelayMs: 60_000, ...(token !== undefined && { token }) };
+  const http = { port: 0, maxEventLoopDelayMs: 60_000, ...options.http, ...(token !== undefined && { token }) };
   const node = await startNode({ ...options, dataDir: options.dataDir ?? temporaryDirectory(), http });
   const url = node.url!;
   const client = new GrpcClient(url);

@@ -77,12 +77,7 @@ export class HandlerClient {
     this.node = guardNode(cluster.node(name).node);
     this.#cluster = cluster;
     this.#caller = caller;
-    const holdStream = (): (() => void) => {
-      if (this.freeStreams === 0) throw new KvorumError('ERR_OVERLOADED', 'too many streams');
-      this.freeStreams--;
-      return () => void this.freeStreams++;
-    };
-    const gate = { node: this.node, access: accessOf(this.node), logger: null, holdStream } as ApiGate;
+    const gate = { node: this.node, access: accessOf(this.node), logger: null } as ApiGate;
     const services = [kvService, watchService, leaseService, lockService, electionService];
     this.#handlers = Object.assign({}, ...services.map((service) => service(gate))) as Handlers;
   }
@@ -146,6 +141,11 @@ export class HandlerClient {
         return drain === null;
       },
       drained: async () => await drain?.promise,
+      holdStream: () => {
+        if (this.freeStreams === 0) throw new KvorumError('ERR_OVERLOADED', 'too many streams');
+        this.freeStreams--;
+        return () => void this.freeStreams++;
+      },
     };
     const end = (status: string): void => {
       stream.status = status;

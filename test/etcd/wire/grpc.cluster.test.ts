@@ -245,6 +245,7 @@ function nodeWithPolicy(): FakeNode {
     revision: 1,
     limits: new CallerLimiter({ now: () => 0, policy: () => policy, refused: () => undefined }),
     authenticate: (token) => ({ name: token.slice('kva1.'.length), tokenId: '1' }),
+    authenticateLogin: () => null,
     ended: ({ name }) => (name === 'revoked' ? 'was revoked' : null),
   } satisfies Partial<NodeAccess>;
   return Object.assign(new FakeNode(), { access });

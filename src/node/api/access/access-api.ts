@@ -10,7 +10,7 @@ import {
   type AccessRecord,
   type Need,
 } from '../../../machine/access/policy.ts';
-import { passwordTokenId, type StoredPassword } from '../../../machine/access/password-tokens.ts';
+import { passwordIdOf, passwordTokenId, type StoredPassword } from '../../../machine/access/password-tokens.ts';
 import { ACCESS_FEATURE_LEVEL, ETCD_FEATURE_LEVEL, featureLevelMessage } from '../../../machine/feature-level.ts';
 import {
   createAccessToken,
@@ -242,6 +242,13 @@ export class AccessApi implements NodeAccess {
     if (this.#verified.size >= MAX_VERIFIED) this.#verified.clear();
     this.#verified.set(token, found);
     return this.#use(found, now);
+  }
+
+  authenticateLogin(token: string): Caller | null {
+    const { clusterId, secrets } = this.#options;
+    const claims = verifyAccessToken(token, secrets())?.claims;
+    if (claims?.clusterId !== clusterId || passwordIdOf(claims.id) === null) return null;
+    return { name: claims.name, tokenId: claims.id };
   }
 
   /** Remembers the use of a valid token. Returns null for an expired one. */

@@ -2,8 +2,8 @@
  * Limits each caller under an access policy, so that one faulty service does not block the others:
  *
  * - Its rate, if the policy has one: a token bucket with the requests of one second.
- * - Its share of the requests and connections of the node: at most as many as are still free. So a
- *   single caller gets half of them, two get a third each, and there is always room for another.
+ * - Its share of the requests, connections and streams of the node: at most as many as are still
+ *   free. So a single caller gets half, two get a third each, and there is always room for another.
  *
  * A principal with tokens is one caller, wherever it runs. All others are told apart by their
  * address or connection.
@@ -50,6 +50,7 @@ const EPSILON = 1e-9;
 const OVER_SHARE = {
   requests: 'has more requests in progress than are free at this node',
   connections: 'has more connections than are free at this node',
+  streams: 'has more streams and watches than are free at this node',
 } as const;
 
 export class CallerLimiter implements CallerLimits {
@@ -90,10 +91,18 @@ export class CallerLimiter implements CallerLimits {
     return this.#refuse(policy, caller, 'rate', `sends more than ${rate} requests a second to this node`);
   }
 
-  connectionRefusal(caller: Principal | null, { own, free }: Usage): KvorumError | null {
+  connectionRefusal(caller: Principal | null, usage: Usage): KvorumError | null {
+    return this.#shareRefusal(caller, 'connections', usage);
+  }
+
+  streamRefusal(caller: Principal | null, usage: Usage): KvorumError | null {
+    return this.#shareRefusal(caller, 'streams', usage);
+  }
+
+  #shareRefusal(caller: Principal | null, reason: keyof typeof OVER_SHARE, { own, free }: Usage): KvorumError | null {
     const policy = this.#options.policy();
     if (policy === null || own < free) return null;
-    return this.#refuse(policy, caller, 'connections', OVER_SHARE.connections);
+    return this.#refuse(policy, caller, reason, OVER_SHARE[reason]);
   }
 
   /** Few principals have a rate. */
@@ -144,7 +153,7 @@ export class CallerLimiter implements CallerLimits {
   #count(principal: string, reason: LimitReason): void {
     const name = this.#limited.has(principal) || this.#limited.size < MAX_PRINCIPALS ? principal : OTHERS;
     let counts = this.#limited.get(name);
-    if (counts === undefined) this.#limited.set(name, (counts = { rate: 0, requests: 0, connections: 0 }));
+    if (counts === undefined) this.#limited.set(name, (counts = { rate: 0, requests: 0, connections: 0, streams: 0 }));
     counts[reason]++;
   }
 }

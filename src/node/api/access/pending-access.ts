@@ -22,6 +22,7 @@ export function pendingAccess(
     revoke: (token, options) => serving((access) => access.revoke(token, options)),
     refresh: (options) => serving((access) => access.refresh(options)),
     authenticate: (token) => current()?.authenticate(token) ?? null,
+    authenticateLogin: (token) => current()?.authenticateLogin(token) ?? null,
     hasExpired: (caller) => current()?.hasExpired(caller) ?? false,
     hadExpired: (caller) => current()?.hadExpired(caller) ?? false,
     ended: (caller) => current()?.ended(caller) ?? null,

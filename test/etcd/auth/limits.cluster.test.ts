@@ -1,0 +1,68 @@
+/** Tests that one caller of etcd's API, with or without a token, leaves room for the others. */
+import { expect, test } from 'vitest';
+
+import { frame, frameHead } from '../wire/frames.ts';
+import { connect, RawCall, serveEtcd } from '../wire/served.ts';
+import { accessOf } from '../../../src/api/access.ts';
+import { eventually } from '../../http/wire.ts';
+import { must, SECRET, serveNode } from './served-node.ts';
+
+const RESOURCE_EXHAUSTED = 8;
+
+test('a caller gets half of the streams and watches, and keeps its leases beyond them', async () => {
+  const { node, client } = await serveNode({ secret: SECRET, http: { maxStreams: 8 } });
+  const access = accessOf(node)!;
+  await access.apply({ enforce: true, principals: { greedy: { read: [''] }, modest: { read: [''] } } });
+  const open = async (name: string, method = 'Watch.Watch') =>
+    client.stream(method, { metadata: { token: (await access.createToken(name)).token } });
+  const greedy = await open('greedy');
+  const reasons = [];
+  for (let count = 0; count < 8; count++) {
+    greedy.send({ create_request: { key: 'a' } });
+    reasons.push((await greedy.next())['cancel_reason'] as unknown);
+  }
+  // The stream itself has one of the four places.
+  expect(reasons).toEqual([...Array(3), ...Array(5).fill(expect.stringContaining('too many requests'))]);
+  const refused = { error: { code: 14, text: expect.stringContaining('greedy has more streams') } };
+  expect(await (await open('greedy')).next()).toEqual(refused);
+
+  const modest = await open('modest');
+  modest.send({ create_request: { key: 'a' } });
+  expect(await modest.next()).not.toHaveProperty('canceled');
+  const renewals = await open('greedy', 'Lease.LeaseKeepAlive');
+  await must(client, 'Lease.LeaseGrant', { ID: 7, TTL: 60 }, (await access.createToken('greedy')).token);
+  renewals.send({ ID: 7 });
+  expect(await renewals.next()).toMatchObject({ TTL: 60 });
+  expect(await (await open('greedy', 'Lease.LeaseKeepAlive')).next()).toEqual(refused);
+  for (const stream of [greedy, modest, renewals]) stream.cancel();
+});
+
+test.each(['Authenticate', 'Check'] as const)(
+  'unfinished calls of %s without the HTTP token take few requests and bytes',
+  async (method) => {
+    const { open, call, untilMetric, untilIdle } = await serveEtcd({}, { token: 'right', maxInflightRequests: 150 });
+    expect((await call(method, frameHead(1_000_000))).status).toBe(RESOURCE_EXHAUSTED);
+    const calls = Array.from({ length: 150 }, () => open(method));
+    expect((await call('Range', frame('RangeRequest'), { token: 'right' })).status).toBe(0);
+    expect((await calls.at(-1)!.outcome).status).toBe(RESOURCE_EXHAUSTED);
+    await untilMetric('kvorum_http_inflight_requests 100');
+    for (const { stream } of calls) stream.close();
+    await untilIdle();
+    expect((await call('Authenticate', frame('AuthenticateRequest'))).status).toBe(0);
+  },
+);
+
+test('a small response that its client leaves unread is dropped after the time limit', async () => {
+  const { server } = await serveEtcd({}, { streamStallMs: 20 });
+  const { stream } = new RawCall(connect(server.url, { settings: { initialWindowSize: 0 } }), 'Authenticate');
+  stream.end(frame('AuthenticateRequest'));
+  await eventually(() => stream.closed);
+  expect(stream.rstCode).toBe(8);
+});
+
+test('the gateway refuses JSON that would occupy the event loop for seconds', async () => {
+  const { server } = await serveEtcd();
+  const body = `{"limit":1234567890123456,"unknown":[${'0,'.repeat(200_000)}0]}`;
+  const response = await fetch(`${server.url}/v3/kv/range`, { method: 'POST', body });
+  expect(await response.json()).toMatchObject({ error: 'etcdserver: request is too large' });
+});
