@@ -80,6 +80,7 @@ test('each repair needs write, stands in the audit log, and names its principal 
   expect(await kit('cancel orders checkout 42 --reason called')).toEqual({
     ...{ code: 0, stdout: 'cancelled: its steps are being undone\n', stderr: '' },
   });
+  expect((await kit('restart orders checkout 42')).stderr).toContain('. Wait until its steps are undone');
   expect(await kit('retry orders checkout 42')).toMatchObject({ code: 0, stdout: 'tried again\n' });
   expect(await kit('settle orders checkout 42 --step charge --note phone')).toMatchObject({
     ...{ code: 0, stdout: 'settled: the undo of charge is not tried again\n' },

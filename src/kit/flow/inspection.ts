@@ -188,7 +188,8 @@ async function readInfo(client: Client, key: string, { flow, id }: RunName): Pro
   const { at } = record;
   const entries = [...journal.entries];
   const run = { record, entries, losses };
-  const waits = entries.filter(([, entry]) => isOpenWait(entry));
+  // A run that has failed or is cancelled has given up its waits.
+  const waits = record.failure === undefined ? entries.filter(([, entry]) => isOpenWait(entry)) : [];
   const dues = waits.flatMap(([, { due }]) => due ?? []);
   const last = lastStep(entries);
   const state = stateOf(run);

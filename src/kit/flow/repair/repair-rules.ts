@@ -8,7 +8,9 @@ export function refusalOf(run: RunDescription, action: RepairAction, step?: stri
   const hasEnded = state === 'finished' || state === 'failed' || state === 'cancelled';
   if (action === 'restart') {
     if (state === 'finished') return conflict('it has succeeded, and its steps would take effect twice');
-    return hasEnded ? null : conflict(`it is ${state}. Cancel it, and wait until its steps are undone`);
+    if (hasEnded) return null;
+    const remedy = run.error === null ? 'Cancel it, and wait' : 'Wait';
+    return conflict(`it is ${state}. ${remedy} until its steps are undone`);
   }
   if (hasEnded) {
     return { code: 'ERR_RUN_FINISHED', message: `it ${state === 'cancelled' ? 'was' : 'has'} ${state}` };
