@@ -1,7 +1,7 @@
 /** Payment service: charges each order once, although the bank sometimes does not answer. */
 import { z } from 'zod';
 
-import { NonRetryableError, service } from '../../src/kit/index.ts';
+import { KvorumError, NonRetryableError, service } from '../../src/kit/index.ts';
 import { instance } from './instance.ts';
 
 const { app, db, cluster, run } = instance(`
@@ -63,8 +63,9 @@ app.post('/refunds', async ({ body }, reply) => {
     return await payments.execute(refund, request.order, request);
   } catch (error) {
     if (!(error instanceof NonRetryableError)) throw error;
+    const bankAnswer = KvorumError.is(error.cause, 'ERR_HTTP_RESPONSE') ? error.cause.details['body'] : null;
     // Status 500 would open the breaker of the caller, for the charges of other orders too.
-    return reply.code(422).send({ message: error.message });
+    return reply.code(422).send(bankAnswer ?? { message: error.message });
   }
 });
 

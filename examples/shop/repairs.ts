@@ -128,6 +128,7 @@ export async function refusedRefund({ shop, log }: Stage): Promise<readonly stri
   console.log(`export KVORUM_ENDPOINTS=${shop.nodeUrls.join(',')}`);
   console.log(`alias kvorum='"${process.execPath}" "${join(import.meta.dirname, '../../cmd/kvorum.ts')}"'\n`);
   log(`follow "An order is stuck" in docs/kit.md. The console is at ${shop.nodeUrls[0]!}/`);
+  log('the order is under Flows, orders. The parked event of inventory needs no repair');
   while ((await shop.orderStates()).get(CUP.id) === 'open') await sleep(500);
   log('the refund is settled, and the clerk pays the money back');
   shop.bank.bookings.push({ order: CUP.id, amount: -CUP.total });
