@@ -5,6 +5,7 @@ import type { NestedRange, NestedResponse } from '../../api/etcd-calls.ts';
 import type { ListOptions } from '../../api/kvorum-node.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import { compareBytes } from '../../bytes.ts';
+import { KvorumError } from '../../errors.ts';
 import type { KeyRange, KvEntry } from '../../kv/types.ts';
 import { ACCESS_KEY } from '../../machine/access/policy.ts';
 import { EtcdError } from '../errors.ts';
@@ -14,6 +15,9 @@ import { readWith, type ReadLimits } from './own-writes.ts';
 
 /** Limit on one answer. The node holds the answer twice while it encodes it. */
 export const MAX_RANGE_BYTES = 512 * 1024 * 1024;
+
+/** Limit on the attempts to read the current revision while compactions overtake the pages. */
+const MAX_ATTEMPTS = 3;
 
 export type RangeAnswer = Omit<Extract<NestedResponse, { type: 'range' }>, 'type'>;
 type Consistency = ReadLimits['consistency'];
@@ -33,7 +37,25 @@ export function rangeStep(range: KeyRange, options: Partial<NestedRange> = {}): 
 export function readRange(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
   // `list` hides the key of the access policy, and `get` does not.
   const isGet = isSingleKey(step) && step.start !== ACCESS_KEY;
-  return isGet ? readKey(call, step, consistency) : readPages(call, step, consistency);
+  if (isGet) return readKey(call, step, consistency);
+  return step.revision === 0 ? readCurrentPages(call, step, consistency) : readPages(call, step, consistency);
+}
+
+/**
+ * Begins again if the revision of the first page is lost: a compaction has passed it, or an agent
+ * has changed to a lagging member. The client has named no revision, and expects no such error.
+ */
+async function readCurrentPages(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await readPages(call, step, consistency);
+    } catch (error) {
+      if (!KvorumError.is(error, 'ERR_COMPACTED') && !KvorumError.is(error, 'ERR_FUTURE_REVISION')) throw error;
+      if (attempt < MAX_ATTEMPTS) continue;
+      const message = 'kvorum: the history was compacted while the range was read; retry, or read it in parts';
+      throw new EtcdError('UNAVAILABLE', message, { cause: error });
+    }
+  }
 }
 
 async function readKey(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
