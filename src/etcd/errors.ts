@@ -75,6 +75,7 @@ const KNOWN_ERRORS = {
   notLeader: ['FAILED_PRECONDITION', 'not leader'],
   stopped: ['UNAVAILABLE', 'server stopped'],
   timeout: ['UNAVAILABLE', 'request timed out'],
+  connectionLost: ['UNAVAILABLE', 'request timed out, possibly due to connection lost'],
   unhealthy: ['UNAVAILABLE', 'unhealthy cluster'],
   notSupportedForLearner: ['UNAVAILABLE', 'rpc not supported for learner'],
   badLeaderTransferee: ['FAILED_PRECONDITION', 'bad leader transferee'],
@@ -94,7 +95,8 @@ const KNOWN_BY_CODE: Readonly<Partial<Record<ErrorCode, KnownError>>> = {
   ERR_KEY_NOT_FOUND: 'keyNotFound',
   ERR_LEASE_NOT_FOUND: 'leaseNotFound',
   ERR_NO_LEADER: 'noLeader',
-  ERR_UNAVAILABLE: 'noLeader',
+  // After `no leader`, clients assume that nothing was written, and the Go client ends its watches.
+  ERR_UNAVAILABLE: 'connectionLost',
   ERR_TIMEOUT: 'timeout',
   ERR_CLOSED: 'stopped',
   ERR_MEMBER_REMOVED: 'stopped',
@@ -128,6 +130,10 @@ export function toEtcdError(error: unknown, hasToken = true): EtcdError {
   if (error instanceof EtcdError) return error;
   const options = { cause: error };
   if (KvorumError.is(error)) {
+    // A member may drop the answer to an agent although the call has taken effect.
+    const isDropped =
+      error.outcome === 'unknown' && (error.code === 'ERR_OVERLOADED' || error.code === 'ERR_TOO_LARGE');
+    if (isDropped) return etcdError('timeout', options);
     const isRefusal = error.code === 'ERR_UNAUTHENTICATED' || error.code === 'ERR_FORBIDDEN';
     const known = isRefusal && !hasToken ? 'userEmpty' : KNOWN_BY_CODE[error.code];
     if (known !== undefined) return etcdError(known, options);
