@@ -2,6 +2,8 @@
 import type { Watch, WatchEvent, WatchOptions } from '../../api/coordination.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KeyRange, KvEntry } from '../../kv/types.ts';
+import { runAs } from '../../node/platform/caller.ts';
+import { EtcdError } from '../errors.ts';
 import type { Call } from '../handler.ts';
 import type { Message } from '../messages.ts';
 import { bytesOf, clamp, isSingleKey, spanOf } from './key-values.ts';
@@ -14,6 +16,8 @@ export interface OpenedWatch {
   readonly compactRevision: number;
   /** Events that precede those of `watch`. */
   readonly firstEvents: readonly WatchEvent[];
+  /** Revision that the client may have received from another member, and that this node lacks. */
+  readonly awaitedRevision?: number;
 }
 
 export async function openWatch(
@@ -28,9 +32,15 @@ export async function openWatch(
     filter: filters.includes('NOPUT') ? 'delete' : filters.includes('NODELETE') ? 'put' : undefined,
   };
   try {
-    if (startRevision !== 0) return await openAt(call, range, options, Math.max(1, clamp(startRevision)));
-    return { watch: await openNow(call, options), compactRevision: 0, firstEvents: [] };
+    if (startRevision === 0) return { watch: await openNow(call, options), compactRevision: 0, firstEvents: [] };
+    const from = Math.max(1, clamp(startRevision));
+    const mayLag = from - 1 > call.node.head().revision && !(await catchUp(call));
+    return { ...(await openAt(call, range, options, from)), ...(mayLag && { awaitedRevision: from - 1 }) };
   } catch (error) {
+    if (KvorumError.is(error, 'ERR_NO_LEADER')) {
+      // After etcd's `no leader`, the Go client ends its watches instead of resuming them.
+      throw new EtcdError('UNAVAILABLE', `kvorum: ${error.message}`, { cause: error });
+    }
     const compactRevision = compactRevisionOf(error);
     if (compactRevision === null) throw error;
     return { watch: null, compactRevision, firstEvents: [] };
@@ -40,6 +50,19 @@ export async function openWatch(
 /** Returns null for any other error than ERR_COMPACTED. */
 export function compactRevisionOf(error: unknown): number | null {
   return KvorumError.is(error, 'ERR_COMPACTED') ? (error.details['compactRevision'] as number) : null;
+}
+
+/** Waits until this node has all acknowledged writes. Resolves with false without a leader. */
+async function catchUp({ node, timeoutMs }: Call): Promise<boolean> {
+  if (node.cluster().leader === null) return false;
+  try {
+    // The range is empty, so the caller needs no permission for it.
+    await runAs(null, () => node.list({ start: '\0', end: '\0', countOnly: true, timeoutMs }));
+    return true;
+  } catch (error) {
+    if (!KvorumError.is(error, 'ERR_NO_LEADER') && !KvorumError.is(error, 'ERR_TIMEOUT')) throw error;
+    return false;
+  }
 }
 
 /**

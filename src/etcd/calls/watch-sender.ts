@@ -41,6 +41,8 @@ interface Watcher {
   /** The filters leave out puts and deletions. */
   readonly isMuted: boolean;
   readonly wantsProgress: boolean;
+  /** Lower bound of progress while this watch runs: see `OpenedWatch`. */
+  readonly awaitedRevision: number;
   /** No event was sent in this interval of `progress_notify`. */
   isQuiet: boolean;
   readonly markReady: () => void;
@@ -74,7 +76,7 @@ export class WatchSender {
 
   /** Takes over an opened watch, and answers `created`. Throws at a limit on streams. */
   add(id: bigint, request: Message<'WatchCreateRequest'>, opened: OpenedWatch): void {
-    const { watch, compactRevision, firstEvents } = opened;
+    const { watch, compactRevision, firstEvents, awaitedRevision = 0 } = opened;
     if (this.#isClosed) return watch?.close();
     const watcher: Watcher = {
       id,
@@ -83,6 +85,7 @@ export class WatchSender {
       mayFragment: request.fragment,
       isMuted: request.filters.includes('NOPUT') && request.filters.includes('NODELETE'),
       wantsProgress: request.progressNotify,
+      awaitedRevision,
       isQuiet: true,
       markReady: () => {
         this.#ready.add(watcher);
@@ -242,10 +245,13 @@ export class WatchSender {
   #answerProgress(): void {
     if (this.#isClosed || this.#progressRequests === 0 || this.#ready.size > 0) return;
     let revision = Math.max(this.#progressFloor, this.#call.node.head().revision);
-    for (const { watch } of this.#watchers.values()) {
-      if (watch !== null) revision = Math.min(revision, watch.position - 1);
+    let floor = this.#progressFloor;
+    for (const { watch, awaitedRevision } of this.#watchers.values()) {
+      if (watch === null) continue;
+      revision = Math.min(revision, watch.position - 1);
+      floor = Math.max(floor, awaitedRevision);
     }
-    if (revision < this.#progressFloor) {
+    if (revision < floor) {
       // Idle watches advance without a wake-up when the node applies writes to other keys.
       this.#retryTimer ??= setTimeout(() => {
         this.#retryTimer = null;
