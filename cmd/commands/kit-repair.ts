@@ -196,6 +196,11 @@ async function repairSeveral(client: Client, service: string, values: RepairValu
   const runs = await select(client, service, values, what);
   if (runs.length === 0 && values.flow !== undefined) await checkFlowName(client, service, values.flow);
   if (runs.length === 0) throw new KvorumError('ERR_NOT_FOUND', `${service} has no such run to ${what.action}`);
+  if (what.action === 'settle' && new Set(runs.map(({ hasFailed }) => hasFailed)).size > 1) {
+    throw new UsageError(
+      `this would settle the step ${printable(what.step)} in some runs, and its undo in others: choose with --state`,
+    );
+  }
   if (values.yes !== true) {
     const rows = runs.map(({ flow, id, state, reason }) =>
       [flow, id, state, reason ?? '-'].map((each) => printable(each)),
@@ -206,10 +211,10 @@ async function repairSeveral(client: Client, service: string, values: RepairValu
   }
   let waitMs = values.timeout;
   let code: ExitCode = EXIT.ok;
-  const outcomes = await inParallel(runs, async ({ flow, id, state, startedAt }) => {
+  const outcomes = await inParallel(runs, async ({ flow, id, hasFailed, startedAt }) => {
     try {
       // A run that has failed since the list must keep its undo.
-      const listed = what.action === 'settle' && state === 'running' ? { ...what, isUndo: false } : what;
+      const listed = what.action === 'settle' ? { ...what, isUndo: hasFailed } : what;
       const result = await repairRun(client, { service, flow, id }, listed, { author: localUser(), waitMs, startedAt });
       // Probably no instance runs, and each further request would wait as long.
       if (!result.isApplied) waitMs = 0;

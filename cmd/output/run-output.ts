@@ -77,7 +77,7 @@ function repairRow({ action, at, author, claimedAuthor, step = '-', note = '-' }
 
 function outcomeOf({ type, state, result, isResultShortened, error, due }: StepDescription): string {
   if (error !== null) return errorText(error);
-  if (state === 'open') return due === null ? '-' : `until ${timeOf(due)}`;
+  if (state === 'open' || state === 'abandoned') return due === null ? '-' : `until ${timeOf(due)}`;
   if (result === null) return type === 'message' ? 'timeout' : '-';
   const text = jsonOf(result, isResultShortened);
   return text.length > MAX_RESULT ? `${text.slice(0, MAX_RESULT).toWellFormed()}…` : text;

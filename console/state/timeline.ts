@@ -62,7 +62,7 @@ export function timelineOf(run: TimedRun, most: number, now: number): Timeline {
     const [first] = spans[at]!;
     const isOpen = step.state === 'open';
     const tookMs = first === undefined || first.kind === 'undo' ? null : first.to - first.from;
-    return { name: step.name, text: textOf(step, endedAt !== null), bars: barsOf(spans[at]!), tookMs, isOpen, step };
+    return { name: step.name, text: textOf(step), bars: barsOf(spans[at]!), tookMs, isOpen, step };
   });
   const [span] = current;
   if (span !== undefined) {
@@ -80,17 +80,18 @@ function spansOf({ type, state, error, startedAt, endedAt, undo }: StepDescripti
     return from === null || to === null ? [] : [{ kind: each, from, to: Math.max(from, to) }];
   };
   return [
-    ...spanOf(kind, startedAt, endedAt, state === 'open'),
+    ...spanOf(kind, startedAt, endedAt, state === 'open' || state === 'abandoned'),
     ...(undo === null ? [] : spanOf('undo', undo.startedAt, undo.endedAt, undo.state === 'open')),
   ];
 }
 
 /** `Waiting for "packed"` while the run waits, and `Message "packed"` afterwards. */
-function textOf({ type, name, state }: StepDescription, hasEnded: boolean): string {
+function textOf({ type, name, state }: StepDescription): string {
   const isOpen = state === 'open';
-  if (type === 'sleep') return isOpen && !hasEnded ? 'Waiting for a time' : 'Pause';
+  if (type === 'sleep') return isOpen ? 'Waiting for a time' : 'Pause';
   if (type !== 'message') return name;
   // The name of a wait is `wait/MESSAGE/NUMBER`.
   const message = `"${name.split('/').slice(1, -1).join('/')}"`;
-  return isOpen ? `${hasEnded ? 'Waited' : 'Waiting'} for ${message}` : `Message ${message}`;
+  if (state === 'abandoned') return `Waited for ${message}`;
+  return isOpen ? `Waiting for ${message}` : `Message ${message}`;
 }

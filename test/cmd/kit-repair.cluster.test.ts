@@ -10,8 +10,10 @@ import { accessOf } from '../../src/api/access.ts';
 import { auditOf } from '../../src/api/audit.ts';
 import { connect, type Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { repairParked } from '../../src/kit/flow/repair/repair-calls.ts';
 import { NonRetryableError, service, topic } from '../../src/kit/index.ts';
 import type { Flow, Service } from '../../src/kit/index.ts';
+import { listParked } from '../../src/kit/topic/inspection.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 const PRINCIPALS = {
@@ -40,7 +42,8 @@ beforeAll(async () => {
   orders = service('orders', { cluster: client, publishes: [news], onError: () => undefined });
   checkout = orders.flow('checkout', async (run, kind: string) => {
     const undo = (): unknown => (kind === 'no refund' ? Promise.reject(new Error('the account is closed')) : null);
-    await run.step('charge', () => 'charged', { undo });
+    const charge = (): unknown => (kind === 'no charge' ? Promise.reject(new Error('the bank is down')) : 'charged');
+    await run.step('charge', charge, { undo, attempts: 100 });
     if (kind === 'sold out' && isSoldOut) throw new NonRetryableError('sold out');
     return kind === 'sold out' ? kind : await run.waitFor('packed');
   });
@@ -120,11 +123,41 @@ test('several runs are listed, and changed only after --yes', async () => {
   expect((await kit('cancel orders --state waiting --yes')).stdout).toMatch(/^checkout +c +cancelled/mu);
 });
 
-test('retry takes the topic and key of a parked event, too', async () => {
+test('several runs are retried and settled, but never steps together with undos', async () => {
+  for (const id of ['d', 'e']) {
+    await orders.startRun(checkout, id, 'no refund');
+    await reaches(id, 'waiting');
+    await orders.cancel(checkout, id);
+  }
+  await orders.startRun(checkout, 'f', 'no charge');
+  const outcomes = async (line: string): Promise<string[]> =>
+    (await kit(`${line} --yes`)).stdout
+      .split('\n')
+      .slice(1, -1)
+      .map((row) => row.split(/ {2,}/u).slice(1).join(' '))
+      .toSorted();
+  expect(await outcomes('retry orders --flow checkout')).toEqual(['d tried again', 'e tried again', 'f tried again']);
+  const settle = 'settle orders --flow checkout --step charge --note refunded';
+  const mixed = await kit(`${settle} --yes`);
+  expect([mixed.code, mixed.stderr]).toEqual([2, expect.stringContaining('choose with --state')]);
+  expect(await outcomes(`${settle} --state undoing`)).toEqual(
+    ['d', 'e'].map((id) => `${id} settled: the undo of charge is not tried again`),
+  );
+  for (const id of ['d', 'e']) await reaches(id, 'cancelled');
+  expect(await outcomes(`${settle} --state running`)).toEqual(['f settled: the step charge is not tried again']);
+  await reaches('f', 'waiting');
+});
+
+test('a parked event is retried by its topic and key, and dropped once', async () => {
   await orders.publish(news.sent, { id: 'k' });
   await expect.poll(async () => (await kit('parked orders')).stdout, { timeout: 20_000 }).toContain('unreadable');
   expect(await kit('retry orders news k')).toMatchObject({ code: 0, stdout: 'tried again\n' });
   expect(await auditedKeys()).toContainEqual(expect.stringMatching(/^kit\/s\/orders\/q\//u));
+  await expect.poll(() => listParked(client, 'orders'), { timeout: 20_000 }).toHaveLength(1);
+  const event = { ...(await listParked(client, 'orders'))[0]!, service: 'orders' };
+  expect(await repairParked(client, event, 'drop', { waitMs: 20_000 })).toEqual({ isApplied: true });
+  expect(await listParked(client, 'orders')).toEqual([]);
+  await expect(repairParked(client, event, 'drop')).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' });
 });
 
 test.each([

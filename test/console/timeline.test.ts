@@ -59,7 +59,9 @@ test('a run that works has a row for the step that is not in the journal yet', (
 });
 
 test('the axis of a finished run ends with the run, also if a wait was still open', () => {
-  const { axis, rows } = timelineOf(run([reserve, packed], { state: 'cancelled', endedAt: 5000 }), 100, 99_000);
+  const ended = run([reserve, packed], { state: 'cancelled', endedAt: 5000 });
+  const steps = ended.steps.with(1, { ...ended.steps[1]!, state: 'abandoned' });
+  const { axis, rows } = timelineOf({ ...ended, steps }, 100, 99_000);
   expect(axis).toEqual({ from: 1000, to: 5000 });
   expect(rows.map(({ text }) => text)).toEqual(['reserve', 'Waited for "packed/1"']);
 });

@@ -1,11 +1,17 @@
 /** Writes of the owner of a shard. The cluster refuses them once the shard has another owner. */
 import { owned } from '../../client/index.ts';
-import type { Operation, Shard } from '../../client/index.ts';
+import type { Guard, Operation, Shard } from '../../client/index.ts';
 import { Backoff } from '../../client/calls/backoff.ts';
 import { isTransient } from '../../client/calls/retry.ts';
 import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
+
+export interface OwnedWriteOptions {
+  readonly onError?: ((error: unknown) => void) | undefined;
+  /** Holds until the write has taken effect. Needed if others may write the same keys after it. */
+  readonly once?: Guard | undefined;
+}
 
 /**
  * Writes until the outcome is certain. A repetition has no further effect, because nobody else
@@ -15,15 +21,19 @@ export async function writeOwned(
   context: KitContext,
   shard: Shard,
   make: () => readonly Operation[] | Promise<readonly Operation[]>,
-  onError?: (error: unknown) => void,
+  { onError, once }: OwnedWriteOptions = {},
 ): Promise<boolean> {
-  const { environment } = context;
+  const { client, environment } = context;
+  const guards = [owned(shard)];
+  const options = { signal: shard.signal };
   const backoff = new Backoff(environment);
   while (!shard.signal.aborted) {
     try {
       const then = await make();
-      const { succeeded } = await context.client.txn({ if: [owned(shard)], then }, { signal: shard.signal });
-      return succeeded;
+      const { succeeded } = await client.txn({ if: once === undefined ? guards : [...guards, once], then }, options);
+      if (succeeded || once === undefined) return succeeded;
+      // An earlier attempt has taken effect, unless the shard was lost.
+      return (await client.txn({ if: guards, then: [] }, options)).succeeded;
     } catch (error) {
       if (shard.signal.aborted) return false;
       onError?.(error);

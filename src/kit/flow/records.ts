@@ -62,6 +62,8 @@ export interface JournalEntry {
   readonly lost?: readonly LostPart[];
   /** Error of the last attempt. */
   readonly error?: StoredError;
+  /** The step has ended after a cancel, so the flow does not get its outcome. */
+  readonly isWithheld?: true;
   /** Number of failed attempts. Older versions remove it when the step ends. */
   readonly attempts?: number;
   /** Time at which a wait ends, in milliseconds since 1970. */

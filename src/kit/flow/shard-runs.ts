@@ -1,6 +1,6 @@
 /** Runs of one owned shard: wakes them when their timers are due. */
-import { del, owned, put } from '../../client/index.ts';
-import type { Operation, Shard } from '../../client/index.ts';
+import { createRevision, del, owned, put } from '../../client/index.ts';
+import type { Guard, Operation, Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Bulkhead } from '../calls/bulkhead.ts';
 import { SHARDS, sortable } from '../keys.ts';
@@ -201,7 +201,7 @@ export class ShardRuns implements RunOwner, ShardWork {
   }
 
   async finish(
-    run: OwnedRun,
+    run: OwnedRun & { readonly journal: Journal },
     result: FinishedRun,
     operations: readonly Operation[],
     { wholeInput, deferredRow }: EndExtras,
@@ -220,7 +220,9 @@ export class ShardRuns implements RunOwner, ShardWork {
       const input = inputKey === null ? [] : [put(inputKey, JSON.stringify(wholeInput), { lease })];
       return [put(key, value, { lease }), ...operations, ...deleted, ...(hasExtras ? [...input, ...deferredRow] : [])];
     };
-    const isWritten = await this.#write(make, () => true);
+    // A repeated or late commit must not delete the run that a restart has stored meanwhile.
+    const once = createRevision(run.journal.key).is(run.journal.createRevision);
+    const isWritten = await this.#write(make, () => true, once);
     if (deferredRow.length > 0) {
       if (hasExtras) this.history?.moveDeferred();
       else this.history?.dropped('the database does not answer, and the store of the cluster is full');
@@ -248,6 +250,7 @@ export class ShardRuns implements RunOwner, ShardWork {
   async #write(
     make: (refusals: number) => readonly Operation[] | Promise<readonly Operation[]>,
     isEnding: () => boolean,
+    once?: Guard,
   ): Promise<boolean> {
     const { resultLease, writes } = this.#options;
     let isRefused = false;
@@ -264,7 +267,7 @@ export class ShardRuns implements RunOwner, ShardWork {
       if (isRefused) refusals++;
       resultLease.failed(error);
     };
-    const isWritten = await writes.write(this.shard, makeWithRoom, onError);
+    const isWritten = await writes.write(this.shard, makeWithRoom, { onError, once });
     if (isWritten && isEnding()) resultLease.written();
     return isWritten;
   }

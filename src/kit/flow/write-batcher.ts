@@ -6,6 +6,7 @@ import { owned } from '../../client/index.ts';
 import type { Operation, Shard } from '../../client/index.ts';
 import type { KitContext } from '../types.ts';
 import { writeOwned } from './owned-writes.ts';
+import type { OwnedWriteOptions } from './owned-writes.ts';
 
 /** Makes the operations of a write. It is called again if they have to be sent again. */
 type MakeOperations = () => readonly Operation[] | Promise<readonly Operation[]>;
@@ -14,7 +15,7 @@ interface WaitingWrite {
   readonly shard: Shard;
   readonly make: MakeOperations;
   readonly operations: readonly Operation[];
-  readonly onError: ((error: unknown) => void) | undefined;
+  readonly options: OwnedWriteOptions;
   readonly resolve: (isWritten: boolean) => void;
 }
 
@@ -40,15 +41,15 @@ export class WriteBatcher {
    * Writes as the owner of the shard, until the outcome is certain. Resolves with false if the
    * shard was lost.
    */
-  async write(shard: Shard, make: MakeOperations, onError?: (error: unknown) => void): Promise<boolean> {
+  async write(shard: Shard, make: MakeOperations, options: OwnedWriteOptions = {}): Promise<boolean> {
     let operations: readonly Operation[];
     try {
       operations = await make();
     } catch {
-      return await writeOwned(this.#context, shard, make, onError);
+      return await writeOwned(this.#context, shard, make, options);
     }
     return await new Promise((resolve) => {
-      this.#waiting.push({ shard, make, operations, onError, resolve });
+      this.#waiting.push({ shard, make, operations, options, resolve });
       this.#commitNext();
     });
   }
@@ -75,10 +76,10 @@ export class WriteBatcher {
     const isWritten = await this.#tryTogether(writes);
     this.#commits--;
     this.#commitNext();
-    for (const { shard, make, onError, resolve } of writes) {
+    for (const { shard, make, options, resolve } of writes) {
       // One of the shards may have been lost, and the others have to be written all the same.
       if (isWritten) resolve(true);
-      else void writeOwned(this.#context, shard, make, onError).then(resolve);
+      else void writeOwned(this.#context, shard, make, options).then(resolve);
     }
   }
 
@@ -87,7 +88,8 @@ export class WriteBatcher {
     const then = writes.flatMap(({ operations }) => operations);
     try {
       const guards = [...shards].map((shard) => owned(shard));
-      const { succeeded } = await this.#context.client.txn({ if: guards, then }, { timeout: TIMEOUT });
+      const conditions = [...guards, ...writes.flatMap(({ options }) => options.once ?? [])];
+      const { succeeded } = await this.#context.client.txn({ if: conditions, then }, { timeout: TIMEOUT });
       return succeeded;
     } catch {
       // Each write is repeated, and reports its own error.

@@ -14,9 +14,9 @@ export const UNDATED = Number.MAX_SAFE_INTEGER;
 
 /**
  * Kind of a key: of a request, of a step, or of an event in the cluster's outbox. Keys that clients
- * choose must not meet the others.
+ * choose must not meet the others. `settled` marks a step whose row has the result of an operator.
  */
-export type DoneKind = 'tx' | 'run' | 'outbox';
+export type DoneKind = 'tx' | 'run' | 'outbox' | 'settled';
 
 export interface DoneKey {
   readonly service: string;

@@ -12,7 +12,7 @@ import type { OptionNames } from '../options.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { KitContext } from '../types.ts';
 import { doneKey, insertDone, isDone, storeResult, UNDATED } from './done.ts';
-import type { DoneKey } from './done.ts';
+import type { DoneKey, DoneKind } from './done.ts';
 import { EventBatches } from './event-batches.ts';
 import { OutgoingTransaction } from './outgoing.ts';
 import type { RunTransactionOptions, Transaction } from './types.ts';
@@ -74,8 +74,10 @@ export class Transactions {
   async run<T>(work: (tx: Transaction) => T | Promise<T>, { shard, key, after }: RunTransactionOptions): Promise<T> {
     if (key === undefined) return await this.#attempt(work, shard, null);
     const { service } = this.#context;
-    const guarded = async (tx: Transaction): Promise<T> =>
-      (await isDone(tx, doneKey(service, 'run', after!))) ? await work(tx) : (undefined as T);
+    const guarded = async (tx: Transaction): Promise<T> => {
+      const hasRow = (kind: DoneKind): Promise<boolean> => isDone(tx, doneKey(service, kind, after!));
+      return (await hasRow('run')) && !(await hasRow('settled')) ? await work(tx) : (undefined as T);
+    };
     return await this.#once(after === undefined ? work : guarded, shard, doneKey(service, 'run', key));
   }
 

@@ -9,9 +9,7 @@ export const kit = inArea('kit', [
     about: 'The cluster refuses journal writes of an owner whose shard has a newer token.',
     find: 'const guards = [...shards].map((shard) => owned(shard));',
     replace: 'const guards = [...shards].map((shard) => owned(shard)).slice(shards.size);',
-    also: [
-      { file: 'src/kit/flow/owned-writes.ts', find: 'if: [owned(shard)]', replace: 'if: [owned(shard)].slice(1)' },
-    ],
+    also: [{ file: 'src/kit/flow/owned-writes.ts', find: '= [owned(shard)]', replace: '= [owned(shard)].slice(1)' }],
   },
   {
     name: 'database-without-shard-token',
@@ -117,6 +115,27 @@ export const kit = inArea('kit', [
     about: 'A message waits for its run again after an outage: the start may still come.',
     find: 'if (isLate) {',
     replace: 'if (isLate && due === timer) {',
+  },
+  {
+    name: 'cancel-forgets-untraced-step',
+    file: 'src/kit/flow/run/run-calls.ts',
+    about: 'A cancel undoes the step that a lost owner may have begun without a trace.',
+    find: 'if (this.#run.isTakenOver) this.#uncertain.set(name, fields);',
+    replace: '',
+  },
+  {
+    name: 'settle-takes-own-row-for-commit',
+    file: 'src/kit/flow/repair/run-repairs.ts',
+    about: 'A transaction does not count as committed because an interrupted settle has stored its row.',
+    find: 'insertDone(tx, mark, UNDATED).then(() => result)',
+    replace: 'isDone(tx, mark).then(() => result)',
+  },
+  {
+    name: 'last-commit-deletes-restarted-run',
+    file: 'src/kit/flow/shard-runs.ts',
+    about: 'A repeated or late last commit of a run spares the run that a restart has stored.',
+    find: 'this.#write(make, () => true, once)',
+    replace: 'this.#write(make, () => true)',
   },
 ]);
 

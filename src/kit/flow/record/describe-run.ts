@@ -27,7 +27,9 @@ export function lossesText(losses: number): string {
 
 export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescription {
   const { input = null, failure = null, at = null, trace = null, repairs = [] } = run.record;
-  const steps = inOrder([...run.entries, ...announcedSteps(run.entries)]).map(describeEntry);
+  const steps = inOrder([...run.entries, ...announcedSteps(run.entries)]).map((entry) =>
+    describeEntry(entry, failure !== null),
+  );
   return {
     ...{ flow, id, state: stateOf(run), reason: reasonOf(run) },
     ...{ input, isInputShortened: false, result: null, error: failure, startedAt: at, endedAt: null },
@@ -85,9 +87,11 @@ function announcedSteps(entries: readonly NamedEntry[]): readonly NamedEntry[] {
   );
 }
 
-function describeEntry([name, entry]: NamedEntry): StepDescription {
+/** `hasFailed`: no wait of the run ends any more. */
+function describeEntry([name, entry]: NamedEntry, hasFailed: boolean): StepDescription {
   const { type, at = null, end = null, result = null, error = null, undoAt = null, undoAttempts = 0 } = entry;
-  const state = entry.order === undefined ? 'open' : error === null ? 'finished' : 'failed';
+  const isAbandoned = hasFailed && isOpenWait(entry);
+  const state = isAbandoned ? 'abandoned' : entry.order === undefined ? 'open' : error === null ? 'finished' : 'failed';
   const isUndone = entry.undo === 'done';
   const undo = {
     ...({ state: isUndone ? 'finished' : 'open', startedAt: undoAt, endedAt: entry.undoEnd ?? null } as const),
@@ -96,7 +100,7 @@ function describeEntry([name, entry]: NamedEntry): StepDescription {
   return {
     ...{ name: decodeURIComponent(name), type, state, startedAt: at, endedAt: end },
     ...{ attempts: attemptsOf(type, state, entry.attempts), result, isResultShortened: false, error },
-    ...{ due: entry.due ?? null, undo: isUndone || undoAt !== null ? undo : null },
+    ...{ due: isAbandoned ? null : (entry.due ?? null), undo: isUndone || undoAt !== null ? undo : null },
   };
 }
 
@@ -105,7 +109,7 @@ function describeRecordedStep(
   base: number,
 ): StepDescription {
   const { type = 'step', error = null, undo } = more;
-  const state = more.isOpen === true ? 'open' : error === null ? 'finished' : 'failed';
+  const state = more.isOpen === true ? 'abandoned' : error === null ? 'finished' : 'failed';
   const timesOf = (from: number | null, took: number | null): Pick<StepDescription, 'startedAt' | 'endedAt'> => ({
     startedAt: from === null ? null : base + from,
     endedAt: from === null || took === null ? null : base + from + took,

@@ -53,8 +53,11 @@ export interface StepDescription {
   /** A wait has a name such as `wait/packed/1` or `sleep/1`. */
   readonly name: string;
   readonly type: 'step' | 'tx' | 'message' | 'sleep';
-  /** `open`: it has begun, and has no outcome. An open step with an `error` is tried again. */
-  readonly state: 'open' | 'finished' | 'failed';
+  /**
+   * `open`: it has begun, and has no outcome. An open step with an `error` is tried again.
+   * `abandoned`: the run has ended without its outcome, or has failed during the wait.
+   */
+  readonly state: 'open' | 'finished' | 'failed' | 'abandoned';
   readonly startedAt: number | null;
   readonly endedAt: number | null;
   /** Attempts that have ended, as far as the journal knows them. 0 for a wait. */

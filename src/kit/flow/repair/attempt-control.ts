@@ -14,6 +14,8 @@ export class AttemptControl {
   readonly name: string;
   readonly purpose: RunAttemptOptions['purpose'];
   readonly isTransaction: boolean;
+  /** Idempotency key of the attempts. Null before the first attempt. */
+  key: string | null = null;
   /** No further attempt begins. */
   isEnded = false;
   /** The run has gone on without the end of the last attempt. */

@@ -2,8 +2,8 @@
 import { NonRetryableError } from '../non-retryable-error.ts';
 
 /**
- * The step or wait that a cancelled run awaits rejects with it, and so does `execute`. Catching it
- * does not keep the run alive: no further step begins, and the finished steps are undone.
+ * Error with which a cancelled run ends: `execute` rejects with it. The function of the flow does
+ * not get it, but stops at its step or wait. Clean up in the undos of the steps.
  *
  * @example
  * if (CancelledError.is(error)) return reply.code(409).send({ state: 'cancelled' });

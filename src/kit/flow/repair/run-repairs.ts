@@ -9,6 +9,8 @@
 import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import { joined } from '../../keys.ts';
+import { doneKey, insertDone, isDone, UNDATED } from '../../tx/done.ts';
+import type { Transaction } from '../../tx/types.ts';
 import type { RunRepair } from '../record/run-description.ts';
 import { bytesOf, MAX_RUN_BYTES } from '../records.ts';
 import type { FinishedRun } from '../records.ts';
@@ -81,6 +83,11 @@ export class RunRepairs {
   /** A cancel waits for the replay, and no step may begin. */
   get isCancelDue(): boolean {
     return this.#waiting.some(({ action }) => action === 'cancel');
+  }
+
+  /** Whether a step or undo with this idempotency key is being tried. */
+  isAttempting(key: string | undefined): boolean {
+    return [...this.#controls.values()].some((control) => control.key === key);
   }
 
   /**
@@ -277,14 +284,13 @@ export class RunRepairs {
    */
   async #fence({ result }: ReceivedRequest, failure: StepOutcome, key: string): Promise<StepOutcome | null> {
     const { context, shard, stopping, transaction } = this.#owner;
+    // After a crash or a lost answer, the mark tells an earlier fence from the transaction itself.
+    const mark = doneKey(context.service, 'settled', key);
+    const work = (tx: Transaction): Promise<unknown> => insertDone(tx, mark, UNDATED).then(() => result);
     while (!stopping.aborted) {
       try {
-        let hasCommitted = true;
-        const work = (): unknown => {
-          hasCommitted = false;
-          return result;
-        };
         const stored = await transaction!(work, { key, shard });
+        const hasCommitted = !(await transaction!((tx) => isDone(tx, mark), { shard }));
         const value = stored === undefined ? {} : { result: stored };
         return { ...(hasCommitted ? { value } : failure), isSettled: true };
       } catch (error) {
@@ -304,7 +310,7 @@ export class RunRepairs {
     if (request.action !== 'restart') {
       return this.#refuse(request, { code: 'ERR_RUN_FINISHED', message: 'it has ended before the request arrived' });
     }
-    // The owner repeats the last commit of a run if it has missed the answer.
+    // An older owner repeats the last commit of a run without a guard, if it has missed the answer.
     const entry = await context.client.get(context.keys.finished(flow.name, id));
     const isOverwritten = entry !== null && (JSON.parse(entry.value) as FinishedRun).run === request.run;
     if (isOverwritten) this.#refuse(request, conflict('its end was still being stored. Restart it again'));

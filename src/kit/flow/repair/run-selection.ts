@@ -1,11 +1,12 @@
 /** Finds the runs that one repair concerns together. */
 import type { Client } from '../../../client/index.ts';
+import { inParallel } from '../../in-parallel.ts';
 import { ServiceKeys } from '../../keys.ts';
 import { listRuns } from '../inspection.ts';
 import { finalState } from '../record/describe-run.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { RunState } from '../record/run-description.ts';
-import type { FinishedRun } from '../records.ts';
+import type { FinishedRun, RunRecord } from '../records.ts';
 
 export interface RunFilter {
   readonly flow?: string | undefined;
@@ -19,6 +20,8 @@ export interface RunFilter {
 export interface SelectedRun extends RunName {
   readonly state: RunState;
   readonly startedAt: number | null;
+  /** The run has failed or was cancelled, so `settle` concerns an undo. */
+  readonly hasFailed: boolean;
   /** The error of a finished run, or why an unfinished run is not well. */
   readonly reason: string | null;
 }
@@ -34,7 +37,8 @@ export async function selectEndedRuns(client: Client, service: string, filter: R
     const { at, error, started = null } = record;
     const state = finalState(record);
     if (error === undefined || state !== (filter.state ?? state) || (filter.isFailed && state !== 'failed')) continue;
-    if (at >= (filter.since ?? 0)) found.push([at, { flow, id, state, startedAt: started, reason: error.message }]);
+    if (at < (filter.since ?? 0)) continue;
+    found.push([at, { flow, id, state, startedAt: started, hasFailed: true, reason: error.message }]);
   }
   return found.toSorted(([a], [b]) => a - b).map(([, run]) => run);
 }
@@ -47,9 +51,15 @@ export async function selectOpenRuns(
   now: number,
 ): Promise<SelectedRun[]> {
   const { runs } = await listRuns(client, service, { flow: filter.flow, limit: Infinity, now });
-  return runs
+  const selected = runs
     .filter(({ state }) => state === (filter.state ?? state))
     .filter(({ state, reason }) => !filter.isFailed || (reason !== null && state !== 'held'))
-    .filter(({ startedAt }) => (startedAt ?? 0) >= (filter.since ?? 0))
-    .map(({ flow, id, state, startedAt, reason }) => ({ flow, id, state, startedAt, reason }));
+    .filter(({ startedAt }) => (startedAt ?? 0) >= (filter.since ?? 0));
+  return await inParallel(selected, async ({ flow, id, state, startedAt, reason }) => {
+    // A stuck run may have failed or not.
+    const entry = state === 'stuck' ? await client.get(new ServiceKeys(service).run(flow, id)) : null;
+    const hasFailed =
+      entry === null ? state === 'undoing' : (JSON.parse(entry.value) as RunRecord).failure !== undefined;
+    return { flow, id, state, startedAt, hasFailed, reason };
+  });
 }

@@ -54,7 +54,6 @@ export class LiveRun implements OwnedRun, FailedRun {
   readonly #hold: RunHold;
   readonly #ending: RunEnd;
   #startedReplay: Replay | null = null;
-  #handle: RunHandle | null = null;
   /** Revisions at which the journal was read, and of the last decision of an operator. */
   #readAt = 0;
   #decidedAt = 0;
@@ -196,7 +195,6 @@ export class LiveRun implements OwnedRun, FailedRun {
       this.#calls,
       transaction && ((work, keys) => transaction(work, { ...keys, shard: this.shard })),
     );
-    this.#handle = handle;
     const call = async (): Promise<unknown> => {
       this.#calls.start();
       return this.flow.work(handle, ownCopy(record.input));
@@ -404,8 +402,9 @@ export class LiveRun implements OwnedRun, FailedRun {
   }
 
   /**
-   * Makes the cancel the failure of the run. So a replay begins no further step, whatever the
-   * function does with the error. `isStill`: the function asks for no further step.
+   * Makes the cancel the failure of the run, so that a replay begins no further step. The function
+   * stops where it is, as in a handoff: a rejection in a branch that nothing awaits would end the
+   * process. `isStill`: the function asks for no further step.
    */
   async #cancel(error: Error, isStill: boolean): Promise<void> {
     this.#calls.cancel(error);
@@ -413,9 +412,7 @@ export class LiveRun implements OwnedRun, FailedRun {
     this.#failure = error;
     this.journal.record = { ...this.journal.record, failure: storedError(error), isCancelled: true };
     if (!(await this.saveActive())) return;
-    this.#waits.cancel(error);
-    // Otherwise the function may still be on its way to an undo.
-    if (missingUndo(this.journal.entries, this.steps) === null) this.#handle?.cancel(error);
+    this.#waits.cancel(error, (key) => this.repairs.isAttempting(key));
     if (this.#calls.hasOpenStep) await this.#calls.stepsEnded();
     if (!isStill) this.#owner.context.environment.after(FAILED_REPLAY_MS, () => this.#beginUndo(true), true);
     this.#beginUndo(isStill);

@@ -74,6 +74,7 @@ export class RunAttempts {
     if (run.isTakenOver && !(await (this.#mayRepeat ??= pauseAfterLosses(this.#owner, run, control)))) return null;
     if (run.hasLeft) return null;
     this.#running++;
+    control.key = key;
     const observed = failingSteps.observe(run.flow.name, ({ error, attempts }) => {
       if (run.hasLeft) return;
       const { name: type, message } = storedError(error);

@@ -4,7 +4,7 @@ import { currentContext } from '../../calls/call-context.ts';
 import { MAX_STEPS } from '../records.ts';
 import type { JournalEntry } from '../records.ts';
 import type { RunRepairs } from '../repair/run-repairs.ts';
-import { storedError, withUnknownOutcome } from '../stored-error.ts';
+import { restoredError, storedError, withUnknownOutcome } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
 import { forever, otherType, valueOf } from './call-results.ts';
 import type { Journal } from './journal.ts';
@@ -68,7 +68,7 @@ export class RunCalls implements CalledRun {
   /** Steps that wait for the replay or for a cancel, and that an earlier owner may have begun. */
   readonly #uncertain = new Map<string, JournalEntry>();
   #stepsEnded: PromiseWithResolvers<void> | null = null;
-  /** Null unless this owner has cancelled the run. */
+  /** Null unless the run is cancelled. */
   #cancelError: Error | null = null;
   /** Both are set by `start`. */
   #messages!: MessageCounts;
@@ -103,6 +103,8 @@ export class RunCalls implements CalledRun {
   start(): void {
     this.#messages = new MessageCounts(this.#journal, this.#replay);
     this.#context = currentContext();
+    const { isCancelled, failure } = this.#journal.record;
+    if (isCancelled === true) this.#cancelError ??= restoredError(failure!);
   }
 
   /** Resolves when the last open step ends. */
@@ -148,13 +150,14 @@ export class RunCalls implements CalledRun {
       return this.#events.halt(otherType(name, type, stored.type)).then(forever);
     }
     const hasFailed = this.#journal.record.failure !== undefined;
+    if (type === 'tx' && stored?.undo === 'unknown') this.#correctType(name, stored);
     if (hasFailed) this.#events.tryUndo();
     if (stored?.order !== undefined) {
       await this.#run.turn(name);
       this.#waits.races.ended(name);
-      return valueOf(name, stored);
+      return stored.isWithheld === true ? forever() : valueOf(name, stored);
     }
-    if (this.#cancelError !== null && this.#isInStep) throw this.#cancelError;
+    this.#endCancelledStep();
     // A failed run passes an added step on the way to its undos.
     if (hasFailed && added !== undefined && !this.#replay.isComplete) return undefined;
     if (hasFailed || (this.#run.hasReturned && !this.#replay.hasBegun(name))) return forever();
@@ -205,14 +208,27 @@ export class RunCalls implements CalledRun {
     await this.#run.turn(name);
     this.#waits.races.ended(name);
     this.hasNewResult = true;
+    const isWithheld = this.#cancelError !== null && !isInner;
     const { entry, cause } = this.#record(name, outcome, {
       ...{ ...fields, order: this.#journal.nextOrder(), begun: this.#run.order.begun, at, end, started },
       ...(failures > 0 && { attempts: failures }),
+      ...(isWithheld && { isWithheld }),
       ...undoField(type, step, outcome),
     });
     outcome.onRecorded?.();
     this.#stepEnded(name);
-    return this.#cancelError === null || isInner ? valueOf(name, entry, cause) : forever();
+    return isWithheld ? forever() : valueOf(name, entry, cause);
+  }
+
+  /** Throws if a step of a cancelled run makes the call, since the run waits for that step. */
+  #endCancelledStep(): void {
+    if (this.#cancelError === null) return;
+    if (this.#run.repairs.isAttempting(currentContext().idempotencyKey)) throw this.#cancelError;
+  }
+
+  /** A cancel has taken a transaction for a step, because the journal had only its name. */
+  #correctType(name: string, { hasShortKeys: _hasShortKeys, ...entry }: JournalEntry): void {
+    this.#journal.set(name, { ...entry, type: 'tx', undo: 'open' });
   }
 
   #fieldsOf(name: string, type: 'step' | 'tx', stored: JournalEntry | undefined): KeyFields {
@@ -253,7 +269,7 @@ export class RunCalls implements CalledRun {
       if (stored.message !== undefined) this.#messages.replayed(name);
       return valueOf(name, stored) ?? null;
     }
-    if (this.#cancelError !== null && this.#isInStep) throw this.#cancelError;
+    this.#endCancelledStep();
     if (!this.#mayBegin) return forever();
     try {
       return await this.#waits.add(name, request, stored, this.#isInStep);
@@ -283,6 +299,7 @@ export class RunCalls implements CalledRun {
 
   #beginCall(name: string): void {
     if (this.#names.has(name)) {
+      this.#endCancelledStep();
       throw new KvorumError(
         'ERR_INVALID_ARGUMENT',
         `the run has used the name ${decodeURIComponent(name)} before: in a loop, add the id of the item`,

@@ -10,7 +10,6 @@ import type { CalledRun, StepTransaction, WaitRequest } from './run-types.ts';
 import { transactionStep } from './transaction-step.ts';
 import { CallPromise } from './waits/call-promise.ts';
 import { asJson } from '../records.ts';
-import { throwCancel } from '../repair/cancelled-calls.ts';
 import { isStandard } from '../../topic/event-schema.ts';
 import type { Run, StepAttempt, StepChanges, StepOptions, TxStepOptions, WaitOptions } from '../types.ts';
 
@@ -27,10 +26,6 @@ export class RunHandle implements Run {
   readonly #transaction: StepTransaction | null;
   /** Steps and waits. */
   readonly #promises: CallPromise<unknown>[] = [];
-  /** Steps and waits without an outcome → function that rejects them. */
-  readonly #open = new Map<CallPromise<unknown>, (error: Error) => void>();
-  /** Takes the place of each further call of a cancelled run. */
-  #cancelled: (() => Promise<never>) | null = null;
   /** Number of waits for each message, and of sleeps. They are identified by it. */
   readonly #waits = new Map<string, number>();
 
@@ -48,11 +43,6 @@ export class RunHandle implements Run {
   /** Steps and waits whose outcome the flow does not use so far. */
   get ignored(): readonly CallPromise<unknown>[] {
     return this.#promises.filter(({ isObserved }) => !isObserved);
-  }
-
-  /** See `throwCancel`. */
-  cancel(error: Error): void {
-    this.#cancelled = throwCancel(this.#open, error);
   }
 
   step<T>(name: string, work: (attempt: StepAttempt) => T | Promise<T>, options: StepOptions = {}): Promise<T> {
@@ -120,24 +110,17 @@ export class RunHandle implements Run {
   #observed<T>(call: () => Promise<unknown>): CallPromise<T> {
     let outcome: Promise<unknown>;
     try {
-      outcome = (this.#cancelled ?? call)();
+      outcome = call();
     } catch (thrown) {
       const error = thrown as Error;
       outcome = Promise.reject(error);
     }
-    let fail!: (error: Error) => void;
     const promise = new CallPromise<T>((resolve, reject) => {
-      fail = (error) => {
-        this.#open.delete(promise);
+      outcome.then(resolve as (result: unknown) => void, (error: Error) => {
         promise.fails(error);
         reject(error);
-      };
-      outcome.then((result) => {
-        this.#open.delete(promise);
-        resolve(result as T);
-      }, fail);
+      });
     });
-    this.#open.set(promise, fail);
     this.#promises.push(promise);
     return promise;
   }

@@ -52,7 +52,12 @@ export interface RunOwner {
    */
   write(operations: readonly Operation[], isEnding?: () => boolean): Promise<boolean>;
   /** Writes the record of a run together with `operations`. */
-  finish(run: OwnedRun, result: FinishedRun, operations: readonly Operation[], extras: EndExtras): Promise<boolean>;
+  finish(
+    run: OwnedRun & { readonly journal: Journal },
+    result: FinishedRun,
+    operations: readonly Operation[],
+    extras: EndExtras,
+  ): Promise<boolean>;
   /** Removes the timers of a run that does not exist. Resolves with false if it exists now. */
   removeTimers(run: OwnedRun): Promise<boolean>;
   /** Begins a run that has continued as new. */

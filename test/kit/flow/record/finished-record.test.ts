@@ -34,12 +34,13 @@ test('a record describes small steps as the journal does', () => {
     ['wait/packed/1', { type: 'message', at: START + 4 }] as const,
   ];
   const { steps } = described({ entries });
-  expect(steps).toEqual(describeOpenRun(NAME, { record: RECORD, entries, losses: 0 }).steps);
+  const failed = { ...RECORD, failure: { name: 'Error', message: 'no' } };
+  expect(steps).toEqual(describeOpenRun(NAME, { record: failed, entries, losses: 0 }).steps);
   expect(steps).toMatchObject([
     { name: 'a/ü', state: 'finished', attempts: 3, result: 0, undo: { attempts: 2, endedAt: START + 9 } },
     { type: 'tx', attempts: 1, startedAt: START + 2, endedAt: START + 3, undo: null },
     { state: 'failed', attempts: 10 },
-    { state: 'open', attempts: 0, endedAt: null },
+    { state: 'abandoned', attempts: 0, endedAt: null },
   ]);
 });
 

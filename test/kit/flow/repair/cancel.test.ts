@@ -1,11 +1,13 @@
 import { expect, test } from 'vitest';
 
+import { put } from '../../../../src/client/index.ts';
 import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
 import { listRuns } from '../../../../src/kit/flow/inspection.ts';
-import { CancelledError, NonRetryableError } from '../../../../src/kit/index.ts';
+import { CancelledError, NonRetryableError, service } from '../../../../src/kit/index.ts';
+import { ServiceKeys } from '../../../../src/kit/keys.ts';
 import { keysOf, outcomeOf, restart } from '../flow-app.ts';
 import { checkout, ORDER, RepairWorld, reportsOf } from './repair-world.ts';
-import type { OrderCode } from './repair-world.ts';
+import type { OrderCode, OrderTools } from './repair-world.ts';
 
 const CANCEL = { action: 'cancel' } as const;
 const UNDONE = ['reserve', 'charge', 'undo charge', 'undo reserve'];
@@ -82,17 +84,108 @@ test('a failing step without an undo is not tried again', async () => {
   expect([attempts, world.bookings]).toEqual([before, ['charge', 'undo charge']]);
 });
 
-test('a function that catches the error begins no step, and its run is cancelled all the same', async () => {
+test('the function stops at its wait, so that no catch can continue the run', async () => {
   const caught: unknown[] = [];
   const world = await RepairWorld.create(async (tools) => {
     await checkout(tools).catch((error: unknown) => caught.push(error));
-    await tools.book('voucher').catch((error: unknown) => caught.push(error));
-    return 'paid';
+    return await tools.book('voucher');
   });
   await world.startOrder();
   await world.repair(CANCEL);
   expect(await world.reaches('cancelled')).toMatchObject({ result: null });
-  expect([caught.map((error) => CancelledError.is(error)), world.bookings]).toEqual([[true, true], UNDONE]);
+  expect([caught, world.bookings]).toEqual([[], UNDONE]);
+});
+
+/** `detach` takes a promise that nothing awaits: its rejection would end the process. */
+type DetachingCode = (tools: OrderTools, detach: (branch: Promise<unknown>) => void) => Promise<unknown>;
+
+const DETACHED: Readonly<Record<string, DetachingCode>> = {
+  'a promise of the function': async ({ run, book, delay }, detach) => {
+    detach(run.sleep('1h').then(() => book('remind')));
+    await delay(3_600_000);
+  },
+  'a race': async ({ run }, detach) => {
+    detach(Promise.all([run.waitFor('paid'), run.sleep('1h')]));
+    await Promise.race([run.waitFor('packed'), run.sleep('1d')]);
+  },
+  'a wait, and calls a step later': async ({ run, book, delay }, detach) => {
+    detach(delay(3000).then(() => book('remind')));
+    await run.waitFor('packed');
+  },
+  'the step that has started it': async ({ run, book, delay }, detach) => {
+    await run.step('plan', () => {
+      detach(run.sleep('1h'));
+      detach(delay(3000).then(() => book('remind')));
+    });
+    await run.step('pack', () => delay(5000));
+  },
+};
+
+test.each(Object.keys(DETACHED))('a branch without await that runs beside %s gets no rejection', async (name) => {
+  const rejections: unknown[] = [];
+  const world = await RepairWorld.create(async (tools) => {
+    await tools.book('charge');
+    await DETACHED[name]!(tools, (branch) => void branch.catch((error: unknown) => rejections.push(error)));
+  });
+  await world.startOrder();
+  await world.repair(CANCEL);
+  await world.reaches('cancelled');
+  await world.cluster.advance(5000);
+  expect([rejections, world.bookings]).toEqual([[], ['charge', 'undo charge']]);
+});
+
+test('a step that the cancel has ended does not reject in the replay of the next owner', async () => {
+  const rejections: unknown[] = [];
+  const world = await RepairWorld.create(async ({ run, book }) => {
+    void book('charge').catch((error: unknown) => rejections.push(error));
+    await run.waitFor('packed');
+  });
+  world.answers.set('charge', 'lost');
+  const app = await world.startOrder();
+  await world.repair(CANCEL);
+  await world.cluster.advance(1000);
+  await restart(world.cluster, app);
+  world.answers.clear();
+  await world.reaches('cancelled');
+  expect([rejections, world.bookings]).toEqual([[], ['charge', 'undo charge']]);
+});
+
+test('a step that calls a wait is undone by the next owner', async () => {
+  const world = await RepairWorld.create(({ run, bank, delay }) => {
+    const work = (): Promise<unknown> => delay(3000).then(() => run.waitFor('packed'));
+    return run.step('outer', work, { undo: () => bank.post('/bookings', 'undo outer') });
+  });
+  const app = await world.startOrder();
+  await world.repair(CANCEL);
+  await restart(world.cluster, app);
+  await world.reaches('cancelled');
+  expect(world.bookings).toEqual(['undo outer']);
+});
+
+test('a cancelled run shows its wait as abandoned, during its undos and after them', async () => {
+  const world = await RepairWorld.create(checkout);
+  world.answers.set('undo charge', { afterMs: 4000 });
+  await world.startOrder();
+  await world.repair(CANCEL);
+  const wait = { name: 'wait/packed/1', state: 'abandoned', due: null };
+  expect((await world.reaches('undoing')).steps.at(-1)).toMatchObject(wait);
+  expect((await world.reaches('cancelled')).steps.at(-1)).toMatchObject(wait);
+});
+
+test.each([
+  [true, ['reserve', 'undo reserve']],
+  [false, []],
+])('the first step of a run without any trace counts as begun (undo: %s)', async (hasUndo, bookings) => {
+  const world = await RepairWorld.create((tools) =>
+    hasUndo ? checkout(tools) : tools.run.step('reserve', () => tools.bank.post('/bookings', 'reserve')),
+  );
+  const keys = new ServiceKeys('orders');
+  const record = put(keys.run('checkout', '1'), JSON.stringify({ run: 'a', format: 1 }));
+  await world.cluster.run(world.operator.txn({ then: [record, put(keys.timer(0, 'checkout', '1', ''), '')] }));
+  await world.repair(CANCEL, 0);
+  await world.startProcess();
+  await world.reaches('cancelled');
+  expect(world.bookings).toEqual(bookings);
 });
 
 const SHAPES: Readonly<Record<string, OrderCode>> = {
@@ -200,6 +293,34 @@ test('a held run is stuck with the step that the code lacks, until an operator s
   expect(world.bookings).toEqual(['reserve', 'charge', 'undo reserve']);
 });
 
+test('a transaction with a long key that a cancelled run has not asked for keeps its key', async () => {
+  const name = 'ü'.repeat(50);
+  const codeWith =
+    (first: string, was?: string): OrderCode =>
+    async ({ run, book }) => {
+      await book(first, { as: 'charge', was });
+      await run.tx(name, (tx) => tx.query('insert into stock values (-1)'), {
+        undo: (tx) => tx.query('insert into stock values (1)'),
+      });
+    };
+  const world = await RepairWorld.create(codeWith('charge'));
+  const db = world.cluster.database();
+  db.exec('create table stock (n int)');
+  const changes = (): unknown[] => db.prepare('select n from stock').all();
+  const app = await world.startProcess({ db });
+  await app.run(({ orders, flow }) => orders.startRun(flow, ORDER.id, undefined));
+  await world.cluster.until(() => changes().length > 0, 'the commit');
+  world.code = codeWith('pay');
+  await restart(world.cluster, app);
+  await world.reaches('held');
+  await world.repair(CANCEL);
+  await world.reaches('stuck');
+  world.code = codeWith('pay', 'charge');
+  await restart(world.cluster, app);
+  await world.reaches('cancelled');
+  expect(changes()).toEqual([{ n: -1 }, { n: 1 }]);
+});
+
 test('a run that is stuck because a step has changed its type is cancelled', async () => {
   const world = await RepairWorld.create(async ({ run, book }) => {
     await book('charge');
@@ -263,4 +384,23 @@ test.each([
   const cancel = app.run(({ orders, flow }) => orders.cancel(flow, '1', options as object));
   await expect(cancel).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
   await expect(cancel).rejects.toThrow(message);
+});
+
+test('a run of a removed flow is cancelled by a version that declares it with an empty function', async () => {
+  const world = await RepairWorld.create(checkout);
+  (await world.startOrder()).crash();
+  const without = await world.cluster.startProcess((options) => service('orders', options).start());
+  expect(await world.repair(CANCEL)).toEqual({ isApplied: false });
+  expect((await world.reaches('held')).reason).toContain('does not know the flow');
+  without.crash();
+  world.code = () => undefined;
+  await world.startProcess();
+  // No undo is dropped.
+  for (const step of ['charge', 'reserve']) {
+    await world.cluster.advance('30s');
+    expect((await world.reaches('stuck')).reason).toContain(`no undo for its step ${step}`);
+    await world.repair({ action: 'settle', step, note: 'by hand' });
+  }
+  await world.reaches('cancelled');
+  expect([world.bookings, await keysOf(world.cluster, 'f/')]).toEqual([['reserve', 'charge'], []]);
 });

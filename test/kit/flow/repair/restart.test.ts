@@ -1,8 +1,10 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
+import { KvorumError } from '../../../../src/errors.ts';
 import { NonRetryableError } from '../../../../src/kit/index.ts';
+import { simService } from '../../sim.ts';
 import { keysOf, outcomeOf } from '../flow-app.ts';
-import { checkout, RepairWorld } from './repair-world.ts';
+import { checkout, RepairWorld, reportsOf } from './repair-world.ts';
 
 const RESTART = { action: 'restart' } as const;
 
@@ -57,4 +59,53 @@ test('a run that an older version has ended needs an input', async () => {
   await expect(world.repair(RESTART)).rejects.toThrow('its input is not stored. Give an input');
   await world.repair({ ...RESTART, input: 7 });
   expect((await world.reaches('finished')).result).toBe(7);
+});
+
+test.each(['is repeated', 'arrives late'])('a restarted run survives the last commit that %s', async (kind) => {
+  const world = await RepairWorld.create(checkout);
+  const { cluster } = world;
+  const client = cluster.client();
+  const errors: unknown[] = [];
+  const orders = simService(cluster, 'orders', { cluster: client, onError: (error) => errors.push(error) });
+  let charges = 0;
+  const flow = orders.flow('checkout', async (run) => {
+    if ((await run.step('charge', () => ++charges)) === 1) throw new NonRetryableError('sold out');
+    return (await run.waitFor('packed'))!.data;
+  });
+  await cluster.run(orders.start());
+  await cluster.advance(5000);
+  const txn = client.txn.bind(client);
+  const restarted = Promise.withResolvers<void>();
+  let last: Parameters<typeof txn>[0] | null = null;
+  vi.spyOn(client, 'txn').mockImplementation(async (commit, options) => {
+    const isLast = commit.then?.some((each) => each.type === 'put' && String(each.key).includes('/d/')) === true;
+    if (last !== null || !isLast) return await txn(commit, options);
+    last = commit;
+    if (kind === 'is repeated') await txn(commit).then(() => restarted.promise);
+    throw new KvorumError('ERR_TIMEOUT', 'no answer', { outcome: 'unknown' });
+  });
+  await cluster.run(orders.startRun(flow, '1', undefined));
+  await world.reaches('failed');
+  await world.repair(RESTART, 1000);
+  restarted.resolve();
+  await world.reaches('waiting');
+  if (kind === 'arrives late') await cluster.run(txn(last!));
+  await cluster.run(orders.send(flow, '1', 'packed', 'P-7'));
+  expect(await world.reaches('finished')).toMatchObject({ result: 'P-7', repairs: [{ action: 'restart' }] });
+  expect([charges, errors.map(String)]).toEqual([2, [expect.stringContaining('sold out')]]);
+  await cluster.run(orders.close());
+});
+
+test('a restart that the repeated last commit of an older owner has overwritten is reported', async () => {
+  const world = await RepairWorld.create(() => Promise.reject(new NonRetryableError('sold out')));
+  const { cluster, operator } = world;
+  const app = await world.startOrder();
+  app.crash();
+  const [record] = (await cluster.run(operator.list({ prefix: 'kit/s/orders/d/' }))).entries;
+  await world.repair(RESTART, 0);
+  await cluster.run(operator.deleteRange({ prefix: 'kit/s/orders/f/' }));
+  await cluster.run(operator.put(record!.key, record!.value));
+  await cluster.run(app.start());
+  await cluster.until(() => reportsOf(app, /Restart it again/u).length > 0, 'the report');
+  expect(await world.repair(RESTART)).toEqual({ isApplied: true });
 });

@@ -157,6 +157,27 @@ test.each([
 });
 
 test.each([
+  ['settled', { state: 'finished', result: 'cash', repairs: [{ action: 'settle' }] }],
+  ['cancelled', { state: 'cancelled', repairs: [{ action: 'cancel' }] }],
+])('a transaction whose settle a crash interrupts does not count as committed when it is %s', async (how, end) => {
+  let undos = 0;
+  const world = await RepairWorld.create(({ run }) =>
+    run.tx('charge', () => Promise.reject(new Error('constraint failed')), { undo: () => undos++ }),
+  );
+  const db = world.cluster.database();
+  const app = await world.startOrder(undefined, { db });
+  const settling = world.request({ ...SETTLE, result: 'cash' }, 0);
+  const rows = db.prepare(`select 1 from kit_done where key like 'run:%'`);
+  await world.cluster.until(() => rows.all().length > 0, 'the commit');
+  app.crash();
+  await world.cluster.run(settling);
+  if (how === 'cancelled') await world.repair({ action: 'cancel' }, 0);
+  await world.cluster.run(app.start());
+  expect(await world.reaches('finished', 'cancelled')).toMatchObject(end);
+  expect([undos, reportsOf(app, /succeeded meanwhile/u)]).toEqual([0, []]);
+});
+
+test.each([
   ['reserve', 'ERR_CAS_FAILED', 'its step reserve has finished already'],
   ['wait/packed/1', 'ERR_CAS_FAILED', 'is a wait. Send its message'],
   ['ship', 'ERR_NOT_FOUND', 'it is not at the step ship'],

@@ -2,6 +2,7 @@
 import { del, put } from '../../../../client/index.ts';
 import type { Operation, StandardSchema } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
+import { currentContext } from '../../../calls/call-context.ts';
 import { ownCopy } from '../../../own-copy.ts';
 import { approved } from '../../../topic/event-schema.ts';
 import { expiryTimer } from './early-messages.ts';
@@ -20,6 +21,8 @@ interface Wait extends WaitRequest {
   readonly at: number | undefined;
   readonly due: number | null;
   readonly isOptional: boolean;
+  /** Idempotency key of the step that has called the wait. */
+  readonly callerKey: string | undefined;
   isStored: boolean;
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: Error) => void;
@@ -108,6 +111,7 @@ export class RunWaits {
       at: stored === undefined ? Math.floor(now) : stored.at,
       due,
       isOptional,
+      callerKey: currentContext().idempotencyKey,
       isStored: stored !== undefined && (stored.due ?? null) === due,
       resolve,
       reject,
@@ -192,9 +196,9 @@ export class RunWaits {
     return [...this.timers].some((key) => key < future);
   }
 
-  /** Ends the waits that steps have called: a cancelled run waits for the end of its steps. */
-  cancel(error: Error): void {
-    for (const { isOptional, reject } of this.#waits.values()) if (isOptional) reject(error);
+  /** Ends the waits of the steps that are under way: a cancelled run waits for these steps. */
+  cancel(error: Error, isAttempting: (key: string | undefined) => boolean): void {
+    for (const { callerKey, reject } of this.#waits.values()) if (isAttempting(callerKey)) reject(error);
   }
 
   /** Returns the name of the wait that ends next. Messages come in the order of their arrival. */
