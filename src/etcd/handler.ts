@@ -28,6 +28,11 @@ export interface Call {
    * answered. It is at least 1.
    */
   header(revision?: number): Message<'ResponseHeader'>;
+  /**
+   * Sets the size of a long response that is being collected. It counts until the client has read
+   * the response, or is gone. Throws ERR_OVERLOADED if all such responses are too large together.
+   */
+  holdResponse(bytes: number): void;
 }
 
 /** Call with a stream of responses. The stream ends when the promise of its handler settles. */

@@ -16,6 +16,9 @@ import { readWith, type ReadLimits } from './own-writes.ts';
 /** Limit on one answer. The node holds the answer twice while it encodes it. */
 export const MAX_RANGE_BYTES = 512 * 1024 * 1024;
 
+/** Size above which an answer counts towards the limit of all answers together. */
+const LONG_RANGE_BYTES = 256 * 1024;
+
 /** Limit on the attempts to read the current revision while compactions overtake the pages. */
 const MAX_ATTEMPTS = 3;
 
@@ -72,7 +75,7 @@ export function answerOfKey(step: NestedRange, entry: KvEntry | null, revision: 
 }
 
 async function readPages(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
-  const selection = new Selection(step);
+  const selection = new Selection(step, call);
   const options: ListOptions = {
     start: bytesOf(step.start),
     end: step.end === null ? undefined : bytesOf(step.end),
@@ -114,12 +117,14 @@ function passesFilters(step: NestedRange, { modRevision, createRevision }: Entry
 /** Collects the entries of an answer. With a limit, its memory does not grow with the range. */
 class Selection {
   readonly #step: NestedRange;
+  readonly #call: Call;
   /** The limit, and one entry that shows whether there are more. */
   readonly #kept: number;
   readonly #entries: Entry[] = [];
   #bytes = 0;
 
-  constructor(step: NestedRange) {
+  constructor(step: NestedRange, call: Call) {
+    this.#call = call;
     this.#step = step;
     this.#kept = step.limit === 0 ? Infinity : step.limit + 1;
   }
@@ -147,6 +152,7 @@ class Selection {
       const message = `kvorum: the range has more than ${MAX_RANGE_BYTES} bytes; read it in parts, with a limit`;
       throw new EtcdError('RESOURCE_EXHAUSTED', message);
     }
+    if (this.#bytes > LONG_RANGE_BYTES) this.#call.holdResponse(this.#bytes);
   }
 
   finish(): Pick<RangeAnswer, 'entries' | 'more'> {

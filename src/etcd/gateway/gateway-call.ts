@@ -113,7 +113,10 @@ export class GatewayCall extends ServerCall {
     socket.setMaxListeners(0).on('close', onClose);
     if (isLasting) socket.setTimeout(0).setKeepAlive(true, KEEP_ALIVE_MS).on('end', onEnd);
     if (isLasting && socket.readableEnded) this.reset();
-    this.#response.once('finish', () => socket.off('close', onClose).off('end', onEnd));
+    this.#response.once('finish', () => {
+      socket.off('close', onClose).off('end', onEnd);
+      this.onGone();
+    });
   }
 
   #beginStream(status: number): void {

@@ -30,6 +30,9 @@ type AnyHandler = (input: object, call: ServerCall) => object | undefined | Prom
 /** Default time limit of the node's calls. A later deadline does not extend it. */
 const NODE_TIMEOUT_MS = 4000;
 
+/** Default of `maxHeldBytes`. */
+const MAX_HELD_BYTES = 1024 * 1024 * 1024;
+
 /** Longest delay that a timer can have. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
@@ -54,6 +57,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
   #isEnded = false;
   /** Status for the metrics, once the call has ended. */
   #status = 200;
+  #heldBytes = 0;
   #controller: AbortController | null = null;
   #deadlineTimer: NodeJS.Timeout | null = null;
   #drain: PromiseWithResolvers<void> | null = null;
@@ -114,6 +118,19 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
 
   header(revision?: number): Message<'ResponseHeader'> {
     return this.server.header(revision);
+  }
+
+  holdResponse(bytes: number): void {
+    // A stream sends what it has collected long before it ends.
+    if (this.#isEnded || this.endpoint.kind !== 'unary') return;
+    const { server } = this;
+    const total = server.heldBytes - this.#heldBytes + bytes;
+    if (total > (server.options.maxHeldBytes ?? MAX_HELD_BYTES)) {
+      this.#releaseResponse();
+      throw new KvorumError('ERR_OVERLOADED', 'too many long responses at the same time');
+    }
+    server.heldBytes = total;
+    this.#heldBytes = bytes;
   }
 
   send(response: object): boolean {
@@ -201,8 +218,9 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
     this.#drain = null;
   }
 
-  /** Called when the client has cancelled the call, or is gone. */
+  /** Called when the client has cancelled the call, is gone, or has received the whole response. */
   protected onGone(): void {
+    this.#releaseResponse();
     if (!this.#isEnded) this.#end(STATUS_HUNG_UP, null);
   }
 
@@ -225,6 +243,11 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
 
   get #needsLeader(): boolean {
     return this.metadata('hasleader') === 'true';
+  }
+
+  #releaseResponse(): void {
+    this.server.heldBytes -= this.#heldBytes;
+    this.#heldBytes = 0;
   }
 
   #admit(): void {

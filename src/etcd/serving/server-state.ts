@@ -14,6 +14,8 @@ export interface ServerOptions {
   readonly pingAfterMs?: number | undefined;
   /** Time for the answer to a PING. Default 20 s. */
   readonly pingTimeoutMs?: number | undefined;
+  /** Limits the bytes of all long responses together. Default 1 GiB: two of the largest. */
+  readonly maxHeldBytes?: number | undefined;
 }
 
 /** Method at one of its paths. */
@@ -59,6 +61,8 @@ export class ServerState {
   readonly handlers: Handlers;
   /** The node has known no leader for several election time-outs. */
   isLeaderLost = false;
+  /** Bytes of long responses that are being collected, or have not been read. */
+  heldBytes = 0;
   readonly #supervised = new Set<Supervised>();
   readonly #maxRequestBytes: number;
   readonly #memberId: bigint;

@@ -175,6 +175,7 @@ export class HandlerClient {
       caller: this.#caller,
       timeoutMs: undefined,
       metadata: () => undefined,
+      holdResponse: () => undefined,
       header: (revision) => {
         this.#answered = Math.max(this.#answered, revision ?? node.head().revision);
         return { clusterId: 1n, memberId: 1n, revision: revision ?? this.#answered, raftTerm: 1 };
