@@ -18,6 +18,7 @@ import type { StepOutcome } from '../run/attempts.ts';
 import type { Journal } from '../run/journal.ts';
 import { REPLAY_MS } from '../run/replay/replay.ts';
 import type { OwnedRun, RunAttemptOptions, RunOwner } from '../run/run-types.ts';
+import { undoneSteps } from '../run/undo.ts';
 import { AttemptControl } from './attempt-control.ts';
 import { CancelledError } from './cancelled-error.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
@@ -68,6 +69,11 @@ export class RunRepairs {
   /** Time at which the replay has last moved. */
   #movedAt = 0;
   #cancelTimer: (() => void) | null = null;
+  /**
+   * Transaction whose undo an earlier owner may have committed. `settle` waits for the attempts of
+   * that undo, since they ask the database.
+   */
+  #begunUndo: string | null = null;
 
   constructor(owner: RunOwner, run: RepairedRun, key: string, events: RepairEvents) {
     this.#owner = owner;
@@ -114,6 +120,9 @@ export class RunRepairs {
   /** The journal was loaded, and the function is called next. `wasStuck`: until now. */
   begin(wasStuck: boolean): void {
     this.moved();
+    const { record, entries } = this.#run.journal;
+    const [next] = record.failure === undefined ? [] : undoneSteps(entries);
+    if (next?.[1].type === 'tx') this.#begunUndo = next[0];
     for (const request of this.#waiting) if (wasStuck && request.action === 'retry') this.#apply(request);
     this.advance();
   }
@@ -141,6 +150,12 @@ export class RunRepairs {
     if (cancel !== undefined) this.#perform(cancel, true, true);
   }
 
+  /** The code lacks an undo, so no attempt follows for which `settle` could wait. */
+  beforeMissingUndo(): void {
+    this.#begunUndo = null;
+    this.advance();
+  }
+
   /** The run leaves the memory, and would be stuck again if the requests woke it. */
   refuseAll(reason: string): void {
     for (const request of this.#unanswered) this.#refuse(request, conflict(`it is stuck: ${reason}`));
@@ -154,6 +169,7 @@ export class RunRepairs {
   control(name: string, options: RunAttemptOptions): AttemptControl {
     const control = new AttemptControl(this.#owner.context.environment, name, options);
     this.#controls.set(name, control);
+    if (name === this.#begunUndo) this.#begunUndo = null;
     if (options.purpose === 'step' && this.#run.journal.record.isCancelled === true) control.end();
     for (const request of this.#waiting) if (request.action !== 'cancel') this.#perform(request, false, false);
     return control;
@@ -243,7 +259,7 @@ export class RunRepairs {
       if (control.settle !== null) return;
       this.#take(request);
       control.endFor(request);
-    } else if (openSteps.includes(name)) return;
+    } else if (openSteps.includes(name) || name === this.#begunUndo) return;
     else if (request.isUndo === true) {
       const undo = journal.entries.get(name)?.undo;
       if (undo === 'open' || undo === 'unknown') this.#settleUndo(name, request);

@@ -427,6 +427,7 @@ export class LiveRun implements OwnedRun, FailedRun {
 
   /** `isComplete`: the function has no more steps to begin. */
   #beginUndo(isComplete: boolean): void {
+    if (isComplete && missingUndo(this.journal.entries, this.steps) !== null) this.repairs.beforeMissingUndo();
     if (this.#isUndoing || this.#hasLeft || this.#calls.hasOpenStep || this.#calls.isInterrupted) return;
     const reason = missingUndo(this.journal.entries, this.steps);
     if (reason !== null) {

@@ -178,6 +178,34 @@ test.each([
 });
 
 test.each([
+  ['was committed just before a crash is not settled', 'committed', []],
+  ['has failed before a crash is settled', 'fails', ['settle']],
+  ['the code no longer has is settled', 'removed', ['settle']],
+])('the undo of a transaction that %s', async (_, kind, actions) => {
+  const world = await RepairWorld.create(async ({ run }) => {
+    await run.tx('charge', () => 1, {
+      undo: (tx) => tx.query(kind === 'committed' ? 'insert into refunds values (1)' : 'select no_column'),
+    });
+    await run.sleep(2000);
+    throw new NonRetryableError('sold out');
+  });
+  const db = world.cluster.database();
+  db.exec('create table refunds (n int)');
+  const refunds = (): number => db.prepare('select n from refunds').all().length;
+  const app = await world.startOrder(undefined, { db });
+  if (kind === 'committed') await world.cluster.until(() => refunds() > 0, 'the commit');
+  else await world.reaches('undoing');
+  app.crash();
+  if (kind === 'removed') world.code = ({ run }) => run.tx('charge', () => 1);
+  expect(await world.repair(SETTLE, 0)).toEqual({ isApplied: false, isUndo: true });
+  await world.cluster.run(app.start());
+  expect((await world.reaches('failed')).repairs.map(({ action }) => action)).toEqual(actions);
+  await world.cluster.advance(1000);
+  const count = Number(kind === 'committed');
+  expect([refunds(), reportsOf(app, /succeeded meanwhile/u).length]).toEqual([count, count]);
+});
+
+test.each([
   ['reserve', 'ERR_CAS_FAILED', 'its step reserve has finished already'],
   ['wait/packed/1', 'ERR_CAS_FAILED', 'is a wait. Send its message'],
   ['ship', 'ERR_NOT_FOUND', 'it is not at the step ship'],
