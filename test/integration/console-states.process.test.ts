@@ -233,6 +233,9 @@ test('a run has its steps on one time axis, and an owner', async () => {
   });
   await putRun(served, 'long', { at }, Object.fromEntries(steps));
   const { page, errors } = await open(`${server.url}/#/flows/orders/checkout/7`);
+  // The clock of the node stands still. The page would count on with the clock of the browser.
+  await page.clock.setFixedTime(Date.now());
+  await page.reload();
   await page.locator('dl').getByText('shop-1').waitFor();
   const rows = page.locator('.timeline li');
   await rows.getByText('Undone').waitFor();
