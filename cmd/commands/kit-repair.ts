@@ -93,7 +93,7 @@ export const retry: CommandDeclaration<typeof OPEN_OPTIONS> = {
 };
 
 const SETTLE_OPTIONS = {
-  step: callOption('--step <name>', 'the step, as `kvorum kit run` names it; required', text),
+  step: callOption('--step <name>', 'name of the step, also for its undo; required', text),
   note: callOption('--note <text>', 'what you do in its place, for the record of the run; required', text),
   result: callOption('--result <json>', 'value that the flow gets from the step; an undo has none', json),
   ...OPEN_OPTIONS,
@@ -115,7 +115,7 @@ export const settle: CommandDeclaration<typeof SETTLE_OPTIONS> = {
   ],
   run: async ({ args, values }) => {
     const { step, note, result } = values;
-    if (step === undefined || note === undefined) throw new UsageError('give --step and --note');
+    if (step === undefined || note === undefined) throw new UsageError('give --step and --note: both are required');
     return await repair(args, values, { action: 'settle', step, note, result });
   },
 };
@@ -255,8 +255,9 @@ async function select(
 function outcomeText(what: Repair, { isApplied, isUndo }: RepairResult): string {
   if (what.action === 'restart' && !isApplied) return 'restarted: the run begins as soon as an instance owns it';
   if (!isApplied) return 'requested, but not done yet: `kvorum kit run` shows whether an instance has done it';
-  if (what.action !== 'settle') {
-    return { cancel: 'cancelled: its steps are being undone', retry: 'tried again', restart: 'restarted' }[what.action];
-  }
+  if (what.action === 'restart') return 'restarted';
+  if (what.action === 'retry') return 'tried again';
+  // A repeated cancel succeeds too, also after the end of the run.
+  if (what.action === 'cancel') return 'cancelled: `kvorum kit run` shows whether its steps are undone';
   return `settled: the ${isUndo === true ? 'undo of' : 'step'} ${printable(what.step)} is not tried again`;
 }
