@@ -20,8 +20,8 @@ export class OpenRequests {
    */
   readonly #open = new Map<string | symbol, 'unknown' | 'conflict'>();
   readonly #running = new Set<Promise<unknown>>();
-  /** Errors of calls. True for a conflict. */
-  readonly #errors = new WeakMap<object, boolean>();
+  /** Errors of calls. True for a conflict. Null before the first, since most steps have none. */
+  #errors: WeakMap<object, boolean> | null = null;
   /** An earlier owner of the run may have sent the same requests. */
   readonly #isRepetition: boolean;
   #wasAborted = false;
@@ -48,7 +48,7 @@ export class OpenRequests {
     } catch (error) {
       if (KvorumError.is(error, 'ERR_SHARD_LOST')) this.#wasAborted = true;
       const isConflict = wasOpen && statusOf(error) === 409;
-      if (error instanceof Error) this.#errors.set(error, isConflict);
+      if (error instanceof Error) (this.#errors ??= new WeakMap()).set(error, isConflict);
       const hasNoEffect =
         NonRetryableError.is(error) || (KvorumError.is(error) && error.outcome === 'none' && !wasOpen);
       if (request !== null && isConflict) this.#open.set(request, 'conflict');
@@ -81,11 +81,11 @@ export class OpenRequests {
 
   /** Whether a call has thrown this error. */
   hasThrown(error: unknown): boolean {
-    return error instanceof Error && this.#errors.has(error);
+    return error instanceof Error && this.#errors?.has(error) === true;
   }
 
   isConflict(error: unknown): boolean {
-    return error instanceof Error && this.#errors.get(error) === true;
+    return error instanceof Error && this.#errors?.get(error) === true;
   }
 
   /** `isLast`: conflicts count as refused, because no further attempt follows. */

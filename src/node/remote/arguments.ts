@@ -300,26 +300,32 @@ export function txnRequest(given: unknown): TxnRequest {
 }
 
 function compare(given: unknown): TxnCompare {
-  const { target, operator, value: wanted, ...rest } = plain(given, 'condition');
+  const fields = plain(given, 'condition');
+  const { target, operator, value: wanted } = fields;
   const known = OPERATORS.find((one) => one === operator);
   if (known === undefined) throw wrong('operator');
   switch (target) {
     case 'token':
-      return { target, lock: text(rest['lock'], 'lock'), operator: known, value: number(wanted, 'value') };
+      return { target, lock: text(fields['lock'], 'lock'), operator: known, value: number(wanted, 'value') };
     case 'shard': {
       // Each ownership has another token, so larger and smaller ones mean nothing.
       if (known !== '=') throw invalid('operator of a shard must be =');
-      const [space, shard] = [text(rest['space'], 'space'), number(rest['shard'], 'shard')];
+      const [space, shard] = [text(fields['space'], 'space'), number(fields['shard'], 'shard')];
       return { target, space, shard, operator: known, value: number(wanted, 'value') };
     }
     case 'value':
-      return { target, key: key(rest['key']), operator: known, value: value(wanted) };
+      return { target, key: key(fields['key']), operator: known, value: value(wanted) };
     case 'lease':
-      return { target, key: key(rest['key']), operator: known, value: wanted === null ? null : text(wanted, 'value') };
+      return {
+        target,
+        key: key(fields['key']),
+        operator: known,
+        value: wanted === null ? null : text(wanted, 'value'),
+      };
     case 'version':
     case 'createRevision':
     case 'modRevision':
-      return { target, key: key(rest['key']), operator: known, value: number(wanted, 'value') };
+      return { target, key: key(fields['key']), operator: known, value: number(wanted, 'value') };
     default:
       throw wrong('target');
   }

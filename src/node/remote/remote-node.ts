@@ -250,8 +250,9 @@ function faultOf(given: unknown, code: 'ERR_BAD_KEY' | 'ERR_INVALID_ARGUMENT' = 
 
 /** Approximate size of the arguments. */
 function sizeOf(value: unknown): number {
-  if (typeof value === 'string' || value instanceof Uint8Array) return value.length + 5;
+  if (typeof value === 'string') return value.length + 5;
   if (typeof value !== 'object' || value === null) return 9;
+  if (ArrayBuffer.isView(value)) return value.byteLength + 5;
   let bytes = REQUEST_BYTES;
   if (Array.isArray(value)) for (const item of value as unknown[]) bytes += sizeOf(item);
   // `Object.values` would create an array for each operation of a transaction.

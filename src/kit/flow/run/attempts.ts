@@ -4,6 +4,7 @@ import { Backoff } from '../../../client/calls/backoff.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
 import { retryAfterMs } from '../../calls/http-exchange.ts';
+import { ObservedAttempt } from '../../calls/observed-attempt.ts';
 import { OpenRequests } from '../../calls/open-requests.ts';
 import { isRefusal } from '../../calls/refusals.ts';
 import type { KitContext } from '../../types.ts';
@@ -99,19 +100,12 @@ export async function attempt(
   const requests = new OpenRequests(isRepetition);
   /** An attempt may take effect later in a way that `requests` does not show. */
   let isUncertain = isRepetition;
-  let isSignalUsed = false;
-  const isAborted = (): boolean => signal.aborted && (isSignalUsed || options.isSignalUsed() || requests.hasUnanswered);
-  const given: StepAttempt = {
-    get signal() {
-      isSignalUsed = true;
-      return signal;
-    },
-    get key() {
-      // Probably for another client, whose requests are not known.
-      isUncertain = true;
-      return key;
-    },
-  };
+  const reads = { isKeyRead: false, isSignalRead: false };
+  // A function that reads the key probably gives it to another client, whose requests are unknown.
+  const isCertain = (): boolean => !isUncertain && !reads.isKeyRead;
+  const isAborted = (): boolean =>
+    signal.aborted && (reads.isSignalRead || options.isSignalUsed() || requests.hasUnanswered);
+  const given = new ObservedAttempt(options.attempt, reads);
   const callWork = async (): Promise<unknown> => work(given);
   let lastError: unknown;
   let refusals = 0;
@@ -121,7 +115,7 @@ export async function attempt(
     if (control.isEnded) {
       if (!(await requests.ended(context.environment))) isUncertain = true;
       const error = lastError ?? new Error('a repair has ended the attempts');
-      return { error, isSettled: !isUncertain && !requests.hasOpen(), isAborted: isAborted() };
+      return { error, isSettled: isCertain() && !requests.hasOpen(), isAborted: isAborted() };
     }
     let pauseMs: number;
     try {
@@ -151,7 +145,7 @@ export async function attempt(
       const isOpen = requests.isConflict(error) || (untilSettled && requests.hasOpen());
       const isEnd = isLast || (isRefused && !isOpen);
       onFailure?.({ error, attempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
-      const isSettled = (isRefused || !isUncertain) && !requests.hasOpen(isLast);
+      const isSettled = (isRefused || isCertain()) && !requests.hasOpen(isLast);
       if (isEnd) return { error, isSettled, isAborted: isAborted() };
     }
     await control.pause(pauseMs, stop);

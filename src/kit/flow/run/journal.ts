@@ -46,6 +46,8 @@ export class Journal {
    */
   losses = 0;
   decisions: RunDecisions = {};
+  /** Beginning of the last idempotency key. The next key mostly has it, too. */
+  lastKeyPrefix: { readonly stepRun: string; readonly prefix: string } | null = null;
   /** The cluster counts this owner, too. */
   #isCounted = false;
   /** Key of the record. */

@@ -187,7 +187,10 @@ export class RunCalls implements CalledRun {
     let failures = earlier;
     const outcome = isReady
       ? await this.#run.attempt(name, step.work, {
-          ...{ purpose: 'step', attempts: step.attempts, fields, isRepetition },
+          purpose: 'step',
+          attempts: step.attempts,
+          fields,
+          isRepetition,
           onFailure: ({ isAttempt, attempts }) => {
             failures = earlier + attempts;
             if (isAttempt) this.#owner.context.metrics.steps.inc({ flow: this.#run.flow.name, result: 'failed' });
@@ -210,7 +213,12 @@ export class RunCalls implements CalledRun {
     this.hasNewResult = true;
     const isWithheld = this.#cancelError !== null && !isInner;
     const { entry, cause } = this.#record(name, outcome, {
-      ...{ ...fields, order: this.#journal.nextOrder(), begun: this.#run.order.begun, at, end, started },
+      ...fields,
+      order: this.#journal.nextOrder(),
+      begun: this.#run.order.begun,
+      at,
+      end,
+      started,
       ...(failures > 0 && { attempts: failures }),
       ...(isWithheld && { isWithheld }),
       ...undoField(type, step, outcome),

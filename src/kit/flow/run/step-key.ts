@@ -10,9 +10,6 @@ import type { Journal } from './journal.ts';
 
 const UNDO = '/undo';
 
-/** Beginning of the last key of each run. The next key mostly has it, too. */
-const prefixes = new WeakMap<Journal, { readonly stepRun: string; readonly prefix: string }>();
-
 export interface KeyedRun {
   readonly flow: { readonly name: string };
   readonly id: string;
@@ -42,10 +39,10 @@ export function stepKey(service: string, run: KeyedRun, name: string, fields: Ke
   const { flow, id, journal } = run;
   const { messages = 0, hasShortKeys = false } = fields;
   const stepRun = runIdAfter(journal.record.run, messages === 0 ? [] : journal.messageIds.slice(0, messages));
-  let last = prefixes.get(journal);
+  let last = journal.lastKeyPrefix;
   if (last?.stepRun !== stepRun) {
     last = { stepRun, prefix: joined(service, flow.name, id, stepRun) };
-    prefixes.set(journal, last);
+    journal.lastKeyPrefix = last;
   }
   const key = `${last.prefix}/${name}${isUndo ? UNDO : ''}`;
   return hasShortKeys ? shortKey(key) : key;

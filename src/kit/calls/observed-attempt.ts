@@ -1,0 +1,44 @@
+/** ObservedAttempt is the argument of a step's function. It notes which fields are read. */
+import type { StepAttempt } from '../flow/types.ts';
+
+/** Fields that were read. */
+export interface AttemptReads {
+  isKeyRead: boolean;
+  isSignalRead: boolean;
+}
+
+export class ObservedAttempt implements StepAttempt {
+  /**
+   * Own properties, so that a spread copies them. All attempts share the getters: the getters of an
+   * object literal are made anew for each step, and add to the work of the garbage collector.
+   */
+  static readonly #properties: PropertyDescriptorMap = {
+    signal: {
+      enumerable: true,
+      configurable: true,
+      get(this: ObservedAttempt): AbortSignal {
+        this.#reads.isSignalRead = true;
+        return this.#given.signal;
+      },
+    },
+    key: {
+      enumerable: true,
+      configurable: true,
+      get(this: ObservedAttempt): string {
+        this.#reads.isKeyRead = true;
+        return this.#given.key;
+      },
+    },
+  };
+
+  declare readonly signal: AbortSignal;
+  declare readonly key: string;
+  readonly #given: StepAttempt;
+  readonly #reads: AttemptReads;
+
+  constructor(given: StepAttempt, reads: AttemptReads) {
+    this.#given = given;
+    this.#reads = reads;
+    Object.defineProperties(this, ObservedAttempt.#properties);
+  }
+}
