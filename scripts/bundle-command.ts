@@ -34,9 +34,13 @@ const { output } = await bundle.write({
   comments: false,
   // The sources find `kvorum.js` in the folder above theirs.
   chunkFileNames: 'parts/[name].js',
-  // Otherwise each small module that several parts of the client share gets a file of its own.
+  // Otherwise each small module that several parts share gets a file of its own.
   codeSplitting: {
-    groups: [{ name: 'client-base', test: /src[\\/]client[\\/][\w-]+\.ts$/u, minShareCount: 2, maxModuleSize: 4096 }],
+    groups: [
+      { name: 'client-base', test: /src[\\/]client[\\/][\w-]+\.ts$/u, minShareCount: 2, maxModuleSize: 4096 },
+      { name: 'feature-level', test: /src[\\/]machine[\\/]feature-level\.ts$/u },
+      { name: 'state-machine', test: /[\\/]src[\\/](?:kv|machine)[\\/].+\.ts$/u, minShareCount: 2 },
+    ],
   },
 });
 await bundle.close();
