@@ -25,7 +25,7 @@ export interface SettleOptions extends RepairOptions {
   readonly step: string;
   /** Value that the flow gets as the result of the step. An undo has none. */
   readonly result?: unknown;
-  /** What was done in place of the step or undo. Up to 500 bytes. */
+  /** Work that replaces the step or undo. Up to 500 bytes. */
   readonly note: string;
 }
 
