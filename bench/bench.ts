@@ -24,6 +24,7 @@ const ROUNDS: Readonly<Record<CaseName, number>> = {
   load: 1,
   failover: 20,
   restart: 5,
+  rest: 3,
   agents: 1,
   shards: 1,
   console: 3,
@@ -42,6 +43,7 @@ const KEYS: Readonly<Record<CaseName, number>> = {
   load: 500_000,
   failover: 0,
   restart: 100_000,
+  rest: 0,
   agents: 0,
   shards: 0,
   console: 0,
@@ -52,6 +54,9 @@ const KEYS: Readonly<Record<CaseName, number>> = {
   stages: 50_000,
   access: 0,
 };
+const WARMUP_SECONDS = 3;
+/** A process compiles and collects for some time after its start, also without requests. */
+const REST_WARMUP_SECONDS = 30;
 
 interface Flags {
   readonly clients: number;
@@ -62,7 +67,7 @@ interface Flags {
   readonly instances: number;
   readonly shards: number;
   readonly seconds: number;
-  readonly warmup: number;
+  readonly warmup?: number;
   readonly rounds?: number;
   readonly keys?: number;
   readonly size: number;
@@ -104,6 +109,7 @@ Cases:
   load       memory, disk and restart time with many keys
   failover   SIGKILL to the leader: time until a survivor acknowledges a write
   restart    SIGKILL to all three at once: time until they answer again
+  rest       CPU and memory of members that no client uses
   agents     agents in ten processes: cost of an agent, time until all know all, detection of a crash
   shards     shards of instances in ten processes: time without an owner after a crash and a stop
   console    CPU of the nodes with and without an open tab of the web console
@@ -125,7 +131,7 @@ Examples:
   .showHelpAfterError('(see --help)')
   .argument(
     '<case>',
-    'put, get, lock, watch, load, failover, restart, agents, shards, console, events, flows, links, snapshot, stages or access',
+    'put, get, lock, watch, load, failover, restart, rest, agents, shards, console, events, flows, links, snapshot, stages or access',
     (text: string): CaseName => {
       if (!Object.hasOwn(CASES, text)) throw new InvalidArgumentError(`Cases are ${Object.keys(CASES).join(', ')}.`);
       return text as CaseName;
@@ -151,9 +157,8 @@ Examples:
   .option('--seconds <s>', 'duration of each measurement', number(1, 3600), 10)
   .option(
     '--warmup <s>',
-    'shortest warm-up; it lasts until the throughput is steady. 0 measures the cold start',
+    'shortest warm-up; it lasts until the throughput is steady. 0 measures the cold start (default: 3; rest 30)',
     number(0, 600),
-    3,
   )
   .option(
     '--rounds <n>',
@@ -206,7 +211,7 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
     instances: Math.round((flags.instances - 1) / 9) * 9 + 1,
     shards: flags.shards,
     seconds: flags.seconds,
-    warmupSeconds: flags.warmup,
+    warmupSeconds: flags.warmup ?? (name === 'rest' ? REST_WARMUP_SECONDS : WARMUP_SECONDS),
     rounds: flags.rounds ?? ROUNDS[name],
     // The bulk program writes batches of a hundred keys.
     keys: Math.ceil((flags.keys ?? KEYS[name]) / 100) * 100,
@@ -300,6 +305,7 @@ function describe(name: CaseName, options: CaseOptions): string {
   if (name === 'agents') return `${options.agents} agents in ten processes, ${seconds} s of rest, ${rounds} rounds`;
   if (name === 'shards')
     return `${options.shards} shards, ${options.instances} instances in ten processes, ${rounds} rounds`;
+  if (name === 'rest') return `${seconds} s after ${warmupSeconds} s, ${rounds} rounds`;
   if (name === 'console') return `${seconds} s each, ${rounds} rounds`;
   if (name === 'events') {
     const kind = options.database === null ? 'SQLite' : 'PostgreSQL';

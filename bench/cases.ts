@@ -11,6 +11,7 @@ import { KvorumCluster, LOAD_KEYS } from './kvorum-cluster.ts';
 import { measureLinks } from './links.ts';
 import type { Figures, LoadResult } from './result.ts';
 import type { MeasurePeer } from './peers.ts';
+import { measureRest } from './rest.ts';
 import { measureShards } from './shards.ts';
 import { measureSnapshot } from './snapshot.ts';
 import { measureStages } from './stages.ts';
@@ -24,6 +25,7 @@ export type CaseName =
   | 'load'
   | 'failover'
   | 'restart'
+  | 'rest'
   | 'agents'
   | 'shards'
   | 'console'
@@ -157,6 +159,15 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
       { key: 'restartAllMs', title: 'all nodes healthy, ms', digits: 0, better: 'less' },
     ],
     run: restarts,
+  },
+  rest: {
+    figures: [
+      { key: 'cpuPercent', title: 'CPU % a member', digits: 2, better: 'less' },
+      { key: 'leaderCpuPercent', title: 'the leader', digits: 2, better: 'less' },
+      { key: 'followerCpuPercent', title: 'a follower', digits: 2, better: 'less' },
+      { key: 'rssMiB', title: 'RSS MiB', digits: 0, better: 'less' },
+    ],
+    run: (bench) => paired(bench, async (cluster) => await measureRest(cluster, bench.options)),
   },
   agents: {
     figures: [
