@@ -4,8 +4,8 @@ import type { Parse } from './parse.ts';
 /** Number of shards of a space. */
 export const shardCount: Parse<number> = (value) => {
   const number = /^\d{2,5}$/.test(value) ? Number(value) : 0;
-  if (number < 64 || number > 16_384 || (number & (number - 1)) !== 0) {
-    throw new Error('is not a power of two from 64 to 16384');
+  if (number < 16 || number > 16_384 || (number & (number - 1)) !== 0) {
+    throw new Error('is not a power of two from 16 to 16384');
   }
   return number;
 };

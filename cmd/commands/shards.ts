@@ -33,7 +33,7 @@ async function ask(
 const CREATE_OPTIONS = {
   shards: option({
     flags: '--shards <n>',
-    description: 'number of shards, which cannot be changed later: a power of two from 64 to 16384 (default: 256)',
+    description: 'number of shards, which cannot be changed later: a power of two from 16 to 16384 (default: 256)',
     parse: shardCount,
     fallback: undefined,
     callOnly: true,

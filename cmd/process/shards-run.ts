@@ -69,7 +69,7 @@ const OPTIONS = {
   }),
   shards: option({
     flags: '--shards <n>',
-    description: 'number of shards if the space does not exist yet: a power of two from 64 to 16384 (default: 256)',
+    description: 'number of shards if the space does not exist yet: a power of two from 16 to 16384 (default: 256)',
     parse: shardCount,
     fallback: undefined,
     callOnly: true,

@@ -145,7 +145,7 @@ const JOIN_TOKEN = {
 const shards: Field<number> = {
   type: 'integerChoice',
   description: 'Number of shards. It cannot be changed later',
-  choices: [64, 128, 256, 512, 1024, 2048, 4096, 8192, MAX_SHARDS],
+  choices: [16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, MAX_SHARDS],
   preset: DEFAULT_SHARDS,
 };
 

@@ -28,7 +28,7 @@ export interface ShardSpaceSettings {
 export type ShardSpaceOptions = { readonly [K in keyof ShardSpaceSettings]?: ShardSpaceSettings[K] | undefined };
 
 export interface ShardCreateOptions extends MutationOptions, ShardSpaceOptions {
-  /** Number of shards: a power of two from 64 to 16,384. Default 256. */
+  /** Number of shards: a power of two from 16 to 16,384. Default 256. */
   readonly shards?: number | undefined;
 }
 
@@ -95,7 +95,7 @@ export interface ShardJoinOptions extends MutationOptions {
   /** Name of the instance; several may share one. */
   readonly name: string;
   /**
-   * Number of shards if the space does not exist yet: a power of two from 64 to 16,384. Default
+   * Number of shards if the space does not exist yet: a power of two from 16 to 16,384. Default
    * 256.
    */
   readonly shards?: number | undefined;

@@ -8,6 +8,7 @@ import type { Client } from './client.ts';
 import { checkedTransport } from './transport/cluster-check.ts';
 import { text } from './codec.ts';
 import { REAL_ENVIRONMENT } from './environment.ts';
+import type { Discovery } from './transport/endpoints.ts';
 import { FetchTransport } from './transport/fetch-transport.ts';
 import { fromEnvironment } from './from-environment.ts';
 import { baseUrlOf } from './transport/http-link.ts';
@@ -52,6 +53,15 @@ export function connect(endpoints?: string | readonly string[], given: ConnectOp
     return endpoint;
   });
   if (texts.length === 0) throw new KvorumError('ERR_INVALID_ARGUMENT', 'connect() needs at least one endpoint');
+  const { transports, discovery } = openEndpoints(texts, options);
+  return createClient(transports, text, options, { discovery });
+}
+
+/** @internal Opens a transport for each endpoint of one cluster. Sends nothing. */
+export function openEndpoints(
+  texts: readonly string[],
+  options: ConnectOptions,
+): { readonly transports: readonly ClientTransport[]; readonly discovery: Discovery | null } {
   const list = splitLists(texts);
   const { fetch: send = globalFetch, environment = REAL_ENVIRONMENT, tracer } = options;
   const fetch: Fetch =
@@ -82,7 +92,7 @@ export function connect(endpoints?: string | readonly string[], given: ConnectOp
   const openChecked = (endpoint: string, clusterId: () => string): ClientTransport =>
     checkedTransport(open(endpoint), clusterId, environment);
   const discovery = options.discover === true ? { endpointsOf, open: openChecked } : null;
-  return createClient([...streams, ...urls].map(open), text, options, { discovery });
+  return { transports: [...streams, ...urls].map(open), discovery };
 }
 
 /** Checks an address that a member advertises: it may be malformed. */

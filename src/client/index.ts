@@ -25,6 +25,9 @@
 import './runtime-check.ts';
 
 export { connect } from './connect.ts';
+export { connectCells } from './cells/connect-cells.ts';
+export type { CellEndpoints } from './cells/cell-list.ts';
+export type { Cells } from './cells/cells.ts';
 export { Client } from './client.ts';
 export type { DeleteResult, Page, PutResult } from './client.ts';
 export type {

@@ -21,7 +21,7 @@ import { Fields } from './fields.ts';
 import type { GroupId } from '../raft/types.ts';
 import type { Command, Once } from './types.ts';
 
-export { COMMAND_KINDS } from './operations.ts';
+export { COMMAND_KINDS, featureLevelOf, featureNameOf } from './operations.ts';
 
 export const COMMAND_VERSION = 1;
 

@@ -16,6 +16,9 @@ export const ACCESS_FEATURE_LEVEL = 4;
 /** From this level on, the state machine has all that etcd's API needs. */
 export const ETCD_FEATURE_LEVEL = 5;
 
+/** From this level on, a shard space may have 16 or 32 shards, as the kit needs on cells. */
+export const SMALL_SPACES_FEATURE_LEVEL = 5;
+
 /** Feature level of the first release. A cluster keeps it until an `upgrade` command raises it. */
 export const FIRST_FEATURE_LEVEL = 2;
 

@@ -29,7 +29,7 @@ import type { CommandRefusal, RecordView, TxnContext } from '../kv/types.ts';
 import type { At } from '../lock/types.ts';
 import { decodeConfiguration } from '../raft/configuration.ts';
 import type { Configuration, GroupId } from '../raft/types.ts';
-import { COMMAND_KINDS, decodeCommand, type DecodedCommand } from './command.ts';
+import { COMMAND_KINDS, decodeCommand, featureLevelOf, featureNameOf, type DecodedCommand } from './command.ts';
 import { Coordinator } from './coordinator.ts';
 import { digestOf } from './digest.ts';
 import { leaseUsesOf, needsOf, needsOfLease } from './access/needs.ts';
@@ -408,9 +408,12 @@ export class Machine {
 
   #execute(operation: Operation, at: At, term: number): CommandResult {
     const coordinator = this.#coordinator;
-    const { featureLevel } = COMMAND_KINDS[operation.type];
+    const featureLevel = featureLevelOf(operation);
     if (featureLevel > this.#featureLevel) {
-      return this.#refuse('ERR_FEATURE_LEVEL', featureLevelMessage(operation.type, featureLevel, this.#featureLevel));
+      return this.#refuse(
+        'ERR_FEATURE_LEVEL',
+        featureLevelMessage(featureNameOf(operation), featureLevel, this.#featureLevel),
+      );
     }
     const fault = faultOf(operation);
     if (fault !== null) return this.#refuse('ERR_INVALID_ARGUMENT', fault);

@@ -6,7 +6,8 @@ import { KvorumError } from '../errors.ts';
 import { keyToBytes } from '../kv/keys.ts';
 import type { Compare, CompareOperator, Condition, TxnStep } from '../kv/types.ts';
 import type { HolderRef, LockKind, LockMode } from '../lock/types.ts';
-import { FEATURE_LEVEL } from './feature-level.ts';
+import { FIRST_MIN_SHARDS, isShardCount } from '../shard/hash.ts';
+import { FEATURE_LEVEL, SMALL_SPACES_FEATURE_LEVEL } from './feature-level.ts';
 import { Fields } from './fields.ts';
 import { decodeNestedTxn, encodeNestedTxn } from './nested/nested-txn-codec.ts';
 import { decodeOwned, decodeShardOperation, encodeOwned, encodeShardOperation } from './shard-operations.ts';
@@ -53,6 +54,22 @@ export const COMMAND_KINDS = {
   nestedTxn: { kind: 32, featureLevel: 5 },
   leaseGrantAs: { kind: 33, featureLevel: 5 },
 } as const satisfies Record<Operation['type'], { kind: number; featureLevel: number }>;
+
+/** Returns the feature level that a command needs. */
+export function featureLevelOf(operation: Operation): number {
+  return isSmallSpace(operation) ? SMALL_SPACES_FEATURE_LEVEL : COMMAND_KINDS[operation.type].featureLevel;
+}
+
+/** Names a command in the message about its feature level. */
+export function featureNameOf(operation: Operation): string {
+  return isSmallSpace(operation) ? `a space of fewer than ${FIRST_MIN_SHARDS} shards` : operation.type;
+}
+
+/** Members of an older version would refuse such a space, while the others create it. */
+function isSmallSpace(operation: Operation): boolean {
+  if (operation.type !== 'shardsCreate' && operation.type !== 'shardsJoin') return false;
+  return operation.shards !== null && isShardCount(operation.shards) && operation.shards < FIRST_MIN_SHARDS;
+}
 
 const TYPES = new Map<number, Operation['type']>(
   Object.entries(COMMAND_KINDS).map(([type, { kind }]) => [kind, type as Operation['type']]),

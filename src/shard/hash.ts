@@ -5,7 +5,9 @@
 import { xxh32 } from '../kv/checksum.ts';
 
 export const DEFAULT_SHARDS = 256;
-export const MIN_SHARDS = 64;
+export const MIN_SHARDS = 16;
+/** Fewest shards of a space below `SMALL_SPACES_FEATURE_LEVEL`. */
+export const FIRST_MIN_SHARDS = 64;
 export const MAX_SHARDS = 16_384;
 
 const encoder = new TextEncoder();

@@ -21,9 +21,10 @@ const MAX_COMPRESSED_BYTES = 48_000;
 
 /**
  * Files that are loaded on first use: `kvorum://` endpoints, registrations of instances, health
- * checks by TCP, instances of shard spaces, and tracing.
+ * checks by TCP, instances of shard spaces, tracing, and cells.
  */
 const LAZY = new Set([
+  "src/client/cells/connect-cells.ts './open-cells.ts'",
   "src/client/transport/stream-endpoints.ts '../stream/open.ts'",
   "src/client/services/registration-loader.ts './registration.ts'",
   "src/client/shards/runtime-loader.ts './runtime.ts'",

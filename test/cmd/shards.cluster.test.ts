@@ -45,7 +45,7 @@ test('a key whose shard has no owner is exit code 3', async () => {
 });
 
 test.each<[string[], RegExp]>([
-  [['create', 'a', '--shards', '100'], /--shards: "100" is not a power of two from 64 to 16384/],
+  [['create', 'a', '--shards', '100'], /--shards: "100" is not a power of two from 16 to 16384/],
   [['create', 'a', '--max-moving-ratio', '0'], /is not a number above 0 and up to 1/],
   [['create', 'a', '--max-moving-ratio', '1.5'], /is not a number above 0 and up to 1/],
   [['create', '..'], /cannot stand in a path/],

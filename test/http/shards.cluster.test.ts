@@ -224,7 +224,7 @@ const sync = { lease: '61', seenVersion: 0 };
 
 test.each<[string, string, string, object]>([
   ['shards', 'PUT', '', { shards: 65 }],
-  ['shards', 'PUT', '', { shards: 32 }],
+  ['shards', 'PUT', '', { shards: 8 }],
   ['shards', 'PUT', '', { shards: 32_768 }],
   ['shards', 'PUT', '', { shards: '64' }],
   ['drainTimeout', 'PUT', '', { drainTimeout: -1 }],

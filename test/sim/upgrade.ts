@@ -3,7 +3,7 @@
  * feature level 2 only, like the first release; later ones support level 3. An operator tries to
  * finish the upgrade all the time. In the quiet phase the remaining nodes are upgraded one by one.
  */
-import { COMMAND_KINDS, decodeCommand } from '../../src/machine/command.ts';
+import { decodeCommand, featureLevelOf } from '../../src/machine/command.ts';
 import { FEATURE_LEVEL, FIRST_FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import type { NodePlatform } from '../../src/node/joined-node.ts';
 import type { Entry } from '../../src/raft/types.ts';
@@ -42,7 +42,7 @@ export class Upgrade {
     const supported = this.#supported.get(node) ?? FEATURE_LEVEL;
     if (supported === FEATURE_LEVEL || kind !== 'command') return;
     const { operation } = decodeCommand(data);
-    const needed = operation.type === 'upgrade' ? operation.level : COMMAND_KINDS[operation.type].featureLevel;
+    const needed = operation.type === 'upgrade' ? operation.level : featureLevelOf(operation);
     if (needed <= supported) return;
     throw new Error(
       `${node.name} supports feature level ${supported} and applies ${operation.type} of level ${needed}`,

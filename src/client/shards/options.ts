@@ -26,7 +26,7 @@ interface JoinSettings extends Omit<CallOptions, 'once'> {
   readonly ttl?: Duration | undefined;
   /** Longest time for the release of a shard. Default: that of the space. */
   readonly drainTimeout?: Duration | undefined;
-  /** Number of shards of a new space: a power of two from 64 to 16,384. Default 256. */
+  /** Number of shards of a new space: a power of two from 16 to 16,384. Default 256. */
   readonly shards?: number | undefined;
   /** Called when a function of yours fails, or a join after a loss. Default: a process warning. */
   readonly onError?: ReportError | undefined;
@@ -91,7 +91,7 @@ export function checkText(option: string, text: unknown): string {
 
 function checkShards(shards: unknown): number {
   const isPower = typeof shards === 'number' && Number.isInteger(shards) && (shards & (shards - 1)) === 0;
-  if (!isPower || shards < 64 || shards > 16_384) throw invalid('shards', 'a power of two from 64 to 16384');
+  if (!isPower || shards < 16 || shards > 16_384) throw invalid('shards', 'a power of two from 16 to 16384');
   return shards;
 }
 

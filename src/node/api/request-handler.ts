@@ -16,7 +16,7 @@ import { bytesToKey, prefixEnd, textToKey } from '../../kv/keys.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import { needsOf, needsOfLease } from '../../machine/access/needs.ts';
 import { encodePrincipal, type Need } from '../../machine/access/policy.ts';
-import { COMMAND_KINDS, encodeProposal } from '../../machine/command.ts';
+import { encodeProposal, featureLevelOf, featureNameOf } from '../../machine/command.ts';
 import { featureLevelMessage } from '../../machine/feature-level.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Command, CommandResult, Once, Operation } from '../../machine/types.ts';
@@ -246,7 +246,7 @@ export class RequestHandler {
   }
 
   #proposeAnyway(operation: Operation, options: ProposeOptions, by = NOBODY): Promise<Done> {
-    const { featureLevel } = COMMAND_KINDS[operation.type];
+    const featureLevel = featureLevelOf(operation);
     if (featureLevel > this.machine.featureLevel) return this.#proposeIfUpgraded(operation, options, by);
     return this.#propose(operation, options, by);
   }
@@ -259,9 +259,9 @@ export class RequestHandler {
   async #proposeIfUpgraded(operation: Operation, options: ProposeOptions, by: CommandAuthor): Promise<Done> {
     const deadline = this.env.now() + checkTimeout(options.timeoutMs);
     await this.confirm({ ...options, consistency: 'linearizable' });
-    const { featureLevel } = COMMAND_KINDS[operation.type];
+    const featureLevel = featureLevelOf(operation);
     if (featureLevel > this.machine.featureLevel) {
-      const message = featureLevelMessage(operation.type, featureLevel, this.machine.featureLevel);
+      const message = featureLevelMessage(featureNameOf(operation), featureLevel, this.machine.featureLevel);
       throw new KvorumError('ERR_FEATURE_LEVEL', message);
     }
     return await this.#propose(operation, { ...options, timeoutMs: Math.max(0, deadline - this.env.now()) }, by);

@@ -131,7 +131,7 @@ const BAD: readonly (readonly [string, unknown])[] = [
   ['ttl', { onAcquire, ttl: '25h' }],
   ['drainTimeout', { onAcquire, drainTimeout: -1 }],
   ['shards', { onAcquire, shards: 100 }],
-  ['shards', { onAcquire, shards: 32 }],
+  ['shards', { onAcquire, shards: 8 }],
   ['address', { onAcquire, address: '' }],
   ['address', { onAcquire, address: { port: 80 } }],
   ['instance', { onAcquire, instance: 7 }],

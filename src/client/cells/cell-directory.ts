@@ -1,0 +1,160 @@
+/**
+ * Knows which of the configured endpoint lists is which cell, and keeps calls from endpoints of
+ * another cell. A cell may be down when a program starts, and an address may later belong to
+ * another node. So each endpoint is verified before its first call, after a failure, and after a
+ * pause.
+ */
+import { KvorumError } from '../../errors.ts';
+import { isEndpointFault, isTransient, withOutcome } from '../calls/retry.ts';
+import type { ClientEnvironment } from '../environment.ts';
+import type { Attempt, ClientTransport } from '../transport/api.ts';
+import { forwardingTransport } from '../transport/forwarding-transport.ts';
+import { warn } from '../warning.ts';
+import { checkDistinct, checkIsCell, checkSameSet, mixedClusters } from './cell-checks.ts';
+import type { CellReport, EndpointReport } from './cell-checks.ts';
+import { CELL_KEY } from './cell-record.ts';
+import { reportOf, withEndpoint } from './endpoint-report.ts';
+
+/** Time for which a verification holds. After half of it, a call renews it in the background. */
+const VALID_MS = 10_000;
+/** Pause before a client asks an endpoint of another cell again: longer than any process runs. */
+const NEVER_MS = 2 ** 50;
+
+const decoder = new TextDecoder();
+
+/** Endpoints that were configured as one cell. */
+export interface CellGroup {
+  readonly endpoints: readonly string[];
+  /** Last accepted report of one of the endpoints; null before the first one. */
+  report: CellReport | null;
+}
+
+export interface ProbeOptions {
+  readonly environment: ClientEnvironment;
+  readonly timeoutMs: number;
+}
+
+/** Asks one endpoint, with one attempt. */
+export async function probe(transport: ClientTransport, options: ProbeOptions): Promise<EndpointReport> {
+  const { environment, timeoutMs } = options;
+  const { endpoint } = transport;
+  const controller = new AbortController();
+  const attempt: Attempt = { timeoutMs, signal: controller.signal, once: null };
+  const late = Promise.withResolvers<never>();
+  const cancel = environment.after(timeoutMs, () => {
+    const error = new KvorumError('ERR_TIMEOUT', `no answer from ${endpoint} within ${timeoutMs} ms`);
+    late.reject(error);
+    controller.abort(error);
+  });
+  const report = reportOf(endpoint, {
+    cluster: () => transport.cluster(attempt),
+    record: async (consistency) => {
+      const { entry } = await transport.get({ key: CELL_KEY, consistency }, attempt);
+      return entry === null ? null : decoder.decode(entry.value);
+    },
+  });
+  try {
+    return await Promise.race([report, late.promise]);
+  } catch (error) {
+    throw withEndpoint(endpoint, error);
+  } finally {
+    cancel();
+  }
+}
+
+export class CellDirectory {
+  readonly #groups: readonly CellGroup[];
+  /** A cell of the set. */
+  readonly #known: CellReport;
+  readonly #options: ProbeOptions;
+
+  constructor(groups: readonly CellGroup[], known: CellReport, options: ProbeOptions) {
+    this.#groups = groups;
+    this.#known = known;
+    this.#options = options;
+  }
+
+  /** Returns the groups that may be a cell: its own, or all groups that have not answered yet. */
+  candidates(index: number): readonly CellGroup[] {
+    const own = this.#groups.find(({ report }) => report?.record.index === index);
+    return own === undefined ? this.#groups.filter(({ report }) => report === null) : [own];
+  }
+
+  /** Returns transports of a group that pass on calls only to cell `index`. */
+  guard(index: number, group: CellGroup, transports: readonly ClientTransport[]): ClientTransport[] {
+    const { environment } = this.#options;
+    /** Endpoints whose last verification has failed for good. */
+    const refused = new Set<ClientTransport>();
+    return transports.map((transport) => {
+      let verified = { at: -Infinity, clusterId: '' };
+      let verifying: Promise<void> | null = null;
+      const verify = async (): Promise<void> => {
+        const at = environment.now();
+        try {
+          this.#checkCandidate(index, group, transport);
+          const report = await probe(transport, this.#options);
+          await this.#accept(group, report, transports);
+          this.#checkCandidate(index, group, transport);
+          refused.delete(transport);
+          verified = { at, clusterId: report.clusterId };
+        } catch (error) {
+          if (!KvorumError.is(error)) throw error;
+          // The call that waits for this verification was not sent.
+          if (isTransient(error)) throw withOutcome(error, 'none');
+          verified = { at: -Infinity, clusterId: '' };
+          if (!refused.has(transport)) warn(`an endpoint of the cells is not used: ${error.message}`);
+          refused.add(transport);
+          const isLast = refused.size === transports.length && this.candidates(index).length === 1;
+          throw isLast
+            ? withOutcome(error, 'none')
+            : new KvorumError('ERR_UNAVAILABLE', error.message, { cause: error });
+        }
+      };
+      const verifyOnce = (): Promise<void> => (verifying ??= verify().finally(() => (verifying = null)));
+      const onFailure = (error: unknown): never => {
+        if (KvorumError.is(error) && isEndpointFault(error)) verified = { at: -Infinity, clusterId: '' };
+        throw error;
+      };
+      return forwardingTransport({
+        endpoint: transport.endpoint,
+        close: () => transport.close(),
+        servedBy: () => transport.servedBy,
+        call: (_, forward) => {
+          const ageMs = verified.clusterId === group.report?.clusterId ? environment.now() - verified.at : Infinity;
+          if (ageMs >= VALID_MS) return verifyOnce().then(() => forward(transport).catch(onFailure));
+          // If this verification fails, a later call repeats it and gets the error.
+          if (ageMs >= VALID_MS / 2 && verifying === null) verifyOnce().catch(() => undefined);
+          return forward(transport).catch(onFailure);
+        },
+      });
+    });
+  }
+
+  #checkCandidate(index: number, group: CellGroup, { endpoint }: ClientTransport): void {
+    if (this.candidates(index).includes(group)) return;
+    const details = { retryAfterMs: NEVER_MS };
+    throw new KvorumError('ERR_UNAVAILABLE', `cell ${index} has not answered; ${endpoint} is another cell`, {
+      details,
+    });
+  }
+
+  /** Makes a report that of its group. Throws ERR_CONFIG if it contradicts other reports. */
+  async #accept(group: CellGroup, report: EndpointReport, transports: readonly ClientTransport[]): Promise<void> {
+    checkIsCell(report);
+    checkSameSet(report, this.#known);
+    const before = group.report;
+    if (before === null) checkDistinct([...this.#groups.flatMap((each) => each.report ?? []), report]);
+    else if (before.record.index !== report.record.index) throw mixedClusters(report, before);
+    else if (before.clusterId !== report.clusterId) {
+      // The cell was restored from a snapshot. The copy counts only if the original is gone.
+      const others = await Promise.allSettled(transports.map((transport) => probe(transport, this.#options)));
+      for (const other of others) {
+        if (other.status === 'fulfilled' && other.value.clusterId === before.clusterId) {
+          throw mixedClusters(report, other.value);
+        }
+      }
+      if (group.report?.clusterId !== before.clusterId) return await this.#accept(group, report, transports);
+    }
+    group.report = report;
+  }
+}
