@@ -8,7 +8,7 @@
  */
 import { accessSync, constants, statSync } from 'node:fs';
 import { join } from 'node:path';
-import type { LoadRequest, LockRequest } from './cluster.ts';
+import { askJson, type LoadRequest, type LockRequest } from './cluster.ts';
 import type { LoadResult } from './result.ts';
 import type { ProcessSandbox } from './process-sandbox.ts';
 import { warmUpInRuns } from './warm-up.ts';
@@ -16,6 +16,8 @@ import { warmUpInRuns } from './warm-up.ts';
 const PROGRAMS = ['kv', 'bulk', 'failover', 'lock'] as const;
 /** Of 3, 6, 16 and 64 connections for 64 clients, 6 gave the most puts. Gets did not differ. */
 const MAX_CONNECTIONS = 6;
+/** Range of the keys of the `lock` program: the prefix `/lock/`. */
+const LOCK_KEYS = { key: btoa('/lock/'), range_end: btoa('/lock0') };
 
 /** Returns why the load programs cannot run, null if they can. */
 export function whyNoPrograms(programs: string | undefined): string | null {
@@ -68,6 +70,7 @@ export class EtcdLoad {
 
   async lock({ mode, workers, seconds, warmupSeconds, measuring }: LockRequest): Promise<LoadResult> {
     const run = async (time: number): Promise<LoadResult> => {
+      await this.#freeLocks();
       const args = [mode, this.#endpoints, String(workers), String(time)];
       const { perSecond, p50Ms, p99Ms } = JSON.parse(await this.run('lock', args)) as LoadResult;
       // The program reports no other figures.
@@ -84,6 +87,16 @@ export class EtcdLoad {
     await warmUpInRuns(warmupSeconds, async (time) => (await run(time)).perSecond);
     measuring();
     return await run(seconds);
+  }
+
+  /**
+   * A run ends while workers wait for a lock, and their keys stay until their leases expire. These
+   * keys would block the workers of the next run.
+   */
+  async #freeLocks(): Promise<void> {
+    const [endpoint] = this.#endpoints.split(',');
+    const answer = await askJson(`http://${endpoint}/v3/kv/deleterange`, LOCK_KEYS);
+    if (answer === null) throw new Error(`${endpoint} did not delete the locks of the last run`);
   }
 
   async run(program: (typeof PROGRAMS)[number], args: readonly string[]): Promise<string> {
