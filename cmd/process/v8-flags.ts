@@ -1,0 +1,38 @@
+/**
+ * Sets flags of V8 in a process that only runs a node. V8 rejects compiled code from a process with
+ * other flags, also that of Node's own modules. So flags are set after the modules are loaded, and
+ * are reset while the code cache is created.
+ */
+import { setFlagsFromString } from 'node:v8';
+
+/** Versions of Node.js whose V8 is known to have the flags. V8 prints an error for unknown flags. */
+const TRIED_VERSIONS = ['v22.', 'v24.'];
+
+type FlagValue = number | boolean;
+
+const changed = new Map<string, { readonly value: FlagValue; readonly original: FlagValue }>();
+
+/**
+ * Sets a flag, given without dashes in front. `original` is V8's default. Does nothing on an
+ * untried version of Node.js, or if the user has set the flag.
+ */
+export function setV8Flag(name: string, value: FlagValue, original: FlagValue): void {
+  const ofUser = `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`.replaceAll('_', '-');
+  if (ofUser.includes(name) || !TRIED_VERSIONS.some((version) => process.version.startsWith(version))) return;
+  changed.set(name, { value, original });
+  apply(name, value);
+}
+
+/** Runs a synchronous action with the flags that the process had at its start. */
+export function withOriginalFlags(action: () => void): void {
+  for (const [name, { original }] of changed) apply(name, original);
+  try {
+    action();
+  } finally {
+    for (const [name, { value }] of changed) apply(name, value);
+  }
+}
+
+function apply(name: string, value: FlagValue): void {
+  setFlagsFromString(typeof value === 'number' ? `--${name}=${value}` : `--${value ? '' : 'no-'}${name}`);
+}
