@@ -17,7 +17,9 @@ import {
   MAX_CONTROL_BYTES,
   channelProtocol,
 } from '../limits.ts';
+import { DirectPath } from './direct-path.ts';
 import { OutStream } from './out-stream.ts';
+import type { MuxedStream } from './stream-internals.ts';
 import { CHANNELS } from '../types.ts';
 import type { Channel, Hello, PeerCredential, TransportLimits } from '../types.ts';
 
@@ -63,6 +65,7 @@ export class Link implements BaseLink {
   /** Ticks since a newer connection to the same peer replaced this one. */
   replacedTicks = 0;
   readonly #owner: LinkOwner;
+  readonly #path: DirectPath;
   readonly #out = new Map<Channel, OutStream>();
   /** Streams that the peer opened before this side had finished admission: not read until then. */
   #waiting: { channel: Channel; stream: Stream }[] = [];
@@ -78,6 +81,7 @@ export class Link implements BaseLink {
     this.role = connection.direction === 'outbound' ? 'dialer' : 'listener';
     this.id = id;
     this.#owner = owner;
+    this.#path = new DirectPath(connection);
     this.#timer = setTimeout(() => this.#timedOut(), ADMISSION_TIMEOUT_MS);
     connection.addEventListener('close', () => this.#onClose());
   }
@@ -123,7 +127,7 @@ export class Link implements BaseLink {
   out(channel: Channel): OutStream {
     let stream = this.#out.get(channel);
     if (stream === undefined) {
-      stream = new OutStream(this.#owner.limits.maxQueueBytes[channel], (error) => this.abort(error));
+      stream = new OutStream(this.#path, this.#owner.limits.maxQueueBytes[channel], (error) => this.abort(error));
       this.#out.set(channel, stream);
       void this.#open(channel, stream);
     }
@@ -211,17 +215,21 @@ export class Link implements BaseLink {
 
   #read(stream: Stream, maxFrameBytes: number, emit: (frame: Uint8Array) => void): void {
     const reader = new FrameReader(maxFrameBytes, emit);
-    const window = lazyWindow(stream);
-    stream.addEventListener('message', ({ data }) => {
+    const window = lazyWindow(stream as MuxedStream);
+    const deliver = (data: Uint8Array): void => {
       if (this.phase === 'closed') return;
       this.hasReceived = true;
       window.received(data.byteLength);
       try {
-        if (data instanceof Uint8Array) reader.push(data);
-        else for (const chunk of data) reader.push(chunk);
+        reader.push(data);
       } catch (error) {
         this.#owner.malformed(this, error);
       }
+    };
+    this.#path.read(stream, deliver);
+    stream.addEventListener('message', ({ data }) => {
+      if (data instanceof Uint8Array) deliver(data);
+      else for (const chunk of data) deliver(chunk);
     });
     stream.addEventListener('close', () => this.#streamClosed());
   }
@@ -258,6 +266,7 @@ export class Link implements BaseLink {
     this.#handshake = null;
     if (outcome.type === 'admitted') {
       this.phase = 'up';
+      this.#path.start();
       this.hello = outcome.hello;
       this.credential = outcome.credential;
       this.bearsToken = outcome.bearsToken;
@@ -324,23 +333,17 @@ export class Link implements BaseLink {
  * frame there and back. The sender always has three quarters of a window left, so it never waits
  * for an update.
  */
-function lazyWindow(stream: Stream): { received(bytes: number): void } {
+function lazyWindow(stream: MuxedStream): { received(bytes: number): void } {
   let used = 0;
-  if (updatesWindow(stream)) {
-    const sendWindowUpdate = stream.sendWindowUpdate.bind(stream);
-    stream.sendWindowUpdate = () => {
-      if (used < INITIAL_WINDOW_BYTES / 4) return;
-      used = 0;
-      sendWindowUpdate();
-    };
-  }
+  const sendWindowUpdate = stream.sendWindowUpdate.bind(stream);
+  stream.sendWindowUpdate = () => {
+    if (used < INITIAL_WINDOW_BYTES / 4) return;
+    used = 0;
+    sendWindowUpdate();
+  };
   return {
     received: (bytes) => {
       used += bytes;
     },
   };
-}
-
-function updatesWindow(stream: object): stream is { sendWindowUpdate(): void } {
-  return 'sendWindowUpdate' in stream && typeof stream.sendWindowUpdate === 'function';
 }

@@ -4,6 +4,7 @@
  */
 import type { Stream } from '@libp2p/interface';
 import { FRAME_HEADER_BYTES, FrameQueue } from '../frames.ts';
+import type { DirectPath } from './direct-path.ts';
 
 /**
  * Bytes passed to the stream at a time. The stream buffers without limit and outside this queue's
@@ -14,6 +15,7 @@ const SLICE_BYTES = 256 * 1024;
 
 export class OutStream {
   readonly #queue = new FrameQueue();
+  readonly #path: DirectPath;
   readonly #maxQueueBytes: number;
   readonly #onError: (error: unknown) => void;
   #stream: Stream | null = null;
@@ -21,7 +23,8 @@ export class OutStream {
   /** The transport has listed this stream for the flush at the end of the turn. */
   dirty = false;
 
-  constructor(maxQueueBytes: number, onError: (error: unknown) => void) {
+  constructor(path: DirectPath, maxQueueBytes: number, onError: (error: unknown) => void) {
+    this.#path = path;
     this.#maxQueueBytes = maxQueueBytes;
     this.#onError = onError;
   }
@@ -59,7 +62,7 @@ export class OutStream {
     if (stream === null || this.#closed) return;
     try {
       while (this.#queue.length > 0 && !stream.writableNeedsDrain) {
-        for (const buffer of this.#queue.take(SLICE_BYTES)) stream.send(buffer);
+        for (const buffer of this.#queue.take(SLICE_BYTES)) this.#path.send(stream, buffer);
       }
     } catch (error) {
       this.#onError(error);

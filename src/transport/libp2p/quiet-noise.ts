@@ -8,6 +8,7 @@ import type { NoiseComponents } from '@libp2p/noise';
 import { noiseCrypto } from './noise-crypto.ts';
 import { encodeMessages, MessageReader } from './noise-framing.ts';
 import { SendJoiner } from './send-joiner.ts';
+import { asEncrypted, isWritable, type Bytes, type EncryptedStream } from './stream-internals.ts';
 import type { ConnectionEncrypter, SecuredConnection } from '@libp2p/interface';
 
 export function quietNoise(): (components: NoiseComponents) => ConnectionEncrypter {
@@ -22,12 +23,12 @@ export function quietNoise(): (components: NoiseComponents) => ConnectionEncrypt
 }
 
 function quiet<T extends SecuredConnection>(secured: T): T {
-  const { connection } = secured;
+  const connection = asEncrypted(secured.connection);
   const send = connection.send.bind(connection);
   const joiner = new SendJoiner((data) => {
     if (connection.status !== 'open') return false;
     try {
-      return send(data);
+      return isWritable(connection) && isWritable(connection.stream) ? writeDirectly(connection, data) : send(data);
     } catch (error) {
       // The socket has closed and noise has not noticed yet. Users of the connection get its
       // 'close' event.
@@ -43,18 +44,17 @@ function quiet<T extends SecuredConnection>(secured: T): T {
   return secured;
 }
 
-/** Internals of libp2p's encrypted connection; package.json pins its exact version. */
-interface Encrypted {
-  /** `buffer`: the beginning of a message, if its rest has not arrived. */
-  decoder: Pick<MessageReader, 'decode'> & { readonly buffer?: Parameters<MessageReader['decode']>[0] };
-  readonly stream: { readonly writeStatus: string };
-  sendData: (data: Parameters<typeof encodeMessages>[0]) => { sentBytes: number; canSendMore: boolean };
-  encrypt: (data: Parameters<typeof encodeMessages>[0]) => Uint8Array;
-  readonly handshake: { encrypt: Parameters<typeof encodeMessages>[1] };
+/** Does the same as `send` of a writable connection, without the buffer lists of two streams. */
+function writeDirectly(connection: EncryptedStream, data: Bytes): boolean {
+  const { stream } = connection;
+  if (stream.socket.write(connection.encrypt(data))) return true;
+  // The event `drain` of the socket resets both.
+  stream.writableNeedsDrain = true;
+  connection.writableNeedsDrain = true;
+  return false;
 }
 
-function frameQuickly(connection: object): void {
-  if (!isEncrypted(connection)) return;
+function frameQuickly(connection: EncryptedStream): void {
   const { handshake, stream, decoder } = connection;
   const reader = new MessageReader();
   if (decoder.buffer !== undefined) reader.decode(decoder.buffer);
@@ -67,17 +67,4 @@ function frameQuickly(connection: object): void {
     const isOpen = stream.writeStatus !== 'closing' && stream.writeStatus !== 'closed';
     return isOpen ? sendData(data) : { sentBytes: data.byteLength, canSendMore: true };
   };
-}
-
-function isEncrypted(connection: object): connection is Encrypted {
-  return (
-    'decoder' in connection &&
-    'encrypt' in connection &&
-    'sendData' in connection &&
-    'stream' in connection &&
-    'handshake' in connection &&
-    typeof connection.handshake === 'object' &&
-    connection.handshake !== null &&
-    'encrypt' in connection.handshake
-  );
 }

@@ -1,0 +1,105 @@
+/**
+ * DirectPath carries the data of an admitted connection between the socket and the channels. In
+ * libp2p each message passes three streams, each with its own buffer lists and events.
+ *
+ * The path takes only the common case: an open stream with room in its window and empty buffers.
+ * libp2p gets everything else, such as window updates, partial frames and back pressure. Both use
+ * the same state and write the same bytes.
+ */
+import type { Connection, Stream } from '@libp2p/interface';
+import { isFlowing, isWritable, muxerOf, type Muxer, type MuxedStream } from './stream-internals.ts';
+
+/** Header of a yamux frame: version u8, type u8, flags u16, stream id u32, length u32. */
+const HEADER_BYTES = 12;
+/** State of a yamux stream whose frames need no flags. */
+const ESTABLISHED = 3;
+const TAG_BYTES = 16;
+
+interface Reader {
+  readonly stream: MuxedStream;
+  readonly deliver: (data: Uint8Array) => void;
+}
+
+export class DirectPath {
+  readonly #muxer: Muxer;
+  /** Readers by the id of their stream. */
+  readonly #readers = new Map<number, Reader>();
+
+  constructor(connection: Connection) {
+    this.#muxer = muxerOf(connection);
+  }
+
+  /** Takes over the bytes of the socket. Call it after admission: the socket guard is bypassed. */
+  start(): void {
+    const encrypted = this.#muxer.maConn;
+    const tcp = encrypted.stream;
+    const onData = tcp.onData.bind(tcp);
+    tcp.onData = (data) => {
+      if (isFlowing(tcp)) this.#decrypt(data);
+      else onData(data);
+    };
+  }
+
+  /** Passes data of `stream` to `deliver`. The caller also listens for the event `message`. */
+  read(stream: Stream, deliver: Reader['deliver']): void {
+    const muxed = stream as MuxedStream;
+    this.#readers.set(muxed.streamId, { stream: muxed, deliver });
+  }
+
+  /** Does the same as `stream.send`. */
+  send(stream: Stream, data: Uint8Array): void {
+    const muxed = stream as MuxedStream;
+    const { length } = data;
+    if (muxed.state !== ESTABLISHED || length > muxed.sendWindowCapacity || !isWritable(muxed)) {
+      stream.send(data);
+      return;
+    }
+    muxed.sendWindowCapacity -= length;
+    const header = Buffer.allocUnsafe(HEADER_BYTES);
+    header.writeUInt32BE(0, 0);
+    header.writeUInt32BE(muxed.streamId, 4);
+    header.writeUInt32BE(length, 8);
+    // If the socket is full, the multiplexer sets `writableNeedsDrain` of its streams.
+    this.#muxer.send(header);
+    this.#muxer.send(data);
+  }
+
+  #decrypt(data: Parameters<Stream['send']>[0]): void {
+    const encrypted = this.#muxer.maConn;
+    try {
+      for (const message of encrypted.decoder.decode(data)) {
+        if (message.length < TAG_BYTES) throw new Error('a message of noise is shorter than its tag');
+        const inPlace = message.subarray(0, message.length - TAG_BYTES);
+        const plaintext = encrypted.handshake.decrypt(message, inPlace);
+        this.#split(plaintext instanceof Uint8Array ? plaintext : plaintext.subarray());
+      }
+    } catch (error) {
+      encrypted.abort(error instanceof Error ? error : new Error(String(error)));
+    }
+  }
+
+  /** Delivers the whole data frames at the start of `bytes`, and passes the rest to libp2p. */
+  #split(bytes: Uint8Array): void {
+    const { maConn: encrypted, decoder } = this.#muxer;
+    let at = 0;
+    // Version, type and flags of a plain data frame are all zero.
+    while (bytes.length - at >= HEADER_BYTES && readU32(bytes, at) === 0) {
+      if (decoder.buffer.byteLength > 0 || !isFlowing(encrypted)) break;
+      const reader = this.#readers.get(readU32(bytes, at + 4));
+      const length = readU32(bytes, at + 8);
+      const end = at + HEADER_BYTES + length;
+      if (reader === undefined || end > bytes.length) break;
+      const { stream } = reader;
+      if (length > stream.recvWindowCapacity || !isFlowing(stream)) break;
+      stream.recvWindowCapacity -= length;
+      reader.deliver(bytes.subarray(at + HEADER_BYTES, end));
+      stream.sendWindowUpdate();
+      at = end;
+    }
+    if (at < bytes.length) encrypted.onData(bytes.subarray(at));
+  }
+}
+
+function readU32(bytes: Uint8Array, at: number): number {
+  return bytes[at]! * 2 ** 24 + ((bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!);
+}
