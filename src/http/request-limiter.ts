@@ -39,6 +39,7 @@ export class RequestLimiter {
   /** Returns why the next request is refused, null if it is not. */
   refusal(): Exclude<ShedReason, 'connections' | 'body_bytes' | 'streams'> | null {
     if (this.closing) return 'closing';
+    this.#delay.keepSampling();
     if (this.inflightRequests >= this.limits.maxInflightRequests) return 'requests';
     return this.#delay.late ? 'event_loop' : null;
   }
@@ -97,33 +98,54 @@ export class RequestLimiter {
 }
 
 const SAMPLE_MS = 50;
+/** Interval of the samples while no requests arrive: each sample wakes the process. */
+const IDLE_SAMPLE_MS = 2000;
+/** Number of samples after the last request until the long interval begins. */
+const SAMPLES_UNTIL_IDLE = 10;
 
 /** Measures the delay of the event loop by the delay of a timer. */
 class LoopDelay {
   readonly #limitMs: number;
-  readonly #timer: NodeJS.Timeout;
-  #due = performance.now() + SAMPLE_MS;
+  readonly #sampled: () => void;
+  #timer: NodeJS.Timeout | undefined;
+  #isStopped = false;
+  #due = 0;
+  #samplesUntilIdle = 0;
   ms = 0;
   late = false;
 
   constructor(limitMs: number, sampled: () => void) {
     this.#limitMs = limitMs;
-    this.#timer = setInterval(() => {
-      this.#sample();
-      sampled();
-    }, SAMPLE_MS);
-    this.#timer.unref();
+    this.#sampled = sampled;
+    this.#schedule();
+  }
+
+  /** Called when a request arrives. */
+  keepSampling(): void {
+    const wasIdle = this.#samplesUntilIdle === 0;
+    this.#samplesUntilIdle = SAMPLES_UNTIL_IDLE;
+    if (wasIdle) this.#schedule();
   }
 
   stop(): void {
-    clearInterval(this.#timer);
+    this.#isStopped = true;
+    clearTimeout(this.#timer);
+  }
+
+  #schedule(): void {
+    if (this.#isStopped) return;
+    clearTimeout(this.#timer);
+    const intervalMs = this.#samplesUntilIdle === 0 ? IDLE_SAMPLE_MS : SAMPLE_MS;
+    this.#due = performance.now() + intervalMs;
+    this.#timer = setTimeout(() => this.#sample(), intervalMs).unref();
   }
 
   #sample(): void {
-    const now = performance.now();
-    this.ms = Math.max(0, now - this.#due);
-    this.#due = now + SAMPLE_MS;
+    this.ms = Math.max(0, performance.now() - this.#due);
     // Resets only below half of the limit, to avoid flapping.
     this.late = this.ms > (this.late ? this.#limitMs / 2 : this.#limitMs);
+    this.#samplesUntilIdle = this.late ? SAMPLES_UNTIL_IDLE : Math.max(0, this.#samplesUntilIdle - 1);
+    this.#schedule();
+    this.#sampled();
   }
 }

@@ -7,6 +7,7 @@ import { KvorumError } from '../errors.ts';
 import type { ByteKey } from '../kv/types.ts';
 import { FIRST_FEATURE_LEVEL } from '../machine/feature-level.ts';
 import type { NodeId, SoftState } from '../raft/types.ts';
+import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
 import { flushApplied, handOver, until } from './shutdown.ts';
 import { registerGossipMetrics } from './gossip/metrics.ts';
@@ -81,7 +82,8 @@ import type {
 
 /** The only Raft group today. Its number is in every key and message, so that there can be more. */
 const GROUP = 1;
-const NOTE_EVERY_MS = 250;
+/** A multiple of the other intervals, so that the periodic tasks share their wake-ups. */
+const NOTE_EVERY_MS = 200;
 /** Interval of the leader's checks for pending member changes. */
 const KEEP_MEMBERS_EVERY_MS = 100;
 const DRAIN_TIMEOUT_MS = 2000;
@@ -112,7 +114,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   readonly #startup: ClusterStartup;
   readonly #agents = new AgentGate((id) => this.#runtime.transport.peer(id));
   readonly #secrets: SecretUpdates;
-  #stopBeats: (() => void) | null = null;
   /** Serves callers that are not members. */
   readonly #remote: RemoteServer;
   #joined: JoinedNode | null = null;
@@ -432,6 +433,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       limits,
       send: (to, channel, parts) => transport.send(to, channel, parts),
       wake: () => this.#loop.wake(),
+      beforeInput: () => this.#loop.catchUp(),
       softStateChanged: (state) => this.#softStateChanged(state),
       applied: (effects, now) => {
         this.#joined?.services.applied(effects, now);
@@ -464,26 +466,22 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     discovery.dht.register(this.registry);
   }
 
-  #startBeats({ inspector, notes, members, replica }: JoinedNode): void {
+  #startBeats({ inspector, notes, members, replica, services }: JoinedNode): void {
     const { env } = this.#runtime;
-    const stopNoting = env.every(NOTE_EVERY_MS, () => {
-      if (this.#failure === null && notes.tick(env.now())) this.#commitLater();
+    this.#loop.every(KEEPER_EVERY_MS, services.tick);
+    this.#loop.every(NOTE_EVERY_MS, () => {
+      if (notes.tick(env.now())) this.#commitLater();
       inspector.tick();
       this.#tickClock(replica);
       this.#secrets.tick(env.now());
       this.#secrets.hangUpFormer(env.now(), (id) => replica.machine.members.some((member) => member.id === id));
     });
-    const stopKeeping = env.every(KEEP_MEMBERS_EVERY_MS, () => {
-      if (this.#failure !== null) return;
+    this.#loop.every(KEEP_MEMBERS_EVERY_MS, () => {
       members.tick();
       const { store } = this.#runtime;
       const isUpgraded = replica.machine.featureLevel > FIRST_FEATURE_LEVEL;
       if (isUpgraded && !store.group(GROUP).state.isApart && allowLogFiles(store.node)) this.#commitLater();
     });
-    this.#stopBeats = () => {
-      stopNoting();
-      stopKeeping();
-    };
   }
 
   /**
@@ -586,7 +584,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       await leaving;
     } finally {
       // Port and directory are free when this ends, even if closing the server fails.
-      this.#stopBeats?.();
       joined?.discovery.close();
       joined?.exporter.close();
       joined?.diskChecker.close();

@@ -66,13 +66,8 @@ export function tickLeader(state: RaftState, leadership: Leadership): void {
     state.becomeFollower(state.term, null);
     return;
   }
-  // Check-quorum: tick of the last contact with a majority. Followers that do not answer may have
-  // elected another leader (thesis §6.2).
-  const quorumContactTick = quorumIndex(
-    state.configuration,
-    (id) => (id === state.id ? state.ticks : (leadership.progress.get(id)?.lastContactTick ?? -Infinity)),
-    -Infinity,
-  );
+  // Check-quorum: followers that do not answer may have elected another leader (thesis §6.2).
+  const quorumContactTick = lastQuorumContact(state, leadership);
   if (state.ticks - Math.max(quorumContactTick, leadership.quorumSinceTick) >= electionTicks) {
     state.becomeFollower(state.term, null);
     return;
@@ -89,6 +84,15 @@ export function tickLeader(state: RaftState, leadership: Leadership): void {
   // Repeats a TimeoutNow that may have been lost. A second one does no harm, since the successor is
   // in a later term by then.
   tryTransfer(state, leadership);
+}
+
+/** Returns the tick of the last contact with a majority. */
+export function lastQuorumContact(state: RaftState, leadership: Leadership): number {
+  return quorumIndex(
+    state.configuration,
+    (id) => (id === state.id ? state.ticks : (leadership.progress.get(id)?.lastContactTick ?? -Infinity)),
+    -Infinity,
+  );
 }
 
 // -------------------------------------------------------------------------------------------------

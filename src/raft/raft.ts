@@ -32,6 +32,7 @@ import { refuseVote, tickElection } from './election.ts';
 import { onAppend, onHeartbeat, onInstallSnapshot, onReadIndexResponse, tickReads } from './follower.ts';
 import { onHeartbeatResponse, onReadIndexRequest } from './leader.ts';
 import { propose, readIndex, tickLeader, transferLeadership } from './leader.ts';
+import { ticksUntilDue } from './quiet-ticks.ts';
 import { ReadyBuilder } from './ready.ts';
 import { advance, proposeConfig, tickReconfiguration } from './reconfiguration.ts';
 import { onAppendResponse, onPeerUnreachable, onSnapshotSent } from './replication.ts';
@@ -107,6 +108,10 @@ class Raft implements RaftCore {
       tickElection(state);
       tickReads(state);
     }
+  }
+
+  ticksUntilDue(): number {
+    return ticksUntilDue(this.#state);
   }
 
   step(message: Message): void {

@@ -107,6 +107,10 @@ export class FollowerReads {
     this.#collected.push(token);
   }
 
+  get isEmpty(): boolean {
+    return this.#collected.length === 0 && this.#sent.length === 0;
+  }
+
   /** Whether there are reads to request from the leader. */
   get wantsRequest(): boolean {
     return this.#collected.length > 0;

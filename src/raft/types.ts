@@ -486,6 +486,11 @@ export interface RaftStatus {
 export interface RaftCore {
   clock(nowMs: number): void;
   tick(): void;
+  /**
+   * Number of ticks up to the first one that may have an effect, at least 1. The earlier ticks may
+   * be delivered late, but before any other input.
+   */
+  ticksUntilDue(): number;
   step(message: Message): void;
   /** False: `step` ignores messages of this peer, since it is not a member and a member leads. */
   listensTo(from: NodeId): boolean;

@@ -127,6 +127,7 @@ export class MemoryNode {
       limits: { ...TEST_LIMITS, ...limits },
       send: (to, channel, parts) => this.transport.send(to, channel, parts),
       wake: () => this.loop.wake(),
+      beforeInput: () => this.loop.catchUp(),
       softStateChanged: () => {},
       applied: () => {},
       stateReplaced: () => {},

@@ -325,6 +325,7 @@ export class ObservedNode implements NodeView {
         this.#checkServices();
         input(() => core.tick());
       },
+      ticksUntilDue: () => core.ticksUntilDue(),
       step: (message) => input(() => core.step(message)),
       listensTo: (from) => core.listensTo(from),
       propose: (data) => input(() => this.#propose(core, data)),

@@ -21,7 +21,7 @@ import type { CallOptions } from '../../api/calls.ts';
 import { EtcdApi } from './etcd/etcd-api.ts';
 import { HistoryCompactor } from './history-compactor.ts';
 import { KvApi } from './kv-api.ts';
-import { KEEPER_EVERY_MS, LeaseExpirer } from './lease-expirer.ts';
+import { LeaseExpirer } from './lease-expirer.ts';
 import { LeaseApi } from './lease-api.ts';
 import type { Lessor } from './lessor.ts';
 import { LockApi } from './lock-api.ts';
@@ -70,7 +70,8 @@ export class GroupApi implements Coordination {
   readonly #shardKeeper: ShardKeeper;
   readonly #waits = new LockWaits();
   readonly #closed = new AbortController();
-  readonly #stop: () => void;
+  /** Runs the timed tasks. Call it at least every `KEEPER_EVERY_MS`. */
+  readonly tick: () => void;
 
   constructor(options: GroupApiOptions) {
     const { replica, env, limits, warn } = options;
@@ -113,13 +114,14 @@ export class GroupApi implements Coordination {
     const compactor = new HistoryCompactor(background, options.store.keepVersions, (error) =>
       warn(error, 'proposing a compaction failed, retrying'),
     );
-    this.#stop = env.every(KEEPER_EVERY_MS, () => {
+    this.tick = () => {
+      if (this.#closed.signal.aborted) return;
       gate.tick();
       this.#keeper.tick();
       this.#shardKeeper.tick(leaderTerm());
       settings.tick(leaderTerm());
       compactor.tick(leaderTerm());
-    });
+    };
   }
 
   txn(request: TxnRequest, options?: MutationOptions): Promise<TxnAnswer> {
@@ -184,7 +186,6 @@ export class GroupApi implements Coordination {
 
   /** Ends watches and observations. */
   close(): void {
-    this.#stop();
     this.#closed.abort();
     this.#waits.close();
     this.watches.close();

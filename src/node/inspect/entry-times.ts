@@ -1,6 +1,6 @@
 /**
  * Remembers when entries were applied. Locks store the number of the entry by which a waiter came,
- * and no time. Times of the last five minutes have an error of a quarter of a second, and those of
+ * and no time. Times of the last five minutes have an error of a fifth of a second, and those of
  * the last day an error of a minute.
  */
 import { TimeSamples } from '../../machine/time-samples.ts';

@@ -100,7 +100,8 @@ export class NodeStats {
     const { syncedBatches, lastSyncMs } = this.#options.syncs();
     if (syncedBatches !== this.#syncedBatches) this.#syncs.add(lastSyncMs);
     this.#syncedBatches = syncedBatches;
-    if (now < this.#secondEnds) return null;
+    // A tick may come early, so the nearest one ends the second.
+    if (now + this.#options.tickMs / 2 < this.#secondEnds) return null;
     const seconds = (now - this.#secondBegan) / SECOND_MS;
     this.#secondBegan = now;
     this.#secondEnds = now + SECOND_MS - ((now - this.#secondEnds) % SECOND_MS);

@@ -45,7 +45,7 @@ export class SecretUpdates {
     });
   }
 
-  /** Called four times a second. */
+  /** Called five times a second. */
   hangUpFormer(nowMs: number, isMember: (id: string) => boolean): void {
     if (this.#hasChanged) this.#formerUntilMs = nowMs + 2 * ADMISSION_TIMEOUT_MS;
     this.#hasChanged = false;

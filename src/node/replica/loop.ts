@@ -7,6 +7,7 @@ import type { GroupId } from '../../raft/types.ts';
 import type { Store } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { Replica } from './replica.ts';
+import { Ticker } from './ticker.ts';
 
 export interface LoopOptions {
   readonly env: Environment;
@@ -24,12 +25,19 @@ export class Loop {
   readonly #replicas = new Map<GroupId, Replica>();
   /** Actions after each store write that has not been called back yet, oldest first. */
   readonly #writes: (() => void)[][] = [];
+  readonly #ticker: Ticker;
   #scheduled = false;
-  #stopTicks: (() => void) | null = null;
   #stopped = false;
 
   constructor(options: LoopOptions) {
     this.#options = options;
+    this.#ticker = new Ticker({
+      env: options.env,
+      tickMs: options.tickMs,
+      ticksUntilDue: () => this.#ticksUntilDue(),
+      count: (ticks) => this.#run(() => this.#count(ticks)),
+      tick: () => this.#run(() => this.#tick()),
+    });
   }
 
   add(replica: Replica): void {
@@ -41,16 +49,35 @@ export class Loop {
   }
 
   start(): void {
-    const { env, tickMs } = this.#options;
-    this.#stopTicks = env.every(tickMs, () => {
-      // A write of the state has no commit that would report its failure.
-      const { poisoned } = this.#options.store;
-      if (poisoned !== null) return this.fail(poisoned);
-      this.#run(() => {
-        for (const replica of this.#replicas.values()) replica.tick();
-      });
-      this.wake();
-    });
+    this.#ticker.start();
+    this.wake();
+  }
+
+  /** Runs a task until the loop stops: every `intervalMs`, or earlier if that saves a wake-up. */
+  every(intervalMs: number, task: () => void): void {
+    this.#ticker.every(intervalMs, task);
+  }
+
+  /** Delivers the ticks that the loop has slept through. Call it before each input of a core. */
+  catchUp(): void {
+    this.#ticker.catchUp();
+  }
+
+  #ticksUntilDue(): number {
+    let ticks = Infinity;
+    for (const replica of this.#replicas.values()) ticks = Math.min(ticks, replica.ticksUntilDue());
+    return ticks;
+  }
+
+  #count(ticks: number): void {
+    for (const { core } of this.#replicas.values()) for (let tick = 0; tick < ticks; tick++) core.tick();
+  }
+
+  #tick(): void {
+    // A write of the state has no commit that would report its failure.
+    const { poisoned } = this.#options.store;
+    if (poisoned !== null) return this.fail(poisoned);
+    for (const replica of this.#replicas.values()) replica.tick();
     this.wake();
   }
 
@@ -65,10 +92,12 @@ export class Loop {
   }
 
   #turn(): void {
+    this.#ticker.catchUp();
     this.#takeTurns();
     // This comes last: dropping a received snapshot commits too, and would write the entries of the
     // turn without a sync.
     for (const replica of this.#replicas.values()) replica.afterTurn();
+    this.#ticker.replan();
   }
 
   #takeTurns(): void {
@@ -133,7 +162,7 @@ export class Loop {
   stop(error: KvorumError): void {
     if (this.#stopped) return;
     this.#stopped = true;
-    this.#stopTicks?.();
+    this.#ticker.stop();
     for (const replica of this.#replicas.values()) replica.close(error);
   }
 }

@@ -61,6 +61,8 @@ export interface ReplicaOptions {
   send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
   /** Asks the loop for a turn. */
   wake(): void;
+  /** Asks the loop for the ticks that it has slept through. */
+  beforeInput(): void;
   softStateChanged(state: SoftState): void;
   /**
    * Entries were applied and their proposers answered. `effects`: changes that concern waiting
@@ -304,6 +306,7 @@ export class Replica {
   /** Proposes a change of the members. Only the leader can. */
   proposeConfig(change: ConfigurationChange): ProposeConfigResult {
     if (this.#closed) return { status: 'notLeader', leader: null };
+    this.#options.beforeInput();
     const result = this.#core.proposeConfig(change);
     this.#options.wake();
     return result;
@@ -315,6 +318,7 @@ export class Replica {
   }
 
   transferLeadership(to: NodeId | null): boolean {
+    this.#options.beforeInput();
     const started = this.#core.transferLeadership(to);
     this.#options.wake();
     return started;
@@ -371,6 +375,12 @@ export class Replica {
   }
 
   // The loop.
+
+  /** Number of ticks up to the first one that may have an effect: 1 while anything is pending. */
+  ticksUntilDue(): number {
+    const isQuiet = this.idle && this.#caughtUp && this.#toApply.length === 0 && this.#flusher.isQuiet;
+    return isQuiet ? this.#core.ticksUntilDue() : 1;
+  }
 
   tick(): void {
     const now = this.#env.now();
@@ -577,6 +587,7 @@ export class Replica {
   }
 
   #guard(action: () => void): void {
+    this.#options.beforeInput();
     try {
       action();
     } catch (error) {

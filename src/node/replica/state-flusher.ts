@@ -26,6 +26,12 @@ export class StateFlusher {
     this.#flushBytes = Math.min(FLUSH_ALONE_BYTES, maxOverlayBytes / 4);
   }
 
+  /** No flush is due soon, so the loop may sleep. */
+  get isQuiet(): boolean {
+    const { overlayBytes, isApart } = this.#state;
+    return overlayBytes === 0 || (isApart && overlayBytes <= this.#flushBytes);
+  }
+
   /** Call it before entries are applied to the state. */
   beforeApply(): void {
     if (this.#state.overlayBytes === 0) this.#unflushedSince = null;
