@@ -1,6 +1,8 @@
 /** Limit for the young generation of V8's heap, in a process that only runs a node. */
 import { PerformanceObserver } from 'node:perf_hooks';
-import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics } from 'node:v8';
+
+import { setV8Flag } from './v8-flags.ts';
 
 /**
  * Size at which the young generation stops growing. By default it grows to 128 MiB, which a node
@@ -10,22 +12,19 @@ import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
  */
 const LARGE_ENOUGH_BYTES = 8 * 2 ** 20;
 
-/** Versions of Node.js whose V8 is known to have the flag. V8 prints an error for unknown flags. */
-const TRIED_VERSIONS = ['v22.', 'v24.'];
-
 /**
  * Limits the young generation by its growth factor, which V8 reads before each growth. V8 reads the
  * flag for the size only at the start of the process. Does nothing if the user has set a size.
  */
 export function limitYoungGeneration(): void {
   const flags = `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`;
-  if (/semi[-_]space/.test(flags) || !TRIED_VERSIONS.some((version) => process.version.startsWith(version))) return;
+  if (/semi[-_]space/.test(flags)) return;
   let mayGrow = true;
   const observer = new PerformanceObserver(() => {
     const small = youngGenerationBytes() < LARGE_ENOUGH_BYTES;
     if (small === mayGrow) return;
     mayGrow = small;
-    setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`);
+    setV8Flag('semi-space-growth-factor', mayGrow ? 2 : 1, 2);
   });
   observer.observe({ entryTypes: ['gc'] });
 }
