@@ -129,7 +129,7 @@ export function buildCommand<O extends Options>(
       const { args, words } =
         declaration.takesCommand === true
           ? splitCommand(command.args, context.rawArguments(), declaration.args.length)
-          : { args: parameters.slice(0, declaration.args.length) as (string | undefined)[], words: [] };
+          : { args: parameters.slice(0, declaration.args.length).flat() as (string | undefined)[], words: [] };
       resolved = resolveOptions(declaration.options, {
         flags,
         environment: context.environment,

@@ -1,6 +1,7 @@
 /** All commands, in the order of the help. */
 import { access } from './commands/access.ts';
 import { barrier } from './commands/barrier.ts';
+import { cells } from './commands/cells.ts';
 import type { CommandSection } from './command.ts';
 import { compact } from './commands/compact.ts';
 import { completions } from './commands/completions.ts';
@@ -37,7 +38,7 @@ export const COMMANDS: readonly CommandSection[] = [
   { heading: 'Services:', commands: [service, shards, kit] },
   {
     heading: 'Cluster:',
-    commands: [status, doctor, webConsole, member, token, access, snapshot, recover, upgrade, dht],
+    commands: [status, doctor, webConsole, member, token, access, snapshot, recover, upgrade, cells, dht],
   },
   { heading: 'Shell:', commands: [completions(() => COMMANDS)] },
 ];

@@ -77,7 +77,7 @@ export const ONCE_OPTION = {
  * Makes this process trust the certificates in a file, besides the usual ones, for all its HTTPS
  * requests.
  */
-function trustCertificates(file: string): void {
+export function trustCertificates(file: string): void {
   // Loaded only now, because most commands need no TLS.
   const tls = process.getBuiltinModule('node:tls');
   // Node.js 22.18 does not have these functions.

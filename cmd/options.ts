@@ -127,6 +127,11 @@ function findText(
   file: Readonly<Record<string, string>>,
 ): Found | null {
   const fromFlag = sources.flags[key];
+  if (fromFlag === true && declared.flags.endsWith(']')) {
+    // The flag has an optional value, and takes it from the next source.
+    const next = findText(key, declared, { ...sources, flags: {} }, file);
+    return { text: next?.text ?? '', source: flagName(key), inFile: next?.inFile ?? false };
+  }
   if (fromFlag !== undefined) return { text: String(fromFlag), source: flagName(key), inFile: false };
   if (declared.callOnly) return null;
   const variable = environmentName(key);
@@ -174,6 +179,13 @@ function configText(value: unknown): string | null {
   if (typeof value === 'string') return value;
   if (typeof value === 'number' || typeof value === 'boolean') return String(value);
   if (Array.isArray(value) && value.every((part) => typeof part === 'string')) return value.join(',');
+  // The endpoints of each cell.
+  if (
+    Array.isArray(value) &&
+    value.every((cell) => Array.isArray(cell) && cell.every((part) => typeof part === 'string'))
+  ) {
+    return value.map(configText).join(';');
+  }
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) {
     const pairs = Object.entries(value as Record<string, unknown>);
     if (pairs.every(([, part]) => typeof part === 'string')) {

@@ -30,14 +30,18 @@ export function readToken(file: string | undefined, environment: Environment): s
 }
 
 /** Returns all HTTP bearer tokens, one per line without comments; undefined for none. */
-export function readTokens(file: string | undefined, environment: Environment): readonly string[] | undefined {
+export function readTokens(
+  file: string | undefined,
+  environment: Environment,
+  most = MAX_TOKENS,
+): readonly string[] | undefined {
   const text = read('--http-token-file', file, 'KVORUM_HTTP_TOKEN', environment);
   if (text === undefined) return undefined;
   const source = file === undefined ? 'KVORUM_HTTP_TOKEN' : `--http-token-file: ${file}`;
   const tokens = splitTokens(text);
   if (tokens.length === 0) throw new KvorumError('ERR_CONFIG', `${source}: has no token, only comments`);
-  if (tokens.length > MAX_TOKENS) {
-    throw new KvorumError('ERR_CONFIG', `${source}: has ${tokens.length} tokens, at most ${MAX_TOKENS} are allowed`);
+  if (tokens.length > most) {
+    throw new KvorumError('ERR_CONFIG', `${source}: has ${tokens.length} tokens, at most ${most} are allowed`);
   }
   // RFC 6750, section 2.1. An Authorization header cannot carry any other token, so no request
   // would match it.

@@ -1,6 +1,7 @@
 /**
  * `kvorum status`: asks every endpoint for its view of the cluster, and also shows dead endpoints.
  */
+import { CELLS_OPTION, chosenCells } from '../cells-option.ts';
 import type { Connection } from '../client.ts';
 import type { Cluster, Member } from '../output/cluster-view.ts';
 import type { CommandDeclaration } from '../command.ts';
@@ -9,7 +10,7 @@ import { EXIT } from '../exit.ts';
 import type { Options } from '../options.ts';
 import { noNode } from '../unreachable.ts';
 
-const OPTIONS = { ...CLIENT_OPTIONS } satisfies Options;
+const OPTIONS = { ...CLIENT_OPTIONS, cells: { ...CELLS_OPTION.cells, flags: '--cells [endpoints]' } } satisfies Options;
 
 /** Row of the table. Fields are null if the node did not answer. */
 interface NodeStatus {
@@ -36,9 +37,12 @@ export const status: CommandDeclaration<typeof OPTIONS> = {
   examples: [
     ['kvorum status', ''],
     ['kvorum status --endpoints http://10.0.0.1:7101,http://10.0.0.2:7101', ''],
+    ['kvorum status --cells', 'a line for each cell of KVORUM_CELLS'],
     ['kvorum status -o json', 'for programs'],
   ],
-  run: async ({ values }) => {
+  run: async ({ values, given }) => {
+    const cells = chosenCells(values, given);
+    if (cells !== null) return await (await import('../cells/cells-status.ts')).showCells(cells, values);
     const connection = connectionOf(values);
     const { newestOf } = await import('../output/cluster-view.ts');
     const { table, write, writeJson } = await import('../output/output.ts');

@@ -1,13 +1,19 @@
 /** Keys that belong to Kvorum itself, such as the registrations of services. */
 import { KvorumError } from '../errors.ts';
-import { deletableRanges } from '../kv/keys.ts';
+import { CELL_KEY, deletableRanges } from '../kv/keys.ts';
 import type { ByteKey, TxnResponse, TxnStep } from '../kv/types.ts';
 import { ACCESS_KEY } from '../machine/access/policy.ts';
 
 export { deletableRanges };
 
-/** Returns a key that a caller may write. Throws ERR_BAD_KEY for the key of the access policy. */
-export function writableKey(key: ByteKey): ByteKey {
+/**
+ * Returns a key that a caller may write. Throws ERR_BAD_KEY for the key of the access policy, and
+ * for the cell record. `isAsCellsCommand`: the write has the form that `kvorum cells` gives it.
+ */
+export function writableKey(key: ByteKey, isAsCellsCommand = false): ByteKey {
+  if (key === CELL_KEY && !isAsCellsCommand) {
+    throw new KvorumError('ERR_BAD_KEY', `${key} tells this cluster which cell it is: change it with \`kvorum cells\``);
+  }
   if (key !== ACCESS_KEY) return key;
   throw new KvorumError('ERR_BAD_KEY', `${key} has the access policy: change it with \`kvorum access apply\``);
 }

@@ -8,6 +8,9 @@ import type { ByteKey, KeyRange } from './types.ts';
 /** Prefix of the keys of service instances. */
 export const REGISTRY_PREFIX: ByteKey = '_kvorum/services/';
 
+/** Key with the place of this cluster in a set of cells. */
+export const CELL_KEY: ByteKey = '_kvorum/cell';
+
 /** Whether the key is that of a service instance. Cheap for all other keys. */
 export function isRegistryKey(key: ByteKey): boolean {
   return key.charCodeAt(0) === 0x5f && key.startsWith(REGISTRY_PREFIX);
@@ -90,12 +93,18 @@ const RESERVED_END = '_kvorum0';
 
 /**
  * Parts of a range that a delete may touch. A range within `_kvorum/` names the reserved keys and
- * stays as it is. Reserved keys are cut out of any other range.
+ * loses only the cell record. All reserved keys are cut out of any other range.
  */
 export function deletableRanges(range: KeyRange): readonly KeyRange[] {
   const { start, end } = range;
   const isDisjoint = start >= RESERVED_END || (end !== null && end <= RESERVED_START);
   const isWithin = start >= RESERVED_START && end !== null && end <= RESERVED_END;
+  if (isWithin && start <= CELL_KEY && CELL_KEY < end) {
+    return [
+      { start, end: CELL_KEY },
+      { start: `${CELL_KEY}\0`, end },
+    ];
+  }
   if (isDisjoint || isWithin) return [range];
   const parts: KeyRange[] = [];
   if (start < RESERVED_START) parts.push({ start, end: RESERVED_START });

@@ -31,7 +31,14 @@ test.each([
       ['_kvorum0', '_kvorun'],
     ],
   ],
-  ['_kvorum/', '_kvorum0', [['_kvorum/', '_kvorum0']]],
+  [
+    '_kvorum/',
+    '_kvorum0',
+    [
+      ['_kvorum/', '_kvorum/cell'],
+      ['_kvorum/cell\0', '_kvorum0'],
+    ],
+  ],
   ['_kvorum/services/a/', '_kvorum/services/a0', [['_kvorum/services/a/', '_kvorum/services/a0']]],
   ['_kvorum/services/', null, [['_kvorum0', null]]],
   ['', '_kvorum/services/', [['', '_kvorum/']]],

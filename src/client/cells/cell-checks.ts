@@ -1,5 +1,6 @@
 /** Compares what endpoints report about themselves, and words the refusals. */
 import { KvorumError } from '../../errors.ts';
+import type { ClusterInfo } from '../transport/api.ts';
 import { CELLS_FEATURE_LEVEL } from './cell-record.ts';
 import type { CellRecord } from './cell-record.ts';
 
@@ -8,6 +9,8 @@ export interface EndpointReport {
   readonly endpoint: string;
   readonly clusterId: string;
   readonly featureLevel: number;
+  /** Leader and members, as the node knows them. */
+  readonly cluster: ClusterInfo;
   /** Null: the cluster is no cell. */
   readonly record: CellRecord | null;
 }
@@ -66,11 +69,16 @@ export function checkDistinct(reports: readonly EndpointReport[]): void {
 
 /** Throws unless all cells belong to one set. Returns a cell of the set. */
 export function checkOneSet(reports: readonly CellReport[]): CellReport {
-  const sizeOf = ({ record }: CellReport): number => reports.filter((each) => each.record.set === record.set).length;
-  // The message blames the minority.
-  const usual = reports.reduce((best, report) => (sizeOf(report) > sizeOf(best) ? report : best));
+  const usual = usualCell(reports)!;
   for (const report of reports) checkSameSet(report, usual);
   return usual;
+}
+
+/** Returns a cell of the set that has the most reports, so that messages blame the other cells. */
+export function usualCell(reports: readonly EndpointReport[]): CellReport | null {
+  const cells = reports.filter((report): report is CellReport => report.record !== null);
+  const sizeOf = ({ record }: CellReport): number => cells.filter((each) => each.record.set === record.set).length;
+  return cells.toSorted((a, b) => sizeOf(b) - sizeOf(a))[0] ?? null;
 }
 
 export function checkSameSet({ endpoint, record }: CellReport, other: CellReport): void {

@@ -6,60 +6,24 @@
  */
 import { KvorumError } from '../../errors.ts';
 import { isEndpointFault, isTransient, withOutcome } from '../calls/retry.ts';
-import type { ClientEnvironment } from '../environment.ts';
-import type { Attempt, ClientTransport } from '../transport/api.ts';
+import type { ClientTransport } from '../transport/api.ts';
 import { forwardingTransport } from '../transport/forwarding-transport.ts';
 import { warn } from '../warning.ts';
 import { checkDistinct, checkIsCell, checkSameSet, mixedClusters } from './cell-checks.ts';
 import type { CellReport, EndpointReport } from './cell-checks.ts';
-import { CELL_KEY } from './cell-record.ts';
-import { reportOf, withEndpoint } from './endpoint-report.ts';
+import { probe, surveyCell } from './cell-survey.ts';
+import type { ProbeOptions } from './cell-survey.ts';
 
 /** Time for which a verification holds. After half of it, a call renews it in the background. */
 const VALID_MS = 10_000;
 /** Pause before a client asks an endpoint of another cell again: longer than any process runs. */
 const NEVER_MS = 2 ** 50;
 
-const decoder = new TextDecoder();
-
 /** Endpoints that were configured as one cell. */
 export interface CellGroup {
   readonly endpoints: readonly string[];
   /** Last accepted report of one of the endpoints; null before the first one. */
   report: CellReport | null;
-}
-
-export interface ProbeOptions {
-  readonly environment: ClientEnvironment;
-  readonly timeoutMs: number;
-}
-
-/** Asks one endpoint, with one attempt. */
-export async function probe(transport: ClientTransport, options: ProbeOptions): Promise<EndpointReport> {
-  const { environment, timeoutMs } = options;
-  const { endpoint } = transport;
-  const controller = new AbortController();
-  const attempt: Attempt = { timeoutMs, signal: controller.signal, once: null };
-  const late = Promise.withResolvers<never>();
-  const cancel = environment.after(timeoutMs, () => {
-    const error = new KvorumError('ERR_TIMEOUT', `no answer from ${endpoint} within ${timeoutMs} ms`);
-    late.reject(error);
-    controller.abort(error);
-  });
-  const report = reportOf(endpoint, {
-    cluster: () => transport.cluster(attempt),
-    record: async (consistency) => {
-      const { entry } = await transport.get({ key: CELL_KEY, consistency }, attempt);
-      return entry === null ? null : decoder.decode(entry.value);
-    },
-  });
-  try {
-    return await Promise.race([report, late.promise]);
-  } catch (error) {
-    throw withEndpoint(endpoint, error);
-  } finally {
-    cancel();
-  }
 }
 
 export class CellDirectory {
@@ -147,12 +111,9 @@ export class CellDirectory {
     else if (before.record.index !== report.record.index) throw mixedClusters(report, before);
     else if (before.clusterId !== report.clusterId) {
       // The cell was restored from a snapshot. The copy counts only if the original is gone.
-      const others = await Promise.allSettled(transports.map((transport) => probe(transport, this.#options)));
-      for (const other of others) {
-        if (other.status === 'fulfilled' && other.value.clusterId === before.clusterId) {
-          throw mixedClusters(report, other.value);
-        }
-      }
+      const { reports } = await surveyCell(transports, this.#options);
+      const original = reports.find(({ clusterId }) => clusterId === before.clusterId);
+      if (original !== undefined) throw mixedClusters(report, original);
       if (group.report?.clusterId !== before.clusterId) return await this.#accept(group, report, transports);
     }
     group.report = report;

@@ -7,6 +7,7 @@ import type { Cells } from './cells.ts';
  * Connects to the cells of a set, which `kvorum cells init` has made. Each cell knows its index, so
  * the order of `cells` does not matter. `options` apply to the client of each cell. Without
  * `cells`, it reads KVORUM_CELLS, and the other variables as `connect` does.
+ * `token` may have several access tokens, one in each line: each cell gets its own.
  *
  * Rejects with ERR_CONFIG, which names the endpoint, if a cell is missing, belongs to another set,
  * or has an older version. Cells may be down: such a cell is verified before its first call.

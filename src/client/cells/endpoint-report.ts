@@ -31,7 +31,7 @@ export async function reportOf(endpoint: string, calls: ReportCalls): Promise<En
     cluster = await calls.cluster();
   }
   const record = value === null ? null : parseCellRecord(value, endpoint);
-  return { endpoint, clusterId: cluster.clusterId, featureLevel: levelOf(cluster), record };
+  return { endpoint, clusterId: cluster.clusterId, featureLevel: levelOf(cluster), cluster, record };
 }
 
 /** Asks the node that a client calls. `name` stands for its endpoint in messages. */

@@ -5,60 +5,44 @@ import { Backoff } from '../calls/backoff.ts';
 import { isTransient } from '../calls/retry.ts';
 import { createClient } from '../client.ts';
 import { text } from '../codec.ts';
-import { openEndpoints } from '../connect.ts';
 import { durationMs } from '../duration.ts';
-import { REAL_ENVIRONMENT, sleep } from '../environment.ts';
+import { sleep } from '../environment.ts';
 import { fromEnvironment } from '../from-environment.ts';
 import type { ConnectOptions } from '../options.ts';
-import type { ClientTransport } from '../transport/api.ts';
+import type { Discovery } from '../transport/endpoints.ts';
 import { checkComplete, checkDistinct, checkIsCell, checkOneCluster, checkOneSet } from './cell-checks.ts';
-import type { CellReport } from './cell-checks.ts';
-import { CellDirectory, probe } from './cell-directory.ts';
-import type { CellGroup, ProbeOptions } from './cell-directory.ts';
+import { CellDirectory } from './cell-directory.ts';
+import type { CellGroup } from './cell-directory.ts';
 import { checkCellCount, parseCells } from './cell-list.ts';
 import type { CellEndpoints } from './cell-list.ts';
+import { laterDiscovery, openersOf } from './cell-opener.ts';
+import type { CellOpener } from './cell-opener.ts';
+import { probeOptionsOf, surveyCells } from './cell-survey.ts';
+import type { CellSurvey, ProbeOptions } from './cell-survey.ts';
 import { Cells } from './cells.ts';
-
-/** Opens new transports to the endpoints that were configured as one cell. */
-export type CellOpener = () => ReturnType<typeof openEndpoints>;
 
 /** Implements `connectCells`. */
 export function connectCells(given: CellEndpoints | undefined, chosen: ConnectOptions): Promise<Cells> {
   const cells = given === undefined ? parseCells(cellsVariable()) : listOf(given);
   const options = given === undefined ? fromEnvironment(chosen, cells.flat()).options : chosen;
-  return openCells(
-    cells.map((endpoints) => () => openEndpoints(endpoints, options)),
-    options,
-  );
+  return openCells(openersOf(cells, options), options);
 }
 
 export async function openCells(openers: readonly CellOpener[], options: ConnectOptions): Promise<Cells> {
-  const { environment = REAL_ENVIRONMENT, timeout = '10s', attemptTimeout = '3s' } = options;
-  const timeoutMs = durationMs('timeout', timeout);
-  const attemptMs = Math.ceil(Math.min(60_000, timeoutMs, durationMs('attemptTimeout', attemptTimeout)));
-  const probing = { environment, timeoutMs: attemptMs };
-  // These transports serve only the survey: it is not known yet which client gets which endpoints.
-  const surveyed = openers.map((open) => open().transports);
-  let reports: readonly (CellReport | null)[];
-  try {
-    reports = await survey(surveyed, probing, timeoutMs);
-  } finally {
-    await Promise.all(surveyed.flat().map((transport) => transport.close()));
-  }
-  const answered = reports.filter((report) => report !== null);
+  const probing = probeOptionsOf(options);
+  const groups = await findGroups(openers, probing, durationMs('timeout', options.timeout ?? '10s'));
+  const answered = groups.flatMap(({ report }) => report ?? []);
   const known = checkOneSet(answered);
   checkDistinct(answered);
-  checkComplete(answered, openers.length);
+  checkComplete(answered, groups.length);
 
-  const groups = surveyed.map<CellGroup>((transports, at) => ({
-    endpoints: transports.map(({ endpoint }) => endpoint),
-    report: reports[at]!,
-  }));
   const directory = new CellDirectory(groups, known, probing);
   const clients = groups.map((_, index) => {
-    const opened = directory.candidates(index).map((group) => ({ group, ...openers[groups.indexOf(group)]!() }));
-    const transports = opened.flatMap((each) => directory.guard(index, each.group, each.transports));
-    return createClient(transports, text, options, { discovery: opened[0]!.discovery });
+    const opened = new Map(directory.candidates(index).map((group) => [group, openers[groups.indexOf(group)]!.open()]));
+    const transports = [...opened].flatMap(([group, each]) => directory.guard(index, group, each.transports));
+    const ownDiscovery = (): Discovery => opened.get(directory.candidates(index)[0]!)!.discovery!;
+    const discovery = options.discover === true ? laterDiscovery(ownDiscovery) : null;
+    return createClient(transports, text, options, { discovery });
   });
   return new Cells(known.record.set, clients, (index) => {
     const candidates = directory.candidates(index);
@@ -66,40 +50,39 @@ export async function openCells(openers: readonly CellOpener[], options: Connect
   });
 }
 
-/** Returns a report of each cell, or null if it is down. Repeats until one cell has answered. */
-async function survey(
-  cells: readonly (readonly ClientTransport[])[],
+/** Repeats the survey until one cell has answered. The other cells may be down. */
+async function findGroups(
+  openers: readonly CellOpener[],
   probing: ProbeOptions,
   timeoutMs: number,
-): Promise<(CellReport | null)[]> {
+): Promise<CellGroup[]> {
   const { environment } = probing;
   const deadline = environment.now() + timeoutMs;
   const backoff = new Backoff(environment, {});
   for (;;) {
-    const results = await Promise.all(
-      cells.map((transports) => Promise.allSettled(transports.map((transport) => probe(transport, probing)))),
-    );
-    const failures = results.flat().flatMap((each) => (each.status === 'rejected' ? [each.reason as Error] : []));
-    const lasting = failures.find((error) => !KvorumError.is(error) || !isTransient(error));
-    if (lasting !== undefined) throw lasting;
-    const reports = results.map((settled) => {
-      const answers = settled.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []));
-      checkOneCluster(answers);
-      const [report] = answers;
-      if (report === undefined) return null;
-      checkIsCell(report);
-      return report;
-    });
-    if (reports.some((report) => report !== null)) return reports;
+    const leftMs = Math.max(1, Math.ceil(deadline - environment.now()));
+    const surveys = await surveyCells(openers, { environment, timeoutMs: Math.min(probing.timeoutMs, leftMs) });
+    const groups = surveys.map(groupOf);
+    if (groups.some(({ report }) => report !== null)) return groups;
     const delayMs = backoff.next();
     if (environment.now() + delayMs >= deadline) {
-      const [cause] = failures;
-      throw new KvorumError('ERR_UNAVAILABLE', `no cell has answered within ${timeoutMs} ms: ${cause!.message}`, {
+      const cause = surveys[0]!.failures[0]!;
+      throw new KvorumError('ERR_UNAVAILABLE', `no cell has answered within ${timeoutMs} ms: ${cause.message}`, {
         cause,
       });
     }
     await sleep(environment, delayMs);
   }
+}
+
+function groupOf({ endpoints, reports, failures }: CellSurvey): CellGroup {
+  const lasting = failures.find((error) => !isTransient(error));
+  if (lasting !== undefined) throw lasting;
+  checkOneCluster(reports);
+  const [report] = reports;
+  if (report === undefined) return { endpoints, report: null };
+  checkIsCell(report);
+  return { endpoints, report };
 }
 
 function listOf(given: CellEndpoints): readonly (readonly string[])[] {

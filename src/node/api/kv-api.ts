@@ -47,7 +47,7 @@ export class KvApi {
     const result = await this.#calls.propose(
       {
         type: 'put',
-        key: writableKey(this.#calls.key(key)),
+        key: writableKey(this.#calls.key(key), options.condition?.type === 'absent' && options.lease === undefined),
         value: this.#calls.value(value),
         contentType: options.contentType ?? null,
         lease: options.lease === undefined ? null : checkLeaseId(options.lease),
@@ -65,7 +65,7 @@ export class KvApi {
     const result = await this.#calls.propose(
       {
         type: 'delete',
-        key: writableKey(this.#calls.key(key)),
+        key: writableKey(this.#calls.key(key), options.condition?.type === 'modRevision' && options.prev === true),
         prev: options.prev ?? false,
         condition: options.condition ?? null,
       },

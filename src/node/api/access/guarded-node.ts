@@ -4,7 +4,7 @@
  */
 import { needKey, needName, needRange, needRole } from '../../../machine/access/needs.ts';
 import type { Need, Role } from '../../../machine/access/policy.ts';
-import { bytesToKey, prefixEnd, textToKey } from '../../../kv/keys.ts';
+import { bytesToKey, CELL_KEY, prefixEnd, textToKey } from '../../../kv/keys.ts';
 import type { ByteKey } from '../../../kv/types.ts';
 import { accessOf, type NodeAccess } from '../../../api/access.ts';
 import { auditOf, type AuditTrail } from '../../../api/audit.ts';
@@ -41,7 +41,8 @@ const readKey = (key: Key): readonly Need[] => [needKey('read', byteKey(key))];
 
 export const DIRECT_RULES: { readonly [K in DirectCall]: CallRule } = {
   put: 'command',
-  get: readKey,
+  // Every service must be able to verify which cell it calls.
+  get: (key: Key) => (byteKey(key) === CELL_KEY ? [] : readKey(key)),
   delete: 'command',
   deleteRange: 'command',
   list: needsOfList,
