@@ -10,6 +10,11 @@ import { EventQueue } from './event-queue.ts';
  * before the next event.
  */
 const MICROTASK_TURNS = 16;
+/**
+ * Shortest step of the clock before which all pending promise callbacks run. Otherwise a long chain
+ * of promises would take the longer, the fewer events a cluster at rest has.
+ */
+const LONG_STEP_MS = 2;
 /** Turns of Node's event loop after an event for which `letCallbacksRun` was called. */
 const CALLBACK_TURNS = 3;
 /** Number of times that the queue must be empty before the simulation counts as finished. */
@@ -58,6 +63,7 @@ export class VirtualTime {
     // A function called just before may not have scheduled its first event yet.
     await settleMicrotasks();
     let idle = 0;
+    let isDrained = false;
     while (!done()) {
       const at = this.#events.nextAt;
       if (at === Infinity) {
@@ -68,6 +74,12 @@ export class VirtualTime {
         continue;
       }
       idle = 0;
+      if (!isDrained && at - this.now >= LONG_STEP_MS) {
+        await drainMicrotasks();
+        isDrained = true;
+        continue;
+      }
+      isDrained = false;
       if (at > end) throw new Error(`not reached within ${limitMs} virtual milliseconds`);
       this.#executed++;
       this.#events.step();
@@ -106,6 +118,7 @@ export class VirtualTime {
 const RESOLVED = Promise.resolve();
 /** Tests may replace the global function by that of a fake clock. */
 const nextTurn = setImmediate;
+const nextTick = process.nextTick.bind(process);
 
 async function settleMicrotasks(): Promise<void> {
   for (let i = 0; i < MICROTASK_TURNS; i++) await RESOLVED;
@@ -276,4 +289,9 @@ export class VirtualProcess implements Environment {
     this.#ends = [];
     this.#resuming = false;
   }
+}
+
+/** Called from a microtask, `process.nextTick` runs its callback when no microtask is left. */
+function drainMicrotasks(): Promise<void> {
+  return new Promise((resolve) => nextTick(resolve));
 }
