@@ -5,6 +5,7 @@
 import { invariant } from '../errors.ts';
 import { isVoter, members } from './configuration.ts';
 import { Leadership } from './leadership.ts';
+import type { Progress } from './progress.ts';
 import { quorumIndex } from './quorum.ts';
 import type { PendingRead } from './read-index.ts';
 import type { RaftState } from './state.ts';
@@ -21,6 +22,8 @@ const LEASE_CLOCK_MARGIN = 0.9;
  * be followed by one on time.
  */
 const LEASE_MARGIN_TICKS = 2;
+/** Longest time from a commit to a proposal of a caller that writes again when it is answered. */
+const BACK_TO_BACK_MS = 2;
 
 export function becomeLeader(state: RaftState): void {
   invariant(state.role === 'candidate', `A ${state.role} was elected`);
@@ -50,8 +53,20 @@ export function advanceCommit(state: RaftState, leadership: Leadership): boolean
   state.commitTo(index);
   leadership.uncommitted.committed(index);
   leadership.committedInTerm = true;
+  leadership.committedAtMs = state.nowMs;
   leadership.appendsDue = true;
   return true;
+}
+
+/** Sends the commit index with the next Ready to every follower that lacks it. */
+export function announceCommit(state: RaftState, leadership: Leadership): void {
+  for (const progress of leadership.progress.values()) requestNotice(leadership, progress, state.commit);
+}
+
+function requestNotice(leadership: Leadership, progress: Progress | undefined, index: number): void {
+  if (progress === undefined || progress.sentCommit >= index) return;
+  progress.isNoticeDue = true;
+  leadership.appendsDue = true;
 }
 
 // -------------------------------------------------------------------------------------------------
@@ -73,11 +88,8 @@ export function tickLeader(state: RaftState, leadership: Leadership): void {
     return;
   }
   if (leadership.transferTo !== null && ++leadership.transferElapsed >= electionTicks) leadership.transferTo = null;
-  for (const progress of leadership.progress.values()) {
-    progress.commitNotices = 0;
-    progress.noticeOverdue = progress.sentCommit < state.commit;
-    if (progress.noticeOverdue) leadership.appendsDue = true;
-  }
+  for (const progress of leadership.progress.values()) progress.commitNotices = 0;
+  announceCommit(state, leadership);
   if (++leadership.heartbeatElapsed < heartbeatTicks) return;
   leadership.heartbeatElapsed = 0;
   leadership.heartbeatDue = true;
@@ -174,9 +186,11 @@ function answerRead(state: RaftState, read: PendingRead, index: number): void {
     state.readStates.push({ token, index });
     return;
   }
-  const { id, term, options } = state;
+  const { id, term, options, leadership } = state;
   const { group } = options;
   state.send({ type: 'ReadIndexResponse', group, from: id, to: from, term, bootEpoch, token, index });
+  // The follower serves the read when it has applied this index.
+  if (leadership !== null) requestNotice(leadership, leadership.progress.get(from), index);
 }
 
 function addRead(state: RaftState, leadership: Leadership, read: PendingRead): void {
@@ -253,6 +267,8 @@ export function propose(state: RaftState, data: readonly Uint8Array[]): ProposeR
   for (const item of data) entries.push({ index: firstIndex + entries.length, term, kind: 'command', data: item });
   log.append(entries);
   leadership.uncommitted.add(log.lastIndex, bytes);
+  const isBackToBack = state.nowMs - leadership.committedAtMs <= BACK_TO_BACK_MS;
+  leadership.backToBackProposals = isBackToBack ? leadership.backToBackProposals + 1 : 0;
   leadership.appendsDue = true;
   return { status: 'accepted', firstIndex, term };
 }

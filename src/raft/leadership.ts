@@ -96,6 +96,10 @@ export class Leadership {
   heartbeatDue = false;
   /** Whether something changed since Appends were last built. */
   appendsDue = true;
+  /** Time of the last commit. */
+  committedAtMs = -Infinity;
+  /** Number of the latest proposals in a row that each followed a commit at once. */
+  backToBackProposals = 0;
 
   transferTo: NodeId | null = null;
   transferElapsed = 0;

@@ -104,8 +104,8 @@ export class Progress {
   sentCommit = 0;
   /** Appends sent in this tick only because of a new commit index. */
   commitNotices = 0;
-  /** The last tick found a commit index that the follower had not been sent. */
-  noticeOverdue = false;
+  /** The commit index must be sent now: a tick has passed, or a caller waits for it. */
+  isNoticeDue = false;
   /** Tick of the last message in this term; -Infinity for none. */
   lastContactTick = -Infinity;
   /** Tick since which the response to an Append is missing. */

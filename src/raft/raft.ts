@@ -30,7 +30,7 @@ import { invariant, KvorumError } from '../errors.ts';
 import { countOwnVote, onPeerLost, onPeersLinked, onTimeoutNow, onVoteRequest, onVoteResponse } from './election.ts';
 import { refuseVote, tickElection } from './election.ts';
 import { onAppend, onHeartbeat, onInstallSnapshot, onReadIndexResponse, tickReads } from './follower.ts';
-import { onHeartbeatResponse, onReadIndexRequest } from './leader.ts';
+import { announceCommit, onHeartbeatResponse, onReadIndexRequest } from './leader.ts';
 import { propose, readIndex, tickLeader, transferLeadership } from './leader.ts';
 import { ticksUntilDue } from './quiet-ticks.ts';
 import { ReadyBuilder } from './ready.ts';
@@ -112,6 +112,11 @@ class Raft implements RaftCore {
 
   ticksUntilDue(): number {
     return ticksUntilDue(this.#state);
+  }
+
+  announceCommit(): void {
+    const { leadership } = this.#state;
+    if (leadership !== null) announceCommit(this.#state, leadership);
   }
 
   step(message: Message): void {

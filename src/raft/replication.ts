@@ -18,27 +18,31 @@ const NO_ENTRIES: readonly Entry[] = [];
  * tick sends what is missing.
  */
 const MAX_COMMIT_NOTICES_PER_TICK = 2;
+/** After this many back-to-back proposals, the next one is expected to carry the commit index. */
+const BUSY_PROPOSALS = 4;
 
 /**
  * Whether to announce a new commit index without entries. The leader applies the committed entries
  * first, because that may let it append the next ones. A notice does not wait longer than a tick.
  */
-function wantsNotice(state: RaftState, progress: Progress): boolean {
-  if (progress.sentCommit >= state.commit || progress.commitNotices >= MAX_COMMIT_NOTICES_PER_TICK) return false;
-  return state.applying.applied >= state.commit || progress.noticeOverdue;
+function wantsNotice(state: RaftState, leadership: Leadership, progress: Progress): boolean {
+  if (progress.sentCommit >= state.commit) return false;
+  if (progress.isNoticeDue) return true;
+  if (progress.commitNotices >= MAX_COMMIT_NOTICES_PER_TICK) return false;
+  return leadership.backToBackProposals < BUSY_PROPOSALS && state.applying.applied >= state.commit;
 }
 
-function wantsAppend(state: RaftState, progress: Progress): boolean {
+function wantsAppend(state: RaftState, leadership: Leadership, progress: Progress): boolean {
   if (progress.state === 'snapshot') return false;
   if (progress.state === 'probe') return !progress.paused;
   if (progress.checkDue) return true;
   if (progress.next <= state.log.lastIndex) return !progress.inflights.full;
-  return wantsNotice(state, progress);
+  return wantsNotice(state, leadership, progress);
 }
 
 export function hasAppends(state: RaftState, leadership: Leadership): boolean {
   if (!leadership.appendsDue) return false;
-  for (const progress of leadership.progress.values()) if (wantsAppend(state, progress)) return true;
+  for (const progress of leadership.progress.values()) if (wantsAppend(state, leadership, progress)) return true;
   leadership.appendsDue = false;
   return false;
 }
@@ -53,7 +57,7 @@ export function buildAppends(state: RaftState, leadership: Leadership): void {
   for (const progress of leadership.progress.values()) {
     // The loop ends: each call advances `next`, fills the window, pauses the probe or uses up a
     // commit notice.
-    while (wantsAppend(state, progress)) shared = sendAppend(state, progress, shared);
+    while (wantsAppend(state, leadership, progress)) shared = sendAppend(state, progress, shared);
   }
 }
 
@@ -96,6 +100,7 @@ function sendAppend(state: RaftState, progress: Progress, shared: readonly Entry
   for (const entry of entries) bytes += entry.data.length;
   if (notice) progress.commitNotices++;
   progress.sentCommit = state.commit;
+  progress.isNoticeDue = false;
   progress.sent(entries.length, prevIndex + entries.length, bytes, state.ticks);
   return entries.length === 0 ? shared : entries;
 }

@@ -492,6 +492,11 @@ export interface RaftCore {
    */
   ticksUntilDue(): number;
   step(message: Message): void;
+  /**
+   * Makes a leader send its commit index at once, since a caller at a follower may wait for it.
+   * Otherwise a busy leader leaves that to its next entries, or to the next tick.
+   */
+  announceCommit(): void;
   /** False: `step` ignores messages of this peer, since it is not a member and a member leads. */
   listensTo(from: NodeId): boolean;
   propose(data: readonly Uint8Array[]): ProposeResult;

@@ -1,61 +1,73 @@
 import { describe, expect, test } from 'vitest';
 import { BatchGate } from '../../src/node/replica/batch-gate.ts';
 
+const NO_WAITERS = { queued: 0, granted: 0 };
+
+/** Returns a gate whose batch of `count` proposals took from time 0 to `tookMs`. */
+function afterBatch(count: number, { queued = 0, tookMs = 4, waiters = NO_WAITERS } = {}): BatchGate {
+  const gate = new BatchGate();
+  gate.appended(count, count, 0);
+  gate.applied(count, queued, waiters, tookMs);
+  return gate;
+}
+
 describe('the next batch', () => {
   test('waits until the last one is applied, unless it is full', () => {
     const gate = new BatchGate();
-    expect(gate.isOpen(1, 100, 0)).toBe(true);
+    expect(gate.delay(1, 100, 0)).toBe(0);
     gate.appended(10, 3, 0);
-    expect(gate.isOpen(100, 100, 1)).toBe(false);
-    expect(gate.isOpen(512, 100, 1)).toBe(true);
-    expect(gate.isOpen(1, 512 * 1024, 1)).toBe(true);
-    expect(gate.applied(9, 100, 2)).toBe(0);
-    expect(gate.isOpen(100, 100, 2)).toBe(false);
-    expect(gate.applied(10, 100, 2)).toBe(0);
-    expect(gate.isOpen(100, 100, 2)).toBe(true);
+    expect(gate.delay(100, 100, 1)).toBe(Infinity);
+    expect(gate.delay(512, 100, 1)).toBe(0);
+    expect(gate.delay(1, 512 * 1024, 1)).toBe(0);
+    gate.applied(9, 100, NO_WAITERS, 2);
+    expect(gate.delay(100, 100, 2)).toBe(Infinity);
+    gate.applied(10, 100, NO_WAITERS, 2);
+    expect(gate.delay(100, 100, 2)).toBe(0);
   });
 
   test('waits for nine tenths of the callers that were answered', () => {
-    const gate = new BatchGate();
-    gate.appended(20, 20, 0);
-    expect(gate.applied(20, 5, 4)).toBe(2);
-    expect(gate.isOpen(22, 100, 4.5)).toBe(false);
-    expect(gate.isOpen(23, 100, 4.5)).toBe(true);
+    const gate = afterBatch(20, { queued: 5 });
+    expect(gate.delay(22, 100, 4.5)).toBe(4);
+    expect(gate.delay(23, 100, 4.5)).toBe(0);
   });
 
-  test('waits no longer than half of the time of a batch, and 3 ms', () => {
-    const gate = new BatchGate();
-    gate.appended(20, 20, 0);
-    expect(gate.applied(20, 0, 4)).toBe(2);
-    expect(gate.isOpen(1, 100, 5.9)).toBe(false);
-    expect(gate.isOpen(1, 100, 6)).toBe(true);
-    gate.appended(40, 20, 100);
-    expect(gate.applied(40, 0, 200)).toBe(3);
+  test('lets its first proposal wait no longer than the last batch took, and 10 ms', () => {
+    const gate = afterBatch(20);
+    expect(gate.delay(1, 100, 5)).toBe(4);
+    expect(gate.delay(2, 100, 8)).toBe(1);
+    expect(gate.delay(2, 100, 9)).toBe(0);
+    expect(afterBatch(20, { tookMs: 100 }).delay(1, 100, 100)).toBe(10);
+  });
+
+  test('does not wait if its first proposal comes long after the last batch', () => {
+    expect(afterBatch(20).delay(1, 100, 11)).toBe(1);
+    expect(afterBatch(20).delay(1, 100, 12)).toBe(0);
   });
 
   test('ends its wait with the timer, although that runs early', () => {
-    const gate = new BatchGate();
-    gate.appended(20, 20, 0);
-    gate.applied(20, 0, 4);
-    const until = gate.waitUntil;
-    expect(gate.isOpen(1, 100, 5.1)).toBe(false);
-    gate.endWait(until);
-    expect(gate.isOpen(1, 100, 5.1)).toBe(true);
-    gate.appended(40, 20, 6);
-    gate.applied(40, 0, 10);
-    // The timer of an earlier wait.
-    gate.endWait(until);
-    expect(gate.isOpen(1, 100, 10.5)).toBe(false);
+    const gate = afterBatch(20);
+    expect(gate.delay(1, 100, 5)).toBe(4);
+    gate.endWait();
+    expect(gate.delay(1, 100, 8.1)).toBe(0);
   });
 
   test('does not wait after a batch of three callers, nor after a change of the leader', () => {
-    const gate = new BatchGate();
-    gate.appended(3, 3, 0);
-    expect(gate.applied(3, 0, 10)).toBe(0);
-    expect(gate.isOpen(1, 100, 10)).toBe(true);
-    gate.appended(23, 20, 10);
-    expect(gate.applied(23, 0, 14)).toBe(2);
+    expect(afterBatch(3).delay(1, 100, 4)).toBe(0);
+    const gate = afterBatch(20);
     gate.reset();
-    expect(gate.isOpen(1, 100, 14)).toBe(true);
+    expect(gate.delay(1, 100, 4)).toBe(0);
+  });
+
+  test('does not wait for callers that wait for a lock', () => {
+    expect(afterBatch(20, { waiters: { queued: 19, granted: 0 } }).delay(1, 100, 4)).toBe(0);
+  });
+
+  test.each([
+    { batch: 'a release', count: 1, queued: 0 },
+    { batch: 'a release and a request that waits', count: 2, queued: 1 },
+  ])('waits for the old and the new holder of a lock after $batch', ({ count, queued }) => {
+    const gate = afterBatch(count, { waiters: { queued, granted: 1 } });
+    expect(gate.delay(1, 100, 5)).toBe(4);
+    expect(gate.delay(2, 100, 5)).toBe(0);
   });
 });

@@ -5,7 +5,7 @@
 import { KvorumError } from '../../src/errors.ts';
 import { createRaft } from '../../src/raft/raft.ts';
 import { encodeCommand } from '../../src/machine/command.ts';
-import type { CommandResult } from '../../src/machine/types.ts';
+import type { CommandResult, Effect, Operation } from '../../src/machine/types.ts';
 import { stageFirstEntries } from '../../src/node/replica/first-entry.ts';
 import { decodeAnswers, decodePropose } from '../../src/node/replica/forwarding.ts';
 import { FRAME } from '../../src/node/peers/frame-kinds.ts';
@@ -49,6 +49,7 @@ export class MemoryNode {
   transport!: Transport;
   failure: KvorumError | null = null;
   running = false;
+  onApplied: (effects: readonly Effect[]) => void = () => {};
   #epoch = 0;
   #stop: () => void = () => {};
 
@@ -129,7 +130,7 @@ export class MemoryNode {
       wake: () => this.loop.wake(),
       beforeInput: () => this.loop.catchUp(),
       softStateChanged: () => {},
-      applied: () => {},
+      applied: (effects) => this.onApplied(effects),
       stateReplaced: () => {},
       configurationChanged: () => {},
       failed: (error) => this.loop.fail(error),
@@ -156,25 +157,17 @@ export class MemoryNode {
   }
 
   put(key: string, value: string | Uint8Array, timeoutMs = 4000, prev = false): Promise<CommandResult> {
+    const bytes = typeof value === 'string' ? new TextEncoder().encode(value) : value;
+    return this.propose(
+      { type: 'put', key, value: bytes, contentType: null, lease: null, prev, condition: null },
+      timeoutMs,
+    );
+  }
+
+  propose(operation: Operation, timeoutMs = 4000): Promise<CommandResult> {
     return new Promise((resolve, reject) => {
       this.replica.propose({
-        data: encodeCommand({
-          version: 1,
-          group: 1,
-          time: 0,
-          principal: null,
-          authRevision: 0,
-          once: null,
-          operation: {
-            type: 'put',
-            key,
-            value: typeof value === 'string' ? new TextEncoder().encode(value) : value,
-            contentType: null,
-            lease: null,
-            prev,
-            condition: null,
-          },
-        }),
+        data: encodeCommand({ version: 1, group: 1, time: 0, principal: null, authRevision: 0, once: null, operation }),
         deadline: this.cluster.time.now + timeoutMs,
         done: (error, result) => {
           if (error !== null) reject(error);

@@ -4,6 +4,7 @@
  * frames of a turn: test/transport/noise-framing.cluster.test.ts.
  */
 import { describe, expect, test } from 'vitest';
+import { typed, type Done } from '../../src/node/api/request-handler.ts';
 import { MemoryCluster, type MemoryNode } from './memory-cluster.ts';
 
 const MEASURED_MS = 150;
@@ -71,7 +72,7 @@ describe('a put costs', () => {
     expect(puts).toBe(1);
     expect(syncs).toBe(3);
     expect(frames).toBeGreaterThanOrEqual(4);
-    expect(frames).toBeLessThan(4.8);
+    expect(frames).toBeLessThan(4.4);
   });
 
   test('one caller at a follower: also the forwarded put and its result', async () => {
@@ -79,7 +80,7 @@ describe('a put costs', () => {
     expect(puts).toBe(1);
     expect(syncs).toBe(3);
     expect(frames).toBeGreaterThanOrEqual(6);
-    expect(frames).toBeLessThan(6.9);
+    expect(frames).toBeLessThan(6.5);
   });
 
   test('64 callers: a batch holds most of them, and costs no more Raft messages than a single put', async () => {
@@ -87,6 +88,58 @@ describe('a put costs', () => {
     expect(puts).toBeGreaterThan(50);
     expect(raftFrames).toBeLessThan(5);
     expect(syncs).toBeLessThan(3.1);
+  });
+});
+
+describe('a handoff of a contended lock costs', () => {
+  const ACQUIRE = {
+    type: 'lockAcquire',
+    name: 'shared',
+    kind: 'lock',
+    lease: { ttlMs: 60_000 },
+    mode: 'write',
+    limit: 1,
+    delayMs: 0,
+    owner: null,
+    value: null,
+    wait: true,
+  } as const;
+
+  /** Returns a function that resolves with the token of a wait when the node applies its grant. */
+  function watchGrants(node: MemoryNode): (waitId: number) => Promise<number> {
+    const grants = new Map<number, PromiseWithResolvers<number>>();
+    const grantOf = (waitId: number): PromiseWithResolvers<number> => {
+      if (!grants.has(waitId)) grants.set(waitId, Promise.withResolvers());
+      return grants.get(waitId)!;
+    };
+    node.onApplied = (effects) => {
+      for (const each of effects) {
+        if (each.type === 'lock' && each.effect.type === 'granted')
+          grantOf(each.effect.waitId).resolve(each.effect.token);
+      }
+    };
+    return (waitId) => grantOf(waitId).promise;
+  }
+
+  test('one batch, for the release and for the next request of the last holder', async () => {
+    const { cluster, nodes } = await start();
+    const batches = (): number => nodes[0]!.store.stats().syncedBatches;
+    const roundTrip = (): Promise<void> => new Promise((resolve) => cluster.time.schedule(0.3, resolve));
+    const before = batches();
+    const [workers, rounds] = [6, 15];
+    const grants = nodes.map(watchGrants);
+    const work = async (worker: number): Promise<void> => {
+      const node = nodes[worker % nodes.length]!;
+      for (let round = 0; round < rounds; round++) {
+        const result = typed((await node.propose(ACQUIRE)) as Done, 'lock');
+        const token = result.token ?? (await grants[worker % nodes.length]!(result.waitId));
+        await roundTrip();
+        await node.propose({ type: 'lockRelease', name: 'shared', kind: 'lock', holder: { token } });
+        await roundTrip();
+      }
+    };
+    await cluster.settle(Promise.all(Array.from({ length: workers }, (_, worker) => work(worker))));
+    expect((batches() - before) / (workers * rounds)).toBeLessThan(1.1);
   });
 });
 

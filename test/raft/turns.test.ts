@@ -76,6 +76,49 @@ describe('messages', () => {
     expect(solo.take('Append').filter(({ to }) => to === '2')).toMatchObject([{ commit: 39, entries: [] }]);
   });
 
+  /** Commits one proposal `gapMs` after another. Returns the number of notices to follower 2. */
+  function commitInSeries(solo: Solo, count: number, gapMs: number): number {
+    let notices = 0;
+    solo.tick();
+    for (let done = 0; done < count; done++) {
+      solo.cluster.now += gapMs;
+      // The tick renews the limit of notices.
+      solo.host.tick();
+      solo.settle();
+      solo.propose('x');
+      solo.take();
+      solo.ack('2', solo.status.lastIndex);
+      notices += solo.take('Append').filter(({ to }) => to === '2').length;
+    }
+    return notices;
+  }
+
+  test('after four back-to-back proposals, a commit index waits for the next entries or tick', () => {
+    expect(commitInSeries(leader(), 20, 5)).toBe(20);
+    const solo = leader({ heartbeatTicks: 4 });
+    expect(commitInSeries(solo, 20, 1)).toBe(4);
+    solo.tick();
+    expect(solo.take('Append').filter(({ to }) => to === '2')).toMatchObject([{ commit: 21, notice: true }]);
+  });
+
+  test('a busy leader sends its commit index at once if the driver announces it', () => {
+    const solo = leader();
+    commitInSeries(solo, 20, 1);
+    solo.host.core.announceCommit();
+    solo.settle();
+    expect(solo.take('Append').filter(({ to }) => to === '2')).toMatchObject([{ commit: 21, notice: true }]);
+  });
+
+  test('a busy leader sends its commit index at once to a follower that reads', () => {
+    const solo = leader();
+    commitInSeries(solo, 20, 1);
+    solo.step({ type: 'ReadIndexRequest', from: '2', term: solo.status.term, bootEpoch: 1, token: 1 });
+    expect(solo.take()).toMatchObject([
+      { type: 'ReadIndexResponse', to: '2', index: 21 },
+      { type: 'Append', to: '2', commit: 21, notice: true },
+    ]);
+  });
+
   test('the next entries carry a commit index that the leader still had to apply', () => {
     const solo = leader();
     solo.propose('a');

@@ -327,6 +327,7 @@ export class ObservedNode implements NodeView {
       },
       ticksUntilDue: () => core.ticksUntilDue(),
       step: (message) => input(() => core.step(message)),
+      announceCommit: () => input(() => core.announceCommit()),
       listensTo: (from) => core.listensTo(from),
       propose: (data) => input(() => this.#propose(core, data)),
       proposeConfig: (change) => input(() => core.proposeConfig(change)),

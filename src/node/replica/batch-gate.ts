@@ -2,8 +2,8 @@
  * Decides when the leader appends the next batch of proposals. A batch has a fixed price on all
  * nodes, whatever it contains, so there is one at a time, and it grows meanwhile.
  *
- * After a batch its callers mostly write again, so the next batch waits for them, though only for a
- * part of the time that a batch takes (ADR 0021). A few callers alone never wait.
+ * After a batch its callers mostly write again, so the next batch waits for them, though at most
+ * for the time that a batch takes (ADR 0021). A few callers alone never wait.
  */
 
 /** A batch of this size is appended at once, even beside another one. */
@@ -11,11 +11,10 @@ const FULL_BATCH_COUNT = 512;
 const FULL_BATCH_BYTES = 512 * 1024;
 /** Part of the answered callers that the next batch waits for. */
 const RETURNING = 0.9;
-/** Longest wait, as a part of the time that the last batch took, and in milliseconds. */
-const MAX_WAIT_SHARE = 0.5;
-const MAX_WAIT_MS = 3;
-/** Smaller batches gain less than the wait costs. */
-const MIN_COUNT = 4;
+/** Longest wait of a proposal. It limits the effect of a batch that was slow by accident. */
+const MAX_WAIT_MS = 10;
+/** With fewer callers, a larger batch gains less than the wait costs. */
+const MIN_CALLERS = 4;
 
 interface Batch {
   readonly lastIndex: number;
@@ -23,49 +22,62 @@ interface Batch {
   readonly appendedAt: number;
 }
 
+/** Changes that applied entries have made to the queues of locks. */
+export interface Waiters {
+  /** Callers that have begun to wait. They do not write again soon. */
+  readonly queued: number;
+  /** Waiters that have got their lock. They write next, although they were not in the batch. */
+  readonly granted: number;
+}
+
 export class BatchGate {
   /** Batches that are not applied yet, oldest first. */
   #open: Batch[] = [];
-  /** Number of queued proposals that ends the wait, and its latest end. */
+  /** Number of queued proposals that ends the wait; 0 if the next batch does not wait. */
   #wanted = 0;
+  /** Longest wait, counted from the first queued proposal. */
+  #waitMs = 0;
+  /** Latest end of the wait. */
   #waitUntil = 0;
 
-  /** Whether a batch of the queued proposals may be appended now. */
-  isOpen(queued: number, queuedBytes: number, now: number): boolean {
-    if (queued >= FULL_BATCH_COUNT || queuedBytes >= FULL_BATCH_BYTES) return true;
-    return this.#open.length === 0 && (queued >= this.#wanted || now >= this.#waitUntil);
+  /**
+   * Returns the milliseconds until a batch of the queued proposals is due: 0 if it is due now,
+   * Infinity until the last batch is applied.
+   */
+  delay(queued: number, queuedBytes: number, now: number): number {
+    if (queued >= FULL_BATCH_COUNT || queuedBytes >= FULL_BATCH_BYTES) return 0;
+    if (this.#open.length > 0) return Infinity;
+    if (queued >= this.#wanted) return 0;
+    this.#waitUntil = Math.min(this.#waitUntil, now + this.#waitMs);
+    return Math.max(0, this.#waitUntil - now);
   }
 
   appended(lastIndex: number, count: number, now: number): void {
     this.#open.push({ lastIndex, count, appendedAt: now });
+    this.#wanted = 0;
   }
 
-  /**
-   * Everything up to `index` is applied, and `queued` proposals wait. Returns the milliseconds
-   * after which the next batch is due even if no more arrive; 0 for at once.
-   */
-  applied(index: number, queued: number, now: number): number {
+  /** Everything up to `index` is applied, and `queued` proposals wait. */
+  applied(index: number, queued: number, waiters: Waiters, now: number): void {
     let last: Batch | undefined;
     while (this.#open.length > 0 && this.#open[0]!.lastIndex <= index) last = this.#open.shift();
-    if (last === undefined || last.count < MIN_COUNT || this.#open.length > 0) return 0;
-    const waitMs = Math.min(MAX_WAIT_MS, (now - last.appendedAt) * MAX_WAIT_SHARE);
-    this.#wanted = queued + last.count * RETURNING;
-    this.#waitUntil = now + waitMs;
-    return waitMs;
+    if (last === undefined || this.#open.length > 0) return;
+    const callers = last.count - waiters.queued + waiters.granted;
+    // Without a wait, the old and the new holder of a contended lock take a batch each.
+    if (callers < MIN_CALLERS && waiters.granted === 0) return;
+    this.#wanted = queued + callers * RETURNING;
+    this.#waitMs = Math.min(MAX_WAIT_MS, now - last.appendedAt);
+    // If the first proposal comes later than this, the callers of the last batch have left.
+    this.#waitUntil = now + 2 * this.#waitMs;
   }
 
-  /** Time at which the current wait ends. */
-  get waitUntil(): number {
-    return this.#waitUntil;
-  }
-
-  /** The timer of a wait has run, which may be up to a millisecond early. */
-  endWait(until: number): void {
-    if (this.#waitUntil === until) this.#waitUntil = 0;
+  /** The timer of the wait has run, which may be up to a millisecond early. */
+  endWait(): void {
+    this.#wanted = 0;
   }
 
   reset(): void {
     this.#open = [];
-    this.#waitUntil = 0;
+    this.#wanted = 0;
   }
 }

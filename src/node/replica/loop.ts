@@ -115,8 +115,7 @@ export class Loop {
       const previous = this.#writes.at(-1);
       if (previous === undefined) {
         // Nothing is staged and no write is in flight, so everything to vouch for is on disk.
-        for (const action of persisted) action();
-        this.wake();
+        this.#afterWrite(persisted);
       } else {
         previous.push(...persisted);
       }
@@ -129,12 +128,13 @@ export class Loop {
         return;
       }
       const actions = this.#writes.shift() ?? [];
-      if (this.#stopped) return;
-      this.#run(() => {
-        for (const action of actions) action();
-      });
-      this.wake();
+      this.#run(() => this.#afterWrite(actions));
     });
+  }
+
+  #afterWrite(actions: readonly (() => void)[]): void {
+    for (const action of actions) action();
+    for (const replica of this.#replicas.values()) if (replica.needsTurn) this.wake();
   }
 
   #run(action: () => void): void {

@@ -4,6 +4,7 @@
  */
 import { KvorumError } from '../../errors.ts';
 import { faultOfCommand, stampTime } from '../../machine/command.ts';
+import type { CommandResult, Effect } from '../../machine/types.ts';
 import type { GroupId, NodeId, RaftCore, SoftState } from '../../raft/types.ts';
 import type { Channel } from '../../transport/types.ts';
 import {
@@ -15,7 +16,7 @@ import {
   type Tracer,
 } from '../../tracing.ts';
 import type { Environment } from '../platform/env.ts';
-import { BatchGate } from './batch-gate.ts';
+import { BatchGate, type Waiters } from './batch-gate.ts';
 import { encodeAnswers, encodePropose, type Answer, type ProposeFrame, type ResultFrame } from './forwarding.ts';
 import { outcomeUnknown, type Proposal, type Proposals } from './proposals.ts';
 import type { StateClock } from './state-clock.ts';
@@ -52,6 +53,8 @@ export interface ProposalPipelineOptions {
 export class ProposalPipeline {
   readonly #options: ProposalPipelineOptions;
   readonly #gate = new BatchGate();
+  /** Cancels the timer of the gate's wait; null if none is set. */
+  #cancelWait: (() => void) | null = null;
   #pausedForwardTo: { leader: NodeId; until: number } | null = null;
 
   constructor(options: ProposalPipelineOptions) {
@@ -66,7 +69,13 @@ export class ProposalPipeline {
 
   #append(now: number): void {
     const { core, proposals, congested, clock } = this.#options;
-    if (congested() || !this.#gate.isOpen(proposals.queued, proposals.queuedBytes, now)) return;
+    if (congested()) return;
+    const delayMs = this.#gate.delay(proposals.queued, proposals.queuedBytes, now);
+    if (delayMs > 0) {
+      if (delayMs !== Infinity) this.#startWait(delayMs);
+      return;
+    }
+    this.#stopWait();
     const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES);
     const time = clock.now();
     const data: Uint8Array[] = [];
@@ -94,6 +103,20 @@ export class ProposalPipeline {
     }
   }
 
+  #startWait(delayMs: number): void {
+    const { env, wake } = this.#options;
+    this.#cancelWait ??= env.after(Math.ceil(delayMs), () => {
+      this.#cancelWait = null;
+      this.#gate.endWait();
+      wake();
+    });
+  }
+
+  #stopWait(): void {
+    this.#cancelWait?.();
+    this.#cancelWait = null;
+  }
+
   #forward(leader: NodeId, now: number): void {
     const { bootEpoch, group, id, proposals, send, tracer } = this.#options;
     const paused = this.#pausedForwardTo;
@@ -112,20 +135,20 @@ export class ProposalPipeline {
     }
   }
 
-  /** Everything up to `index` is applied, which makes room for the next batch. */
-  applied(index: number, now: number): void {
-    const { env, proposals, wake } = this.#options;
-    const waitMs = this.#gate.applied(index, proposals.queued, now);
-    if (waitMs === 0) return;
-    const until = this.#gate.waitUntil;
-    env.after(waitMs, () => {
-      this.#gate.endWait(until);
-      wake();
-    });
+  /** The leader has applied everything up to `index`, which makes room for the next batch. */
+  applied(index: number, results: readonly (CommandResult | null)[], effects: readonly Effect[], now: number): void {
+    const { core, proposals } = this.#options;
+    const waiters = waitersOf(results, effects);
+    // The waiter may be at a follower, which learns of the grant with the commit index.
+    if (waiters.granted > 0) core.announceCommit();
+    this.#gate.applied(index, proposals.queued, waiters, now);
   }
 
   roleChanged({ role }: SoftState, leaderChanged: boolean): void {
-    if (role !== 'leader') this.#gate.reset();
+    if (role !== 'leader') {
+      this.#gate.reset();
+      this.#stopWait();
+    }
     if (leaderChanged) this.#pausedForwardTo = null;
   }
 
@@ -188,6 +211,14 @@ export class ProposalPipeline {
     }
     proposals.answered(from, frame.request, frame.first, frame.answers);
   }
+}
+
+function waitersOf(results: readonly (CommandResult | null)[], effects: readonly Effect[]): Waiters {
+  let queued = 0;
+  let granted = 0;
+  for (const result of results) if (result !== null && 'waitId' in result && result.token === null) queued++;
+  for (const each of effects) if (each.type === 'lock' && each.effect.type === 'granted') granted++;
+  return { queued, granted };
 }
 
 function tracesOf(proposals: readonly Proposal[], leader: NodeId): (readonly [number, string])[] {

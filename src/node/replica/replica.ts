@@ -127,8 +127,8 @@ export class Replica {
   #machine: Machine;
   #soft: SoftState = { role: 'follower', leader: null };
   /**
-   * Entries that are committed and not applied. Not empty only while a snapshot is loaded or the
-   * overlay is full.
+   * Entries that are committed and not applied. They wait for the next turn, and while a snapshot
+   * is loaded or the overlay is full.
    */
   #toApply: Entry[] = [];
   /** A complete snapshot that waits for the decision of the core. */
@@ -411,6 +411,13 @@ export class Replica {
     });
   }
 
+  /** The next turn has work after a completed write. */
+  get needsTurn(): boolean {
+    // If one engine has both log and state, the next flush may be due.
+    if (!this.#store.state.isApart) return true;
+    return this.#toApply.length > 0 || this.#unreachable.size > 0 || this.#core.hasReady();
+  }
+
   /**
    * Runs one turn. May be called at any time. The result must be committed to the store at once.
    */
@@ -420,7 +427,9 @@ export class Replica {
     const now = this.#env.now();
     this.#core.clock(now);
     for (let round = 0; ; round++) {
-      this.#apply(now);
+      // Entries are applied while the disk works, so a write of this turn begins first.
+      if (!work.sync) this.#apply(now);
+      else if (this.#toApply.length > 0) this.#options.wake();
       this.#pipeline.submit(now, this.#soft);
       const token = this.#reads.startRound(now);
       if (token !== null) this.#core.readIndex(token);
@@ -510,7 +519,8 @@ export class Replica {
     state.seal({ index: last.index, term: last.term });
     this.#flusher.applied(now);
     this.#core.applied(last.index);
-    this.#pipeline.applied(last.index, now);
+    const effects = this.#machine.takeEffects();
+    if (this.#soft.role === 'leader') this.#pipeline.applied(last.index, results, effects, now);
     if (waiting) {
       for (let i = 0; i < entries.length; i++) {
         const entry = entries[i] as Entry;
@@ -518,7 +528,7 @@ export class Replica {
       }
     }
     this.#reads.applied(last.index);
-    this.#options.applied(this.#machine.takeEffects(), now);
+    this.#options.applied(effects, now);
     if (this.#machine.configuration !== configuration) this.#options.configurationChanged();
   }
 
