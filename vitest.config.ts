@@ -31,7 +31,7 @@ const SLOW = [
 ];
 
 const REPLACES_MODULES = /\bvi\.(?:mock|doMock|resetModules)\(/;
-const OBSERVES_PROCESS = /getHeapStatistics|memoryUsage|WeakRef|emitWarning|\('warning'/;
+const OBSERVES_PROCESS = /getHeapStatistics|oldBytesOf|memoryUsage|WeakRef|emitWarning|\('warning'/;
 
 function projectOf(file: string): string {
   if (/^test\/(?:sim|fuzz)\//.test(file)) return 'sim';

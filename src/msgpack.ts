@@ -49,6 +49,13 @@ export function pack(value: unknown, headBytes = 0): Uint8Array {
   return packr.pack(value, headBytes === 0 ? undefined : RESERVE_START_SPACE + headBytes);
 }
 
+/** Returns the bytes in front of the encoded items of a list. */
+export function listHead(length: number): Uint8Array {
+  if (length < 16) return Uint8Array.of(0x90 | length);
+  if (length < 0x1_0000) return Uint8Array.of(0xdc, length >>> 8, length);
+  return Uint8Array.of(0xdd, length >>> 24, length >>> 16, length >>> 8, length);
+}
+
 /**
  * Decodes the single value that begins at `start` and ends with `bytes`. Byte strings in the result
  * are views of `bytes`.
@@ -98,25 +105,25 @@ function isSame(text: string, bytes: Uint8Array, from: number, to: number): bool
 
 const remembered = new RepeatedTexts((bytes) => decoder.decode(bytes));
 
+/** Holds one number at a time. A DataView of each input would cost more than a short input. */
+const NUMBER = new DataView(new ArrayBuffer(8));
+
 class Reader {
   at: number;
   readonly #bytes: Uint8Array;
-  readonly #view: DataView;
 
   constructor(bytes: Uint8Array, start: number) {
     this.#bytes = bytes;
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     this.at = start;
   }
 
   value(depth: number): unknown {
-    const token = this.#view.getUint8(this.at++);
+    const token = this.#bytes[this.#skip(1)] as number;
     if (token < 0x80) return token;
     if (token < 0x90) return this.#map(token & 0x0f, depth);
     if (token < 0xa0) return this.#array(token & 0x0f, depth);
     if (token < 0xc0) return this.#string(token & 0x1f);
     if (token >= 0xe0) return token - 0x100;
-    const view = this.#view;
     switch (token) {
       case 0xc0:
         return null;
@@ -127,43 +134,43 @@ class Reader {
       case 0xc4:
       case 0xc5:
       case 0xc6: {
-        const length = this.#length(1 << (token - 0xc4));
+        const length = this.#unsigned(1 << (token - 0xc4));
         return this.#bytes.subarray(this.#skip(length), this.at);
       }
       case 0xca:
-        return view.getFloat32(this.#skip(4));
+        return this.#number(4).getFloat32(0);
       case 0xcb:
-        return view.getFloat64(this.#skip(8));
+        return this.#number(8).getFloat64(0);
       case 0xcc:
-        return view.getUint8(this.#skip(1));
+        return this.#unsigned(1);
       case 0xcd:
-        return view.getUint16(this.#skip(2));
+        return this.#unsigned(2);
       case 0xce:
-        return view.getUint32(this.#skip(4));
+        return this.#unsigned(4);
       case 0xcf:
-        return view.getBigUint64(this.#skip(8));
+        return this.#number(8).getBigUint64(0);
       case 0xd0:
-        return view.getInt8(this.#skip(1));
+        return this.#number(1).getInt8(0);
       case 0xd1:
-        return view.getInt16(this.#skip(2));
+        return this.#number(2).getInt16(0);
       case 0xd2:
-        return view.getInt32(this.#skip(4));
+        return this.#number(4).getInt32(0);
       case 0xd3:
-        return view.getBigInt64(this.#skip(8));
+        return this.#number(8).getBigInt64(0);
       case 0xd4:
         // Extension 0 with one byte: how msgpackr writes `undefined`.
-        if (view.getUint16(this.#skip(2)) === 0) return undefined;
+        if (this.#unsigned(2) === 0) return undefined;
         break;
       case 0xd9:
       case 0xda:
       case 0xdb:
-        return this.#string(this.#length(1 << (token - 0xd9)));
+        return this.#string(this.#unsigned(1 << (token - 0xd9)));
       case 0xdc:
       case 0xdd:
-        return this.#array(this.#length(2 << (token - 0xdc)), depth);
+        return this.#array(this.#unsigned(2 << (token - 0xdc)), depth);
       case 0xde:
       case 0xdf:
-        return this.#map(this.#length(2 << (token - 0xde)), depth);
+        return this.#map(this.#unsigned(2 << (token - 0xde)), depth);
     }
     throw new RangeError(`MessagePack: unknown type 0x${token.toString(16)}`);
   }
@@ -176,10 +183,18 @@ class Reader {
     return from;
   }
 
-  #length(bytes: number): number {
-    const from = this.#skip(bytes);
-    if (bytes === 1) return this.#view.getUint8(from);
-    return bytes === 2 ? this.#view.getUint16(from) : this.#view.getUint32(from);
+  /** Reads a big-endian number of up to four bytes. */
+  #unsigned(length: number): number {
+    let value = 0;
+    for (let at = this.#skip(length); at < this.at; at++) value = value * 0x100 + (this.#bytes[at] as number);
+    return value;
+  }
+
+  /** Returns a view that begins with the next `length` bytes, until the next call. */
+  #number(length: number): DataView {
+    const from = this.#skip(length);
+    for (let i = 0; i < length; i++) NUMBER.setUint8(i, this.#bytes[from + i] as number);
+    return NUMBER;
   }
 
   #array(length: number, depth: number): unknown[] {

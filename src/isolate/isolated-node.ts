@@ -254,7 +254,7 @@ class IsolatedNode implements KvorumNode {
     });
     const timer = setTimeout(() => void this.#worker.terminate(), drainTimeoutMs + END_GRACE_MS);
     try {
-      await this.#requester.call([0, METHOD.close, drainTimeoutMs], 16, () => null);
+      await this.#requester.call([0, METHOD.close, drainTimeoutMs], () => null);
     } catch (error) {
       // If the thread has ended already, the node is closed. Other errors while closing are thrown.
       if (!KvorumError.is(error, 'ERR_CLOSED')) throw error;

@@ -19,6 +19,7 @@
  * since each write would rewrite all of them.
  */
 import { invariant } from '../errors.ts';
+import { TransientMap } from '../transient-map.ts';
 import { mix32 } from './checksum.ts';
 
 /** Stored result of one write. */
@@ -135,9 +136,9 @@ interface Session {
   readonly owner: string | null;
   /** Lowest sequence number that is not acknowledged; all lower ones are. */
   mark: number;
-  readonly done: Map<number, FinishedWrite>;
+  readonly done: TransientMap<number, FinishedWrite>;
   /** The writes of `done` that are stored in the window. */
-  readonly window: Set<WindowWrite>;
+  readonly window: TransientMap<number, WindowWrite>;
   /** Whether something changed since the window was last written. */
   dirty: boolean;
 }
@@ -332,7 +333,7 @@ export class DedupTable {
     const done = this.#count(doneOf(session, sequence, record, apart));
     this.#countSession(state.owner, done.bytes);
     state.done.set(sequence, done);
-    if (isInWindow(done)) state.window.add(done);
+    if (isInWindow(done)) state.window.set(sequence, done);
   }
 
   /** Writes the changed windows. Called once for each batch of entries, after its last command. */
@@ -341,7 +342,7 @@ export class DedupTable {
     for (const [session, state] of this.#dirty) {
       state.dirty = false;
       if (this.#sessions.get(session) !== state) continue;
-      this.#records.setWindow(session, { mark: state.mark, writes: [...state.window] });
+      this.#records.setWindow(session, { mark: state.mark, writes: state.window.values() });
     }
     this.#dirty = [];
   }
@@ -356,7 +357,7 @@ export class DedupTable {
     let state = this.#sessions.get(session);
     if (state === undefined) {
       const owner = this.#ownerOf(session);
-      state = { owner, mark: 0, done: new Map(), window: new Set(), dirty: false };
+      state = { owner, mark: 0, done: new TransientMap(), window: new TransientMap(), dirty: false };
       this.#sessions.set(session, state);
       this.#bytes += session.length + COSTS.session;
       this.#countSession(owner, session.length + COSTS.session);
@@ -387,7 +388,7 @@ export class DedupTable {
     const done = state.done.get(sequence);
     if (done === undefined) return;
     state.done.delete(sequence);
-    if (isInWindow(done)) state.window.delete(done);
+    if (isInWindow(done)) state.window.delete(sequence);
     this.#dropOfSession(session, state, done);
   }
 

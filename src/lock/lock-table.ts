@@ -22,6 +22,7 @@
  */
 import sortedBTree from 'sorted-btree';
 import { invariant } from '../errors.ts';
+import { TransientMap } from '../transient-map.ts';
 import { freshRecord, isShared, LockState } from './lock-state.ts';
 import { LockTotals } from './lock-totals.ts';
 import { nameOfContender, contenderKey } from './contender-key.ts';
@@ -58,13 +59,13 @@ export class LockTable {
   );
   readonly totals = new LockTotals();
   /** Names that each lease holds or waits for. */
-  readonly #byLease = new Map<string, Set<string>>();
+  readonly #byLease = new TransientMap<string, Set<string>>();
   /**
    * Every new token is larger. Covers deleted names whose tokens were not below the log index.
    */
   #floor = 0;
   #effects: LockEffect[] = [];
-  readonly #changed = new Set<string>();
+  #changed = new Set<string>();
 
   constructor(records: LockRecords, contenders: ContenderRecords) {
     this.#records = records;
@@ -361,7 +362,7 @@ export class LockTable {
     for (const name of this.#changed) effects.push({ type: 'changed', name });
     if (effects.length > 0) {
       this.#effects = [];
-      this.#changed.clear();
+      this.#changed = new Set();
     }
     return effects;
   }

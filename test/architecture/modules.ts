@@ -24,6 +24,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/outside-text.ts', layer: 0, pure: true },
   { path: 'src/supported-node.ts', layer: 0, pure: true },
   { path: 'src/tracing.ts', layer: 0, pure: true },
+  { path: 'src/transient-map.ts', layer: 0, pure: true },
   { path: 'src/raft/', layer: 1, pure: true },
   { path: 'src/gossip/', layer: 1, pure: true },
   { path: 'src/dht/', layer: 1, pure: true },

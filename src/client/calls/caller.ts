@@ -77,6 +77,8 @@ class PendingAttempt implements Attempt {
   readonly once: Once | null;
   readonly internal: boolean;
   fail!: (error: Error) => void;
+  /** Position among the pending attempts. */
+  at = 0;
   #controller: AbortController | null = null;
   #reason: Error | null = null;
 
@@ -106,7 +108,8 @@ export class Caller {
   readonly options: CallerOptions;
   readonly #quick: SessionPool;
   readonly #waiting: SessionPool;
-  readonly #pending = new Set<PendingAttempt>();
+  /** In any order. A Set would keep ended attempts alive: see src/transient-map.ts. */
+  readonly #pending: PendingAttempt[] = [];
   #closing: KvorumError | null = null;
   /** True once the client's own calls are refused, too. */
   #isClosed = false;
@@ -279,7 +282,7 @@ export class Caller {
   stop(): void {
     if (this.#closing !== null) return;
     this.#closing = new KvorumError('ERR_CLOSED', 'this client was closed');
-    for (const attempt of this.#pending) if (!attempt.internal) attempt.fail(this.#closing);
+    for (const attempt of this.#pending.slice()) if (!attempt.internal) attempt.fail(this.#closing);
   }
 
   /**
@@ -292,7 +295,7 @@ export class Caller {
     const sessions = Promise.all([this.#quick.close(error), this.#waiting.close(error)]);
     await within(this.environment, REVOKE_TIMEOUT_MS, sessions);
     this.#isClosed = true;
-    for (const attempt of this.#pending) attempt.fail(error);
+    for (const attempt of this.#pending.slice()) attempt.fail(error);
     await sessions;
     await Promise.all(this.endpoints.all.map(({ transport }) => transport.close()));
   }
@@ -393,7 +396,9 @@ export class Caller {
         done = true;
         cancel?.();
         signal?.removeEventListener('abort', onAbort);
-        this.#pending.delete(attempt);
+        const last = this.#pending.pop()!;
+        last.at = attempt.at;
+        if (last !== attempt) this.#pending[last.at] = last;
       };
       attempt.fail = (error) => {
         if (done) return;
@@ -407,7 +412,7 @@ export class Caller {
           ? null
           : this.environment.after(Math.max(0, budgetMs), () => attempt.fail(onTimeout()));
       signal?.addEventListener('abort', onAbort, { once: true });
-      this.#pending.add(attempt);
+      attempt.at = this.#pending.push(attempt) - 1;
       start(attempt).then(
         (value) => {
           if (done) return;

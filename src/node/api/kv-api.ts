@@ -57,8 +57,9 @@ export class KvApi {
       options,
     );
     if (!('created' in result)) throw unexpected();
-    const answer = { ...written(result), created: result.created };
-    return result.prev === undefined ? answer : { ...answer, prev: result.prev };
+    const { revision, created, prev, replayed } = result;
+    if (prev === undefined && replayed !== true) return { revision, created };
+    return { ...written(result), created, ...(prev !== undefined && { prev }) };
   }
 
   async delete(key: Key, options: WriteOptions = {}): Promise<DeleteAnswer> {

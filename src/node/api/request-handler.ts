@@ -70,7 +70,7 @@ export function checkLeaseId(lease: string): string {
 export function checkName(name: string): string {
   if (typeof name !== 'string' || name.length === 0) throw invalid('a name is a text of at least one character');
   if (!name.isWellFormed() || name.includes('\0')) throw invalid('a name is well-formed Unicode without NUL');
-  const bytes = encoder.encode(name).length;
+  const bytes = Buffer.byteLength(name);
   if (bytes > MAX_NAME_BYTES) throw invalid(`the name has ${bytes} bytes, ${MAX_NAME_BYTES} are allowed`);
   return name;
 }
@@ -108,7 +108,7 @@ export function decodeOwner(owner: unknown): unknown {
 
 export function checkText(name: string, text: string): string {
   if (typeof text !== 'string' || !text.isWellFormed()) throw invalid(`${name} must be text`);
-  const bytes = encoder.encode(text).length;
+  const bytes = Buffer.byteLength(text);
   if (bytes > MAX_TEXT_BYTES) throw invalid(`${name} has ${bytes} bytes, ${MAX_TEXT_BYTES} are allowed`);
   return text;
 }

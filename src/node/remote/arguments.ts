@@ -245,7 +245,8 @@ export function options<S extends Spec>(given: unknown, spec: S): Options<S> {
 export function encodeOptions(given: object | undefined): Record<string, unknown> | null {
   if (given === undefined) return null;
   const fields: Record<string, unknown> = {};
-  for (const [name, field] of Object.entries(given) as [string, unknown][]) {
+  for (const name of Object.keys(given)) {
+    const field = (given as Readonly<Record<string, unknown>>)[name];
     if (field === undefined || name === 'signal') continue;
     if (name === 'once') fields['once'] = encodeOnce(field as Once);
     else fields[name] = name === 'owner' ? encodeJson(field) : field;

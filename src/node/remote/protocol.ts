@@ -15,7 +15,7 @@
  * node sends no more until it gets further credit. This limits the queues of both sides.
  */
 import { KvorumError } from '../../errors.ts';
-import { pack, unpack } from '../../msgpack.ts';
+import { listHead, pack, unpack } from '../../msgpack.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
 
 export const PROTOCOL_VERSION = 1;
@@ -104,6 +104,14 @@ const HEADS: Readonly<Record<typeof REQUESTS | typeof ANSWERS, Uint8Array>> = {
 /** Returns the parts of one frame. */
 export function encodeFrame(kind: typeof REQUESTS | typeof ANSWERS, body: readonly unknown[]): Uint8Array[] {
   return [HEADS[kind], pack(body)];
+}
+
+/** Bytes of a frame with a single request, besides that request. */
+export const SINGLE_HEAD_BYTES = 3;
+
+/** Like `encodeFrame`, for requests that are encoded already. */
+export function encodeRequests(requests: readonly Uint8Array[]): Uint8Array[] {
+  return [HEADS[REQUESTS], Buffer.concat([listHead(requests.length), ...requests])];
 }
 
 /**

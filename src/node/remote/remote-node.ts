@@ -53,9 +53,6 @@ import { RemoteObservation, RemoteWatch } from './remote-streams.ts';
 import type { Requester } from './requester.ts';
 import { decodeShardMap, decodeShardUpdate } from './shard-updates.ts';
 
-/** Approximate size of a request without its key and value. */
-const REQUEST_BYTES = 64;
-
 const GROUPS: readonly (keyof CallGroups)[] = [
   'leases',
   'locks',
@@ -106,7 +103,8 @@ export class RemoteNode implements CallGroups, EtcdCalls {
 
   #groupCall({ number, takes, kind, answer, lifted }: CallSpec): AnyCall {
     const split = (args: readonly unknown[]): { fields: unknown[]; options: CallOptions | undefined } => {
-      const fields = takes.flatMap((argument, at) => encodeArgument(argument, args[at]));
+      const fields: unknown[] = [];
+      takes.forEach((argument, at) => fields.push(...encodeArgument(argument, args[at])));
       const options = args[takes.length] as (CallOptions & Readonly<Record<string, unknown>>) | undefined;
       if (lifted === undefined) return { fields, options };
       return { fields: [...fields, options?.[lifted]], options: { ...options, ...{ [lifted]: undefined } } };
@@ -139,8 +137,7 @@ export class RemoteNode implements CallGroups, EtcdCalls {
     if (fault !== null) return Promise.reject(fault);
     const request = [0, METHOD.put, key, value, timeoutMs, contentType, encodeOnce(once), lease];
     if (condition !== undefined || prev !== null) request.push(encodeCondition(condition), prev);
-    const bytes = REQUEST_BYTES + key.length + value.length;
-    return this.#requester.longCall(request, bytes, putAnswer, signal);
+    return this.#requester.longCall(request, putAnswer, signal);
   }
 
   get(key: Key, options: ReadOptions = {}): Promise<GetAnswer> {
@@ -148,7 +145,7 @@ export class RemoteNode implements CallGroups, EtcdCalls {
     const fault = faultOf(key, 'ERR_BAD_KEY');
     if (fault !== null) return Promise.reject(fault);
     const request = [0, METHOD.get, key, timeoutMs, revision, consistency];
-    return this.#requester.longCall(request, REQUEST_BYTES + key.length, getAnswer, signal);
+    return this.#requester.longCall(request, getAnswer, signal);
   }
 
   delete(key: Key, options: WriteOptions = {}): Promise<DeleteAnswer> {
@@ -156,7 +153,7 @@ export class RemoteNode implements CallGroups, EtcdCalls {
     const fault = faultOf(key, 'ERR_BAD_KEY');
     if (fault !== null) return Promise.reject(fault);
     const request = [0, METHOD.delete, key, timeoutMs, encodeOnce(once), encodeCondition(condition), prev];
-    return this.#requester.longCall(request, REQUEST_BYTES + key.length, deleteAnswer, signal);
+    return this.#requester.longCall(request, deleteAnswer, signal);
   }
 
   deleteRange(range: KeySpan, options?: MutationOptions): Promise<DeleteAnswer> {
@@ -170,7 +167,7 @@ export class RemoteNode implements CallGroups, EtcdCalls {
       if (options?.delimiter === undefined || page.folders !== undefined) return page;
       throw new KvorumError('ERR_INVALID_ARGUMENT', 'this node does not know delimiter: it is older than the caller');
     };
-    return this.#requester.longCall(request, REQUEST_BYTES, decode, options?.signal);
+    return this.#requester.longCall(request, decode, options?.signal);
   }
 
   txn(request: TxnRequest, options?: MutationOptions): Promise<TxnAnswer> {
@@ -221,7 +218,7 @@ export class RemoteNode implements CallGroups, EtcdCalls {
       if (fault !== null) throw fault;
     }
     const request = [0, method, ...positional, encodeOptions(options)];
-    return this.#requester.longCall(request, sizeOf(positional), (answer) => answer[2] as T, options?.signal);
+    return (await this.#requester.longCall(request, singleAnswer, options?.signal)) as T;
   }
 }
 
@@ -248,16 +245,8 @@ function faultOf(given: unknown, code: 'ERR_BAD_KEY' | 'ERR_INVALID_ARGUMENT' = 
   return new KvorumError(code, 'the text has a lone surrogate, which UTF-8 cannot write');
 }
 
-/** Approximate size of the arguments. */
-function sizeOf(value: unknown): number {
-  if (typeof value === 'string') return value.length + 5;
-  if (typeof value !== 'object' || value === null) return 9;
-  if (ArrayBuffer.isView(value)) return value.byteLength + 5;
-  let bytes = REQUEST_BYTES;
-  if (Array.isArray(value)) for (const item of value as unknown[]) bytes += sizeOf(item);
-  // `Object.values` would create an array for each operation of a transaction.
-  else for (const name in value) bytes += sizeOf((value as Record<string, unknown>)[name]);
-  return bytes;
+function singleAnswer(answer: readonly unknown[]): unknown {
+  return answer[2];
 }
 
 function putAnswer([, , revision, created, replayed, prev]: readonly unknown[], frameBytes: number): PutAnswer {

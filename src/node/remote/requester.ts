@@ -3,12 +3,14 @@
  * answers on.
  */
 import { KvorumError } from '../../errors.ts';
+import { pack } from '../../msgpack.ts';
+import { TransientMap } from '../../transient-map.ts';
 import { decodeError } from './entries.ts';
 import {
   ANSWER,
   ANSWERS,
   decodeFrame,
-  encodeFrame,
+  encodeRequests,
   FRAME_BYTES,
   isId,
   malformed,
@@ -17,7 +19,7 @@ import {
   MAX_INFLIGHT,
   MAX_STREAMS,
   METHOD,
-  REQUESTS,
+  SINGLE_HEAD_BYTES,
   STATE_ID,
   trimmed,
 } from './protocol.ts';
@@ -52,10 +54,12 @@ export interface RequesterOptions {
 
 export class Requester {
   readonly #options: RequesterOptions;
-  readonly #calls = new Map<number, Call>();
+  readonly #calls = new TransientMap<number, Call>();
   readonly #streams = new Map<number, StreamSink>();
   #next = 1;
-  #out: unknown[][] = [];
+  /** Encoded requests of this turn, and their ids. */
+  #out: Uint8Array[] = [];
+  #outIds: number[] = [];
   #outBytes = 0;
   #scheduled = false;
   #closed: KvorumError | null = null;
@@ -75,11 +79,11 @@ export class Requester {
   }
 
   /**
-   * `request`: room for the id, the method, the arguments. `bytes`: its approximate size. Rejects
-   * with the error of the node, with ERR_OVERLOADED if too many calls wait, and with the error
-   * given to `close`.
+   * `request`: room for the id, the method, the arguments. Rejects with the error of the node, with
+   * ERR_OVERLOADED if too many calls wait, and with the error given to `close`. A request that
+   * cannot be sent gets ERR_INVALID_ARGUMENT or ERR_TOO_LARGE.
    */
-  call<T>(request: unknown[], bytes: number, decode: Decode<T>): Promise<T> {
+  call<T>(request: unknown[], decode: Decode<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const id = this.#enter(request);
       if (typeof id !== 'number') {
@@ -87,7 +91,6 @@ export class Requester {
         return;
       }
       this.#calls.set(id, { resolve: resolve as (value: unknown) => void, reject, decode, sent: false });
-      this.#push(request, bytes);
     });
   }
 
@@ -95,16 +98,16 @@ export class Requester {
    * A call that may take long. An abort is sent to the node, and rejects with the reason of the
    * signal.
    */
-  longCall<T>(request: unknown[], bytes: number, decode: Decode<T>, signal: AbortSignal | undefined): Promise<T> {
-    if (signal === undefined) return this.call(request, bytes, decode);
+  longCall<T>(request: unknown[], decode: Decode<T>, signal: AbortSignal | undefined): Promise<T> {
+    if (signal === undefined) return this.call(request, decode);
     if (signal.aborted) return Promise.reject(signal.reason as Error);
     return new Promise((resolve, reject) => {
       const onAbort = (): void => {
-        if (this.#calls.delete(request[0] as number)) this.#push([request[0], METHOD.cancel], 8);
+        if (this.#calls.delete(request[0] as number)) this.#push([request[0], METHOD.cancel]);
         reject(signal.reason as Error);
       };
       signal.addEventListener('abort', onAbort, { once: true });
-      this.call(request, bytes, decode)
+      this.call(request, decode)
         .finally(() => signal.removeEventListener('abort', onAbort))
         .then(resolve, reject);
     });
@@ -115,16 +118,15 @@ export class Requester {
     const id = this.#enter(request);
     if (typeof id !== 'number') throw id;
     this.#streams.set(id, sink);
-    this.#push(request, 256);
     return id;
   }
 
   credit(id: number, batches: number, bytes: number): void {
-    if (this.#streams.has(id)) this.#push([id, METHOD.credit, batches, bytes], 16);
+    if (this.#streams.has(id)) this.#push([id, METHOD.credit, batches, bytes]);
   }
 
   cancel(id: number): void {
-    if (this.#streams.delete(id)) this.#push([id, METHOD.cancel], 8);
+    if (this.#streams.delete(id)) this.#push([id, METHOD.cancel]);
   }
 
   /** Throws for a malformed frame. */
@@ -148,6 +150,7 @@ export class Requester {
     if (this.#closed !== null) return;
     this.#closed = error;
     this.#out = [];
+    this.#outIds = [];
     const { code, message, cause, details } = error;
     const unknown = new KvorumError(code, message, { outcome: 'unknown', cause, details });
     const none = new KvorumError(code, message, { outcome: 'none', cause, details });
@@ -157,7 +160,7 @@ export class Requester {
     this.#streams.clear();
   }
 
-  /** Gives the request its id, or returns the reason why it gets none. */
+  /** Queues a request with a new id. Returns the id, or the reason why the request is refused. */
   #enter(request: unknown[]): number | KvorumError {
     if (this.#closed !== null) return this.#closed;
     if (this.#calls.size >= this.maxInflight || this.#streams.size >= MAX_STREAMS) {
@@ -165,9 +168,13 @@ export class Requester {
     }
     const id = this.#freeId();
     request[0] = id;
+    const encoded = encodeRequest(request);
+    if (encoded instanceof KvorumError) return encoded;
     // An earlier version answers an error to the id of this message, which no call has.
-    if (this.traceparent !== null) this.#push([this.#freeId(), METHOD.trace, id, this.traceparent], 72);
-    return id;
+    if (this.traceparent !== null) this.#push([this.#freeId(), METHOD.trace, id, this.traceparent]);
+    this.#queue(id, encoded);
+    // A full frame may have been sent meanwhile, which can close the connection.
+    return this.#closed ?? id;
   }
 
   #freeId(): number {
@@ -177,11 +184,17 @@ export class Requester {
     return this.#next;
   }
 
-  #push(request: unknown[], bytes: number): void {
+  /** Queues a message about another request. */
+  #push(message: unknown[]): void {
+    this.#queue(message[0] as number, pack(message));
+  }
+
+  #queue(id: number, request: Uint8Array): void {
+    if (this.#outBytes + request.length > FRAME_BYTES) this.#flushNow();
     if (this.#closed !== null) return;
-    if (this.#out.length > 0 && this.#outBytes + bytes > FRAME_BYTES) this.#flushNow();
-    this.#outBytes += bytes;
-    this.#out.push(trimmed(request));
+    this.#outBytes += request.length;
+    this.#out.push(request);
+    this.#outIds.push(id);
     if (this.#scheduled) return;
     this.#scheduled = true;
     // process.nextTick runs after all microtasks, so callers that one frame has answered share the
@@ -192,58 +205,28 @@ export class Requester {
 
   #flushNow(): void {
     const requests = this.#out;
+    const ids = this.#outIds;
     if (requests.length === 0 || this.#closed !== null) return;
     this.#out = [];
+    this.#outIds = [];
     this.#outBytes = 0;
-    this.#send(requests);
-  }
-
-  #send(requests: unknown[][]): void {
-    let parts: Uint8Array[];
-    try {
-      parts = encodeFrame(REQUESTS, requests);
-    } catch (cause) {
-      // One request holds a value that is no data (a function, a cycle). The others are not
-      // affected.
-      const why = cause instanceof Error ? cause.message : String(cause);
-      return this.#apart(
-        requests,
-        () => new KvorumError('ERR_INVALID_ARGUMENT', `this cannot be sent: ${why}`, { cause }),
-      );
+    if (!this.#options.send(encodeRequests(requests))) {
+      this.#refuse(ids, new KvorumError('ERR_OVERLOADED', 'the node does not take requests as fast as they come'));
+      return;
     }
-    let length = 0;
-    for (const part of parts) length += part.length;
-    if (length > MAX_FRAME_BYTES) {
-      const message = `a request of ${length} bytes, ${MAX_FRAME_BYTES} are allowed`;
-      return this.#apart(
-        requests,
-        () => new KvorumError('ERR_TOO_LARGE', message, { details: { limit: MAX_FRAME_BYTES } }),
-      );
-    }
-    if (!this.#options.send(parts)) {
-      return this.#refuse(
-        requests,
-        new KvorumError('ERR_OVERLOADED', 'the node does not take requests as fast as they come'),
-      );
-    }
-    for (const request of requests) {
-      const call = this.#calls.get(request[0] as number);
+    for (const id of ids) {
+      const call = this.#calls.get(id);
       if (call !== undefined) call.sent = true;
     }
   }
 
-  #apart(requests: unknown[][], why: () => KvorumError): void {
-    if (requests.length > 1) for (const request of requests) this.#send([request]);
-    else this.#refuse(requests, why());
-  }
-
-  #refuse(requests: unknown[][], error: KvorumError): void {
-    for (const [id] of requests) {
-      const call = this.#calls.get(id as number);
-      this.#calls.delete(id as number);
+  #refuse(ids: readonly number[], error: KvorumError): void {
+    for (const id of ids) {
+      const call = this.#calls.get(id);
+      this.#calls.delete(id);
       call?.reject(error);
-      const sink = this.#streams.get(id as number);
-      this.#streams.delete(id as number);
+      const sink = this.#streams.get(id);
+      this.#streams.delete(id);
       sink?.failed(error);
     }
   }
@@ -287,4 +270,20 @@ export class Requester {
       throw error;
     }
   }
+}
+
+/** Returns the bytes of a request, or the reason why it cannot be sent. */
+function encodeRequest(request: unknown[]): Uint8Array | KvorumError {
+  let encoded: Uint8Array;
+  try {
+    encoded = pack(trimmed(request));
+  } catch (cause) {
+    // The request holds a value that is no data, such as a cycle.
+    const why = cause instanceof Error ? cause.message : String(cause);
+    return new KvorumError('ERR_INVALID_ARGUMENT', `this cannot be sent: ${why}`, { cause });
+  }
+  const length = SINGLE_HEAD_BYTES + encoded.length;
+  if (length <= MAX_FRAME_BYTES) return encoded;
+  const message = `a request of ${length} bytes, ${MAX_FRAME_BYTES} are allowed`;
+  return new KvorumError('ERR_TOO_LARGE', message, { details: { limit: MAX_FRAME_BYTES } });
 }

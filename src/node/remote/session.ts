@@ -5,6 +5,7 @@
 import { KvorumError } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
 import type { Tracer } from '../../tracing.ts';
+import { TransientMap } from '../../transient-map.ts';
 import { invalid } from '../api/request-handler.ts';
 import { runInSpan } from '../platform/current-span.ts';
 import type { PutOptions, ReadOptions, WriteOptions } from '../../api/kvorum-node.ts';
@@ -74,7 +75,7 @@ const MAX_BACKLOG_BYTES = 16 * 1024 * 1024;
 export class Session implements Outlet {
   readonly #options: SessionOptions;
   readonly #node: RemoteTarget;
-  readonly #calls = new Map<number, typeof RUNNING | typeof CANCELLED | AbortController>();
+  readonly #calls = new TransientMap<number, typeof RUNNING | typeof CANCELLED | AbortController>();
   readonly #streams = new Map<number, ServedStream>();
   /** Null: nothing is traced. */
   readonly #spans: CallSpans | null;
@@ -470,6 +471,8 @@ function sizeOf(value: unknown): number {
   if (typeof value === 'string' || value instanceof Uint8Array) return value.length + 5;
   if (typeof value !== 'object' || value === null) return 9;
   let bytes = 5;
-  for (const [key, field] of Object.entries(value) as [string, unknown][]) bytes += key.length + sizeOf(field);
+  if (Array.isArray(value)) for (const item of value as unknown[]) bytes += sizeOf(item);
+  // `Object.entries` would create an array for each field.
+  else for (const name in value) bytes += name.length + sizeOf((value as Record<string, unknown>)[name]);
   return bytes;
 }

@@ -8,6 +8,7 @@ import type { NodeId } from '../../raft/types.ts';
 import { isKeepAlive } from '../../machine/command.ts';
 import type { CommandResult } from '../../machine/types.ts';
 import type { Span } from '../../tracing.ts';
+import { TransientMap } from '../../transient-map.ts';
 
 export interface Proposal {
   /** Encoded command, without its time stamp. */
@@ -58,8 +59,8 @@ export class Proposals {
   #queue: Proposal[] = [];
   #queuedBytes = 0;
   /** Proposals that this node has appended, by log index. */
-  readonly #waiting = new Map<number, Waiter>();
-  readonly #forwarded = new Map<number, Forwarded>();
+  readonly #waiting = new TransientMap<number, Waiter>();
+  readonly #forwarded = new TransientMap<number, Forwarded>();
   #forwardedCount = 0;
   /** Term of the last applied entry. */
   #appliedTerm = 0;

@@ -167,7 +167,7 @@ test('bytes of any kind, and honest frames with bytes changed, do no harm on eit
         const one = session();
         refused(() => one.frame(there));
         const asker = new Requester({ send: () => true });
-        const calls = [1, 2].map((id) => asker.call([0, METHOD.get, 'x'], 10, () => id).catch(() => undefined));
+        const calls = [1, 2].map((id) => asker.call([0, METHOD.get, 'x'], () => id).catch(() => undefined));
         const sink = { opened: () => {}, item: () => {}, ended: () => {}, failed: () => {} };
         asker.stream([0, METHOD.watch], sink);
         refused(() => asker.frame(back));

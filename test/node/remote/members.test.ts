@@ -109,7 +109,7 @@ describe('arguments of another type do not reach the node', () => {
     [GROUP_CALLS.members.createToken.number, [{ ttlMs: '1h' }], /^ttlMs /],
     [GROUP_CALLS.members.createToken.number, [{ role: 'leader' }], /^role must be one of voter, learner, agent$/],
   ])('%d %j', async (method, positional, message) => {
-    const asked = wire.requester.call([0, method, ...positional], 64, (answer) => answer);
+    const asked = wire.requester.call([0, method, ...positional], (answer) => answer);
     await expect(asked).rejects.toMatchObject({
       code: 'ERR_INVALID_ARGUMENT',
       message: expect.stringMatching(message) as string,
@@ -120,7 +120,7 @@ describe('arguments of another type do not reach the node', () => {
 
   test('unknown fields of a newer caller are ignored', async () => {
     const given = { ...N2, zone: 'eu', role: undefined, replaces: undefined };
-    await wire.requester.call([0, GROUP_CALLS.members.add.number, given, { urgent: true }], 64, (answer) => answer);
+    await wire.requester.call([0, GROUP_CALLS.members.add.number, given, { urgent: true }], (answer) => answer);
     expect(told()).toEqual(['members.add', N2, {}]);
   });
 

@@ -144,7 +144,7 @@ describe('arguments of another type do not reach the node', () => {
     ['move', ['a', '7', 'two'], /^shard /],
     ['move', ['a', 7], /^to /],
   ])('%s %j', async (method, positional, message) => {
-    const asked = wire.requester.call([0, GROUP_CALLS.shards[method].number, ...positional], 64, (answer) => answer);
+    const asked = wire.requester.call([0, GROUP_CALLS.shards[method].number, ...positional], (answer) => answer);
     await expect(asked).rejects.toMatchObject({
       code: 'ERR_INVALID_ARGUMENT',
       message: expect.stringMatching(message) as string,
