@@ -2,8 +2,8 @@
  * Log of a group: a tail in memory, and older entries on disk through `LogReader`.
  *
  * The tail holds all entries that are not known to be on disk. Before them it keeps as many
- * persisted entries as fit into `maxCachedBytes`. So the state machine, and followers that keep up,
- * need no disk reads.
+ * persisted entries as fit into `maxCachedBytes`, until they are released. So the state machine,
+ * and followers that keep up, need no disk reads.
  *
  * The disk is read only for indexes before the tail, which are persisted and not cut off. So it
  * does not matter whether the reader shows a write when it is staged or when it is synced.
@@ -33,6 +33,8 @@ const EVICTED: Entry = { index: 0, term: 0, kind: 'noop', data: new Uint8Array(0
  * for each entry.
  */
 const SQUEEZE_SLOTS = 256;
+/** Cache that `release` leaves: a new leader sends the last few batches to followers again. */
+const KEPT_RELEASED_BYTES = 64 * 1024;
 
 function cost(entry: Entry): number {
   return entry.data.length + ENTRY_OVERHEAD_BYTES;
@@ -201,6 +203,15 @@ export class RaftLog {
     }
     this.#persisted = index;
     this.#evict();
+  }
+
+  /**
+   * Drops persisted entries up to `index` from memory, since no reader is expected. Entries that
+   * are dropped early never reach the old generation of the heap.
+   */
+  release(index: number): void {
+    while (this.#cachedBytes > KEPT_RELEASED_BYTES && this.#tailFirst <= index) this.#dropFirst();
+    this.#squeeze();
   }
 
   #evict(): void {

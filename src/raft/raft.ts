@@ -191,8 +191,12 @@ class Raft implements RaftCore {
   }
 
   applied(index: number): void {
-    const { applying, leadership } = this.#state;
+    const { applying, leadership, log } = this.#state;
     applying.done(index);
+    // A follower reads no applied entry again, and a leader only those that a follower lacks.
+    let unneeded = index;
+    for (const { match } of leadership?.progress.values() ?? []) unneeded = Math.min(unneeded, match);
+    log.release(unneeded);
     if (leadership !== null) leadership.appendsDue = true;
   }
 

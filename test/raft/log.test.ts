@@ -231,6 +231,22 @@ describe('the log', () => {
     expect(log.slice(3, 4, 1e6).map((one) => one.index)).toEqual([3]);
   });
 
+  test('released entries leave memory, except for the last 64 KiB and those that are not persisted', () => {
+    const { log, disk } = logOf([], 8 * 2 ** 20);
+    // With its overhead, each entry counts as 1 KiB.
+    log.append(Array.from({ length: 300 }, (_, at) => ({ ...entry(at + 1, 1), data: new Uint8Array(768) })));
+    disk.write(log.takeUnstable());
+    log.persistTo(200);
+    log.release(50);
+    expect(log.cachedBytes).toBe(150 * 1024);
+    log.release(300);
+    expect(log.cachedBytes).toBe(64 * 1024);
+    disk.reads = 0;
+    expect(log.slice(137, 301, 1e6)).toHaveLength(164);
+    expect(disk.reads).toBe(0);
+    expect(log.slice(1, 137, 1e6)).toHaveLength(136);
+  });
+
   test('a log is as up to date as its last term, then as its length (§5.4.1)', () => {
     const { log } = logOf([1, 2, 2]);
     expect(log.isUpToDate(3, 2)).toBe(true);
