@@ -70,7 +70,7 @@ export function textToKey(text: string): ByteKey {
 }
 
 /** Each request needs this. A loop takes half the time of a regular expression for a short text. */
-function isAscii(text: string): boolean {
+export function isAscii(text: string): boolean {
   for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) > 0x7f) return false;
   return true;
 }

@@ -61,6 +61,11 @@ export class LeaseTable {
     return this.#records.get(id) !== undefined;
   }
 
+  /** Like `get`, without a copy that has the id. */
+  recordOf(id: string): LeaseRecord | undefined {
+    return this.#records.get(id);
+  }
+
   get(id: string): Lease | null {
     const record = this.#records.get(id);
     return record === undefined ? null : { id, ...record };

@@ -107,13 +107,16 @@ export class RecordWriter {
   #slab: Uint8Array = EMPTY;
   #view = new DataView(EMPTY.buffer);
   #used = 0;
+  /** Start of the last record in the slab; `#used` if the last record has memory of its own. */
+  #lastStart = 0;
+  readonly #leases = new RepeatedText();
   readonly #contentTypes = new RepeatedText();
   readonly #authors = new RepeatedText();
 
-  /** Returns new bytes, which the caller may keep: they are never written again. */
+  /** Returns new bytes, which the caller may keep unless it calls `reuseLast`. */
   encode(record: HistoryRecord): Uint8Array {
     const { key, lease, contentType, author, value } = record;
-    const leaseBytes = lease === null ? EMPTY : encoder.encode(lease);
+    const leaseBytes = lease === null ? EMPTY : this.#leases.encode(lease);
     const typeBytes = contentType === null ? EMPTY : this.#contentTypes.encode(contentType);
     const authorBytes = author === null ? EMPTY : this.#authors.encode(author);
     const bound =
@@ -163,8 +166,14 @@ export class RecordWriter {
 
     this.checksum = xxh32(view, start + CHECKED_FROM, at, checksumSeed(record.revision, record.subOperation));
     writeUint32(bytes, start + 1, this.checksum);
+    this.#lastStart = bytes === this.#slab ? start : this.#used;
     if (bytes === this.#slab) this.#used = at;
-    return new Uint8Array(bytes.buffer, start, at - start);
+    return bytes.subarray(start, at);
+  }
+
+  /** Lets the next record overwrite the last one, which the caller has copied. */
+  reuseLast(): void {
+    this.#used = this.#lastStart;
   }
 }
 

@@ -125,6 +125,13 @@ export interface RecordView {
   put(key: Uint8Array, value: Uint8Array): void;
   delete(key: Uint8Array): void;
   /**
+   * Like `put`, for a record that is never overwritten. Its key must be greater than all keys that
+   * were appended before. Key and value are copied.
+   */
+  append(key: Uint8Array, value: Uint8Array): void;
+  /** Deletes an appended record. Its key must not be used again, not even by `get`. */
+  erase(key: Uint8Array): void;
+  /**
    * Like `put`, but the value is created only when it is needed. So a record that is soon
    * overwritten or deleted is never created.
    *

@@ -178,8 +178,8 @@ export class Coordinator {
 
   /** Whether a lease exists that can hold locks and be a session. */
   hasUniqueLease(id: string): boolean {
-    const lease = this.leases.get(id);
-    return lease !== null && lease.isReusable !== true;
+    const lease = this.leases.recordOf(id);
+    return lease !== undefined && lease.isReusable !== true;
   }
 
   #grant(ttlMs: number, owner: string | null, ofLock: boolean, { index }: At): string {
@@ -276,7 +276,7 @@ export class Coordinator {
     const { name, kind, lease: given } = operation;
     const own = typeof given !== 'string';
     const lease = own ? String(at.index) : given;
-    const ttlMs = own ? given.ttlMs : this.leases.get(given)?.ttlMs;
+    const ttlMs = own ? given.ttlMs : this.leases.recordOf(given)?.ttlMs;
     if (ttlMs === undefined) return this.noLease(lease);
     if (!own && !this.hasUniqueLease(lease)) {
       return this.#refuse('ERR_LEASE_NOT_FOUND', `lease ${lease} is of etcd's API, and holds keys only`);

@@ -347,12 +347,11 @@ export class Machine {
     const result = this.#execute(operation, at, term);
     // The share of the caller may be free soon, so a retry gets another answer.
     if (this.#coordinator.limited !== null && !result.ok && result.code === 'ERR_OVERLOADED') return result;
-    const record = { fingerprint, index: at.index, time: at.time, result: encodeResult(result) };
-    if ('key' in given) once.storeKey(given.key, { ...record, lowestUnanswered: 0 }, owner);
+    const lowestUnanswered = 'key' in given ? 0 : given.lowestUnanswered;
+    const record = { fingerprint, index: at.index, time: at.time, lowestUnanswered, result: encodeResult(result) };
+    if ('key' in given) once.storeKey(given.key, record, owner);
     // A session that ended itself no longer exists; a retry gets ERR_SESSION_EXPIRED.
-    else if (leases.has(given.session)) {
-      once.storeSequence(given.session, given.sequence, { ...record, lowestUnanswered: given.lowestUnanswered });
-    }
+    else if (leases.has(given.session)) once.storeSequence(given.session, given.sequence, record);
     return result;
   }
 
@@ -399,10 +398,11 @@ export class Machine {
 
   /** Refuses a lease of another principal; null if the caller may use it. */
   #refusalOfLease({ principal }: DecodedCommand, id: string): CommandRefusal | null {
+    if (principal === null || this.#featureLevel < ACCESS_FEATURE_LEVEL || this.access === null) return null;
     const lease = this.#coordinator.leases.get(id);
-    if (principal === null || lease === null || this.#featureLevel < ACCESS_FEATURE_LEVEL) return null;
+    if (lease === null) return null;
     const caller = this.#principalOf(principal);
-    const reason = this.access?.refusal(caller, needsOfLease(lease, caller.name)) ?? null;
+    const reason = this.access.refusal(caller, needsOfLease(lease, caller.name));
     return reason === null ? null : this.#refuse('ERR_FORBIDDEN', reason);
   }
 

@@ -12,8 +12,10 @@
  */
 import { KvorumError } from '../errors.ts';
 import { mix32, xxh32 } from '../kv/checksum.ts';
+import { isAscii, keyToBytes } from '../kv/keys.ts';
 import type { RecordsOf, RecordView } from '../kv/types.ts';
 import { pack, unpack } from '../msgpack.ts';
+import { TransientMap } from '../transient-map.ts';
 
 const FORMAT = 1;
 const CHECKED_FROM = 5;
@@ -38,7 +40,7 @@ export class RecordTable<T> implements RecordsOf<T> {
   readonly #view: RecordView;
   readonly #prefix: number;
   readonly #codec: RecordCodec<T>;
-  readonly #kept = new Map<string, Kept<T>>();
+  readonly #kept = new TransientMap<string, Kept<T>>();
   #digestLow = 0;
   #digestHigh = 0;
 
@@ -69,12 +71,13 @@ export class RecordTable<T> implements RecordsOf<T> {
     const key = recordKey(this.#prefix, name);
     const { bytes, checksum } = encodeRecord(key, this.#codec.encode(record));
     this.#view.put(key, bytes);
-    this.#forget(name);
+    this.#uncount(name);
     this.#remember(name, record, checksum);
   }
 
   delete(name: string): void {
-    if (!this.#forget(name)) return;
+    if (!this.#uncount(name)) return;
+    this.#kept.delete(name);
     this.#view.delete(recordKey(this.#prefix, name));
   }
 
@@ -93,10 +96,10 @@ export class RecordTable<T> implements RecordsOf<T> {
     this.#digestHigh = (this.#digestHigh + mix32(checksum, this.#prefix)) >>> 0;
   }
 
-  #forget(name: string): boolean {
+  /** Takes a record out of the digest. Returns false if there is none. */
+  #uncount(name: string): boolean {
     const kept = this.#kept.get(name);
     if (kept === undefined) return false;
-    this.#kept.delete(name);
     this.#digestLow = (this.#digestLow - kept.checksum) >>> 0;
     this.#digestHigh = (this.#digestHigh - mix32(kept.checksum, this.#prefix)) >>> 0;
     return true;
@@ -104,7 +107,7 @@ export class RecordTable<T> implements RecordsOf<T> {
 }
 
 export function recordKey(prefix: number, name: string): Uint8Array {
-  const bytes = encoder.encode(name);
+  const bytes = isAscii(name) ? keyToBytes(name) : encoder.encode(name);
   const key = new Uint8Array(1 + bytes.length);
   key[0] = prefix;
   key.set(bytes, 1);
@@ -148,8 +151,15 @@ export function decodeRecord(key: Uint8Array, bytes: Uint8Array): { value: unkno
   }
 }
 
+/** Takes a copy of a short key, since a view of a small array moves the array out of the heap. */
+const SHORT_KEY = new Uint8Array(128);
+const SHORT_KEY_VIEW = new DataView(SHORT_KEY.buffer);
+
 function checksumOf(key: Uint8Array, view: DataView): number {
-  const seed = xxh32(new DataView(key.buffer, key.byteOffset, key.length), 0, key.length, FORMAT);
+  const isShort = key.length <= SHORT_KEY.length;
+  if (isShort) SHORT_KEY.set(key);
+  const keyView = isShort ? SHORT_KEY_VIEW : new DataView(key.buffer, key.byteOffset, key.length);
+  const seed = xxh32(keyView, 0, key.length, FORMAT);
   return xxh32(view, CHECKED_FROM, view.byteLength, seed);
 }
 

@@ -58,7 +58,12 @@ export function writeU64BE(bytes: Uint8Array, at: number, value: number): void {
   writeU32BE(bytes, at + 4, value >>> 0);
 }
 
+/** Native code would first move a small array out of the heap, which takes longer than a copy. */
+const SHORT_BYTES = Buffer.alloc(64);
+
 /** Converts bytes to a string of their codes: a Map key that compares as the bytes do. */
 export function byteString(bytes: Uint8Array): string {
-  return Buffer.prototype.latin1Slice.call(bytes, 0, bytes.length);
+  const isShort = bytes.length <= SHORT_BYTES.length;
+  if (isShort) SHORT_BYTES.set(bytes);
+  return Buffer.prototype.latin1Slice.call(isShort ? SHORT_BYTES : bytes, 0, bytes.length);
 }

@@ -171,8 +171,13 @@ export function decodeRun(bytes: Uint8Array, skip: number, count: number, cutOff
 
 export function encodeState(key: Uint8Array, value: Uint8Array): Uint8Array {
   const bytes = Buffer.allocUnsafe(RECORD_HEADER_BYTES + value.length);
-  bytes[4] = RECORD_VERSION;
   bytes.set(value, RECORD_HEADER_BYTES);
+  return completeState(key, bytes);
+}
+
+/** Writes the header of a state record, in front of the value that `bytes` have. */
+export function completeState(key: Uint8Array, bytes: Uint8Array): Uint8Array {
+  bytes[4] = RECORD_VERSION;
   writeU32LE(bytes, 0, crc32(bytes.subarray(4), crc32(key)));
   return bytes;
 }

@@ -5,6 +5,9 @@
  * A flush writes whole units, oldest first, with the position of the last unit in the same batch.
  * So a restart finds the state of exactly one position and continues after it. Values that a later
  * unit of the same flush overwrites are not written.
+ *
+ * Appended records and their erasures are most of all writes. They wait in queues instead of the
+ * map of the overlay, and each unit has a part of both queues.
  */
 import { invariant } from '../errors.ts';
 import type { GroupId, SnapshotMeta } from '../raft/types.ts';
@@ -13,7 +16,17 @@ import { firstOf } from './engine.ts';
 import type { Engine } from './engine.ts';
 import { KIND, STATE_PREFIX_BYTES, groupEnd, groupKey, keyGeneration, stateKey, stateRange } from './keys.ts';
 import type { GroupRecords } from './log-store.ts';
-import { corrupt, decodeNumbers, decodeState, decodeValue, encodeNumbers, encodeState, encodeValue } from './record.ts';
+import { RecordQueue } from './record-queue.ts';
+import {
+  completeState,
+  corrupt,
+  decodeNumbers,
+  decodeState,
+  decodeValue,
+  encodeNumbers,
+  encodeState,
+  encodeValue,
+} from './record.ts';
 import type { Reclaimer } from './reclaimer.ts';
 import { Receiver } from './snapshot-receiver.ts';
 import { decodePosition, openStateSnapshot } from './state-snapshot.ts';
@@ -26,6 +39,8 @@ const OVERHEAD_BYTES = 64;
 /** Number of records that a scan fetches at once. */
 const SCAN_RECORDS = 10_000;
 
+const NO_VALUE = new Uint8Array(0);
+
 interface Operation {
   readonly key: Uint8Array;
   readonly mapKey: string;
@@ -37,17 +52,20 @@ interface Operation {
   skipped: boolean;
   /** For a deletion: the fresh operation that it deletes, or null. */
   readonly cancels: Operation | null;
-  /** Number of the unit of this operation. */
-  readonly unit: number;
+  readonly bytes: number;
   /** Number of the unit that overwrites this operation; Infinity if there is none. */
   overwrittenBy: number;
 }
 
 interface Unit {
-  readonly number: number;
-  readonly operations: Operation[];
-  readonly position: AppliedPosition;
-  readonly bytes: number;
+  number: number;
+  /** The last operation of the unit on each key. */
+  readonly operations: Map<string, Operation>;
+  /** Ends of the unit in the queues of appended and erased records. */
+  appendedEnd: number;
+  erasedEnd: number;
+  position: AppliedPosition;
+  bytes: number;
   /** Number of the batch that writes this unit; 0 until it is staged. */
   batch: number;
 }
@@ -68,6 +86,11 @@ export class GroupState implements StateStore, BatchWriter {
   #sealed: AppliedPosition = { index: 0, term: 0 };
   /** The latest unflushed operation on each key. */
   readonly #overlay = new Map<string, Operation>();
+  readonly #appended = new RecordQueue();
+  readonly #erased = new RecordQueue();
+  /** Numbers of the first records of these queues that are not staged. */
+  #appendedStaged = 0;
+  #erasedStaged = 0;
   #units: Unit[] = [];
   /** Number of units at the front of `#units` that are staged or in flight. */
   #stagedUnits = 0;
@@ -115,11 +138,14 @@ export class GroupState implements StateStore, BatchWriter {
   }
 
   get(key: Uint8Array): Uint8Array | undefined {
+    const appended = this.#appended.find(key);
+    if (appended !== undefined) return appended;
     if (this.#overlay.size > 0) {
       const latest = this.#overlay.get(byteString(key));
       if (latest !== undefined) return valueOf(latest) ?? undefined;
     }
-    const stored = this.#engine.get(stateKey(this.#group, this.#generation, key));
+    // From the pool: native code would first move a small array out of the heap.
+    const stored = this.#engine.get(Buffer.from(stateKey(this.#group, this.#generation, key)));
     return stored === undefined ? undefined : decodeState(key, stored);
   }
 
@@ -135,15 +161,42 @@ export class GroupState implements StateStore, BatchWriter {
     this.#write(key, null, 0, false);
   }
 
-  seal(position: AppliedPosition): void {
+  append(key: Uint8Array, value: Uint8Array): void {
+    invariant(this.#appended.isAfterLast(key), 'records are appended in the order of their keys');
+    this.#appended.push(stateKey(this.#group, this.#generation), key, value);
+    this.#count(key.length + value.length + OVERHEAD_BYTES);
+  }
+
+  erase(key: Uint8Array): void {
+    this.#erased.push(stateKey(this.#group, this.#generation), key, NO_VALUE);
+    this.#count(key.length + OVERHEAD_BYTES);
+  }
+
+  seal(position: AppliedPosition, mergeBelowBytes = 0): void {
     invariant(
       position.index >= this.#sealed.index,
       `unit of position ${position.index} after one of position ${this.#sealed.index}`,
     );
     this.#sealed = position;
-    const bytes = this.#openBytes + OVERHEAD_BYTES;
-    this.#overlayBytes += OVERHEAD_BYTES;
-    this.#units.push({ number: this.#openUnit++, operations: this.#open, position, bytes, batch: 0 });
+    let unit = this.#units.at(-1);
+    if (unit === undefined || unit.batch !== 0 || unit.bytes >= mergeBelowBytes) {
+      unit = { number: 0, operations: new Map(), appendedEnd: 0, erasedEnd: 0, position, bytes: 0, batch: 0 };
+      this.#units.push(unit);
+      this.#count(OVERHEAD_BYTES);
+    }
+    for (const operation of this.#open) {
+      const replaced = unit.operations.get(operation.mapKey);
+      if (replaced !== undefined) {
+        replaced.skipped = true;
+        this.#count(-replaced.bytes);
+      }
+      unit.operations.set(operation.mapKey, operation);
+    }
+    unit.number = this.#openUnit++;
+    unit.appendedEnd = this.#appended.end;
+    unit.erasedEnd = this.#erased.end;
+    unit.position = position;
+    unit.bytes += this.#openBytes;
     this.#open = [];
     this.#openBytes = 0;
   }
@@ -163,7 +216,7 @@ export class GroupState implements StateStore, BatchWriter {
     this.#isAsOpened = false;
     for (let at = from; at < to; at++) {
       const unit = this.#units[at] as Unit;
-      for (const operation of unit.operations) {
+      for (const operation of unit.operations.values()) {
         if (operation.overwrittenBy <= last.number) {
           operation.skipped = true;
           continue;
@@ -178,6 +231,7 @@ export class GroupState implements StateStore, BatchWriter {
         else this.#queue.put(full, encodeState(key, value));
       }
     }
+    this.#stageQueues(last);
     this.#stagePosition(last.position);
     for (let at = from; at < to; at++) (this.#units[at] as Unit).batch = this.#queue.stagingNumber;
     this.#stagedUnits = to;
@@ -186,7 +240,10 @@ export class GroupState implements StateStore, BatchWriter {
   }
 
   async scan(visit: (record: StateRecord) => void, from?: Uint8Array, to?: Uint8Array): Promise<void> {
-    invariant(this.#overlay.size === 0, 'scan of a state with unflushed units');
+    invariant(
+      this.#overlay.size + this.#appended.size + this.#erased.size === 0,
+      'scan of a state with unflushed units',
+    );
     const range = stateRange(this.#group, this.#generation, from, to);
     const take = (full: Uint8Array, stored: Uint8Array): void => {
       const key = full.subarray(STATE_PREFIX_BYTES);
@@ -257,7 +314,7 @@ export class GroupState implements StateStore, BatchWriter {
     let count = 0;
     for (let unit = this.#units[count]; unit !== undefined; unit = this.#units[count]) {
       if (unit.batch === 0 || unit.batch > number) break;
-      for (const operation of unit.operations) {
+      for (const operation of unit.operations.values()) {
         if (this.#overlay.get(operation.mapKey) === operation) this.#overlay.delete(operation.mapKey);
       }
       this.#overlayBytes -= unit.bytes;
@@ -265,6 +322,9 @@ export class GroupState implements StateStore, BatchWriter {
       count++;
     }
     if (count > 0) {
+      const { appendedEnd, erasedEnd } = this.#units[count - 1] as Unit;
+      this.#appended.dropBefore(appendedEnd);
+      this.#erased.dropBefore(erasedEnd);
       this.#units = count === this.#units.length ? [] : this.#units.slice(count);
       this.#stagedUnits -= count;
     }
@@ -325,14 +385,29 @@ export class GroupState implements StateStore, BatchWriter {
       fresh: isNew && before === undefined,
       skipped: false,
       cancels: value === null && before?.fresh === true ? before : null,
-      unit: this.#openUnit,
+      bytes: key.length + length + OVERHEAD_BYTES,
       overwrittenBy: Infinity,
     };
     this.#overlay.set(mapKey, operation);
     this.#open.push(operation);
-    const bytes = key.length + length + OVERHEAD_BYTES;
+    this.#count(operation.bytes);
+  }
+
+  #count(bytes: number): void {
     this.#openBytes += bytes;
     this.#overlayBytes += bytes;
+  }
+
+  /** Stages the appended records up to the end of a unit, and then the erasures. */
+  #stageQueues({ appendedEnd, erasedEnd }: Unit): void {
+    for (; this.#appendedStaged < appendedEnd; this.#appendedStaged++) {
+      const full = this.#appended.key(this.#appendedStaged);
+      const record = this.#appended.record(this.#appendedStaged);
+      this.#queue.put(full, completeState(full.subarray(STATE_PREFIX_BYTES), record));
+    }
+    for (; this.#erasedStaged < erasedEnd; this.#erasedStaged++) {
+      this.#queue.delete(this.#erased.key(this.#erasedStaged));
+    }
   }
 
   #stagePosition(position: AppliedPosition, generation = this.#generation): void {
@@ -347,6 +422,10 @@ export class GroupState implements StateStore, BatchWriter {
     this.#generation = generation;
     this.#flushed = { index: meta.index, term: meta.term };
     this.#sealed = this.#flushed;
+    this.#appendedStaged = this.#appended.end;
+    this.#erasedStaged = this.#erased.end;
+    this.#appended.dropBefore(this.#appendedStaged);
+    this.#erased.dropBefore(this.#erasedStaged);
     this.#overlay.clear();
     this.#units = [];
     this.#stagedUnits = 0;

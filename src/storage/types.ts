@@ -149,6 +149,13 @@ export interface StateView {
    * the key, so an early deletion is not written either.
    */
   putLater?(key: Uint8Array, bytes: number, make: () => Uint8Array, fresh: boolean): void;
+  /**
+   * As `put`, for a record that is never overwritten. Its key must be greater than all keys that
+   * were appended before. Key and value are copied.
+   */
+  append(key: Uint8Array, value: Uint8Array): void;
+  /** Deletes an appended record. Its key must not be used again, not even by `get`. */
+  erase(key: Uint8Array): void;
 }
 
 /**
@@ -162,8 +169,12 @@ export interface StateStore extends StateView {
    * empty.
    */
   readonly flushed: AppliedPosition;
-  /** Ends a unit: the writes since the last seal belong to entries up to `position`. */
-  seal(position: AppliedPosition): void;
+  /**
+   * Ends a unit: the writes since the last seal belong to entries up to `position`. If the previous
+   * unit is not staged and has fewer than `mergeBelowBytes`, the writes join it. Then the values
+   * that they overwrite in it are dropped at once.
+   */
+  seal(position: AppliedPosition, mergeBelowBytes?: number): void;
   /**
    * Bytes of sealed and unsealed units that are not flushed yet. The replica loop limits them by
    * refusing proposals.

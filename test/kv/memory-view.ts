@@ -17,6 +17,14 @@ export class MemoryView implements RecordView {
     this.map.delete(bytesToKey(key));
   }
 
+  append(key: Uint8Array, value: Uint8Array): void {
+    this.put(key, new Uint8Array(value));
+  }
+
+  erase(key: Uint8Array): void {
+    this.delete(key);
+  }
+
   /** All records in key order, copied. */
   records(): { key: Uint8Array; value: Uint8Array }[] {
     return [...this.map.keys()].toSorted().map((key) => ({

@@ -172,6 +172,8 @@ function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode)
     get: (key) => state.get(key),
     put: (key, value) => state.put(key, value),
     delete: (key) => state.delete(key),
+    append: (key, value) => state.append(key, value),
+    erase: (key) => state.erase(key),
     get flushed() {
       return state.flushed;
     },
@@ -184,8 +186,8 @@ function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode)
     get isFlushing() {
       return state.isFlushing;
     },
-    seal(position) {
-      state.seal(position);
+    seal(position, mergeBelowBytes) {
+      state.seal(position, mergeBelowBytes);
       if (state.overlayBytes > maxOverlayBytes) marks.hit('overlay full');
       if (state.overlayBytes > 2 * maxOverlayBytes) marks.hit('overlay twice full');
     },

@@ -44,11 +44,11 @@ export class Replay {
   /** Throws if a replica had another state at the same index. */
   constructor({ committed, committedAt, digests, visit }: ReplayOptions) {
     const records = this.#records;
-    const machine = new Machine({
-      get: (key) => records.get(byteString(key))?.value,
-      put: (key, value) => void records.set(byteString(key), { key: key.slice(), value: value.slice() }),
-      delete: (key) => void records.delete(byteString(key)),
-    });
+    const put = (key: Uint8Array, value: Uint8Array): void =>
+      void records.set(byteString(key), { key: key.slice(), value: value.slice() });
+    const erase = (key: Uint8Array): void => void records.delete(byteString(key));
+    const get = (key: Uint8Array): Uint8Array | undefined => records.get(byteString(key))?.value;
+    const machine = new Machine({ get, put, append: put, delete: erase, erase });
     this.machine = machine;
     machine.restored();
     for (let index = 1; index < committed.length; index++) {

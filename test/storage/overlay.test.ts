@@ -21,6 +21,35 @@ describe('the overlay', () => {
     await store.close();
   });
 
+  test('keeps one value of a key that merged units overwrite, and flushes it with the last position', async () => {
+    const store = await openMemoryStore();
+    const { state } = store.group(1);
+    const sizes = new Set<number>();
+    for (let index = 1000; index < 2000; index++) {
+      state.put(bytes('a'), bytes(String(index)));
+      state.seal({ index, term: 1 }, 4096);
+      sizes.add(state.overlayBytes);
+    }
+    expect(sizes.size).toBe(1);
+    state.stageFlush(1);
+    // A staged unit takes no more writes.
+    state.put(bytes('a'), bytes('2000'));
+    state.seal({ index: 2000, term: 1 }, 4096);
+    await commit(store);
+    expect(state.flushed.index).toBe(1999);
+    expect(text(state.get(bytes('a')))).toBe('2000');
+    await store.close();
+  });
+
+  test('refuses an appended key that is not greater than the last one', async () => {
+    const store = await openMemoryStore();
+    const { state } = store.group(1);
+    state.append(bytes('h2'), bytes('value'));
+    for (const key of ['h1', 'h2', 'h'])
+      expect(() => state.append(bytes(key), bytes(''))).toThrow('order of their keys');
+    await store.close();
+  });
+
   test('never writes records that are deleted before they are flushed', async () => {
     const store = await openMemoryStore();
     const { state } = store.group(1);

@@ -17,7 +17,12 @@ interface Picture {
 
 export type Step =
   | { readonly type: 'append'; readonly at: number; readonly count: number; readonly newTerm: boolean }
-  | { readonly type: 'apply'; readonly count: number; readonly keys: readonly number[] }
+  | {
+      readonly type: 'apply';
+      readonly count: number;
+      readonly keys: readonly number[];
+      readonly mergeBelowBytes: number;
+    }
   | { readonly type: 'flush'; readonly maxBytes: number }
   | { readonly type: 'compact'; readonly at: number }
   | { readonly type: 'hardState' }
@@ -98,7 +103,8 @@ export class Twin {
             this.#state.set(`k${key % 20}`, value);
           }
         }
-        state.seal({ index, term: this.#termOf(index) });
+        for (const key of step.keys) this.#changeAppended(key);
+        state.seal({ index, term: this.#termOf(index) }, step.mergeBelowBytes);
         this.#applied = index;
         this.#states.set(index, new Map(this.#state));
         break;
@@ -129,6 +135,30 @@ export class Twin {
     }
   }
 
+  /** Appends a record, which may be larger than a slab, or erases an appended record. */
+  #changeAppended(choice: number): void {
+    const { state } = this.#group;
+    const names = this.#appendedNames();
+    if (choice % 4 === 0 && names.length > 0) {
+      const name = names[choice % names.length]!;
+      state.erase(Buffer.from(name));
+      this.#state.delete(name);
+      return;
+    }
+    const name = `h${String(this.#count++).padStart(6, '0')}`;
+    const value = name.repeat(choice % 10 === 9 ? 30 * choice : choice % 10);
+    const [key, bytes] = [Buffer.from(name), Buffer.from(value)];
+    state.append(key, bytes);
+    // The store has copies.
+    key.fill(0);
+    bytes.fill(0);
+    this.#state.set(name, value);
+  }
+
+  #appendedNames(): string[] {
+    return [...this.#state.keys()].filter((name) => name.startsWith('h'));
+  }
+
   check(): void {
     const { log, state } = this.#group;
     const { compactedIndex, compactedTerm, log: entries, hardState } = this.#now;
@@ -148,6 +178,7 @@ export class Twin {
     assert.deepEqual(log.hardState, hardState);
     for (let key = 0; key < 20; key++)
       assert.equal(text(state.get(Buffer.from(`k${key}`))), this.#state.get(`k${key}`));
+    for (const name of this.#appendedNames()) assert.equal(text(state.get(Buffer.from(name))), this.#state.get(name));
   }
 
   /**

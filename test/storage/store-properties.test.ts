@@ -24,6 +24,7 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
         type: fc.constant('apply' as const),
         count: fc.integer({ min: 1, max: 8 }),
         keys: fc.array(fc.nat(99), { maxLength: 6 }),
+        mergeBelowBytes: fc.constantFrom(0, 1000, Infinity),
       }),
     },
     {

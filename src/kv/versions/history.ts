@@ -188,7 +188,8 @@ export class History {
       author: version.author,
       value,
     });
-    this.#view.put(historyKey(modRevision, subOperation), record);
+    this.#view.append(historyKey(modRevision, subOperation), record);
+    this.#writer.reuseLast();
     this.#bytes += costOf(version.key, version.size);
     this.#mixDigest(this.#writer.checksum, modRevision);
     if (version.older !== null) this.#superseding.push(version);
@@ -238,7 +239,7 @@ export class History {
   }
 
   #erase(version: KeyVersion): void {
-    this.#view.delete(historyKey(version.modRevision, version.subOperation));
+    this.#view.erase(historyKey(version.modRevision, version.subOperation));
     this.#bytes -= costOf(version.key, version.size);
     this.#mixDigest(version.subOperation, ~version.modRevision);
   }

@@ -34,7 +34,7 @@ import { Reads, type PendingRead } from './reads.ts';
 import { LogCompactor } from './log-compactor.ts';
 import { Snapshots } from './snapshots.ts';
 import { StateClock } from './state-clock.ts';
-import { StateFlusher } from './state-flusher.ts';
+import { MERGE_BELOW_BYTES, StateFlusher } from './state-flusher.ts';
 import { loadMachine } from './load-machine.ts';
 import { COMPARE_EVERY } from './replica-comparison.ts';
 import { ProposalPipeline } from './proposal-pipeline.ts';
@@ -516,7 +516,7 @@ export class Replica {
     }
     this.#machine.writeMeta();
     const last = entries[entries.length - 1] as Entry;
-    state.seal({ index: last.index, term: last.term });
+    state.seal({ index: last.index, term: last.term }, MERGE_BELOW_BYTES);
     this.#flusher.applied(now);
     this.#core.applied(last.index);
     const effects = this.#machine.takeEffects();

@@ -7,6 +7,11 @@ import type { StateStore } from '../../storage/types.ts';
  */
 const FLUSH_BESIDE_BYTES = 512 * 1024;
 const FLUSH_ALONE_BYTES = 1024 * 1024;
+/**
+ * Applied batches form one unit up to this size, so that overwritten values leave the memory early.
+ * Small beside a flush, which takes whole units.
+ */
+export const MERGE_BELOW_BYTES = 256 * 1024;
 /** Longest time that applied state waits for a log write. */
 const FLUSH_AFTER_MS = 50;
 /**
