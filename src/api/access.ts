@@ -97,7 +97,7 @@ export interface NodeAccess {
   authenticateLogin(token: string): Caller | null;
   /** True if the caller's token was valid and has expired since. */
   hasExpired(caller: Caller): boolean;
-  /** Like `hasExpired`, up to 0.1 s later. Cheap enough for each request. */
+  /** Like `hasExpired`, but cheap enough for each request. Notices a jump of the clock later. */
   hadExpired(caller: Caller): boolean;
   /** Why the caller's token is not valid any more: it has expired or was revoked. Else null. */
   ended(caller: Caller): string | null;

@@ -82,10 +82,8 @@ import type {
 
 /** The only Raft group today. Its number is in every key and message, so that there can be more. */
 const GROUP = 1;
-/** A multiple of the other intervals, so that the periodic tasks share their wake-ups. */
+/** A multiple of `KEEPER_EVERY_MS`, so that the periodic tasks share their wake-ups. */
 const NOTE_EVERY_MS = 200;
-/** Interval of the leader's checks for pending member changes. */
-const KEEP_MEMBERS_EVERY_MS = 100;
 const DRAIN_TIMEOUT_MS = 2000;
 /** Longest time that a closing node waits for the others to learn that it leaves. */
 const LEAVE_TIMEOUT_MS = 1000;
@@ -468,20 +466,23 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
 
   #startBeats({ inspector, notes, members, replica, services }: JoinedNode): void {
     const { env } = this.#runtime;
-    this.#loop.every(KEEPER_EVERY_MS, services.tick);
-    this.#loop.every(NOTE_EVERY_MS, () => {
+    const note = (): void => {
       if (notes.tick(env.now())) this.#commitLater();
       inspector.tick();
       this.#tickClock(replica);
       this.#secrets.tick(env.now());
       this.#secrets.hangUpFormer(env.now(), (id) => replica.machine.members.some((member) => member.id === id));
-    });
-    this.#loop.every(KEEP_MEMBERS_EVERY_MS, () => {
-      members.tick();
       const { store } = this.#runtime;
       const isUpgraded = replica.machine.featureLevel > FIRST_FEATURE_LEVEL;
       if (isUpgraded && !store.group(GROUP).state.isApart && allowLogFiles(store.node)) this.#commitLater();
-    });
+    };
+    const keep = (): void => {
+      services.tick();
+      members.tick();
+    };
+    this.#loop.every(() => NOTE_EVERY_MS, note);
+    // Only the leader expires leases and changes members.
+    this.#loop.every(() => (replica.softState.role === 'leader' ? KEEPER_EVERY_MS : NOTE_EVERY_MS), keep);
   }
 
   /**

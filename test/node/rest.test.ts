@@ -77,14 +77,14 @@ async function startAtRest(options: SimClusterOptions): Promise<{ leader: SimNod
 }
 
 describe('a member at rest', () => {
-  it('runs at most 13 timers a second, sends only heartbeats and probes, and counts every tick', async () => {
+  it('runs few timers, sends only heartbeats and probes, and counts every tick', async () => {
     const { leader } = await startAtRest({ seed: 1 });
     await cluster.advance(30_000);
     for (const node of cluster.nodes) {
       const { timers, frames, ticks } = countsOf(node);
-      expect(timers / 30).toBeLessThanOrEqual(13);
+      expect(timers / 30).toBeLessThanOrEqual(node === leader ? 13 : 8);
       expect(frames / 30).toBeLessThanOrEqual(node === leader ? 23 : 13);
-      expect(Math.abs(ticks - 3000)).toBeLessThanOrEqual(10);
+      expect(Math.abs(ticks - 3000)).toBeLessThanOrEqual(20);
     }
   });
 

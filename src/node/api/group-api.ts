@@ -70,7 +70,7 @@ export class GroupApi implements Coordination {
   readonly #shardKeeper: ShardKeeper;
   readonly #waits = new LockWaits();
   readonly #closed = new AbortController();
-  /** Runs the timed tasks. Call it at least every `KEEPER_EVERY_MS`. */
+  /** Runs the timed tasks. The leader calls it at least every `KEEPER_EVERY_MS`. */
   readonly tick: () => void;
 
   constructor(options: GroupApiOptions) {

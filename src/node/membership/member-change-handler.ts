@@ -53,6 +53,7 @@ export class MemberChangeHandler {
   /** Waiting calls of this node: how to reject each, and whether it has proposed anything. */
   readonly #waiting = new Map<(error: KvorumError) => void, 'before' | 'after'>();
   #nextRequest = 1;
+  #state: MembershipState | null = null;
   #closed: KvorumError | null = null;
 
   constructor(options: MemberChangeHandlerOptions) {
@@ -62,7 +63,10 @@ export class MemberChangeHandler {
   /** Configuration in force on this node, committed or not. */
   get state(): MembershipState {
     const { configuration } = this.#options.replica.core.status();
-    return { configuration, map: parseMembers(configuration.context) };
+    if (this.#state?.configuration !== configuration) {
+      this.#state = { configuration, map: parseMembers(configuration.context) };
+    }
+    return this.#state;
   }
 
   /**

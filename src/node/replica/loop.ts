@@ -54,7 +54,7 @@ export class Loop {
   }
 
   /** Runs a task until the loop stops: every `intervalMs`, or earlier if that saves a wake-up. */
-  every(intervalMs: number, task: () => void): void {
+  every(intervalMs: () => number, task: () => void): void {
     this.#ticker.every(intervalMs, task);
   }
 

@@ -6,7 +6,7 @@ import { DueTimer } from '../platform/due-timer.ts';
 import type { Environment } from '../platform/env.ts';
 
 /** Longest sleep, and so the most that a pause of the process adds to the count of ticks. */
-const MAX_SLEEP_MS = 100;
+const MAX_SLEEP_MS = 200;
 
 export interface TickerOptions {
   readonly env: Pick<Environment, 'now' | 'after'>;
@@ -20,9 +20,9 @@ export interface TickerOptions {
 }
 
 interface PeriodicTask {
-  readonly intervalMs: number;
+  readonly intervalMs: () => number;
   readonly run: () => void;
-  dueMs: number;
+  ranMs: number;
 }
 
 export class Ticker {
@@ -41,7 +41,7 @@ export class Ticker {
     this.#maxTicks = Math.max(1, Math.floor(MAX_SLEEP_MS / options.tickMs));
     this.#timer = new DueTimer({
       env: options.env,
-      due: () => this.#tasks.reduce((first, task) => Math.min(first, task.dueMs), this.#tickDueMs),
+      due: () => this.#tasks.reduce((first, task) => Math.min(first, dueMsOf(task)), this.#tickDueMs),
       // A timer of Node.js can fire up to a millisecond early.
       run: (lateMs) => this.#wake(options.env.now() - Math.min(lateMs, 0)),
     });
@@ -60,8 +60,8 @@ export class Ticker {
   }
 
   /** Runs a task until `stop`: every `intervalMs`, or earlier if that saves a wake-up. */
-  every(intervalMs: number, run: () => void): void {
-    this.#tasks.push({ intervalMs, run, dueMs: this.#options.env.now() + intervalMs });
+  every(intervalMs: () => number, run: () => void): void {
+    this.#tasks.push({ intervalMs, run, ranMs: this.#options.env.now() });
     if (this.#isRunning) this.#timer.arm();
   }
 
@@ -103,9 +103,13 @@ export class Ticker {
       if (this.#isRunning) this.#plannedTicks = Math.min(ticksUntilDue(), this.#maxTicks);
     }
     if (!this.#isRunning) return;
-    const due = this.#tasks.filter((task) => task.dueMs < this.#tickDueMs);
-    for (const task of due) task.dueMs = nowMs + task.intervalMs;
+    const due = this.#tasks.filter((task) => dueMsOf(task) < this.#tickDueMs);
+    for (const task of due) task.ranMs = nowMs;
     this.#timer.arm();
     for (const task of due) if (this.#isRunning) task.run();
   }
+}
+
+function dueMsOf({ ranMs, intervalMs }: PeriodicTask): number {
+  return ranMs + intervalMs();
 }

@@ -11,6 +11,9 @@ import { currentCaller } from '../../platform/caller.ts';
 /** Limit on remembered reasons. Further ones are not listed. */
 const MAX_REASONS = 1000;
 
+/** Time before the expiry of a token from which each request reads the clock. */
+const NEAR_EXPIRY_MS = 1000;
+
 export class AccessGate {
   readonly #rules: () => AccessRules | null;
   readonly #wallTime: () => number;
@@ -32,7 +35,7 @@ export class AccessGate {
     return this.#wallTime();
   }
 
-  /** Called ten times a second. */
+  /** Called at least five times a second. */
   tick(): void {
     this.#recentMs = this.#wallTime();
   }
@@ -63,9 +66,9 @@ export class AccessGate {
     return expiresMs !== undefined && expiresMs <= this.#wallTime();
   }
 
-  /** Whether the token had expired at the last tick. Cheap enough for each request. */
+  /** Like `hasExpired`, but cheap enough for each request: reads the clock only near the expiry. */
   hadExpired({ expiresMs }: Caller): boolean {
-    return expiresMs !== undefined && expiresMs <= this.#recentMs;
+    return expiresMs !== undefined && expiresMs <= this.#recentMs + NEAR_EXPIRY_MS && expiresMs <= this.#wallTime();
   }
 
   /** Returns the error for a token that has expired or was revoked; null for a valid one. */

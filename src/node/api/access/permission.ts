@@ -50,7 +50,7 @@ export class Permission {
     this.#checkNow();
   }
 
-  /** Like `check`, up to 0.1 s after the expiry of the token. Cheap enough for each request. */
+  /** Like `check`, but cheap enough for each request. */
   checkResult(): void {
     if (this.#access.revision !== this.#revision || this.#access.hadExpired(this.#caller)) this.#checkNow();
   }
