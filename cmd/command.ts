@@ -137,6 +137,7 @@ export function buildCommand<O extends Options>(
         knownKeys: context.knownKeys,
         workingDirectory: context.workingDirectory,
       });
+      warnOfCells(resolved, context);
       process.exitCode = await declaration.run({
         args: args.filter((arg) => arg !== undefined),
         values: resolved.values,
@@ -159,6 +160,16 @@ export function buildCommand<O extends Options>(
     if (declaration.isNode === true || declaration.endsAtOnce === true) process.exit();
   });
   return command;
+}
+
+/** Warns if a command for one cluster calls the default endpoints, although there are cells. */
+function warnOfCells({ values, given }: Resolved<Options>, { environment }: Context): void {
+  if (!('endpoints' in values) || 'cells' in values || given.has('endpoints') || values['output'] === 'json') return;
+  if (readVariable(environment, 'KVORUM_CELLS') === undefined) return;
+  console.error(
+    'kvorum: warning: this command ignores KVORUM_CELLS and calls the default endpoints. ' +
+      'Choose a cell with --endpoints "$(kvorum cells of NAME)"',
+  );
 }
 
 /**

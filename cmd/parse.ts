@@ -300,6 +300,9 @@ export function isPeerPort({ protocol }: URL): boolean {
  * the scheme otherwise.
  */
 export const endpoints: Parse<readonly URL[]> = (value) => {
+  if (/;.*:/u.test(value)) {
+    throw new Error('has several cells: give the endpoints of one, as `kvorum cells of NAME` prints them');
+  }
   const parts = splitList(value);
   if (parts.length > 64) throw new Error('names more than 64 endpoints');
   return parts.map((part) => {

@@ -50,6 +50,8 @@ export function connect(endpoints?: string | readonly string[], given: ConnectOp
     if (typeof endpoint !== 'string') {
       throw new KvorumError('ERR_INVALID_ARGUMENT', 'connect() takes a URL or a list of URLs, and then the options');
     }
+    if (/;.*:/u.test(endpoint))
+      throw new KvorumError('ERR_INVALID_ARGUMENT', '";" separates cells: use connectCells()');
     return endpoint;
   });
   if (texts.length === 0) throw new KvorumError('ERR_INVALID_ARGUMENT', 'connect() needs at least one endpoint');

@@ -36,7 +36,9 @@ export function fromEnvironment(
     const message =
       process?.env === undefined
         ? 'no environment variables here: pass the endpoints'
-        : 'pass endpoints, or set KVORUM_ENDPOINTS=http://10.0.0.1:7101';
+        : read('KVORUM_CELLS') !== undefined
+          ? 'KVORUM_CELLS is set, KVORUM_ENDPOINTS is not: use connectCells()'
+          : 'pass endpoints, or set KVORUM_ENDPOINTS=http://10.0.0.1:7101';
     throw new KvorumError('ERR_CONFIG', message, { details: { variable: 'KVORUM_ENDPOINTS' } });
   }
   const endpoints = splitLists([list].flat().map(String)).map(completeEndpoint);

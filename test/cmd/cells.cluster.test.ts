@@ -21,10 +21,11 @@ let a: string, b: string, plain: string;
 async function start(name: string): Promise<string> {
   const node = await startNode({ dataDir: path.join(directory, name), secret: SECRET, http: { port: 0 } });
   nodes.push(node);
+  await vi.waitUntil(() => node.readiness().ready, { timeout: 30_000 });
   return node.url!;
 }
 
-const cells = (...args: string[]): Promise<Ended> => inProcess(['cells', ...args]);
+const cells = (...args: string[]): Promise<Ended> => inProcess(['cells', ...args], { KVORUM_TIMEOUT: '30s' });
 
 async function healthOf(...args: string[]): Promise<[code: number, ...rows: string[]]> {
   const { code, stdout } = await cells('status', ...args, '-o', 'json');
@@ -101,6 +102,14 @@ test('`cells of` prints the endpoints of the cell in which a program stores a na
     const { stdout } = await cells('of', name, '--cells', `${a};${b}`);
     expect((await inProcess(['get', name, '--endpoints', stdout])).stdout).toBe('here');
   }
+});
+
+test('a command for one cluster does not take all cells silently', async () => {
+  const { code, stderr } = await inProcess(['get', 'a', '--endpoints', `${a};${b}`]);
+  expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining('has several cells') });
+  // The missing argument ends the command before it calls the default endpoints.
+  const { stderr: warning } = await inProcess(['shards', 'list', '--all'], { KVORUM_CELLS: `${a};${b}` });
+  expect(warning).toContain('this command ignores KVORUM_CELLS');
 });
 
 test('a restored cell keeps its place, and is refused beside its original', async () => {

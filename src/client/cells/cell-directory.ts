@@ -12,12 +12,13 @@ import { warn } from '../warning.ts';
 import { checkDistinct, checkIsCell, checkSameSet, mixedClusters } from './cell-checks.ts';
 import type { CellReport, EndpointReport } from './cell-checks.ts';
 import { probe, surveyCell } from './cell-survey.ts';
-import type { ProbeOptions } from './cell-survey.ts';
+import type { CellSurvey, ProbeOptions } from './cell-survey.ts';
 
 /** Time for which a verification holds. After half of it, a call renews it in the background. */
 const VALID_MS = 10_000;
-/** Pause before a client asks an endpoint of another cell again: longer than any process runs. */
-const NEVER_MS = 2 ** 50;
+/** Pause before a client asks an endpoint of another cell again. */
+const REST_MS = 60_000;
+const UNVERIFIED = { at: -Infinity, clusterId: '' };
 
 /** Endpoints that were configured as one cell. */
 export interface CellGroup {
@@ -47,17 +48,19 @@ export class CellDirectory {
   /** Returns transports of a group that pass on calls only to cell `index`. */
   guard(index: number, group: CellGroup, transports: readonly ClientTransport[]): ClientTransport[] {
     const { environment } = this.#options;
+    const closed = new AbortController();
+    const probing = { ...this.#options, signal: closed.signal };
     /** Endpoints whose last verification has failed for good. */
     const refused = new Set<ClientTransport>();
     return transports.map((transport) => {
-      let verified = { at: -Infinity, clusterId: '' };
+      let verified = UNVERIFIED;
       let verifying: Promise<void> | null = null;
       const verify = async (): Promise<void> => {
         const at = environment.now();
         try {
           this.#checkCandidate(index, group, transport);
-          const report = await probe(transport, this.#options);
-          await this.#accept(group, report, transports);
+          const report = await probe(transport, probing);
+          await this.#accept(group, report, () => surveyCell(transports, probing));
           this.#checkCandidate(index, group, transport);
           refused.delete(transport);
           verified = { at, clusterId: report.clusterId };
@@ -65,7 +68,7 @@ export class CellDirectory {
           if (!KvorumError.is(error)) throw error;
           // The call that waits for this verification was not sent.
           if (isTransient(error)) throw withOutcome(error, 'none');
-          verified = { at: -Infinity, clusterId: '' };
+          verified = UNVERIFIED;
           if (!refused.has(transport)) warn(`an endpoint of the cells is not used: ${error.message}`);
           refused.add(transport);
           const isLast = refused.size === transports.length && this.candidates(index).length === 1;
@@ -76,13 +79,17 @@ export class CellDirectory {
       };
       const verifyOnce = (): Promise<void> => (verifying ??= verify().finally(() => (verifying = null)));
       const onFailure = (error: unknown): never => {
-        if (KvorumError.is(error) && isEndpointFault(error)) verified = { at: -Infinity, clusterId: '' };
+        if (KvorumError.is(error) && isEndpointFault(error)) verified = UNVERIFIED;
         throw error;
       };
       return forwardingTransport({
         endpoint: transport.endpoint,
-        close: () => transport.close(),
-        servedBy: () => transport.servedBy,
+        close: () => {
+          closed.abort();
+          return transport.close();
+        },
+        // Another cell may have a member with the name of this cell's leader.
+        servedBy: () => (verified === UNVERIFIED ? null : transport.servedBy),
         call: (_, forward) => {
           const ageMs = verified.clusterId === group.report?.clusterId ? environment.now() - verified.at : Infinity;
           if (ageMs >= VALID_MS) return verifyOnce().then(() => forward(transport).catch(onFailure));
@@ -96,14 +103,14 @@ export class CellDirectory {
 
   #checkCandidate(index: number, group: CellGroup, { endpoint }: ClientTransport): void {
     if (this.candidates(index).includes(group)) return;
-    const details = { retryAfterMs: NEVER_MS };
+    const details = { retryAfterMs: REST_MS };
     throw new KvorumError('ERR_UNAVAILABLE', `cell ${index} has not answered; ${endpoint} is another cell`, {
       details,
     });
   }
 
   /** Makes a report that of its group. Throws ERR_CONFIG if it contradicts other reports. */
-  async #accept(group: CellGroup, report: EndpointReport, transports: readonly ClientTransport[]): Promise<void> {
+  async #accept(group: CellGroup, report: EndpointReport, surveyGroup: () => Promise<CellSurvey>): Promise<void> {
     checkIsCell(report);
     checkSameSet(report, this.#known);
     const before = group.report;
@@ -111,10 +118,10 @@ export class CellDirectory {
     else if (before.record.index !== report.record.index) throw mixedClusters(report, before);
     else if (before.clusterId !== report.clusterId) {
       // The cell was restored from a snapshot. The copy counts only if the original is gone.
-      const { reports } = await surveyCell(transports, this.#options);
+      const { reports } = await surveyGroup();
       const original = reports.find(({ clusterId }) => clusterId === before.clusterId);
       if (original !== undefined) throw mixedClusters(report, original);
-      if (group.report?.clusterId !== before.clusterId) return await this.#accept(group, report, transports);
+      if (group.report?.clusterId !== before.clusterId) return await this.#accept(group, report, surveyGroup);
     }
     group.report = report;
   }

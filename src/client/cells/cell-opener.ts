@@ -56,17 +56,19 @@ export class TokenFinder implements CellOpener {
     const first = opened(this.#tokens[0]!);
     const current = (): OpenedCell => (this.#accepted === null ? first : opened(this.#accepted));
     const transports = first.transports.map(({ endpoint }, at) => {
+      let hasToken = false;
       const close = async (keptToken: string | null): Promise<void> => {
         await Promise.all(
           [...byToken].flatMap(([token, each]) => (token === keptToken ? [] : [each.transports[at]!.close()])),
         );
       };
-      // Calls that come before the first answer only read, so they may be repeated.
+      // A call with a refused token has no effect, so it may be repeated.
       const search = async (forward: Forward): Promise<unknown> => {
-        for (const token of this.#tokens) {
+        for (const token of this.#accepted === null ? this.#tokens : [this.#accepted]) {
           try {
             const answer = await forward(opened(token).transports[at]!);
             this.#accepted ??= token;
+            hasToken = true;
             // A refused `kvorum://` transport would dial again and again.
             await close(this.#accepted);
             return answer;
@@ -84,7 +86,7 @@ export class TokenFinder implements CellOpener {
         endpoint,
         close: () => close(null),
         servedBy: () => current().transports[at]!.servedBy,
-        call: (_, forward) => (this.#accepted === null ? search(forward) : forward(current().transports[at]!)),
+        call: (_, forward) => (hasToken ? forward(current().transports[at]!) : search(forward)),
       });
     });
     return { transports, discovery: first.discovery && laterDiscovery(() => current().discovery!) };

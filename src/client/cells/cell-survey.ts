@@ -18,6 +18,8 @@ const decoder = new TextDecoder();
 export interface ProbeOptions {
   readonly environment: ClientEnvironment;
   readonly timeoutMs: number;
+  /** Aborted when the transport is closed. */
+  readonly signal?: AbortSignal;
 }
 
 /** Results of the endpoints that were configured as one cell. */
@@ -57,16 +59,22 @@ export async function surveyCell(transports: readonly ClientTransport[], options
 
 /** Asks one endpoint, with one attempt. */
 export async function probe(transport: ClientTransport, options: ProbeOptions): Promise<EndpointReport> {
-  const { environment, timeoutMs } = options;
+  const { environment, timeoutMs, signal } = options;
   const { endpoint } = transport;
+  const closed = (): KvorumError => new KvorumError('ERR_CLOSED', `the client of ${endpoint} was closed`);
+  if (signal?.aborted === true) throw closed();
   const controller = new AbortController();
   const attempt: Attempt = { timeoutMs, signal: controller.signal, once: null };
   const late = Promise.withResolvers<never>();
-  const cancel = environment.after(timeoutMs, () => {
-    const error = new KvorumError('ERR_TIMEOUT', `no answer from ${endpoint} within ${timeoutMs} ms`);
+  const fail = (error: KvorumError): void => {
     late.reject(error);
     controller.abort(error);
+  };
+  const cancel = environment.after(timeoutMs, () => {
+    fail(new KvorumError('ERR_TIMEOUT', `no answer from ${endpoint} within ${timeoutMs} ms`));
   });
+  const onAbort = (): void => fail(closed());
+  signal?.addEventListener('abort', onAbort);
   const report = reportOf(endpoint, {
     cluster: () => transport.cluster(attempt),
     record: async (consistency) => {
@@ -80,5 +88,6 @@ export async function probe(transport: ClientTransport, options: ProbeOptions): 
     throw withEndpoint(endpoint, error);
   } finally {
     cancel();
+    signal?.removeEventListener('abort', onAbort);
   }
 }
