@@ -87,7 +87,7 @@ describe.runIf(isInstalled('bash'))('bash', () => {
     expect(offered).toHaveLength(all.length);
     for (const [at, { command }] of all.entries()) {
       const flags = Object.values(command.options as Record<string, { flags: string }>).flatMap((option) =>
-        option.flags.replace(/ <.*/, '').split(', '),
+        option.flags.replace(/ [<[].*/, '').split(', '),
       );
       expect(offered[at]?.toSorted()).toEqual([...flags, '-h', '--help'].toSorted());
     }
