@@ -5,7 +5,7 @@
 import '../node-version.ts';
 
 export { service, Service } from './service.ts';
-export type { ServiceOptions, StartOptions } from './service.ts';
+export type { ServiceOptions, StartOptions } from './service-options.ts';
 export type { EventHandler, TopicEvent } from './topic/handler.ts';
 export type { HandlerOptions } from './topic/handler-options.ts';
 export { topic } from './topic/topic.ts';

@@ -48,9 +48,12 @@ export function sortable(position: number): string {
 /** Keys of one service. All begin with `kit/s/SERVICE/`. */
 export class ServiceKeys {
   readonly prefix: string;
+  readonly #isInCell: boolean;
 
-  constructor(service: string) {
+  /** `isInCell`: the service runs on several cells. Only `published` depends on it. */
+  constructor(service: string, isInCell = false) {
     this.prefix = `kit/s/${encodeURIComponent(service)}/`;
+    this.#isInCell = isInCell;
   }
 
   /** Unfinished runs of all shards. */
@@ -77,9 +80,13 @@ export class ServiceKeys {
     return `${this.timers(shardOf(id))}${sortable(due)}/${joined(flow, id, cause)}`;
   }
 
+  get allResults(): string {
+    return `${this.prefix}d/`;
+  }
+
   /** Results of the finished runs in a shard. */
   results(shard: number): string {
-    return `${this.prefix}d/${shard}/`;
+    return `${this.allResults}${shard}/`;
   }
 
   /** Result of a finished run. */
@@ -87,9 +94,13 @@ export class ServiceKeys {
     return `${this.results(shardOf(id))}${joined(flow, id)}`;
   }
 
+  get allWholeInputs(): string {
+    return `${this.prefix}input/`;
+  }
+
   /** Input of a failed or cancelled run, if it is too large for the record. */
   wholeInput(flow: string, id: string): string {
-    return `${this.prefix}input/${shardOf(id)}/${joined(flow, id)}`;
+    return `${this.allWholeInputs}${shardOf(id)}/${joined(flow, id)}`;
   }
 
   /** Rows of kit_runs that wait for the database. */
@@ -97,14 +108,31 @@ export class ServiceKeys {
     return `${this.prefix}rows/`;
   }
 
-  /** Time up to which the runs of a scheduled flow were started. */
-  schedule(flow: string): string {
-    return `${this.prefix}c/${encodeURIComponent(flow)}`;
+  get schedules(): string {
+    return `${this.prefix}c/`;
   }
 
-  /** Position up to which the outbox is published. */
+  /** Time up to which the runs of a scheduled flow were started. */
+  schedule(flow: string): string {
+    return this.schedules + encodeURIComponent(flow);
+  }
+
+  /**
+   * Position up to which the outbox is published. A cell has an outbox of its own, also if it was
+   * the only cluster of the service before.
+   */
   get published(): string {
-    return `${this.prefix}o`;
+    return this.#isInCell ? `${this.prefix}cell/o` : `${this.prefix}o`;
+  }
+
+  /** Topics with which the service has started in all of its cells. */
+  get admitted(): string {
+    return `${this.prefix}cell/admitted`;
+  }
+
+  /** Copies of the settings that the service reads, in each cell except the home cell. */
+  get settingCopies(): string {
+    return `${this.prefix}cell/settings/`;
   }
 
   /** Position of the first commit of the last relay without a database. */
@@ -238,6 +266,11 @@ export class TopicKeys {
   /** Highest position up to which events were deleted before all subscribers had released them. */
   get deletedEarly(): string {
     return `${this.prefix}deleted`;
+  }
+
+  /** Exists in each cell if the publisher runs on several cells. */
+  get onCells(): string {
+    return `${this.prefix}cells`;
   }
 
   /** Newest position in all shards, and the publishing service. */

@@ -1,149 +1,40 @@
 /** A service. Its instances share its keys, and each key has one owner at a time. */
 import type { Registry } from 'prom-client';
 
-import { Client, connect } from '../client/index.ts';
-import type {
-  ConnectOptions,
-  Duration,
-  SchemaInput,
-  SchemaOutput,
-  ShardInstance,
-  StandardSchema,
-} from '../client/index.ts';
-import { Backoff } from '../client/calls/backoff.ts';
-import { isTransient } from '../client/calls/retry.ts';
+import type { SchemaInput, SchemaOutput, StandardSchema } from '../client/index.ts';
 import { durationMs } from '../client/duration.ts';
-import { REAL_ENVIRONMENT, sleep } from '../client/environment.ts';
-import { fromEnvironment } from '../client/from-environment.ts';
-import { warn } from '../client/warning.ts';
 import { KvorumError } from '../errors.ts';
 import type { Cache, CacheOptions } from './calls/cache.ts';
-import { Caches } from './calls/caches.ts';
 import type { HttpClient, HttpClientOptions } from './calls/http-client.ts';
-import { HttpClients } from './calls/http-clients.ts';
 import type { OpenBreaker } from './calls/http-clients.ts';
 import type { RateLimit, RateLimitOptions } from './calls/rate-limit.ts';
-import { RateLimits } from './calls/rate-limits.ts';
-import type { Database } from './database/types.ts';
-import { Flows } from './flow/flows.ts';
 import type { RunDescription } from './flow/record/run-description.ts';
-import { KEEP_RUNS, RunHistory } from './flow/record/run-history.ts';
 import type { RepairResult } from './flow/repair/repair-calls.ts';
 import { repairOwnRun } from './flow/repair/repair-options.ts';
 import type { CancelOptions, RepairOptions, RestartOptions, SettleOptions } from './flow/repair/repair-options.ts';
-import { flowItemWrite, performFlowItem } from './flow/requests.ts';
-import { RunCapacity } from './flow/run-capacity.ts';
+import type { RepairAction } from './flow/repair/repair-request.ts';
 import type { ExecuteOptions, Flow, FlowFunction, FlowOptions, RunArguments } from './flow/types.ts';
 import { nameOfFlow } from './flow-name.ts';
-import { HealthServer } from './health/health-server.ts';
-import { KitMetrics } from './health/metrics.ts';
-import { Readiness } from './health/readiness.ts';
-import { CLOSE_OPTIONS, drainRequests } from './health/request-drain.ts';
-import type { CloseOptions, RequestServer } from './health/request-drain.ts';
-import { checkPart, ServiceKeys } from './keys.ts';
+import { CLOSE_OPTIONS } from './health/request-drain.ts';
+import type { CloseOptions } from './health/request-drain.ts';
+import { checkPart } from './keys.ts';
 import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';
-import { startOwnNode } from './own-node.ts';
-import { InstanceRegistration } from './registration.ts';
-import type { RegistryEntry } from './registration.ts';
-import { ServiceClock } from './service-clock.ts';
+import { ServiceConnection } from './service-connection.ts';
+import { ServiceLifecycle } from './service-lifecycle.ts';
+import { checkServiceOptions, START_OPTIONS, warnOfOwnCluster } from './service-options.ts';
+import type { ServiceOptions, StartOptions } from './service-options.ts';
+import { ServiceParts } from './service-parts.ts';
 import type { Setting } from './setting/setting.ts';
-import { Settings } from './setting/settings.ts';
-import { ShardHost } from './shard-host.ts';
-import { OUTBOX_RETENTION_MS } from './tx/cleaner.ts';
-import { TransactionPart } from './tx/transaction-part.ts';
 import type { TransactionOptions } from './tx/transactions.ts';
 import type { Transaction } from './tx/types.ts';
-import { Catalogue } from './topic/catalogue.ts';
-import type { AnyTopic } from './topic/catalogue.ts';
-import { ClusterPublisher } from './topic/publisher/cluster-outbox.ts';
-import { Subscriptions } from './topic/subscriptions.ts';
 import type { EventHandler } from './topic/handler.ts';
 import type { HandlerOptions } from './topic/handler-options.ts';
 import { outgoingEvent } from './topic/topic.ts';
 import type { EventType } from './topic/topic.ts';
-import type { KitContext, KitEnvironment, KitErrorContext, ServicePart } from './types.ts';
 
-export interface ServiceOptions {
-  /**
-   * Endpoints of the cluster, or a client of it, which the service does not close. Default: the
-   * service starts a node in this process, with its data in `.kvorum/NAME`. It warns if the option
-   * is given but undefined, and in production.
-   */
-  readonly cluster?: string | readonly string[] | Client | undefined;
-  /**
-   * Options of the connection to `cluster`. `token`, `secret` and `timeout` default to the
-   * environment variables that `connect()` reads.
-   */
-  readonly connect?: ConnectOptions | undefined;
-  /** Database of the service, the primary. Without it, everything works except `tx`. */
-  readonly db?: Database | undefined;
-  /**
-   * Topics that this service publishes. `start` registers their schemas, and fails with
-   * ERR_CONFIG if a new version does more than add optional fields.
-   */
-  readonly publishes?: readonly AnyTopic[] | undefined;
-  /**
-   * Time for which published events, starts and messages stay in the database. Default '2d'. They
-   * repair a cluster that is restored from a snapshot, so this must exceed the age of the snapshot.
-   */
-  readonly outboxRetention?: Duration | undefined;
-  /**
-   * Largest number of unfinished runs, approximately. Default 500,000. Above it, starts of `tx`
-   * wait in the database, and other starts reject with ERR_OVERLOADED.
-   */
-  readonly maxRuns?: number | undefined;
-  /**
-   * Time for which finished runs stay in the table `kit_runs` of the database. Default '30d'. With
-   * 0, the service does not use the table.
-   */
-  readonly keepRuns?: Duration | undefined;
-  /** Called with each error that no caller waits for. Default: a process warning. */
-  readonly onError?: ((error: unknown, context: KitErrorContext) => void) | undefined;
-  /** Clock, timers and random numbers, for tests. Default: the real ones. */
-  readonly environment?: KitEnvironment | undefined;
-}
-
-export interface StartOptions {
-  /** Address under which other services reach this instance: HOST:PORT. Default: not registered. */
-  readonly address?: string | undefined;
-  /** Version of the program, for example a commit hash. Controls the order in a rolling update. */
-  readonly version?: string | undefined;
-  /** Share of the calls and shards, relative to the other instances: 1 to 1000. Default 1. */
-  readonly weight?: number | undefined;
-  /**
-   * Port of `/healthz`, `/readyz` and `/metrics`; 0 lets the system choose. Default: not served.
-   */
-  readonly healthPort?: number | undefined;
-  /**
-   * Address on which `healthPort` listens. Default '127.0.0.1'; probes of Kubernetes need '0.0.0.0'
-   * or '::'.
-   */
-  readonly healthHost?: string | undefined;
-}
-
-const SERVICE_OPTIONS: OptionNames<ServiceOptions> = {
-  ...{ cluster: true, connect: true, db: true, publishes: true, outboxRetention: true, maxRuns: true },
-  ...{ keepRuns: true, onError: true, environment: true },
-};
-const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
-  ...{ timeout: true, attemptTimeout: true, token: true, secret: true, name: true, preferLeader: true },
-  ...{ discover: true, owner: true, backoff: true, sessionTtl: true, sessionWindow: true, closeTimeout: true },
-  ...{ tracer: true, fetch: true, environment: true },
-};
-const START_OPTIONS: OptionNames<StartOptions> = {
-  ...{ address: true, version: true, weight: true, healthPort: true, healthHost: true },
-};
 const FLOW_OPTIONS: OptionNames<FlowOptions> = { cron: true, timeZone: true, removed: true };
 const HANDLER_OPTIONS: OptionNames<HandlerOptions> = { attempts: true, maxPause: true };
-
-/** Connection to the cluster, and the function that ends it. */
-interface Connection {
-  readonly client: Client;
-  close(): Promise<void>;
-}
-
-const REAL_KIT_ENVIRONMENT: KitEnvironment = { ...REAL_ENVIRONMENT, wallNow: () => Date.now() };
 
 /**
  * Creates a service. `start` connects it; everything that it does is declared before.
@@ -160,94 +51,17 @@ export function service(name: string, options: ServiceOptions = {}): Service {
 export class Service implements AsyncDisposable {
   readonly name: string;
   readonly #options: ServiceOptions;
-  readonly #context: KitContext;
-  readonly #parts: readonly ServicePart[];
-  readonly #settings: Settings;
-  readonly #httpClients: HttpClients;
-  readonly #rateLimits: RateLimits;
-  readonly #caches: Caches;
-  readonly #flows: Flows;
-  readonly #shards: ShardHost;
-  readonly #readiness: Readiness;
-  #healthServer: HealthServer | null = null;
-  readonly #transactions: TransactionPart;
-  readonly #subscriptions: Subscriptions;
-  readonly #publisher: ClusterPublisher;
-  readonly #catalogue: Catalogue;
-  #connection: Connection | null = null;
-  #registration: InstanceRegistration | null = null;
-  #starting: Promise<void> | null = null;
-  #hasStarted = false;
-  #closing: Promise<void> | null = null;
+  readonly #parts: ServiceParts;
+  readonly #lifecycle: ServiceLifecycle;
 
   /** @internal Use `service`. */
   constructor(name: string, options: ServiceOptions) {
     this.name = checkPart('name', name);
-    checkOptions('service', options, SERVICE_OPTIONS);
-    checkOptions('service', options.connect ?? {}, CONNECT_OPTIONS, 'connect');
-    checkValues(options);
+    checkServiceOptions(options);
     this.#options = options;
-    const clientOf = (): Client => this.#client;
-    const instanceOf = (): ShardInstance | null => this.#shards.instance;
-    const clock = new ServiceClock(options.environment ?? REAL_KIT_ENVIRONMENT);
-    this.#context = {
-      service: name,
-      environment: clock.environment,
-      database: options.db ?? null,
-      keys: new ServiceKeys(name),
-      get client() {
-        return clientOf();
-      },
-      get instance() {
-        return instanceOf();
-      },
-      metrics: new KitMetrics(),
-      report: (error, context) => this.#report(error, context),
-    };
-    clock.registerGauge(this.#context.metrics);
-    const capacity = new RunCapacity(this.#context, options.maxRuns);
-    this.#settings = new Settings(this.#context);
-    this.#transactions = new TransactionPart(
-      this.#context,
-      {
-        perform: (item, id) => performFlowItem(this.#context, item, id),
-        write: (item, id) => flowItemWrite(this.#context, item, id),
-      },
-      capacity,
-      durationMs('outboxRetention', options.outboxRetention ?? OUTBOX_RETENTION_MS),
-      () => clock.isSet,
-    );
-    const { transactions } = this.#transactions;
-    const { database } = this.#context;
-    const keepMs = durationMs('keepRuns', options.keepRuns ?? KEEP_RUNS);
-    const history = database === null || keepMs === 0 ? null : new RunHistory(this.#context, database, keepMs);
-    this.#flows = new Flows(
-      this.#context,
-      database === null ? null : (work, run) => transactions.run(work, run),
-      undefined,
-      capacity,
-      history,
-    );
-    this.#httpClients = new HttpClients(this.#context, this.#settings);
-    this.#rateLimits = new RateLimits(this.#context);
-    this.#caches = new Caches(this.#context);
-    this.#subscriptions = new Subscriptions(this.#context, (work, settings) =>
-      this.#transactions.transactions.run(work, settings),
-    );
-    this.#publisher = new ClusterPublisher(this.#context);
-    this.#catalogue = new Catalogue(this.#context, options.publishes ?? []);
-    this.#parts = [
-      ...[this.#settings, this.#httpClients, this.#rateLimits, this.#caches],
-      ...[
-        this.#catalogue,
-        this.#transactions,
-        ...(history === null ? [] : [history]),
-        this.#flows,
-        this.#subscriptions,
-      ],
-    ];
-    this.#shards = new ShardHost(this.#context, this.#parts, clock);
-    this.#readiness = new Readiness(this.#context);
+    const connection = new ServiceConnection(name, options);
+    this.#parts = new ServiceParts(name, options, connection);
+    this.#lifecycle = new ServiceLifecycle(this.#parts, connection);
   }
 
   /**
@@ -266,7 +80,7 @@ export class Service implements AsyncDisposable {
     schema: S,
     initial: SchemaInput<S>,
   ): Setting<SchemaOutput<S>, SchemaInput<S>> {
-    return this.#settings.get(name, schema, initial);
+    return this.#parts.settings.get(name, schema, initial);
   }
 
   /**
@@ -281,7 +95,7 @@ export class Service implements AsyncDisposable {
    * const bank = orders.httpClient('bank', { url: 'https://bank.example/v1' });
    */
   httpClient(name: string, options: HttpClientOptions = {}): HttpClient {
-    return this.#httpClients.create(name, options);
+    return this.#parts.httpClients.create(name, options);
   }
 
   /**
@@ -292,7 +106,7 @@ export class Service implements AsyncDisposable {
    * await orders.rateLimit('bank', { limit: 50, interval: '1s' }).acquire();
    */
   rateLimit(name: string, options: RateLimitOptions): RateLimit {
-    return this.#rateLimits.get(name, options);
+    return this.#parts.rateLimits.get(name, options);
   }
 
   /**
@@ -302,12 +116,12 @@ export class Service implements AsyncDisposable {
    * const products = orders.cache('products', (id) => readProduct(id), { ttl: '1h' });
    */
   cache<Value>(name: string, load: (key: string) => Value | Promise<Value>, options: CacheOptions = {}): Cache<Value> {
-    return this.#caches.create(name, load, options);
+    return this.#parts.cellOf(name).caches.create(name, load, options);
   }
 
   /** Returns the circuit breakers that are open, of all instances of the service. */
   openBreakers(): Promise<readonly OpenBreaker[]> {
-    return this.#httpClients.openBreakers();
+    return this.#parts.httpClients.openBreakers();
   }
 
   /**
@@ -332,9 +146,9 @@ export class Service implements AsyncDisposable {
     options: FlowOptions = {},
   ): Flow<Input, Awaited<Output>> {
     checkOptions('flow', options, FLOW_OPTIONS);
-    const flow = this.#flows.declare(name, work, options) as Flow<Input, Awaited<Output>>;
-    this.#settings.declareFlow(name);
-    return flow;
+    const [flow] = this.#parts.cells.map(({ flows }) => flows.declare(name, work, options));
+    this.#parts.settings.declareFlow(name);
+    return flow as Flow<Input, Awaited<Output>>;
   }
 
   /**
@@ -350,12 +164,12 @@ export class Service implements AsyncDisposable {
     id: string,
     ...[input, options]: RunArguments<Input, ExecuteOptions>
   ): Promise<Output> {
-    return (await this.#flows.execute(nameOfFlow(flow, this.name), id, input, options)) as Output;
+    return (await this.#parts.cellOf(id).flows.execute(nameOfFlow(flow, this.name), id, input, options)) as Output;
   }
 
   /** Starts a run, unless the id exists or has a stored result. Resolves when the run is stored. */
   async startRun<Input>(flow: Flow<Input, unknown>, id: string, ...[input]: RunArguments<Input, never>): Promise<void> {
-    await this.#flows.startRun(nameOfFlow(flow, this.name), id, input);
+    await this.#parts.cellOf(id).flows.startRun(nameOfFlow(flow, this.name), id, input);
   }
 
   /**
@@ -366,7 +180,7 @@ export class Service implements AsyncDisposable {
    * await orders.send(checkout, order.id, 'packed', { parcel: '4711' });
    */
   async send(flow: Flow<unknown, unknown>, id: string, message: string, data?: unknown): Promise<void> {
-    await this.#flows.send(nameOfFlow(flow, this.name), id, message, data);
+    await this.#parts.cellOf(id).flows.send(nameOfFlow(flow, this.name), id, message, data);
   }
 
   /**
@@ -379,7 +193,9 @@ export class Service implements AsyncDisposable {
    * if (run?.state === 'failed') console.log(run.error?.message, run.undoneSteps);
    */
   async run<Input, Output>(flow: Flow<Input, Output>, id: string): Promise<RunDescription<Output> | null> {
-    return (await this.#flows.describe(nameOfFlow(flow, this.name), id)) as RunDescription<Output> | null;
+    return (await this.#parts
+      .cellOf(id)
+      .flows.describe(nameOfFlow(flow, this.name), id)) as RunDescription<Output> | null;
   }
 
   /**
@@ -391,12 +207,12 @@ export class Service implements AsyncDisposable {
    * await orders.cancel(checkout, order.id, { reason: 'the customer has called' });
    */
   async cancel(flow: Flow<unknown, unknown>, id: string, options: CancelOptions = {}): Promise<RepairResult> {
-    return await repairOwnRun(this.#context, 'cancel', { flow: nameOfFlow(flow, this.name), id }, options);
+    return await this.#repair('cancel', flow, id, options);
   }
 
   /** Tries the failing steps or undos of a run at once, and replays a stuck run. */
   async retry(flow: Flow<unknown, unknown>, id: string, options: RepairOptions = {}): Promise<RepairResult> {
-    return await repairOwnRun(this.#context, 'retry', { flow: nameOfFlow(flow, this.name), id }, options);
+    return await this.#repair('retry', flow, id, options);
   }
 
   /**
@@ -407,7 +223,7 @@ export class Service implements AsyncDisposable {
    * await orders.settle(checkout, order.id, { step: 'charge', note: 'refunded by phone' });
    */
   async settle(flow: Flow<unknown, unknown>, id: string, options: SettleOptions): Promise<RepairResult> {
-    return await repairOwnRun(this.#context, 'settle', { flow: nameOfFlow(flow, this.name), id }, options);
+    return await this.#repair('settle', flow, id, options);
   }
 
   /**
@@ -419,7 +235,7 @@ export class Service implements AsyncDisposable {
     id: string,
     options: RestartOptions<Input> = {},
   ): Promise<RepairResult> {
-    return await repairOwnRun(this.#context, 'restart', { flow: nameOfFlow(flow, this.name), id }, options);
+    return await this.#repair('restart', flow, id, options);
   }
 
   /**
@@ -429,13 +245,15 @@ export class Service implements AsyncDisposable {
    *
    * Also waits up to 10 s for older instances, which must not skip the events that only this one
    * handles, and up to 5 s for events that the service accepted before it had a database.
+   *
+   * On cells, only the first start with a topic needs all cells. A later start joins a cell that
+   * does not answer in the background.
    */
   start(options: StartOptions = {}): Promise<void> {
     checkOptions('start', options, START_OPTIONS);
-    if (this.#starting !== null) throw new KvorumError('ERR_INVALID_ARGUMENT', 'the service was started before');
+    if (this.#lifecycle.hasBegun) throw new KvorumError('ERR_INVALID_ARGUMENT', 'the service was started before');
     warnOfOwnCluster(this.name, this.#options);
-    this.#starting = this.#start(options);
-    return this.#starting;
+    return this.#lifecycle.start(options);
   }
 
   /**
@@ -445,14 +263,14 @@ export class Service implements AsyncDisposable {
    * new Counter({ name: 'orders_total', help: 'Accepted orders', registers: [orders.registry] });
    */
   get registry(): Registry {
-    return this.#context.metrics.registry;
+    return this.#parts.registry;
   }
 
   /**
    * URL of the health server for callers on this machine. Null while there is none.
    */
   get healthUrl(): string | null {
-    return this.#healthServer?.url ?? null;
+    return this.#lifecycle.healthUrl;
   }
 
   /**
@@ -477,8 +295,8 @@ export class Service implements AsyncDisposable {
    * );
    */
   async tx<T>(work: (tx: Transaction) => T | Promise<T>, options: TransactionOptions = {}): Promise<T> {
-    this.#checkStarted();
-    return await this.#transactions.transactions.tx(work, options);
+    this.#lifecycle.checkStarted();
+    return await this.#parts.transactions.tx(work, options);
   }
 
   /**
@@ -490,12 +308,13 @@ export class Service implements AsyncDisposable {
    * await sensors.publish(sensorEvents.measured, { sensor: 'cellar', celsius: 12.5 });
    */
   async publish<Data>(event: EventType<Data, unknown>, data: NoInfer<Data>): Promise<void> {
-    if (this.#context.database === null) {
-      await this.#publisher.publish(outgoingEvent(event, data));
+    if (this.#parts.home.context.database === null) {
+      const item = outgoingEvent(event, data);
+      await this.#parts.cellOf(item.key).publisher.publish(item);
       return;
     }
-    this.#checkStarted();
-    await this.#transactions.transactions.publish(event, data);
+    this.#lifecycle.checkStarted();
+    await this.#parts.transactions.publish(event, data);
   }
 
   /**
@@ -515,8 +334,10 @@ export class Service implements AsyncDisposable {
    */
   on<Output>(event: EventType<never, Output>, handler: EventHandler<Output>, options: HandlerOptions = {}): void {
     checkOptions('on', options, HANDLER_OPTIONS);
-    this.#subscriptions.on(event, handler, options);
-    this.#catalogue.addSubscribed(event);
+    for (const { subscriptions, catalogue } of this.#parts.cells) {
+      subscriptions.on(event, handler, options);
+      catalogue.addSubscribed(event);
+    }
   }
 
   /**
@@ -534,157 +355,22 @@ export class Service implements AsyncDisposable {
       checkOptions('close', options, CLOSE_OPTIONS);
     } catch (error) {
       // Mostly noticed at the first deploy, and the instance must hand over its work all the same.
-      this.#report(error, { part: 'close' });
+      this.#parts.report(error, { part: 'close' });
     }
     const delayMs = durationMs('delay', options.delay ?? (options.server === undefined ? 0 : '5s'));
-    this.#readiness.closing();
-    return (this.#closing ??= this.#close(delayMs, options.server));
+    return this.#lifecycle.close(delayMs, options.server);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  get #client(): Client {
-    if (this.#connection !== null) return this.#connection.client;
-    const problem = this.#closing === null ? 'has not started: call start()' : 'is closed';
-    throw new KvorumError('ERR_CLOSED', `the service ${JSON.stringify(this.name)} ${problem}`);
+  #repair(
+    action: RepairAction,
+    flow: Flow<unknown, unknown>,
+    id: string,
+    options: RepairOptions,
+  ): Promise<RepairResult> {
+    return repairOwnRun(this.#parts.cellOf(id).context, action, { flow: nameOfFlow(flow, this.name), id }, options);
   }
-
-  /** The tables exist after `start`. */
-  #checkStarted(): void {
-    if (!this.#hasStarted) void this.#client;
-  }
-
-  async #start({ address, version, weight, healthPort, healthHost = '127.0.0.1' }: StartOptions): Promise<void> {
-    try {
-      // First, so that the platform sees a live process while the instance waits for the cluster.
-      if (healthPort !== undefined) await this.#serveHealth(healthHost, healthPort);
-      this.#connection = await this.#connect();
-      const { client } = this.#connection;
-      await this.#whenReachable(() => client.get(this.#context.keys.published));
-      await this.#context.database?.createTables();
-      for (const part of this.#parts) await this.#whenReachable(async () => await part.start?.(version));
-      const instance = await this.#whenReachable(() => this.#shards.join({ address, version, weight }));
-      for (const part of this.#parts) await this.#whenReachable(async () => await part.joined?.());
-      if (address !== undefined) await this.#register(instance, { address, version, weight });
-      this.#readiness.started();
-      this.#hasStarted = true;
-    } catch (error) {
-      await this.#stop();
-      throw error;
-    }
-  }
-
-  /** Repeats a step of the start while the cluster does not answer. */
-  async #whenReachable<T>(step: () => Promise<T>): Promise<T> {
-    const { environment } = this.#context;
-    const backoff = new Backoff(environment);
-    for (;;) {
-      try {
-        return await step();
-      } catch (error) {
-        if (this.#closing !== null || !KvorumError.is(error) || !isTransient(error)) throw error;
-        this.#report(error, { part: 'start' });
-      }
-      await sleep(environment, backoff.next());
-    }
-  }
-
-  async #serveHealth(host: string, port: number): Promise<void> {
-    const [readiness, registry] = [this.#readiness, this.registry];
-    this.#healthServer = await HealthServer.listen({ host, port, readiness, registry });
-  }
-
-  async #register(instance: ShardInstance, entry: RegistryEntry): Promise<void> {
-    const registration = new InstanceRegistration(this.#context, instance, entry, this.#readiness);
-    this.#registration = registration;
-    await this.#whenReachable(() => registration.begin());
-  }
-
-  async #connect(): Promise<Connection> {
-    const { cluster, connect: options } = this.#options;
-    if (cluster instanceof Client) return { client: cluster, close: () => Promise.resolve() };
-    if (cluster !== undefined) {
-      const read = fromEnvironment(options ?? {}, cluster);
-      const client = connect(read.endpoints, read.options);
-      return { client, close: () => client.close() };
-    }
-    const node = await startOwnNode(this.name);
-    return { client: node.client(), close: () => node.close() };
-  }
-
-  async #close(delayMs: number, server: RequestServer | undefined): Promise<void> {
-    // An error of `start` reaches its caller, and has closed the service.
-    await this.#starting?.catch(() => undefined);
-    // An instance that was never ready gets no requests from load balancers.
-    const isIdle = server === undefined && delayMs === 0;
-    const drained = isIdle ? null : drainRequests(this.#context.environment, this.#hasStarted ? delayMs : 0, server);
-    await this.#stop(drained);
-  }
-
-  /**
-   * Ends everything that was started, also if one of the ends fails. `drained` settles when no
-   * request needs the service any more.
-   */
-  async #stop(drained: Promise<void> | null = null): Promise<void> {
-    // Reported below.
-    drained?.catch(() => undefined);
-    const ends = [
-      () => this.#registration?.close(),
-      () => drained,
-      ...this.#parts.map((part) => () => part.leave?.()),
-      () => this.#shards.close(),
-      ...this.#parts.toReversed().map((part) => () => part.stop?.()),
-      () => this.#healthServer?.close(),
-      () => this.#connection?.close(),
-    ];
-    for (const end of ends) {
-      try {
-        await end();
-      } catch (error) {
-        this.#report(error, { part: 'close' });
-      }
-    }
-    this.#connection = null;
-    this.#healthServer = null;
-  }
-
-  #report(error: unknown, context: KitErrorContext): void {
-    if (this.#options.onError !== undefined) {
-      this.#options.onError(error, context);
-      return;
-    }
-    const text = error instanceof Error ? error.message : String(error);
-    const key = context.key === undefined ? '' : ` of ${JSON.stringify(context.key)}`;
-    const { attempt, nextAttemptAt } = context;
-    const next =
-      nextAttemptAt === undefined ? '' : ` (attempt ${attempt}, next at ${new Date(nextAttemptAt).toISOString()})`;
-    warn(`service ${this.name}, ${context.part}${key}: ${text}${next}`);
-  }
-}
-
-/** Warns if the endpoints are probably missing: other processes would do the same work again. */
-function warnOfOwnCluster(name: string, options: ServiceOptions): void {
-  if (options.cluster !== undefined || !('cluster' in options || process.env['NODE_ENV'] === 'production')) return;
-  process.emitWarning(
-    `service ${name} has no endpoints in its option \`cluster\`, so it starts a cluster of its own, and shares no ` +
-      'work with other processes. Is KVORUM_ENDPOINTS set?',
-    { type: 'KvorumWarning', code: 'KVORUM_OWN_CLUSTER' },
-  );
-}
-
-/** Throws ERR_INVALID_ARGUMENT for values that would fail later, with an unclear error. */
-function checkValues({ db, publishes }: ServiceOptions): void {
-  if (publishes !== undefined && !Array.isArray(publishes)) {
-    throw invalid('publishes', 'must be a list of topics, such as [orderEvents]');
-  }
-  const given = (db ?? null) as Partial<Database> | null;
-  if (given !== null && typeof given.createTables !== 'function') {
-    throw invalid('db', "must come from sqlite or postgres: pass sqlite(new DatabaseSync('orders.db'))");
-  }
-}
-
-function invalid(option: string, problem: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', `${option} ${problem}`, { details: { option } });
 }

@@ -1,5 +1,6 @@
 /** Membership in the shard space of the service. Runs the parts of the service on each shard. */
 import type { EndOfShard, Shard, ShardInstance } from '../client/index.ts';
+import { cellShard } from './cells/cell-shard.ts';
 import { SHARDS } from './keys.ts';
 import type { ServiceClock } from './service-clock.ts';
 import type { KitContext, ServicePart, ShardWork } from './types.ts';
@@ -10,6 +11,8 @@ export const LEASE_TTL = '5s';
 const DRAIN_TIMEOUT = '10s';
 
 export interface ShardHostOptions {
+  /** Name of the instance. Default: random. */
+  readonly instance?: string | undefined;
   readonly address?: string | undefined;
   readonly version?: string | undefined;
   readonly weight?: number | undefined;
@@ -18,11 +21,11 @@ export interface ShardHostOptions {
 export class ShardHost {
   readonly #context: KitContext;
   readonly #parts: readonly ServicePart[];
-  readonly #clock: ServiceClock | undefined;
+  readonly #clock: Pick<ServiceClock, 'set'> | undefined;
   #instance: ShardInstance | null = null;
 
   /** `clock` gets the times of the cluster, the first before any shard. */
-  constructor(context: KitContext, parts: readonly ServicePart[], clock?: ServiceClock) {
+  constructor(context: KitContext, parts: readonly ServicePart[], clock?: Pick<ServiceClock, 'set'>) {
     this.#clock = clock;
     this.#context = context;
     this.#parts = parts;
@@ -34,17 +37,18 @@ export class ShardHost {
   }
 
   async join(options: ShardHostOptions): Promise<ShardInstance> {
-    const { client, service } = this.#context;
+    const { cell, client, service } = this.#context;
+    const inService = (shard: Shard): Shard => (cell === undefined ? shard : cellShard(shard, cell));
     // Rejects if the space exists with another number of shards.
     this.#instance = await client.shards(service).join({
       ...options,
-      shards: SHARDS,
+      shards: SHARDS / (cell?.count ?? 1),
       ttl: LEASE_TTL,
       drainTimeout: DRAIN_TIMEOUT,
-      onAcquire: (shard) => this.#acquire(shard),
+      onAcquire: (shard) => this.#acquire(inService(shard)),
       onClock: (reading) => this.#clock?.set(reading),
       onError: (error, { step, shard }) =>
-        this.#context.report(error, { part: shard === null ? step : `shard ${shard.number}: ${step}` }),
+        this.#context.report(error, { part: shard === null ? step : `shard ${inService(shard).number}: ${step}` }),
     });
     return this.#instance;
   }

@@ -1,5 +1,7 @@
 /** Vocabulary of the kit: what its parts have in common. */
 import type { Client, ClientEnvironment, Shard, ShardInstance } from '../client/index.ts';
+import type { KvorumError } from '../errors.ts';
+import type { CellPlace } from './cells/cell-place.ts';
 import type { Database } from './database/types.ts';
 import type { KitMetrics } from './health/metrics.ts';
 import type { ServiceKeys } from './keys.ts';
@@ -26,9 +28,20 @@ export interface KitErrorContext {
   readonly nextAttemptAt?: number | undefined;
   /** Its idempotency key. */
   readonly idempotencyKey?: string | undefined;
+  /** Index of the cell, if the service runs on several cells and the error concerns one. */
+  readonly cell?: number | undefined;
 }
 
-/** Context that the parts of a service share. */
+/** Cell of a service that runs on several cells. */
+export interface KitCell extends CellPlace {
+  /** Returns the context of the cell that has a key, such as the id of a run. */
+  contextOf(key: string): KitContext;
+}
+
+/**
+ * Context that the parts of a service share. On cells, each cell has a context and parts of its
+ * own. So no transaction, lease or revision spans two cells, and no queue waits for another cell.
+ */
 export interface KitContext {
   readonly service: string;
   /** Its `wallNow` is the time of the cluster: see `ServiceClock`. */
@@ -38,9 +51,16 @@ export interface KitContext {
   readonly keys: ServiceKeys;
   /** Client of the cluster. Throws ERR_CLOSED before `start` and after `close`. */
   readonly client: Client;
+  /** Absent for a service on one cluster. */
+  readonly cell?: KitCell | undefined;
   /** This instance in the shard space. Null before it has joined. */
   readonly instance: ShardInstance | null;
   readonly metrics: KitMetrics;
+  /**
+   * Resolves with an error if only some of the services of a topic run on cells, so that the relay
+   * must not publish it. Otherwise null.
+   */
+  checkTopic?(topic: string): Promise<KvorumError | null>;
   /** Reports an error that no caller waits for: `onError` of the service. */
   report(error: unknown, context: KitErrorContext): void;
 }

@@ -28,6 +28,7 @@ export type {
   SimProcessState,
 } from './processes/sim-process.ts';
 export { Random } from './random.ts';
+export type { SimCell } from './sim-cell.ts';
 export { SimCluster, simCluster, type SimClientOptions, type SimClusterOptions } from './sim-cluster.ts';
 export type { SimNode, SimNodeState } from './sim-node.ts';
 export { VirtualTime } from './virtual-time.ts';

@@ -5,10 +5,10 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 
-import { createClient, type Client } from '../client/client.ts';
-import { text } from '../client/codec.ts';
+import { Cells } from '../client/cells/cells.ts';
+import { initCells } from '../client/cells/init-cells.ts';
+import type { Client } from '../client/client.ts';
 import { durationMs, type Duration } from '../client/duration.ts';
-import type { ConnectOptions } from '../client/options.ts';
 import { provideRegistrations } from '../client/services/registration-loader.ts';
 import * as registrations from '../client/services/registration.ts';
 import { provideShardRuntime } from '../client/shards/runtime-loader.ts';
@@ -18,10 +18,11 @@ import type { GossipTiming, Limits, NodeOptions, PartialOptions, StoreOptions, T
 import { MemoryNetwork, type MemoryNetworkOptions } from '../transport/memory-transport.ts';
 import type { HttpHandler } from './processes/http-network.ts';
 import { ProcessGroup, type PlannedCrash } from './processes/process-group.ts';
+import { SIM_CELLS_ID } from './processes/process-runtime.ts';
 import { SimProcess, type SimProcessMain, type SimProcessOptions } from './processes/sim-process.ts';
 import { Random } from './random.ts';
+import { SimCell, startNodes, type SimClientOptions } from './sim-cell.ts';
 import { SimNode } from './sim-node.ts';
-import { SimTransport } from './sim-transport.ts';
 import { VirtualTime } from './virtual-time.ts';
 
 export interface SimClusterOptions {
@@ -29,6 +30,11 @@ export interface SimClusterOptions {
   readonly seed?: number | undefined;
   /** Number of nodes, which are named n1, n2, … Default 3. */
   readonly nodes?: number | undefined;
+  /**
+   * Number of cells, each with `nodes` nodes. Those of cell 1 are named c1n1, c1n2, … The services
+   * of `startProcess` run on all cells; `client` and `leader` belong to cell 0. Default 1.
+   */
+  readonly cells?: number | undefined;
   readonly timing?: PartialOptions<Timing> | undefined;
   readonly limits?: PartialOptions<Limits> | undefined;
   /** Settings of gossip between the nodes. */
@@ -47,11 +53,12 @@ export interface SimClusterOptions {
   readonly ended?: ((node: SimNode) => void) | undefined;
 }
 
-/** Options of `client()`. */
-export type SimClientOptions = Omit<ConnectOptions, 'token' | 'fetch' | 'secret' | 'name' | 'environment' | 'discover'>;
+export type { SimClientOptions };
 
 /** Options of a node that joins: its role, the member that it replaces, and others. */
-export type SimJoinOptions = Pick<NodeOptions, 'role' | 'replaces' | 'joinToken' | 'metadata'>;
+export type SimJoinOptions = Pick<NodeOptions, 'role' | 'replaces' | 'joinToken' | 'metadata'> & {
+  readonly cell?: number | undefined;
+};
 
 provideRegistrations(registrations);
 provideShardRuntime(shardRuntime);
@@ -71,14 +78,17 @@ const AFTER_SKIP_MS = 500;
 export class SimCluster {
   readonly time = new VirtualTime();
   readonly network: MemoryNetwork;
+  /** The nodes of all cells. */
   readonly nodes: SimNode[];
+  readonly cells: readonly SimCell[];
   readonly random: Random;
   readonly #options: SimClusterOptions;
   #processes: ProcessGroup | null = null;
 
   /** Creates a cluster whose nodes are all down. */
   constructor(options: SimClusterOptions = {}) {
-    const { seed = 1, nodes = 3, network } = options;
+    const { seed = 1, nodes = 3, cells = 1, network } = options;
+    if (!Number.isInteger(cells) || cells < 1) throw new Error(`cells must be a whole number from 1 on, not ${cells}`);
     this.#options = options;
     this.random = new Random(seed);
     const delays = this.random.fork();
@@ -89,16 +99,20 @@ export class SimCluster {
       delayMs: network?.delayMs ?? (() => 0.5 + delays.float()),
       ...(network?.lose === undefined ? {} : { lose: network.lose }),
     });
-    const names = Array.from({ length: nodes }, (_, i) => `n${i + 1}`);
-    const initialCluster = Object.fromEntries(names.map((name) => [name, `${name}:1`]));
-    this.nodes = names.map((name) => this.#make(name, { initialCluster }));
+    this.cells = Array.from({ length: cells }, (_, index) => new SimCell(this, index));
+    this.nodes = this.cells.flatMap(({ index }) => {
+      const names = Array.from({ length: nodes }, (_, i) => `${index === 0 ? '' : `c${index}`}n${i + 1}`);
+      const initialCluster = Object.fromEntries(names.map((name) => [name, `${name}:1`]));
+      return names.map((name) => this.#make(name, index, { initialCluster }));
+    });
   }
 
-  #make(name: string, given: Partial<NodeOptions>): SimNode {
+  #make(name: string, cell: number, given: Partial<NodeOptions>): SimNode {
     const { timing, gossip, limits, store, writeMs, clockRate, platform, ended } = this.#options;
     const rate = clockRate?.(name);
     return new SimNode({
       name,
+      cell,
       time: this.time,
       network: this.network,
       random: this.random.fork(),
@@ -122,13 +136,15 @@ export class SimCluster {
   /**
    * Adds a node, which is down. Once started, it joins the cluster through any of the existing
    * nodes. `replaces`: name of the member that it replaces. A name that exists already belongs to a
-   * new node with an empty disk then; the old node must be down.
+   * new node with an empty disk then; the old node must be down. It joins `cell`, by default 0.
    */
-  add(name: string, options: SimJoinOptions = {}): SimNode {
+  add(name: string, { cell = 0, ...options }: SimJoinOptions = {}): SimNode {
     const before = this.nodes.findIndex((node) => node.name === name);
     if (before >= 0 && this.nodes[before]!.alive) throw new Error(`${name} is running`);
-    const join = this.nodes.filter((_, i) => i !== before).map(({ address }) => address);
-    const node = this.#make(name, { join, ...options });
+    const join = this.cell(cell)
+      .nodes.filter((node) => node.name !== name)
+      .map(({ address }) => address);
+    const node = this.#make(name, cell, { join, ...options });
     if (options.joinToken !== undefined) {
       // The node has the join token instead of the secret.
       const { secret: _, ...rest } = node.options;
@@ -145,6 +161,12 @@ export class SimCluster {
     return this.time.now;
   }
 
+  cell(index: number): SimCell {
+    const found = this.cells[index];
+    if (found === undefined) throw new Error(`no cell ${index}: the option cells is ${this.cells.length}`);
+    return found;
+  }
+
   node(name: string): SimNode {
     const found = this.nodes.find((node) => node.name === name);
     if (found === undefined) throw new Error(`no node named ${name}`);
@@ -155,31 +177,12 @@ export class SimCluster {
    * The node that considers itself the leader; if there are several, the one with the highest term.
    */
   get leader(): SimNode | null {
-    let best: SimNode | null = null;
-    let highest = -1;
-    for (const node of this.nodes) {
-      if (node.state !== 'running') continue;
-      const { leader, term } = node.node.cluster();
-      if (leader === node.name && term > highest) {
-        best = node;
-        highest = term;
-      }
-    }
-    return best;
+    return this.cell(0).leader;
   }
 
   /** Starts all nodes that are down, and advances time until each is ready. */
   async start(): Promise<void> {
-    const started = this.nodes.filter((node) => !node.alive);
-    for (const node of started) void node.start();
-    await this.until(
-      () =>
-        started.every((node) => {
-          if (node.failure !== null) throw node.failure;
-          return node.state === 'running' && node.node.readiness().ready;
-        }),
-      'all nodes are ready',
-    );
+    await startNodes(this, this.nodes);
   }
 
   /**
@@ -192,14 +195,15 @@ export class SimCluster {
    * const lock = await cluster.run(client.lock('orders/42', { wait: '5s' }));
    */
   client(options: SimClientOptions = {}): Client {
-    const random = this.random.fork();
-    const environment = {
-      now: () => this.time.now,
-      random: () => random.float(),
-      after: (delayMs: number, task: () => void) => this.time.schedule(delayMs, task),
-    };
-    const transports = this.nodes.map((node) => new SimTransport(node));
-    return createClient(transports, text, { ...options, environment });
+    return this.cell(0).client(options);
+  }
+
+  /** Creates a client of each cell, as `connectCells` does. */
+  connectCells(options: SimClientOptions = {}): Cells {
+    return new Cells(
+      SIM_CELLS_ID,
+      this.cells.map((cell) => cell.client(options)),
+    );
   }
 
   /**
@@ -337,5 +341,10 @@ export class SimCluster {
 export async function simCluster(options: SimClusterOptions = {}): Promise<SimCluster> {
   const cluster = new SimCluster(options);
   await cluster.start();
+  if (cluster.cells.length > 1) {
+    const clients = cluster.cells.map((cell) => cell.client());
+    const cells = await cluster.run(initCells(clients, { random: () => cluster.random.float() }));
+    await cluster.run(cells.close());
+  }
   return cluster;
 }

@@ -22,6 +22,8 @@ import type { VirtualProcess, VirtualTime } from './virtual-time.ts';
 
 export interface SimNodeSpec {
   readonly name: string;
+  /** Default 0. */
+  readonly cell?: number | undefined;
   readonly time: VirtualTime;
   readonly network: MemoryNetwork;
   readonly random: Random;
@@ -49,6 +51,8 @@ export type SimNodeState =
 export class SimNode {
   readonly name: string;
   readonly address: string;
+  /** Index of its cell; 0 in a cluster without cells. */
+  readonly cell: number;
   /** Its disk, which is replaced after a crash. */
   disk: MemoryDisk;
   state: SimNodeState = 'down';
@@ -68,6 +72,7 @@ export class SimNode {
   constructor(spec: SimNodeSpec) {
     this.#spec = spec;
     this.name = spec.name;
+    this.cell = spec.cell ?? 0;
     this.options = spec.options;
     this.address = `${spec.name}:1`;
     this.disk = this.#newDisk();

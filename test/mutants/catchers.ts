@@ -153,7 +153,9 @@ const kitTests = vitest('kit tests', [
   'test/kit/flow/',
   'test/kit/topic/versions/',
   'test/kit/failover/',
+  'test/kit/cells/',
 ]);
+const cellTests = vitest('simulation of services on cells', ['test/sim/cells/']);
 const crashTests = vitest('scenarios crashed at every step', ['test/sim/crash']);
 
 /** Tests without a simulator, cheapest first. */
@@ -166,7 +168,7 @@ export const TESTS: Readonly<Record<Area, readonly Catcher[]>> = {
   gossip: [gossipTests, gossipDriverTests],
   members: [membersTests, nodeTests],
   shards: [shardTests],
-  kit: [kitTests],
+  kit: [kitTests, cellTests],
 };
 
 /** The Raft cores alone, then whole nodes with clients whose history is checked. */

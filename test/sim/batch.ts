@@ -1,4 +1,5 @@
 /** Runs many seeds one after the other, for the workers of the command and for the tests. */
+import { CellsFailure, CellsSimulation } from './cells/cells-simulation.ts';
 import { ClusterSimulation, SimulationFailure, type SimulationReport } from './cluster-simulation.ts';
 import { drawPlan, drawShardPlan, type Plan } from './plan.ts';
 import { Simulation, SimulationFailure as CoreFailure, type SimulationReport as CoreReport } from './simulation.ts';
@@ -6,10 +7,13 @@ import { Simulation, SimulationFailure as CoreFailure, type SimulationReport as 
 /**
  * - `cluster`: whole nodes on virtual time.
  * - `shards`: small clusters whose only clients are instances of a service that share shards.
+ * - `cells`: services of the kit on two cells.
  * - `core`: Raft cores alone, on a network that also duplicates and reorders, with learners and
  *   joint configurations.
  */
-export type Layer = 'cluster' | 'shards' | 'core';
+export type Layer = 'cluster' | 'shards' | 'cells' | 'core';
+/** Layers whose seeds have a plan, which can be shrunk. */
+export type PlannedLayer = 'cluster' | 'shards';
 
 export interface Totals {
   seeds: number;
@@ -67,20 +71,26 @@ export interface Failure {
 export async function runSeed(layer: Layer, seed: number): Promise<Totals | Failure> {
   const began = performance.now();
   try {
-    const totals = layer === 'core' ? ofCore(new Simulation(seed).run()) : ofCluster(await runCluster(seed, layer));
+    const totals = await totalsOf(layer, seed);
     totals.wallMs = performance.now() - began;
     return totals;
   } catch (error) {
-    if (!(error instanceof SimulationFailure || error instanceof CoreFailure)) throw error;
+    if (!(error instanceof SimulationFailure || error instanceof CoreFailure || error instanceof CellsFailure))
+      throw error;
     return { layer, seed, message: error.message };
   }
 }
 
-export function planOf(layer: Exclude<Layer, 'core'>, seed: number): Plan {
+async function totalsOf(layer: Layer, seed: number): Promise<Totals> {
+  if (layer === 'cells') return { ...noTotals(), seeds: 1, ...(await new CellsSimulation(seed).run()) };
+  return layer === 'core' ? ofCore(new Simulation(seed).run()) : ofCluster(await runCluster(seed, layer));
+}
+
+export function planOf(layer: PlannedLayer, seed: number): Plan {
   return layer === 'shards' ? drawShardPlan(seed) : drawPlan(seed);
 }
 
-export function runCluster(seed: number, layer: Exclude<Layer, 'core'> = 'cluster'): Promise<SimulationReport> {
+export function runCluster(seed: number, layer: PlannedLayer = 'cluster'): Promise<SimulationReport> {
   return new ClusterSimulation(planOf(layer, seed)).run();
 }
 

@@ -2,7 +2,7 @@
  *   npm run sim
  *       runs as many seeds as a minute allows
  *   npm run sim -- --seeds 1000 [--from S] [--minutes M] [--jobs J]
- *       [--layer cluster|core|shards|both]
+ *       [--layer cluster|core|shards|cells|both]
  *   npm run sim -- --churn 72h [--from S]
  *       simulates so many hours of steady use, and checks that nothing grows
  *   npm run sim -- --seed N [--grid]
@@ -19,6 +19,7 @@ import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { Worker } from 'node:worker_threads';
 import { addTotals, noTotals, planOf, type Failure, type Layer, type Totals } from './batch.ts';
+import { CellsFailure, CellsSimulation } from './cells/cells-simulation.ts';
 import { Churn } from './churn.ts';
 import { ClusterSimulation, SimulationFailure } from './cluster-simulation.ts';
 import { cutPlan, type Cut } from './plan.ts';
@@ -34,7 +35,8 @@ const USAGE = `Usage: npm run sim -- [options]
   --from S         the first of them (default: a random one, which is printed)
   --minutes M      stop after so many minutes (default: 1 without --seeds, else no limit)
   --layer L        cluster: whole nodes; core: Raft cores alone; both (default);
-                   shards: small clusters whose only clients share the shards of a service
+                   shards: small clusters whose only clients share the shards of a service;
+                   cells: services of the kit on two cells
   --jobs J         workers (default: one a processor)
   --keep-going     go on after a failure
   --churn 72h      run so many simulated hours of steady use, and tell what was stored and remembered
@@ -48,6 +50,7 @@ const SHRINK_MS = 120_000;
 const LAYERS: Readonly<Record<Layer, string>> = {
   cluster: 'whole clusters',
   shards: 'clusters with shards',
+  cells: 'services on cells',
   core: 'Raft cores',
 };
 
@@ -148,10 +151,12 @@ async function one(seed: number): Promise<number> {
   try {
     const layer = values.layer === 'both' ? 'cluster' : layerOf(values.layer);
     if (layer === 'core') console.log(new Simulation(seed, write).run());
+    else if (layer === 'cells') console.log(await new CellsSimulation(seed, write).run());
     else console.log(await new ClusterSimulation(cutPlan(planOf(layer, seed), givenCut()), write).run());
     return 0;
   } catch (error) {
-    if (!(error instanceof SimulationFailure || error instanceof CoreFailure)) throw error;
+    if (!(error instanceof SimulationFailure || error instanceof CoreFailure || error instanceof CellsFailure))
+      throw error;
     console.error(error.message);
     return 2;
   }
@@ -180,7 +185,12 @@ async function many(): Promise<number> {
   const layers: Layer[] = values.layer === 'both' ? ['cluster', 'core'] : [layerOf(values.layer)];
   const began = performance.now();
   const deadline = began + minutes * 60_000;
-  const totals: Record<Layer, Totals> = { cluster: noTotals(), shards: noTotals(), core: noTotals() };
+  const totals: Record<Layer, Totals> = {
+    cluster: noTotals(),
+    shards: noTotals(),
+    cells: noTotals(),
+    core: noTotals(),
+  };
   const failures: Failure[] = [];
   let next = 0;
   console.log(
@@ -208,14 +218,14 @@ async function many(): Promise<number> {
   console.log(
     `\n${failures.length === 0 ? 'nothing found' : `${failures.length} failures`} in ${(wallMs / 60_000).toFixed(1)} min`,
   );
-  const first = failures.find(({ layer }) => layer !== 'core');
+  const first = failures.find(({ layer }) => layer !== 'core' && layer !== 'cells');
   if (first !== undefined) await tellSmallest(first);
   return failures.length === 0 ? 0 : 2;
 }
 
 function layerOf(text: string): Layer {
-  if (text === 'cluster' || text === 'core' || text === 'shards') return text;
-  return usage(`--layer is cluster, core, shards or both, not ${text}`);
+  if (text === 'cluster' || text === 'core' || text === 'shards' || text === 'cells') return text;
+  return usage(`--layer is cluster, core, shards, cells or both, not ${text}`);
 }
 
 /** Keeps one worker busy until no task is left. */
@@ -246,7 +256,7 @@ function report(layer: Layer, totals: Totals, jobs: number): void {
   console.log(`  ${whole(virtualMs / 60_000)} simulated minutes, ${whole(speed)} a wall minute with ${jobs} workers`);
   const refused = layer !== 'core' ? `, ${whole(failed)} refused, ${whole(unknown)} without an answer` : '';
   console.log(`  ${whole(ok)} operations acknowledged${refused}`);
-  console.log(`  ${whole(elections)} elections, ${whole(snapshots)} snapshots installed`);
+  if (layer !== 'cells') console.log(`  ${whole(elections)} elections, ${whole(snapshots)} snapshots installed`);
   const list = (counts: Record<string, number>): string =>
     Object.entries(counts)
       .toSorted(([, a], [, b]) => b - a)
@@ -258,7 +268,7 @@ function report(layer: Layer, totals: Totals, jobs: number): void {
 }
 
 async function tellSmallest({ layer, seed }: Failure): Promise<void> {
-  if (layer === 'core') return;
+  if (layer === 'core' || layer === 'cells') return;
   const plan = planOf(layer, seed);
   const deadline = performance.now() + SHRINK_MS;
   console.log(`\nshrinking seed ${seed}, at most ${SHRINK_MS / 60_000} min`);

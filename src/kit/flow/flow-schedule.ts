@@ -73,7 +73,10 @@ async function followSchedule(
     if (due !== null) {
       // A second start of the same id has no effect.
       const id = runIdOf(flow.name, due);
-      await startRun(context, { flow: flow.name, id, input: new Date(due).toISOString() }, scheduledRunId(id));
+      const start = { flow: flow.name, id, input: new Date(due).toISOString() };
+      // The run may belong to another cell. Its outage must not delay the handoff of this shard.
+      if (context.cell === undefined) await startRun(context, start, scheduledRunId(id));
+      else await startRun(context.cell.contextOf(id), { ...start, signal: stop }, scheduledRunId(id));
       until = due;
       if (!(await write(until))) return;
       continue;

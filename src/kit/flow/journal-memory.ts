@@ -7,7 +7,7 @@ import type { ClientEnvironment } from '../../client/index.ts';
 import { MAX_RUN_BYTES } from './records.ts';
 
 /** Total size of the journals above which further runs wait. */
-const MAX_BYTES = 256 * 2 ** 20;
+export const MAX_JOURNAL_BYTES = 256 * 2 ** 20;
 /**
  * Longest wait for room of the next run. A step may wait for the result of another run, so a strict
  * limit could block all of them.
@@ -31,7 +31,7 @@ export class JournalMemory {
   #last: Promise<void> = Promise.resolve();
   #onChange: () => void = () => undefined;
 
-  constructor(environment: ClientEnvironment, maxBytes = MAX_BYTES) {
+  constructor(environment: ClientEnvironment, maxBytes = MAX_JOURNAL_BYTES) {
     this.#environment = environment;
     this.#maxBytes = maxBytes;
   }

@@ -1,10 +1,10 @@
 /** Writes of the owner of a shard. The cluster refuses them once the shard has another owner. */
-import { owned } from '../../client/index.ts';
 import type { Guard, Operation, Shard } from '../../client/index.ts';
 import { Backoff } from '../../client/calls/backoff.ts';
 import { isTransient } from '../../client/calls/retry.ts';
 import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
+import { ownedShard } from '../cells/cell-shard.ts';
 import type { KitContext } from '../types.ts';
 
 export interface OwnedWriteOptions {
@@ -24,7 +24,7 @@ export async function writeOwned(
   { onError, once }: OwnedWriteOptions = {},
 ): Promise<boolean> {
   const { client, environment } = context;
-  const guards = [owned(shard)];
+  const guards = [ownedShard(shard)];
   const options = { signal: shard.signal };
   const backoff = new Backoff(environment);
   while (!shard.signal.aborted) {

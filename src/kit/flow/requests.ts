@@ -19,6 +19,8 @@ export interface RunStart {
   readonly isAwaited?: boolean | undefined;
   /** W3C trace context. Default: that of the caller. */
   readonly trace?: string | undefined;
+  /** Ends the wait for the commit. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface FoundRun {
@@ -84,7 +86,10 @@ function messageWrite(context: KitContext, { flow, id, message, data }: RunMessa
 export async function startRun(context: KitContext, start: RunStart, given?: string): Promise<FoundRun> {
   const write = startWrite(context, start, given);
   const finished = context.keys.finished(start.flow, start.id);
-  const { succeeded, responses, revision } = await context.client.txn({ ...write, else: [get(finished)] });
+  const { succeeded, responses, revision } = await context.client.txn(
+    { ...write, else: [get(finished)] },
+    { signal: start.signal },
+  );
   if (succeeded) return { isNew: true, result: null, revision };
   const { entry } = responses[0];
   return { isNew: false, result: entry === null ? null : (JSON.parse(entry.value) as FinishedRun), revision };

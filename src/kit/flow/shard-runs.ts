@@ -1,8 +1,9 @@
 /** Runs of one owned shard: wakes them when their timers are due. */
-import { createRevision, del, owned, put } from '../../client/index.ts';
+import { createRevision, del, put } from '../../client/index.ts';
 import type { Guard, Operation, Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Bulkhead } from '../calls/bulkhead.ts';
+import { ownedShard } from '../cells/cell-shard.ts';
 import { SHARDS, sortable } from '../keys.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
@@ -285,7 +286,7 @@ export class ShardRuns implements RunOwner, ShardWork {
       const [flow = '', id = ''] = key.split('/').slice(-2).map(decodeURIComponent);
       return [del(key), del(keys.wholeInput(flow, id))];
     });
-    if (then.length > 0) await client.txn({ if: [owned(this.shard)], then });
+    if (then.length > 0) await client.txn({ if: [ownedShard(this.shard)], then });
   }
 
   /** Cancels the local timers of those that were deleted. */

@@ -2,8 +2,8 @@
  * Combines the writes of many runs into few commits. A write begins at once if few are under way.
  * The others wait for them, and then share a commit.
  */
-import { owned } from '../../client/index.ts';
 import type { Operation, Shard } from '../../client/index.ts';
+import { ownedShard } from '../cells/cell-shard.ts';
 import type { KitContext } from '../types.ts';
 import { writeOwned } from './owned-writes.ts';
 import type { OwnedWriteOptions } from './owned-writes.ts';
@@ -87,7 +87,7 @@ export class WriteBatcher {
     const shards = new Set(writes.map(({ shard }) => shard));
     const then = writes.flatMap(({ operations }) => operations);
     try {
-      const guards = [...shards].map((shard) => owned(shard));
+      const guards = [...shards].map((shard) => ownedShard(shard));
       const conditions = [...guards, ...writes.flatMap(({ options }) => options.once ?? [])];
       const { succeeded } = await this.#context.client.txn({ if: conditions, then }, { timeout: TIMEOUT });
       return succeeded;

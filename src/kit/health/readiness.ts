@@ -14,21 +14,36 @@ export interface ReadyState {
 
 export class Readiness {
   readonly #context: KitContext;
+  readonly #cells: readonly KitContext[];
   #phase: 'starting' | 'started' | 'closing' = 'starting';
   /** Running check of the database: a second request waits for the same answer. */
   #asking: Promise<string | null> | null = null;
 
-  constructor(context: KitContext) {
+  /** `cells`: the contexts of all cells. */
+  constructor(context: KitContext, cells: readonly KitContext[] = [context], registry = context.metrics.registry) {
     this.#context = context;
+    this.#cells = cells;
     const shards = new Gauge({
       name: 'kvorum_kit_shards',
       help: 'Shards that this instance works on',
       registers: [],
       collect() {
-        this.set(context.instance?.owned.length ?? 0);
+        this.set(cells.reduce((sum, { instance }) => sum + (instance?.owned.length ?? 0), 0));
       },
     });
-    context.metrics.registry.registerMetric(shards);
+    const up = new Gauge({
+      name: 'kvorum_kit_cell_up',
+      help: '1 while this instance has a lease in a cell; only for a service on several cells',
+      labelNames: ['cell'] as const,
+      registers: [],
+      collect() {
+        for (const { cell, instance } of cells) {
+          if (cell !== undefined) this.set({ cell: cell.index }, Number(instance?.isAlive === true));
+        }
+      },
+    });
+    registry.registerMetric(shards);
+    registry.registerMetric(up);
   }
 
   /** The instance has joined, and its address is registered. */
@@ -45,15 +60,27 @@ export class Readiness {
    * Without the cluster, an instance with a database stays ready: it accepts work, which waits in
    * the outbox. Without a database, all that the kit does needs the cluster. An instance that is
    * starting has not read the settings yet.
+   *
+   * All instances lose a cell together. So an instance stays ready while it has any cell: without
+   * ready instances, the outage of one cell would stop the others too.
    */
   async state(): Promise<ReadyState> {
     if (this.#phase === 'starting') return { isReady: false, reason: 'the instance is starting' };
     if (this.#phase === 'closing') return { isReady: false, reason: 'the instance is closing' };
     const problem = await this.databaseProblem();
     if (problem !== null) return { isReady: false, reason: problem };
-    const { database, instance } = this.#context;
-    if (instance?.isAlive === true) return { isReady: true, reason: 'ok' };
-    const lost = 'the instance has lost its lease and joins again';
+    const { database } = this.#context;
+    const away = this.#cells.filter(({ instance }) => instance?.isAlive !== true);
+    if (away.length === 0) return { isReady: true, reason: 'ok' };
+    const names = away.flatMap(({ cell }) => (cell === undefined ? [] : `cell ${cell.index}`)).join(', ');
+    if (away.length < this.#cells.length) {
+      const share = `${away.length} of ${this.#cells.length} cells`;
+      return {
+        isReady: true,
+        reason: `ok, but the instance has no lease in ${names}: flows and events of ${share} wait`,
+      };
+    }
+    const lost = `the instance has lost its lease${names === '' ? '' : ` in ${names}`} and joins again`;
     if (database === null) return { isReady: false, reason: lost };
     return { isReady: true, reason: `ok, but ${lost}: transactions work, flows and events wait` };
   }

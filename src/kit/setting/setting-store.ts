@@ -18,6 +18,7 @@ export class SettingStore {
   readonly #watch: KeyWatch;
   readonly #stored = new Map<string, Stored>();
   readonly #listeners = new Map<string, Set<Listener>>();
+  #hasEntries = false;
 
   constructor(context: KitContext, prefix: string) {
     this.#watch = new KeyWatch(context, prefix, (batch) => this.#take(batch));
@@ -50,6 +51,12 @@ export class SettingStore {
     if (revision > (this.#stored.get(key)?.revision ?? 0)) this.#store(key, { revision, value });
   }
 
+  /** Uses a value until the watch delivers the stored values, unless it has done so. */
+  useCopy(key: string, value: Uint8Array): void {
+    // No stored value has revision 0.
+    if (!this.#hasEntries && !this.#stored.has(key)) this.#store(key, { revision: 0, value });
+  }
+
   #store(key: string, stored: Stored): void {
     this.#stored.set(key, stored);
     for (const listener of this.#listeners.get(key) ?? []) listener(stored.value);
@@ -62,6 +69,7 @@ export class SettingStore {
       }
       return;
     }
+    this.#hasEntries = true;
     const present = new Set(batch.entries.map(({ key }) => key));
     for (const { key, value, modRevision: revision } of batch.entries) {
       const known = this.#stored.get(key)?.revision ?? 0;

@@ -100,6 +100,11 @@ export class Setting<Value, Input = Value> {
     return { initial, outdated: { inUse: JSON.parse(this.#current.json), reason: this.#problem } };
   }
 
+  /** @internal JSON of the value in use; null for the initial value. */
+  get inUse(): string | null {
+    return this.#current === this.#initial ? null : this.#current.json;
+  }
+
   /** @internal Returns the reason for which the schema refuses JSON text; null if it is valid. */
   problemOf(text: string): string | null {
     try {
@@ -119,7 +124,7 @@ export class Setting<Value, Input = Value> {
       const json = await lastValidValue(this.#context, {
         ...{ key: this.#key, fallbackKey: this.#fallbackKey },
         isValid: (text) => this.problemOf(text) === null,
-        inUse: this.#isKnown ? { json: this.#current === this.#initial ? null : this.#current.json } : undefined,
+        inUse: this.#isKnown ? { json: this.inUse } : undefined,
       });
       // The key may have changed meanwhile.
       if (this.#invalidValue === invalid) this.#use(json === null ? this.#initial : this.#parse(json));

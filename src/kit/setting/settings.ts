@@ -1,7 +1,7 @@
 /** Settings that a service uses: its own, and those of other services. */
 import type { SchemaInput, SchemaOutput, StandardSchema } from '../../client/index.ts';
-import { textOf } from '../../client/bytes.ts';
-import { checkPart, ServiceKeys } from '../keys.ts';
+import { textOf, utf8 } from '../../client/bytes.ts';
+import { checkPart, joined, ServiceKeys } from '../keys.ts';
 import { jsonSchemaOf } from '../topic/event-schema.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { DeclarationWriter } from './declaration-writer.ts';
@@ -12,7 +12,7 @@ import { SettingStore } from './setting-store.ts';
 
 /** A setting that this instance reads. Parts of a program may each declare it, with own schemas. */
 interface Declaration extends Omit<DeclaredSetting, 'initial'> {
-  readonly uses: Pick<Setting<unknown>, 'state' | 'problemOf'>[];
+  readonly uses: Pick<Setting<unknown>, 'state' | 'problemOf' | 'inUse'>[];
   proposal: Proposal | null;
 }
 
@@ -78,6 +78,31 @@ export class Settings implements ServicePart {
     // From now on, each setting follows later changes by itself.
     for (const store of stores) store.hasStarted = true;
     await Promise.all(this.#unchecked.map((setting) => setting.replaceInvalid()));
+  }
+
+  /** JSON of each value in use, by SERVICE/NAME. The text is empty for an initial value. */
+  get copies(): ReadonlyMap<string, string> {
+    return new Map(
+      Array.from(this.#declarations.values(), ({ service, name, uses }) => [
+        joined(service, name),
+        uses[0]!.inUse ?? '',
+      ]),
+    );
+  }
+
+  /**
+   * Uses the `copies` of another instance until the stored values are known. Returns false, and
+   * changes nothing, if a setting has no valid copy.
+   */
+  useCopies(copies: ReadonlyMap<string, string>): boolean {
+    const found = Array.from(this.#declarations, ([key, { service, name, uses }]) => {
+      const json = copies.get(joined(service, name));
+      const isValid = json === '' || (json !== undefined && uses.every((use) => use.problemOf(json) === null));
+      return { key, service, json, isValid };
+    });
+    if (!found.every(({ isValid }) => isValid)) return false;
+    for (const { key, service, json } of found) if (json) this.#stores.get(service)!.useCopy(key, utf8(json));
+    return true;
   }
 
   async joined(): Promise<void> {

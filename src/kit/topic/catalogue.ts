@@ -5,6 +5,7 @@ import { json, put } from '../../client/index.ts';
 import type { Shard } from '../../client/index.ts';
 import { warn } from '../../client/warning.ts';
 import { KvorumError } from '../../errors.ts';
+import { firstShardOf } from '../cells/cell-place.ts';
 import { TopicKeys } from '../keys.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import type { JsonSchema } from './event-schema.ts';
@@ -35,6 +36,12 @@ export class Catalogue implements ServicePart {
     registerTopicGauges(context, this.#observers);
   }
 
+  /** Names of the topics that the service declares, or subscribes to. */
+  get names(): { readonly published: readonly string[]; readonly subscribed: readonly string[] } {
+    const subscribed = new Set(this.#subscribed.map(({ topic }) => topic.name));
+    return { published: this.#topics.map(({ name }) => name), subscribed: [...subscribed] };
+  }
+
   /** Adds an event whose schema `start` checks. */
   addSubscribed(event: EventType<never, unknown>): void {
     this.#subscribed.push(event);
@@ -50,8 +57,8 @@ export class Catalogue implements ServicePart {
   }
 
   acquire(shard: Shard): Promise<ShardWork> {
-    if (shard.number !== 0) return Promise.resolve({ stop: () => Promise.resolve() });
-    // The owner of shard 0 publishes the topics, deletes their events, and measures their
+    if (shard.number !== firstShardOf(this.#context.cell)) return Promise.resolve({ stop: () => Promise.resolve() });
+    // The owner of the first shard publishes the topics, deletes their events, and measures their
     // subscribers.
     const cleaner = new TopicCleaner(this.#context, shard);
     const observer = new TopicObserver(this.#context, shard);

@@ -3,8 +3,9 @@
  * to the cluster. So a subscriber continues where it was if the cluster is new.
  */
 import { json, missing, put } from '../../client/index.ts';
+import { shardsOf } from '../cells/cell-place.ts';
 import type { Database } from '../database/types.ts';
-import { SHARDS, TopicKeys } from '../keys.ts';
+import { TopicKeys } from '../keys.ts';
 import type { KitContext } from '../types.ts';
 import type { StoredPosition } from './subscriber/stored-progress.ts';
 import type { LastEvent } from './topic-list.ts';
@@ -12,7 +13,6 @@ import type { TopicDefinition } from './topic.ts';
 
 /** Conditions and writes of a transaction. */
 const MAX_OPERATIONS = 128;
-const ALL_SHARDS = Array.from({ length: SHARDS }, (_, shard) => shard);
 
 /** Positions by shard. */
 type Positions = ReadonlyMap<number, number>;
@@ -22,21 +22,23 @@ type Positions = ReadonlyMap<number, number>;
  * subscriber begins with the next event, or with the kept ones of `retention: 'latest'`.
  */
 export async function writeFirstPositions(context: KitContext, topic: TopicDefinition): Promise<void> {
-  const { client, database, service } = context;
+  const { cell, client, database, service } = context;
+  const shards = shardsOf(cell);
+  const isComplete = (positions: Positions): boolean => shards.every((shard) => positions.has(shard));
   const keys = new TopicKeys(topic.name);
   for (;;) {
     const known = await positionsInCluster(context, keys);
     const stored = database === null ? known : await positionsInDatabase(database, service, topic.name);
-    if (known.size === SHARDS && stored.size === SHARDS) return;
+    if (isComplete(known) && isComplete(stored)) return;
     const first = await firstPosition(context, topic);
-    if (database !== null && stored.size < SHARDS) {
-      const positions = ALL_SHARDS.map((shard) => stored.get(shard) ?? known.get(shard) ?? first);
+    if (database !== null && !isComplete(stored)) {
+      const positions = new Map(shards.map((shard) => [shard, stored.get(shard) ?? known.get(shard) ?? first]));
       await store(database, service, topic.name, positions);
       // Another instance may have stored its positions first: the next turn reads them.
       continue;
     }
     // Another instance may do the same: then the next turn finds its positions.
-    const chosen = ALL_SHARDS.filter((shard) => !known.has(shard)).slice(0, MAX_OPERATIONS);
+    const chosen = shards.filter((shard) => !known.has(shard)).slice(0, MAX_OPERATIONS);
     await client.with(json()).txn({
       if: chosen.map((shard) => missing(keys.position(service, shard))),
       then: chosen.map((shard) => {
@@ -71,10 +73,10 @@ async function positionsInDatabase(database: Database, service: string, topic: s
 }
 
 /** Stores the position of each shard that has none. */
-async function store(database: Database, service: string, topic: string, positions: readonly number[]): Promise<void> {
-  const rows = positions.map((_, shard) => `($1, $2, ${shard}, $${shard + 3})`);
+async function store(database: Database, service: string, topic: string, positions: Positions): Promise<void> {
+  const rows = Array.from(positions.keys(), (shard, i) => `($1, $2, ${shard}, $${i + 3})`);
   await database.query(
     `insert into kit_position (service, topic, shard, position) values ${rows.join(', ')} on conflict do nothing`,
-    [service, topic, ...positions],
+    [service, topic, ...positions.values()],
   );
 }

@@ -53,7 +53,7 @@ export class Subscriptions implements ServicePart {
   readonly #run: RunTransaction;
   readonly #access: ClusterAccess;
   readonly #requests: ParkedRequests;
-  readonly #isolation = new Isolation();
+  readonly #isolation: Isolation;
   readonly #subscriptions = new Map<string, Subscription>();
   readonly #subscribers = new Set<ShardSubscriber>();
   readonly #end = new AbortController();
@@ -63,7 +63,9 @@ export class Subscriptions implements ServicePart {
   #isChecking = false;
   #reporting: Promise<void> = Promise.resolve();
 
-  constructor(context: KitContext, run: RunTransaction) {
+  /** The cells of a service share their `isolation`, since they share the process. */
+  constructor(context: KitContext, run: RunTransaction, isolation = new Isolation()) {
+    this.#isolation = isolation;
     this.#context = context;
     this.#run = run;
     this.#access = { reader: new StoredProgress(context), writer: new OwnedWriter(context) };

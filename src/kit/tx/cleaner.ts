@@ -1,6 +1,7 @@
 /** Deletes old rows of the kit's tables, in small batches: other transactions wait only briefly. */
 import { pause } from '../../client/environment.ts';
 import type { ClientEnvironment } from '../../client/environment.ts';
+import { nameInCell } from '../cells/cell-place.ts';
 import type { Database } from '../database/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import { dateDone, deleteDone } from './done.ts';
@@ -40,7 +41,7 @@ export class Cleaner implements ShardWork {
   }
 
   async #run(): Promise<void> {
-    const { client, environment, keys, service } = this.#context;
+    const { cell, client, environment, keys, service } = this.#context;
     const { signal } = this.#end;
     for (;;) {
       await pause(environment, CLEANING_MS, signal);
@@ -50,9 +51,17 @@ export class Cleaner implements ShardWork {
         // Positions are times in microseconds. A row after `o` is not published, however old it is.
         const published = Number((await client.get(keys.published, { signal }))?.value ?? 0);
         const before = Math.min(published, (now - this.#retentionMs) * 1000);
+        const outbox = nameInCell(service, cell);
         // First, so that a relay never misses a deletion.
-        await noteDeletion(this.#database, service, before);
-        await inBatches(environment, signal, (limit) => deletePublished(this.#database, service, before, limit));
+        await noteDeletion(this.#database, outbox, before);
+        await inBatches(environment, signal, (limit) => deletePublished(this.#database, outbox, before, limit));
+        // The rest belongs to no cell.
+        if (cell !== undefined && cell.index > 0) continue;
+        if (cell !== undefined) {
+          // Rows from the time before the move to cells.
+          const old = (now - this.#retentionMs) * 1000;
+          await inBatches(environment, signal, (limit) => deletePublished(this.#database, service, old, limit));
+        }
         await inBatches(environment, signal, (limit) => dateDone(this.#database, service, now, limit));
         await inBatches(environment, signal, (limit) =>
           deleteDone(this.#database, service, now - DONE_RETENTION_MS, limit),

@@ -58,11 +58,11 @@ export class EventBatches {
 
   async #store(batch: Batch): Promise<void> {
     const { dialect } = this.#database;
-    const { service, environment } = this.#context;
+    const { service, cell, environment } = this.#context;
     try {
       await this.#database.transaction(async (sql) => {
         this.close(batch);
-        await insertRows(sql, { service, dialect, at: Math.floor(environment.wallNow()) }, batch.rows);
+        await insertRows(sql, { service, cell, dialect, at: Math.floor(environment.wallNow()) }, batch.rows);
         // On SQLite, the relay can give positions to the rows in the same commit.
         if (dialect === 'sqlite') this.#onOutgoing();
       });

@@ -6,6 +6,7 @@
  * it for an event. The column `topic` has the name, and `position` is -1 - SHARD.
  */
 import type { Shard } from '../../client/index.ts';
+import { nameInCell } from '../cells/cell-place.ts';
 import type { Database, Sql } from '../database/types.ts';
 import { inParallel } from '../in-parallel.ts';
 import type { KitContext } from '../types.ts';
@@ -36,6 +37,8 @@ interface HeldRow extends Pick<OutboxRow, 'shard' | 'body'> {
 
 export class HeldStarts {
   readonly #context: KitContext;
+  /** See `nameInCell`. */
+  readonly #service: string;
   readonly #database: Database;
   readonly #shard: Shard;
   readonly #capacity: StartCapacity;
@@ -50,6 +53,7 @@ export class HeldStarts {
 
   constructor(context: KitContext, database: Database, shard: Shard, capacity: StartCapacity) {
     this.#context = context;
+    this.#service = nameInCell(context.service, context.cell);
     this.#database = database;
     this.#shard = shard;
     this.#capacity = capacity;
@@ -104,9 +108,9 @@ export class HeldStarts {
    * the run may need them to end. Returns whether there are such rows.
    */
   async release(): Promise<boolean> {
-    const { environment, service } = this.#context;
+    const { environment } = this.#context;
     if (!this.#hasHeld || environment.now() < this.#nextLook) return false;
-    const { rowCount } = await this.#database.query(`select id from kit_outbox where ${HELD} limit 1`, [service]);
+    const { rowCount } = await this.#database.query(`select id from kit_outbox where ${HELD} limit 1`, [this.#service]);
     this.#hasHeld = rowCount > 0;
     if (!this.#hasHeld) this.#isReported = false;
     const room = this.#hasHeld ? (await this.#capacity.room()) - this.#released.size : 0;
@@ -135,20 +139,19 @@ export class HeldStarts {
     const { rows } = await this.#database.query<HeldRow>(
       `select id, shard, body from kit_outbox
   where ${HELD} and id > $2 and substr(body, 1, ${start.length}) = '${start}' order by id limit $3`,
-      [this.#context.service, after, limit],
+      [this.#service, after, limit],
     );
     return rows;
   }
 
   /** Makes all rows new again that belong to the runs of the given ones. */
   async #release(sql: Sql, rows: readonly HeldRow[]): Promise<readonly number[]> {
-    const { service } = this.#context;
     const ids: number[] = [];
     for (const { shard, body } of rows) {
       const released = await sql.query<{ readonly id: number | string }>(
         `update kit_outbox set service = $1, topic = null, position = 0
   where ${HELD} and position = $2 and (${beginsWith('$3')} or ${beginsWith('$4')}) returning id`,
-        [service, -1 - shard, ...['start', 'message'].map((type) => beginOf(type, JSON.parse(body) as FlowItem))],
+        [this.#service, -1 - shard, ...['start', 'message'].map((type) => beginOf(type, JSON.parse(body) as FlowItem))],
       );
       ids.push(...released.rows.map(({ id }) => Number(id)));
     }
@@ -158,7 +161,7 @@ export class HeldStarts {
   async #hold(rows: readonly OutboxRow[]): Promise<void> {
     const { dialect } = this.#database;
     const ids = rows.map(({ id }) => id);
-    const values = [this.#context.service, dialect === 'sqlite' ? JSON.stringify(ids) : ids];
+    const values = [this.#service, dialect === 'sqlite' ? JSON.stringify(ids) : ids];
     await this.#database.transaction((sql) => sql.query(HOLD[dialect], values), { shard: this.#shard });
     this.#hasHeld = true;
     if (this.#isReported) return;
@@ -170,7 +173,7 @@ export class HeldStarts {
   async #isHeld(shard: number, item: FlowItem): Promise<boolean> {
     const { rowCount } = await this.#database.query(
       `select id from kit_outbox where ${HELD} and position = $2 and ${beginsWith('$3')} limit 1`,
-      [this.#context.service, -1 - shard, beginOf('start', item)],
+      [this.#service, -1 - shard, beginOf('start', item)],
     );
     return rowCount > 0;
   }

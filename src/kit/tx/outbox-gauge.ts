@@ -5,6 +5,7 @@
 import { Gauge } from 'prom-client';
 
 import { within } from '../../client/environment.ts';
+import { nameInCell } from '../cells/cell-place.ts';
 import type { Database } from '../database/types.ts';
 import type { KitContext } from '../types.ts';
 
@@ -82,7 +83,8 @@ export class OutboxGauge {
   }
 
   async #read(): Promise<number> {
-    const { environment, service } = this.#context;
+    const { environment } = this.#context;
+    const service = nameInCell(this.#context.service, this.#context.cell);
     const published = await this.#readPublished();
     const times = await Promise.all([
       this.#oldest(NEW_ROWS, [service]),

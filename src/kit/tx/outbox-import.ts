@@ -71,7 +71,7 @@ export class OutboxImport implements ShardWork {
   }
 
   async #move(rows: readonly OutboxRow[]): Promise<void> {
-    const { client, environment, service } = this.#context;
+    const { cell, client, environment, service } = this.#context;
     const removals = this.#source.removals(rows);
     const at = Math.floor(environment.wallNow());
     await this.#database.transaction(
@@ -82,7 +82,7 @@ export class OutboxImport implements ShardWork {
           const key = doneKey(service, 'outbox', String((removals[i] as { readonly key: unknown }).key));
           if ((await insertDone(sql, key, at)) === null) added.push([topic, shard, body]);
         }
-        await insertRows(sql, { service, dialect: this.#database.dialect, at }, added);
+        await insertRows(sql, { service, cell, dialect: this.#database.dialect, at }, added);
       },
       { shard: this.#shard },
     );

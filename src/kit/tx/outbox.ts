@@ -60,7 +60,7 @@ const MOVE = {
 export class LostPositionsError extends Error {}
 
 export class Outbox {
-  readonly lookMs = 10;
+  readonly lookMs: number;
   /** Each batch costs the nodes some milliseconds of CPU time, however small it is. */
   readonly gatherMs = 50;
   readonly #database: Database;
@@ -68,7 +68,9 @@ export class Outbox {
   /** Highest position that the table must have. Otherwise its new rows may be published already. */
   expectedPosition = 0;
 
-  constructor(database: Database, service: string) {
+  /** `service`: see `nameInCell`. The relays of all `cells` together look every 10 ms. */
+  constructor(database: Database, service: string, cells = 1) {
+    this.lookMs = 10 * cells;
     this.#database = database;
     this.#service = service;
   }

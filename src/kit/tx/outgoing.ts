@@ -2,6 +2,8 @@
 import { KvorumError } from '../../errors.ts';
 import { Cache } from '../calls/cache.ts';
 import { currentContext } from '../calls/call-context.ts';
+import { cellOfShard, nameInCell } from '../cells/cell-place.ts';
+import type { CellPlace } from '../cells/cell-place.ts';
 import { hasEnded } from '../database/open-transaction.ts';
 import type { Database, QueryResult, Sql } from '../database/types.ts';
 import { nameOfFlow } from '../flow-name.ts';
@@ -23,6 +25,8 @@ const MAX_ROWS = { postgres: 100, sqlite: 8 } as const;
 
 export interface Envelope {
   readonly service: string;
+  /** Absent for a service on one cluster. */
+  readonly cell?: CellPlace | undefined;
   readonly dialect: Database['dialect'];
   /** Time of the transaction, in milliseconds since 1970. */
   readonly at: number;
@@ -137,12 +141,20 @@ export function eventRow<Input>(
   return [topic, shardOf(key), JSON.stringify(stored)];
 }
 
-/** Adds rows to the outbox, in their order. */
+/** Adds rows to the outbox, in their order. On cells, each row goes to the cell of its shard. */
 export async function insertRows(
   sql: Sql,
-  { service, dialect, at }: Omit<Envelope, 'trace'>,
+  { service, cell, dialect, at }: Omit<Envelope, 'trace'>,
   rows: readonly OutgoingRow[],
 ): Promise<void> {
+  if (cell !== undefined) {
+    const { count } = cell;
+    for (let index = 0; index < count; index++) {
+      const ofCell = rows.filter(([, shard]) => cellOfShard(shard, count) === index);
+      await insertRows(sql, { service: nameInCell(service, { index, count }), dialect, at }, ofCell);
+    }
+    return;
+  }
   for (let i = 0; i < rows.length; i += MAX_ROWS[dialect]) {
     const part = rows.slice(i, i + MAX_ROWS[dialect]);
     const places = part.map((_, j) => `($1, $2, $${3 * j + 3}, $${3 * j + 4}, $${3 * j + 5})`).join(', ');

@@ -10,6 +10,7 @@ import { crc32 } from 'node:zlib';
 import { delRange, json, put } from '../../client/index.ts';
 import type { Operation, Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
+import { nameInCell } from '../cells/cell-place.ts';
 import type { Database, Sql } from '../database/types.ts';
 import { sortable } from '../keys.ts';
 import type { KitContext } from '../types.ts';
@@ -65,6 +66,8 @@ export class PublishedRows {
   readonly #database: Database;
   readonly #outbox: Outbox;
   readonly #prefix: string;
+  /** See `nameInCell`. */
+  readonly #service: string;
   /** Entries of this relay that are kept, the oldest first. */
   readonly #entries: { readonly position: number; readonly bytes: number }[] = [];
   #bytes = 0;
@@ -77,6 +80,7 @@ export class PublishedRows {
     this.#context = context;
     this.#database = database;
     this.#outbox = outbox;
+    this.#service = nameInCell(context.service, context.cell);
     this.#prefix = `${context.keys.prefix}published/`;
   }
 
@@ -122,8 +126,8 @@ export class PublishedRows {
 
   /** Resolves with the highest position up to `published` that the outbox has afterwards. */
   async #repair(published: number, shard: Shard): Promise<number> {
-    const { client, keys, service } = this.#context;
-    const present = await lastPosition(this.#database, service, published);
+    const { client, keys } = this.#context;
+    const present = await lastPosition(this.#database, this.#service, published);
     if (present === published) return present;
     const kept = Math.max(present, await this.#outbox.deletedPosition());
     if (kept >= published) return present;
@@ -171,7 +175,7 @@ export class PublishedRows {
 
   /** Gives the rows their positions back, and returns the rows that the outbox has. */
   async #restore(sql: Sql, rows: readonly PublishedRow[], published: number): Promise<Set<PublishedRow>> {
-    const { service } = this.#context;
+    const service = this.#service;
     const found = new Set<PublishedRow>();
     for (let i = 0; i < rows.length; i += MAX_IDS) {
       const part = rows.slice(i, i + MAX_IDS);
@@ -195,7 +199,7 @@ export class PublishedRows {
   /** Adds a row at the published position, so that the next comparison finds no difference. */
   async #fill(sql: Sql, position: number): Promise<void> {
     await sql.query('insert into kit_outbox (service, position, shard, body, at) values ($1, $2, 0, $3, $4)', [
-      ...[this.#context.service, position],
+      ...[this.#service, position],
       ...[JSON.stringify(PLACEHOLDER), Math.floor(position / 1000)],
     ]);
   }

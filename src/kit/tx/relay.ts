@@ -10,12 +10,13 @@
  * A database that has lost its last commits lacks the row at `o`: see published-rows.ts.
  */
 import type { Shard } from '../../client/index.ts';
-import { get, missing, modRevision, owned, put, value } from '../../client/index.ts';
+import { get, missing, modRevision, put, value } from '../../client/index.ts';
 import type { Codec, Guard, Operation } from '../../client/index.ts';
 import { Backoff } from '../../client/calls/backoff.ts';
 import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { invalidations } from '../calls/caches.ts';
+import { ownedShard } from '../cells/cell-shard.ts';
 import { TopicKeys } from '../keys.ts';
 import { entryOf, groupsOf, retentionOf } from '../topic/event-entry.ts';
 import type { KitContext, ShardWork } from '../types.ts';
@@ -527,7 +528,7 @@ export class Relay implements ShardWork {
     const { succeeded, responses } = await client.with(WRITTEN_JSON).txn(
       {
         if: [
-          owned(this.#shard),
+          ownedShard(this.#shard),
           before === 0 ? missing(keys.published) : value(keys.published).is(String(before)),
           ...registrations.map(({ key, revision }) => modRevision(key).is(revision)),
           ...guards,

@@ -42,6 +42,8 @@ export class TopicCapacity {
   readonly #overfull = new Set<string>();
   /** Topics of other services that were reported. */
   readonly #foreign = new Set<string>();
+  /** Topics that `#isMixed` has reported. */
+  readonly #mixed = new Set<string>();
   /** Full topics whose rows wait, with the time of the next look. */
   readonly #held = new Map<string, number>();
   /** Topics with waiting rows that the cluster does not know, as `#fullSince`. */
@@ -164,6 +166,7 @@ export class TopicCapacity {
     if (known > 0) return known;
     const { environment, service } = this.#context;
     const until = environment.now() + REGISTRATION_MS;
+    if (await this.#isMixed(topic)) return 0;
     const [registration] = await Promise.all([
       registerTopic(this.#context, topic, { retention, mayBeNew: !isWaiting }),
       addOwnTopic(this.#context, topic),
@@ -193,6 +196,17 @@ export class TopicCapacity {
     if (entries > 0) this.#fullSince.delete(topic);
     else this.#reportFull(topic);
     return entries;
+  }
+
+  /** Returns whether only some of the services of the topic run on cells. Reports that once. */
+  async #isMixed(topic: string): Promise<boolean> {
+    const error = (await this.#context.checkTopic?.(topic)) ?? null;
+    if (error === null) this.#mixed.delete(topic);
+    else if (!this.#mixed.has(topic)) {
+      this.#mixed.add(topic);
+      this.#context.report(error, { part: 'relay' });
+    }
+    return error !== null;
   }
 
   #reportForeign(topic: string, publisher: string): void {

@@ -1,5 +1,6 @@
-/** Part of a service: its transactions, and on the owner of shard 0 the relay and the cleaner. */
+/** Part of a service that runs the relay and the cleaner, on the owner of the first shard. */
 import type { Shard } from '../../client/index.ts';
+import { firstShardOf, nameInCell } from '../cells/cell-place.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { ClusterOutbox } from '../topic/publisher/cluster-outbox.ts';
 import { Cleaner } from './cleaner.ts';
@@ -8,34 +9,26 @@ import { OutboxImport, waitForImport } from './outbox-import.ts';
 import { Outbox } from './outbox.ts';
 import { OutboxGauge } from './outbox-gauge.ts';
 import { Relay } from './relay.ts';
-import { Transactions } from './transactions.ts';
 import type { FlowItems, StartCapacity } from './types.ts';
 
-/** The owner of this shard publishes the outbox. */
-const RELAY_SHARD = 0;
-
 export class TransactionPart implements ServicePart {
-  readonly transactions: Transactions;
   readonly #context: KitContext;
   readonly #items: FlowItems;
   readonly #capacity: StartCapacity;
   readonly #outboxRetentionMs: number;
   #relay: Relay | null = null;
 
-  /** `isClockSet`: see `Transactions`. */
-  constructor(
-    context: KitContext,
-    items: FlowItems,
-    capacity: StartCapacity,
-    outboxRetentionMs: number,
-    isClockSet?: () => boolean,
-  ) {
+  constructor(context: KitContext, items: FlowItems, capacity: StartCapacity, outboxRetentionMs: number) {
     this.#context = context;
     this.#items = items;
     this.#capacity = capacity;
     this.#outboxRetentionMs = outboxRetentionMs;
-    this.transactions = new Transactions(context, () => this.#relay?.wake(), isClockSet);
     if (context.database !== null) void new OutboxGauge(context, context.database);
+  }
+
+  /** Makes the relay look for new rows, if it runs in this process. */
+  wake(): void {
+    this.#relay?.wake();
   }
 
   async joined(): Promise<void> {
@@ -43,10 +36,10 @@ export class TransactionPart implements ServicePart {
   }
 
   acquire(shard: Shard): Promise<ShardWork> {
-    const { database, service } = this.#context;
-    if (shard.number !== RELAY_SHARD) return Promise.resolve({ stop: () => Promise.resolve() });
+    const { cell, database, service } = this.#context;
+    if (shard.number !== firstShardOf(cell)) return Promise.resolve({ stop: () => Promise.resolve() });
     const waiting = database === null ? new ClusterOutbox(this.#context) : null;
-    const outbox = waiting ?? new Outbox(database!, service);
+    const outbox = waiting ?? new Outbox(database!, nameInCell(service, cell), cell?.count);
     const starts = database === null ? null : new HeldStarts(this.#context, database, shard, this.#capacity);
     const relay = new Relay(this.#context, outbox, shard, this.#items, starts);
     if (waiting !== null) waiting.onRows = () => relay.wake();

@@ -111,7 +111,7 @@ export class Transactions {
     shard: Shard | undefined,
     key: DoneKey | null,
   ): Promise<T> {
-    const { service, environment } = this.#context;
+    const { service, cell, environment } = this.#context;
     const { trace } = currentContext();
     const { dialect } = this.#database;
     let sent = 0;
@@ -123,7 +123,7 @@ export class Transactions {
         const doneAt = this.#isClockSet() ? at : UNDATED;
         const earlier = key === null ? null : await insertDone(sql, key, doneAt);
         if (earlier !== null) return earlier.result as T;
-        const tx = new OutgoingTransaction(sql, { service, dialect, at, trace });
+        const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, trace });
         let value = await work(tx);
         await OpenTransaction.settle();
         if (key !== null && value !== undefined) {

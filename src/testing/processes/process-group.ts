@@ -111,13 +111,13 @@ export class ProcessGroup {
     this.#files.close();
   }
 
-  /** Newest revision of the store. */
+  /** Newest revision of the store; the sum of all cells. */
   #newestRevision(): number {
-    let newest = 0;
+    const newest: number[] = [];
     for (const node of this.surroundings.nodes) {
-      if (node.state === 'running') newest = Math.max(newest, node.node.head().revision);
+      if (node.state === 'running') newest[node.cell] = Math.max(newest[node.cell] ?? 0, node.node.head().revision);
     }
-    return newest;
+    return newest.reduce((sum, revision) => sum + revision, 0);
   }
 }
 

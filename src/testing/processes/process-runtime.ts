@@ -4,6 +4,7 @@
  * events, and nothing of it continues after its end.
  */
 import { transportRequestOf } from './transport-request.ts';
+import { Cells } from '../../client/cells/cells.ts';
 import { createClient, type Client } from '../../client/client.ts';
 import { text } from '../../client/codec.ts';
 import type { ClientTransport } from '../../client/transport/api.ts';
@@ -12,6 +13,9 @@ import type { SimNode } from '../sim-node.ts';
 import { SimTransport } from '../sim-transport.ts';
 import type { VirtualProcess, VirtualTime } from '../virtual-time.ts';
 import { ProcessClock } from './process-clock.ts';
+
+/** `Cells.id` of simulated cells. */
+export const SIM_CELLS_ID = 'simulated';
 
 /** Part of a simulated cluster that its processes use. */
 export interface ProcessSurroundings {
@@ -40,8 +44,10 @@ interface Closable {
 
 export class ProcessRuntime {
   readonly clock: ProcessClock;
-  /** Client of the cluster, for the services of the process. */
+  /** Client of the cluster, or of its cell 0. */
   readonly client: Client;
+  /** Option `cluster` for the services of the process. */
+  readonly cluster: Client | Cells;
   readonly #time: VirtualTime;
   readonly #process: VirtualProcess;
   readonly #hooks: RuntimeHooks;
@@ -57,11 +63,17 @@ export class ProcessRuntime {
     this.#process = time.process(() => own.float());
     this.#hooks = hooks;
     this.clock = new ProcessClock(this.#process, (task) => this.#handle(task));
-    const transports = nodes.map((node) => {
-      const transport = new SimTransport(node);
-      return this.#connected(hooks.connect?.(transport) ?? transport);
+    const cells = [...new Set(nodes.map(({ cell }) => cell))].toSorted((one, other) => one - other);
+    const clients = cells.map((index) => {
+      const ofCell = nodes.filter(({ cell }) => cell === index);
+      const transports = ofCell.map((node) => {
+        const transport = new SimTransport(node);
+        return this.#connected(hooks.connect?.(transport) ?? transport);
+      });
+      return createClient(transports, text, { environment: this.clock.environment });
     });
-    this.client = createClient(transports, text, { environment: this.clock.environment });
+    this.client = clients[0]!;
+    this.cluster = clients.length === 1 ? this.client : new Cells(SIM_CELLS_ID, clients);
   }
 
   get hasEnded(): boolean {

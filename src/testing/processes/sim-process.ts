@@ -5,7 +5,7 @@
 import type { DatabaseSync } from 'node:sqlite';
 
 import { KvorumError } from '../../errors.ts';
-import type { ServiceOptions } from '../../kit/service.ts';
+import type { ServiceOptions } from '../../kit/service-options.ts';
 import type { HttpHandler } from './http-network.ts';
 import { fileOf, openDatabase } from './process-database.ts';
 import type { ProcessGroup } from './process-group.ts';
@@ -238,7 +238,7 @@ export class SimProcess<App> {
     const environment = { ...runtime.clock.environment, fetch: http.fetchOf(runtime) };
     const onCommit = (): void => this.#group.noteEffect('a commit of its database');
     const options: ServiceOptions = {
-      cluster: runtime.client,
+      cluster: runtime.cluster,
       environment,
       ...(this.#file !== null &&
         this.#sqlite !== null && { db: openDatabase(this.#file, runtime, this.#sqlite, onCommit) }),

@@ -20,11 +20,11 @@ const ofServices = inArea('kit', [
   },
   {
     name: 'clock-of-cluster-only-for-flows',
-    file: 'src/kit/service.ts',
+    file: 'src/kit/service-parts.ts',
     about: 'Transactions, relay and cleaner use the same clock as the flows.',
-    find: 'new TransactionPart(\n      this.#context,',
+    find: 'new Transactions(\n      home,',
     replace:
-      'new TransactionPart(\n      Object.create(this.#context, { environment: { value: options.environment ?? REAL_KIT_ENVIRONMENT } }) as KitContext,',
+      'new Transactions(\n      Object.create(home, { environment: { value: options.environment ?? REAL_KIT_ENVIRONMENT } }) as KitContext,',
   },
   {
     name: 'clock-of-machine-dates-early-keys',

@@ -3,6 +3,7 @@
  * defects.test.ts checks that.
  */
 import type { Defect } from '../types.ts';
+import { cells } from './cells.ts';
 import { clocks } from './clocks.ts';
 import { elections } from './elections.ts';
 import { events } from './events.ts';
@@ -35,4 +36,5 @@ export const DEFECTS: readonly Defect[] = [
   ...kit,
   ...clocks,
   ...events,
+  ...cells,
 ];

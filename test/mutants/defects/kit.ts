@@ -7,9 +7,15 @@ export const kit = inArea('kit', [
     name: 'journal-without-shard-token',
     file: 'src/kit/flow/write-batcher.ts',
     about: 'The cluster refuses journal writes of an owner whose shard has a newer token.',
-    find: 'const guards = [...shards].map((shard) => owned(shard));',
-    replace: 'const guards = [...shards].map((shard) => owned(shard)).slice(shards.size);',
-    also: [{ file: 'src/kit/flow/owned-writes.ts', find: '= [owned(shard)]', replace: '= [owned(shard)].slice(1)' }],
+    find: 'const guards = [...shards].map((shard) => ownedShard(shard));',
+    replace: 'const guards = [...shards].map((shard) => ownedShard(shard)).slice(shards.size);',
+    also: [
+      {
+        file: 'src/kit/flow/owned-writes.ts',
+        find: '= [ownedShard(shard)]',
+        replace: '= [ownedShard(shard)].slice(1)',
+      },
+    ],
   },
   {
     name: 'database-without-shard-token',

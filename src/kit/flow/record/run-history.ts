@@ -10,6 +10,7 @@ import { pause, within } from '../../../client/environment.ts';
 import { del, put } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
+import { firstShardOf } from '../../cells/cell-place.ts';
 import type { Database } from '../../database/types.ts';
 import { joined, sortable } from '../../keys.ts';
 import { CLEANING_MS, inBatches } from '../../tx/cleaner.ts';
@@ -29,8 +30,6 @@ interface WaitingRow {
 
 /** Default of `ServiceOptions.keepRuns`. */
 export const KEEP_RUNS = '30d';
-/** The owner of this shard deletes old rows, and moves the deferred rows of other instances. */
-const CLEANING_SHARD = 0;
 /** Rows of one commit. */
 const MAX_ROWS = 50;
 /** Time for which the end of a run waits for a commit of the database. */
@@ -121,8 +120,9 @@ export class RunHistory implements ServicePart {
     }
   }
 
+  /** The owner of the first shard deletes old rows, and moves deferred rows of other instances. */
   acquire(shard: Shard): Promise<ShardWork> {
-    if (shard.number !== CLEANING_SHARD) return Promise.resolve({ stop: () => Promise.resolve() });
+    if (shard.number !== firstShardOf(this.#context.cell)) return Promise.resolve({ stop: () => Promise.resolve() });
     const end = new AbortController();
     void this.#clean(end.signal);
     // A deletion may wait for a lock, and does no harm beside the next owner.

@@ -7,7 +7,8 @@
  * The pause is random: the same losses may have interrupted many innocent runs, and some of them
  * then end before the next loss.
  */
-import { exists, owned } from '../../../client/index.ts';
+import { exists } from '../../../client/index.ts';
+import { ownedShard } from '../../cells/cell-shard.ts';
 import { lossesText, MAX_LOSSES } from '../record/describe-run.ts';
 import type { AttemptControl } from '../repair/attempt-control.ts';
 import type { Journal } from './journal.ts';
@@ -56,7 +57,7 @@ async function pauseRun(
 /** Never rejects: without the count, the next pause is only shorter. */
 async function countOwner({ context, shard, stopping }: RunOwner, journal: Journal): Promise<void> {
   // The run may have ended when a late request arrives.
-  const guards = [owned(shard), exists(journal.key)];
+  const guards = [ownedShard(shard), exists(journal.key)];
   const then = [journal.countOwner()];
   await context.client.txn({ if: guards, then }, { timeout: COUNT_TIMEOUT, signal: stopping }).catch(() => undefined);
 }

@@ -6,10 +6,12 @@
  * A key in the cluster lists the stored subscribers. If a listed subscriber has no positions, an
  * operator has removed it. If it is not listed either, the cluster has lost it.
  */
-import { json, missing, modRevision, owned, put } from '../../../client/index.ts';
+import { json, missing, modRevision, put } from '../../../client/index.ts';
 import type { Shard } from '../../../client/index.ts';
+import { nameInCell, shardsOf } from '../../cells/cell-place.ts';
+import { ownedShard } from '../../cells/cell-shard.ts';
 import type { Database } from '../../database/types.ts';
-import { SHARDS, TopicKeys } from '../../keys.ts';
+import { TopicKeys } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import type { SubscriberPositions } from '../subscriber-positions.ts';
 import type { StoredPosition } from '../subscriber/stored-progress.ts';
@@ -27,6 +29,8 @@ interface SubscriberRow {
 
 export class SubscriberMemory {
   readonly #context: KitContext;
+  /** See `nameInCell`. */
+  readonly #service: string;
   readonly #database: Database;
   readonly #shard: Shard;
   /** Subscribers by topic that are stored and listed: their names, sorted, as JSON. */
@@ -34,6 +38,7 @@ export class SubscriberMemory {
 
   constructor(context: KitContext, database: Database, shard: Shard) {
     this.#context = context;
+    this.#service = nameInCell(context.service, context.cell);
     this.#database = database;
     this.#shard = shard;
   }
@@ -52,15 +57,17 @@ export class SubscriberMemory {
     const stored = await this.#stored(topic);
     const absent = [...stored.keys()].filter((name) => !subscribers.has(name));
     const lost = absent.filter((name) => !listed.has(name));
+    const shards = shardsOf(this.#context.cell);
+    const lowest = (name: string): number => Math.min(...shards.map((shard) => subscribers.get(name)![shard]!));
     await this.#store(
       topic,
-      names.filter((name) => !stored.has(name)).map((name) => [name, Math.min(...subscribers.get(name)!)]),
+      names.filter((name) => !stored.has(name)).map((name) => [name, lowest(name)]),
       absent.filter((name) => listed.has(name)),
     );
     for (const name of lost) await this.#restore(topic, name, stored.get(name)!);
     const all = [...names, ...lost].toSorted();
     const { succeeded } = await client.txn({
-      if: [owned(this.#shard), entry === null ? missing(key) : modRevision(key).is(entry.modRevision)],
+      if: [ownedShard(this.#shard), entry === null ? missing(key) : modRevision(key).is(entry.modRevision)],
       then: [put<readonly string[]>(key, all)],
     });
     if (succeeded) this.#remembered.set(topic, JSON.stringify(all));
@@ -81,7 +88,7 @@ export class SubscriberMemory {
   async #stored(topic: string): Promise<Map<string, number>> {
     const { rows } = await this.#database.query<SubscriberRow>(
       'select subscriber, position from kit_subscriber where service = $1 and topic = $2',
-      [this.#context.service, topic],
+      [this.#service, topic],
     );
     return new Map(rows.map(({ subscriber, position }) => [subscriber, Number(position)]));
   }
@@ -92,7 +99,7 @@ export class SubscriberMemory {
     removed: readonly string[],
   ): Promise<void> {
     if (added.length + removed.length === 0) return;
-    const { service } = this.#context;
+    const service = this.#service;
     await this.#database.transaction(
       async (sql) => {
         for (const [name, position] of added) {
@@ -119,10 +126,11 @@ export class SubscriberMemory {
   async #restore(topic: string, name: string, position: number): Promise<void> {
     const keys = new TopicKeys(topic);
     const value: StoredPosition = { position, starts: 0 };
-    for (let first = 0; first < SHARDS; first += BATCH) {
-      const chosen = Array.from({ length: BATCH }, (_, i) => keys.position(name, first + i));
+    const shards = shardsOf(this.#context.cell);
+    for (let first = 0; first < shards.length; first += BATCH) {
+      const chosen = shards.slice(first, first + BATCH).map((shard) => keys.position(name, shard));
       await this.#context.client.with(json()).txn({
-        if: [owned(this.#shard), ...chosen.map((key) => missing(key))],
+        if: [ownedShard(this.#shard), ...chosen.map((key) => missing(key))],
         then: chosen.map((key) => put<unknown>(key, value)),
       });
     }

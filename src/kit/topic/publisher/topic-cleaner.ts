@@ -2,9 +2,11 @@
  * TopicCleaner deletes events that all subscribers have processed and released. It works on the
  * owner of shard 0 of the publishing service.
  */
-import { del, json, owned, put } from '../../../client/index.ts';
+import { del, json, put } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
 import { pause } from '../../../client/environment.ts';
+import { hasShard } from '../../cells/cell-place.ts';
+import { ownedShard } from '../../cells/cell-shard.ts';
 import { TopicKeys } from '../../keys.ts';
 import type { KitContext, ShardWork, StoredEvent } from '../../types.ts';
 import { commonPositions, readSubscribers } from '../subscriber-positions.ts';
@@ -146,7 +148,7 @@ export class TopicCleaner implements ShardWork {
     const superseded: Operation[] = [];
     for (const [shard, position] of limits.entries()) {
       const state = states[shard]!;
-      if (position <= state.cleaned) continue;
+      if (position <= state.cleaned || !hasShard(this.#context.cell, shard)) continue;
       if (keepsLatest) superseded.push(...(await this.#superseded(keys, shard, state, position)));
       else processed.push({ shard, last: position });
       state.cleaned = position;
@@ -179,7 +181,7 @@ export class TopicCleaner implements ShardWork {
   /** Returns false if the next owner of the shard deletes the events. */
   async #delete(operations: readonly Operation[]): Promise<boolean> {
     if (this.#end.signal.aborted) return false;
-    const { succeeded } = await this.#context.client.txn({ if: [owned(this.#shard)], then: operations });
+    const { succeeded } = await this.#context.client.txn({ if: [ownedShard(this.#shard)], then: operations });
     return succeeded;
   }
 

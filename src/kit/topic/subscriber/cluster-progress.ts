@@ -57,7 +57,7 @@ export class ClusterProgress implements ProgressStore {
     this.#shard = shard;
     this.#topic = name;
     this.#key = new TopicKeys(name).position(context.service, shard.number);
-    this.#events = reportedEvents(shard.number, events);
+    this.#events = reportedEvents(context, shard.number, events);
   }
 
   async load(): Promise<Progress> {

@@ -85,7 +85,7 @@ export class DatabaseProgress implements ProgressStore {
     this.#writer = writer;
     this.#shard = shard;
     this.#topic = name;
-    this.#events = reportedEvents(shard.number, events);
+    this.#events = reportedEvents(context, shard.number, events);
     this.#row = [context.service, name, shard.number];
   }
 

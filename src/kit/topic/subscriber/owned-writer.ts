@@ -2,12 +2,12 @@
  * OwnedWriter writes to the cluster for the shards that this process owns. It joins the writes of
  * many shards to one commit.
  */
-import { owned } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { sleep } from '../../../client/environment.ts';
 import { json } from '../../../client/codec.ts';
 import { KvorumError } from '../../../errors.ts';
+import { ownedShard } from '../../cells/cell-shard.ts';
 import type { KitContext } from '../../types.ts';
 
 /** Largest number of operations and of conditions in a transaction. */
@@ -124,7 +124,7 @@ export class OwnedWriter {
     });
     if (alive.length === 0) return;
     const { succeeded } = await this.#context.client.with(json()).txn({
-      if: alive.map(({ shard }) => owned(shard)),
+      if: alive.map(({ shard }) => ownedShard(shard)),
       then: alive.flatMap(({ operations }) => [...operations.values()]) as readonly Operation<unknown>[],
     });
     if (succeeded) {

@@ -1,6 +1,7 @@
 /** StoredProgress reads the progress of a service from the cluster, for many shards at once. */
 import { bytes } from '../../../client/index.ts';
 import type { Entry } from '../../../client/index.ts';
+import { firstShardOf } from '../../cells/cell-place.ts';
 import { joined, TopicKeys } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import { JointReader } from './joint-reader.ts';
@@ -25,14 +26,18 @@ export interface StoredPosition {
   readonly released?: number | undefined;
   /**
    * Sorted names of the events that the service handles, for the publisher of the topic. Only in
-   * shard 0, since a subscriber may write no other keys of a topic than its positions.
+   * the first shard, since a subscriber may write no other keys of a topic than its positions.
    */
   readonly events?: readonly string[] | undefined;
 }
 
 /** Returns the part of a position that names the handled events. */
-export function reportedEvents(shard: number, events: readonly string[]): Pick<StoredPosition, 'events'> {
-  return shard === 0 ? { events } : {};
+export function reportedEvents(
+  { cell }: KitContext,
+  shard: number,
+  events: readonly string[],
+): Pick<StoredPosition, 'events'> {
+  return shard === firstShardOf(cell) ? { events } : {};
 }
 
 const decoder = new TextDecoder();

@@ -11,6 +11,7 @@ import { Backoff } from '../../../client/calls/backoff.ts';
 import { isTransient } from '../../../client/calls/retry.ts';
 import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
+import type { CellShard } from '../../cells/cell-shard.ts';
 import { KeyWatch } from '../../key-watch.ts';
 import type { KeyBatch } from '../../key-watch.ts';
 import type { KitContext } from '../../types.ts';
@@ -20,7 +21,7 @@ import type { ParkedEvent } from '../subscriber/progress.ts';
 interface Request {
   /** Lease of the delegate. */
   readonly to: string;
-  readonly shard: { readonly space: string; readonly scope: string; readonly number: number; readonly token: number };
+  readonly shard: Pick<CellShard, 'space' | 'number' | 'token' | 'numberInCell'> & { readonly scope: string };
   readonly topic: string;
   readonly event: ParkedEvent;
 }
@@ -100,16 +101,16 @@ export class Delegation {
    * Asks the instance with the lease `to` for an attempt. Resolves with null if that instance ends
    * before it answers, or if the shard is lost.
    */
-  async request(to: string, shard: Shard, topic: string, event: ParkedEvent): Promise<AttemptOutcome | null> {
+  async request(to: string, shard: CellShard, topic: string, event: ParkedEvent): Promise<AttemptOutcome | null> {
     const { client, instance } = this.#context;
-    const { space, scope = '', number, token, signal } = shard;
+    const { space, scope = '', number, token, numberInCell, signal } = shard;
     const key = `${this.#prefix}${number}/${token}/${++this.#count}`;
     const { promise, resolve } = Promise.withResolvers<AttemptOutcome | null>();
     const onLoss = (): void => resolve(null);
     this.#requests.set(key, { to, resolve });
     signal.addEventListener('abort', onLoss);
     try {
-      const request: Request = { to, shard: { space, scope, number, token }, topic, event };
+      const request: Request = { to, shard: { space, scope, number, token, numberInCell }, topic, event };
       await client.with(json<Exchange>()).put(key, request, { lease: instance!.lease, signal });
       this.check();
       return await promise;

@@ -2,9 +2,10 @@
  * UnknownFlows holds the due runs of a shard whose flows this version does not declare. They stay
  * as they are. An owner that knows the flow removes the reason, and continues them.
  */
-import { modRevision, owned, put } from '../../../../client/index.ts';
+import { modRevision, put } from '../../../../client/index.ts';
 import { isTransient } from '../../../../client/calls/retry.ts';
 import { KvorumError } from '../../../../errors.ts';
+import { ownedShard } from '../../../cells/cell-shard.ts';
 import { HELD } from '../../records.ts';
 import type { RunRecord } from '../../records.ts';
 import type { ActiveRun } from '../run-gauges.ts';
@@ -69,7 +70,7 @@ export class UnknownFlows {
     }
     const stuck = `${HELD}the instance that owns the run does not know the flow ${run.flow}. Deploy a version that declares it`;
     const value = JSON.stringify({ ...(JSON.parse(entry.value) as RunRecord), stuck } satisfies RunRecord);
-    const guards = [owned(shard), modRevision(key).is(entry.modRevision)];
+    const guards = [ownedShard(shard), modRevision(key).is(entry.modRevision)];
     run.isStuck =
       value === entry.value ||
       (await context.client.txn({ if: guards, then: [put(key, value)] }, { signal })).succeeded;

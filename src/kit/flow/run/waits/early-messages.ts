@@ -3,9 +3,10 @@
  * all leases. A timer removes a message whose run never starts. A late timer does not: after an
  * outage or a restore, the start may still come.
  */
-import { del, missing, owned, put, text } from '../../../../client/index.ts';
+import { del, missing, put, text } from '../../../../client/index.ts';
 import type { Operation, PutOperation, Shard } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
+import { ownedShard } from '../../../cells/cell-shard.ts';
 import type { KitContext } from '../../../types.ts';
 import type { StoredMessage } from '../../records.ts';
 
@@ -72,7 +73,7 @@ export async function removeTimers(
     }
   }
   // A new run of the same id may have begun meanwhile, and needs its timers and messages.
-  const { succeeded } = await client.txn({ if: [owned(shard), missing(keys.run(run.flow, run.id))], then });
+  const { succeeded } = await client.txn({ if: [ownedShard(shard), missing(keys.run(run.flow, run.id))], then });
   for (const message of succeeded ? dropped : []) {
     const error = new KvorumError('ERR_NOT_FOUND', `the message ${message} was dropped: no run has started for a day`);
     context.report(error, { part: `flow ${run.flow}`, key: run.id });

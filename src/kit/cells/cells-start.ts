@@ -1,0 +1,213 @@
+/**
+ * CellsStart starts a service in all of its cells. The first start with a topic needs every cell:
+ * each may have work of one cluster, and a new subscriber must exist in each before `start`
+ * resolves. A later start needs one cell, and joins the others when they answer.
+ */
+import { Backoff } from '../../client/calls/backoff.ts';
+import { isTransient } from '../../client/calls/retry.ts';
+import { pause, within } from '../../client/environment.ts';
+import { json } from '../../client/index.ts';
+import { KvorumError } from '../../errors.ts';
+import type { OpenClients } from '../service-connection.ts';
+import type { Settings } from '../setting/settings.ts';
+import type { KitContext, KitErrorContext } from '../types.ts';
+import { admitService } from './admission.ts';
+import { checkDatabaseLayout } from './database-layout.ts';
+import { readSettingCopies } from './setting-copies.ts';
+import type { ServiceTopics } from './topic-layout.ts';
+
+/** Time for which the start waits for further cells after the first answer. */
+const ANSWER_MS = 1000;
+
+type Repeat = <T>(step: () => Promise<T>) => Promise<T>;
+
+export interface CellsStartOptions {
+  readonly contexts: readonly KitContext[];
+  readonly topics: ServiceTopics;
+  readonly settings: Settings;
+  readonly version: string | undefined;
+  /** Whether the service closes. The start then ends at the first outage. */
+  readonly isClosing: () => boolean;
+  /** Reports an error that concerns no single cell. */
+  readonly report: (error: unknown, context: KitErrorContext) => void;
+  readonly openPrevious: () => OpenClients | null;
+  /** Starts the parts of a cell. It calls each step through `repeat`. */
+  readonly startCell: (index: number, repeat: Repeat) => Promise<void>;
+}
+
+interface CellState {
+  /** Value of `ServiceKeys.admitted`. Null until the cell has answered. */
+  admitted: readonly string[] | null;
+  /** A step has failed because the cell does not answer. */
+  isAway: boolean;
+  hasStarted: boolean;
+  /** Settles when no step of the cell runs any more. Never rejects. */
+  running: Promise<void>;
+}
+
+export class CellsStart {
+  readonly #options: CellsStartOptions;
+  readonly #home: KitContext;
+  readonly #states: readonly CellState[];
+  readonly #aborted = new AbortController();
+  /** Entries that `ServiceKeys.admitted` needs for this version of the service. */
+  readonly #needed: readonly string[];
+  #changed = Promise.withResolvers<void>();
+  /** First error that ends the start. */
+  #failure: { readonly error: unknown } | null = null;
+  #isAdmitted = false;
+  #hasSettings = false;
+  /** `run` has resolved, so no caller gets further errors. */
+  #isInBackground = false;
+
+  constructor(options: CellsStartOptions) {
+    const { contexts, topics } = options;
+    this.#options = options;
+    this.#home = contexts[0]!;
+    this.#states = contexts.map(() => ({
+      admitted: null,
+      isAway: false,
+      hasStarted: false,
+      running: Promise.resolve(),
+    }));
+    this.#needed = [
+      'service',
+      ...topics.published.map((topic) => `publishes ${topic}`),
+      ...topics.subscribed.map((topic) => `subscribes ${topic}`),
+    ];
+  }
+
+  /** Resolves when the service has joined the cells that it needs, and all that answer. */
+  async run(): Promise<void> {
+    const { contexts, openPrevious, topics } = this.#options;
+    const states = this.#states;
+    for (const [index, state] of states.entries()) {
+      state.running = this.#runCell(index).catch((error: unknown) => this.#fail(error));
+    }
+    const isComplete = ({ admitted }: CellState): boolean => this.#needed.every((entry) => admitted?.includes(entry));
+    const haveAnswered = (): boolean => states.every(({ admitted }) => admitted !== null);
+    await this.#until(() => states.some(isComplete) || haveAnswered());
+    await this.#home.database?.createTables();
+    const isFirst = !states.some(isComplete);
+    if (isFirst || !(await checkDatabaseLayout(this.#home))) {
+      await this.#until(haveAnswered);
+      const isMoved = states.some(({ admitted }) => admitted!.length > 0);
+      const previous = openPrevious();
+      try {
+        await this.#repeat(null, () =>
+          admitService({ contexts, topics, previous: previous?.clients ?? null, isMoved }),
+        );
+      } finally {
+        await previous?.close();
+      }
+    }
+    await within(this.#home.environment, ANSWER_MS, this.#until(haveAnswered));
+    this.#isAdmitted = true;
+    this.#notify();
+    const isSettled = ({ admitted, isAway, hasStarted }: CellState): boolean =>
+      hasStarted || (!isFirst && (isAway || admitted === null));
+    await this.#until(() => states.every(isSettled) && states.some(({ hasStarted }) => hasStarted));
+    const incomplete = [...states.keys()].filter((index) => states[index]!.hasStarted && !isComplete(states[index]!));
+    await Promise.all(incomplete.map((index) => this.#noteAdmission(index)));
+    this.#isInBackground = true;
+  }
+
+  /** Begins no further step. `run` rejects, unless it has resolved. */
+  abort(): void {
+    this.#fail(
+      new KvorumError('ERR_CLOSED', `the service ${JSON.stringify(this.#home.service)} was closed during its start`),
+    );
+  }
+
+  /** Resolves when no step of a cell runs any more, after `abort`. */
+  ended(index: number): Promise<void> {
+    return this.#states[index]!.running;
+  }
+
+  async #runCell(index: number): Promise<void> {
+    const { contexts, settings, version, startCell } = this.#options;
+    const context = contexts[index]!;
+    const state = this.#states[index]!;
+    const repeat: Repeat = (step) => this.#repeat(index, step);
+    const { signal } = this.#aborted;
+    const entry = await repeat(() => context.client.with(json<string[]>()).get(context.keys.admitted, { signal }));
+    state.admitted = entry?.value ?? [];
+    state.isAway = false;
+    this.#notify();
+    await this.#until(() => this.#isAdmitted);
+    if (index === 0) await repeat(() => settings.start(version));
+    else await this.#waitForSettings(context, repeat);
+    this.#hasSettings = true;
+    this.#notify();
+    await startCell(index, repeat);
+    state.hasStarted = true;
+    this.#notify();
+  }
+
+  /** No flow or handler runs before the settings are known, from the home cell or from copies. */
+  async #waitForSettings(context: KitContext, repeat: Repeat): Promise<void> {
+    const home = this.#states[0]!;
+    await this.#until(() => this.#hasSettings || home.admitted === null || home.isAway);
+    if (this.#hasSettings) return;
+    const copies = await repeat(() => readSettingCopies(context));
+    if (!this.#options.settings.useCopies(copies)) await this.#until(() => this.#hasSettings);
+  }
+
+  /** A lost update only makes a later start wait for all cells. */
+  async #noteAdmission(index: number): Promise<void> {
+    const context = this.#options.contexts[index]!;
+    const entries = [...new Set([...this.#states[index]!.admitted!, ...this.#needed])];
+    try {
+      await context.client.with(json()).put(context.keys.admitted, entries);
+    } catch (error) {
+      // A full store must not keep the instance from starting: only instances can end runs.
+      context.report(error, { part: 'start' });
+    }
+  }
+
+  /**
+   * Repeats a step while its cell does not answer, and in the background after any error. `index`
+   * is null for a step that needs all cells.
+   */
+  async #repeat<T>(index: number | null, step: () => Promise<T>): Promise<T> {
+    const { environment } = this.#home;
+    const reporter = index === null ? this.#options : this.#options.contexts[index]!;
+    const { signal } = this.#aborted;
+    const backoff = new Backoff(environment);
+    let reported = '';
+    for (;;) {
+      signal.throwIfAborted();
+      try {
+        return await step();
+      } catch (error) {
+        const isOutage = KvorumError.is(error) && isTransient(error);
+        if (signal.aborted || this.#options.isClosing() || (!isOutage && !this.#isInBackground)) throw error;
+        if (isOutage || String(error) !== reported) reporter.report(error, { part: 'start' });
+        reported = String(error);
+        if (index !== null) this.#states[index]!.isAway = true;
+        this.#notify();
+      }
+      await pause(environment, backoff.next(), signal);
+    }
+  }
+
+  /** Resolves when the condition holds. Rejects with the error that has ended the start. */
+  async #until(condition: () => boolean): Promise<void> {
+    for (;;) {
+      if (this.#failure !== null) throw this.#failure.error;
+      if (condition()) return;
+      await this.#changed.promise;
+    }
+  }
+
+  #fail(error: unknown): void {
+    this.#failure ??= { error };
+    this.#aborted.abort(this.#failure.error);
+    this.#notify();
+  }
+
+  #notify(): void {
+    this.#changed.resolve();
+    this.#changed = Promise.withResolvers();
+  }
+}

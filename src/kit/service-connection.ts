@@ -1,0 +1,109 @@
+/** ServiceConnection has the clients of a service: one for its cluster, or one for each cell. */
+import { Client, connect, connectCells } from '../client/index.ts';
+import type { CellEndpoints } from '../client/index.ts';
+import { parseCells } from '../client/cells/cell-list.ts';
+import { isCells } from '../client/cells/cells.ts';
+import { fromEnvironment } from '../client/from-environment.ts';
+import { KvorumError } from '../errors.ts';
+import { CELL_COUNTS } from './cells/cell-place.ts';
+import { startOwnNode } from './own-node.ts';
+import type { ServiceOptions } from './service-options.ts';
+
+/** Clients, and the function that ends them. */
+export interface OpenClients {
+  readonly clients: readonly Client[];
+  close(): Promise<void>;
+}
+
+export class ServiceConnection {
+  /** Number of cells; 1 for one cluster. */
+  readonly count: number;
+  /** `close` of the service was called. */
+  isClosing = false;
+  readonly #service: string;
+  readonly #options: ServiceOptions;
+  /** Endpoints of each cell. Null if the option `cluster` is something else. */
+  readonly #cells: CellEndpoints | null;
+  #open: OpenClients | null = null;
+
+  /** Throws ERR_CONFIG for a number of cells that a service cannot use. */
+  constructor(service: string, options: ServiceOptions) {
+    const { cluster, previousCluster } = options;
+    const cells = endpointsOfCells(cluster);
+    this.#service = service;
+    this.#options = options;
+    this.#cells = cells;
+    this.count = isCells(cluster) ? cluster.all.length : (cells?.length ?? 1);
+    if (!CELL_COUNTS.includes(this.count)) {
+      const message =
+        `the service ${service} cannot run on ${this.count} cells: it needs 1, 2, 4, 8 or 16, so that each cell has ` +
+        'an equal share of its 256 shards';
+      throw new KvorumError('ERR_CONFIG', message, { details: { option: 'cluster' } });
+    }
+    if (this.count === 1 && previousCluster !== undefined) {
+      const message = 'previousCluster is only for a move to cells, but the option `cluster` names one cluster';
+      throw new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'previousCluster' } });
+    }
+  }
+
+  /** Returns the client of a cell. Throws ERR_CLOSED before `open` and after `close`. */
+  client(index: number): Client {
+    if (this.#open !== null) return this.#open.clients[index]!;
+    const problem = this.isClosing ? 'is closed' : 'has not started: call start()';
+    throw new KvorumError('ERR_CLOSED', `the service ${JSON.stringify(this.#service)} ${problem}`);
+  }
+
+  /** Rejects with ERR_UNAVAILABLE if it has endpoints of cells, and no cell answers. */
+  async open(): Promise<void> {
+    this.#open = await this.#connect();
+  }
+
+  /** Connects to `previousCluster`: no client for a lost cluster, null without the option. */
+  openPrevious(): OpenClients | null {
+    const { previousCluster } = this.#options;
+    if (previousCluster === undefined) return null;
+    return previousCluster === null ? borrowed([]) : this.#connectCluster(previousCluster);
+  }
+
+  /** Closes the clients, unless the user has passed them. */
+  async close(): Promise<void> {
+    try {
+      await this.#open?.close();
+    } finally {
+      this.#open = null;
+    }
+  }
+
+  async #connect(): Promise<OpenClients> {
+    const { cluster, connect: options = {} } = this.#options;
+    if (isCells(cluster)) return borrowed(cluster.all);
+    if (this.#cells !== null) {
+      const cells = await connectCells(this.#cells, fromEnvironment(options, [this.#cells].flat(2)).options);
+      return { clients: cells.all, close: () => cells.close() };
+    }
+    if (cluster !== undefined) return this.#connectCluster(cluster as string | readonly string[] | Client);
+    const node = await startOwnNode(this.#service);
+    return { clients: [node.client()], close: () => node.close() };
+  }
+
+  #connectCluster(cluster: string | readonly string[] | Client): OpenClients {
+    if (cluster instanceof Client) return borrowed([cluster]);
+    const read = fromEnvironment(this.#options.connect ?? {}, cluster);
+    const client = connect(read.endpoints, read.options);
+    return { clients: [client], close: () => client.close() };
+  }
+}
+
+function borrowed(clients: readonly Client[]): OpenClients {
+  return { clients, close: () => Promise.resolve() };
+}
+
+/** Returns null unless the option has a list of endpoints for each cell, or a text with `;`. */
+function endpointsOfCells(cluster: ServiceOptions['cluster']): Exclude<CellEndpoints, string> | null {
+  if (typeof cluster !== 'string' && !Array.isArray(cluster)) return null;
+  const parts: readonly unknown[] = typeof cluster === 'string' ? [cluster] : cluster;
+  if (parts.some((part) => Array.isArray(part))) return cluster as Exclude<CellEndpoints, string>;
+  // A program may have split the text of KVORUM_CELLS at its commas.
+  const text = parts.join(',');
+  return text.includes(';') ? parseCells(text, 'the option `cluster`') : null;
+}

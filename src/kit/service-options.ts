@@ -1,0 +1,116 @@
+/** Options of a service and of its start, and their validation. */
+import type { CellEndpoints, Cells, Client, ConnectOptions, Duration } from '../client/index.ts';
+import { KvorumError } from '../errors.ts';
+import type { Database } from './database/types.ts';
+import { checkOptions } from './options.ts';
+import type { OptionNames } from './options.ts';
+import type { AnyTopic } from './topic/catalogue.ts';
+import type { KitEnvironment, KitErrorContext } from './types.ts';
+
+export interface ServiceOptions {
+  /**
+   * Endpoints of the cluster, or a client of it, which the service does not close. Default: the
+   * service starts a node in this process, with its data in `.kvorum/NAME`. It warns if the option
+   * is given but undefined, and in production.
+   *
+   * For 2, 4, 8 or 16 cells: the result of `connectCells`, a list of endpoints for each cell, or
+   * the text of KVORUM_CELLS.
+   */
+  readonly cluster?: CellEndpoints | Client | Cells | undefined;
+  /**
+   * Cluster that the service has used before its cells, unless that is one of the cells. The first
+   * start on cells checks that no work is left there, and copies settings, results and topics.
+   * Null: that cluster is lost, with its unfinished work.
+   */
+  readonly previousCluster?: string | readonly string[] | Client | null | undefined;
+  /**
+   * Options of the connection to `cluster`. `token`, `secret` and `timeout` default to the
+   * environment variables that `connect()` reads.
+   */
+  readonly connect?: ConnectOptions | undefined;
+  /** Database of the service, the primary. Without it, everything works except `tx`. */
+  readonly db?: Database | undefined;
+  /**
+   * Topics that this service publishes. `start` registers their schemas, and fails with
+   * ERR_CONFIG if a new version does more than add optional fields.
+   */
+  readonly publishes?: readonly AnyTopic[] | undefined;
+  /**
+   * Time for which published events, starts and messages stay in the database. Default '2d'. They
+   * repair a cluster that is restored from a snapshot, so this must exceed the age of the snapshot.
+   */
+  readonly outboxRetention?: Duration | undefined;
+  /**
+   * Largest number of unfinished runs in each cell, approximately. Default 500,000. Above it,
+   * starts of `tx` wait in the database, and other starts reject with ERR_OVERLOADED.
+   */
+  readonly maxRuns?: number | undefined;
+  /**
+   * Time for which finished runs stay in the table `kit_runs` of the database. Default '30d'. With
+   * 0, the service does not use the table.
+   */
+  readonly keepRuns?: Duration | undefined;
+  /** Called with each error that no caller waits for. Default: a process warning. */
+  readonly onError?: ((error: unknown, context: KitErrorContext) => void) | undefined;
+  /** Clock, timers and random numbers, for tests. Default: the real ones. */
+  readonly environment?: KitEnvironment | undefined;
+}
+
+export interface StartOptions {
+  /** Address under which other services reach this instance: HOST:PORT. Default: not registered. */
+  readonly address?: string | undefined;
+  /** Version of the program, for example a commit hash. Controls the order in a rolling update. */
+  readonly version?: string | undefined;
+  /** Share of the calls and shards, relative to the other instances: 1 to 1000. Default 1. */
+  readonly weight?: number | undefined;
+  /**
+   * Port of `/healthz`, `/readyz` and `/metrics`; 0 lets the system choose. Default: not served.
+   */
+  readonly healthPort?: number | undefined;
+  /**
+   * Address on which `healthPort` listens. Default '127.0.0.1'; probes of Kubernetes need '0.0.0.0'
+   * or '::'.
+   */
+  readonly healthHost?: string | undefined;
+}
+
+const SERVICE_OPTIONS: OptionNames<ServiceOptions> = {
+  ...{ cluster: true, connect: true, db: true, publishes: true, outboxRetention: true, maxRuns: true },
+  ...{ keepRuns: true, onError: true, environment: true, previousCluster: true },
+};
+const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
+  ...{ timeout: true, attemptTimeout: true, token: true, secret: true, name: true, preferLeader: true },
+  ...{ discover: true, owner: true, backoff: true, sessionTtl: true, sessionWindow: true, closeTimeout: true },
+  ...{ tracer: true, fetch: true, environment: true },
+};
+export const START_OPTIONS: OptionNames<StartOptions> = {
+  ...{ address: true, version: true, weight: true, healthPort: true, healthHost: true },
+};
+
+/** Warns if the endpoints are probably missing: other processes would do the same work again. */
+export function warnOfOwnCluster(name: string, options: ServiceOptions): void {
+  if (options.cluster !== undefined || !('cluster' in options || process.env['NODE_ENV'] === 'production')) return;
+  process.emitWarning(
+    `service ${name} has no endpoints in its option \`cluster\`, so it starts a cluster of its own, and shares no ` +
+      'work with other processes. Is KVORUM_ENDPOINTS set?',
+    { type: 'KvorumWarning', code: 'KVORUM_OWN_CLUSTER' },
+  );
+}
+
+/** Throws ERR_INVALID_ARGUMENT for unknown options, and for values that would fail later. */
+export function checkServiceOptions(options: ServiceOptions): void {
+  checkOptions('service', options, SERVICE_OPTIONS);
+  checkOptions('service', options.connect ?? {}, CONNECT_OPTIONS, 'connect');
+  const { db, publishes } = options;
+  if (publishes !== undefined && !Array.isArray(publishes)) {
+    throw invalid('publishes', 'must be a list of topics, such as [orderEvents]');
+  }
+  const given = (db ?? null) as Partial<Database> | null;
+  if (given !== null && typeof given.createTables !== 'function') {
+    throw invalid('db', "must come from sqlite or postgres: pass sqlite(new DatabaseSync('orders.db'))");
+  }
+}
+
+function invalid(option: string, problem: string): KvorumError {
+  return new KvorumError('ERR_INVALID_ARGUMENT', `${option} ${problem}`, { details: { option } });
+}

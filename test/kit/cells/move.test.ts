@@ -1,0 +1,162 @@
+/** Services move from one cluster to cells, with their databases. */
+import { describe, expect, test } from 'vitest';
+import { z } from 'zod';
+
+import { Cells } from '../../../src/client/cells/cells.ts';
+import { service, topic } from '../../../src/kit/index.ts';
+import type { ServiceOptions } from '../../../src/kit/index.ts';
+import { SimCluster } from '../../../src/testing/index.ts';
+import type { SimProcess } from '../../../src/testing/index.ts';
+import { alone, clientOf, keyIn, Shop } from './shop.ts';
+import type { Orders, Placement } from './shop.ts';
+
+const KEYS = [keyIn(0), keyIn(1)];
+/** Index of the cluster that is none of the cells. It is the youngest, with the highest tokens. */
+const OUTSIDE = 2;
+
+function twoCells(given: ServiceOptions): ServiceOptions {
+  return { cluster: new Cells('shop', [clientOf(given, 0), clientOf(given, 1)]) };
+}
+
+async function openWithOutside(): Promise<Shop> {
+  const cluster = new SimCluster({ seed: 34, nodes: 1, cells: 3 });
+  for (const cell of cluster.cells) await cell.start();
+  return new Shop(cluster);
+}
+
+const WITH_PREVIOUS: Placement = {
+  options: (given) => ({ ...twoCells(given), previousCluster: clientOf(given, OUTSIDE) }),
+};
+
+async function stop(app: SimProcess<Orders>): Promise<void> {
+  await app.run(({ orders }) => orders.close());
+  app.crash();
+}
+
+/** Runs both services on one cluster, and drains it. */
+async function useAndDrain(shop: Shop, old: Placement): Promise<void> {
+  const billing = await shop.startBilling(old);
+  const app = await shop.startOrders(old);
+  await app.run(({ vat }) => vat.set(21));
+  await shop.publish(app, KEYS, 1);
+  for (const id of KEYS) {
+    await app.run(({ orders, checkout }) => orders.startRun(checkout, id, true));
+    await app.run(({ orders, checkout }) => orders.send(checkout, id, 'go'));
+  }
+  await shop.cluster.advance('10s');
+  await billing.run((running) => running.close());
+  await stop(app);
+}
+
+describe.each([
+  ['the home cell', () => Shop.open(), alone(0), {}],
+  ['another cell', () => Shop.open(), alone(1), {}],
+  ['none of the cells', openWithOutside, alone(OUTSIDE), WITH_PREVIOUS],
+])('the old cluster is %s', (_, open, old, moved: Placement) => {
+  test.each([
+    ['with', {}],
+    ['without', { db: null }],
+  ])('drained services %s a database keep settings and results, and repeat no event', async (__, database) => {
+    const shop = await open();
+    await useAndDrain(shop, { ...old, ...database });
+    const app = await shop.startOrders({ ...moved, ...database });
+    await shop.publish(app, KEYS, 2);
+    // The events wait for a subscriber that moves later.
+    await shop.cluster.advance('12s');
+    const billing = await shop.startBilling({ ...moved, ...database });
+    const ids = [...KEYS, keyIn(0, 'new'), keyIn(1, 'new')];
+    for (const id of ids) expect(await app.run(({ orders, checkout }) => orders.execute(checkout, id, false))).toBe(21);
+    await shop.untilBilled(4);
+    await shop.cluster.advance(1000);
+    expect(shop.charged.toSorted()).toEqual(ids.toSorted());
+    expect(shop.billed.toSorted()).toEqual(KEYS.flatMap((key) => [`${key}:1`, `${key}:2`]).toSorted());
+    expect([...app.errors, ...billing.errors]).toEqual([]);
+  });
+
+  test('unfinished runs, waiting events and unpublished rows are refused until they are drained', async () => {
+    const shop = await open();
+    const refusal = async (): Promise<string> => String(await shop.startOrders(moved).catch((error: unknown) => error));
+    await (await shop.startBilling(old)).run((running) => running.close());
+    let app = await shop.startOrders(old);
+    await app.run(({ orders, checkout }) => orders.startRun(checkout, 'open', true));
+    await shop.publish(app, KEYS, 1);
+    await shop.cluster.advance(4000);
+    await stop(app);
+    expect(await refusal()).toMatch(/orders has unfinished runs.*billing has not processed 2 events.*Drain it first/su);
+
+    const billing = await shop.startBilling(old);
+    app = await shop.startOrders(old);
+    await app.run(({ orders, checkout }) => orders.send(checkout, 'open', 'go'));
+    await shop.cluster.advance('10s');
+    await billing.run((running) => running.close());
+    await app.run(({ orders }) => orders.close());
+    await app.run(({ orders, checkout }) => orders.tx((tx) => tx.start(checkout, 'late', false)));
+    expect(await refusal()).toContain('the table kit_outbox has 1 unpublished row of orders');
+
+    app = await shop.startOrders(old);
+    await shop.cluster.advance('5s');
+    await stop(app);
+    await shop.startOrders(moved);
+    expect(shop.charged).toEqual(['open', 'late']);
+    await expect(shop.startOrders(old)).rejects.toThrow(
+      /orders runs on 2 cells|database of orders belongs to 2 cells/u,
+    );
+  });
+});
+
+test('a database of an unknown cluster needs previousCluster; with null, its new rows go to the cells', async () => {
+  const shop = await openWithOutside();
+  const app = await shop.startOrders(alone(OUTSIDE));
+  await shop.cluster.advance(4000);
+  await app.run(({ orders }) => orders.close());
+  for (const id of KEYS) await app.run(({ orders, checkout }) => orders.tx((tx) => tx.start(checkout, id, false)));
+  await expect(shop.startOrders({ options: twoCells })).rejects.toThrow(/none of the cells.*option previousCluster/u);
+  await shop.startOrders({ options: (given) => ({ ...twoCells(given), previousCluster: null }) });
+  await shop.cluster.until(() => shop.charged.length === 2, 'both runs have finished');
+  // Later starts need no option.
+  await shop.startOrders({ options: twoCells });
+});
+
+test('unpublished rows go to the cells if a subscriber has moved, so that the old cluster is closed', async () => {
+  const shop = await Shop.open();
+  await (await shop.startBilling(alone(0))).run((running) => running.close());
+  const app = await shop.startOrders(alone(0));
+  await app.run(({ orders }) => orders.close());
+  await shop.publish(app, KEYS, 1);
+  await shop.startBilling();
+  await expect(shop.startOrders(alone(0))).rejects.toThrow(/cannot connect billing/u);
+  await shop.startOrders();
+  await shop.untilBilled(2);
+  expect(shop.billed.toSorted()).toEqual(KEYS.map((key) => `${key}:1`).toSorted());
+});
+
+test('events that a topic keeps move to their cells, also if several instances start at once', async () => {
+  const shop = await Shop.open();
+  const prices = topic('prices', { set: z.object({ id: z.string() }) }, { key: 'id', retention: 'latest' });
+  const create = (options: ServiceOptions) => service('prices', { ...options, publishes: [prices] });
+  await shop.cluster.startProcess(async (options) => {
+    const old = create({ ...options, cluster: clientOf(options, 1) });
+    await old.start();
+    for (const id of KEYS) await old.publish(prices.set, { id });
+    await new Promise<void>((resolve) => void options.environment!.after(5000, resolve));
+    await old.close();
+    await Promise.all([1, 2, 3].map(() => create(options).start()));
+  });
+  const received: string[] = [];
+  await shop.cluster.startProcess(async (options) => {
+    const search = service('search', options);
+    search.on(prices.set, ({ key }) => void received.push(key));
+    await search.start();
+  });
+  await shop.cluster.advance('5s');
+  expect(received.toSorted()).toEqual(KEYS.toSorted());
+  for (const cell of [0, 1]) expect(await shop.keys(cell, 'kit/t/prices/e/')).toHaveLength(1);
+});
+
+test('a database refuses another number of cells', async () => {
+  const cluster = new SimCluster({ nodes: 1, cells: 4 });
+  await cluster.start();
+  const shop = new Shop(cluster);
+  await stop(await shop.startOrders({ options: twoCells }));
+  await expect(shop.startOrders()).rejects.toThrow(/belongs to 2 cells, but this instance has 4 cells/u);
+});
