@@ -422,11 +422,6 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
     this.logger?.debug({ remote, reason }, 'received malformed data');
   }
 
-  /** Returns true if no state of this peer is kept. */
-  protected isUnknown(id: NodeId): boolean {
-    return !this.#peers.has(id);
-  }
-
   protected onClosed(link: L): void {
     const state = this.#peers.get(link.id);
     const index = state?.links.indexOf(link) ?? -1;

@@ -21,7 +21,7 @@ import {
 } from '../limits.ts';
 import { findListenHosts } from '../listen-hosts.ts';
 import { hostInternals } from './host-internals.ts';
-import { openPeerStore } from './peer-store.ts';
+import { disablePeerStore } from './peer-store.ts';
 import { quietNoise } from './quiet-noise.ts';
 import type { SocketGuard } from './socket-guard.ts';
 
@@ -131,7 +131,7 @@ export async function createHost(
     connectionMonitor: { enabled: false },
     services: { internals: hostInternals },
   });
-  await openPeerStore(libp2p);
+  disablePeerStore(libp2p);
   await serve(libp2p);
   try {
     await libp2p.start();

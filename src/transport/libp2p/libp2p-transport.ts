@@ -228,11 +228,6 @@ class Libp2pTransport extends BaseTransport<Link> implements LinkOwner {
 
   ended(link: Link): void {
     this.#links.delete(link.connection);
-    if (this.closing || !this.isUnknown(link.id)) return;
-    // Deletes the peer from libp2p's peer store too: peers that were never admitted leave no state.
-    this.#libp2p.peerStore.delete(link.connection.remotePeer).catch((error: unknown) => {
-      this.logger?.debug({ error }, 'could not delete a peer from the peer store');
-    });
   }
 
   frame(link: Link, channel: Channel, frame: Uint8Array): void {

@@ -1,24 +1,19 @@
 /**
- * Opens libp2p's peer store so that it does not keep the process alive. The first lock of the store
- * (package `mortice`) creates a global `BroadcastChannel`, never closes it, and calls `unref` if
- * the channel has that method. On Deno only the class of `node:worker_threads` has it.
+ * Keeps libp2p's peer store empty. Every dial names its address and its protocol, so nothing reads
+ * the store. But libp2p would write a record for each connection and stream, and load the collation
+ * tables of ICU to sort it. On Deno, the lock of the store would keep the process alive.
  */
-import { BroadcastChannel } from 'node:worker_threads';
-import type { Libp2p } from '@libp2p/interface';
+import { NotFoundError, type Libp2p, type Peer, type PeerId, type PeerStore } from '@libp2p/interface';
 
-/** Call this before any other use of the peer store. */
-export async function openPeerStore({ peerStore, peerId }: Pick<Libp2p, 'peerStore' | 'peerId'>): Promise<void> {
-  if (typeof globalThis.BroadcastChannel.prototype.unref === 'function') return;
-  await withNodeChannel(() => peerStore.has(peerId));
-}
-
-/** Replaces the global class during a synchronous call, so no other code sees the replacement. */
-function withNodeChannel<T>(action: () => T): T {
-  const original = globalThis.BroadcastChannel;
-  globalThis.BroadcastChannel = BroadcastChannel;
-  try {
-    return action();
-  } finally {
-    globalThis.BroadcastChannel = original;
-  }
+/** Call this before any use of the store. All parts of libp2p share the object. */
+export function disablePeerStore({ peerStore }: Pick<Libp2p, 'peerStore'>): void {
+  const write = (id: PeerId): Promise<Peer> =>
+    Promise.resolve({ id, addresses: [], protocols: [], metadata: new Map(), tags: new Map() });
+  const empty: Partial<PeerStore> = {
+    merge: write,
+    patch: write,
+    get: () => Promise.reject(new NotFoundError()),
+    all: () => Promise.resolve([]),
+  };
+  Object.assign(peerStore, empty);
 }
