@@ -43,6 +43,7 @@ const MAX_HEAD_BYTES = 6 + 2 * 8 + 4 * 5;
  */
 const SLAB_BYTES = 16 * 1024;
 const EMPTY: Uint8Array = new Uint8Array(0);
+const EMPTY_VIEW: DataView = new DataView(EMPTY.buffer);
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
@@ -183,6 +184,8 @@ export class RecordWriter {
  */
 export class RecordReader {
   #bytes = EMPTY;
+  /** The whole memory of the last record. At a start, many records share it. */
+  #view = EMPTY_VIEW;
   #flags = 0;
   #at = 0;
   #revision = 0;
@@ -201,9 +204,11 @@ export class RecordReader {
    */
   read(revision: number, subOperation: number, bytes: Uint8Array): void {
     if (bytes.length < CHECKED_FROM + 4) throw corrupt(revision, subOperation, 'is too short');
-    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-    const sum = xxh32(view, CHECKED_FROM, bytes.length, checksumSeed(revision, subOperation));
-    if (view.getUint32(1) !== sum) throw corrupt(revision, subOperation, 'fails its checksum');
+    const { buffer, byteOffset } = bytes;
+    if (this.#view.buffer !== buffer) this.#view = new DataView(buffer);
+    const seed = checksumSeed(revision, subOperation);
+    const sum = xxh32(this.#view, byteOffset + CHECKED_FROM, byteOffset + bytes.length, seed);
+    if (readUint32(bytes, 1) !== sum) throw corrupt(revision, subOperation, 'fails its checksum');
     const format = bytes[0] as number;
     if (format !== FORMAT && format !== FORMAT_WITH_AUTHOR) {
       throw new KvorumError(
@@ -242,6 +247,7 @@ export class RecordReader {
   /** Drops the reference to the last record. */
   release(): void {
     this.#bytes = EMPTY;
+    this.#view = EMPTY_VIEW;
   }
 
   get createRevision(): number {

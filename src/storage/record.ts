@@ -188,6 +188,11 @@ export function decodeState(key: Uint8Array, bytes: Uint8Array): Uint8Array {
   return bytes.subarray(RECORD_HEADER_BYTES);
 }
 
+/** Like `decodeState`, for a value that has a checksum of its own: skips that of the record. */
+export function stateBody(key: Uint8Array, bytes: Uint8Array): Uint8Array {
+  return bytes[4] === RECORD_VERSION ? bytes.subarray(RECORD_HEADER_BYTES) : decodeState(key, bytes);
+}
+
 // Small records of the node and of each group.
 
 export function encodeValue(value: unknown): Uint8Array {

@@ -26,11 +26,20 @@ import {
   encodeNumbers,
   encodeState,
   encodeValue,
+  stateBody,
 } from './record.ts';
 import type { Reclaimer } from './reclaimer.ts';
 import { Receiver } from './snapshot-receiver.ts';
 import { decodePosition, openStateSnapshot } from './state-snapshot.ts';
-import type { AppliedPosition, SnapshotId, SnapshotReceiver, StateRecord, StateSnapshot, StateStore } from './types.ts';
+import type {
+  AppliedPosition,
+  ScanOptions,
+  SnapshotId,
+  SnapshotReceiver,
+  StateRecord,
+  StateSnapshot,
+  StateStore,
+} from './types.ts';
 import type { BatchWriter, WriteQueue } from './write-queue.ts';
 
 /** Estimated memory of an operation or a unit besides its bytes; included in `overlayBytes`. */
@@ -239,17 +248,15 @@ export class GroupState implements StateStore, BatchWriter {
     return bytes;
   }
 
-  async scan(visit: (record: StateRecord) => void, from?: Uint8Array, to?: Uint8Array): Promise<void> {
+  async scan(visit: (record: StateRecord) => void, { from, to, hasOwnChecksum }: ScanOptions = {}): Promise<void> {
     invariant(
       this.#overlay.size + this.#appended.size + this.#erased.size === 0,
       'scan of a state with unflushed units',
     );
     const range = stateRange(this.#group, this.#generation, from, to);
-    const take = (full: Uint8Array, stored: Uint8Array): void => {
-      const key = full.subarray(STATE_PREFIX_BYTES);
-      visit({ key, value: decodeState(key, stored) });
-    };
-    if (this.#isAsOpened && (await this.#engine.scanOpened?.(range, take)) === true) return;
+    // Only this scan verifies the checksums of LevelDB's blocks.
+    if (this.#isAsOpened && (await this.#engine.scanOpened?.(range, decoding(visit, hasOwnChecksum))) === true) return;
+    const take = decoding(visit);
     const iterator = this.#engine.iterate(range);
     try {
       let fetched = await iterator.next(SCAN_RECORDS);
@@ -508,6 +515,21 @@ export class GroupState implements StateStore, BatchWriter {
 function valueOf(operation: Operation): Uint8Array | null {
   if (typeof operation.value === 'function') operation.value = operation.value();
   return operation.value;
+}
+
+/** Returns a function that checks a stored record, and passes it on. */
+function decoding(
+  visit: (record: StateRecord) => void,
+  hasOwnChecksum: ScanOptions['hasOwnChecksum'] = () => false,
+): (full: Uint8Array, stored: Uint8Array) => void {
+  // A scan of tables passes the same view for all keys of the same length.
+  let last: Uint8Array | null = null;
+  let key: Uint8Array = new Uint8Array(0);
+  return (full, stored) => {
+    if (full !== last) key = full.subarray(STATE_PREFIX_BYTES);
+    last = full;
+    visit({ key, value: hasOwnChecksum(key) ? stateBody(key, stored) : decodeState(key, stored) });
+  };
 }
 
 function sameSnapshot(a: SnapshotId, b: SnapshotId): boolean {

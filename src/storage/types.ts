@@ -158,6 +158,14 @@ export interface StateView {
   erase(key: Uint8Array): void;
 }
 
+export interface ScanOptions {
+  /** Limits the scan to the keys [from, to). */
+  readonly from?: Uint8Array | undefined;
+  readonly to?: Uint8Array | undefined;
+  /** True if the visitor verifies a checksum of key and value, so the scan may skip its own. */
+  readonly hasOwnChecksum?: ((key: Uint8Array) => boolean) | undefined;
+}
+
 /**
  * The applied state of one group: an in-memory overlay (applied, not flushed yet) over the
  * database. The writes between two `seal` calls form a unit. A flush writes whole units, and each
@@ -191,11 +199,10 @@ export interface StateStore extends StateView {
   /** True while staged units are not on disk. */
   readonly isFlushing: boolean;
   /**
-   * Visits all flushed records in key order, limited to the keys [from, to) if given. For
-   * rebuilding the index at start; not allowed while units are unflushed. `visit` must not keep the
-   * arrays of a record, which may be overwritten.
+   * Visits all flushed records in key order. For rebuilding the index at start; not allowed while
+   * units are unflushed. `visit` must not keep the arrays of a record, which may be overwritten.
    */
-  scan(visit: (record: StateRecord) => void, from?: Uint8Array, to?: Uint8Array): Promise<void>;
+  scan(visit: (record: StateRecord) => void, options?: ScanOptions): Promise<void>;
   /** Opens a consistent view of the flushed state, unaffected by later writes. Must be closed. */
   openSnapshot(): StateSnapshot;
   /**

@@ -196,7 +196,7 @@ function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode)
       if (bytes > 0) marks.moment('flushing', simNode);
       return bytes;
     },
-    scan: (visit, from, to) => state.scan(visit, from, to),
+    scan: (visit, options) => state.scan(visit, options),
     openSnapshot() {
       marks.moment('snapshot-opened', simNode);
       return state.openSnapshot();

@@ -43,11 +43,10 @@ export function stateStoreConformance(makeHarness: () => Harness): void {
     };
     const all = async (from?: string, to?: string): Promise<string[]> => {
       const found: string[] = [];
-      await state.scan(
-        ({ key, value }) => found.push(`${text(key)}=${text(value)}`),
-        from === undefined ? undefined : bytes(from),
-        to === undefined ? undefined : bytes(to),
-      );
+      await state.scan(({ key, value }) => found.push(`${text(key)}=${text(value)}`), {
+        from: from === undefined ? undefined : bytes(from),
+        to: to === undefined ? undefined : bytes(to),
+      });
       return found;
     };
     const receive = async (records: readonly StateRecord[], source = 's:1', index = 500): Promise<SnapshotReceiver> => {

@@ -14,8 +14,8 @@ export class Restoration {
   readonly #authors = new Map<string, string>();
 
   /**
-   * Reads one history record. Records must come in key order. Keeps no reference to the record's
-   * memory.
+   * Reads one history record. Records must come in key order. The caller may overwrite the record
+   * afterwards.
    */
   add(key: Uint8Array, record: Uint8Array): void {
     const revision = historyKeyRevision(key);
@@ -34,7 +34,6 @@ export class Restoration {
       null,
       author === null ? null : shared(this.#authors, author),
     );
-    reader.release();
     this.versions.push(version);
   }
 

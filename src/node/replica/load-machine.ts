@@ -1,10 +1,11 @@
 /** Builds the state machine of a group from its records on disk. */
+import { isHistoryKey } from '../../kv/record.ts';
 import { Machine } from '../../machine/machine.ts';
 import type { GroupStore } from '../../storage/types.ts';
 
 export async function loadMachine(store: GroupStore): Promise<Machine> {
   const machine = new Machine(store.state);
-  await store.state.scan((record) => machine.restore(record));
+  await store.state.scan((record) => machine.restore(record), { hasOwnChecksum: isHistoryKey });
   machine.restored();
   return machine;
 }

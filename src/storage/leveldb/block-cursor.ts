@@ -47,6 +47,7 @@ export class BlockCursor {
       const larger = new Uint8Array(2 * length);
       larger.set(this.#keyBytes);
       this.#keyBytes = larger;
+      this.key = larger.subarray(0, 0);
     }
     const bytes = this.#keyBytes;
     for (let from = this.#at, to = shared; to < length;) bytes[to++] = this.#block[from++] as number;
@@ -54,7 +55,7 @@ export class BlockCursor {
     if ((bytes[length - KEY_SUFFIX_BYTES] as number) > PUT) this.#fail();
     this.#keyLength = length;
     const keyLength = length - KEY_SUFFIX_BYTES;
-    if (this.key.length !== keyLength || this.key.buffer !== bytes.buffer) this.key = bytes.subarray(0, keyLength);
+    if (this.key.length !== keyLength) this.key = bytes.subarray(0, keyLength);
     this.#valueAt = valueAt;
     this.#at = valueAt + valueLength;
     return true;

@@ -134,6 +134,7 @@ export function nextRecord(file: Uint8Array, from: number, mark: number): number
 }
 
 export function isZero(file: Uint8Array, from: number): boolean {
-  for (let at = from; at < file.length; at++) if (file[at] !== 0) return false;
-  return true;
+  if (from >= file.length) return true;
+  // All bytes are equal if each equals its successor. Native code compares them.
+  return file[from] === 0 && Buffer.compare(file.subarray(from, -1), file.subarray(from + 1)) === 0;
 }
