@@ -58,6 +58,8 @@ export function createApp(
     // While the node closes, the request context answers with a problem.
     return503OnClosing: false,
     rewriteUrl,
+    // Without these, fastify loads its compilers for schemas, which no route uses.
+    schemaController: { compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler } },
     // Handlers check the length of names, because they know the limits.
     routerOptions: { maxParamLength: maxHeaderBytes(node.limits) },
     // Longer than any call can take: a client that is idle for this time is gone.
@@ -110,6 +112,10 @@ export function createApp(
   });
   watchConnections(app, serverContext, guestPort);
   return { app, serverContext, guestPort };
+}
+
+function noCompiler(): never {
+  throw new Error('routes have no schemas for fastify: query.ts and body.ts parse requests');
 }
 
 /** Returns the path for the router. */
