@@ -16,6 +16,7 @@ export interface Invocation<O extends Options> {
   readonly given: ReadonlyMap<string, string>;
   /** Command line after `--`, if the command takes one. */
   readonly command: readonly string[];
+  readonly saveCodeCache?: Context['saveCodeCache'];
 }
 
 export interface CommandDeclaration<O extends Options> {
@@ -74,10 +75,19 @@ export const CONFIG_OPTION = {
 export interface Context {
   readonly environment: Readonly<Record<string, string | undefined>>;
   readonly workingDirectory: string;
-  /** Keys of all options. Each command adds its own when it is built. */
+  /** Keys of the options of all commands. */
   readonly knownKeys: Set<string>;
   /** Returns the whole command line: commander does not report the position of `--`. */
   readonly rawArguments: () => readonly string[];
+  /** Stores the code that has run so far for the next start. Only the bundle of a node has it. */
+  readonly saveCodeCache?: (() => void) | undefined;
+}
+
+/** Returns the keys that a config file may have for a command or a group. */
+export function configKeys(declared: AnyCommand | CommandGroup): string[] {
+  if ('commands' in declared) return declared.commands.flatMap(configKeys);
+  const options = Object.entries(declared.options as Options);
+  return options.filter(([key, { callOnly }]) => !callOnly && key !== 'config').map(([key]) => key);
 }
 
 export function buildGroup(group: CommandGroup, context: Context): Command {
@@ -104,7 +114,6 @@ export function buildCommand<O extends Options>(
     command.usage(`[options] ${args} [-- COMMAND ARGS...]`).argument('[COMMAND...]', 'after --: what to run');
   }
   for (const [key, declared] of Object.entries(declaration.options)) {
-    if (!declared.callOnly && key !== 'config') context.knownKeys.add(key);
     const remarks = [
       declared.shown === undefined ? null : `default: ${declared.shown}`,
       declared.callOnly ? null : `env: ${environmentName(key)}`,
@@ -143,6 +152,7 @@ export function buildCommand<O extends Options>(
         values: resolved.values,
         given: resolved.given,
         command: words,
+        saveCodeCache: context.saveCodeCache,
       });
     } catch (thrown) {
       const values: Readonly<Record<string, unknown>> = resolved?.values ?? { output: flags['output'] };

@@ -2,23 +2,29 @@
  * Enables the compile cache of Node.js, which shortens the start of each command. The cache is
  * executed, so it must not be in a temporary directory to which others can write.
  */
-import { accessSync, constants, lstatSync, mkdirSync, statSync } from 'node:fs';
 import module from 'node:module';
 import { homedir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+
+// `import` would evaluate all lazy exports of this module, and so load further modules.
+const { accessSync, constants, lstatSync, mkdirSync, statSync } = process.getBuiltinModule('node:fs');
 
 /** Write permission of the group and of all. */
 const WRITABLE_BY_OTHERS = 0o022;
 
 /**
  * Keeps the cache beside the dependencies, or in the user's cache directory if the installation is
- * read-only. `NODE_COMPILE_CACHE` takes precedence.
+ * read-only. `NODE_COMPILE_CACHE` takes precedence. Returns a private folder for further compiled
+ * code; null if there is none, or if `NODE_DISABLE_COMPILE_CACHE` is set.
  */
-export function enableCompileCache(environment: NodeJS.ProcessEnv): void {
-  if (module.getCompileCacheDir() !== undefined) return;
+export function enableCompileCache(environment: NodeJS.ProcessEnv): string | null {
+  if (environment['NODE_DISABLE_COMPILE_CACHE'] !== undefined) return null;
+  const given = environment['NODE_COMPILE_CACHE'];
+  if (given !== undefined && given !== '') return firstWritable([path.resolve(given, 'kvorum')]);
   const folder = firstWritable([besideDependencies(), inUserCache(environment)]);
   if (folder !== null) module.enableCompileCache(folder);
+  return folder;
 }
 
 /**

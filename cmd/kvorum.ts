@@ -4,6 +4,7 @@
  * older version would fail with a syntax error or a missing function.
  */
 import type { KvorumError } from '../src/errors.ts';
+import type * as program from './program.ts';
 
 const refusal = await import('../src/node-version.ts').then(
   () => null,
@@ -14,7 +15,16 @@ if (refusal !== null) {
   process.exitCode = 1;
 } else {
   const { enableCompileCache } = await import('./compile-cache.ts');
-  enableCompileCache(process.env);
-  const { main } = await import('./program.ts');
-  await main(process.argv.slice(2));
+  const cacheFolder = enableCompileCache(process.env);
+  const args = process.argv.slice(2);
+  if (args[0] === 'start' && import.meta.filename.endsWith('.js')) {
+    // The package has all that a node needs in one script: see scripts/bundle-command.ts.
+    const { loadCachedScript } = await import('./process/cached-script.ts');
+    const path = process.getBuiltinModule('node:path');
+    const { exports, saveCache } = loadCachedScript(path.join(import.meta.dirname, 'node', 'start.cjs'), cacheFolder);
+    await (exports as typeof program).main(args, saveCache);
+  } else {
+    const { main } = await import('./program.ts');
+    await main(args);
+  }
 }

@@ -2,7 +2,7 @@
 import { Command, CommanderError } from 'commander';
 
 import { VERSION } from '../src/node/types/versions.ts';
-import { buildCommand, buildGroup, type Context } from './command.ts';
+import { buildCommand, buildGroup, configKeys, type Context } from './command.ts';
 import { synonymOf } from './command-synonyms.ts';
 import { COMMANDS } from './commands.ts';
 import { EXIT } from './exit.ts';
@@ -17,7 +17,8 @@ Quick start:
 Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 condition failed, held or in conflict, 5 unavailable or
 outcome unknown, 70 lock, leadership, registration or shard lost.`;
 
-export function buildProgram(context: Context): Command {
+/** With the name of a command, builds this command alone: the others would only delay it. */
+export function buildProgram(context: Context, named?: string): Command {
   const program = new Command('kvorum');
   program
     .description('A strongly consistent key-value store with locks, elections and leases, replicated by Raft.')
@@ -26,9 +27,13 @@ export function buildProgram(context: Context): Command {
     .helpCommand('help [command]', 'show help of a command')
     .addHelpText('after', HELP_AFTER)
     .configureHelp({ sortSubcommands: false });
+  const isKnown = COMMANDS.some(({ commands }) => commands.some(({ name }) => name === named));
   for (const { heading, commands } of COMMANDS) {
     program.commandsGroup(heading);
     for (const each of commands) {
+      // All commands can share a config file.
+      for (const key of configKeys(each)) context.knownKeys.add(key);
+      if (isKnown && each.name !== named) continue;
       program.addCommand('commands' in each ? buildGroup(each, context) : buildCommand(each, context));
     }
   }
@@ -71,7 +76,7 @@ function hasOptionBelow({ commands }: Command, flag: string): boolean {
 }
 
 /** Runs a command line. Sets `process.exitCode` instead of exiting, so that pipes are flushed. */
-export async function main(args: readonly string[]): Promise<void> {
+export async function main(args: readonly string[], saveCodeCache?: () => void): Promise<void> {
   // It is not an error if the reader ends (`kvorum ls --all | head`) or the terminal closes.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE' && error.code !== 'EIO') throw error;
@@ -82,8 +87,9 @@ export async function main(args: readonly string[]): Promise<void> {
     workingDirectory: process.cwd(),
     knownKeys: new Set(),
     rawArguments: () => args,
+    saveCodeCache,
   };
-  const program = buildProgram(context);
+  const program = buildProgram(context, args[0]);
   if (args.length === 0) {
     program.outputHelp();
     return;

@@ -28,6 +28,7 @@ import {
 } from '../parse.ts';
 import { readChanging } from '../changing-file.ts';
 import { registeredTracer } from '../process/registered-tracer.ts';
+import { withOriginalFlags } from '../process/v8-flags.ts';
 import { limitYoungGeneration } from '../process/young-generation.ts';
 import { openToOthers, readSecret, readTokens } from './secret.ts';
 
@@ -332,13 +333,17 @@ While they run, a fourth machine joins, and a fifth replaces n2:
 Every option is also an environment variable, and a key of the config file in camel case:
   {"name": "n1", "dataDir": "/var/lib/kvorum", "electionTimeout": "2s"}
 Flags take precedence over the environment, and the environment over the file.`,
-  run: async ({ args, values, given }) => {
+  run: async ({ args, values, given, saveCodeCache }) => {
     if (args.length > 0) throw new UsageError(`unexpected argument "${args[0]}"`);
-    return await runNode(values, given);
+    return await runNode(values, given, saveCodeCache);
   },
 };
 
-async function runNode(values: StartValues, given: ReadonlyMap<string, string>): Promise<ExitCode> {
+async function runNode(
+  values: StartValues,
+  given: ReadonlyMap<string, string>,
+  saveCodeCache?: () => void,
+): Promise<ExitCode> {
   const options = nodeOptions(values);
   limitYoungGeneration();
   const { refuseNestedDirectory } = await import('../process/nested-directory.ts');
@@ -388,7 +393,10 @@ async function runNode(values: StartValues, given: ReadonlyMap<string, string>):
     if (controller.signal.aborted) return EXIT.ok;
     throw explainTiming(error, given);
   }
-  announceWhenReady(node, values, controller.signal);
+  whenReady(node, controller.signal, () => {
+    if (saveCodeCache !== undefined) withOriginalFlags(saveCodeCache);
+    announce(node, values);
+  });
   const end = await Promise.race([asked, node.failed]);
   if (typeof end !== 'string') {
     logger.error({ err: end }, 'node failed');
@@ -512,17 +520,20 @@ function defined<T extends object>(options: { readonly [K in keyof T]: T[K] | un
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as T;
 }
 
-/** Prints a line on standard output when the node knows a leader and has caught up. */
-function announceWhenReady(node: KvorumNode, values: StartValues, signal: AbortSignal): void {
+/** Calls back when the node knows a leader and has caught up. */
+function whenReady(node: KvorumNode, signal: AbortSignal, callback: () => void): void {
   const timer = setInterval(() => {
     if (signal.aborted) clearInterval(timer);
     if (signal.aborted || !node.readiness().ready) return;
     clearInterval(timer);
-    const { name, id, clusterId, url, address } = node;
-    console.log(
-      values.output === 'json'
-        ? JSON.stringify({ event: 'ready', name, id, clusterId, url, address, pid: process.pid })
-        : `${name} is ready: ${url ?? 'no HTTP API'} (peers ${address}, pid ${process.pid})`,
-    );
+    callback();
   }, READY_POLL_MS);
+}
+
+function announce({ name, id, clusterId, url, address }: KvorumNode, { output }: StartValues): void {
+  console.log(
+    output === 'json'
+      ? JSON.stringify({ event: 'ready', name, id, clusterId, url, address, pid: process.pid })
+      : `${name} is ready: ${url ?? 'no HTTP API'} (peers ${address}, pid ${process.pid})`,
+  );
 }

@@ -5,7 +5,7 @@
  */
 import { setFlagsFromString } from 'node:v8';
 
-/** Versions of Node.js whose V8 is known to have the flags. V8 prints an error for unknown flags. */
+/** Versions of Node.js whose V8 has the flags. V8 prints an error for unknown flags. */
 const TRIED_VERSIONS = ['v22.', 'v24.'];
 
 type FlagValue = number | boolean;

@@ -1,6 +1,16 @@
 /** Runs the bundled command line, and counts the modules that it loads. */
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import {
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -58,18 +68,54 @@ test('`kvorum put` loads few modules', () => {
   expect(takeLoaded().length).toBeLessThan(30);
 });
 
-test('`kvorum start` loads few modules, starts a node and stops', async () => {
-  const node = spawn(
-    process.execPath,
-    [...flags, 'start', '--data-dir', join(folder, 'data'), '--http', '127.0.0.1:0', '--stop-on-stdin-end'],
-    { env, stdio: ['pipe', 'pipe', 'pipe'] },
-  );
+/** Runs `kvorum start` until it is ready, calls `use` with its URL, and stops it. */
+async function withNode(
+  args: readonly string[],
+  more: NodeJS.ProcessEnv,
+  use: (url: string) => Promise<void> | void = () => undefined,
+): Promise<void> {
+  const options = ['--data-dir', join(folder, 'data'), '--http', '127.0.0.1:0', '--stop-on-stdin-end'];
+  const node = spawn(process.execPath, [...args, ...options], { env: { ...env, ...more } });
   const errors = text(node.stderr);
-  let output = '';
-  for await (const chunk of node.stdout.setEncoding('utf8')) {
-    output += String(chunk);
-    if (output.includes('is ready')) node.stdin.end();
+  const exited = once(node, 'exit');
+  try {
+    const line = await Promise.race([once(node.stdout, 'data').then(String), errors]);
+    const [, url] = /^n1 is ready: (\S+)/u.exec(line) ?? [];
+    expect(url, line).toBeDefined();
+    await use(url!);
+  } finally {
+    node.stdin.end();
   }
-  expect(output, await errors).toContain('n1 is ready');
-  expect(takeLoaded().length).toBeLessThan(100);
+  expect(await exited, await errors).toEqual([0, null]);
+}
+
+test("`kvorum start` loads few modules and bytes, and etcd's API at its first request", async () => {
+  // The key of another command is no error.
+  const config = join(folder, 'config.json');
+  writeFileSync(config, '{"endpoints": "http://127.0.0.1:1"}');
+  await withNode([...flags, 'start', '--config', config], {}, async (url) => {
+    const modules = takeLoaded();
+    expect(modules.length).toBeLessThan(60);
+    expect(modules.filter((name) => name.includes('/dist/cmd/node/'))).toEqual([]);
+    expect(statSync(join(folder, 'dist', 'cmd', 'node', 'start.cjs')).size).toBeLessThan(3.75 * 2 ** 20);
+
+    await fetch(`${url}/v1/kv/a`, { method: 'PUT', body: 'b' });
+    const range = await fetch(`${url}/v3/kv/range`, { method: 'POST', body: JSON.stringify({ key: btoa('a') }) });
+    expect(await range.json()).toMatchObject({ kvs: [{ value: btoa('b') }] });
+    expect(takeLoaded().join()).toContain('etcd-server.cjs');
+    expect(await (await fetch(`${url}/openapi.json`)).json()).toHaveProperty('paths');
+    expect(await (await fetch(`${url}/metrics`)).text()).toContain('kvorum_');
+  });
+});
+
+test('the first node writes a code cache, and the next node uses it', async () => {
+  const cached = { NODE_DISABLE_COMPILE_CACHE: undefined, NODE_COMPILE_CACHE: join(folder, 'cache') };
+  const caches = join(folder, 'cache', 'kvorum');
+  await withNode([command, 'start'], cached);
+  const files = readdirSync(caches).map((name) => join(caches, name));
+  expect(files).toHaveLength(1);
+  utimesSync(files[0]!, 0, 0);
+  await withNode([command, 'start'], cached);
+  // A node replaces a cache that V8 has rejected.
+  expect(statSync(files[0]!).mtimeMs).toBe(0);
 });

@@ -1,0 +1,71 @@
+/**
+ * Plugin of the bundler that puts `kvorum start` into one script, with all that a node needs for
+ * its first answer and little else (ADR 0036).
+ */
+import { join, sep } from 'node:path';
+
+import type { Plugin } from 'rolldown';
+
+import { configKeys } from '../cmd/command.ts';
+import { COMMANDS } from '../cmd/commands.ts';
+
+export const ENTRY = '\0start';
+
+/** Modules that the sources import later. In the script, a file of their own would cost more. */
+const EAGER = [
+  'cmd/commands/log.ts',
+  'cmd/process/nested-directory.ts',
+  'cmd/process/shutdown.ts',
+  'src/index.ts',
+];
+
+/** Packages that fastify and noise load for features that a node does not use. */
+const UNUSED = [
+  '@chainsafe/as-sha256',
+  '@fastify/ajv-compiler',
+  '@fastify/fast-json-stringify-compiler',
+  'light-my-request',
+  'semver',
+];
+
+/** Modules of Node.js that packages require at once, though few nodes use them. */
+const RARELY_USED = ['node:http2', 'node:https', 'http', 'https'];
+
+const pathOf = (file: string): string => join(import.meta.dirname, '..', file);
+const quoted = (file: string): string => JSON.stringify(pathOf(file));
+
+export function nodeScript(): Plugin {
+  const sources = new Map([
+    [ENTRY, entry()],
+    [pathOf('cmd/commands.ts'), commands()],
+    ...UNUSED.map((name) => proxy(name, `throw new Error('the bundle of kvorum start lacks ${name}')`)),
+    ...RARELY_USED.map((name) => proxy(name, `return process.getBuiltinModule('${name}')[key]`)),
+  ]);
+  return {
+    name: 'node-script',
+    resolveId: (source, importer, { kind }) => {
+      if (source === ENTRY) return ENTRY;
+      const isReplaced = UNUSED.includes(source) || (RARELY_USED.includes(source) && kind === 'require-call');
+      return isReplaced && importer?.includes(`${sep}node_modules${sep}`) === true ? `\0${source}` : null;
+    },
+    load: (id) => sources.get(id) ?? null,
+  };
+}
+
+function entry(): string {
+  const imports = EAGER.map((file) => `import ${quoted(file)};`);
+  return [...imports, `export { main } from ${quoted('cmd/program.ts')};`].join('\n');
+}
+
+/** Keeps only the keys of the other commands, which may share the config file of a node. */
+function commands(): string {
+  const keys = COMMANDS.flatMap((section) => section.commands.flatMap(configKeys));
+  const others = { name: 'others', options: Object.fromEntries(keys.map((key) => [key, {}])) };
+  return `import { start } from ${quoted('cmd/commands/start.ts')};
+    export const COMMANDS = [{ heading: 'Nodes:', commands: [start, ${JSON.stringify(others)}] }];`;
+}
+
+/** Returns id and source of a module that runs `body` when one of its exports is read. */
+function proxy(name: string, body: string): [string, string] {
+  return [`\0${name}`, `module.exports = new Proxy({}, { get: (_, key) => { ${body}; } });`];
+}
