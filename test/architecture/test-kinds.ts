@@ -16,7 +16,7 @@ export interface MisnamedTest {
 /** Modules and imported names that decide a kind, most expensive kind first. */
 const SIGNS: readonly (readonly [TestKind, RegExp])[] = [
   ['process', /^(?:node:child_process|playwright-core|bench\/browser\.ts|cmd\/process\/child\.ts)$/],
-  ['cluster', /^(?:node:(?:net|tls|https?|http2|dgram)|startNode|startHttp|.*\/libp2p-transport\.ts)$/],
+  ['cluster', /^(?:node:(?:net|tls|https?|http2|dgram)|startNode|startHttp|.*\/libp2p-(?:host|transport)\.ts)$/],
 ];
 
 /** Folders whose imports count as those of the test. The product may import anything. */
