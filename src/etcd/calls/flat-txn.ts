@@ -20,10 +20,12 @@ import { answerOfKey, hasFilters, isInKeyOrder } from './range-reader.ts';
  * yet. A range with a limit can be read; if it ends at 256 KiB, its answer has `more`.
  */
 export function flatten(txn: NestedTxn, isBeforeUpgrade: boolean): TxnRequest | null {
-  const compare = txn.compare.flatMap((each) => flatCompare(each, isBeforeUpgrade));
   const then = flatBranch(txn.then, isBeforeUpgrade);
+  if (then === null) return null;
   const otherwise = flatBranch(txn.otherwise, isBeforeUpgrade);
-  if (then === null || otherwise === null || compare.length > MAX_TXN_OPERATIONS) return null;
+  if (otherwise === null) return null;
+  const compare = txn.compare.flatMap((each) => flatCompare(each, isBeforeUpgrade));
+  if (compare.length > MAX_TXN_OPERATIONS) return null;
   return compare.every((each) => each !== null) ? { if: compare, then, else: otherwise } : null;
 }
 
@@ -43,9 +45,6 @@ function flatCompare(compare: RangeCompare, isBeforeUpgrade: boolean): readonly 
 }
 
 function flatBranch(steps: readonly NestedStep[], isBeforeUpgrade: boolean): readonly TxnRequestStep[] | null {
-  // etcd lets a branch put a key that a deletion without an end covers. `txn` refuses this.
-  const openStarts = steps.flatMap((step) => (step.type === 'delete' && step.end === null ? [step.start] : []));
-  if (steps.some((step) => step.type === 'put' && openStarts.some((start) => step.key >= start))) return null;
   const flat: TxnRequestStep[] = [];
   let entries = 0;
   for (const step of steps) {
@@ -54,7 +53,14 @@ function flatBranch(steps: readonly NestedStep[], isBeforeUpgrade: boolean): rea
     if ('range' in converted) entries += converted.range.limit!;
     flat.push(converted);
   }
-  return entries <= MAX_PAGE ? flat : null;
+  return entries <= MAX_PAGE && !putsIntoOpenDeletion(steps) ? flat : null;
+}
+
+/** etcd lets a branch put a key that a deletion without an end covers. `txn` refuses this. */
+function putsIntoOpenDeletion(steps: readonly NestedStep[]): boolean {
+  return steps.some(
+    (open) => open.type === 'delete' && open.end === null && steps.some((step) => step.type === 'put' && step.key >= open.start),
+  );
 }
 
 function flatStep(step: NestedStep, isBeforeUpgrade: boolean): TxnRequestStep | null {

@@ -21,7 +21,14 @@ export const FAULT_MESSAGES: { readonly [K in NestedFault]: string } = {
 /** Returns the reason why a transaction is invalid; null if it is valid. */
 export function faultOfNested(txn: NestedTxn): NestedFault | null {
   if (hasTooManyOperations(txn)) return 'tooManyOperations';
-  return writesOf(txn.then) === null || writesOf(txn.otherwise) === null ? 'duplicateKey' : null;
+  return hasConflict(txn.then) || hasConflict(txn.otherwise) ? 'duplicateKey' : null;
+}
+
+function hasConflict(steps: readonly NestedStep[]): boolean {
+  // Most branches have a single write, and need no sets of keys.
+  let writes = 0;
+  for (const { type } of steps) if (type !== 'range') writes += type === 'txn' ? Infinity : 1;
+  return writes > 1 && writesOf(steps) === null;
 }
 
 export function hasTooManyOperations(txn: NestedTxn): boolean {
@@ -95,6 +102,10 @@ export function allSteps(txn: NestedTxn, steps: NestedStep[] = []): readonly Nes
 }
 
 /** Whether no branch of any level has a write. */
-export function isReadOnly(txn: NestedTxn): boolean {
-  return allSteps(txn).every(({ type }) => type === 'range' || type === 'txn');
+export function isReadOnly({ then, otherwise }: NestedTxn): boolean {
+  return then.every(isRead) && otherwise.every(isRead);
+}
+
+function isRead(step: NestedStep): boolean {
+  return step.type === 'range' || (step.type === 'txn' && isReadOnly(step));
 }

@@ -41,8 +41,8 @@ function encodeStep(step: Exclude<NestedStep, { type: 'txn' }>): unknown[] {
       return [
         step.type,
         ...encodeRange(step),
-        ...[step.limit, step.revision, step.sortTarget, step.sortOrder, step.keysOnly, step.countOnly],
-        ...[step.minModRevision, step.maxModRevision, step.minCreateRevision, step.maxCreateRevision],
+        step.limit, step.revision, step.sortTarget, step.sortOrder, step.keysOnly, step.countOnly,
+        step.minModRevision, step.maxModRevision, step.minCreateRevision, step.maxCreateRevision,
       ];
   }
 }
@@ -80,7 +80,9 @@ export class FlatList {
   branch<T>(count: number, depth: number, read: () => T): T[] {
     if (depth > MAX_NESTED_OPERATIONS) throw this.#items.malformed('it is nested too deeply');
     if (count > this.#left) throw this.#items.malformed('a step is missing');
-    return Array.from({ length: count }, read);
+    const steps: T[] = [];
+    while (steps.length < count) steps.push(read());
+    return steps;
   }
 
   /** Checks that the whole list was one transaction, and returns it. */
@@ -137,18 +139,20 @@ function decodeStep(list: FlatList, depth: number): NestedStep {
 }
 
 function decodeCompare(f: Fields): RangeCompare {
-  const head = { start: f.key(), end: f.keyOrNull(), operator: f.oneOf('operator', OPERATORS) };
+  const start = f.key();
+  const end = f.keyOrNull();
+  const operator = f.oneOf('operator', OPERATORS);
   const target = f.oneOf('target', ['value', 'version', 'createRevision', 'modRevision', 'lease']);
   switch (target) {
     case 'value':
-      return { ...head, target, value: f.bytes('value') };
+      return { start, end, operator, target, value: f.bytes('value') };
     case 'lease':
-      return { ...head, target, value: decodeLease(f) };
+      return { start, end, operator, target, value: decodeLease(f) };
     default: {
       // A caller may compare with any 64-bit number. Rounding a large one changes no outcome.
       const value = f.numberOrNull('value');
       if (value === null) throw f.malformed('its value is not a number');
-      return { ...head, target, value };
+      return { start, end, operator, target, value };
     }
   }
 }
