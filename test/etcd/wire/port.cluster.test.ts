@@ -1,8 +1,10 @@
 /** One port for HTTP/1.1 and HTTP/2: the splitter, the limits of connections, and the shutdown. */
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
+import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { eventually, serve, Wire } from '../../http/wire.ts';
 import { callHeaders, frame, http2Frame, OPENING, PREFACE, TYPE, typesIn } from './frames.ts';
@@ -38,6 +40,29 @@ test.each([
     const [answer] = await wire.answers(1);
     expect(answer!.status).toBe(status);
   }
+});
+
+test('after its first bytes, HTTP/1.1 goes to the native parser without passing the stream of the socket', async () => {
+  const { port, put } = await serveEtcd();
+  await put('/v1/kv/a');
+  const sockets: Socket[] = [];
+  const started = (message: unknown): void => void sockets.push((message as { socket: Socket }).socket);
+  subscribe('http.server.request.start', started);
+  onTestFinished(() => void unsubscribe('http.server.request.start', started));
+  const wire = new Wire(port);
+  const ask = async (count: number): Promise<void> => {
+    wire.write('GET /v1/kv/a HTTP/1.1\r\nHost: a\r\n\r\n');
+    await wire.answers(count);
+  };
+  await ask(1);
+  const socket = sockets.at(-1)!;
+  const push = vi.spyOn(socket, 'push');
+  for (let count = 2; count <= 10; count++) await ask(count);
+  expect(push).not.toHaveBeenCalled();
+  // A listener for data ends the fast path, which shows that the spy would notice it.
+  socket.on('data', () => undefined);
+  await ask(11);
+  expect(push).toHaveBeenCalledTimes(1);
 });
 
 test.each([
