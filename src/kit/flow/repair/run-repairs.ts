@@ -18,7 +18,7 @@ import type { StepOutcome } from '../run/attempts.ts';
 import type { Journal } from '../run/journal.ts';
 import { REPLAY_MS } from '../run/replay/replay.ts';
 import type { OwnedRun, RunAttemptOptions, RunOwner } from '../run/run-types.ts';
-import { undoneSteps } from '../run/undo.ts';
+import { undoneSteps } from '../run/end/undo.ts';
 import { AttemptControl } from './attempt-control.ts';
 import { CancelledError } from './cancelled-error.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';

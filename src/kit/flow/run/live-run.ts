@@ -13,27 +13,19 @@ import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
 import type { StepOutcome } from './attempts.ts';
+import { RunConclusion } from './end/run-conclusion.ts';
 import { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
-import { storedValue } from '../records.ts';
 import { RunRepairs } from '../repair/run-repairs.ts';
-import { Replay, REPLAY_MS } from './replay/replay.ts';
+import { Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import { RunHold } from './replay/run-hold.ts';
 import { RunAttempts } from './run-attempts.ts';
 import { RunCalls } from './run-calls.ts';
-import { RunEnd } from './run-end.ts';
-import type { RunOutcome } from './run-end.ts';
+import { RunDriver } from './run-driver.ts';
 import { RunHandle } from './run-handle.ts';
 import type { DeclaredFlow, DeclaredStep, FailedRun, OwnedRun, RunAttemptOptions, RunOwner } from './run-types.ts';
 import { RunWaits } from './waits/run-waits.ts';
-import { messageOf, restoredError, storedError } from '../stored-error.ts';
-import { missingUndo, undoneSteps, undoSteps } from './undo.ts';
-
-type Outcome = { readonly result: unknown } | { readonly error: unknown };
-
-/** Time that the replay of a failed run may take to reach all steps that have an undo. */
-const FAILED_REPLAY_MS = 2 * REPLAY_MS;
 
 export class LiveRun implements OwnedRun, FailedRun {
   readonly flow: DeclaredFlow;
@@ -52,26 +44,16 @@ export class LiveRun implements OwnedRun, FailedRun {
   readonly #calls: RunCalls;
   readonly #attempts: RunAttempts;
   readonly #hold: RunHold;
-  readonly #ending: RunEnd;
+  readonly #driver: RunDriver;
+  readonly #conclusion: RunConclusion;
   #startedReplay: Replay | null = null;
-  /** Revisions at which the journal was read, and of the last decision of an operator. */
-  #readAt = 0;
+  /** Revision at which the journal was read. */
+  readAt = 0;
+  /** Revision of the last decision of an operator. */
   #decidedAt = 0;
   /** The run has left the memory during a step. */
   hasOpenStep = false;
-  /** The function has returned or thrown. `#outcome` follows when the replay has ended. */
-  hasReturned = false;
-  #outcome: Outcome | null = null;
-  /** The run has decided how it ends, and a cancel comes too late. */
-  isEnding = false;
-  /** Error with which the function has failed. Null if an earlier owner had it. */
-  #failure: unknown = null;
-  #isUndoing = false;
-  #isBusy = false;
-  /** Something has happened while the run was busy. */
-  #isCheckDue = false;
   #hasLeft = false;
-  #cancelCheck: (() => void) | null = null;
 
   constructor(owner: RunOwner, flow: DeclaredFlow, id: string, timers: Iterable<string>) {
     this.#owner = owner;
@@ -83,22 +65,29 @@ export class LiveRun implements OwnedRun, FailedRun {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.left = promise;
     this.#setLeft = resolve;
-    const isEnding = (): boolean => this.#outcome !== null || this.#journal?.record.failure !== undefined;
+    const isEnding = (): boolean => this.hasOutcome || this.#journal?.record.failure !== undefined;
     this.#writer = new JournalWriter(owner, isEnding, () => this.leave());
     this.#waits = new RunWaits(owner, this, timers, this.#writer);
     this.#calls = new RunCalls(owner, this, this.#waits, {
-      check: () => this.#check(),
+      check: () => this.#driver.check(),
       moved: () => this.#moved(),
-      tryUndo: () => this.#beginUndo(false),
-      halt: (reason) => this.#halt(reason),
+      tryUndo: () => this.#conclusion.beginUndo(false),
+      halt: (reason) => this.#conclusion.halt(reason),
     });
     this.repairs = new RunRepairs(owner, this, this.#key, {
-      check: () => this.#check(),
-      cancel: (error, isStill) => void this.#contain(this.#cancel(error, isStill)),
-      tryUndo: () => this.#beginUndo(false),
+      check: () => this.#driver.check(),
+      cancel: (error, isStill) => this.#conclusion.cancel(error, isStill),
+      tryUndo: () => this.#conclusion.beginUndo(false),
     });
     this.#hold = new RunHold(owner, this);
-    this.#ending = new RunEnd(owner, this, this.#waits, this.#writer);
+    this.#driver = new RunDriver(owner, this, { calls: this.#calls, waits: this.#waits, hold: this.#hold });
+    this.#conclusion = new RunConclusion(owner, this, {
+      calls: this.#calls,
+      waits: this.#waits,
+      hold: this.#hold,
+      writer: this.#writer,
+      onEarlyReturn: () => this.#driver.check(),
+    });
     this.#attempts = new RunAttempts(owner, this, () => {
       if (this.#hasLeft) this.#setLeft();
     });
@@ -123,7 +112,7 @@ export class LiveRun implements OwnedRun, FailedRun {
   }
 
   get hasNewDecision(): boolean {
-    return this.#decidedAt > this.#readAt;
+    return this.#decidedAt > this.readAt;
   }
 
   get steps(): ReadonlyMap<string, DeclaredStep> {
@@ -145,8 +134,24 @@ export class LiveRun implements OwnedRun, FailedRun {
     return this.#calls.isSignalUsed;
   }
 
+  get isLoaded(): boolean {
+    return this.#journal !== null;
+  }
+
+  get runsForward(): boolean {
+    return this.#conclusion.runsForward;
+  }
+
+  get hasReturned(): boolean {
+    return this.#conclusion.hasReturned;
+  }
+
   get hasOutcome(): boolean {
-    return this.#outcome !== null;
+    return this.#conclusion.hasOutcome;
+  }
+
+  get isEnding(): boolean {
+    return this.#conclusion.isEnding;
   }
 
   get hasLeft(): boolean {
@@ -184,12 +189,12 @@ export class LiveRun implements OwnedRun, FailedRun {
     this.#startedReplay = new Replay(journal, {
       removed: this.flow.removed,
       environment,
-      onStill: () => this.#check(),
+      onStill: () => this.#driver.check(),
     });
     this.repairs.begin(stuck !== undefined);
     if (record.failure !== undefined) {
-      environment.after(FAILED_REPLAY_MS, () => this.#beginUndo(true), true);
-      this.#beginUndo(false);
+      this.#conclusion.limitReplay();
+      this.#conclusion.beginUndo(false);
     }
     const handle = new RunHandle(
       this.#calls,
@@ -199,17 +204,16 @@ export class LiveRun implements OwnedRun, FailedRun {
       this.#calls.start();
       return this.flow.work(handle, ownCopy(record.input));
     };
-    const called = runInContext({ trace: record.trace, signal: this.shard.signal }, call).then(
-      (result) => this.#end({ result }, handle),
-      (error: unknown) => this.#end({ error }, handle),
+    void runInContext({ trace: record.trace, signal: this.shard.signal }, call).then(
+      (result) => this.#conclusion.returned({ result }, handle),
+      (error: unknown) => this.#conclusion.returned({ error }, handle),
     );
-    void this.#contain(called);
-    this.#check();
+    this.#driver.check();
   }
 
   wake(timer: string | null, messageRevision: number): void {
     this.#waits.wake(timer, messageRevision);
-    this.#check();
+    this.#driver.check();
   }
 
   /** An operator has decided something for the run at this revision. `wake` follows. */
@@ -222,13 +226,13 @@ export class LiveRun implements OwnedRun, FailedRun {
     if (this.#journal === null) return;
     this.#journal.handedOver();
     void this.save();
-    this.#check();
+    this.#driver.check();
   }
 
   leave(): void {
     this.#hasLeft = true;
     if (this.#calls.hasOpenStep) this.hasOpenStep = true;
-    this.#cancelCheck?.();
+    this.#driver.stop();
     this.#startedReplay?.stop();
     this.repairs.stop();
     if (!this.#attempts.isRunning) this.#setLeft();
@@ -265,7 +269,7 @@ export class LiveRun implements OwnedRun, FailedRun {
         const { wakes } = this.#waits;
         const { journal, revision } = await this.#owner.load(this, () => Journal.read(context.client, this.#key));
         this.#waits.read(revision);
-        this.#readAt = revision;
+        this.readAt = revision;
         if (this.repairs.hasRequests) await this.repairs.read(journal, revision);
         if (journal !== null) return journal;
         const isRemoved = await this.#owner.removeTimers(this);
@@ -300,177 +304,8 @@ export class LiveRun implements OwnedRun, FailedRun {
 
   async turn(name: string): Promise<void> {
     const turn = this.order.turn(name);
-    this.#check();
+    this.#driver.check();
     await turn;
     this.#moved();
-  }
-
-  /** Looks for something to do when the function has reacted to its last result. */
-  #check(): void {
-    if (this.#hasLeft || this.#cancelCheck !== null) return;
-    this.#cancelCheck = this.#owner.context.environment.after(0, () => {
-      this.#cancelCheck = null;
-      if (this.#hasLeft || this.#journal === null) return;
-      if (this.order.quiet()) this.#check();
-      else if (this.#isBusy) this.#isCheckDue = true;
-      else if (this.#runsForward || this.repairs.hasRequests) void this.#advance();
-    });
-  }
-
-  get #runsForward(): boolean {
-    return this.#outcome === null && !this.#isUndoing;
-  }
-
-  async #advance(): Promise<void> {
-    this.#isBusy = true;
-    this.#isCheckDue = false;
-    try {
-      if (await this.#advanceOnce()) this.#isCheckDue = true;
-    } catch (error) {
-      this.report(error);
-      this.#owner.wakeAt(this.#owner.context.environment.wallNow() + 1000, this);
-    } finally {
-      this.#isBusy = false;
-      if (this.#isCheckDue) this.#check();
-    }
-  }
-
-  /** Returns whether there may be more to do. */
-  async #advanceOnce(): Promise<boolean> {
-    if (this.repairs.hasRequests && !this.#owner.stopping.aborted) {
-      await this.repairs.read(this.journal, this.#readAt);
-      this.repairs.advance();
-      if (!(await this.save())) return false;
-    }
-    if (!this.#runsForward) return false;
-    if (this.#owner.stopping.aborted) {
-      if (!this.#calls.hasOpenStep && (await this.save())) this.leave();
-      return false;
-    }
-    const state = this.replay.advance(this.#calls.hasOpenStep);
-    if (this.repairs.isCancelDue || this.journal.record.isCancelled === true) return false;
-    if (typeof state === 'object') await this.#hold.hold(state.held);
-    if (state !== 'free') return false;
-    if (await this.#waits.advance(this.#calls.hasOpenStep)) return true;
-    if (!this.#calls.hasOpenStep && !this.#waits.isEmpty) {
-      this.journal.survived();
-      return await this.#waits.save();
-    }
-    await this.save();
-    return false;
-  }
-
-  /** The function of the flow has returned or thrown. */
-  async #end(outcome: Outcome, handle: RunHandle): Promise<void> {
-    this.hasReturned = true;
-    if (!this.replay.isComplete) {
-      if (this.#hasLeft) this.#owner.resume(this);
-      this.#check();
-      await this.replay.beforeEnd();
-    }
-    this.#outcome = outcome;
-    if (this.#hasLeft) this.#owner.resume(this);
-    if (this.#hasLeft) return;
-    if (this.#calls.hasOpenStep) await this.#calls.stepsEnded();
-    if (this.#hasLeft) return;
-    if (this.#calls.isInterrupted) {
-      if (await this.save()) this.leave();
-      return;
-    }
-    this.repairs.beforeEnd();
-    this.isEnding = true;
-    if (this.journal.record.failure !== undefined) {
-      this.#beginUndo(true);
-      return;
-    }
-    const { next } = this.#calls;
-    const isComplete = next !== null || 'result' in outcome;
-    const ignored = isComplete && handle.ignored.length > 0 ? await this.#ignoredFailure(handle) : null;
-    if (ignored === null && next !== null) {
-      await this.#ending.continueAsNew(next.state);
-      return;
-    }
-    const end = ignored ?? ('error' in outcome ? outcome : resultOfRun(outcome.result));
-    if (!('error' in end) || undoneSteps(this.journal.entries).length === 0) await this.#ending.finish(end);
-    else if (this.#owner.stopping.aborted) {
-      if (await this.save()) this.leave();
-    } else {
-      this.#failure = end.error;
-      this.journal.record = { ...this.journal.record, failure: storedError(end.error) };
-      if (await this.saveActive()) this.#beginUndo(true);
-    }
-  }
-
-  /**
-   * Makes the cancel the failure of the run, so that a replay begins no further step. The function
-   * stops where it is, as in a handoff: a rejection in a branch that nothing awaits would end the
-   * process. `isStill`: the function asks for no further step.
-   */
-  async #cancel(error: Error, isStill: boolean): Promise<void> {
-    this.#calls.cancel(error);
-    this.#hold.release();
-    this.#failure = error;
-    this.journal.record = { ...this.journal.record, failure: storedError(error), isCancelled: true };
-    if (!(await this.saveActive())) return;
-    this.#waits.cancel(error, (key) => this.repairs.isAttempting(key));
-    if (this.#calls.hasOpenStep) await this.#calls.stepsEnded();
-    if (!isStill) this.#owner.context.environment.after(FAILED_REPLAY_MS, () => this.#beginUndo(true), true);
-    this.#beginUndo(isStill);
-  }
-
-  /** Failure of a step without `await`, which would be lost. Null if there is none. */
-  async #ignoredFailure({ ignored }: RunHandle): Promise<{ readonly error: unknown } | null> {
-    // The outcome of the last step arrives in this turn of the event loop.
-    await new Promise<void>((resolve) => this.#owner.context.environment.after(0, resolve));
-    return ignored.find(({ failure }) => failure !== null)?.failure ?? null;
-  }
-
-  /** `isComplete`: the function has no more steps to begin. */
-  #beginUndo(isComplete: boolean): void {
-    if (isComplete && missingUndo(this.journal.entries, this.steps) !== null) this.repairs.beforeMissingUndo();
-    if (this.#isUndoing || this.#hasLeft || this.#calls.hasOpenStep || this.#calls.isInterrupted) return;
-    const reason = missingUndo(this.journal.entries, this.steps);
-    if (reason !== null) {
-      this.#isUndoing = isComplete;
-      if (isComplete) void this.#contain(this.#halt(reason));
-      return;
-    }
-    this.#isUndoing = true;
-    void this.#contain(this.#undo());
-  }
-
-  async #undo(): Promise<void> {
-    // The cancel may not be stored yet.
-    if (this.journal.record.isCancelled === true && !(await this.save())) return;
-    const isDone = await undoSteps(this);
-    const { failure } = this.journal.record;
-    if (isDone) await this.#ending.finish({ error: restoredError(failure!, this.#failure) });
-    else if (await this.save()) this.leave();
-  }
-
-  /** The run waits for another version of the code, on another instance. */
-  async #halt(reason: string, cause?: unknown): Promise<void> {
-    this.journal.record = { ...this.journal.record, stuck: reason };
-    this.repairs.refuseAll(reason);
-    this.report(new KvorumError('ERR_RUN_STUCK', `the run is stuck: ${reason}`, { cause }));
-    await this.save();
-    this.leave();
-  }
-
-  /** An unexpected error of `work` halts only this run. Never rejects. */
-  async #contain(work: Promise<void>): Promise<void> {
-    try {
-      await work;
-    } catch (error) {
-      await this.#halt(`unexpected error: ${messageOf(error)}`, error);
-    }
-  }
-}
-
-function resultOfRun(result: unknown): RunOutcome {
-  try {
-    return storedValue('the result of the run', result);
-  } catch (error) {
-    return { error };
   }
 }

@@ -14,7 +14,7 @@ import type { ResultOrder } from './replay/result-order.ts';
 import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitRequest } from './run-types.ts';
 import { keyFields } from './step-key.ts';
 import type { KeyFields } from './step-key.ts';
-import { undoField } from './undo.ts';
+import { undoField } from './end/undo.ts';
 import type { RunWaits } from './waits/run-waits.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
 

@@ -11,7 +11,7 @@ import { putJson } from '../../repair/repair-calls.ts';
 import { requestsKey } from '../../repair/repair-request.ts';
 import { DECISION_CAUSE, NOW } from '../../requests.ts';
 import { decisionsKey, Journal } from '../journal.ts';
-import { NO_UNDO } from '../undo.ts';
+import { NO_UNDO } from '../end/undo.ts';
 import { putText } from '../waits/early-messages.ts';
 
 export interface DecidedRun {

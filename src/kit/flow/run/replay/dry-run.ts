@@ -10,7 +10,7 @@ import { messageOf } from '../../stored-error.ts';
 import { forever, otherType, valueOf } from '../call-results.ts';
 import { RunHandle } from '../run-handle.ts';
 import type { CalledRun, DeclaredFlow, DeclaredStep, WaitRequest } from '../run-types.ts';
-import { missingUndo } from '../undo.ts';
+import { missingUndo } from '../end/undo.ts';
 import { Replay } from './replay.ts';
 
 export class DryRun implements CalledRun {

@@ -1,8 +1,8 @@
 /** Undoes the steps of a failed run, in reverse order. */
-import type { FailedAttempt, StepOutcome } from './attempts.ts';
-import type { JournalEntry } from '../records.ts';
-import { messageOf } from '../stored-error.ts';
-import type { DeclaredStep, FailedRun, StepFailure } from './run-types.ts';
+import type { FailedAttempt, StepOutcome } from '../attempts.ts';
+import type { JournalEntry } from '../../records.ts';
+import { messageOf } from '../../stored-error.ts';
+import type { DeclaredStep, FailedRun, StepFailure } from '../run-types.ts';
 
 type Entries = ReadonlyMap<string, JournalEntry>;
 

@@ -1,20 +1,20 @@
 /** The last commit of a run: its result, or the record with which it continues as new. */
-import { del, delPrefix } from '../../../client/index.ts';
-import { KvorumError } from '../../../errors.ts';
-import { finishedRecord } from '../record/finished-record.ts';
-import { RUN_FORMAT } from '../records.ts';
-import type { StoredValue } from '../records.ts';
-import { nextRunId, runIdAfter } from '../run-id.ts';
-import { storedError } from '../stored-error.ts';
-import type { JournalWriter } from './journal-writer.ts';
-import type { Journal } from './journal.ts';
-import { hasCaller } from './run-caller.ts';
-import type { OwnedRun, RunOwner } from './run-types.ts';
-import type { RunWaits } from './waits/run-waits.ts';
+import { del, delPrefix } from '../../../../client/index.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { finishedRecord } from '../../record/finished-record.ts';
+import { RUN_FORMAT } from '../../records.ts';
+import type { StoredValue } from '../../records.ts';
+import { nextRunId, runIdAfter } from '../../run-id.ts';
+import { storedError } from '../../stored-error.ts';
+import type { JournalWriter } from '../journal-writer.ts';
+import type { Journal } from '../journal.ts';
+import { hasCaller } from '../run-caller.ts';
+import type { OwnedRun, RunOwner } from '../run-types.ts';
+import type { RunWaits } from '../waits/run-waits.ts';
 
 export type RunOutcome = StoredValue | { readonly error: unknown };
 
-interface EndingRun extends OwnedRun {
+export interface EndingRun extends OwnedRun {
   readonly journal: Journal;
   readonly hasLeft: boolean;
   /** Steps and waits of the journal that the function has not asked for. */
