@@ -26,8 +26,11 @@ const MAX_BYTES = 8 * 1024 * 1024;
 const ENTRY_BYTES = 300;
 /** Old entries are deleted together, for 5 s of positions. */
 const DELETION_STEP = 5_000_000;
-/** Size of old entries that are deleted sooner. Positions ahead of the clock hardly grow. */
-const DELETION_BYTES = 1024 * 1024;
+/**
+ * Size of old entries that are deleted sooner: about 40 entries, since the events of the same
+ * commit wait for the deletion. Also, positions ahead of the clock hardly grow.
+ */
+const DELETION_BYTES = 16 * 1024;
 /** Lost rows that are reported one by one. More are lost only with a whole database. */
 const MAX_REPORTS = 10_000;
 /** Ids in a statement. */

@@ -35,6 +35,8 @@ const MAX_OPERATIONS = 128;
 const MAX_PUTS = 110;
 /** Rows of a batch from which on the relay lets more rows gather before the next batch. */
 const MANY_ROWS = 50;
+/** Events that wait for the commit before them, and then share one. Each has up to 64 KiB. */
+const MAX_QUEUED = 16;
 /**
  * Interval at which an idle relay reads `o`. A cluster that was restored from a snapshot while this
  * instance kept its shards then gets its missing events without a new one.
@@ -105,6 +107,8 @@ export class Relay implements ShardWork {
    */
   #publishing: Promise<void> = Promise.resolve();
   #isPublishing = false;
+  /** Events with positions that `#publishing` publishes next. Empty unless `#isPublishing`. */
+  #queued: OutboxRow[] = [];
   #hasPublished = false;
   #failure: { readonly error: unknown } | null = null;
 
@@ -202,7 +206,7 @@ export class Relay implements ShardWork {
 
   /**
    * Publishes up to one batch of each kind, and may return before the last one is published.
-   * Returns false if there was none. `isWoken`: there are probably new rows.
+   * Returns false if there are probably no further rows. `isWoken`: there are probably new rows.
    */
   async #work(isWoken: boolean): Promise<boolean> {
     const published = this.#published ?? (await this.#synchronize());
@@ -227,7 +231,8 @@ export class Relay implements ShardWork {
     const placed = isWoken ? await this.#placeNewRows() : null;
     if (placed !== null && placed.length > 0) {
       await this.#beginPublishing(placed);
-      return true;
+      // A further look would delay the commit. Each transaction of this process wakes the relay.
+      return hasWorked || placed.length >= MANY_ROWS;
     }
     const rows = placed ?? (await this.#outbox.newRows());
     if (rows.length === 0) {
@@ -374,20 +379,31 @@ export class Relay implements ShardWork {
     this.#publishedRows?.expect(this.#last);
     this.#placedRows += placed.length;
     this.#starts?.placed(placed);
+    const fitsQueue = this.#queued.length + placed.length <= MAX_QUEUED && placed.every(({ topic }) => topic !== null);
+    if (this.#isPublishing && fitsQueue) {
+      this.#queued.push(...placed);
+      return;
+    }
     await this.#settle();
     // Rows before may be left to the next owner. It continues after `o`, which must not pass them.
     if (this.#end.signal.aborted) return;
-    this.#isPublishing = true;
-    this.#publishing = this.#publish(placed)
-      .catch((error: unknown) => {
-        this.#failure = { error };
-        this.wake();
-      })
-      .finally(() => {
-        this.#isPublishing = false;
-      });
+    this.#publishing = this.#publishWithQueued(placed);
     // The rows are gone from this outbox only when they are published.
     if (this.#outbox.removals !== undefined) await this.#settle();
+  }
+
+  /** Never rejects. After a failure, `rowsAfter` finds the queued events again. */
+  async #publishWithQueued(rows: readonly OutboxRow[]): Promise<void> {
+    this.#isPublishing = true;
+    try {
+      await this.#publish(rows);
+      while (this.#queued.length > 0 && !this.#end.signal.aborted) await this.#publish(this.#queued.splice(0));
+    } catch (error) {
+      this.#failure = { error };
+      this.wake();
+    }
+    this.#queued = [];
+    this.#isPublishing = false;
   }
 
   async #publish(rows: readonly OutboxRow[]): Promise<void> {

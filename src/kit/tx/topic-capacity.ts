@@ -5,7 +5,7 @@
 import { KvorumError } from '../../errors.ts';
 import { retentionOf } from '../topic/event-entry.ts';
 import { addOwnTopic } from '../topic/publisher/own-topics.ts';
-import { keepLatest, REGISTRATION_MS, registerTopic } from '../topic/publisher/topic-registration.ts';
+import { keepLatest, readRegistration, REGISTRATION_MS, registerTopic } from '../topic/publisher/topic-registration.ts';
 import type { RegisteredTopic } from '../topic/publisher/topic-registration.ts';
 import { countWaiting, MAX_TOPIC_ENTRIES } from '../topic/publisher/waiting-entries.ts';
 import type { Retention } from '../topic/topic.ts';
@@ -24,12 +24,15 @@ export const LOOK_MS = 1000;
  * events and a transfer, which takes 15 s, need no attention.
  */
 const REPORT_MS = 60_000;
+/** Time before the end of a room from which a commit renews the room, so that no event waits. */
+const RENEWAL_MS = 3000;
 
 interface Room {
   /** Entries that may be added. */
   entries: number;
   /** Time at which the entries are counted, and the registration is read, again. */
   readonly until: number;
+  isRenewing?: true;
 }
 
 export class TopicCapacity {
@@ -147,7 +150,32 @@ export class TopicCapacity {
   /** `entries` were added. */
   count(topic: string, entries: number): void {
     const room = this.#rooms.get(topic);
-    if (room !== undefined) room.entries -= entries;
+    if (room === undefined) return;
+    room.entries -= entries;
+    if (room.isRenewing || this.#context.environment.now() < room.until - RENEWAL_MS) return;
+    room.isRenewing = true;
+    // After a failure the room ends. `#room` then repeats the reads, and the relay reports errors.
+    this.#renew(topic, room).catch(() => undefined);
+  }
+
+  /** Counts the entries again. Leaves every change of the registration to `#room`. */
+  async #renew(topic: string, room: Room): Promise<void> {
+    const { client, environment } = this.#context;
+    const until = environment.now() + REGISTRATION_MS;
+    const known = this.#registrations.get(topic)!;
+    const entriesBefore = room.entries;
+    const [found, waiting] = await Promise.all([
+      readRegistration(client, topic),
+      countWaiting(client, topic, known.retention, MAX_TOPIC_ENTRIES),
+      addOwnTopic(this.#context, topic),
+    ]);
+    const isSame =
+      found?.service === known.service && found.revision === known.revision && found.retention === known.retention;
+    if (!isSame || this.#rooms.get(topic) !== room || this.#registrations.get(topic) !== known) return;
+    this.#last = Math.max(this.#last, found.last);
+    // The count may lack the entries that were added meanwhile.
+    const added = entriesBefore - room.entries;
+    this.#rooms.set(topic, { entries: MAX_TOPIC_ENTRIES - waiting - added, until });
   }
 
   /** Returns 0 if the topic must be counted. */

@@ -130,6 +130,38 @@ test('new events get their positions while the cluster commits the events before
   await time.settle(relay.stop());
 });
 
+test('events that wait for a commit share the next one', async () => {
+  const { time, relay, publish, commits } = await start();
+  for (let i = 0; i < 5; i++) await publish(1);
+  await time.pass(3 * COMMIT_MS);
+  expect(commits).toEqual([1, 4]);
+  await time.settle(relay.stop());
+});
+
+test('events that wait for a failing commit are published once', async () => {
+  let sent = 0;
+  const { time, relay, publish, commits, errors } = await start({
+    onCommit: () => {
+      if (++sent === 2) throw new KvorumError('ERR_UNAVAILABLE', 'no leader');
+    },
+  });
+  for (let i = 0; i < 5; i++) await publish(1);
+  await time.pass(3 * COMMIT_MS);
+  await publish(1);
+  await time.pass(2 * COMMIT_MS);
+  expect(commits).toEqual([1, 4, 1]);
+  expect(errors).toHaveLength(1);
+  await time.settle(relay.stop());
+});
+
+test('a relay that stops leaves the events that wait for a commit to the next owner', async () => {
+  const { time, relay, publish, commits } = await start();
+  for (let i = 0; i < 3; i++) await publish(1);
+  await time.settle(relay.stop());
+  await time.pass(2 * COMMIT_MS);
+  expect(commits).toEqual([1]);
+});
+
 test('the cluster gets many events at once, and later events after their commit', async () => {
   const { time, relay, publish, commits } = await start();
   await publish(250);

@@ -35,8 +35,8 @@ export const kit = inArea('kit', [
     name: 'stopped-relay-publishes-later-rows',
     file: 'src/kit/tx/relay.ts',
     about: 'A relay that stops leaves all rows after `o` to the next owner.',
-    find: 'if (this.#end.signal.aborted) return;\n    this.#isPublishing = true;',
-    replace: 'this.#isPublishing = true;',
+    find: 'if (this.#end.signal.aborted) return;\n    this.#publishing = this.#publishWithQueued(placed);',
+    replace: 'this.#publishing = this.#publishWithQueued(placed);',
   },
   {
     name: 'transaction-without-stored-result',

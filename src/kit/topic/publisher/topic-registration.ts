@@ -60,6 +60,11 @@ export async function registerTopic(
   }
 }
 
+/** Like `registerTopic`, but registers nothing. */
+export async function readRegistration(client: Client, topic: string): Promise<RegisteredTopic | null> {
+  return registeredTopicOf(await readTopic(client, topic));
+}
+
 function registeredTopicOf(entries: TopicEntries): RegisteredTopic | null {
   const registration = registrationOf(entries);
   if (registration === null) return null;
