@@ -33,6 +33,12 @@ import { UnhandledEvents } from './versions/unhandled-events.ts';
 
 /** Interval at which the progress is written to the cluster, and compared with the database. */
 const REPORT_MS = 5000;
+/** Changed positions that share a commit. An event waits for the commit before it. */
+const REPORT_PART = 32;
+/** Commits of a report. With several topics, each commit has more positions. */
+const MAX_REPORT_PARTS = 8;
+/** Pause after each part of a report. */
+const REPORT_PAUSE_MS = 20;
 
 interface Subscription {
   readonly topic: TopicDefinition;
@@ -193,9 +199,8 @@ export class Subscriptions implements ServicePart {
     const { signal } = this.#end;
     for (;;) {
       await pause(this.#context.environment, REPORT_MS, signal);
+      await this.#reportPositions();
       if (signal.aborted) return;
-      // A shard that was lost reports nothing. No shard waits for the report of another one.
-      for (const subscriber of this.#subscribers) void subscriber.report().catch(() => undefined);
       const parked = [...this.#subscribers].flatMap(({ topic, unhandledNames }) =>
         unhandledNames.map((event) => [topic, event] as const),
       );
@@ -203,6 +208,23 @@ export class Subscriptions implements ServicePart {
       this.#versions!.handled.check();
       // Not awaited: a database that does not answer must not delay the reports, or the end.
       if (database !== null && !this.#isChecking) void this.#check(database);
+    }
+  }
+
+  /** Begins the writes of the changed positions, in parts. Does not wait for their commits. */
+  async #reportPositions(): Promise<void> {
+    const { writer } = this.#access;
+    const { signal } = this.#end;
+    const part = Math.max(REPORT_PART, this.#subscribers.size / MAX_REPORT_PARTS);
+    let partEnd = writer.calls + part;
+    for (const subscriber of Array.from(this.#subscribers)) {
+      if (writer.calls >= partEnd) {
+        await pause(this.#context.environment, REPORT_PAUSE_MS, signal);
+        partEnd = writer.calls + part;
+      }
+      if (signal.aborted) return;
+      // A shard that was lost reports nothing.
+      void subscriber.report().catch(() => undefined);
     }
   }
 

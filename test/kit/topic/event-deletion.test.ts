@@ -2,7 +2,13 @@ import { expect, test } from 'vitest';
 
 import type { Client, Operation } from '../../../src/client/index.ts';
 import { TopicKeys } from '../../../src/kit/keys.ts';
-import { deletions, MAX_ENTRIES, MAX_OPERATIONS, rangesOf } from '../../../src/kit/topic/publisher/event-deletion.ts';
+import {
+  deletions,
+  MAX_ENTRIES,
+  MAX_OPERATIONS,
+  rangesOf,
+  USUAL_ENTRIES,
+} from '../../../src/kit/topic/publisher/event-deletion.ts';
 import { assert, asyncProperty, integer, uniqueArray, record } from '../../property.ts';
 
 const keys = new TopicKeys('orders');
@@ -65,17 +71,20 @@ test('processed events are deleted in small transactions, and the others stay', 
     record({ shard: integer({ min: 0, max: 255 }), count: integer({ min: 0, max: 3 * MAX_ENTRIES }) }),
     { selector: ({ shard }) => shard, maxLength: 6 },
   );
+  const limits = integer({ min: USUAL_ENTRIES, max: MAX_ENTRIES });
   await assert(
-    asyncProperty(shards, integer({ min: 0, max: 5 }), async (chosen, waiting) => {
+    asyncProperty(shards, integer({ min: 0, max: 5 }), limits, async (chosen, waiting, limit) => {
       const topic = new FakeTopic(chosen);
       const processed = chosen
         .map(({ shard, count }) => ({ shard, last: count - waiting }))
         .filter(({ last }) => last > 0);
       const ranges = await rangesOf(topic.client, keys, processed);
-      for await (const operations of deletions(topic.client, ranges)) {
+      const isCounted = topic.size > MAX_ENTRIES;
+      for await (const { operations, entries } of deletions(topic.client, ranges, () => limit)) {
         const deleted = topic.delete(operations);
         expect(deleted).toBeGreaterThan(0);
-        expect(deleted).toBeLessThanOrEqual(MAX_ENTRIES);
+        expect(deleted).toBeLessThanOrEqual(isCounted ? limit : MAX_ENTRIES);
+        if (isCounted) expect(entries).toBe(deleted);
         expect(operations.length).toBeLessThanOrEqual(MAX_OPERATIONS);
       }
       expect(topic.size).toBe(chosen.reduce((sum, { count }) => sum + Math.min(count, waiting), 0));
@@ -93,7 +102,7 @@ test('a topic with few events is counted once, not for each shard', async () => 
     shards.map(({ shard }) => ({ shard, last: 1 })),
   );
   expect(topic.counts).toBe(1);
-  for await (const operations of deletions(topic.client, ranges)) {
+  for await (const { operations } of deletions(topic.client, ranges, () => MAX_ENTRIES)) {
     expect(operations.length).toBeLessThanOrEqual(MAX_OPERATIONS);
     topic.delete(operations);
   }

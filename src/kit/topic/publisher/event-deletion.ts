@@ -8,7 +8,9 @@ import type { TopicKeys } from '../../keys.ts';
 
 /** Operations of a transaction. */
 export const MAX_OPERATIONS = 128;
-/** Entries that a transaction deletes. This takes a node a few milliseconds. */
+/** Entries that a transaction deletes. This takes a node less than the commit itself. */
+export const USUAL_ENTRIES = 64;
+/** Like `USUAL_ENTRIES`, while the deletion is behind. This takes a node a few milliseconds. */
 export const MAX_ENTRIES = 500;
 
 /** Shards that are counted at the same time. */
@@ -24,8 +26,14 @@ export interface ProcessedEvents {
 export interface EventRange {
   readonly start: string;
   readonly end: string;
-  /** Number of entries. 0: not counted, since the whole topic has at most MAX_ENTRIES. */
+  /** Number of entries. An estimate if the whole topic has at most MAX_ENTRIES. */
   readonly count: number;
+}
+
+/** Transaction that deletes entries. */
+export interface Deletion {
+  readonly operations: readonly Operation[];
+  readonly entries: number;
 }
 
 /** Returns the ranges that may have events. */
@@ -39,7 +47,7 @@ export async function rangesOf(
   if (events === 0) return [];
   const spans = processed.map(({ shard, last }) => ({ start: keys.events(shard), end: keys.event(shard, last + 1) }));
   // One count is cheaper than one for each shard.
-  if (events <= MAX_ENTRIES) return spans.map((span) => ({ ...span, count: 0 }));
+  if (events <= MAX_ENTRIES) return spans.map((span) => ({ ...span, count: events / spans.length }));
   const ranges: EventRange[] = [];
   for (let i = 0; i < spans.length; i += MAX_COUNTS) {
     const counted = spans.slice(i, i + MAX_COUNTS).map(async (span) => ({ ...span, count: await client.count(span) }));
@@ -48,34 +56,32 @@ export async function rangesOf(
   return ranges.filter(({ count }) => count > 0);
 }
 
-/** Yields the operations of each transaction. */
-export async function* deletions(client: Client, ranges: readonly EventRange[]): AsyncGenerator<readonly Operation[]> {
+/** Yields each transaction. `limit` returns the number of entries for the next one. */
+export async function* deletions(
+  client: Client,
+  ranges: readonly EventRange[],
+  limit: () => number,
+): AsyncGenerator<Deletion> {
   let operations: Operation[] = [];
-  let events = 0;
-  for (const range of ranges) {
-    if (range.count > MAX_ENTRIES) {
-      yield* partsOf(client, range);
-      continue;
+  let entries = 0;
+  for (const { start, end, count } of ranges) {
+    let from = start;
+    let left = count;
+    for (let size = limit(); left > size; size = limit()) {
+      const page = await client.keys({ start: from, end, limit: size });
+      if (page.entries.length < size) break;
+      const next = `${page.entries.at(-1)!.key}0`;
+      yield { operations: [delRange(from, next)], entries: size };
+      from = next;
+      left -= size;
     }
-    if (operations.length === MAX_OPERATIONS || events + range.count > MAX_ENTRIES) {
-      yield operations;
+    if (operations.length === MAX_OPERATIONS || (entries > 0 && entries + left > limit())) {
+      yield { operations, entries };
       operations = [];
-      events = 0;
+      entries = 0;
     }
-    operations.push(delRange(range.start, range.end));
-    events += range.count;
+    operations.push(delRange(from, end));
+    entries += left;
   }
-  if (operations.length > 0) yield operations;
-}
-
-/** Splits a range with many events. */
-async function* partsOf(client: Client, { start, end }: EventRange): AsyncGenerator<readonly Operation[]> {
-  for (let from = start; ;) {
-    const { entries } = await client.keys({ start: from, end, limit: MAX_ENTRIES });
-    const last = entries.at(-1);
-    if (last === undefined) return;
-    const next = `${last.key}0`;
-    yield [delRange(from, next)];
-    from = next;
-  }
+  if (operations.length > 0) yield { operations, entries };
 }

@@ -12,7 +12,7 @@ import type { KitContext, ShardWork, StoredEvent } from '../../types.ts';
 import { commonPositions, readSubscribers } from '../subscriber-positions.ts';
 import type { LastEvent } from '../topic-list.ts';
 import { readTopic, registrationOf } from '../topic-list.ts';
-import { deletions, MAX_ENTRIES, MAX_OPERATIONS, rangesOf } from './event-deletion.ts';
+import { deletions, MAX_ENTRIES, MAX_OPERATIONS, rangesOf, USUAL_ENTRIES } from './event-deletion.ts';
 import type { EventRange, ProcessedEvents } from './event-deletion.ts';
 import { deletionLimits } from './kept-events.ts';
 import { readOwnTopics } from './own-topics.ts';
@@ -23,6 +23,10 @@ const INTERVAL_MS = 5000;
 const SEARCH_ROUNDS = 12;
 /** Time over which the deletions of all topics are spread. New events do not wait for them then. */
 const SPREAD_MS = 4000;
+/** Longest time for each deleted entry. Few entries need not take all of `SPREAD_MS`. */
+const MAX_ENTRY_MS = 0.5;
+/** Delay of the deletions from which their transactions are large, so that they keep up. */
+const LATE_MS = 100;
 
 interface ProcessedTopic {
   /** Position that all subscribers have reached, for each shard. */
@@ -168,13 +172,14 @@ export class TopicCleaner implements ShardWork {
   async #deleteRanges(ranges: readonly EventRange[]): Promise<void> {
     const { client, environment } = this.#context;
     const events = ranges.reduce((sum, { count }) => sum + count, 0);
-    const stepMs = (SPREAD_MS * MAX_ENTRIES) / Math.max(events, MAX_ENTRIES) / this.#topics.length;
-    let next = environment.now();
-    for await (const operations of deletions(client, ranges)) {
+    const entryMs = Math.min(MAX_ENTRY_MS, SPREAD_MS / events / this.#topics.length);
+    let due = environment.now();
+    const limit = (): number => (environment.now() - due > LATE_MS ? MAX_ENTRIES : USUAL_ENTRIES);
+    for await (const { operations, entries } of deletions(client, ranges, limit)) {
+      const pauseMs = due - environment.now();
+      if (pauseMs > 0) await pause(environment, pauseMs, this.#end.signal);
       if (!(await this.#delete(operations))) return;
-      next += stepMs;
-      const pauseMs = next - environment.now();
-      if (events > MAX_ENTRIES && pauseMs > 0) await pause(environment, pauseMs, this.#end.signal);
+      due += entries * entryMs;
     }
   }
 

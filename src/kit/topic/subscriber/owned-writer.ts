@@ -26,6 +26,8 @@ interface Writes {
 export type KeyOperation = Extract<Operation<unknown>, { readonly type: 'put' | 'delete' }>;
 
 export class OwnedWriter {
+  /** Number of calls of `write`. */
+  calls = 0;
   readonly #context: KitContext;
   /** Writes that are not sent yet, by shard and token. */
   #waiting = new Map<string, Writes>();
@@ -42,6 +44,7 @@ export class OwnedWriter {
    * repeated. The operations of a call are atomic if they fit a transaction.
    */
   write(shard: Shard, operations: readonly KeyOperation[], delayMs = 0): Promise<void> {
+    this.calls++;
     const id = `${shard.number}/${shard.token}`;
     let writes = this.#waiting.get(id);
     if (writes === undefined) {
