@@ -13,6 +13,7 @@ import { text } from '../../src/client/codec.ts';
 import type { Client } from '../../src/client/index.ts';
 import type { Database } from '../../src/kit/database/types.ts';
 import { service, sqlite, topic } from '../../src/kit/index.ts';
+import type { KitEnvironment } from '../../src/kit/index.ts';
 import { simCluster } from '../../src/testing/index.ts';
 import type { SimCluster } from '../../src/testing/index.ts';
 import { SimTransport } from '../../src/testing/sim-transport.ts';
@@ -24,11 +25,14 @@ let cluster: SimCluster;
 let counts: Counts;
 /** Puts in the transactions of the cluster. */
 let puts: { readonly key: string; readonly bytes: number }[];
+/** Most operations of a transaction of the cluster. */
+let mostOperations: number;
 
 beforeEach(async () => {
   cluster = await simCluster({ seed: 31, nodes: 1 });
   counts = {};
   puts = [];
+  mostOperations = 0;
 });
 
 afterEach(() => cluster.close());
@@ -41,7 +45,10 @@ function counted<T extends object>(target: T): T {
       if (typeof member !== 'function') return member;
       return (...args: unknown[]): unknown => {
         const { method, request } = transportRequestOf(String(name), args);
-        if (method === 'txn') puts.push(...putsOf(request as TxnRequest));
+        if (method === 'txn') {
+          puts.push(...putsOf(request as TxnRequest));
+          mostOperations = Math.max(mostOperations, (request as TxnRequest).then?.length ?? 0);
+        }
         counts[method] = (counts[method] ?? 0) + 1;
         return Reflect.apply(member, target, args);
       };
@@ -77,6 +84,26 @@ test('a step takes one commit and no read, its run one more commit and one read'
   await cluster.run(orders.close());
 });
 
+test('no timer of a run fires between its steps', async () => {
+  const base = kitEnvironment(cluster);
+  let fired = 0;
+  const after: KitEnvironment['after'] = (delayMs, task) =>
+    base.after(delayMs, () => {
+      if (delayMs === 0) fired++;
+      task();
+    });
+  const orders = service('orders', { cluster: countedClient(), environment: { ...base, after } });
+  const steps = orders.flow('steps', async (run) => {
+    const seen = new Set<number>();
+    for (let i = 0; i < 10; i++) seen.add(await run.step(`step-${i}`, () => fired));
+    return seen.size;
+  });
+  await cluster.run(orders.start());
+  await cluster.advance(5000);
+  expect(await cluster.run(orders.execute(steps, 'first'))).toBe(1);
+  await cluster.run(orders.close());
+});
+
 test.each([false, true])('a run of 20 steps takes 21 commits and 22 small puts (database: %s)', async (hasDatabase) => {
   const connection = new DatabaseSync(':memory:');
   const db = hasDatabase ? counted(sqlite(connection, { environment: kitEnvironment(cluster) })) : undefined;
@@ -95,7 +122,7 @@ test.each([false, true])('a run of 20 steps takes 21 commits and 22 small puts (
   // The run and its timer, all steps except the last, and the record.
   expect(puts.map(({ key }) => key.split('/')[3]).join('')).toBe(`fw${'f'.repeat(19)}d`);
   expect(puts.at(-1)!.bytes).toBeLessThan(500);
-  expect(puts.reduce((sum, { bytes }) => sum + bytes, 0)).toBeLessThan(3400);
+  expect(puts.reduce((sum, { bytes }) => sum + bytes, 0)).toBeLessThan(3040);
   await cluster.run(orders.close());
   connection.close();
 });
@@ -175,11 +202,46 @@ test('events of one transaction and one shard take one commit and three transact
     const { query, ...writes } = await publish(count);
     // The transactions publish, place and handle the events.
     expect(writes).toEqual({ transaction: 3, txn: 1 });
-    // The relay looks for further rows at once, and again every 10 ms.
-    expect(query).toBeLessThan(3);
+    // The relay looks for rows of other instances every 10 ms.
+    expect(query ?? 0).toBeLessThan(2);
   }
   // They share three entries.
   expect(await publish(250)).toMatchObject({ txn: 1 });
+  await cluster.run(orders.close());
+  connection.close();
+});
+
+test('steady events wait neither for a renewal of their topic nor for a large report of positions', async () => {
+  const events = topic('orders', { paid: z.object({ order: z.int() }) }, { key: 'order' });
+  const connection = new DatabaseSync(':memory:');
+  const db: Database = counted(sqlite(connection, { environment: kitEnvironment(cluster) }));
+  const orders = service('orders', { cluster: countedClient(), environment: kitEnvironment(cluster), db });
+  let handled = 0;
+  orders.on(events.paid, () => void handled++);
+  await cluster.run(orders.start());
+  // After the first report, which has all shards.
+  await cluster.advance(6000);
+  const publishAll = orders.tx((tx) => {
+    for (let order = 0; order < 100; order++) tx.publish(events.paid, { order });
+  });
+  await cluster.run(publishAll);
+  await cluster.until(() => handled === 100, 'the events', 5000);
+  [puts, mostOperations] = [[], 0];
+  // The first round of the cleaner stores the subscriber in the database.
+  await cluster.advance(6000);
+  expect(puts.filter(({ key }) => key.includes('/c/')).length).toBeGreaterThan(64);
+  expect(mostOperations).toBe(32);
+  const publish = async (): Promise<void> => {
+    await cluster.run(orders.publish(events.paid, { order: 0 }));
+    await cluster.advance(1000);
+  };
+  // The relay counts the entries of the topic before this event, and then within every 10 s.
+  await publish();
+  counts = {};
+  for (let i = 0; i < 12; i++) await publish();
+  expect(handled).toBe(113);
+  // A count in front of an event would end the transaction that places it, and need another one.
+  expect(counts['transaction']).toBe(12 * 3);
   await cluster.run(orders.close());
   connection.close();
 });

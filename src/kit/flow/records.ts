@@ -43,6 +43,7 @@ export interface JournalEntry {
   /**
    * False: a replay must ask for the step or wait. True: a step has called it, or it has the option
    * `added`. Absent if an older version has stored the entry, which does not tell them apart.
+   * The stored text may leave false out: see `textWithNext`.
    */
   readonly isOptional?: boolean;
   /** Steps that began after this result, before it was written. */
@@ -216,6 +217,24 @@ export function asJson<T>(what: string, value: T): T {
   const { result, lost: [part] = [] } = storedValue(what, value);
   if (part !== undefined) throw lossError(what, part);
   return result as T;
+}
+
+/** Beginning of the text of a usual step. */
+const USUAL_STEP = '{"type":"step","isOptional":false,';
+
+/**
+ * Adds `next` to the JSON text of an entry. The result may be large, so its text is not made again.
+ * Older versions write no `next`, so this field replaces `isOptional: false`.
+ */
+export function textWithNext(text: string, next: readonly string[]): string {
+  const head = text.startsWith(USUAL_STEP) ? `{"type":"step",${text.slice(USUAL_STEP.length, -1)}` : text.slice(0, -1);
+  return `${head},"next":${JSON.stringify(next)}}`;
+}
+
+/** Reads the value of a key `…/s/NAME`. */
+export function parseEntry(text: string): JournalEntry {
+  const entry = JSON.parse(text) as JournalEntry;
+  return entry.next === undefined ? entry : { isOptional: false, ...entry };
 }
 
 /** Names the result of a step in errors. `step`: its name in the journal. */

@@ -1,6 +1,7 @@
 /** Reads one run from the cluster, whether it has finished or not. Also runs in a browser. */
 import { checkPart, ServiceKeys } from '../../keys.ts';
-import type { FinishedRun, JournalEntry, RunRecord, WholeInput } from '../records.ts';
+import { parseEntry } from '../records.ts';
+import type { FinishedRun, RunRecord, WholeInput } from '../records.ts';
 import { actionOf, requestsKey } from '../repair/repair-request.ts';
 import { describeFinishedRun, describeOpenRun } from './describe-run.ts';
 import type { NamedEntry, RunName } from './describe-run.ts';
@@ -75,7 +76,7 @@ async function readOpenRun(reader: RunReader, name: RunName, key: string): Promi
   const record = values.get('');
   if (record === undefined) return null;
   const entries = [...values].flatMap(([part, value]): NamedEntry[] =>
-    part.startsWith('s/') ? [[part.slice('s/'.length), JSON.parse(value) as JournalEntry]] : [],
+    part.startsWith('s/') ? [[part.slice('s/'.length), parseEntry(value)]] : [],
   );
   const losses = Number(values.get('losses') ?? 0);
   return describeOpenRun(name, { record: JSON.parse(record) as RunRecord, entries, losses });

@@ -5,7 +5,7 @@
 import { del, delPrefix, put } from '../../../client/index.ts';
 import type { Client, Entry, Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
-import { bytesOf, MAX_RUN_BYTES } from '../records.ts';
+import { bytesOf, MAX_RUN_BYTES, parseEntry, textWithNext } from '../records.ts';
 import type { JournalEntry, RunDecisions, RunRecord, StoredMessage } from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
 
@@ -193,7 +193,10 @@ export class Journal {
     this.#notice(entry);
     this.entries.set(name, entry);
     this.#unwritten.set(`${this.key}s/${name}`, value);
-    if (entry.order === this.#lastOrder) this.#newest = entry.next === undefined ? { name, text: value } : null;
+    if (entry.order !== this.#lastOrder) return;
+    // With `next`, the entry of an older version would be read as one of this version.
+    const takesNext = entry.next === undefined && entry.isOptional !== undefined;
+    this.#newest = takesNext ? { name, text: value } : null;
   }
 
   /**
@@ -208,8 +211,8 @@ export class Journal {
     if (before === undefined) return;
     const entry = this.entries.get(name)!;
     const next = [...(entry.next ?? []), step];
-    // The result may be large, so its text is not made again. Names are ASCII.
-    const value = `${text.slice(0, -1)},"next":${JSON.stringify(next)}}`;
+    const value = textWithNext(text, next);
+    // Names are ASCII.
     this.#resize(name, value.length - before.length);
     this.entries.set(name, { ...entry, next });
     this.#unwritten.set(key, value);
@@ -277,7 +280,7 @@ export class Journal {
   }
 
   #load(name: string, { value }: Entry): void {
-    const entry = JSON.parse(value) as JournalEntry;
+    const entry = parseEntry(value);
     this.entries.set(name, entry);
     this.#notice(entry);
     this.#resize(name, bytesOf(value));

@@ -70,6 +70,7 @@ export class LiveRun implements OwnedRun, FailedRun {
     this.#waits = new RunWaits(owner, this, timers, this.#writer);
     this.#calls = new RunCalls(owner, this, this.#waits, {
       check: () => this.#driver.check(),
+      stepBegins: () => this.#driver.stepBegins(),
       moved: () => this.#moved(),
       tryUndo: () => this.#conclusion.beginUndo(false),
       halt: (reason) => this.#conclusion.halt(reason),

@@ -38,6 +38,8 @@ interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'atte
 interface CallEvents {
   /** The run may have something to do. */
   check(): void;
+  /** A step begins, and stores the journal first. */
+  stepBegins(): void;
   /** The replay has moved. */
   moved(): void;
   /** The function of a failed run has asked for a step, which may have the last missing undo. */
@@ -180,6 +182,7 @@ export class RunCalls implements CalledRun {
     if (stored === undefined && !fields.isOptional) this.#journal.begins(name);
     // An earlier owner stored all results before it began a step.
     const isRepetition = this.#run.isTakenOver;
+    this.#events.stepBegins();
     // The step may use all results before it, and a replay must not give it others.
     const isReady = await this.#run.saveActive();
     const started = this.#journal.nextStarted();

@@ -61,9 +61,20 @@ export class RunDriver {
     });
   }
 
-  /** The run has left the memory. */
+  /**
+   * A step begins, and stores the journal first. Cancels the check if it would do nothing else: its
+   * timer would wake the process during the commit of each step.
+   */
+  stepBegins(): void {
+    const { replay, repairs } = this.#run;
+    if (!replay.isFree || replay.order.hasAvailable || this.#waits.hasAny || repairs.hasRequests) return;
+    this.stop();
+  }
+
+  /** Cancels the next check. */
   stop(): void {
     this.#cancelCheck?.();
+    this.#cancelCheck = null;
   }
 
   async #advance(): Promise<void> {

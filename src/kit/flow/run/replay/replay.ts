@@ -98,6 +98,11 @@ export class Replay {
     return [...this.#olderUnused].map(decodeURIComponent);
   }
 
+  /** The function has got all results, and its steps fit the journal. */
+  get isFree(): boolean {
+    return this.#conflict === null && this.isComplete && this.order.isComplete;
+  }
+
   get isStill(): boolean {
     return this.#isStill;
   }
@@ -170,7 +175,7 @@ export class Replay {
   /** Called when the function does nothing. After an open step, it may ask for more. */
   advance(hasOpenStep: boolean): ReplayState {
     if (this.#conflict !== null) return hasOpenStep ? 'busy' : { held: this.#conflict };
-    if (this.isComplete && this.order.isComplete) return 'free';
+    if (this.isFree) return 'free';
     const isAsked = this.#calls.size > 0 || this.#end !== null;
     if (!this.#isStill) this.#setTimer();
     if (!isAsked) return this.order.isChanged ? 'free' : 'busy';

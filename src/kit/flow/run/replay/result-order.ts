@@ -40,6 +40,11 @@ export class ResultOrder {
     return this.#stored.every(({ isOptional }) => isOptional);
   }
 
+  /** A result waits for its turn. */
+  get hasAvailable(): boolean {
+    return this.#available.size > 0;
+  }
+
   /** The result of `name` is new, and may come before the results of the journal. */
   insert(name: string): void {
     if (!this.isComplete) this.#stored.unshift({ name, begun: 0, isOptional: true });

@@ -78,6 +78,11 @@ export class RunWaits {
     return [...this.#waits.keys()].every((name) => this.races.isAbandoned(name));
   }
 
+  /** There are open waits, abandoned or not. */
+  get hasAny(): boolean {
+    return this.#waits.size > 0;
+  }
+
   wake(timer: string | null, messageRevision: number): void {
     this.wakes++;
     if (timer !== null) this.timers.add(timer);
