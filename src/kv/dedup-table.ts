@@ -137,8 +137,8 @@ interface Session {
   /** Lowest sequence number that is not acknowledged; all lower ones are. */
   mark: number;
   readonly done: TransientMap<number, FinishedWrite>;
-  /** The writes of `done` that are stored in the window. */
-  readonly window: TransientMap<number, WindowWrite>;
+  /** Number of the writes of `done` that are stored in the window. */
+  inWindow: number;
   /** Whether something changed since the window was last written. */
   dirty: boolean;
 }
@@ -322,7 +322,7 @@ export class DedupTable {
   storeSequence(session: string, sequence: number, record: DedupRecord): void {
     const state = this.#sessionOf(session);
     invariant(!state.done.has(sequence), 'the result of a sequence is stored once');
-    const apart = record.result.length > MAX_WINDOW_RESULT_BYTES || state.window.size >= MAX_WINDOW_WRITES;
+    const apart = record.result.length > MAX_WINDOW_RESULT_BYTES || state.inWindow >= MAX_WINDOW_WRITES;
     if (apart) this.#records.set(sequenceName(session, sequence), record);
     this.#keep(session, state, sequence, record, apart);
     if (record.lowestUnanswered > state.mark) this.#raiseMark(session, state, record.lowestUnanswered);
@@ -333,7 +333,7 @@ export class DedupTable {
     const done = this.#count(doneOf(session, sequence, record, apart));
     this.#countSession(state.owner, done.bytes);
     state.done.set(sequence, done);
-    if (isInWindow(done)) state.window.set(sequence, done);
+    if (isInWindow(done)) state.inWindow++;
   }
 
   /** Writes the changed windows. Called once for each batch of entries, after its last command. */
@@ -342,7 +342,7 @@ export class DedupTable {
     for (const [session, state] of this.#dirty) {
       state.dirty = false;
       if (this.#sessions.get(session) !== state) continue;
-      this.#records.setWindow(session, { mark: state.mark, writes: state.window.values() });
+      this.#records.setWindow(session, { mark: state.mark, writes: state.done.values().filter(isInWindow) });
     }
     this.#dirty = [];
   }
@@ -357,7 +357,7 @@ export class DedupTable {
     let state = this.#sessions.get(session);
     if (state === undefined) {
       const owner = this.#ownerOf(session);
-      state = { owner, mark: 0, done: new TransientMap(), window: new TransientMap(), dirty: false };
+      state = { owner, mark: 0, done: new TransientMap(), inWindow: 0, dirty: false };
       this.#sessions.set(session, state);
       this.#bytes += session.length + COSTS.session;
       this.#countSession(owner, session.length + COSTS.session);
@@ -388,7 +388,7 @@ export class DedupTable {
     const done = state.done.get(sequence);
     if (done === undefined) return;
     state.done.delete(sequence);
-    if (isInWindow(done)) state.window.delete(sequence);
+    if (isInWindow(done)) state.inWindow--;
     this.#dropOfSession(session, state, done);
   }
 
