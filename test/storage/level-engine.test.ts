@@ -9,7 +9,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import type { EngineIterator } from '../../src/storage/engine.ts';
+import type { EngineBatch, EngineIterator } from '../../src/storage/engine.ts';
 import { openLevelEngine } from '../../src/storage/leveldb/level-engine.ts';
 
 /** Database of the next engine that is opened. */
@@ -30,15 +30,36 @@ describe('LevelDB as the engine', () => {
   });
   afterEach(() => rm(directory, { recursive: true, force: true }));
 
+  test('uses two native batches for any number of writes, and refuses a write after the close', async () => {
+    const engine = await openLevelEngine(directory);
+    const made = vi.spyOn(Level.prototype, 'batch');
+    const write = (batch: EngineBatch): Promise<Error | null> => new Promise((resolve) => batch.write(true, resolve));
+    let staged = engine.batch();
+    for (let i = 0; i < 10; i++) {
+      // A batch that kept its operations would write an earlier key again.
+      staged.put(Uint8Array.of(i + 1), Uint8Array.of(i));
+      if (i === 1) staged.delete(Uint8Array.of(1));
+      const written = write(staged);
+      staged = engine.batch();
+      expect(await written).toBeNull();
+      if (i > 0) expect(engine.get(Uint8Array.of(1))).toBeUndefined();
+    }
+    expect(made).toHaveBeenCalledTimes(2);
+    expect([...engine.get(Uint8Array.of(10))!]).toEqual([9]);
+    staged.put(Uint8Array.of(0), Uint8Array.of(0));
+    await engine.close();
+    expect((await write(staged))?.message).toBe('the database is not open');
+  });
+
   test('syncs every batch, also without a request: only the last one can ever be torn', async () => {
     const writes: unknown[] = [];
     const makeBatch = Level.prototype.batch as unknown as (this: unknown) => {
-      write(options?: unknown): Promise<void>;
+      _write(options?: unknown): Promise<void>;
     };
     vi.spyOn(Level.prototype, 'batch').mockImplementation(function (this: unknown) {
       const batch = makeBatch.call(this);
-      const write = batch.write.bind(batch);
-      batch.write = (options) => {
+      const write = batch._write.bind(batch);
+      batch._write = (options) => {
         writes.push(options);
         return write(options);
       };

@@ -33,6 +33,9 @@ const OPTIONS = {
 /** Maximum number of bytes that an iterator fetches at once. */
 const FETCH_BYTES = 1024 * 1024;
 
+/** A larger batch is not used again, since an empty batch keeps its memory. */
+const MAX_SPARE_BYTES = 4 * 1024 * 1024;
+
 type Bytes = Uint8Array;
 type Database = Level<Bytes, Bytes>;
 type Snapshot = ReturnType<Database['snapshot']>;
@@ -59,6 +62,8 @@ class LevelEngine implements Engine {
   readonly nonce = randomInt(2 ** 32);
   readonly #directory: string;
   readonly #database: Database;
+  /** Empty native batches. Two exist at most, since one is staged while one is written. */
+  readonly #spare: NativeBatch[] = [];
 
   constructor(directory: string, database: Database) {
     this.#directory = directory;
@@ -74,7 +79,7 @@ class LevelEngine implements Engine {
   }
 
   batch(): EngineBatch {
-    return new LevelBatch(this.#database);
+    return new LevelBatch(this.#database, this.#spare);
   }
 
   iterate(range: EngineRange): EngineIterator {
@@ -126,27 +131,45 @@ class LevelEngine implements Engine {
   }
 
   async close(): Promise<void> {
+    this.#spare.length = 0;
     await this.#database.close();
   }
 }
 
+/** Methods of a chained batch in abstract-level's "private API for implementors". */
+interface NativeBatch {
+  _put(key: Bytes, value: Bytes): void;
+  _del(key: Bytes): void;
+  _write(options: { readonly sync: boolean }): Promise<void>;
+  _clear(): void;
+  close(): Promise<void>;
+}
+
 /**
- * A chained batch, measured at 1.3 µs per operation in JavaScript against 2.0 µs for an array of
- * operations.
+ * LevelBatch fills a native batch, which it returns to `spare` after the write. classic-level frees
+ * a native batch only in a full collection, and V8 does not know its size. So a new one for each
+ * write would keep hundreds of megabytes. The public methods allow only one write.
  */
 class LevelBatch implements EngineBatch {
-  readonly #batch;
+  readonly #database: Database;
+  readonly #spare: NativeBatch[];
+  readonly #batch: NativeBatch;
+  #bytes = 0;
 
-  constructor(database: Database) {
-    this.#batch = database.batch();
+  constructor(database: Database, spare: NativeBatch[]) {
+    this.#database = database;
+    this.#spare = spare;
+    this.#batch = spare.pop() ?? (database.batch() as unknown as NativeBatch);
   }
 
   put(key: Bytes, value: Bytes): void {
-    this.#batch.put(key, value);
+    this.#batch._put(key, value);
+    this.#bytes += key.length + value.length;
   }
 
   delete(key: Bytes): void {
-    this.#batch.del(key);
+    this.#batch._del(key);
+    this.#bytes += key.length;
   }
 
   /**
@@ -156,10 +179,19 @@ class LevelBatch implements EngineBatch {
    * last one can be torn, and invalid data before it is damage.
    */
   write(_sync: boolean, callback: (error: Error | null) => void): void {
-    this.#batch.write({ sync: true }).then(
+    this.#write().then(
       () => callback(null),
       (error: unknown) => callback(error instanceof Error ? error : new Error(String(error))),
     );
+  }
+
+  async #write(): Promise<void> {
+    // The native code does not check this.
+    if (this.#database.status !== 'open') throw new Error('the database is not open');
+    await this.#batch._write({ sync: true });
+    this.#batch._clear();
+    if (this.#bytes <= MAX_SPARE_BYTES) this.#spare.push(this.#batch);
+    else await this.#batch.close();
   }
 }
 

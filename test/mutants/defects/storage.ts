@@ -59,8 +59,8 @@ export const storage = inArea('storage', [
     name: 'no-sync',
     file: 'src/storage/leveldb/level-engine.ts',
     about: 'Every batch is synced before its write is reported.',
-    find: 'this.#batch.write({ sync: true }).then(',
-    replace: 'this.#batch.write({ sync: false }).then(',
+    find: 'await this.#batch._write({ sync: true });',
+    replace: 'await this.#batch._write({ sync: false });',
   },
   {
     name: 'snapshot-held-while-compacting',
