@@ -12,7 +12,13 @@ import { COMMANDS } from '../cmd/commands.ts';
 export const ENTRY = '\0start';
 
 /** Modules that the sources import later. In the script, a file of their own would cost more. */
-const EAGER = ['cmd/commands/log.ts', 'cmd/process/nested-directory.ts', 'cmd/process/shutdown.ts', 'src/index.ts'];
+const EAGER = [
+  'cmd/commands/log.ts',
+  'cmd/process/nested-directory.ts',
+  'cmd/process/shutdown.ts',
+  'src/http/server.ts',
+  'src/index.ts',
+];
 
 /** Packages that fastify and noise load for features that a node does not use. */
 const UNUSED = [

@@ -23,7 +23,6 @@ import type { ConnectOptions } from './client/options.ts';
 import { DhtAnnouncer } from './client/services/dht-announcer.ts';
 import { KvorumError } from './errors.ts';
 import { isEtcdPath } from './etcd/gateway/paths.ts';
-import { startHttp } from './http/server.ts';
 import { startIsolated } from './isolate/isolated-node.ts';
 import { restrictNode } from './node/api/access/restricted-node.ts';
 import { openNode } from './node/create-node.ts';
@@ -179,6 +178,8 @@ async function startHere(options: Options): Promise<KvorumNode> {
   try {
     const { http, logger, tracer } = options;
     if (http !== undefined && http !== false) {
+      // Loaded here, because a node without HTTP saves a third of its modules.
+      const { startHttp } = await import('./http/server.ts');
       const guest = etcdApi(options);
       node.serve(await startHttp(node, { ...http, guest, ...(logger && { logger }), ...(tracer && { tracer }) }));
     }

@@ -68,6 +68,12 @@ test('`kvorum put` loads few modules', () => {
   expect(takeLoaded().length).toBeLessThan(30);
 });
 
+test('the library loads no part of the HTTP API before a node needs it', () => {
+  const library = pathToFileURL(join(root, 'src', 'index.ts')).href;
+  execFileSync(process.execPath, ['--import', pathToFileURL(hook).href, '--import', library, '--eval', '']);
+  expect(takeLoaded().filter((name) => /\/(?:src\/http|fastify|typebox)\//u.test(name))).toEqual([]);
+});
+
 /** Runs `kvorum start` until it is ready, calls `use` with its URL, and stops it. */
 async function withNode(
   args: readonly string[],
