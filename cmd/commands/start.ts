@@ -27,6 +27,7 @@ import {
   type ParseContext,
 } from '../parse.ts';
 import { readChanging } from '../changing-file.ts';
+import { tuneCompilerTiers } from '../process/compiler-tiers.ts';
 import { registeredTracer } from '../process/registered-tracer.ts';
 import { withOriginalFlags } from '../process/v8-flags.ts';
 import { limitYoungGeneration } from '../process/young-generation.ts';
@@ -382,9 +383,6 @@ async function runNode(
   process.on('uncaughtException', crash).on('unhandledRejection', crash);
 
   const { startNode } = await import('../../src/index.ts');
-  // Written now, because a node that is killed writes nothing at its exit. Costs time only if there
-  // is new code.
-  module.flushCompileCache();
   let node: KvorumNode;
   try {
     const tracer = registeredTracer();
@@ -393,8 +391,12 @@ async function runNode(
     if (controller.signal.aborted) return EXIT.ok;
     throw explainTiming(error, given);
   }
+  // Written now, because a node that is killed writes nothing at its exit. Costs time only if there
+  // is new code.
+  module.flushCompileCache();
   whenReady(node, controller.signal, () => {
     if (saveCodeCache !== undefined) withOriginalFlags(saveCodeCache);
+    tuneCompilerTiers();
     announce(node, values);
   });
   const end = await Promise.race([asked, node.failed]);

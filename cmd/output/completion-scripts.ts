@@ -74,7 +74,10 @@ function completed(command: AnyCommand, within: string): CompletedCommand {
 }
 
 function completedOption({ flags, description, parse }: Option<unknown>): CompletedOption {
-  const names = flags.replace(/ [<[].*/, '').split(', ').toReversed();
+  const names = flags
+    .replace(/ [<[].*/, '')
+    .split(', ')
+    .toReversed();
   const takes = !flags.includes('<') ? 'nothing' : parse.files === true ? 'file' : (parse.choices ?? 'text');
   return { names, description, takes };
 }
