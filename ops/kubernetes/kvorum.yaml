@@ -8,6 +8,7 @@
 #
 # - Scale: `kubectl scale statefulset kvorum --replicas=5`. Before you scale down, remove the members
 #   with the highest numbers: `kvorum member remove kvorum-4`. A stopped pod stays a member.
+# - Cells: cells.sh prints this manifest once for each cell.
 # - Metrics: ../prometheus/kubernetes.yml scrapes all pods.
 # - Lost volume: the pod waits, because the old member of this name may have voted. Run
 #   `kvorum member remove kvorum-1` in another pod. The waiting pod then joins as a new member.

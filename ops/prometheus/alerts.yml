@@ -1,20 +1,21 @@
 # Alerts for Kvorum, for `rule_files` of Prometheus. docs/metrics.md explains the metrics.
 #
 # Nodes are scraped at GET /metrics of their HTTP address, with the job name `kvorum`: see
-# prometheus.yml.
+# prometheus.yml. The nodes of several cells also need the label `cell`: otherwise a healthy cell
+# hides the faults of another.
 groups:
   - name: kvorum
     rules:
       - alert: KvorumNoLeader
-        expr: max by (job) (kvorum_raft_has_leader) == 0
+        expr: max by (job, cell) (kvorum_raft_has_leader) == 0
         for: 10s
         labels: { severity: critical }
         annotations:
-          summary: The cluster has no leader
+          summary: '{{ with $labels.cell }}Cell {{ . }}{{ else }}The cluster{{ end }} has no leader'
           description: Writes wait. Check that a majority of the voters runs, and that they reach each other.
 
       - alert: KvorumNodeWithoutLeader
-        expr: kvorum_raft_has_leader == 0 and on (job) (max by (job) (kvorum_raft_has_leader) == 1)
+        expr: kvorum_raft_has_leader == 0 and on (job, cell) (max by (job, cell) (kvorum_raft_has_leader) == 1)
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -30,18 +31,18 @@ groups:
           description: Another failure may stop the cluster. Start the node, or replace the member.
 
       - alert: KvorumVoterUnreachable
-        expr: max by (job) (kvorum_gossip_members{state="dead", role="voter"}) > 0
+        expr: max by (job, cell) (kvorum_gossip_members{state="dead", role="voter"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Unreachable voters: {{ $value }}'
+          summary: 'Unreachable voters{{ with $labels.cell }} in cell {{ . }}{{ end }}: {{ $value }}'
           description: '`kvorum member list` names them.'
 
       - alert: KvorumFrequentElections
-        expr: max by (job) (changes(kvorum_raft_term[15m])) > 3
+        expr: max by (job, cell) (changes(kvorum_raft_term[15m])) > 3
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value }} elections in 15 minutes'
+          summary: '{{ $value }} elections in 15 minutes{{ with $labels.cell }} in cell {{ . }}{{ end }}'
           description: A slow disk, a busy processor or the network interrupts the heartbeats of the leader.
 
       - alert: KvorumApplyLags
@@ -56,8 +57,8 @@ groups:
         # A follower commits only what it has received, so the highest index of all nodes counts. It is
         # that of two minutes ago, because nodes are scraped at different times.
         expr: >-
-          max by (job, group) (kvorum_raft_commit_index offset 2m)
-          - on (job, group) group_right () kvorum_raft_applied_index > 0
+          max by (job, cell, group) (kvorum_raft_commit_index offset 2m)
+          - on (job, cell, group) group_right () kvorum_raft_applied_index > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -65,10 +66,10 @@ groups:
           description: 'Entries behind: {{ $value }}. See the log of the node, and check its network and disk.'
 
       - alert: KvorumReplicaDiverged
-        expr: max by (job) (kvorum_replica_diverged) == 1
+        expr: max by (job, cell) (kvorum_replica_diverged) == 1
         labels: { severity: critical }
         annotations:
-          summary: The states of members differ
+          summary: 'The states of members differ{{ with $labels.cell }} in cell {{ . }}{{ end }}'
           description: The log of each node names the member. Replace it.
 
       - alert: KvorumSlowDisk
@@ -86,16 +87,16 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'The store has {{ $value | humanizePercentage }} of its quota'
+          summary: 'The store{{ with $labels.cell }} in cell {{ . }}{{ end }} has {{ $value | humanizePercentage }} of its quota'
           description: At 100 % it accepts deletes only. Delete keys, keep less history, or raise the quota.
 
       - alert: KvorumBackupTooOld
         # Each member knows the snapshots that it has sent. One that is down still counts for a day.
-        expr: time() - max by (job) (max_over_time(kvorum_last_backup_seconds[26h])) > 26 * 3600
+        expr: time() - max by (job, cell) (max_over_time(kvorum_last_backup_seconds[26h])) > 26 * 3600
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The last backup is older than 26 hours
+          summary: 'The last backup{{ with $labels.cell }} of cell {{ . }}{{ end }} is older than 26 hours'
           description: 'Save one each day: `kvorum snapshot save FILE`.'
 
       - alert: KvorumCertificateExpires
@@ -128,7 +129,7 @@ groups:
       - alert: KvorumRefusedCallers
         # A person with a wrong token gives up sooner. A new series counts as in KvorumRefusedPeers.
         expr: >-
-          sum by (job, instance, status) (kvorum_http_requests_total{status=~"401|403"}
+          sum by (job, cell, instance, status) (kvorum_http_requests_total{status=~"401|403"}
           unless last_over_time(kvorum_http_requests_total{status=~"401|403"}[1h] offset 5m)
           or increase(kvorum_http_requests_total{status=~"401|403"}[5m])) > 20
         labels: { severity: warning }

@@ -16,3 +16,12 @@ scrape_configs:
     dns_sd_configs:
       # The port `http` of each pod, also of those that are not ready.
       - names: [_http._tcp.kvorum.default.svc.cluster.local]
+      # With the cells of ../kubernetes/cells.sh, name each cell instead:
+      # - names:
+      #     - _http._tcp.kvorum-cell0.default.svc.cluster.local
+      #     - _http._tcp.kvorum-cell1.default.svc.cluster.local
+    relabel_configs:
+      # Alerts and dashboard tell cells apart by this label.
+      - source_labels: [__meta_dns_name]
+        regex: '_http\._tcp\.kvorum-cell(\d+)\..*'
+        target_label: cell

@@ -20,3 +20,6 @@ scrape_configs:
     authorization: { credentials_file: /etc/prometheus/kvorum.token }
     static_configs:
       - targets: ['10.0.0.1:7143', '10.0.0.2:7143', '10.0.0.3:7143']
+      # With cells, list the nodes of each cell with its label. Alerts and dashboard need it:
+      # - { targets: ['10.0.0.1:7143', '10.0.0.2:7143', '10.0.0.3:7143'], labels: { cell: '0' } }
+      # - { targets: ['10.0.0.1:7153', '10.0.0.2:7153', '10.0.0.3:7153'], labels: { cell: '1' } }

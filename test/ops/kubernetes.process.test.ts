@@ -2,7 +2,7 @@
  * The manifests for Kubernetes, compared with its API by the types of the package
  * `kubernetes-models`. The compiler also finds fields that do not exist, which a server ignores.
  */
-import { spawnSync } from 'node:child_process';
+import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -18,9 +18,17 @@ const ROOT = path.join(import.meta.dirname, '../..');
 const FOLDER = path.join(ROOT, 'ops/kubernetes');
 const MODULES = path.join(ROOT, 'node_modules/.cache/kubernetes/node_modules');
 
-const resources = readdirSync(FOLDER).flatMap((file) =>
-  parseAllDocuments(readFileSync(path.join(FOLDER, file), 'utf8')).map((document) => document.toJS() as Resource),
-);
+function resourcesOf(text: string): Resource[] {
+  return parseAllDocuments(text).map((document) => document.toJS() as Resource);
+}
+
+const resources = readdirSync(FOLDER)
+  .filter((file) => file.endsWith('.yaml'))
+  .flatMap((file) => resourcesOf(readFileSync(path.join(FOLDER, file), 'utf8')));
+
+function printCells(...args: readonly string[]): SpawnSyncReturns<string> {
+  return spawnSync('sh', [path.join(FOLDER, 'cells.sh'), ...args], { encoding: 'utf8' });
+}
 
 /** Returns what the compiler says about the resources, which is nothing if they are correct. */
 function check(given: readonly object[], context: TestContext): string {
@@ -44,11 +52,40 @@ function check(given: readonly object[], context: TestContext): string {
 
 test('Kubernetes knows all fields of the manifests', (context) => {
   expect(resources.map(({ kind }) => kind)).toContain('StatefulSet');
-  expect(check(resources, context)).toBe('');
+  expect(check([...resources, ...resourcesOf(printCells('2').stdout)], context)).toBe('');
 });
 
 test('a field that does not exist is found', (context) => {
   const service = resources.find(({ kind }) => kind === 'Service') as Resource & { readonly spec: object };
   const wrong = { ...service, spec: { ...service.spec, publishNotReady: true } };
   expect(check([wrong], context)).toContain(`'"publishNotReady"' does not exist in type`);
+});
+
+test('each cell has names of its own, and shares only the image, the secret and the ConfigMap', () => {
+  const printed = resourcesOf(printCells('2').stdout);
+  expect(printed.map(({ kind }) => kind).join(' ')).toBe(
+    `${'Service PodDisruptionBudget StatefulSet '.repeat(2)}ConfigMap`,
+  );
+  for (const cell of [0, 1]) {
+    const text = JSON.stringify(printed.slice(3 * cell, 3 * cell + 3));
+    const name = `kvorum-cell${cell}`;
+    expect(text).toContain(`"${name}-0=${name}-0.${name}:7201,${name}-1=`);
+    expect(text.replaceAll(name, '').match(/"\w*":"[^"]*kvorum[^"]*"|part-of":"[^"]*"/gu)).toEqual([
+      'part-of":"kvorum-cells"',
+      '"name":"kvorum"',
+      '"image":"kvorum"',
+      '"name":"kvorum-cells"',
+      '"secretName":"kvorum"',
+    ]);
+  }
+  const pods = (name: string): string => [0, 1, 2].map((pod) => `http://${name}-${pod}.${name}:7101`).join(',');
+  expect(printed.at(-1)).toMatchObject({ data: { KVORUM_CELLS: `${pods('kvorum-cell0')};${pods('kvorum-cell1')}` } });
+});
+
+test.each([[[]], [['3']], [['two']]])('cells.sh %j prints no manifest', (args) => {
+  expect(printCells(...args)).toMatchObject({
+    status: 2,
+    stdout: '',
+    stderr: expect.stringContaining('1, 2, 4') as string,
+  });
 });

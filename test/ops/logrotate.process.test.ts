@@ -11,11 +11,13 @@ const OPS = join(import.meta.dirname, '../../ops');
 const CONFIG = readFileSync(join(OPS, 'logrotate/kvorum'), 'utf8');
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
 
-test('it rotates the audit log of the systemd unit, as its user', () => {
-  const unit = readFileSync(join(OPS, 'systemd/kvorum.service'), 'utf8');
-  const [, file = ''] = /^# For --audit-log (\S+)$/mu.exec(unit)!;
+test('it rotates the audit logs of the systemd units, as their user', () => {
+  const [unit = '', template = ''] = ['kvorum.service', 'kvorum@.service'].map((name) =>
+    readFileSync(join(OPS, 'systemd', name), 'utf8'),
+  );
+  const files = [unit, template].map((text) => /^# For --audit-log (\S+)$/mu.exec(text)![1]!.replace('%i', '*'));
   const [, user = ''] = /^User=(\S+)$/mu.exec(unit)!;
-  expect(CONFIG).toContain(`\n${file} {\n    su ${user} ${user}\n`);
+  expect(CONFIG).toContain(`\n${files.join(' ')} {\n    su ${user} ${user}\n`);
 });
 
 test('the node goes on in a file of its own, and no line is lost', async (context) => {

@@ -31,9 +31,20 @@ function needPromtool(context: TestContext): void {
 
 test('the alerts fire as their tests say', (context) => {
   needPromtool(context);
-  const files = ['alerts.test.yml', 'backup-alert.test.yml'].map((file) => join(ROOT, 'ops/prometheus', file));
+  const files = ['alerts.test.yml', 'backup-alert.test.yml', 'cell-alerts.test.yml'].map((file) =>
+    join(ROOT, 'ops/prometheus', file),
+  );
   const output = execFileSync('promtool', ['test', 'rules', ...files], { encoding: 'utf8' });
-  expect(output.match(/SUCCESS/gu)).toHaveLength(2);
+  expect(output.match(/SUCCESS/gu)).toHaveLength(3);
+});
+
+test('each panel of the dashboard shows the chosen cell, or all cells side by side', () => {
+  const { panels } = JSON.parse(read('ops/grafana/dashboard.json')) as { panels: { targets: { expr: string }[] }[] };
+  const queries = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
+  expect(queries.length).toBeGreaterThan(10);
+  expect(
+    queries.filter((query) => /job="\$job"(?!, cell="\$cell")/u.test(query) && !query.includes('by (cell)')),
+  ).toEqual([]);
 });
 
 interface Scraping {

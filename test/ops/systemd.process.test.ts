@@ -6,17 +6,30 @@ import { expect, onTestFinished, test } from 'vitest';
 
 const FOLDER = join(import.meta.dirname, '../../ops/systemd');
 const UNIT = join(FOLDER, 'kvorum.service');
+const TEMPLATE = join(FOLDER, 'kvorum@.service');
 
-test('systemd reads the unit without a warning, and finds it well protected', (context) => {
-  const verified = spawnSync('systemd-analyze', ['verify', UNIT], { encoding: 'utf8' });
+test.for([UNIT, TEMPLATE])('systemd reads %s without a warning, and finds it well protected', (unit, context) => {
+  const verified = spawnSync('systemd-analyze', ['verify', unit], { encoding: 'utf8' });
   if (verified.error !== undefined) {
     process.stdout.write('skipped: systemd-analyze is not installed\n');
     context.skip();
   }
   expect(verified).toMatchObject({ status: 0, stderr: '' });
   // Exposure from 0 to 10. `--threshold` has a tenth of it as its unit.
-  const rated = spawnSync('systemd-analyze', ['security', '--offline=true', '--threshold=20', UNIT]);
+  const rated = spawnSync('systemd-analyze', ['security', '--offline=true', '--threshold=20', unit]);
   expect(rated.status).toBe(0);
+});
+
+test('the template differs from the unit only by the files of each cell', () => {
+  const [unit = [], template = []] = [UNIT, TEMPLATE].map((file) => readFileSync(file, 'utf8').match(/^\w+=.*/gmu)!);
+  expect(template.map((line) => line.replace(/(?:-| of cell )%i/u, ''))).toEqual(unit);
+  expect(template.filter((line) => line.includes('%i')).map((line) => line.split('=')[0])).toEqual([
+    'Description',
+    'ExecStart',
+    'Environment',
+    'StateDirectory',
+    'LogsDirectory',
+  ]);
 });
 
 test('the service reads the secret file itself, as a user that systemd-sysusers creates', (context) => {
