@@ -3,6 +3,7 @@ import module from 'node:module';
 
 import type { HttpOptions, KvorumNode, Limits, NodeOptions, StoreOptions, Timing } from '../../src/api/kvorum-node.ts';
 import { KvorumError } from '../../src/errors.ts';
+import { cellList } from '../cells-option.ts';
 import { CONFIG_OPTION, type CommandDeclaration } from '../command.ts';
 import { EXIT, reportError, UsageError, type ExitCode } from '../exit.ts';
 import { JOIN_OPTIONS, joinOptions } from '../join-options.ts';
@@ -173,6 +174,13 @@ const OPTIONS = {
     parse: oneOf('on', 'off'),
     fallback: undefined,
     shown: 'on',
+  }),
+  cells: option({
+    flags: '--cells <endpoints>',
+    description: 'HTTP endpoints of all cells, whose state the web console then shows; ";" separates cells',
+    parse: cellList,
+    fallback: undefined,
+    shown: 'none',
   }),
   drainTimeout: option({
     flags: '--drain-timeout <duration>',
@@ -511,6 +519,7 @@ function httpOptions(values: StartValues, tls: HttpOptions['tls'], token: HttpOp
       advertise: values.httpAdvertise,
       corsOrigin: values.corsOrigin,
       hostNames: values.httpHost,
+      cells: values.cells,
       console: values.console === undefined ? undefined : values.console === 'on',
       maxInflightRequests: values.maxInflightRequests,
     }),

@@ -2,6 +2,7 @@
 import type { JSX } from 'preact';
 
 import type { RunState as State } from '../../src/kit/flow/record/run-description.ts';
+import { SHARDS } from '../../src/kit/keys.ts';
 import type { ShardMap } from '../state/types.ts';
 import { Name } from './basics.tsx';
 import { useLoad } from './use-load.ts';
@@ -57,5 +58,7 @@ export function useOwners(service: string, at: number): (shard: number) => strin
   const path = at === 0 ? null : `/v1/shards/${encodeURIComponent(service)}`;
   const { data } = useLoad<ShardMap>(path, { stamp: Math.floor(at / OWNERS_MS) });
   const names = new Map(data?.instances.map(({ lease, name }) => [lease, name]));
-  return (shard) => names.get(data?.owners[shard]?.lease ?? '') ?? null;
+  const owners = data?.owners ?? [];
+  // The space of a cell has every C-th shard of the service, numbered from 0.
+  return (shard) => names.get(owners[Math.floor((shard * owners.length) / SHARDS)]?.lease ?? '') ?? null;
 }

@@ -7,6 +7,7 @@ import { allowChanges, forbidChanges, isReadToken, minutesLeft } from '../change
 import { isHelpOpen, SHORTCUTS } from '../keyboard.ts';
 import { connection, heardAt, isSilent, needsToken } from '../live.ts';
 import { AsOf } from '../parts/basics.tsx';
+import { CellNotice, useCells } from '../parts/cells.tsx';
 import { Icon } from '../parts/icon.tsx';
 import { NoticeBar } from '../parts/notice.tsx';
 import type { PageName } from '../state/address.ts';
@@ -47,6 +48,7 @@ export function Frame(): JSX.Element {
   const View = VIEWS[page] ?? Overview;
   const title = titleOf(page);
   const isStale = isSilent.value || ['lost', 'refused'].includes(connection.state.value.phase);
+  useCells();
   useEffect(() => {
     document.title = `${name === '' ? title : `${visibleName(name)} · ${title}`} · ${location.host} · Kvorum`;
   }, [title, name]);
@@ -74,6 +76,7 @@ export function Frame(): JSX.Element {
         <main id="main" tabIndex={-1}>
           {connection.needsSignIn.value && <SignInAgain />}
           {isStale && heardAt.value > 0 && <AsOf ms={heardAt.value} />}
+          {!needsToken.value && View !== Overview && <CellNotice key={location.hash} />}
           {needsToken.value ? <TokenForm /> : <View />}
         </main>
       </div>

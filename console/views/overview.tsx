@@ -3,12 +3,14 @@ import type { JSX } from 'preact';
 
 import { cluster, connection, events, series, status } from '../live.ts';
 import { Card, Empty, Loading } from '../parts/basics.tsx';
+import { cellList, CellsCard } from '../parts/cells.tsx';
 import { RecentEvents } from '../parts/event-list.tsx';
 import { MemberTable } from '../parts/member-table.tsx';
 import { Metrics } from '../parts/metrics.tsx';
 import { QuorumBar } from '../parts/quorum-bar.tsx';
 import { flowProblems } from '../parts/use-flow-problems.ts';
 import { addressOf } from '../state/address.ts';
+import { cellsHeading } from '../state/cells.ts';
 import type { ClusterStatus } from '../state/cluster-status.ts';
 import { problemsHeading, problemsText } from '../state/flow-problems.ts';
 import { moment, utc } from '../state/format.ts';
@@ -28,14 +30,16 @@ export function Overview(): JSX.Element {
     );
   }
   const problems = flowProblems.value ?? [];
-  // A problem of the members comes first.
+  const cells = cellList.value;
+  // A problem of the members comes first, then a problem of another cell.
+  const otherCells = state.tone === 'live' && cells !== null ? cellsHeading(cells) : null;
   const runsHeading = state.tone === 'live' ? problemsHeading(problems) : null;
   return (
     <>
       <section class="status">
         <div>
-          <h1 aria-live="polite" class={runsHeading === null ? state.tone : 'warn'}>
-            {phase === 'lost' ? 'No connection to the cluster' : (runsHeading ?? state.heading)}
+          <h1 aria-live="polite" class={otherCells?.tone ?? (runsHeading === null ? state.tone : 'warn')}>
+            {phase === 'lost' ? 'No connection to the cluster' : (otherCells?.text ?? runsHeading ?? state.heading)}
           </h1>
           {phase !== 'lost' && <Sentence cluster={shown} status={state} />}
           {phase !== 'lost' && problemsText(problems) !== '' && (
@@ -50,6 +54,7 @@ export function Overview(): JSX.Element {
         <QuorumBar quorum={state.quorum} />
       </section>
       <div class="grid">
+        <CellsCard />
         {series.value.size > 0 && <Metrics />}
         <Card title="Members" more={{ text: 'All members', href: addressOf('members') }} span={8}>
           <MemberTable cluster={shown} members={shown.members.filter(({ role }) => role !== 'agent')} />
@@ -84,10 +89,11 @@ function Sentence({
   cluster: { leader, leaderSinceMs },
   status: { hasLeader, unreachable, catchingUp },
 }: SentenceProps) {
+  const place = cellList.value === null ? '' : `This is cell ${cellList.value.index}. `;
   if (!hasLeader) {
     return (
       <p>
-        Only stale reads continue. Writes and all other reads wait for a leader.{' '}
+        {place}Only stale reads continue. Writes and all other reads wait for a leader.{' '}
         <a class="strong link" href={addressOf('members')}>
           Show members
         </a>
@@ -97,7 +103,7 @@ function Sentence({
   const [first] = unreachable;
   return (
     <p>
-      Leader: <b>{leader}</b>
+      {place}Leader: <b>{leader}</b>
       {typeof leaderSinceMs === 'number' && (
         <>
           , since <time title={utc(leaderSinceMs)}>{moment(leaderSinceMs, Date.now())}</time>

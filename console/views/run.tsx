@@ -4,9 +4,11 @@ import type { JSX } from 'preact';
 import { KvorumError } from '../../src/errors.ts';
 import { readRun } from '../../src/kit/flow/record/read-run.ts';
 import type { RunDescription } from '../../src/kit/flow/record/run-description.ts';
+import { cellOfKey } from '../../src/kit/cells/cell-place.ts';
 import { shardOf } from '../../src/kit/keys.ts';
 import { readerOf, staleList } from '../net/kit-client.ts';
 import { Age, Loading, Name, Problem, Time } from '../parts/basics.tsx';
+import { CellLink, cellList } from '../parts/cells.tsx';
 import { CommandLine } from '../parts/change-button.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
 import { RunState, useOwners } from '../parts/run-state.tsx';
@@ -35,13 +37,7 @@ export function RunPage({ service, flow, id }: FoundRun): JSX.Element {
       {data !== null && run === null && (
         <section class="card run">
           <Age {...loaded} />
-          <p>
-            The cluster has no such run of <Name text={service} />.
-          </p>
-          <p class="soft">
-            It has not started, or its record has expired. Records stay for up to a day. A service with a database keeps
-            them longer, in its table <code>kit_runs</code>.
-          </p>
+          <MissingRun service={service} id={id} />
         </section>
       )}
       {run !== null && (
@@ -65,6 +61,29 @@ export function RunPage({ service, flow, id }: FoundRun): JSX.Element {
           <Steps run={run} here={(rows) => addressOfParts('flows', [service, flow, id], { rows })} />
         </section>
       )}
+    </>
+  );
+}
+
+function MissingRun({ service, id }: Omit<FoundRun, 'flow'>): JSX.Element {
+  const list = cellList.value;
+  const cell = list?.cells[cellOfKey(id, list.cells.length)];
+  if (cell !== undefined && cell.index !== list?.index) {
+    return (
+      <p>
+        This cell has no such run of <Name text={service} />. Runs with this id belong to <CellLink cell={cell} />.
+      </p>
+    );
+  }
+  return (
+    <>
+      <p>
+        The cluster has no such run of <Name text={service} />.
+      </p>
+      <p class="soft">
+        It has not started, or its record has expired. Records stay for up to a day. A service with a database keeps
+        them longer, in its table <code>kit_runs</code>.
+      </p>
     </>
   );
 }

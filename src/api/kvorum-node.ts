@@ -116,6 +116,11 @@ export interface HttpOptions {
   readonly hostNames?: readonly string[] | undefined;
   /** Serves the web console at `/`. Default true. */
   readonly console?: boolean | undefined;
+  /**
+   * URLs of the nodes of each cell, if the cluster is one of several cells. The node asks them for
+   * their readiness, without a token, and the web console shows it. Default: none.
+   */
+  readonly cells?: readonly (readonly string[])[] | undefined;
   /** Also serves the API over HTTPS. Default: HTTP only. */
   readonly tls?: TlsOptions | undefined;
   /** With `tls`: also serves plain HTTP at `host` and `port`. Default true. */

@@ -374,6 +374,9 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
   ['GET', '/v1/dht/lookup/{key}', '/v1/dht/lookup/a', undefined, 200],
   ['GET', '/v1/dht/nodes/{id}', '/v1/dht/nodes/102', undefined, 200],
   ['GET', '/v1/dht/nodes/{id}', '/v1/dht/nodes/7', undefined, 404],
+  ['GET', '/v1/cells', '/v1/cells', undefined, 200],
+  // The fake node is no cell. test/cmd/kit-cells.cluster.test.ts asks cells.
+  ['GET', '/cellz', '/cellz', undefined, 404],
   // The fake node is an agent. test/cmd/doctor-deep.cluster.test.ts asks a member.
   ['GET', '/v1/disk-check', '/v1/disk-check', undefined, 404],
 ];

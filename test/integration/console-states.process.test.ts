@@ -447,3 +447,28 @@ test('each address opens directly, without an error', async () => {
     }
   }
 });
+
+test('the overview lists the cells, the worst first, and other pages link to the other cells', async () => {
+  const { open } = browser;
+  if (open === null) return;
+  const { server } = await clusterWith(0);
+  const { page, errors } = await open('about:blank');
+  const cells = [
+    { index: 0, state: 'healthy', nodes: 3, ready: 3, url: `${server.url}/` },
+    { index: 1, state: 'degraded', nodes: 3, ready: 2, url: 'http://cell-1.test/' },
+  ];
+  await page.route('**/v1/cells*', (route) => route.fulfill({ json: { index: 0, cells } }));
+  await page.goto(server.url);
+  await page.getByRole('heading', { name: 'Cell 1 degraded' }).waitFor();
+  const rows = page.locator('section', { has: page.getByRole('heading', { name: 'Cells' }) }).locator('li');
+  expect(await rows.allTextContents()).toEqual([
+    'Cell 12 of 3 nodes readyDegraded',
+    'Cell 0Shown on this page. 3 of 3 nodes readyHealthy',
+  ]);
+  expect(await violations(page)).toEqual([]);
+
+  await page.goto(`${server.url}/#/flows`);
+  await page.getByText('show only cell 0 of 2').waitFor();
+  expect(await page.getByRole('link', { name: 'Cell 1' }).getAttribute('href')).toBe('http://cell-1.test/#/flows');
+  expect(errors).toEqual([]);
+});

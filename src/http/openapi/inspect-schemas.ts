@@ -82,6 +82,26 @@ const DiskCheckReport = Type.Object({
   done: Type.Boolean({ description: 'This is the last report' }),
 });
 
+const CellProbe = Type.Object({
+  set: Type.String({ description: 'Id of the set of cells' }),
+  index: count('Index of the cell, from 0'),
+  count: count('Number of cells in the set'),
+  isReady: Type.Boolean({ description: 'As GET /readyz says' }),
+});
+
+const CellList = Type.Object({
+  index: nullable(count("Index of this node's cell; null if its cluster is no cell")),
+  cells: Type.Array(
+    Type.Object({
+      index: count('Index of the cell, from 0'),
+      state: Type.Enum(['healthy', 'degraded', 'down', 'unknown']),
+      nodes: nullable(count('Configured addresses; null if no node of the cell has answered')),
+      ready: count('Nodes that are ready'),
+      url: nullable(Type.String({ description: 'Address of a node that has answered' })),
+    }),
+  ),
+});
+
 const ClusterStats = Type.Object({
   timeMs: time('Time of this answer'),
   leader: nullable(Type.String({ description: 'Name of the leader' })),
@@ -212,6 +232,8 @@ export const INSPECT_SCHEMAS = {
   CounterList,
   LeaseSummaryList,
   LockSummaryList,
+  CellList,
+  CellProbe,
   ClusterStats,
   DiskCheckReport,
   EventList,

@@ -1,6 +1,7 @@
 /** All routes, in the order of the documentation. */
 import { ACCESS_ROUTES } from '../access/access-routes.ts';
 import { BARRIER_ROUTES } from './barrier-routes.ts';
+import { CELL_ROUTES } from '../cells/cell-routes.ts';
 import { CLUSTER_ROUTES } from './cluster-routes.ts';
 import { CONSOLE_ROUTES } from '../console/console-routes.ts';
 import { COUNTER_ROUTES } from './counter-routes.ts';
@@ -37,6 +38,7 @@ export const ROUTES: readonly Route[] = [
   ...DHT_ROUTES,
   ...ACCESS_ROUTES,
   ...OPERATION_ROUTES,
+  ...CELL_ROUTES,
   ...CONSOLE_ROUTES,
 ];
 

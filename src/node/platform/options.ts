@@ -208,6 +208,9 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if (http?.hostNames !== undefined && !isStringList(http.hostNames)) {
     throw bad('http.hostNames must be a list of host names');
   }
+  if (http?.cells !== undefined && !(Array.isArray(http.cells) && http.cells.every(isStringList))) {
+    throw bad('http.cells must be a list with the URLs of each cell');
+  }
   const httpAdvertise = http?.advertise === undefined ? {} : { advertise: resolveUrl(http.advertise) };
   return {
     name,

@@ -1,0 +1,108 @@
+/** The cells of a set: their list, and the way to the same page of another cell. */
+import { signal } from '@preact/signals';
+import { useEffect } from 'preact/hooks';
+import type { JSX } from 'preact';
+
+import type { CellList, CellState } from '../../src/api/cell-state.ts';
+import { KvorumError } from '../../src/errors.ts';
+import { connection, needsToken } from '../live.ts';
+import { cellDetail, worstFirst } from '../state/cells.ts';
+import { Card } from './basics.tsx';
+
+/** Pause between two reads, ms. */
+const PAUSE_MS = 3000;
+
+const CHIPS = {
+  healthy: ['chip', 'Healthy'],
+  degraded: ['chip warn', 'Degraded'],
+  down: ['chip bad', 'Down'],
+  unknown: ['soft', 'Unknown'],
+} as const;
+
+/** Null unless the cluster is one of several cells. */
+export const cellList = signal<CellList | null>(null);
+
+/** Keeps `cellList` up to date. A cluster that is no cell gets one request. */
+export function useCells(): void {
+  const isRefused = needsToken.value;
+  useEffect(() => {
+    if (isRefused) return undefined;
+    const ending = new AbortController();
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    const read = async (): Promise<void> => {
+      try {
+        if (!document.hidden) {
+          const { data } = await connection.call<CellList>(
+            { method: 'GET', path: '/v1/cells' },
+            { signal: ending.signal },
+          );
+          cellList.value = data.cells.length > 1 ? data : null;
+          if (cellList.value === null) return;
+        }
+      } catch (error) {
+        if (ending.signal.aborted) return;
+        if (!KvorumError.is(error)) throw error;
+        // A node of an earlier version lacks the route, and its cluster is no cell.
+        if (!error.retryable) return;
+      }
+      timer = setTimeout(() => void read(), PAUSE_MS);
+    };
+    void read();
+    return () => {
+      ending.abort();
+      clearTimeout(timer);
+    };
+  }, [isRefused]);
+}
+
+/** Name of a cell, with a link to the present page in its console. The link has no token. */
+export function CellLink({ cell: { index, url } }: { readonly cell: CellState }): JSX.Element {
+  if (url === null || index === cellList.value?.index) return <span>Cell {index}</span>;
+  return (
+    <a class="strong link" href={url + location.hash} rel="noreferrer">
+      Cell {index}
+    </a>
+  );
+}
+
+/** Says that a page shows one cell only. */
+export function CellNotice(): JSX.Element | null {
+  const list = cellList.value;
+  if (list === null) return null;
+  const others = list.cells.filter(({ index }) => index !== list.index);
+  return (
+    <p class="soft cell-notice">
+      This page and the search show only cell {list.index} of {list.cells.length}. The rest is in:{' '}
+      {others.map((cell, at) => (
+        <span key={cell.index}>
+          {at > 0 && ', '}
+          <CellLink cell={cell} />
+          {cell.state === 'down' && ' (down)'}
+        </span>
+      ))}
+    </p>
+  );
+}
+
+export function CellsCard(): JSX.Element | null {
+  const list = cellList.value;
+  if (list === null) return null;
+  return (
+    <Card title="Cells">
+      <ul class="rows">
+        {worstFirst(list).map((cell) => (
+          <li key={cell.index}>
+            <CellLink cell={cell} />
+            <span class="soft cut">
+              {cell.index === list.index && 'Shown on this page. '}
+              {cellDetail(cell)}
+            </span>
+            <span class="end">
+              <span class={CHIPS[cell.state][0]}>{CHIPS[cell.state][1]}</span>
+            </span>
+          </li>
+        ))}
+      </ul>
+    </Card>
+  );
+}
