@@ -1,5 +1,6 @@
 /** Errors of commands that did not reach the HTTP API of a node. */
 import { KvorumError } from '../src/errors.ts';
+import { EXIT, exitCodeOf } from './exit.ts';
 
 /** `reasons`: the error of each node. */
 export function noNode(reasons: readonly string[]): KvorumError {
@@ -23,4 +24,10 @@ export function explainNoResource(error: unknown, endpoints: readonly URL[]): un
   return new KvorumError('ERR_CONFIG', `${wrong.href} of --endpoints is not the HTTP API of a node: ${advice}`, {
     cause: error,
   });
+}
+
+/** Returns null for an error that says that no node could answer, and throws any other error. */
+export function nullIfUnavailable(error: unknown): null {
+  if (exitCodeOf(error) === EXIT.unavailable) return null;
+  throw error;
 }

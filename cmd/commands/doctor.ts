@@ -1,10 +1,12 @@
 /** `kvorum doctor`: looks for problems on all nodes, and says what to do. */
+import { CELLS_OPTION, chosenCells } from '../cells-option.ts';
 import type { Connection } from '../client.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
+import type { CellFinding } from '../doctor/cell-checks.ts';
 import type { Finding, NodeReport } from '../doctor/checks.ts';
 import { checkModes } from '../doctor/file-modes.ts';
-import { EXIT } from '../exit.ts';
+import { EXIT, type ExitCode } from '../exit.ts';
 import { option, type Options } from '../options.ts';
 import { printable, printAnswer } from '../output/output.ts';
 import { filePath, flag } from '../parse.ts';
@@ -41,6 +43,7 @@ const OPTIONS = {
     fallback: undefined,
     group: FILES,
   }),
+  ...CELLS_OPTION,
   ...CLIENT_OPTIONS,
 } satisfies Options;
 
@@ -57,25 +60,55 @@ export const doctor: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum doctor', 'the local cluster'],
     ['kvorum doctor --endpoints http://10.0.0.1:7101', 'the other nodes are found by this one'],
     ['kvorum doctor --config /etc/kvorum.json', 'also checks the modes of the files that this names'],
+    [`kvorum doctor --cells 'http://10.0.0.1:7101;http://10.0.0.1:7111'`, 'all cells, the worst first'],
     ['kvorum doctor --deep', 'finds damage on the disks'],
     ['kvorum doctor -o json', 'for programs'],
   ],
-  run: async ({ values }) => {
-    const { examine } = await import('../doctor/checks.ts');
-    const connection = connectionOf(values);
-    const { nodes, clearText } = await reports(connection);
-    const { dataDir, secretFile, tlsKey, httpTokenFile } = values;
+  run: async ({ values, given }) => {
+    const { dataDir, secretFile, tlsKey, httpTokenFile, deep } = values;
     const secretFiles = [secretFile, tlsKey, httpTokenFile].filter((file) => file !== undefined);
-    const findings = [...examine(nodes, Date.now(), clearText), ...checkModes(dataDir, secretFiles)];
-    if (values.deep) {
-      const { checkFiles } = await import('../doctor/deep-check.ts');
-      findings.push(...(await checkFiles(connection, nodes, showProgress)));
-      showProgress(null);
+    const list = chosenCells(values, given);
+    if (list === null) {
+      const findings = await examineCluster(
+        connectionOf(values),
+        { deep, isAlone: true },
+        checkModes(dataDir, secretFiles),
+      );
+      await printAnswer(values, { findings }, shown(findings));
+      return exitCodeFor(findings);
     }
-    await printAnswer(values, { findings }, shown(findings));
-    return findings.some(({ level }) => level === 'fail') ? EXIT.failure : EXIT.ok;
+    const { examineCells } = await import('../doctor/cell-checks.ts');
+    const cells = await examineCells(list, values, (connection) =>
+      examineCluster(connection, { deep, isAlone: false }, []),
+    );
+    const modes = checkModes(dataDir, secretFiles);
+    const findings = [...cells.summaries, ...cells.findings, ...modes];
+    await printAnswer(values, { findings }, shownCells(cells.summaries, cells.findings, modes));
+    return exitCodeFor(findings);
   },
 };
+
+function exitCodeFor(findings: readonly Finding[]): ExitCode {
+  return findings.some(({ level }) => level === 'fail') ? EXIT.failure : EXIT.ok;
+}
+
+/** `isAlone`: no other cell is checked. `modes`: findings about the files of this machine. */
+async function examineCluster(
+  connection: Connection,
+  { deep, isAlone }: { readonly deep: boolean; readonly isAlone: boolean },
+  modes: readonly Finding[],
+): Promise<Finding[]> {
+  const { examine } = await import('../doctor/checks.ts');
+  const { nodes, clearText } = await reports(connection);
+  const others = isAlone ? await checkOtherCells(connection, nodes[0]!.endpoint) : [];
+  const findings = [...examine(nodes, Date.now(), clearText), ...others, ...modes];
+  if (deep) {
+    const { checkFiles } = await import('../doctor/deep-check.ts');
+    findings.push(...(await checkFiles(connection, nodes, showProgress)));
+    showProgress(null);
+  }
+  return findings;
+}
 
 /** Shows the progress on one line of a terminal; null removes the line. */
 function showProgress(parts: ReadonlyMap<string, number> | null): void {
@@ -147,6 +180,18 @@ async function report(connection: Connection, { endpoint, cluster }: View): Prom
   };
 }
 
+/** Warns if the checked cluster is one of several cells. */
+async function checkOtherCells(connection: Connection, endpoint: URL): Promise<Finding[]> {
+  const { attempt, jsonOf } = await import('../client.ts');
+  const answer = await attempt(connection, endpoint, { method: 'GET', path: '/cellz' }).catch(() => null);
+  // A proxy may answer with a page for people to log in.
+  if (answer?.status !== 200 || answer.headers['content-type']?.startsWith('application/json') !== true) return [];
+  const { index, count } = jsonOf(answer) as { readonly index: number; readonly count: number };
+  if (count === 1) return [];
+  const message = `this is cell ${index} of ${count}, and the other cells are not checked`;
+  return [{ check: 'cells', level: 'warn', message, help: 'give all cells with --cells or KVORUM_CELLS' }];
+}
+
 /** Answer of `GET /v1/access/me`. */
 interface AccessCaller {
   readonly principal: string | null;
@@ -186,4 +231,17 @@ function shown(findings: readonly Finding[]): string {
       return help === null ? line : `${line}${' '.repeat(width + 8)}→ ${help}\n`;
     })
     .join('');
+}
+
+/** Shows a line for each cell, and then only the problems. */
+function shownCells(
+  summaries: readonly CellFinding[],
+  findings: readonly CellFinding[],
+  modes: readonly Finding[],
+): string {
+  const nameOf = ({ cell }: CellFinding): string => `cell ${cell ?? '?'}`;
+  const problems = findings.filter(({ level }) => level !== 'ok');
+  const details = [...problems.map((each) => ({ ...each, check: `${nameOf(each)}: ${each.check}` })), ...modes];
+  const lines = shown(summaries.map((each) => ({ ...each, check: nameOf(each) })));
+  return details.length === 0 ? lines : `${lines}\n${shown(details)}`;
 }

@@ -8,9 +8,9 @@ import type { RepairResult } from '../../src/kit/flow/repair/repair-calls.ts';
 import type { Repair } from '../../src/kit/flow/repair/repair-request.ts';
 import type { SelectedRun } from '../../src/kit/flow/repair/run-selection.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS } from '../connection.ts';
 import { EXIT, exitCodeOf, UsageError, type ExitCode } from '../exit.ts';
-import { checkFlowName, withKit } from '../kit-client.ts';
+import type { KitCells } from '../kit-cells.ts';
+import { checkFlowName, KIT_OPTIONS, withKit } from '../kit-client.ts';
 import { option, type Option, type Options, type Values } from '../options.ts';
 import { printable, printAnswer, table } from '../output/output.ts';
 import { duration, flag, json, oneOf, text, type Parse } from '../parse.ts';
@@ -44,7 +44,7 @@ const OPEN_OPTIONS = {
   ),
   since: filterOption('--since <duration>', 'the runs that have started within this time', duration(1, YEAR_MS)),
   yes: filterOption('--yes', 'do not ask after the list', flag),
-  ...CLIENT_OPTIONS,
+  ...KIT_OPTIONS,
 } satisfies Options;
 
 const RESTART_OPTIONS = {
@@ -73,7 +73,7 @@ export const cancel: CommandDeclaration<typeof CANCEL_OPTIONS> = {
     ["kvorum kit cancel orders checkout 42 --reason 'customer has called'", ''],
     ['kvorum kit cancel orders --flow checkout --state held', ''],
   ],
-  run: ({ args, values }) => repair(args, values, { action: 'cancel', reason: values.reason }),
+  run: ({ args, values, given }) => repair(args, values, given, { action: 'cancel', reason: values.reason }),
 };
 
 export const retry: CommandDeclaration<typeof OPEN_OPTIONS> = {
@@ -89,7 +89,7 @@ export const retry: CommandDeclaration<typeof OPEN_OPTIONS> = {
     ['kvorum kit retry orders checkout 42', ''],
     ['kvorum kit retry orders --failed --yes', ''],
   ],
-  run: ({ args, values }) => repair(args, values, { action: 'retry' }),
+  run: ({ args, values, given }) => repair(args, values, given, { action: 'retry' }),
 };
 
 const SETTLE_OPTIONS = {
@@ -113,10 +113,10 @@ export const settle: CommandDeclaration<typeof SETTLE_OPTIONS> = {
     ["kvorum kit settle orders checkout 42 --step charge --note 'refunded by phone'", ''],
     [`kvorum kit settle orders checkout 43 --step ship --result '{"parcel":"4711"}' --note 'by courier'`, ''],
   ],
-  run: async ({ args, values }) => {
+  run: async ({ args, values, given }) => {
     const { step, note, result } = values;
     if (step === undefined || note === undefined) throw new UsageError('give --step and --note: both are required');
-    return await repair(args, values, { action: 'settle', step, note, result });
+    return await repair(args, values, given, { action: 'settle', step, note, result });
   },
 };
 
@@ -133,13 +133,13 @@ export const restart: CommandDeclaration<typeof RESTART_OPTIONS> = {
     ['kvorum kit restart orders checkout 42', ''],
     ['kvorum kit restart orders --flow checkout --failed --since 1h', ''],
   ],
-  run: async ({ args, values }) => {
+  run: async ({ args, values, given }) => {
     const { input, failed, state } = values;
     if (args.length === 1 && input !== undefined) throw new UsageError('--input needs FLOW and ID');
     if (args.length === 1 && failed !== true && state === undefined) {
       throw new UsageError('give FLOW and ID, --failed, or --state cancelled');
     }
-    return await repair(args, values, { action: 'restart', ...(input !== undefined && { input }) });
+    return await repair(args, values, given, { action: 'restart', ...(input !== undefined && { input }) });
   },
 };
 
@@ -153,26 +153,32 @@ export function localUser(): string {
   }
 }
 
-async function repair(args: readonly string[], values: RepairValues, what: Repair): Promise<ExitCode> {
+async function repair(
+  args: readonly string[],
+  values: RepairValues,
+  given: ReadonlyMap<string, string>,
+  what: Repair,
+): Promise<ExitCode> {
   const [service = '', flow, id] = args;
   const hasFilter = [values.flow, values.failed, values.state, values.since].some((each) => each !== undefined);
   if (hasFilter ? flow !== undefined : id === undefined) {
     throw new UsageError('give either FLOW and ID, or select runs with --flow, --failed, --state or --since');
   }
-  return await withKit(values, { service }, (client) =>
+  return await withKit({ values, given }, { service }, (cells) =>
     flow === undefined || id === undefined
-      ? repairSeveral(client, service, values, what)
-      : repairOne(client, { service, flow, id }, values, what),
+      ? repairSeveral(cells, service, values, what)
+      : repairOne(cells, { service, flow, id }, values, what),
   );
 }
 
 async function repairOne(
-  client: Client,
+  cells: KitCells,
   run: RunName & { readonly service: string },
   values: RepairValues,
   what: Repair,
 ): Promise<ExitCode> {
   const { repairRun, repairParked } = await import('../../src/kit/flow/repair/repair-calls.ts');
+  const client = await cells.of(run.service, run.id);
   const settings = { author: localUser(), waitMs: values.timeout };
   const result = await repairRun(client, run, what, settings).catch(async (error: unknown) => {
     if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
@@ -183,18 +189,21 @@ async function repairOne(
     if (parked !== undefined && what.action === 'retry') {
       return await repairParked(client, { ...parked, service: run.service }, 'retry', settings);
     }
-    await checkFlowName(client, run.service, run.flow);
+    await checkFlowName(cells, run.service, run.flow);
     throw error;
   });
   await printAnswer(values, result, `${outcomeText(what, result)}\n`);
   return EXIT.ok;
 }
 
-async function repairSeveral(client: Client, service: string, values: RepairValues, what: Repair): Promise<ExitCode> {
+async function repairSeveral(cells: KitCells, service: string, values: RepairValues, what: Repair): Promise<ExitCode> {
   const { repairRun } = await import('../../src/kit/flow/repair/repair-calls.ts');
   const { inParallel } = await import('../../src/kit/in-parallel.ts');
-  const runs = await select(client, service, values, what);
-  if (runs.length === 0 && values.flow !== undefined) await checkFlowName(client, service, values.flow);
+  const lists = await cells.read(async (client) => {
+    return (await select(client, service, values, what)).map((run) => ({ ...run, client }));
+  });
+  const runs = lists.flat();
+  if (runs.length === 0 && values.flow !== undefined) await checkFlowName(cells, service, values.flow);
   if (runs.length === 0) throw new KvorumError('ERR_NOT_FOUND', `${service} has no such run to ${what.action}`);
   if (what.action === 'settle' && new Set(runs.map(({ hasFailed }) => hasFailed)).size > 1) {
     throw new UsageError(
@@ -211,7 +220,7 @@ async function repairSeveral(client: Client, service: string, values: RepairValu
   }
   let waitMs = values.timeout;
   let code: ExitCode = EXIT.ok;
-  const outcomes = await inParallel(runs, async ({ flow, id, hasFailed, startedAt }) => {
+  const outcomes = await inParallel(runs, async ({ client, flow, id, hasFailed, startedAt }) => {
     try {
       // A run that has failed since the list must keep its undo.
       const listed = what.action === 'settle' ? { ...what, isUndo: hasFailed } : what;

@@ -1,8 +1,7 @@
 /** `kvorum kit reset` */
-import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS } from '../connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
+import { KIT_OPTIONS, withKit } from '../kit-client.ts';
 import { option, type Options } from '../options.ts';
 import { printAnswer } from '../output/output.ts';
 import { databaseStatements, showPlan, showRemains } from '../output/reset-output.ts';
@@ -24,7 +23,7 @@ const OPTIONS = {
     fallback: false,
     callOnly: true,
   }),
-  ...CLIENT_OPTIONS,
+  ...KIT_OPTIONS,
 } satisfies Options;
 
 export const reset: CommandDeclaration<typeof OPTIONS> = {
@@ -40,18 +39,19 @@ export const reset: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum kit reset orders', ''],
     ['kvorum kit reset orders --only topic --yes', ''],
   ],
-  run: async ({ args: [name = ''], values }) => {
-    const { performReset, planReset } = await import('../../src/kit/names/reset.ts');
-    return await withClient(values, async (client) => {
-      const plan = await planReset(client, name, values.only);
+  run: async ({ args: [name = ''], values, given }) => {
+    const { planCellReset } = await import('../kit-reset-plan.ts');
+    return await withKit({ values, given }, {}, async (cells) => {
+      const { plan, perform } = await planCellReset(cells, name, values.only);
+      const count = cells.all.length;
       if (!values.yes) {
-        if (values.output === 'text' || process.stdin.isTTY) console.error(showPlan(plan));
+        if (values.output === 'text' || process.stdin.isTTY) console.error(showPlan(plan, count));
         const answer = await ask('Delete? Type yes: ');
         if (answer.toLowerCase() !== 'yes') throw new UsageError('the answer is not "yes": nothing was deleted');
       }
-      const deleted = await performReset(client, plan);
-      const answer = { deleted, service: plan.service, topic: plan.topic, sql: databaseStatements(plan) };
-      await printAnswer(values, answer, `deleted keys: ${deleted}\n${showRemains(plan)}`);
+      const deleted = await perform();
+      const answer = { deleted, service: plan.service, topic: plan.topic, sql: databaseStatements(plan, count) };
+      await printAnswer(values, answer, `deleted keys: ${deleted}\n${showRemains(plan, count)}`);
       return EXIT.ok;
     });
   },

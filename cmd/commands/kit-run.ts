@@ -1,13 +1,12 @@
 /** `kvorum kit run` */
 import { KvorumError } from '../../src/errors.ts';
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS } from '../connection.ts';
 import { EXIT } from '../exit.ts';
-import { checkFlowName, withKit } from '../kit-client.ts';
+import { checkFlowName, KIT_OPTIONS, withKit } from '../kit-client.ts';
 import { printAnswer } from '../output/output.ts';
 import { showRun } from '../output/run-output.ts';
 
-export const lookUpRun: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+export const lookUpRun: CommandDeclaration<typeof KIT_OPTIONS> = {
   name: 'run',
   summary: 'show one run with its steps, open or finished',
   description:
@@ -19,17 +18,17 @@ export const lookUpRun: CommandDeclaration<typeof CLIENT_OPTIONS> = {
     ['<FLOW>', 'name of the flow'],
     ['<ID>', 'id of the run'],
   ],
-  options: CLIENT_OPTIONS,
+  options: KIT_OPTIONS,
   examples: [
     ['kvorum kit run orders checkout 42', ''],
     ['kvorum kit run orders checkout 42 -o json', ''],
   ],
-  run: async ({ args: [service = '', flow = '', id = ''], values }) => {
+  run: async ({ args: [service = '', flow = '', id = ''], values, given }) => {
     const { readRun } = await import('../../src/kit/flow/record/read-run.ts');
-    return await withKit(values, { service }, async (client) => {
-      const run = await readRun(client, { service, flow, id });
+    return await withKit({ values, given }, { service }, async (cells) => {
+      const run = await readRun(await cells.of(service, id), { service, flow, id });
       if (run === null) {
-        await checkFlowName(client, service, flow);
+        await checkFlowName(cells, service, flow);
         const message =
           `the cluster has no run ${JSON.stringify(id)} of the flow ${JSON.stringify(flow)}. It keeps finished runs ` +
           "for up to a day: look for older ones in the table kit_runs of the service's database";

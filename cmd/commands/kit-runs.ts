@@ -1,8 +1,7 @@
 /** `kvorum kit runs | continue | export` */
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS } from '../connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { checkFlowName, withKit } from '../kit-client.ts';
+import { checkFlowName, KIT_OPTIONS, printList, withKit } from '../kit-client.ts';
 import { option, type Option, type Options } from '../options.ts';
 import { showRuns } from '../output/kit-output.ts';
 import { printAnswer, write } from '../output/output.ts';
@@ -26,7 +25,7 @@ const RUNS_OPTIONS = {
     fallback: 100,
     callOnly: true,
   }),
-  ...CLIENT_OPTIONS,
+  ...KIT_OPTIONS,
 } satisfies Options;
 
 export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
@@ -43,17 +42,20 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
     ['kvorum kit runs orders', ''],
     ['kvorum kit runs orders --flow checkout', ''],
   ],
-  run: async ({ args: [service = ''], values }) => {
-    const { listRuns } = await import('../../src/kit/flow/inspection.ts');
-    return await withKit(values, { service }, async (client) => {
+  run: async ({ args: [service = ''], values, given }) => {
+    const { listRuns, mostUrgentFirst } = await import('../../src/kit/flow/inspection.ts');
+    return await withKit({ values, given }, { service, isList: true }, async (cells) => {
       const now = Date.now();
-      const found = await listRuns(client, service, { flow: values.flow, limit: values.limit, now });
-      if (found.runs.length === 0) await checkFlowName(client, service, values.flow);
-      await printAnswer(values, found, showRuns(found.runs, now));
+      const { flow, limit } = values;
+      const lists = await cells.list((client) => listRuns(client, service, { flow, limit, now }));
+      const all = mostUrgentFirst(lists.flatMap((list) => list.runs));
+      const found = { runs: all.slice(0, limit), hasMore: all.length > limit || lists.some((list) => list.hasMore) };
+      if (found.runs.length === 0) await checkFlowName(cells, service, flow);
+      const code = await printList({ values, given }, cells, found, showRuns(found.runs, now));
       if (found.hasMore && values.output === 'text') {
         console.error(`there are more than ${values.limit} runs: see --limit and --flow`);
       }
-      return EXIT.ok;
+      return code;
     });
   },
 };
@@ -67,7 +69,7 @@ const CONTINUE_OPTIONS = {
   run: nameOption('--run <step>', 'the step is new, and the run executes it now'),
   skip: nameOption('--skip <step>', 'the step is new, and the run leaves it out'),
   removed: nameOption('--removed <step>', 'the code no longer has this step of the run'),
-  ...CLIENT_OPTIONS,
+  ...KIT_OPTIONS,
 } satisfies Options;
 
 export const continueHeld: CommandDeclaration<typeof CONTINUE_OPTIONS> = {
@@ -83,7 +85,7 @@ export const continueHeld: CommandDeclaration<typeof CONTINUE_OPTIONS> = {
     ['kvorum kit continue orders checkout 42 --step pay=charge', ''],
     ['kvorum kit continue orders checkout 42 --skip check --removed greet', ''],
   ],
-  run: async ({ args: [service = '', flow = '', id = ''], values }) => {
+  run: async ({ args: [service = '', flow = '', id = ''], values, given }) => {
     const { step, run, skip, removed } = values;
     const steps = [
       ...step.map(renamed),
@@ -92,8 +94,8 @@ export const continueHeld: CommandDeclaration<typeof CONTINUE_OPTIONS> = {
     ];
     if (steps.length === 0 && removed.length === 0) throw new UsageError('give --step, --run, --skip or --removed');
     const { continueRun } = await import('../../src/kit/flow/run/replay/decisions.ts');
-    return await withKit(values, { service }, async (client) => {
-      await continueRun(client, { service, flow, id }, { steps, removed }, localUser());
+    return await withKit({ values, given }, { service }, async (cells) => {
+      await continueRun(await cells.of(service, id), { service, flow, id }, { steps, removed }, localUser());
       await printAnswer(values, { decided: true }, 'decided: the run is replayed as soon as an instance owns it\n');
       return EXIT.ok;
     });
@@ -106,19 +108,19 @@ function renamed(pair: string): { readonly name: string; readonly was: string } 
   return { name, was };
 }
 
-export const exportJournals: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+export const exportJournals: CommandDeclaration<typeof KIT_OPTIONS> = {
   name: 'export',
   summary: 'print the journals of the unfinished runs',
   description:
     'Print the journals of all unfinished runs of a service as JSON, with their inputs and results.\n' +
     'checkReplay of kvorum/testing tells from them which runs a new version would hold.',
   args: [SERVICE],
-  options: CLIENT_OPTIONS,
+  options: KIT_OPTIONS,
   examples: [['kvorum kit export orders > runs.json', '']],
-  run: async ({ args: [service = ''], values }) => {
+  run: async ({ args: [service = ''], values, given }) => {
     const { exportRuns } = await import('../../src/kit/flow/inspection.ts');
-    return await withKit(values, { service }, async (client) => {
-      for await (const part of exportRuns(client, service)) await write(part);
+    return await withKit({ values, given }, { service }, async (cells) => {
+      for await (const part of exportRuns(cells.all, service)) await write(part);
       return EXIT.ok;
     });
   },

@@ -1,8 +1,7 @@
 /** `kvorum kit settings | set` */
 import type { CommandDeclaration } from '../command.ts';
-import { CLIENT_OPTIONS } from '../connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { withKit } from '../kit-client.ts';
+import { KIT_OPTIONS, withKit } from '../kit-client.ts';
 import { option, type Options } from '../options.ts';
 import { showSettings } from '../output/setting-output.ts';
 import { printable, printAnswer } from '../output/output.ts';
@@ -11,19 +10,19 @@ import { readValue } from './put.ts';
 
 const SERVICE: readonly [string, string] = ['<SERVICE>', 'name of the service'];
 
-export const settings: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+export const settings: CommandDeclaration<typeof KIT_OPTIONS> = {
   name: 'settings',
   summary: 'show the settings of a service',
   description:
     'Show the settings of a service with their values and defaults, and the instances that use an outdated value.\n' +
     'With -o json, also their JSON Schemas.',
   args: [SERVICE],
-  options: CLIENT_OPTIONS,
+  options: KIT_OPTIONS,
   examples: [['kvorum kit settings orders', '']],
-  run: async ({ args: [service = ''], values }) => {
+  run: async ({ args: [service = ''], values, given }) => {
     const { listSettings } = await import('../../src/kit/setting/setting-list.ts');
-    return await withKit(values, { service }, async (client) => {
-      const found = await listSettings(client, service);
+    return await withKit({ values, given }, { service }, async (cells) => {
+      const found = await listSettings(await cells.home(service), service);
       await printAnswer(values, { settings: found }, showSettings(found));
       return EXIT.ok;
     });
@@ -45,7 +44,7 @@ const SET_OPTIONS = {
     fallback: false,
     callOnly: true,
   }),
-  ...CLIENT_OPTIONS,
+  ...KIT_OPTIONS,
 } satisfies Options;
 
 export const set: CommandDeclaration<typeof SET_OPTIONS> = {
@@ -61,13 +60,13 @@ export const set: CommandDeclaration<typeof SET_OPTIONS> = {
     [`kvorum kit set orders breaker.payments '"open"'`, 'text needs its double quotes'],
     ['kvorum kit set orders rules --file rules.json', ''],
   ],
-  run: async ({ args: [service = '', name = '', given], values }) => {
-    if (given !== undefined && values.file !== undefined) throw new UsageError('give JSON or --file, not both');
-    const value = await parseValue(await readValue(given, values.file), given, values.file);
+  run: async ({ args: [service = '', name = '', json], values, given }) => {
+    if (json !== undefined && values.file !== undefined) throw new UsageError('give JSON or --file, not both');
+    const value = await parseValue(await readValue(json, values.file), json, values.file);
     const { changeSetting } = await import('../../src/kit/setting/change-setting.ts');
     // A forced value may be for a service that has not started yet.
-    return await withKit(values, values.force ? {} : { service }, async (client) => {
-      const changed = await changeSetting(client, { service, name, value, isForced: values.force });
+    return await withKit({ values, given }, { service, checksNames: values.force }, async (cells) => {
+      const changed = await changeSetting(await cells.home(service), { service, name, value, isForced: values.force });
       const { acceptedBy, warnings } = changed;
       const instances = acceptedBy === 1 ? '1 instance has' : `${acceptedBy} instances have`;
       await printAnswer(values, changed, acceptedBy === 0 ? 'stored\n' : `stored: ${instances} accepted the value\n`);

@@ -3,13 +3,11 @@
  * kit-runs.ts has the commands for runs.
  */
 import { KvorumError } from '../../src/errors.ts';
-import { withClient } from '../cluster-client.ts';
 import { CONFIG_OPTION, type CommandDeclaration, type CommandGroup } from '../command.ts';
-import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
-import { checkNames, withKit } from '../kit-client.ts';
-import { option, type Options, type Values } from '../options.ts';
-import { showParked, showSubscribers, showTopics } from '../output/kit-output.ts';
+import { checkNames, KIT_OPTIONS, printList, withKit, type KitInvocation } from '../kit-client.ts';
+import { option, type Options } from '../options.ts';
+import { showParked, showSubscribers, showTopics, sumTopics } from '../output/kit-output.ts';
 import { printableName } from '../output/lock-output.ts';
 import { printAnswer } from '../output/output.ts';
 import { flag, text } from '../parse.ts';
@@ -19,38 +17,39 @@ import { continueHeld, exportJournals, runs } from './kit-runs.ts';
 import { reset } from './kit-reset.ts';
 import { set, settings } from './kit-settings.ts';
 
-type ClientValues = Values<typeof CLIENT_OPTIONS>;
-
 const TOPIC: readonly [string, string] = ['<TOPIC>', 'name of the topic'];
 const SERVICE: readonly [string, string] = ['<SERVICE>', 'name of the service'];
 const KEY: readonly [string, string] = ['<KEY>', 'key of the event, for example the id of an order'];
 
-const topics: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+const topics: CommandDeclaration<typeof KIT_OPTIONS> = {
   name: 'topics',
   summary: 'show the topics',
   description: 'Show the topics, with the services that publish them and the number of their events.',
   args: [],
-  options: CLIENT_OPTIONS,
+  options: KIT_OPTIONS,
   examples: [['kvorum kit topics', '']],
-  run: async ({ values }) => {
+  run: async ({ values, given }) => {
     const { listTopics } = await import('../../src/kit/topic/topic-list.ts');
     const { countEvents } = await import('../../src/kit/topic/inspection.ts');
-    return await withClient(values, async (client) => {
-      const found = await Promise.all(
-        (await listTopics(client)).map(async ({ name, registration }) => ({
-          topic: name,
-          service: registration?.service || null,
-          retention: registration?.retention ?? 'processed',
-          events: await countEvents(client, name),
-        })),
+    return await withKit({ values, given }, { isList: true }, async (cells) => {
+      const lists = await cells.list(
+        async (client) =>
+          await Promise.all(
+            (await listTopics(client)).map(async ({ name, registration }) => ({
+              topic: name,
+              service: registration?.service || null,
+              retention: registration?.retention ?? 'processed',
+              events: await countEvents(client, name),
+            })),
+          ),
       );
-      await printAnswer(values, { topics: found }, showTopics(found));
-      return EXIT.ok;
+      const found = sumTopics(lists.flat());
+      return await printList({ values, given }, cells, { topics: found }, showTopics(found));
     });
   },
 };
 
-const transfer: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+const transfer: CommandDeclaration<typeof KIT_OPTIONS> = {
   name: 'transfer',
   summary: 'let another service publish a topic',
   description:
@@ -59,83 +58,87 @@ const transfer: CommandDeclaration<typeof CLIENT_OPTIONS> = {
     'If the command is interrupted, repeat it: until then, no service publishes the topic.\n' +
     'Exit code 3 if there is no such topic.',
   args: [TOPIC, ['<SERVICE>', 'name of the service that publishes the topic from now on']],
-  options: CLIENT_OPTIONS,
+  options: KIT_OPTIONS,
   examples: [['kvorum kit transfer orders shop', '']],
-  run: async ({ args: [topic = '', service = ''], values }) => {
+  run: async ({ args: [topic = '', service = ''], values, given }) => {
     const { transferTopic } = await import('../../src/kit/topic/publisher/topic-registration.ts');
-    return await withClient(values, async (client) => {
+    return await withKit({ values, given }, {}, async (cells) => {
       // No error: a new service cannot start with the topic before the transfer.
-      await checkNames(client, { service }).catch((error: unknown) => {
+      await checkNames(cells, { service }).catch((error: unknown) => {
         if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
         if (values.output === 'text') console.error(`kvorum: warning: ${error.message}`);
       });
-      const isTransferred = await transferTopic(client, { topic, service });
+      const isTransferred = (await cells.change((client) => transferTopic(client, { topic, service }))).includes(true);
       const done = `${printableName(topic)} belongs to ${printableName(service)}\n`;
       await printAnswer(values, { transferred: isTransferred }, isTransferred ? done : 'there is no such topic\n');
-      if (!isTransferred) await checkNames(client, { topic });
+      if (!isTransferred) await checkNames(cells, { topic });
       return isTransferred ? EXIT.ok : EXIT.notFound;
     });
   },
 };
 
-const subscribers: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+const subscribers: CommandDeclaration<typeof KIT_OPTIONS> = {
   name: 'subscribers',
   summary: 'show the subscribers of topics',
   description: 'Show the services that subscribe to a topic, or to any, and how many events each has not processed.',
   args: [['[TOPIC]', 'name of a topic']],
-  options: CLIENT_OPTIONS,
+  options: KIT_OPTIONS,
   examples: [
     ['kvorum kit subscribers', ''],
     ['kvorum kit subscribers orders', ''],
   ],
-  run: async ({ args: [topic], values }) => {
+  run: async ({ args: [topic], values, given }) => {
     const { listTopics } = await import('../../src/kit/topic/topic-list.ts');
-    const { listSubscribers } = await import('../../src/kit/topic/inspection.ts');
-    return await withClient(values, async (client) => {
-      const names = topic === undefined ? (await listTopics(client)).map(({ name }) => name) : [topic];
-      const found = (await Promise.all(names.map((name) => listSubscribers(client, name)))).flat();
-      await printAnswer(values, { subscribers: found }, showSubscribers(found));
-      if (found.length === 0) await checkNames(client, { topic });
-      return topic !== undefined && found.length === 0 ? EXIT.notFound : EXIT.ok;
+    const { listSubscribers, sumSubscribers } = await import('../../src/kit/topic/inspection.ts');
+    return await withKit({ values, given }, { isList: true }, async (cells) => {
+      const lists = await cells.list(async (client) => {
+        const names = topic === undefined ? (await listTopics(client)).map(({ name }) => name) : [topic];
+        return await Promise.all(names.map((name) => listSubscribers(client, name)));
+      });
+      const found = sumSubscribers(lists.flat(2));
+      const code = await printList({ values, given }, cells, { subscribers: found }, showSubscribers(found));
+      if (found.length === 0) await checkNames(cells, { topic });
+      return code === EXIT.ok && topic !== undefined && found.length === 0 ? EXIT.notFound : code;
     });
   },
 };
 
-const unsubscribe: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+const unsubscribe: CommandDeclaration<typeof KIT_OPTIONS> = {
   name: 'unsubscribe',
   summary: 'remove a subscriber that no longer exists',
   description:
     'Remove a subscriber that no longer exists, with its parked events. Its topic then keeps no events for it.\n' +
     'Exit code 3 if there is no such subscriber, 4 if instances of the service subscribe to it.',
   args: [TOPIC, SERVICE],
-  options: CLIENT_OPTIONS,
+  options: KIT_OPTIONS,
   examples: [['kvorum kit unsubscribe orders billing', '']],
-  run: async ({ args: [topic = '', service = ''], values }) => {
+  run: async ({ args: [topic = '', service = ''], values, given }) => {
     const inspection = await import('../../src/kit/topic/inspection.ts');
-    return await withClient(values, async (client) => {
-      const isRemoved = (await inspection.unsubscribe(client, topic, service)) > 0;
+    return await withKit({ values, given }, { service, checksNames: true }, async (cells) => {
+      await cells.read((client) => inspection.checkNotSubscribed(client, topic, service));
+      const positions = await cells.change((client) => inspection.unsubscribe(client, topic, service));
+      const isRemoved = positions.some((count) => count > 0);
       await printAnswer(values, { removed: isRemoved }, isRemoved ? 'removed\n' : 'there is no such subscriber\n');
-      if (!isRemoved) await checkNames(client, { service, topic });
+      if (!isRemoved) await checkNames(cells, { service, topic });
       return isRemoved ? EXIT.ok : EXIT.notFound;
     });
   },
 };
 
-const parked: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+const parked: CommandDeclaration<typeof KIT_OPTIONS> = {
   name: 'parked',
   summary: 'show events that a service could not process',
   description:
     'Show the events that a service could not process, one for each key. Later events of the key wait behind it.\n' +
     'A dead event is not tried again: see `kvorum kit replay` and `kvorum kit drop`.',
   args: [SERVICE],
-  options: CLIENT_OPTIONS,
+  options: KIT_OPTIONS,
   examples: [['kvorum kit parked billing', '']],
-  run: async ({ args: [service = ''], values }) => {
+  run: async ({ args: [service = ''], values, given }) => {
     const { listParked } = await import('../../src/kit/topic/inspection.ts');
-    return await withKit(values, { service }, async (client) => {
-      const found = await listParked(client, service);
-      await printAnswer(values, { parked: found }, showParked(found));
-      return EXIT.ok;
+    return await withKit({ values, given }, { service, isList: true }, async (cells) => {
+      const found = (await cells.list((client) => listParked(client, service))).flat();
+      return await printList({ values, given }, cells, { parked: found }, showParked(found));
     });
   },
 };
@@ -148,7 +151,7 @@ const REPLAY_OPTIONS = {
     fallback: false,
     callOnly: true,
   }),
-  ...CLIENT_OPTIONS,
+  ...KIT_OPTIONS,
 } satisfies Options;
 
 const replay: CommandDeclaration<typeof REPLAY_OPTIONS> = {
@@ -164,14 +167,14 @@ const replay: CommandDeclaration<typeof REPLAY_OPTIONS> = {
     ['kvorum kit replay billing orders 42', ''],
     ['kvorum kit replay billing orders --dead', ''],
   ],
-  run: async ({ args, values }) => {
+  run: async ({ args, values, given }) => {
     const [service = '', topic = '', key] = args;
     if ((key === undefined) !== values.dead) throw new UsageError('give either KEY or --dead');
-    if (!values.dead) return await request(values, 'replay', args);
+    if (!values.dead) return await request({ values, given }, 'replay', args);
     const { replayDead } = await import('../../src/kit/topic/inspection.ts');
-    return await withKit(values, { service, topic }, async (client) => {
-      const { timeoutMs } = connectionOf(values, true);
-      const result = await replayDead(client, { service, topic }, timeoutMs);
+    return await withKit({ values, given }, { service, topic }, async (cells) => {
+      const results = await cells.change((client) => replayDead(client, { service, topic }, values.timeout));
+      const result = { requested: sumOf(results, 'requested'), replayed: sumOf(results, 'replayed') };
       const rest = result.requested - result.replayed;
       const later = rest === 0 ? '' : `events that are tried later: ${rest}\n`;
       await printAnswer(values, result, `events that are tried again: ${result.replayed}\n${later}`);
@@ -188,7 +191,7 @@ const DROP_OPTIONS = {
     fallback: undefined,
     callOnly: true,
   }),
-  ...CLIENT_OPTIONS,
+  ...KIT_OPTIONS,
 } satisfies Options;
 
 const drop: CommandDeclaration<typeof DROP_OPTIONS> = {
@@ -205,15 +208,15 @@ const drop: CommandDeclaration<typeof DROP_OPTIONS> = {
     ['kvorum kit drop billing orders 42', ''],
     ['kvorum kit drop billing orders --event refunded', ''],
   ],
-  run: async ({ args, values }) => {
+  run: async ({ args, values, given }) => {
     const [service = '', topic = '', key] = args;
     const { event } = values;
     if ((key === undefined) === (event === undefined)) throw new UsageError('give either KEY or --event');
-    if (event === undefined) return await request(values, 'drop', args);
+    if (event === undefined) return await request({ values, given }, 'drop', args);
     const { dropEvents } = await import('../../src/kit/topic/inspection.ts');
-    return await withKit(values, { service, topic }, async (client) => {
-      const { timeoutMs } = connectionOf(values, true);
-      const result = await dropEvents(client, { service, topic, event }, timeoutMs);
+    return await withKit({ values, given }, { service, topic }, async (cells) => {
+      const results = await cells.change((client) => dropEvents(client, { service, topic, event }, values.timeout));
+      const result = { requested: sumOf(results, 'requested'), dropped: sumOf(results, 'dropped') };
       const rest = result.requested - result.dropped;
       const later = rest === 0 ? '' : `keys whose events are dropped later: ${rest}\n`;
       await printAnswer(values, result, `keys with dropped events: ${result.dropped}\n${later}`);
@@ -222,12 +225,19 @@ const drop: CommandDeclaration<typeof DROP_OPTIONS> = {
   },
 };
 
-async function request(values: ClientValues, action: 'replay' | 'drop', args: readonly string[]): Promise<ExitCode> {
+function sumOf<K extends string>(results: readonly Readonly<Record<K, number>>[], field: K): number {
+  return results.reduce((sum, result) => sum + result[field], 0);
+}
+
+async function request(
+  { values, given }: KitInvocation,
+  action: 'replay' | 'drop',
+  args: readonly string[],
+): Promise<ExitCode> {
   const [service = '', topic = '', key = ''] = args;
   const { requestParked } = await import('../../src/kit/topic/inspection.ts');
-  return await withKit(values, { service, topic }, async (client) => {
-    const { timeoutMs } = connectionOf(values, true);
-    const isDone = await requestParked(client, action, { service, topic, key }, timeoutMs);
+  return await withKit({ values, given }, { service, topic }, async (cells) => {
+    const isDone = await requestParked(await cells.of(service, key), action, { service, topic, key }, values.timeout);
     const done = action === 'replay' ? 'the event is tried again if the service has a handler for it\n' : 'dropped\n';
     const later = `requested: ${printableName(service)} does so as soon as an instance owns the key\n`;
     await printAnswer(values, { done: isDone }, isDone ? done : later);

@@ -14,6 +14,15 @@ const OPTIONS = {
     fallback: 3,
     shown: '3, or what the data directory holds',
   }),
+  cells: option({
+    flags: '--cells <n>',
+    description: 'run a set of this many cells, each with --nodes nodes: 1, 2, 4, 8 or 16',
+    parse: oneOf('1', '2', '4', '8', '16'),
+    fallback: undefined,
+    shown: 'one cluster, or what the data directory holds',
+    // KVORUM_CELLS has endpoints, not a number.
+    callOnly: true,
+  }),
   dataDir: option({
     flags: '--data-dir <dir>',
     description: 'where the nodes keep their data, their logs and the cluster secret',
@@ -64,6 +73,7 @@ export const local: CommandDeclaration<typeof OPTIONS> = {
   examples: [
     ['kvorum local', 'HTTP on 7101, 7102, 7103, data in .kvorum'],
     ['kvorum local --nodes 5 --data-dir /tmp/five --http-port 7301 --peer-port 7401', ''],
+    ['kvorum local --cells 2 --data-dir /tmp/cells', 'six nodes; prints KVORUM_CELLS'],
   ],
   notes: 'If a node exits, its last log lines are shown, and the other nodes go on. Kill one to try it.',
   run: async ({ values, given }) => {
@@ -71,6 +81,7 @@ export const local: CommandDeclaration<typeof OPTIONS> = {
     const { runLocal } = await import('../process/supervisor.ts');
     return await runLocal({
       nodes: given.has('nodes') ? values.nodes : undefined,
+      cells: values.cells === undefined ? undefined : Number(values.cells),
       httpPort: given.has('httpPort') ? values.httpPort : undefined,
       peerPort: given.has('peerPort') ? values.peerPort : undefined,
       dataDir: values.dataDir ?? path.resolve('.kvorum'),

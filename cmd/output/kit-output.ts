@@ -11,6 +11,18 @@ export interface TopicRow {
   readonly events: number;
 }
 
+/** Joins the rows of several cells: one for each topic. */
+export function sumTopics(rows: readonly TopicRow[]): TopicRow[] {
+  const sums = new Map<string, TopicRow>();
+  for (const row of rows) {
+    const before = sums.get(row.topic);
+    // A topic without declaration has no publisher in a cell until its first event there.
+    const registered = before === undefined || before.service === null ? row : before;
+    sums.set(row.topic, { ...registered, events: row.events + (before?.events ?? 0) });
+  }
+  return [...sums.values()];
+}
+
 export function showTopics(topics: readonly TopicRow[]): string {
   return table(
     ['TOPIC', 'PUBLISHED BY', 'RETENTION', 'EVENTS'],

@@ -1,4 +1,5 @@
 /** Describes what `kvorum kit reset` deletes, and what stays. */
+import { nameInCell } from '../../src/kit/cells/cell-place.ts';
 import type { ResetPlan } from '../../src/kit/names/reset.ts';
 import { printableName } from './lock-output.ts';
 import { printable } from './output.ts';
@@ -6,8 +7,11 @@ import { printable } from './output.ts';
 /** Tables whose column `service` has the name of a service. */
 const SERVICE_TABLES = ['kit_outbox', 'kit_done', 'kit_runs', 'kit_position', 'kit_parked', 'kit_subscriber'];
 
-export function showPlan({ name, service, topic }: ResetPlan): string {
-  const lines = ['This deletes from the cluster:'];
+type Plan = Omit<ResetPlan, 'guards'>;
+
+/** `cells`: number of cells; 1 for a cluster. */
+export function showPlan({ name, service, topic }: Plan, cells: number): string {
+  const lines = [`This deletes from ${cells === 1 ? 'the cluster' : `all ${cells} cells`}:`];
   if (service !== null) {
     lines.push(
       `- the service ${printableName(name)}: runs, results, settings, parked events. Open runs are not undone`,
@@ -22,7 +26,7 @@ export function showPlan({ name, service, topic }: ResetPlan): string {
   return lines.join('\n');
 }
 
-export function showRemains(plan: ResetPlan): string {
+export function showRemains(plan: Plan, cells: number): string {
   const { service, topic } = plan;
   const lines: string[] = [];
   if (service !== null && service.publishes.length > 0) {
@@ -40,7 +44,7 @@ export function showRemains(plan: ResetPlan): string {
   if (topic !== null || service?.subscribes.length !== 0) {
     lines.push('- A subscriber keeps its positions and parked events, and the publisher its list of subscribers.');
   }
-  const statements = databaseStatements(plan);
+  const statements = databaseStatements(plan, cells);
   if (statements.length > 0) {
     lines.push('For a clean start, execute this before the next start, and empty your own tables:');
     lines.push(...statements.map((statement) => `  ${printable(statement)};`));
@@ -49,18 +53,24 @@ export function showRemains(plan: ResetPlan): string {
 }
 
 /** Returns the statements that delete the rows of the kit. Each database may get all of them. */
-export function databaseStatements({ name, service, topic }: ResetPlan): string[] {
-  const text = `'${name.replaceAll("'", "''")}'`;
+export function databaseStatements({ name, service, topic }: Plan, cells = 1): string[] {
+  const text = quoted(name);
+  const ofCells = Array.from({ length: cells }, (_, index) => nameInCell(name, { index, count: cells }));
+  const isService = cells === 1 ? `= ${text}` : `in (${[name, ...ofCells].map(quoted).join(', ')})`;
   const ofService = [
-    ...SERVICE_TABLES.map((table) => `delete from ${table} where service = ${text}`),
+    ...SERVICE_TABLES.map((table) => `delete from ${table} where service ${isService}`),
     // Starts that wait for room: see held-starts.ts.
-    `delete from kit_outbox where service = '' and topic = ${text}`,
+    `delete from kit_outbox where service = '' and topic ${isService}`,
   ];
   const ofTopic = [
     `delete from kit_outbox where service <> '' and topic = ${text} and position <= 0`,
     ...['kit_position', 'kit_parked', 'kit_subscriber'].map((table) => `delete from ${table} where topic = ${text}`),
   ];
   return [...(service === null ? [] : ofService), ...(topic === null ? [] : ofTopic)];
+}
+
+function quoted(text: string): string {
+  return `'${text.replaceAll("'", "''")}'`;
 }
 
 function namesOf(names: readonly string[]): string {

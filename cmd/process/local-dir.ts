@@ -8,15 +8,12 @@ import path from 'node:path';
 
 import { KvorumError } from '../../src/errors.ts';
 
-export interface LocalCluster {
+export interface LocalCluster extends Layout {
   /**
    * Directory with all files of the cluster. It is below the data directory, because `startNode()`
    * without options keeps a cluster of one in `.kvorum/n1`, which is not a member of this cluster.
    */
   readonly home: string;
-  readonly nodes: number;
-  readonly httpPort: number;
-  readonly peerPort: number;
   readonly secretFile: string;
 }
 
@@ -24,27 +21,45 @@ export interface LocalRequest {
   readonly dataDir: string;
   /** Undefined: the value of the existing cluster, or the default. */
   readonly nodes: number | undefined;
+  readonly cells: number | undefined;
   readonly httpPort: number | undefined;
   readonly peerPort: number | undefined;
 }
 
 interface Layout {
+  /** Nodes of the cluster, or of each cell. */
   readonly nodes: number;
+  /** Undefined for a cluster that is not a cell. */
+  readonly cells?: number | undefined;
   readonly httpPort: number;
   readonly peerPort: number;
+}
+
+export interface LocalNode {
+  readonly name: string;
+  /** HOST:PORT */
+  readonly http: string;
+  readonly peer: string;
 }
 
 const DEFAULT_LAYOUT: Layout = { nodes: 3, httpPort: 7101, peerPort: 7201 };
 const HOST = '127.0.0.1';
 
 /**
- * Finds or creates the directory of the cluster. The number of nodes and the peer ports cannot
- * change later, because the members know each other by them.
+ * Finds or creates the directory of the cluster. The numbers of nodes and cells and the peer ports
+ * cannot change later, because the members know each other by them.
  * @throws KvorumError ERR_CONFIG
  */
 export function prepareCluster(request: LocalRequest): LocalCluster {
   const home = path.join(request.dataDir, 'local');
   const found = readLayout(home);
+  if (found !== null && request.cells !== undefined && request.cells !== found.cells) {
+    const held = found.cells === undefined ? 'a cluster without cells' : `a set of ${found.cells}`;
+    throw new KvorumError(
+      'ERR_CONFIG',
+      `--cells ${request.cells}: ${home} holds ${held}; leave the option out, or give another --data-dir`,
+    );
+  }
   for (const key of ['nodes', 'peerPort'] as const) {
     if (found !== null && request[key] !== undefined && request[key] !== found[key]) {
       const what = key === 'nodes' ? '--nodes' : '--peer-port';
@@ -58,15 +73,17 @@ export function prepareCluster(request: LocalRequest): LocalCluster {
   const base = found ?? DEFAULT_LAYOUT;
   const layout: Layout = {
     nodes: request.nodes ?? base.nodes,
+    cells: request.cells ?? base.cells,
     httpPort: request.httpPort ?? base.httpPort,
     peerPort: request.peerPort ?? base.peerPort,
   };
-  checkPortRange('--http-port', layout.httpPort, layout.nodes);
-  checkPortRange('--peer-port', layout.peerPort, layout.nodes);
-  if (Math.abs(layout.httpPort - layout.peerPort) < layout.nodes) {
+  const ports = nodeCount(layout);
+  checkPortRange('--http-port', layout.httpPort, ports);
+  checkPortRange('--peer-port', layout.peerPort, ports);
+  if (Math.abs(layout.httpPort - layout.peerPort) < ports) {
     throw new KvorumError(
       'ERR_CONFIG',
-      `--http-port ${layout.httpPort} and --peer-port ${layout.peerPort} overlap: each needs ${layout.nodes} ports in a row`,
+      `--http-port ${layout.httpPort} and --peer-port ${layout.peerPort} overlap: each needs ${ports} ports in a row`,
     );
   }
   try {
@@ -77,11 +94,26 @@ export function prepareCluster(request: LocalRequest): LocalCluster {
   return { home, ...layout, secretFile: path.join(home, 'secret') };
 }
 
+/** Returns the nodes of each cell, or of the only cluster. All ports are in a row. */
+export function nodesByCell({ nodes, cells, httpPort, peerPort }: LocalCluster): LocalNode[][] {
+  return Array.from({ length: cells ?? 1 }, (_, cell) =>
+    Array.from({ length: nodes }, (_node, index) => ({
+      name: `${cells === undefined ? '' : `c${cell}-`}n${index + 1}`,
+      http: `${HOST}:${httpPort + cell * nodes + index}`,
+      peer: `${HOST}:${peerPort + cell * nodes + index}`,
+    })),
+  );
+}
+
+function nodeCount({ nodes, cells = 1 }: Layout): number {
+  return nodes * cells;
+}
+
 /** Writes the layout, the process id and the secret. Called after all checks have passed. */
 export function claimCluster(cluster: LocalCluster): void {
-  const { nodes, httpPort, peerPort } = cluster;
+  const { nodes, cells, httpPort, peerPort } = cluster;
   const file = layoutFile(cluster.home);
-  writeFileSync(`${file}.new`, `${JSON.stringify({ nodes, httpPort, peerPort })}\n`);
+  writeFileSync(`${file}.new`, `${JSON.stringify({ nodes, cells, httpPort, peerPort })}\n`);
   renameSync(`${file}.new`, file);
   writeFileSync(pidFile(cluster.home), `${process.pid}\n`);
   if (existsSync(cluster.secretFile)) return;
@@ -111,7 +143,7 @@ export async function checkPorts(cluster: LocalCluster): Promise<void> {
     ['--http-port', cluster.httpPort],
     ['--peer-port', cluster.peerPort],
   ] as const) {
-    for (let port = first; port < first + cluster.nodes; port++) {
+    for (let port = first; port < first + nodeCount(cluster); port++) {
       const problem = await tryPort(port);
       if (problem === null) continue;
       // The ports of a directory are fixed. So a port in use means a second start if the last owner
@@ -162,8 +194,8 @@ function readLayout(home: string): Layout | null {
   }
   try {
     const layout = JSON.parse(text) as Layout;
-    const { nodes, httpPort, peerPort } = layout;
-    if ([nodes, httpPort, peerPort].every((number) => Number.isSafeInteger(number))) return layout;
+    const { nodes, cells = 1, httpPort, peerPort } = layout;
+    if ([nodes, cells, httpPort, peerPort].every((number) => Number.isSafeInteger(number))) return layout;
   } catch {
     // Not JSON: reported below.
   }

@@ -9,16 +9,20 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
+import { formatCells } from '../../src/client/cells/cell-list.ts';
 import { Child, entryPoint, type Ready } from './child.ts';
-import { EXIT, type ExitCode } from '../exit.ts';
+import { EXIT, reportError, type ExitCode } from '../exit.ts';
 import {
   checkPorts,
   claimCluster,
+  nodesByCell,
   prepareCluster,
   releaseCluster,
   type LocalCluster,
+  type LocalNode,
   type LocalRequest,
 } from './local-dir.ts';
+import { initLocalCells } from './local-cells.ts';
 import type { LogLevel } from '../commands/log.ts';
 import { listenForStop } from './shutdown.ts';
 
@@ -45,8 +49,8 @@ export async function runLocal(options: LocalOptions): Promise<ExitCode> {
     const { nodes } = cluster;
     say(`${nodes} nodes tolerate no more failures than ${nodes - 1}, and need one more for a majority`);
   }
-  const names = Array.from({ length: cluster.nodes }, (_, index) => `n${index + 1}`);
-  const fresh = names.every((name) => !existsSync(path.join(cluster.home, name)));
+  const cells = nodesByCell(cluster);
+  const fresh = cells.flat().every(({ name }) => !existsSync(path.join(cluster.home, name)));
   claimCluster(cluster);
 
   const stop = new AbortController();
@@ -61,24 +65,27 @@ export async function runLocal(options: LocalOptions): Promise<ExitCode> {
       process.exit(EXIT.failure);
     },
   });
-  for (const [index, name] of names.entries()) {
-    children.push(new Child(name, cluster.home, startArguments(cluster, names, index, options)));
-  }
+  const childrenByCell = cells.map((members) =>
+    members.map((node) => new Child(node.name, cluster.home, startArguments(cluster, members, node, options))),
+  );
+  children.push(...childrenByCell.flat());
 
   const onExit = (child: Child, how: string): void => {
     if (stop.signal.aborted) return;
-    const living = children.filter(({ alive }) => alive).length;
+    const cell = childrenByCell.findIndex((members) => members.includes(child));
+    const living = childrenByCell[cell]!.filter(({ alive }) => alive).length;
     say(`${child.name} ${how}; last lines of ${relative(child.logFile)}:`);
     for (const line of child.lastLines(LAST_LINES)) console.error(`  ${line}`);
     // The other nodes go on, unless a new cluster has not formed yet: it needs all its nodes.
-    if (living === 0 || (fresh && !announced)) {
+    if (!children.some(({ alive }) => alive) || (fresh && !announced)) {
       failed = true;
       ask('a failed node');
       return;
     }
     const enough = living > cluster.nodes / 2 ? '' : ', too few for a majority: writes fail';
+    const nodes = cluster.cells === undefined ? 'nodes' : `nodes of cell ${cell}`;
     say(
-      `${living} of ${cluster.nodes} nodes are running${enough}; to restart ${child.name}, press Ctrl-C and start again`,
+      `${living} of ${cluster.nodes} ${nodes} are running${enough}; to restart ${child.name}, press Ctrl-C and start again`,
     );
   };
   for (const child of children) {
@@ -100,10 +107,19 @@ export async function runLocal(options: LocalOptions): Promise<ExitCode> {
       say(`still waiting for ${child.name}; its log is ${relative(child.logFile)}`);
     }
   }, STILL_WAITING_MS);
-  void Promise.all(children.map(async (child) => await Promise.race([child.ready, child.exited]))).then(() => {
+  void Promise.all(children.map(async (child) => await Promise.race([child.ready, child.exited]))).then(async () => {
     clearTimeout(stillWaiting);
     const ready = children.map(({ alive, info }) => (alive ? info : null)).filter((info) => info !== null);
     if (stop.signal.aborted || ready.length === 0) return;
+    try {
+      if (cluster.cells !== undefined) await initLocalCells(urlsByCell(cluster), stop.signal);
+    } catch (error) {
+      if (stop.signal.aborted) return;
+      reportError(error);
+      failed = true;
+      ask('a failed start of the cells');
+    }
+    if (stop.signal.aborted) return;
     announced = true;
     announce(cluster, ready, options.json);
   });
@@ -130,18 +146,18 @@ export async function runLocal(options: LocalOptions): Promise<ExitCode> {
 
 function startArguments(
   cluster: LocalCluster,
-  names: readonly string[],
-  index: number,
+  members: readonly LocalNode[],
+  { name, http, peer }: LocalNode,
   options: LocalOptions,
 ): string[] {
-  const name = names[index] ?? '';
-  const peers = names.map((peer, position) => `${peer}=127.0.0.1:${cluster.peerPort + position}`);
+  const peers = members.map((member) => `${member.name}=${member.peer}`);
   return [
     ['--name', name],
     ['--data-dir', path.join(cluster.home, name)],
-    ['--listen', `127.0.0.1:${cluster.peerPort + index}`],
-    ['--http', `127.0.0.1:${cluster.httpPort + index}`],
+    ['--listen', peer],
+    ['--http', http],
     ['--initial-cluster', peers.join(',')],
+    cluster.cells === undefined ? [] : ['--cells', formatCells(urlsByCell(cluster))],
     ['--secret-file', cluster.secretFile],
     ['--log-level', options.logLevel],
     ['--log-format', 'json'],
@@ -150,16 +166,21 @@ function startArguments(
   ].flat();
 }
 
+function urlsByCell(cluster: LocalCluster): string[][] {
+  return nodesByCell(cluster).map((members) => members.map(({ http }) => `http://${http}`));
+}
+
 function announce(cluster: LocalCluster, ready: readonly Ready[], json: boolean): void {
+  const cells = cluster.cells === undefined ? undefined : formatCells(urlsByCell(cluster));
   if (json) {
-    console.log(JSON.stringify({ event: 'ready', dataDir: cluster.home, nodes: ready }));
+    console.log(JSON.stringify({ event: 'ready', dataDir: cluster.home, nodes: ready, cells }));
     return;
   }
   const first = ready[0]?.url ?? '';
   const last = ready.at(-1)?.url ?? '';
   const kvorum = invocation();
   const endpoints = ready.map(({ url }) => url).join(',');
-  const lines: [string, string][] = [
+  const ofCluster: [string, string][] = [
     [`curl -X PUT ${first}/v1/kv/hello -d world`, 'write through one node'],
     [`curl ${last}/v1/kv/hello`, 'read through another'],
     ...(cluster.httpPort === 7101 && cluster.nodes === 3
@@ -172,6 +193,15 @@ function announce(cluster: LocalCluster, ready: readonly Ready[], json: boolean)
     [`${kvorum} lock demo -- sleep 20`, 'a command under a lock; try it twice'],
     [`kill -9 ${ready[0]?.pid}`, 'kill a node, then write and read again'],
   ];
+  const lines: [string, string][] =
+    cells === undefined
+      ? ofCluster
+      : [
+          [`export KVORUM_CELLS='${cells}'`, ''],
+          [`${kvorum} status --cells`, 'one line for each cell'],
+          [`${kvorum} doctor`, 'checks all cells'],
+          [`kill -9 ${ready.at(-1)?.pid}`, 'kill a node, then look again'],
+        ];
   const width = Math.max(...lines.filter(([line]) => line.length < 72).map(([line]) => line.length));
   console.log(`
 ${ready.length === 1 ? 'One node is' : `${ready.length} nodes are`} ready:

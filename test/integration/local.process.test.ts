@@ -25,12 +25,12 @@ interface Setting {
   readonly httpPort: number;
 }
 
-async function setting(): Promise<Setting> {
+async function setting(nodes = 3): Promise<Setting> {
   const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-local-'));
   onTestFinished(async () => {
     await rm(directory, { recursive: true, force: true });
   });
-  const [httpPort, peerPort] = [await portsInARow(3), await portsInARow(3)];
+  const [httpPort, peerPort] = [await portsInARow(nodes), await portsInARow(nodes)];
   const args = ['--data-dir', directory, '--http-port', String(httpPort), '--peer-port', String(peerPort)];
   const endpoints = [0, 1, 2].map((index) => `http://127.0.0.1:${httpPort + index}`).join(',');
   return { args, home: path.join(directory, 'local'), endpoints, httpPort };
@@ -165,6 +165,35 @@ test('a node that dies is reported and the others keep running; a second start i
   local.child.kill('SIGKILL');
   await local.closed;
   await allGone(pids);
+});
+
+test('--cells makes a set, which a restart finds again, and another number of cells is refused', async () => {
+  const { args, home, httpPort } = await setting(2);
+  const cells = `http://127.0.0.1:${httpPort};http://127.0.0.1:${httpPort + 1}`;
+  const status = async (): Promise<unknown> =>
+    JSON.parse((await retryingKvorum(['cells', 'status', '--cells', cells, '-o', 'json'])).stdout);
+  const first = new Local([process.execPath, ENTRY, 'local', ...args, '--cells', '2', '--nodes', '1']);
+  expect(await first.ready()).toHaveLength(2);
+  expect(first.stdout).toContain(`export KVORUM_CELLS='${cells}'\n`);
+  const { set } = (await status()) as { readonly set: string };
+  first.signalGroup('SIGINT');
+  expect(await first.closed).toBe(0);
+
+  expect(await kvorum(['local', ...args, '--cells', '4'])).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining(`--cells 4: ${home} holds a set of 2`) as string,
+  });
+
+  // The variable that the first start has printed is not the number of cells.
+  const again = ['local', '--data-dir', path.dirname(home), '-o', 'json'];
+  const second = new Local(['env', `KVORUM_CELLS=${cells}`, process.execPath, ENTRY, ...again]);
+  await second.ready();
+  expect(JSON.parse(second.stdout)).toMatchObject({ cells, nodes: [{ name: 'c0-n1' }, { name: 'c1-n1' }] });
+  expect(await status()).toMatchObject({ set, count: 2, cells: [{ leader: 'c0-n1' }, { leader: 'c1-n1' }] });
+  const list: unknown = await (await fetch(`http://127.0.0.1:${httpPort}/v1/cells`)).json();
+  expect(list).toMatchObject({ index: 0, cells: [{ nodes: 1 }, { nodes: 1 }] });
+  second.signalGroup('SIGINT');
+  expect(await second.closed).toBe(0);
 });
 
 test.each(['--http-port', '--peer-port'])('a port that is taken is named with its option: %s', async (option) => {

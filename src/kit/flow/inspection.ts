@@ -76,28 +76,38 @@ export async function listRuns(
   if (found.size <= limit) await addRuns(client, keys, flow, limit + 1, found);
   const shown = await inParallel([...found].slice(0, limit), ([key, run]) => readInfo(client, key, run));
   const runs = shown.filter((run) => run !== null);
-  const rankOf = ({ state, reason }: RunInfo): number =>
-    state === 'held' ? 0 : state === 'stuck' ? 1 : reason === null ? 3 : 2;
-  return {
-    runs: runs.toSorted((a, b) => rankOf(a) - rankOf(b)),
-    hasMore: found.size > limit,
-  };
+  return { runs: mostUrgentFirst(runs), hasMore: found.size > limit };
 }
 
-/** Reads the journals of all unfinished runs, as the parts of the JSON text of a `RunsExport`. */
-export async function* exportRuns(client: Client, service: string): AsyncGenerator<string> {
-  const names = new Map<string, RunName>();
-  await addRuns(client, new ServiceKeys(checkPart('service', service)), undefined, Infinity, names);
-  const all = [...names];
+export function mostUrgentFirst(runs: readonly RunInfo[]): RunInfo[] {
+  const rankOf = ({ state, reason }: RunInfo): number =>
+    state === 'held' ? 0 : state === 'stuck' ? 1 : reason === null ? 3 : 2;
+  return runs.toSorted((a, b) => rankOf(a) - rankOf(b));
+}
+
+/**
+ * Reads the journals of all unfinished runs, as the parts of the JSON text of a `RunsExport`.
+ * `clients`: of the cluster, or of each cell.
+ */
+export async function* exportRuns(clients: Client | readonly Client[], service: string): AsyncGenerator<string> {
+  const all: (readonly [client: Client, key: string, name: RunName])[] = [];
+  for (const client of [clients].flat()) {
+    const names = new Map<string, RunName>();
+    await addRuns(client, new ServiceKeys(checkPart('service', service)), undefined, Infinity, names);
+    for (const [key, name] of names) all.push([client, key, name]);
+  }
   yield `{"format":1,"service":${JSON.stringify(service)},"runs":[`;
   let separator = '\n';
   for (let i = 0; i < all.length; i += EXPORT_BATCH) {
-    const runs = await inParallel(all.slice(i, i + EXPORT_BATCH), async ([key, name]): Promise<ExportedRun | null> => {
-      const { journal } = await Journal.read(client, key);
-      if (journal === null) return null;
-      const { record, entries, decisions } = journal;
-      return { ...name, record, entries: Object.fromEntries(entries), decisions };
-    });
+    const runs = await inParallel(
+      all.slice(i, i + EXPORT_BATCH),
+      async ([client, key, name]): Promise<ExportedRun | null> => {
+        const { journal } = await Journal.read(client, key);
+        if (journal === null) return null;
+        const { record, entries, decisions } = journal;
+        return { ...name, record, entries: Object.fromEntries(entries), decisions };
+      },
+    );
     for (const run of runs.filter((each) => each !== null)) {
       yield separator + JSON.stringify(run);
       separator = ',\n';

@@ -2,6 +2,7 @@
  * Tells which services and topics the cluster knows, so that a mistyped name fails. A service stays
  * known while it is stopped: its keys, its shard space or a topic name it.
  */
+import { readCellRecord } from '../../client/cells/cell-record.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkPart, ServiceKeys, SHARDS, TopicKeys } from '../keys.ts';
@@ -50,7 +51,8 @@ export async function listServiceNames(client: Client): Promise<string[]> {
     client.shardSpaces().catch(orIfAbsent([])),
     unlessForbidden(servicesOfTopics(client)),
   ]);
-  const joined = spaces.filter(({ shards }) => shards === SHARDS).map(({ space }) => space);
+  const ofCell = spaces.some(({ shards }) => shards < SHARDS) ? await shardsOfCell(client) : SHARDS;
+  const joined = spaces.filter(({ shards }) => shards === SHARDS || shards === ofCell).map(({ space }) => space);
   return [...new Set([...stored, ...joined, ...(ofTopics ?? [])])].toSorted();
 }
 
@@ -77,9 +79,20 @@ export async function instancesOf(
 ): Promise<readonly { readonly name: string; readonly lease: string }[] | null> {
   const read = async (): Promise<Awaited<ReturnType<typeof instancesOf>>> => {
     const { shards, instances } = await client.shards(service).get();
-    return shards === SHARDS ? instances : null;
+    return shards === SHARDS || shards === (await shardsOfCell(client)) ? instances : null;
   };
   return await read().catch(orIfAbsent(null));
+}
+
+/** Returns the number of shards in the space of a service. Null if the cluster has no such space. */
+export async function shardCountOf(client: Client, service: string): Promise<number | null> {
+  const read = async (): Promise<number> => (await client.shards(service).get()).shards;
+  return await read().catch(orIfAbsent(null));
+}
+
+/** Returns the number of shards that a service on all cells has in this cluster. */
+async function shardsOfCell(client: Client): Promise<number> {
+  return SHARDS / ((await unlessForbidden(readCellRecord(client)))?.count ?? 1);
 }
 
 /** Returns the error for a name. `known` is null if the caller may not list the names. */

@@ -55,6 +55,16 @@ export async function listSubscribers(client: Client, topic: string): Promise<Su
   return Array.from(waiting, ([name, events]) => ({ topic, service: decodeURIComponent(name), waiting: events }));
 }
 
+/** Joins the subscribers of several cells: one for each topic and service. */
+export function sumSubscribers(subscribers: readonly SubscriberInfo[]): SubscriberInfo[] {
+  const sums = new Map<string, SubscriberInfo>();
+  for (const each of subscribers) {
+    const name = joined(each.topic, each.service);
+    sums.set(name, { ...each, waiting: each.waiting + (sums.get(name)?.waiting ?? 0) });
+  }
+  return [...sums.values()];
+}
+
 /** Counts the events that a topic keeps. */
 export async function countEvents(client: Client, topic: string): Promise<number> {
   let events = 0;
@@ -172,14 +182,19 @@ async function performRequests(
  * with ERR_SHARDS_IN_USE if instances of the service subscribe to the topic.
  */
 export async function unsubscribe(client: Client, topic: string, service: string): Promise<number> {
-  for await (const { value } of client.entries({ prefix: handledEventsPrefix(new ServiceKeys(service)) })) {
-    if (!topicsOf(value).includes(topic)) continue;
-    throw new KvorumError('ERR_SHARDS_IN_USE', `instances of ${service} subscribe to ${topic}: stop them first`);
-  }
+  await checkNotSubscribed(client, topic, service);
   await changeHistory(client, new ServiceKeys(service), (history) => withoutEvents(history, topic, null));
   await deleteParked(client, new ServiceKeys(service), topic);
   const { deleted } = await client.deleteRange({ prefix: new TopicKeys(topic).positions(service) });
   return deleted;
+}
+
+/** Rejects with ERR_SHARDS_IN_USE if instances of the service subscribe to the topic. */
+export async function checkNotSubscribed(client: Client, topic: string, service: string): Promise<void> {
+  for await (const { value } of client.entries({ prefix: handledEventsPrefix(new ServiceKeys(service)) })) {
+    if (!topicsOf(value).includes(topic)) continue;
+    throw new KvorumError('ERR_SHARDS_IN_USE', `instances of ${service} subscribe to ${topic}: stop them first`);
+  }
 }
 
 /** Deletes the parked events of a topic, and the requests for them: no instance performs these. */
