@@ -1,6 +1,6 @@
 /** The services as the cluster knows them: shards of each instance, and events that wait. */
 import type { Client } from '../../src/client/index.ts';
-import { listParked, listSubscribers, type SubscriberInfo } from '../../src/kit/topic/inspection.ts';
+import { listParked, listSubscribers, sumSubscribers, type SubscriberInfo } from '../../src/kit/topic/inspection.ts';
 import { SERVICES } from './shop.ts';
 
 /** Each service of the shop has a topic with its name. */
@@ -45,4 +45,17 @@ export async function readCluster(client: Client): Promise<ClusterState> {
     }
   }
   return { shards, ownerless, waiting: waiting.flat(), parked: parked.flat() };
+}
+
+export function sumOfCells(cells: readonly ClusterState[]): ClusterState {
+  const shards: Record<string, number> = {};
+  for (const [address, count] of cells.flatMap((cell) => Object.entries(cell.shards))) {
+    shards[address] = (shards[address] ?? 0) + count;
+  }
+  return {
+    shards,
+    ownerless: cells.reduce((sum, { ownerless }) => sum + ownerless, 0),
+    waiting: sumSubscribers(cells.flatMap(({ waiting }) => waiting)),
+    parked: cells.flatMap(({ parked }) => parked),
+  };
 }

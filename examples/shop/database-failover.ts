@@ -38,12 +38,15 @@ interface Findings {
 export async function databaseFailover({ shop, regulars, log, server, leave }: Stage): Promise<readonly string[]> {
   if (server === null) throw new Error('this scenario needs a PostgreSQL server that it can kill');
   await deploy(shop, 'orders', { SHOP_PACKING_TIMEOUT: PACKING });
-  await using client = connect(shop.nodeUrls);
+  await using closing = new AsyncDisposableStack();
+  const clients = shop.cellUrls.map((urls) => closing.use(connect(urls)));
   const events: PublishedEvent[] = [];
   const end = new AbortController();
-  const watch = client.with(json<object>()).watch({ prefix: 'kit/t/', filter: 'put', signal: end.signal });
-  await watch.ready();
-  const watching = (async () => {
+  const watches = clients.map((client) =>
+    client.with(json<object>()).watch({ prefix: 'kit/t/', filter: 'put', signal: end.signal }),
+  );
+  await Promise.all(watches.map((watch) => watch.ready()));
+  const watching = watches.map(async (watch) => {
     for await (const batch of watch) {
       for (const change of batch.events) {
         const [, , topic, kind] = change.key.split('/');
@@ -51,7 +54,7 @@ export async function databaseFailover({ shop, regulars, log, server, leave }: S
         for (const event of [change.value].flat()) events.push({ topic, ...event } as PublishedEvent);
       }
     }
-  })();
+  });
 
   const moreOrders = async (): Promise<void> => {
     const accepted = shop.accepted.size;
@@ -80,7 +83,7 @@ export async function databaseFailover({ shop, regulars, log, server, leave }: S
     findings = await inspect(shop, events, affected);
   }
   end.abort();
-  await watching;
+  await Promise.all(watching);
   leave(findings.tasks);
   return findings.problems;
 }

@@ -5,8 +5,8 @@ import { fastify } from 'fastify';
 import type { FastifyInstance } from 'fastify';
 import { ZodError } from 'zod';
 
-import { connect } from '../../src/client/index.ts';
-import type { Client } from '../../src/client/index.ts';
+import { connect, connectCells } from '../../src/client/index.ts';
+import type { Cells, Client } from '../../src/client/index.ts';
 import type { Database, Service } from '../../src/kit/index.ts';
 import { openDatabase } from './databases.ts';
 
@@ -16,10 +16,13 @@ import { openDatabase } from './databases.ts';
  */
 const CLOSE_DELAY = '200ms';
 
+// Both read the endpoints and the secret from variables: KVORUM_CELLS or KVORUM_ENDPOINTS.
+const cluster = process.env['KVORUM_CELLS'] ? await connectCells() : connect();
+
 export interface ShopInstance {
   readonly app: FastifyInstance;
   readonly db: Database;
-  readonly cluster: Client;
+  readonly cluster: Client | Cells;
   /** Starts the service, and closes it when the process is asked to stop. */
   readonly run: (service: Service) => Promise<void>;
 }
@@ -34,7 +37,7 @@ export function instance(tables: string): ShopInstance {
   return {
     app,
     db: database.db,
-    cluster: connect(), // reads KVORUM_ENDPOINTS and KVORUM_SECRET
+    cluster,
     run: async (service) => {
       const stop = async (): Promise<void> => {
         await service.close({ server: app, delay: CLOSE_DELAY }); // answers all requests first

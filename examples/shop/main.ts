@@ -88,10 +88,18 @@ async function main(options: Options): Promise<void> {
   }
   const patroni = options.db === 'patroni' ? new PatroniCluster() : null;
   const server = options.db === 'postgres' ? await PostgresServer.start() : null;
-  const { patienceMs } = options;
+  const { patienceMs, cells } = options;
   const postgres = server?.url ?? (await patroni?.listen()) ?? (options.db === 'sqlite' ? null : options.db);
   const canCutOff = options.orders === null && options.scenario === null; // the page has buttons for it
-  const shop = new Shop({ random: randomFrom(options.seed + 1), stock, postgres, patroni, canCutOff, patienceMs });
+  const shop = new Shop({
+    random: randomFrom(options.seed + 1),
+    cells,
+    stock,
+    postgres,
+    patroni,
+    canCutOff,
+    patienceMs,
+  });
   let page: ShopPage | null = null;
   const close = async (code: number): Promise<never> => {
     await page?.close();
@@ -104,7 +112,8 @@ async function main(options: Options): Promise<void> {
   const stop = (code: number): Promise<never> => (closing ??= close(code));
   process.once('SIGINT', () => void stop(130));
   process.once('SIGTERM', () => void stop(143));
-  console.log('Starting three nodes, and two instances each of orders, payments and inventory.');
+  const nodes = cells === null ? 'three nodes' : `${cells} cells of three nodes`;
+  console.log(`Starting ${nodes}, and two instances each of orders, payments and inventory.`);
   if (patroni !== null) console.log('Their databases are on three PostgreSQL servers under Patroni.');
   try {
     await shop.start();

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 
+import { formatCells } from '../../src/client/cells/cell-list.ts';
 import type { ShopProcess } from './processes.ts';
 import type { Shop } from './shop.ts';
 
@@ -52,10 +53,13 @@ export async function until(
 
 /** Runs `kvorum kit`, as an operator would. */
 export async function kvorum(shop: Shop, ...args: readonly string[]): Promise<string> {
+  const nodes = [shop.hasCells ? '--cells' : '--endpoints', formatCells(shop.cellUrls)];
+  return await runKvorum('kit', ...args, ...nodes, '--timeout', '30s', '--output', 'json');
+}
+
+export async function runKvorum(...args: readonly string[]): Promise<string> {
   const file = join(import.meta.dirname, '../../cmd/kvorum.ts');
-  const options = ['--endpoints', shop.nodeUrls.join(','), '--timeout', '30s', '--output', 'json'];
-  const { stdout } = await promisify(execFile)(process.execPath, [file, 'kit', ...args, ...options]);
-  return stdout;
+  return (await promisify(execFile)(process.execPath, [file, ...args])).stdout;
 }
 
 /** Resolves with the exit code of `kvorum`. */

@@ -17,6 +17,7 @@ export const HELP = `npm run shop [-- options]
                  'postgres' starts one from Debian's postgresql-15 (default: SQLite)
   --db patroni   keep them on three servers under Patroni, which uses the shop's nodes
                  as its etcd; without --orders, --scenario or --port, play primary-killed
+  --cells <n>    keep flows and events in 2 or 4 cells of three nodes each
   --patience <s> time without progress after which the check ends, and the longest
                  wait of a customer (default: 330 s, and 120 s for a customer)
   --seed <n>     seed of all random choices (default 1)
@@ -29,6 +30,8 @@ export interface Options {
   readonly orders: number | null;
   readonly kill: number;
   readonly scenario: Scenario | null;
+  /** Null: one cluster that is no cell. */
+  readonly cells: number | null;
   /** URL of a server, 'postgres' or 'patroni' for servers that the shop starts, or 'sqlite'. */
   readonly db: string;
   /** Null: default. */
@@ -46,6 +49,7 @@ export function readOptions(): Options | string {
       kill: { type: 'string' },
       time: { type: 'string' },
       scenario: { type: 'string' },
+      cells: { type: 'string' },
       db: { type: 'string' },
       patience: { type: 'string' },
       seed: { type: 'string', default: '1' },
@@ -75,6 +79,7 @@ export function readOptions(): Options | string {
     orders: values.orders === undefined ? null : number('orders', values.orders),
     kill: kill ?? 0,
     scenario,
+    cells: cellsOf(values.cells?.trim(), scenario),
     db: databaseOf(db ?? (scenario?.needsPatroni === true ? 'patroni' : 'sqlite'), scenario),
     patienceMs: values.patience === undefined ? null : number('patience', values.patience) * 1000,
     seed: number('seed', values.seed),
@@ -97,6 +102,12 @@ function scenarioOf(
     throw new Error(`--time does not apply to ${name}, which has no outage of a given length`);
   }
   return { ...scenario, kills: kill ?? scenario.kills, outageSeconds: seconds ?? scenario.outageSeconds };
+}
+
+function cellsOf(text: string | undefined, scenario: Scenario | null): number | null {
+  if (text === undefined) return scenario?.needsCells === true ? 2 : null;
+  if (text !== '2' && text !== '4') throw new Error(`--cells must be 2 or 4, not ${JSON.stringify(text)}`);
+  return Number(text);
 }
 
 function databaseOf(text: string, scenario: Scenario | null): string {

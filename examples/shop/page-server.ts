@@ -5,8 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { fastify } from 'fastify';
 
-import { connect, KvorumError } from '../../src/client/index.ts';
-import { readCluster, type ClusterState } from './cluster-view.ts';
+import { connect, KvorumError, type Client } from '../../src/client/index.ts';
+import { readCluster, sumOfCells, type ClusterState } from './cluster-view.ts';
 import { randomOrder } from './customers.ts';
 import { JournalView } from './journal-view.ts';
 import type { ShopProcess } from './processes.ts';
@@ -27,16 +27,16 @@ export interface ShopPage {
 /** Starts the page. Customers order until the process ends. */
 export async function servePage(shop: Shop, port: number): Promise<ShopPage> {
   const app = fastify({ forceCloseConnections: true });
-  const client = connect(shop.nodeUrls);
-  const journal = new JournalView(client);
+  const clients = shop.cellUrls.map((urls) => connect(urls));
+  const journals = clients.map((client) => new JournalView(client));
   const processes = (): ShopProcess[] => [...shop.nodes, ...shop.instances];
   const ordersOfPage = new Set<Promise<void>>();
   let perSecond = 2;
   let number = 0;
   let ticks = 0;
   let check = await shop.check(false);
-  /** Last known state, since a cluster without a majority does not answer. */
-  let cluster: ClusterState = { shards: {}, ownerless: 0, waiting: [], parked: [] };
+  /** Last known state of each cell, since a cluster without a majority does not answer. */
+  const cells = new Map<Client, ClusterState>();
   let isClosed = false;
 
   const order = (): void => {
@@ -53,12 +53,13 @@ export async function servePage(shop: Shop, port: number): Promise<ShopPage> {
       'select id, item, quantity, total, state from orders order by placed_at desc limit $1',
       [SHOWN_ORDERS],
     );
-    const orders = latest.map((row) => ({ ...row, steps: journal.steps(row.id) }));
+    const orders = latest.map((row) => ({ ...row, steps: journals.flatMap((journal) => journal.steps(row.id)) }));
+    const cluster = sumOfCells([...cells.values()]);
     return JSON.stringify({
       orders,
       perSecond,
       // A killed node serves no console.
-      consoleUrl: shop.nodeUrls.find((_, at) => shop.nodes[at]?.state === 'running') ?? shop.nodeUrls[0],
+      consoleUrl: shop.cellUrls.flat().find((_, at) => shop.nodes[at]?.state === 'running') ?? shop.homeUrls[0],
       waiting: ordersOfPage.size,
       processes: processes().map(({ name, address, state: now, canBeCutOff }) => ({
         name,
@@ -112,10 +113,10 @@ export async function servePage(shop: Shop, port: number): Promise<ShopPage> {
     if (perSecond > 0) order();
     setTimeout(sell, perSecond > 0 ? 1000 / perSecond : 200);
   };
-  const followCluster = async (): Promise<void> => {
+  const followCluster = async (client: Client): Promise<void> => {
     for (; !isClosed; await sleep(READ_CLUSTER_MS, undefined, { ref: false })) {
       try {
-        cluster = await readCluster(client);
+        cells.set(client, await readCluster(client));
       } catch (error) {
         if (!KvorumError.is(error)) throw error;
       }
@@ -123,7 +124,7 @@ export async function servePage(shop: Shop, port: number): Promise<ShopPage> {
   };
   const url = await app.listen({ host: '127.0.0.1', port });
   sell();
-  void followCluster();
+  for (const client of clients) void followCluster(client);
   return {
     url,
     close: async () => {

@@ -46,7 +46,7 @@ export async function killPrimaryHalfway(shop: Shop, orders: number): Promise<vo
 }
 
 async function leaderOf(shop: Shop): Promise<ShopProcess | null> {
-  await using client = connect(shop.nodeUrls);
+  await using client = connect(shop.homeUrls);
   let found: ShopProcess | null = null;
   await until(async () => {
     const { leader } = await client.cluster();

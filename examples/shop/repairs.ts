@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { formatCells } from '../../src/client/cells/cell-list.ts';
 import { connect } from '../../src/client/index.ts';
 import { repairParked } from '../../src/kit/flow/repair/repair-calls.ts';
 import type { RunDescription } from '../../src/kit/index.ts';
@@ -27,7 +28,7 @@ export async function renamedStep({ shop, random, log }: Stage): Promise<readonl
   log(`${OPEN_ORDERS} orders are charged; deploying a version that calls the step pay, and packing them`);
   await deploy(shop, 'orders', { SHOP_BANK_STEP: 'pay' });
   await deploy(shop, 'inventory', {});
-  await retryParked(shop);
+  for (const urls of shop.cellUrls) await retryParked(urls);
   await until(async () => (await openCheckouts(shop)).every(({ state }) => state === 'held'), 'the replays', 1000);
   const held = (await openCheckouts(shop)).length;
   log(`${held} orders are held; deploying a version with was: 'charge'`);
@@ -35,8 +36,8 @@ export async function renamedStep({ shop, random, log }: Stage): Promise<readonl
   return held === OPEN_ORDERS ? [] : [`${held} orders were held, not ${OPEN_ORDERS}`];
 }
 
-async function retryParked(shop: Shop): Promise<void> {
-  const client = connect(shop.nodeUrls);
+async function retryParked(urls: readonly string[]): Promise<void> {
+  const client = connect(urls);
   try {
     const parked = await listParked(client, 'inventory');
     await inParallel(parked.length, 16, async (number) => {
@@ -125,9 +126,11 @@ export async function refusedRefund({ shop, log }: Stage): Promise<readonly stri
   await kvorum(shop, 'cancel', 'orders', 'checkout', CUP.id, '--reason', 'the customer has moved abroad');
   await until(async () => (await lookUp(shop)).reason?.includes('undo of charge') === true, 'the refusal', 1000);
   log(`order ${CUP.id} was charged and cancelled, and the bank refuses its refund. In a second terminal:\n`);
-  console.log(`export KVORUM_ENDPOINTS=${shop.nodeUrls.join(',')}`);
+  console.log(
+    `export ${shop.hasCells ? `KVORUM_CELLS='${formatCells(shop.cellUrls)}'` : `KVORUM_ENDPOINTS=${shop.homeUrls.join(',')}`}`,
+  );
   console.log(`alias kvorum='"${process.execPath}" "${join(import.meta.dirname, '../../cmd/kvorum.ts')}"'\n`);
-  log(`follow "An order is stuck" in docs/kit.md. The console is at ${shop.nodeUrls[0]!}/`);
+  log(`follow "An order is stuck" in docs/kit.md. The console is at ${shop.homeUrls[0]!}/`);
   log('the order is under Flows, orders. The parked event of inventory needs no repair');
   while ((await shop.orderStates()).get(CUP.id) === 'open') await sleep(500);
   log('the refund is settled, and the clerk pays the money back');

@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { cellKilled } from './cell-killed.ts';
 import { inParallel, orderAll, PRICES, randomOrder } from './customers.ts';
 import { databaseFailover } from './database-failover.ts';
 import {
@@ -31,6 +32,7 @@ export interface Scenario {
   /** The scenario needs a PostgreSQL server that it can kill. */
   readonly killsDatabase?: boolean;
   readonly needsPatroni?: boolean;
+  readonly needsCells?: boolean;
   /** A person takes part, and the shop stays open after the check. */
   readonly isExercise?: boolean;
   /** Resolves with the problems that only this scenario can see. */
@@ -105,7 +107,7 @@ async function databaseKilled({ shop, regulars, random, log, server, kills }: St
 }
 
 async function noMajority({ shop, regulars, log, outageMs }: Stage): Promise<readonly string[]> {
-  const stopped = shop.nodes.slice(1);
+  const stopped = shop.cellUrls.flatMap((_, cell) => shop.nodesOf(cell).slice(1));
   await regulars.orderDuring(() => sleep(3000));
   log(`stopping ${namesOf(stopped)} for ${outageMs / 1000} s`);
   await Promise.all(stopped.map((node) => node.stop('SIGKILL')));
@@ -262,6 +264,13 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
     about: 'two of three nodes are down, and the shop is open',
     outageSeconds: 60,
     play: noMajority,
+  },
+  'cell-killed': {
+    about: 'all nodes of a cell are killed, and the other cells go on',
+    kills: 2,
+    outageSeconds: 20,
+    needsCells: true,
+    play: cellKilled,
   },
   'lights-out': { about: 'all processes are killed at the same time', play: lightsOut },
   'nodes-first': { about: 'all nodes are killed, then all instances, while orders arrive', play: nodesFirst },

@@ -1,17 +1,18 @@
-/** The whole shop: three Kvorum nodes, two instances of each service, and the bank. */
+/** The whole shop: three Kvorum nodes for each cell, two instances of each service, and the bank. */
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
+import { formatCells } from '../../src/client/cells/cell-list.ts';
 import type { PatroniCluster } from '../../test/etcd/patroni/patroni-cluster.ts';
 import { Bank } from './bank.ts';
 import { checkShop } from './check.ts';
 import type { CheckResult } from './check.ts';
 import type { Order } from './contracts.ts';
 import { ShopDatabases } from './databases.ts';
-import { isRunning, until } from './operations.ts';
+import { isRunning, runKvorum, until } from './operations.ts';
 import { ShopProcess } from './processes.ts';
 import { Proxy } from './proxy.ts';
 
@@ -26,6 +27,8 @@ const SETTLE_MS = 330_000;
 export interface ShopOptions {
   /** Numbers in [0, 1). */
   readonly random: () => number;
+  /** Number of cells. Null: one cluster that is no cell. */
+  readonly cells: number | null;
   /** Item → pieces in stock. */
   readonly stock: Readonly<Record<string, number>>;
   /** URL of a PostgreSQL server. Null: SQLite. */
@@ -50,8 +53,8 @@ export class Shop {
   readonly instances: ShopProcess[] = [];
   /** HTTP addresses of the order service. */
   readonly orderUrls: string[] = [];
-  /** HTTP addresses of the nodes. */
-  readonly nodeUrls: string[] = [];
+  /** HTTP addresses of the nodes of each cell, or of the only cluster. */
+  readonly cellUrls: string[][] = [];
   readonly secret = randomBytes(32).toString('hex');
   /** Orders that a customer got an answer for. */
   readonly accepted = new Set<string>();
@@ -59,8 +62,8 @@ export class Shop {
   readonly #unanswered = new Map<string, string>();
   readonly #options: ShopOptions;
   readonly #proxies: Proxy[] = [];
-  /** Peer addresses of the nodes. */
-  #peers: readonly string[] = [];
+  /** Peer addresses of the nodes of each cell. */
+  readonly #peers: (readonly string[])[] = [];
   #bankUrl = '';
 
   constructor(options: ShopOptions) {
@@ -72,8 +75,8 @@ export class Shop {
 
   async start(): Promise<void> {
     this.#bankUrl = await this.bank.listen();
-    this.#peers = await this.#startNodes();
-    await this.patroni?.start(this.nodeUrls, this.folder);
+    await this.#startNodes();
+    await this.patroni?.start(this.homeUrls, this.folder);
     for (const service of SERVICES) {
       for (let number = 1; number <= INSTANCES; number++) await this.addInstance(service, number);
     }
@@ -92,6 +95,19 @@ export class Shop {
     await this.#fillStock();
   }
 
+  get hasCells(): boolean {
+    return this.#options.cells !== null;
+  }
+
+  /** HTTP addresses of the nodes of cell 0, or of the only cluster. */
+  get homeUrls(): readonly string[] {
+    return this.cellUrls[0] ?? [];
+  }
+
+  nodesOf(cell: number): readonly ShopProcess[] {
+    return this.nodes.slice(cell * NODES, (cell + 1) * NODES);
+  }
+
   /** Nodes and instances. */
   get processes(): readonly ShopProcess[] {
     return [...this.nodes, ...this.instances];
@@ -103,13 +119,20 @@ export class Shop {
 
   /** Adds an instance of the service in the file SERVICE.ts, which has not started yet. */
   async addInstance(service: string, number: number): Promise<ShopProcess> {
-    const links = this.#options.canCutOff ? this.#peers.map((peer) => this.#proxy(peer)) : [];
-    const endpoints = links.length === 0 ? this.#peers : await Promise.all(links.map((proxy) => proxy.listen()));
+    const links: Proxy[] = [];
+    const endpointOf = async (peer: string): Promise<string> => {
+      if (!this.#options.canCutOff) return `kvorum://${peer}`;
+      const link = this.#proxy(peer);
+      links.push(link);
+      return `kvorum://${await link.listen()}`;
+    };
+    const endpoints = formatCells(await Promise.all(this.#peers.map((peers) => Promise.all(peers.map(endpointOf)))));
     const port = await freePort();
     const address = `127.0.0.1:${port}`;
     if (service === 'orders') this.orderUrls.push(`http://${address}`);
     const env = {
-      KVORUM_ENDPOINTS: endpoints.map((endpoint) => `kvorum://${endpoint}`).join(','),
+      KVORUM_ENDPOINTS: this.hasCells ? '' : endpoints,
+      KVORUM_CELLS: this.hasCells ? endpoints : '',
       KVORUM_SECRET: this.secret,
       // Halves the CPU time of a restart.
       NODE_COMPILE_CACHE: join(this.folder, 'compile-cache'),
@@ -206,25 +229,31 @@ export class Shop {
     return Math.min(PATIENCE_MS, this.#options.patienceMs ?? PATIENCE_MS);
   }
 
-  /** Resolves with the peer addresses of the nodes. */
-  async #startNodes(): Promise<string[]> {
+  async #startNodes(): Promise<void> {
     const secretFile = join(this.folder, 'secret');
     writeFileSync(secretFile, this.secret, { mode: 0o600 });
-    const listened: string[] = [];
-    for (let number = 0; number < NODES; number++) {
-      listened.push(`127.0.0.1:${await freePort()}`);
-      this.nodeUrls.push(`http://127.0.0.1:${await freePort()}`);
+    for (let cell = 0; cell < (this.#options.cells ?? 1); cell++) {
+      this.cellUrls.push((await freeAddresses(NODES)).map((address) => `http://${address}`));
     }
+    for (const cell of this.cellUrls.keys()) await this.#addNodes(cell, secretFile);
+    await Promise.all(this.nodes.map((node) => node.start()));
+    if (this.hasCells) await runKvorum('cells', 'init', ...this.cellUrls.map(String), '--timeout', '30s');
+  }
+
+  async #addNodes(cell: number, secretFile: string): Promise<void> {
+    const nameOf = (at: number): string => `${this.hasCells ? `c${cell}-` : ''}n${at + 1}`;
+    const listened = await freeAddresses(NODES);
     // All nodes have the same list of addresses. So a proxy finds out which node has connected.
     const canCutOff = this.#options.canCutOff && process.platform === 'linux';
     const proxies = canCutOff ? listened.map((address) => this.#proxy(address)) : [];
     const peers = canCutOff ? await Promise.all(proxies.map((proxy) => proxy.listen())) : listened;
-    const members = peers.map((peer, at) => `n${at + 1}=${peer}`).join(',');
-    for (const [at, url] of this.nodeUrls.entries()) {
-      const name = `n${at + 1}`;
+    const members = peers.map((peer, at) => `${nameOf(at)}=${peer}`).join(',');
+    for (const [at, url] of this.cellUrls[cell]!.entries()) {
+      const name = nameOf(at);
       const args = [
         ...['start', '--name', name, '--data-dir', join(this.folder, name), '--initial-cluster', members],
         ...['--listen', listened[at]!],
+        ...(this.hasCells ? ['--cells', formatCells(this.cellUrls)] : []),
         ...['--http', new URL(url).host, '--secret-file', secretFile, '--output', 'json', '--stop-on-stdin-end'],
       ];
       const file = join(import.meta.dirname, '../../cmd/kvorum.ts');
@@ -232,8 +261,7 @@ export class Shop {
       const node = new ShopProcess({ name, file, args, links, log: join(this.folder, `${name}.log`) });
       this.nodes.push(node);
     }
-    await Promise.all(this.nodes.map((node) => node.start()));
-    return peers;
+    this.#peers.push(peers);
   }
 
   #proxy(target: string): Proxy {
@@ -249,6 +277,15 @@ export class Shop {
   }
 }
 
+async function freeAddresses(count: number): Promise<string[]> {
+  const addresses: string[] = [];
+  while (addresses.length < count) addresses.push(`127.0.0.1:${await freePort()}`);
+  return addresses;
+}
+
+/** Ports that `freePort` has returned. Their processes may not have started yet. */
+const reserved = new Set<number>();
+
 /**
  * Returns a free port below those of outgoing connections, which could take the port of a process
  * while it is down.
@@ -256,6 +293,8 @@ export class Shop {
 async function freePort(): Promise<number> {
   for (;;) {
     const port = 15_000 + Math.floor(Math.random() * 17_000);
+    if (reserved.has(port)) continue;
+    reserved.add(port);
     const server = createServer();
     const isFree = await new Promise<boolean>((resolve) => {
       server.once('error', () => resolve(false));

@@ -1,7 +1,7 @@
 /** Scenario `slow-consumer`: a service is down while another one publishes 500 events a second. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { connect } from '../../src/client/index.ts';
+import { connect, connectCells } from '../../src/client/index.ts';
 import { service } from '../../src/kit/index.ts';
 import type { Service } from '../../src/kit/index.ts';
 import { visitEvents } from './contracts.ts';
@@ -19,9 +19,9 @@ export async function slowConsumer({ shop, regulars, log, outageMs }: Stage): Pr
   await analytics.start();
   // On a busy machine, the first start may fail. A subscriber misses the events before its start.
   while (analytics.state !== 'running') await sleep(100);
-  const client = connect(shop.nodeUrls);
+  const cluster = shop.hasCells ? await connectCells(shop.cellUrls) : connect(shop.homeUrls);
   const database = openDatabase(await shop.databases.create('website'));
-  const website = service('website', { cluster: client, db: database.db });
+  const website = service('website', { cluster, db: database.db });
   await website.start();
   const visits = new Map<string, number>();
   try {
@@ -42,7 +42,7 @@ export async function slowConsumer({ shop, regulars, log, outageMs }: Stage): Pr
     return await differences(visits, shop);
   } finally {
     await website.close();
-    await client.close();
+    await cluster.close();
     await database.close();
   }
 }

@@ -20,6 +20,13 @@ test('the books are consistent after six processes were killed', { timeout: 300_
   expect(status).toBe(0);
 });
 
+test('the orders of one cell go on while the other cell is killed', { timeout: 300_000 }, () => {
+  const { status, output } = shop('--scenario', 'cell-killed', '--kill', '1', '--time', '1');
+  expect(output).toMatch(/ \d\d+ new orders of the other cells have ended; \d\d+ new orders of cell 1 wait\n/u);
+  expect(output).toContain('The books are consistent.');
+  expect(status).toBe(0);
+});
+
 test.runIf(whyNoPostgres === null)(
   'the books are consistent after PostgreSQL was killed three times',
   { timeout: 300_000 },
@@ -44,6 +51,7 @@ test.for([
   [['--orders', 'many'], '--orders must be a whole number, not "many"'],
   [['--db', 'mysql://localhost/'], "--db must be 'sqlite', 'postgres', 'patroni' or a URL postgres://USER@HOST/"],
   [['--scenario', 'primary-killed', '--db', 'sqlite'], 'this scenario needs Patroni'],
+  [['--cells', '3'], '--cells must be 2 or 4, not "3"'],
   [['--scenario', 'sold-out', '--time', '5'], '--time does not apply to sold-out'],
   [['--scenario', 'database-killed', '--db', 'postgres://localhost/'], 'a PostgreSQL server that it starts'],
 ] as const)('a wrong option is named: %s', ([args, message]) => {
