@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { CASES, type CaseName, type CaseOptions, type Round } from './cases.ts';
+import { CELL_FIGURES } from './cells.ts';
 import { whyNoEtcd } from './etcd-cluster.ts';
 import { whyNoPrograms } from './etcd-load.ts';
 import type { Via } from './cluster.ts';
@@ -75,6 +76,7 @@ interface Flags {
   readonly stale: boolean;
   readonly via: Via;
   readonly db?: string;
+  readonly cells?: string;
   readonly vs?: 'etcd' | PeerName;
   readonly loadProgram?: string;
   readonly dir: string;
@@ -186,6 +188,11 @@ Examples:
   )
   .option('--stale', 'get: reads that skip the round of heartbeats (etcd: serializable)', false)
   .option('--db <url>', 'events: URL of an empty PostgreSQL database (default: a SQLite file)')
+  .addOption(
+    new Option('--cells <n>', 'events and flows: measure this many cells, in pairs with one cluster')
+      .choices(['2', '4', '8', '16'])
+      .conflicts(['vs', 'db']),
+  )
   .addOption(new Option('--vs <system>', 'also measure this system, in pairs').choices(['etcd', 'dbos', 'bullmq']))
   .addOption(new Option('--load-program <dir>', "folder of etcd's load programs").env('KVORUM_ETCD_LOAD'))
   .option('--dir <dir>', 'folder for the data during the run, on a real disk', tmpdir())
@@ -219,6 +226,7 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
     stale: flags.stale,
     rate: flags.rate ?? null,
     database: flags.db ?? null,
+    cells: flags.cells === undefined ? null : Number(flags.cells),
   };
   const ways: Readonly<Partial<Record<CaseName, readonly Via[]>>> = {
     put: ['http', 'stream', 'etcd', 'embedded'],
@@ -229,6 +237,8 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
   };
   if (!(ways[name] ?? ['http']).includes(flags.via)) throw new Error(`${name} is not measured via ${flags.via}`);
   if (flags.via !== 'http' && flags.rate !== undefined) throw new Error('an open loop is measured via http only');
+  if (options.cells !== null && name !== 'events' && name !== 'flows')
+    throw new Error(`${name} is not measured on cells`);
   const missing = flags.via === 'etcd' ? whyNoPrograms(flags.loadProgram) : null;
   if (missing !== null) throw new Error(missing);
   let skipped: string | null = null;
@@ -261,7 +271,7 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
   const etcdPrograms = flags.vs === 'etcd' && skipped === null ? (flags.loadProgram ?? null) : null;
   const machine = machineInfo();
   if (!json) {
-    console.log(`${name}: ${describe(name, options)}`);
+    console.log(`${name}: ${options.cells === null ? '' : `${options.cells} cells, `}${describe(name, options)}`);
     const { cpu, cores, memoryGiB, system, node, commit, etcd } = machine;
     console.log(
       `on ${cores} × ${cpu}, ${memoryGiB} GiB, ${system}, node ${node}, kvorum ${commit ?? 'unknown'}, etcd ${etcd ?? 'none'}`,
@@ -271,7 +281,8 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
 
   // The nodes run from the files that a package has.
   execFileSync(process.execPath, [join(import.meta.dirname, '..', 'scripts', 'bundle-command.ts')]);
-  const { figures, run } = CASES[name];
+  const { run } = CASES[name];
+  const figures = [...CASES[name].figures, ...(options.cells === null ? [] : CELL_FIGURES)];
   const rounds: Round[] = [];
   for await (const round of run({ sandbox, etcdPrograms, measurePeer, options, say })) rounds.push(round);
 
@@ -289,7 +300,7 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
       }),
     );
   } else {
-    const beside = name === 'access' ? 'no policy' : flags.vs;
+    const beside = name === 'access' ? 'no policy' : options.cells === null ? flags.vs : 'one cluster';
     console.log(`\n${table(rounds, figures, beside)}`);
     const compared = ratioTable(rounds, figures, beside);
     if (compared !== '') console.log(`\n${compared}`);

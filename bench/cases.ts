@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { measureAccess } from './access.ts';
 import { measureAgents } from './agents.ts';
+import { measureCells, type RunService } from './cells.ts';
 import { measureConsole } from './console.ts';
 import type { Cluster, Messages, Via } from './cluster.ts';
 import type { Writes } from './machine.ts';
@@ -58,6 +59,8 @@ export interface CaseOptions {
   readonly rate: number | null;
   /** `events`: URL of PostgreSQL; null for a SQLite file. */
   readonly database: string | null;
+  /** `events` and `flows`: number of cells, which are compared with one cluster. */
+  readonly cells: number | null;
 }
 
 export interface Round {
@@ -212,7 +215,7 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
       { key: 'serviceCpuUs', title: 'CPU µs/event, service', digits: 1, better: 'less' },
       { key: 'cpuMicrosecondsPerOp', title: 'servers', digits: 1, better: 'less' },
     ],
-    run: (bench) => besidePeer(bench, async (cluster) => await events(cluster, bench)),
+    run: (bench) => serviceRounds(bench, events(bench)),
   },
   flows: {
     figures: [
@@ -222,7 +225,7 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
       { key: 'serviceCpuUs', title: 'CPU µs/step, service', digits: 1, better: 'less' },
       { key: 'cpuMicrosecondsPerOp', title: 'servers', digits: 1, better: 'less' },
     ],
-    run: (bench) => besidePeer(bench, async (cluster) => await flows(cluster, bench)),
+    run: (bench) => serviceRounds(bench, flows(bench)),
   },
   links: {
     figures: [
@@ -278,11 +281,26 @@ async function* paired(bench: Bench, measure: (cluster: Cluster) => Promise<Figu
   }
 }
 
+function serviceRounds(bench: Bench, runService: RunService): AsyncGenerator<Round> {
+  return bench.options.cells === null ? besidePeer(bench, runService) : besideOneCluster(bench, runService);
+}
+
+/** Measures a service on cells and on one cluster in turn, each with new servers. */
+async function* besideOneCluster({ sandbox, options, say }: Bench, runService: RunService): AsyncGenerator<Round> {
+  const { rounds, cells, via } = options;
+  for (let round = 1; round <= rounds; round++) {
+    say(`round ${round} of ${rounds}: ${cells} cells`);
+    const kvorum = await measureCells(sandbox, { name: `cells-${round}`, via, count: cells }, runService);
+    say(`round ${round} of ${rounds}: one cluster`);
+    yield { kvorum, other: await measureCells(sandbox, { name: `one-${round}`, via, count: null }, runService) };
+  }
+}
+
 /** Measures Kvorum and a peer of the kit in turn, each with new servers. */
-async function* besidePeer(bench: Bench, measure: (cluster: Cluster) => Promise<Figures>): AsyncGenerator<Round> {
+async function* besidePeer(bench: Bench, runService: RunService): AsyncGenerator<Round> {
   const { measurePeer, options, say } = bench;
   for (let round = 1; round <= options.rounds; round++) {
-    const kvorum = await fresh(bench, 'kvorum', round, measure);
+    const kvorum = await fresh(bench, 'kvorum', round, (cluster) => measuredService(cluster, runService));
     if (measurePeer !== null) say(`round ${round} of ${options.rounds}: the other system`);
     yield { kvorum, other: measurePeer === null ? null : await measurePeer(options) };
   }
@@ -357,26 +375,24 @@ async function shards(cluster: Cluster, { sandbox, options, say }: Bench): Promi
   return await measureShards(sandbox, cluster, { instances, shards: count, seconds, say });
 }
 
-async function events(cluster: Cluster, { sandbox, options }: Bench): Promise<Figures> {
-  if (!(cluster instanceof KvorumCluster)) throw new Error('etcd has no events');
+function events({ sandbox, options }: Bench): RunService {
   const { clients, seconds, warmupSeconds } = options;
-  const database = options.database ?? join(sandbox.folder, `events-${Date.now()}.db`);
-  let serviceCpuUs = 0;
-  const figures = await measured(cluster, async (measuring) => {
-    const result = await cluster.events({ clients, seconds, warmupSeconds, database, measuring });
-    ({ serviceCpuUs } = result);
-    return result;
-  });
-  return { ...figures, serviceCpuUs };
+  return async ({ cluster, ...load }) => {
+    const database = options.database ?? join(sandbox.folder, `events-${Date.now()}.db`);
+    return await cluster.events({ clients, seconds, warmupSeconds, database, ...load });
+  };
 }
 
-/** Measures steps of flows. `clients` is the number of runs at the same time. */
-async function flows(cluster: Cluster, { options }: Bench): Promise<Figures> {
-  if (!(cluster instanceof KvorumCluster)) throw new Error('etcd has no flows');
-  const { clients, seconds, warmupSeconds } = options;
+/** Runs steps of flows. `clients` is the number of runs at the same time. */
+function flows({ options: { clients, seconds, warmupSeconds } }: Bench): RunService {
+  return async ({ cluster, ...load }) => await cluster.flows({ clients, seconds, warmupSeconds, ...load });
+}
+
+async function measuredService(cluster: Cluster, runService: RunService): Promise<Figures> {
+  if (!(cluster instanceof KvorumCluster)) throw new Error('etcd has no flows and events');
   let serviceCpuUs = 0;
   const figures = await measured(cluster, async (measuring) => {
-    const result = await cluster.flows({ clients, seconds, warmupSeconds, measuring });
+    const result = await runService({ cluster, cells: null, measuring });
     ({ serviceCpuUs } = result);
     return result;
   });

@@ -6,11 +6,9 @@ import * as z from 'zod';
 import { postgres, service, sqlite, topic } from '../src/kit/index.ts';
 import type { Database } from '../src/kit/index.ts';
 import { measureEvents, onEvent, type EventPhases } from './event-phases.ts';
+import { clusterOptions, type ServiceAccess } from './service-access.ts';
 
-export interface EventLoadOptions extends EventPhases {
-  readonly endpoints: readonly string[];
-  /** Secret of the cluster, for `kvorum://`. */
-  readonly secret: string;
+export interface EventLoadOptions extends EventPhases, ServiceAccess {
   /** URL of PostgreSQL, or path of a SQLite file. */
   readonly database: string;
 }
@@ -31,11 +29,7 @@ async function open(): Promise<Database> {
   return postgres(new pg.Pool({ connectionString: options.database, max: 20 }));
 }
 
-const orders = service('bench', {
-  cluster: options.endpoints,
-  connect: { secret: options.secret },
-  db: await open(),
-});
+const orders = service('bench', { ...(await clusterOptions(options)), db: await open() });
 orders.on(events.placed, ({ data }) => onEvent(data));
 await orders.start();
 await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));

@@ -3,18 +3,15 @@
  */
 import { service } from '../src/kit/index.ts';
 import { measureFlows, runSteps, type FlowPhases } from './flow-phases.ts';
+import { clusterOptions, type ServiceAccess } from './service-access.ts';
 
-export interface FlowLoadOptions extends FlowPhases {
-  readonly endpoints: readonly string[];
-  /** Secret of the cluster, for `kvorum://`. */
-  readonly secret: string;
-}
+export type FlowLoadOptions = FlowPhases & ServiceAccess;
 
 /** Time for the shards to be granted and read. */
 const SETTLE_MS = 5000;
 
 const options = JSON.parse(process.argv[2] ?? '') as FlowLoadOptions;
-const bench = service('bench', { cluster: options.endpoints, connect: { secret: options.secret } });
+const bench = service('bench', await clusterOptions(options));
 const flow = bench.flow('steps', async (run, isMeasured: boolean) => {
   await runSteps((name, work) => run.step(name, work), isMeasured);
 });

@@ -53,7 +53,7 @@ export class KvorumCluster extends Cluster {
   readonly #via: Via;
   /** Null unless the load uses etcd's API. */
   readonly #etcdLoad: EtcdLoad | null;
-  readonly #secret = randomBytes(32).toString('hex');
+  #secret = randomBytes(32).toString('hex');
 
   private constructor(
     sandbox: ProcessSandbox,
@@ -81,6 +81,19 @@ export class KvorumCluster extends Cluster {
     mkdirSync(cluster.folder);
     writeFileSync(cluster.#secretFile(), cluster.#secret, { mode: 0o600 });
     return cluster;
+  }
+
+  /** Returns another cluster with the same secret, as the cells of a set have. */
+  async createSibling(name: string): Promise<KvorumCluster> {
+    const sibling = await KvorumCluster.create(this.sandbox, name, this.#via);
+    sibling.#secret = this.#secret;
+    writeFileSync(sibling.#secretFile(), this.#secret);
+    return sibling;
+  }
+
+  /** Runs `kvorum` with these arguments. */
+  async command(...args: readonly string[]): Promise<void> {
+    await this.sandbox.run(process.execPath, [COMMAND, ...args], () => undefined);
   }
 
   #secretFile(): string {
@@ -166,7 +179,7 @@ export class KvorumCluster extends Cluster {
     const callers: CallerOptions = { ...LOAD, op, clients, seconds, warmupSeconds, keys: LOAD_KEYS, stale };
     if (this.#via === 'embedded') return await this.#loadEmbedded(callers, measuring);
     if (this.#via === 'stream') {
-      const options: ClientLoadOptions = { ...callers, endpoints: this.#endpoints(), secret: this.#secret };
+      const options: ClientLoadOptions = { ...callers, endpoints: this.endpoints(), secret: this.#secret };
       return await this.#runLoad(CLIENT_LOAD, options, measuring);
     }
     const open = rate === null ? {} : { rate };
@@ -188,7 +201,7 @@ export class KvorumCluster extends Cluster {
     if (this.#etcdLoad !== null) return await this.#etcdLoad.lock({ ...request, measuring });
     const options: LockLoadOptions = {
       ...request,
-      endpoints: this.#endpoints(),
+      endpoints: this.endpoints(),
       secret: this.#secret,
     };
     return await this.#runLoad(LOCK_LOAD, options, measuring);
@@ -221,11 +234,11 @@ export class KvorumCluster extends Cluster {
 
   /** Returns what a service needs to use the cluster. */
   #access(): Pick<FlowLoadOptions, 'endpoints' | 'secret'> {
-    return { endpoints: this.#endpoints(), secret: this.#secret };
+    return { endpoints: this.endpoints(), secret: this.#secret };
   }
 
   /** Returns the endpoints for the client. */
-  #endpoints(): string[] {
+  endpoints(): string[] {
     if (this.#via === 'stream') return this.#peerAddresses.map((address) => `kvorum://${address}`);
     return this.#httpAddresses.map((address) => `http://${address}`);
   }

@@ -21,7 +21,15 @@ const ticksPerSecond = Number(output('getconf', ['CLK_TCK']) ?? 100);
 
 /** Returns the user and system time of a process, null if the process has ended. */
 export function cpuSeconds(pid: number): number | null {
-  const stat = readProc(pid, 'stat');
+  return secondsOfStat(readProc(pid, 'stat'));
+}
+
+/** Like `cpuSeconds`, without the other threads of the process. */
+export function mainThreadSeconds(pid: number): number | null {
+  return secondsOfStat(readProc(pid, `task/${pid}/stat`));
+}
+
+function secondsOfStat(stat: string | null): number | null {
   if (stat === null) return null;
   // Fields 14 and 15 are utime and stime. The second field is the name in brackets, which may
   // contain spaces.
