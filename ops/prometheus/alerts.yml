@@ -234,6 +234,14 @@ groups:
           summary: '{{ $labels.job }}: accepted work has waited in the outbox for {{ $value | humanizeDuration }}'
           description: The service does not reach the cluster, or a topic or the service is full. See its log.
 
+      - alert: KvorumCellUnreachable
+        expr: count by (job, cell) (kvorum_kit_cell_up == 0)
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }}: {{ $value }} instances do not reach cell {{ $labels.cell }}'
+          description: If no instance does, the runs and events of this cell wait. See `kvorum status --cells`.
+
       - alert: KvorumFlowStandsStill
         # A failed step is repeated, so a run that stands still leaves failed attempts.
         expr: >-

@@ -44,3 +44,19 @@ tests:
             exp_annotations:
               summary: The last backup of cell 1 is older than 26 hours
               description: 'Save one each day: `kvorum snapshot save FILE`.'
+
+  - name: the instances of a service do not reach one cell
+    interval: 1m
+    input_series:
+      - { series: 'kvorum_kit_cell_up{job="orders", cell="0", instance="o1"}', values: '1x4' }
+      - { series: 'kvorum_kit_cell_up{job="orders", cell="1", instance="o1"}', values: '1 0x3' }
+      - { series: 'kvorum_kit_cell_up{job="orders", cell="1", instance="o2"}', values: '1 0x3' }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: KvorumCellUnreachable, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: KvorumCellUnreachable
+        exp_alerts:
+          - exp_labels: { severity: warning, job: orders, cell: '1' }
+            exp_annotations:
+              summary: 'orders: 2 instances do not reach cell 1'
+              description: If no instance does, the runs and events of this cell wait. See `kvorum status --cells`.
