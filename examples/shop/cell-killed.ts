@@ -43,6 +43,7 @@ async function outage({ shop, regulars, log, outageMs }: Stage, cell: number): P
 
   log(`starting cell ${cell} again`);
   await Promise.all(nodes.map((node) => node.start()));
+  log('its nodes are ready');
   await untilEnded(shop, own, `the orders of cell ${cell}`);
   log(`the ${own.length} orders of cell ${cell} have ended`);
   const early = own.filter((order) => !waiting.includes(order));

@@ -34,7 +34,7 @@ beforeAll(async () => {
   const old = service('old', { cluster: nodes[1]!.client() });
   const job = old.flow('job', (run) => run.waitFor('never'));
   await old.start();
-  await old.tx((tx) => tx.start(job, IDS[0], null));
+  await old.startRun(job, IDS[0]);
   await expect.poll(async () => (await old.run(job, IDS[0]))?.state, POLL).toBe('waiting');
   await old.close();
 
@@ -45,7 +45,7 @@ beforeAll(async () => {
   orders.on(news.sent, () => Promise.reject(new Error('unreadable')), { attempts: 1 });
   await orders.start();
   for (const id of IDS) {
-    await orders.tx((tx) => tx.start(checkout, id, null));
+    await orders.startRun(checkout, id);
     await orders.publish(news.sent, { id });
     await expect.poll(async () => (await orders.run(checkout, id))?.state, POLL).toBe('waiting');
   }
