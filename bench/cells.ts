@@ -3,7 +3,6 @@ import { KvorumCluster } from './kvorum-cluster.ts';
 import { mainThreadSeconds } from './machine.ts';
 import type { ProcessSandbox } from './process-sandbox.ts';
 import type { Via } from './cluster.ts';
-import type { FigureName } from './cases.ts';
 import type { Figures, LoadResult } from './result.ts';
 
 export interface ServiceLoad {
@@ -18,10 +17,10 @@ export interface ServiceLoad {
 export type RunService = (load: ServiceLoad) => Promise<LoadResult & { readonly serviceCpuUs: number }>;
 
 /** Figures that follow those of the case. */
-export const CELL_FIGURES: readonly FigureName[] = [
+export const CELL_FIGURES = [
   { key: 'totalCpuUs', title: 'both', digits: 1, better: 'less' },
   { key: 'leaderUs', title: 'main thread of the busiest leader', digits: 1, better: 'less' },
-];
+] as const;
 
 /** Measures a service on new clusters. `count`: number of cells, or null for one cluster. */
 export async function measureCells(

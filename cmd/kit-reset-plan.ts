@@ -11,7 +11,7 @@ export interface CellReset {
   readonly perform: () => Promise<number>;
 }
 
-/** Rejects if a cell does not answer, if instances run in any cell, or if no cell knows the name. */
+/** Rejects if a cell does not answer, if instances run, or if no cell knows the name. */
 export async function planCellReset(cells: KitCells, name: string, only?: 'service' | 'topic'): Promise<CellReset> {
   const plans = new Map<Client, ResetPlan>();
   const unknown = await cells.read(async (client) => {

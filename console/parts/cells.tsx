@@ -3,7 +3,7 @@ import { signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { JSX } from 'preact';
 
-import type { CellList, CellState } from '../../src/api/cell-state.ts';
+import type { CellList, CellState } from '../../src/api/inspect.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { connection, needsToken } from '../live.ts';
 import { cellDetail, worstFirst } from '../state/cells.ts';

@@ -1,5 +1,5 @@
 /** Words and order for the cells of a set. */
-import type { CellList, CellState } from '../../src/api/cell-state.ts';
+import type { CellList, CellState } from '../../src/api/inspect.ts';
 
 const SEVERITY = ['down', 'degraded', 'unknown', 'healthy'] as const;
 

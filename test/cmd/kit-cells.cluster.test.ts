@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { z } from 'zod';
 
 import type { Cells } from '../../src/client/index.ts';
@@ -11,11 +11,12 @@ import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { cellOfKey } from '../../src/kit/cells/cell-place.ts';
 import { service, topic } from '../../src/kit/index.ts';
 import type { Service } from '../../src/kit/index.ts';
+import { listParked } from '../../src/kit/topic/inspection.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 const POLL = { timeout: 30_000 };
 /** A key of cell 0, and a key of cell 1. */
-const IDS = [0, 1].map((cell) => [...'abcdefghij'].find((id) => cellOfKey(id, 2) === cell)!) as [string, string];
+const IDS = [0, 1].map((cell) => ['a', 'b', 'c', 'd'].find((id) => cellOfKey(id, 2) === cell)!) as [string, string];
 const news = topic('news', { sent: z.object({ id: z.string() }) }, { key: 'id' });
 
 let directory: string;
@@ -35,7 +36,7 @@ beforeAll(async () => {
   const job = old.flow('job', (run) => run.waitFor('never'));
   await old.start();
   await old.startRun(job, IDS[0]);
-  await expect.poll(async () => (await old.run(job, IDS[0]))?.state, POLL).toBe('waiting');
+  await vi.waitUntil(async () => (await old.run(job, IDS[0]))?.state === 'waiting', POLL);
   await old.close();
 
   cells = await initCells(nodes.map((node) => node.client()));
@@ -47,9 +48,11 @@ beforeAll(async () => {
   for (const id of IDS) {
     await orders.startRun(checkout, id);
     await orders.publish(news.sent, { id });
-    await expect.poll(async () => (await orders.run(checkout, id))?.state, POLL).toBe('waiting');
+    await vi.waitUntil(async () => (await orders.run(checkout, id))?.state === 'waiting', POLL);
   }
-  await expect.poll(async () => (await answer('kit parked orders')).parked, POLL).toHaveLength(2);
+  for (const cell of cells.all) {
+    await vi.waitUntil(async () => (await listParked(cell, 'orders'))[0]?.due === null, POLL);
+  }
 }, 120_000);
 afterAll(async () => {
   await orders.close();
@@ -73,6 +76,7 @@ describe('with all cells', () => {
     expect(await answer('kit runs orders')).toMatchObject({ runs: runsWith(IDS), hasMore: false });
     expect(await answer('kit runs orders --limit 1')).toMatchObject({ runs: [{}], hasMore: true });
     expect(await answer('kit export orders')).toMatchObject({ runs: runsWith(IDS) });
+    expect(await answer('kit parked orders')).toMatchObject({ parked: IDS.map((key) => ({ key })) });
     expect(await answer('kit topics')).toMatchObject({ topics: [{ topic: 'news', service: 'orders' }] });
     expect(await answer('kit subscribers')).toMatchObject({ subscribers: [{ topic: 'news', service: 'orders' }] });
     expect(await kvorum('kit runs ordres')).toMatchObject({ code: 3 });

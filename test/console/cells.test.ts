@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import { cellDetail, cellsHeading, worstFirst } from '../../console/state/cells.ts';
-import type { CellList, CellState } from '../../src/api/cell-state.ts';
+import type { CellList, CellState } from '../../src/api/inspect.ts';
 
 function listOf(...states: readonly CellState['state'][]): CellList {
   return { index: 0, cells: states.map((state, index) => ({ index, state, nodes: null, ready: 0, url: null })) };

@@ -29,7 +29,7 @@ async function serve(): Promise<{ readonly base: string; readonly requests: Inco
     else response.end(ANSWERS[name]);
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  onTestFinished(() => void server.close().closeAllConnections());
+  onTestFinished(() => server.close().closeAllConnections());
   return { base: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, requests };
 }
 

@@ -1,5 +1,5 @@
 /** Routes for cells: the place of this node, and the state of all cells of its set. */
-import type { CellList } from '../../api/cell-state.ts';
+import type { CellList } from '../../api/inspect.ts';
 import { CELL_KEY, CELLS_FEATURE_LEVEL, parseCellRecord } from '../../client/cells/cell-record.ts';
 import { KvorumError } from '../../errors.ts';
 import type { RequestContext } from '../request/request-context.ts';

@@ -2,7 +2,7 @@
  * Asks the nodes of all cells whether they are ready, for dashboards. The addresses come only from
  * the option `cells` of this node, never from stored data. No request carries a token.
  */
-import type { CellState } from '../../api/cell-state.ts';
+import type { CellState } from '../../api/inspect.ts';
 import type { CellRecord } from '../../client/cells/cell-record.ts';
 
 /** Answer of `GET /cellz`. */

@@ -84,7 +84,7 @@ export async function instancesOf(
   return await read().catch(orIfAbsent(null));
 }
 
-/** Returns the number of shards in the space of a service. Null if the cluster has no such space. */
+/** Returns the number of shards in the space of a service. Null if there is no such space. */
 export async function shardCountOf(client: Client, service: string): Promise<number | null> {
   const read = async (): Promise<number> => (await client.shards(service).get()).shards;
   return await read().catch(orIfAbsent(null));
