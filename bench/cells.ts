@@ -20,6 +20,7 @@ export type RunService = (load: ServiceLoad) => Promise<LoadResult & { readonly 
 export const CELL_FIGURES = [
   { key: 'totalCpuUs', title: 'both', digits: 1, better: 'less' },
   { key: 'leaderUs', title: 'main thread of the busiest leader', digits: 1, better: 'less' },
+  { key: 'syncs', title: 'fsyncs/op', digits: 3, better: 'less' },
 ] as const;
 
 /** Measures a service on new clusters. `count`: number of cells, or null for one cluster. */
@@ -43,15 +44,20 @@ export async function measureCells(
     ...leaders.map((pid) => mainThreadSeconds(pid)),
   ];
   let before = read();
+  let syncsBefore = Promise.resolve(0);
   const { ops, perSecond, p50Ms, p99Ms, serviceCpuUs } = await runService({
     cluster: home,
     cells: count === null ? null : clusters.map((cell) => cell.endpoints()),
-    measuring: () => (before = read()),
+    measuring: () => {
+      before = read();
+      syncsBefore = countSyncs(clusters);
+    },
   });
   const used = read().map((after, at) => (((after ?? Number.NaN) - (before[at] ?? Number.NaN)) / ops) * 1e6);
+  const syncs = ((await countSyncs(clusters)) - (await syncsBefore)) / ops;
   const hasSameLeaders = String(await leaderPids(clusters)) === String(leaders);
   for (const cell of clusters) await cell.remove();
-  const figures = { perSecond, p50Ms, p99Ms, serviceCpuUs };
+  const figures = { perSecond, p50Ms, p99Ms, serviceCpuUs, syncs };
   // Only Linux reports the CPU time of other processes.
   if (used.some(Number.isNaN)) return figures;
   const serversUs = used.slice(0, clusters.length).reduce((sum, each) => sum + each);
@@ -61,6 +67,11 @@ export async function measureCells(
     totalCpuUs: serviceCpuUs + serversUs,
     leaderUs: hasSameLeaders ? Math.max(...used.slice(clusters.length)) : null,
   };
+}
+
+async function countSyncs(clusters: readonly KvorumCluster[]): Promise<number> {
+  const counts = await Promise.all(clusters.map((cell) => cell.messages()));
+  return counts.reduce((sum, count) => sum + (count?.syncs ?? 0), 0);
 }
 
 async function leaderPids(clusters: readonly KvorumCluster[]): Promise<number[]> {
