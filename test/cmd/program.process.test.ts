@@ -26,6 +26,7 @@ const COMMANDS = [
     'snapshot',
     'recover',
     'upgrade',
+    'cells',
     'dht',
     'completions',
   ],
@@ -59,6 +60,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
   token: ['create'],
   access: ['apply', 'show', 'token', 'revoke', 'check'],
   snapshot: ['save', 'verify', 'restore', 'get', 'ls'],
+  cells: ['init', 'status', 'of', 'forget'],
   dht: ['get', 'put', 'providers', 'lookup'],
 };
 
