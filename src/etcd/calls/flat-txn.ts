@@ -59,7 +59,10 @@ function flatBranch(steps: readonly NestedStep[], isBeforeUpgrade: boolean): rea
 /** etcd lets a branch put a key that a deletion without an end covers. `txn` refuses this. */
 function putsIntoOpenDeletion(steps: readonly NestedStep[]): boolean {
   return steps.some(
-    (open) => open.type === 'delete' && open.end === null && steps.some((step) => step.type === 'put' && step.key >= open.start),
+    (open) =>
+      open.type === 'delete' &&
+      open.end === null &&
+      steps.some((step) => step.type === 'put' && step.key >= open.start),
   );
 }
 

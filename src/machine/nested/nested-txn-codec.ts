@@ -41,8 +41,16 @@ function encodeStep(step: Exclude<NestedStep, { type: 'txn' }>): unknown[] {
       return [
         step.type,
         ...encodeRange(step),
-        step.limit, step.revision, step.sortTarget, step.sortOrder, step.keysOnly, step.countOnly,
-        step.minModRevision, step.maxModRevision, step.minCreateRevision, step.maxCreateRevision,
+        step.limit,
+        step.revision,
+        step.sortTarget,
+        step.sortOrder,
+        step.keysOnly,
+        step.countOnly,
+        step.minModRevision,
+        step.maxModRevision,
+        step.minCreateRevision,
+        step.maxCreateRevision,
       ];
   }
 }

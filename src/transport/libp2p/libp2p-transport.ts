@@ -24,6 +24,7 @@ import {
 import type { PartialTransportLimits } from '../limits.ts';
 import { Link } from './link.ts';
 import type { LinkOwner } from './link.ts';
+import { inMicrotask } from './microtask.ts';
 import type { OutStream } from './out-stream.ts';
 import { memberId } from './peer-id.ts';
 import type { DialResult } from '../reconnect.ts';
@@ -237,7 +238,7 @@ class Libp2pTransport extends BaseTransport<Link> implements LinkOwner {
   flushLater(stream: OutStream): void {
     // Frames of one turn of the driver's loop are sent together, at its end. `setImmediate` would
     // combine more turns, but measured the same.
-    if (this.#dirty.push(stream) === 1) queueMicrotask(() => this.#flush());
+    if (this.#dirty.push(stream) === 1) inMicrotask(() => this.#flush());
   }
 
   #flush(): void {

@@ -3,9 +3,8 @@
  * flushed together, and each message costs a call of the cipher and a socket write, and about as
  * much again on the other side.
  */
-import type { MessageStream } from '@libp2p/interface';
-
-type Bytes = Parameters<MessageStream['send']>[0];
+import { inMicrotask } from './microtask.ts';
+import type { Bytes } from './stream-internals.ts';
 
 /**
  * Size from which data is passed on at once. Larger messages gain nothing, and the multiplexer has
@@ -31,7 +30,7 @@ export class SendJoiner {
     this.#held.push(data);
     this.#heldBytes += data.byteLength;
     if (this.#heldBytes >= PASS_ON_BYTES) return this.#flush();
-    if (this.#held.length === 1) queueMicrotask(() => this.#flush());
+    if (this.#held.length === 1) inMicrotask(() => this.#flush());
     return true;
   }
 
