@@ -29,9 +29,14 @@ afterEach(() => {
 });
 
 /** Starts a subscriber that calls `handler`, and publishes an event for each key. */
-async function begin(variant: string, keys: readonly string[], handler: (key: string) => void): Promise<void> {
+async function begin(
+  variant: string,
+  keys: readonly string[],
+  handler: (key: string) => void,
+  environment = kitEnvironment(cluster),
+): Promise<void> {
   const db = variant === 'with' ? sqlite(connection, { environment: kitEnvironment(cluster) }) : undefined;
-  const billing = simService(cluster, 'billing', { db, onError: () => undefined });
+  const billing = simService(cluster, 'billing', { db, environment, onError: () => undefined });
   billing.on(orderEvents.paid, ({ key }) => handler(key));
   await cluster.run(billing.start());
   const publisher = new Publisher(cluster.client(), kitEnvironment(cluster).wallNow());
@@ -93,16 +98,22 @@ test('during an outage, only one of the events that wait for a service is tried 
 test('an event that keeps a circuit breaker open takes no second trial before the others', async () => {
   const keys = keysOfOneShard(5);
   const [bad] = keys;
-  const environment = kitEnvironment(cluster);
+  // The events take turns. With random pauses, any of them could be next when the breaker closes.
+  const environment = { ...kitEnvironment(cluster), random: () => 0.9 };
   const trials: string[] = [];
   // By then, the pauses between two attempts are long.
   let openUntil = environment.now() + 60_000;
-  await begin('with', keys, (key) => {
-    const isOpen = environment.now() < openUntil;
-    if (!isOpen) trials.push(key);
-    if (!isOpen && key === bad) openUntil = environment.now() + 10_000;
-    if (isOpen || key === bad) throw new KvorumError('ERR_BREAKER_OPEN', 'the breaker of "bank" is open');
-  });
+  await begin(
+    'with',
+    keys,
+    (key) => {
+      const isOpen = environment.now() < openUntil;
+      if (!isOpen) trials.push(key);
+      if (!isOpen && key === bad) openUntil = environment.now() + 10_000;
+      if (isOpen || key === bad) throw new KvorumError('ERR_BREAKER_OPEN', 'the breaker of "bank" is open');
+    },
+    environment,
+  );
   await cluster.until(() => keys.every((key) => key === bad || trials.includes(key)), 'the other events', 600_000);
   expect(trials.filter((key) => key === bad).length).toBeLessThan(2);
 });
