@@ -1,6 +1,6 @@
 /** ServiceConnection has the clients of a service: one for its cluster, or one for each cell. */
 import { Client, connect, connectCells } from '../client/index.ts';
-import type { CellEndpoints } from '../client/index.ts';
+import type { CellEndpoints, ConnectOptions } from '../client/index.ts';
 import { parseCells } from '../client/cells/cell-list.ts';
 import { isCells } from '../client/cells/cells.ts';
 import { fromEnvironment } from '../client/from-environment.ts';
@@ -74,11 +74,20 @@ export class ServiceConnection {
     }
   }
 
+  /** Each step and event waits for a commit, and a call to a follower adds two hops to it. */
+  get #connectOptions(): ConnectOptions {
+    const { connect: given = {} } = this.#options;
+    return { ...given, preferLeader: given.preferLeader ?? true };
+  }
+
   async #connect(): Promise<OpenClients> {
-    const { cluster, connect: options = {} } = this.#options;
+    const { cluster } = this.#options;
     if (isCells(cluster)) return borrowed(cluster.all);
     if (this.#cells !== null) {
-      const cells = await connectCells(this.#cells, fromEnvironment(options, [this.#cells].flat(2)).options);
+      const cells = await connectCells(
+        this.#cells,
+        fromEnvironment(this.#connectOptions, [this.#cells].flat(2)).options,
+      );
       return { clients: cells.all, close: () => cells.close() };
     }
     if (cluster !== undefined) return this.#connectCluster(cluster as string | readonly string[] | Client);
@@ -88,7 +97,7 @@ export class ServiceConnection {
 
   #connectCluster(cluster: string | readonly string[] | Client): OpenClients {
     if (cluster instanceof Client) return borrowed([cluster]);
-    const read = fromEnvironment(this.#options.connect ?? {}, cluster);
+    const read = fromEnvironment(this.#connectOptions, cluster);
     const client = connect(read.endpoints, read.options);
     return { clients: [client], close: () => client.close() };
   }

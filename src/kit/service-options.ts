@@ -25,7 +25,7 @@ export interface ServiceOptions {
   readonly previousCluster?: string | readonly string[] | Client | null | undefined;
   /**
    * Options of the connection to `cluster`. `token`, `secret` and `timeout` default to the
-   * environment variables that `connect()` reads.
+   * environment variables that `connect()` reads. `preferLeader` defaults to true.
    */
   readonly connect?: ConnectOptions | undefined;
   /** Database of the service, the primary. Without it, everything works except `tx`. */
