@@ -12,7 +12,7 @@ import { Caches } from './calls/caches.ts';
 import { HttpClients } from './calls/http-clients.ts';
 import { RateLimits } from './calls/rate-limits.ts';
 import { mergeCellMetrics, metricsOfCell } from './cells/cell-metrics.ts';
-import { cellOfKey } from './cells/cell-place.ts';
+import { cellOfKey, hasShard } from './cells/cell-place.ts';
 import { SettingCopier } from './cells/setting-copies.ts';
 import { TopicCheck } from './cells/topic-layout.ts';
 import { Flows } from './flow/flows.ts';
@@ -79,8 +79,10 @@ export class ServiceParts {
     this.rateLimits = new RateLimits(home);
     this.transactions = new Transactions(
       home,
-      () => {
-        for (const { outbox } of this.cells) outbox.wake();
+      (rows) => {
+        for (const { context, outbox } of this.cells) {
+          if (rows.some(([, shard]) => hasShard(context.cell, shard))) outbox.wake();
+        }
       },
       () => this.#clock.isSet,
     );

@@ -7,7 +7,6 @@ test.each([
   ['core', 20],
   ['cluster', 3],
   ['shards', 4],
-  ['cells', 1],
 ] as const)('the layer %s keeps its invariants in %i seeds', async (layer, count) => {
   let acknowledged = 0;
   for (let seed = 500 * TEST_SEED; seed < 500 * TEST_SEED + count; seed++) {

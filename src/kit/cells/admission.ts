@@ -121,6 +121,12 @@ async function leaveCluster(context: KitContext, topics: ServiceTopics): Promise
   try {
     if (await isOnCluster(client, service)) await client.shards(service).delete();
   } catch (error) {
+    if (KvorumError.is(error, 'ERR_FORBIDDEN')) {
+      const message =
+        `${service} has moved to cells, but may not delete its old shard space: run \`kvorum shards delete ${service}\` ` +
+        `with the endpoints of cell ${cell!.index}, and start the service again`;
+      throw new KvorumError('ERR_FORBIDDEN', message, { cause: error });
+    }
     if (!KvorumError.is(error, 'ERR_SHARDS_IN_USE')) throw error;
     // Otherwise another instance has joined the new space.
     if (await isOnCluster(client, service)) {

@@ -8,7 +8,7 @@ import type { Database } from '../database/types.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { KitContext } from '../types.ts';
 import { eventRow, insertRows } from './outgoing.ts';
-import type { OutgoingRow } from './outgoing.ts';
+import type { OnOutgoing, OutgoingRow } from './outgoing.ts';
 
 /** Events of a transaction. An event has up to 64 KiB. */
 const MAX_EVENTS = 100;
@@ -22,12 +22,12 @@ interface Batch {
 export class EventBatches {
   readonly #context: KitContext;
   readonly #database: Database;
-  readonly #onOutgoing: () => void;
+  readonly #onOutgoing: OnOutgoing;
   /** Batch whose transaction has not begun. */
   #open: Batch | null = null;
 
   /** `onOutgoing`: see `Transactions`. */
-  constructor(context: KitContext, database: Database, onOutgoing: () => void) {
+  constructor(context: KitContext, database: Database, onOutgoing: OnOutgoing) {
     this.#context = context;
     this.#database = database;
     this.#onOutgoing = onOutgoing;
@@ -64,12 +64,12 @@ export class EventBatches {
         this.close(batch);
         await insertRows(sql, { service, cell, dialect, at: Math.floor(environment.wallNow()) }, batch.rows);
         // On SQLite, the relay can give positions to the rows in the same commit.
-        if (dialect === 'sqlite') this.#onOutgoing();
+        if (dialect === 'sqlite') this.#onOutgoing(batch.rows);
       });
     } finally {
       // The transaction may have failed before it began.
       this.close(batch);
     }
-    if (dialect !== 'sqlite') this.#onOutgoing();
+    if (dialect !== 'sqlite') this.#onOutgoing(batch.rows);
   }
 }

@@ -36,6 +36,9 @@ export interface Envelope {
 /** New row of kit_outbox: topic, shard, body. */
 export type OutgoingRow = readonly [topic: string | null, shard: number, body: string];
 
+/** Gets the rows that a transaction has added to the outbox. */
+export type OnOutgoing = (rows: readonly OutgoingRow[]) => void;
+
 export class OutgoingTransaction implements Transaction {
   readonly #sql: Sql;
   readonly #envelope: Envelope;
@@ -98,12 +101,12 @@ export class OutgoingTransaction implements Transaction {
   }
 
   /** Writes the rows of the outbox. Must be the last statement of the transaction. */
-  async write(): Promise<number> {
+  async write(): Promise<readonly OutgoingRow[]> {
     this.#isWritten = true;
     const items = this.#marks.isUsed ? await this.#marks.remaining(this.#rows) : this.#rows;
     const rows = [...items, ...Array.from(this.#invalidated, invalidationRow)];
     await insertRows(this.#sql, this.#envelope, rows);
-    return rows.length;
+    return rows;
   }
 
   /** A transaction may process several events, each with a trace of its own. */

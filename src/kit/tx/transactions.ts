@@ -15,6 +15,7 @@ import { doneKey, insertDone, isDone, storeResult, UNDATED } from './done.ts';
 import type { DoneKey, DoneKind } from './done.ts';
 import { EventBatches } from './event-batches.ts';
 import { OutgoingTransaction } from './outgoing.ts';
+import type { OnOutgoing, OutgoingRow } from './outgoing.ts';
 import type { RunTransactionOptions, Transaction } from './types.ts';
 
 export interface TransactionOptions {
@@ -38,7 +39,7 @@ const OUTCOME_TIMEOUT_MS = 10_000;
 
 export class Transactions {
   readonly #context: KitContext;
-  readonly #onOutgoing: () => void;
+  readonly #onOutgoing: OnOutgoing;
   readonly #isClockSet: () => boolean;
   /** Null before the first event that is published alone. */
   #batches: EventBatches | null = null;
@@ -48,7 +49,7 @@ export class Transactions {
    * SQLite before it, where later transactions of the process see the rows. `isClockSet`: whether
    * the cluster has reported its time.
    */
-  constructor(context: KitContext, onOutgoing: () => void, isClockSet = (): boolean => true) {
+  constructor(context: KitContext, onOutgoing: OnOutgoing, isClockSet = (): boolean => true) {
     this.#isClockSet = isClockSet;
     this.#context = context;
     this.#onOutgoing = onOutgoing;
@@ -114,11 +115,11 @@ export class Transactions {
     const { service, cell, environment } = this.#context;
     const { trace } = currentContext();
     const { dialect } = this.#database;
-    let sent = 0;
+    let sent: readonly OutgoingRow[] = [];
     let outgoing: OutgoingTransaction | null = null;
     const result = await this.#database.transaction(
       async (sql) => {
-        [sent, outgoing] = [0, null];
+        [sent, outgoing] = [[], null];
         const at = Math.floor(environment.wallNow());
         const doneAt = this.#isClockSet() ? at : UNDATED;
         const earlier = key === null ? null : await insertDone(sql, key, doneAt);
@@ -135,13 +136,13 @@ export class Transactions {
         sent = await tx.write();
         outgoing = tx;
         // On SQLite, the relay can give positions to the rows in the same commit.
-        if (sent > 0 && dialect === 'sqlite') this.#onOutgoing();
+        if (sent.length > 0 && dialect === 'sqlite') this.#onOutgoing(sent);
         return value;
       },
       { shard },
     );
     (outgoing as OutgoingTransaction | null)?.committed();
-    if (sent > 0 && dialect !== 'sqlite') this.#onOutgoing();
+    if (sent.length > 0 && dialect !== 'sqlite') this.#onOutgoing(sent);
     return result;
   }
 

@@ -104,6 +104,29 @@ describe.each([
   });
 });
 
+test('a move continues after crashes at all of its steps', async () => {
+  const shop = await Shop.open();
+  await useAndDrain(shop, alone(1));
+  let placement: Placement = alone(1);
+  const app = await shop.startOrders({ options: (given) => placement.options?.(given) ?? {} });
+  await stop(app);
+  placement = {};
+  // Each start gets a little further than the last.
+  for (let ms = 0.5; app.state !== 'running'; ms += 0.5) {
+    app.crash();
+    app.startAfter(0);
+    await shop.cluster.advance(ms);
+    expect(app.failure).toBeNull();
+  }
+  expect(app.starts).toBeGreaterThan(5);
+  await shop.publish(app, KEYS, 2);
+  await shop.startBilling();
+  await shop.untilBilled(4);
+  for (const id of KEYS) expect(await app.run(({ orders, checkout }) => orders.execute(checkout, id, false))).toBe(21);
+  expect(shop.charged).toHaveLength(2);
+  expect(shop.billed.toSorted()).toEqual(KEYS.flatMap((key) => [`${key}:1`, `${key}:2`]).toSorted());
+});
+
 test('a database of an unknown cluster needs previousCluster; with null, its new rows go to the cells', async () => {
   const shop = await openWithOutside();
   const app = await shop.startOrders(alone(OUTSIDE));

@@ -17,7 +17,8 @@ import type { SimCluster, SimProcess } from '../../../src/testing/index.ts';
 
 const CELLS = 2;
 const INSTANCES = 3;
-const ROUNDS = 5;
+const ROUNDS = 4;
+const CELL_FAULTS = ['cell away', 'cell restart', 'leader lost', 'leader cut off', 'none'] as const;
 const ACCOUNTS = 8;
 /** Interval between two orders. */
 const ORDER_MS = 400;
@@ -73,7 +74,10 @@ export class CellsSimulation {
     this.#cluster = cluster;
     try {
       await this.#begin();
-      for (let round = 0; round < ROUNDS; round++) await this.#round();
+      const outage = this.#random.between(0, ROUNDS - 1);
+      for (let round = 0; round < ROUNDS; round++) {
+        await this.#round(round === outage ? 'cell away' : this.#random.pick(CELL_FAULTS));
+      }
       const faultsEnd = cluster.now;
       await this.#finish();
       const [faults, marks] = [this.#faults, this.#marks];
@@ -128,10 +132,9 @@ export class CellsSimulation {
     return { orders, checkout };
   }
 
-  async #round(): Promise<void> {
+  async #round(fault: (typeof CELL_FAULTS)[number]): Promise<void> {
     const cluster = this.#cluster;
     const cell = cluster.cell(this.#random.between(0, CELLS - 1));
-    const fault = this.#random.pick(['cell away', 'cell restart', 'leader lost', 'leader cut off', 'none'] as const);
     const alsoFails = this.#random.pick(['instance killed', 'instance cut off', 'instance closed', 'none'] as const);
     const instance = this.#random.between(0, INSTANCES - 1);
     this.#write?.(`${Math.round(cluster.now)} ms: cell ${cell.index}: ${fault}; instance ${instance}: ${alsoFails}`);

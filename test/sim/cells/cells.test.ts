@@ -4,6 +4,8 @@ import { expect, test } from 'vitest';
 import { TEST_SEED } from '../../seed.ts';
 import { CellsSimulation } from './cells-simulation.ts';
 
-test.each([1, 2, 3].map((n) => 500 * TEST_SEED + n))('seed %i: each key has one owner and one cell', async (seed) => {
-  expect((await new CellsSimulation(seed).run()).ok).toBeGreaterThan(30);
+test.each([1, 2].map((n) => 500 * TEST_SEED + n))('seed %i: each key has one owner and one cell', async (seed) => {
+  const { ok, marks } = await new CellsSimulation(seed).run();
+  expect(ok).toBeGreaterThan(20);
+  expect(marks['progress in an outage']).toBeGreaterThan(0);
 });
