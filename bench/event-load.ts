@@ -29,7 +29,7 @@ async function open(): Promise<Database> {
   return postgres(new pg.Pool({ connectionString: options.database, max: 20 }));
 }
 
-const orders = service('bench', { ...(await clusterOptions(options)), db: await open() });
+const orders = service('bench', { ...clusterOptions(options), db: await open() });
 orders.on(events.placed, ({ data }) => onEvent(data));
 await orders.start();
 await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));

@@ -11,7 +11,7 @@ export type FlowLoadOptions = FlowPhases & ServiceAccess;
 const SETTLE_MS = 5000;
 
 const options = JSON.parse(process.argv[2] ?? '') as FlowLoadOptions;
-const bench = service('bench', await clusterOptions(options));
+const bench = service('bench', clusterOptions(options));
 const flow = bench.flow('steps', async (run, isMeasured: boolean) => {
   await runSteps((name, work) => run.step(name, work), isMeasured);
 });

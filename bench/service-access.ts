@@ -1,5 +1,4 @@
 /** How the service of the cases `flows` and `events` reaches its cluster or its cells. */
-import { connectCells } from '../src/client/index.ts';
 import type { ServiceOptions } from '../src/kit/index.ts';
 
 export interface ServiceAccess {
@@ -10,12 +9,6 @@ export interface ServiceAccess {
   readonly secret: string;
 }
 
-export async function clusterOptions({
-  endpoints,
-  cells,
-  secret,
-}: ServiceAccess): Promise<Pick<ServiceOptions, 'cluster' | 'connect'>> {
-  return cells === null
-    ? { cluster: endpoints, connect: { secret } }
-    : { cluster: await connectCells(cells, { secret }) };
+export function clusterOptions(access: ServiceAccess): Pick<ServiceOptions, 'cluster' | 'connect'> {
+  return { cluster: access.cells ?? access.endpoints, connect: { secret: access.secret } };
 }
