@@ -12,17 +12,31 @@ import { RECORD_HEADER_BYTES } from './record.ts';
 const SLAB_BYTES = 16 * 1024;
 /** A larger record gets memory of its own, so that little of a slab stays unused. */
 const MAX_SHARED_BYTES = SLAB_BYTES / 4;
+/** Empty slabs that are kept: enough for the records of two flushes. */
+const MAX_SPARE_SLABS = 128;
 const KEY_AT = 8;
 const OWN_KEY_AT = KEY_AT + STATE_PREFIX_BYTES;
 
 export class RecordQueue {
-  #slab = Buffer.alloc(0);
+  readonly #reusesSlabs: boolean;
+  #slab: Buffer = Buffer.alloc(0);
   #used = 0;
+  /** Earlier slabs, oldest first, each with the number of the first record after it. */
+  readonly #full: { readonly slab: Buffer; readonly end: number }[] = [];
+  readonly #spare: Buffer[] = [];
   /** Slab and offset of each record. */
   #slabs: Buffer[] = [];
   #offsets: number[] = [];
   /** Number of the first record. Records are numbered from 0. */
   #first = 0;
+
+  /**
+   * `reusesSlabs`: no view of a record is used after the record is dropped. A slab that is not
+   * used again keeps its memory until a full collection.
+   */
+  constructor(reusesSlabs: boolean) {
+    this.#reusesSlabs = reusesSlabs;
+  }
 
   get size(): number {
     return this.#offsets.length;
@@ -39,7 +53,8 @@ export class RecordQueue {
     const bytes = valueAt + value.length;
     const isShared = bytes <= MAX_SHARED_BYTES;
     if (isShared && this.#used + bytes > this.#slab.length) {
-      this.#slab = Buffer.allocUnsafeSlow(SLAB_BYTES);
+      if (this.#reusesSlabs && this.#used > 0) this.#full.push({ slab: this.#slab, end: this.end });
+      this.#slab = this.#spare.pop() ?? Buffer.allocUnsafeSlow(SLAB_BYTES);
       this.#used = 0;
     }
     const slab = isShared ? this.#slab : Buffer.allocUnsafeSlow(bytes);
@@ -59,7 +74,7 @@ export class RecordQueue {
     return this.size === 0 || this.#compare(this.size - 1, key) < 0;
   }
 
-  /** Returns the value of a key, as a view. The keys must have been pushed in ascending order. */
+  /** Returns the value of a key, which stays valid. The keys must be in ascending order. */
   find(key: Uint8Array): Uint8Array | undefined {
     let low = 0;
     let high = this.#offsets.length;
@@ -68,7 +83,10 @@ export class RecordQueue {
     while (low < high) {
       const middle = (low + high) >>> 1;
       const order = this.#compare(middle, key);
-      if (order === 0) return this.record(this.#first + middle).subarray(RECORD_HEADER_BYTES);
+      if (order === 0) {
+        const value = this.record(this.#first + middle).subarray(RECORD_HEADER_BYTES);
+        return value.length > MAX_SHARED_BYTES ? value : Buffer.from(value);
+      }
       if (order < 0) low = middle + 1;
       else high = middle;
     }
@@ -90,12 +108,16 @@ export class RecordQueue {
     return slab.subarray(from, from + RECORD_HEADER_BYTES + readU32LE(slab, at + 4));
   }
 
-  /** Drops the records with lower numbers. Their views stay valid. */
+  /** Drops the records with lower numbers. */
   dropBefore(number: number): void {
     if (number === this.#first) return;
     this.#slabs = this.#slabs.slice(number - this.#first);
     this.#offsets = this.#offsets.slice(number - this.#first);
     this.#first = number;
+    while ((this.#full[0]?.end ?? Infinity) <= number) {
+      const { slab } = this.#full.shift()!;
+      if (this.#spare.length < MAX_SPARE_SLABS) this.#spare.push(slab);
+    }
   }
 
   /** Compares the key at a position of the queue with `key`, like `compareBytes`. */
