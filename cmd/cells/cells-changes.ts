@@ -5,7 +5,7 @@ import { formatCells } from '../../src/client/cells/cell-list.ts';
 import { CELL_KEY } from '../../src/client/cells/cell-record.ts';
 import { withEndpoint } from '../../src/client/cells/endpoint-report.ts';
 import { initCells } from '../../src/client/cells/init-cells.ts';
-import { connect, type Client } from '../../src/client/index.ts';
+import { connect, KvorumError, type Cells, type Client } from '../../src/client/index.ts';
 import type { CellList } from '../cells-option.ts';
 import { printable, printAnswer, table } from '../output/output.ts';
 import { cellOptionsOf, survey, type CellValues, type SurveyedCell } from './cells-client.ts';
@@ -23,9 +23,11 @@ export async function init(list: CellList, values: CellValues, replaceLost: bool
   // An endpoint that has not answered may belong to another cluster.
   const answering = surveyed.map(({ reports }) => reports.map(({ endpoint }) => endpoint));
   const written: number[] = [];
+  const warnings = surveyed.flatMap(({ failures }) => failures.map(({ message }) => message));
   const { id, order } = await withClients(answering, surveyed, values, async (clients) => {
     const onWritten = ({ index }: { readonly index: number }): void => void written.push(index);
     const cells = await initCells(clients, { endpoints: answering, replaceLost, onWritten });
+    for (const index of written.toSorted((a, b) => a - b)) warnings.push(...(await warningOfKeys(cells, index)));
     return { id: cells.id, order: cells.all.map((client) => clients.indexOf(client)) };
   });
   const cells = order.map((at, index) => ({ index, endpoints: list[at]!, created: written.includes(index) }));
@@ -41,9 +43,21 @@ export async function init(list: CellList, values: CellValues, replaceLost: bool
       `${table(['CELL', 'ENDPOINTS', 'RECORD'], rows)}\n` +
       `export KVORUM_CELLS='${formatCells(cells.map(({ endpoints }) => endpoints))}'\n`,
   );
-  for (const { message } of surveyed.flatMap(({ failures }) => failures)) console.error(`kvorum: warning: ${message}`);
-  if (!KIT_COUNTS.has(cells.length)) {
-    console.error(`kvorum: warning: kvorum/kit needs 1, 2, 4, 8 or 16 cells, and refuses ${cells.length}`);
+  if (!KIT_COUNTS.has(cells.length)) warnings.push(`kvorum/kit needs 1, 2, 4, 8 or 16 cells, and refuses ${cells.length}`);
+  for (const warning of warnings) console.error(`kvorum: warning: ${warning}`);
+}
+
+/** Returns a warning if a new cell has keys beside its record. */
+async function warningOfKeys(cells: Cells, index: number): Promise<string[]> {
+  try {
+    const count = (await cells.all[index]!.count()) - 1;
+    if (count === 0) return [];
+    const keys = count === 1 ? '1 key' : `${count} keys`;
+    return [`${cells.describe(index)} has ${keys} already. Keys do not move to the cell of their name: see docs/cells.md`];
+  } catch (error) {
+    // The set is complete, so the command must not fail.
+    if (!KvorumError.is(error)) throw error;
+    return [`cannot tell whether ${cells.describe(index)} is empty: ${error.message}`];
   }
 }
 

@@ -132,7 +132,12 @@ test('a restored cell keeps its place, and is refused beside its original', asyn
   expect((await cells('forget', copy)).stderr).toContain('confirm with --yes');
   expect((await cells('forget', copy, '--yes')).stdout).toMatch(/removed \{"set":"\w+","index":1,"count":2/u);
   expect(await healthOf(a, copy)).toEqual([2, 'null refused', '0 ok']);
-  expect((await cells('init', a, copy, '--replace-lost')).stdout).toMatch(new RegExp(`1 +${copy} +new`));
+  await nodes.at(-1)!.put('earlier', 'x');
+  expect(await cells('init', a, copy, '--replace-lost')).toEqual({
+    code: 0,
+    stdout: expect.stringMatching(new RegExp(`1 +${copy} +new`)),
+    stderr: expect.stringMatching(/^kvorum: warning: cell 1 .* has \d+ keys? already/u),
+  });
 });
 
 test('narrow access tokens, one for each cell and in any order, open the cells', async () => {
