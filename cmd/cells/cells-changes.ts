@@ -43,7 +43,8 @@ export async function init(list: CellList, values: CellValues, replaceLost: bool
       `${table(['CELL', 'ENDPOINTS', 'RECORD'], rows)}\n` +
       `export KVORUM_CELLS='${formatCells(cells.map(({ endpoints }) => endpoints))}'\n`,
   );
-  if (!KIT_COUNTS.has(cells.length)) warnings.push(`kvorum/kit needs 1, 2, 4, 8 or 16 cells, and refuses ${cells.length}`);
+  if (!KIT_COUNTS.has(cells.length))
+    warnings.push(`kvorum/kit needs 1, 2, 4, 8 or 16 cells, and refuses ${cells.length}`);
   for (const warning of warnings) console.error(`kvorum: warning: ${warning}`);
 }
 
@@ -53,7 +54,9 @@ async function warningOfKeys(cells: Cells, index: number): Promise<string[]> {
     const count = (await cells.all[index]!.count()) - 1;
     if (count === 0) return [];
     const keys = count === 1 ? '1 key' : `${count} keys`;
-    return [`${cells.describe(index)} has ${keys} already. Keys do not move to the cell of their name: see docs/cells.md`];
+    return [
+      `${cells.describe(index)} has ${keys} already. Keys do not move to the cell of their name: see docs/cells.md`,
+    ];
   } catch (error) {
     // The set is complete, so the command must not fail.
     if (!KvorumError.is(error)) throw error;
