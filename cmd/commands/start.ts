@@ -29,6 +29,7 @@ import {
 } from '../parse.ts';
 import { readChanging } from '../changing-file.ts';
 import { tuneCompilerTiers } from '../process/compiler-tiers.ts';
+import { limitOldGeneration, shrinkHeapAtRest } from '../process/old-generation.ts';
 import { registeredTracer } from '../process/registered-tracer.ts';
 import { withOriginalFlags } from '../process/v8-flags.ts';
 import { limitYoungGeneration } from '../process/young-generation.ts';
@@ -405,6 +406,8 @@ async function runNode(
   whenReady(node, controller.signal, () => {
     if (saveCodeCache !== undefined) withOriginalFlags(saveCodeCache);
     tuneCompilerTiers();
+    limitOldGeneration();
+    shrinkHeapAtRest();
     announce(node, values);
   });
   const end = await Promise.race([asked, node.failed]);

@@ -41,7 +41,8 @@ export class Child {
     // The node writes to the file itself, so that it never waits for this process to read a pipe.
     this.#process = spawn(process.execPath, [entryPoint(), 'start', ...args], {
       stdio: ['pipe', 'pipe', this.#log],
-      env: withoutOptions(process.env),
+      // By default, glibc keeps free memory for each thread.
+      env: { MALLOC_ARENA_MAX: '2', ...withoutOptions(process.env) },
     });
     // The pipe breaks if the child dies first, which `exited` reports.
     this.#process.stdin?.on('error', () => undefined);

@@ -5,12 +5,11 @@ import { getHeapSpaceStatistics } from 'node:v8';
 import { setV8Flag } from './v8-flags.ts';
 
 /**
- * Size at which the young generation stops growing. By default it grows to 128 MiB, which a node
- * under load fills with short-lived objects. With a smaller size, collections are more frequent,
- * but take the same time in total, since few objects survive. A larger size makes a start at most
- * 5 % cheaper.
+ * Size at which the young generation stops growing, which is then at 16 MiB. By default it grows to
+ * 128 MiB, which a node under load fills with short-lived objects. With 8 MiB, collections take 3 %
+ * more of the CPU under writes. A larger size makes a start at most 5 % cheaper.
  */
-const LARGE_ENOUGH_BYTES = 8 * 2 ** 20;
+const LARGE_ENOUGH_BYTES = 12 * 2 ** 20;
 
 /**
  * Limits the young generation by its growth factor, which V8 reads before each growth. V8 reads the

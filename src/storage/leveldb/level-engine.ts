@@ -8,10 +8,9 @@ import { scanTables } from './table-scan.ts';
 
 /**
  * Options of LevelDB:
- * - `writeBufferSize` 16 MiB, four times the default: a quarter of the level-0 tables, so there are
- *   fewer compactions beside the hot path. Memory holds up to two buffers, and a restart replays
- *   and scans at most as much (about 0.2 s). 4 MiB saves no measurable memory, and costs up to 18 %
- *   of the writes.
+ * - `writeBufferSize` 8 MiB, twice the default. Memory holds up to two buffers, and a compaction
+ *   maps four tables of this size. A restart replays and scans at most two buffers. 4 MiB saves no
+ *   measurable memory, and costs up to 18 % of the writes.
  * - `cacheSize` 32 MiB of uncompressed blocks: gets are synchronous, so a hit saves more than for
  *   an asynchronous reader.
  * - `maxFileSize` 8 MiB with `maxOpenFiles` 400: 3 GiB of tables without reopening any. This stays
@@ -22,7 +21,7 @@ import { scanTables } from './table-scan.ts';
 const OPTIONS = {
   keyEncoding: 'view',
   valueEncoding: 'view',
-  writeBufferSize: 16 * 1024 * 1024,
+  writeBufferSize: 8 * 1024 * 1024,
   cacheSize: 32 * 1024 * 1024,
   maxFileSize: 8 * 1024 * 1024,
   maxOpenFiles: 400,

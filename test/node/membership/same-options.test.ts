@@ -1,4 +1,5 @@
 /** Nodes that all have the same options: `initialCluster` and `join`. */
+import { isDeepStrictEqual } from 'node:util';
 import { describe, expect, test } from 'vitest';
 import { resolveOptions } from '../../../src/node/platform/options.ts';
 import { SimCluster, type SimNode } from '../../../src/testing/index.ts';
@@ -24,7 +25,7 @@ describe('all nodes have the same options', () => {
     const cluster = clusterOf(5, 1);
     await cluster.start();
     const all = { ...VOTERS, n4: 'voter', n5: 'voter' };
-    await cluster.until(() => JSON.stringify(rolesAt(cluster.leader)) === JSON.stringify(all), 'five voters');
+    await cluster.until(() => isDeepStrictEqual(rolesAt(cluster.leader), all), 'five voters');
     const ids = cluster.nodes.map(({ node }) => node.clusterId);
     expect(new Set(ids).size).toBe(1);
     for (const node of cluster.nodes) node.crash();
@@ -85,7 +86,7 @@ describe('all nodes have the same options', () => {
       third.crash();
       third.wipe();
       void third.start();
-      await cluster.until(() => JSON.stringify(rolesAt(cluster.leader)) === JSON.stringify(VOTERS), 'three voters');
+      await cluster.until(() => isDeepStrictEqual(rolesAt(cluster.leader), VOTERS), 'three voters');
       const ids = new Set(cluster.nodes.map(({ node }) => node.clusterId));
       expect(ids.size).toBe(1);
       expect(ids).not.toContain(clusterId);
@@ -118,7 +119,7 @@ describe('all nodes have the same options', () => {
       await cluster.advance(120_000);
       expect(['n1', 'n2', 'n3'].map((name) => cluster.node(name).state)).toEqual(['starting', 'starting', 'starting']);
       cluster.node('n4').crash();
-      await cluster.until(() => JSON.stringify(rolesAt(cluster.leader)) === JSON.stringify(VOTERS), 'three voters');
+      await cluster.until(() => isDeepStrictEqual(rolesAt(cluster.leader), VOTERS), 'three voters');
       cluster.close();
     });
   });
@@ -257,14 +258,14 @@ describe('n1 is the only first member, and join names all nodes', () => {
     void n1.start();
     await cluster.until(() => n1.state === 'running' && n1.node.readiness().ready, 'n1 is ready', 5000);
     for (const node of [n2, n3]) void node.start();
-    await cluster.until(() => JSON.stringify(rolesAt(n1)) === JSON.stringify(VOTERS), 'three voters');
+    await cluster.until(() => isDeepStrictEqual(rolesAt(n1), VOTERS), 'three voters');
     cluster.close();
   });
 
   test.each([2, 3, 4])('after the loss of its disk it forms no second cluster, seed %i', async (seed) => {
     const cluster = clusterOfSole(seed);
     await cluster.start();
-    await cluster.until(() => JSON.stringify(rolesAt(cluster.leader)) === JSON.stringify(VOTERS), 'three voters');
+    await cluster.until(() => isDeepStrictEqual(rolesAt(cluster.leader), VOTERS), 'three voters');
     // The others must have the last change of the members, too.
     await cluster.advance(1000);
     const n1 = cluster.node('n1');
