@@ -8,7 +8,7 @@
 import { createRequire, Module } from 'node:module';
 
 // `import` would evaluate all lazy exports of these modules, and so load further modules.
-const { readFileSync, writeFileSync } = process.getBuiltinModule('node:fs');
+const { readFileSync, renameSync, rm, writeFileSync } = process.getBuiltinModule('node:fs');
 const path = process.getBuiltinModule('node:path');
 const { Script } = process.getBuiltinModule('node:vm');
 const { crc32 } = process.getBuiltinModule('node:zlib');
@@ -70,10 +70,13 @@ function readCache(file: string, sourceChecksum: number): Buffer | undefined {
 function writeCache(file: string, sourceChecksum: number, data: Buffer): void {
   const checksum = Buffer.alloc(CHECKSUM_BYTES);
   checksum.writeUInt32LE(crc32(data, sourceChecksum));
+  // The nodes of a cluster on one machine get ready, and write, at the same moment.
+  const temporary = `${file}.${process.pid}`;
   try {
-    // Several nodes may write at once, and one may be killed. The checksum refuses the result then.
-    writeFileSync(file, Buffer.concat([data, checksum]), { mode: 0o600 });
+    writeFileSync(temporary, Buffer.concat([data, checksum]), { mode: 0o600 });
+    renameSync(temporary, file);
   } catch {
     // The disk may be full. Without a cache, a node only starts more slowly.
+    rm(temporary, () => undefined);
   }
 }
