@@ -1,3 +1,4 @@
+import { Socket } from 'node:net';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { INITIAL_WINDOW_BYTES } from '../../src/transport/limits.ts';
 import { linked, type TestNode } from './conformance.ts';
@@ -15,6 +16,19 @@ async function pair(): Promise<{ harness: Libp2pHarness; a: TestNode; b: TestNod
   await harness.until(() => b.frames.length === 1, 'the first frame');
   b.frames.length = 0;
   return { harness, a, b };
+}
+
+/** Sends a frame, and returns the socket that has written it. */
+async function socketOfRaftFrames(from: TestNode, to: TestNode): Promise<Socket> {
+  const bytes = 5000;
+  const write = vi.spyOn(Socket.prototype, 'write');
+  try {
+    from.transport.send(to.id, 'raft', [Buffer.alloc(bytes)]);
+    await new Promise(setImmediate);
+    return write.mock.contexts[write.mock.calls.findIndex(([data]) => data.length > bytes)] as Socket;
+  } finally {
+    write.mockRestore();
+  }
 }
 
 describe('the direct path', () => {
@@ -43,6 +57,25 @@ describe('the direct path', () => {
       }
       await harness.until(() => b.frames.length === sent.length, 'the frames of the round');
     }
+    expect(b.frames.findIndex(({ frame }, at) => !sent[at]!.equals(frame))).toBe(-1);
+  });
+
+  test('stops writing to a full socket, and continues in order after the drain', async () => {
+    const { harness, a, b } = await pair();
+    const socket = await socketOfRaftFrames(a, b);
+    await harness.until(() => b.frames.length === 1, 'the frame');
+    b.frames.length = 0;
+    // A corked socket keeps all that is written, as if the peer did not read.
+    socket.cork();
+    const sent = Array.from({ length: 100 }, (_, at) => Buffer.alloc(5000, `${at} `));
+    for (const frame of sent) {
+      expect(a.transport.send(b.id, 'raft', [frame])).toBe(true);
+      await new Promise(setImmediate);
+    }
+    expect(socket.writableNeedDrain).toBe(true);
+    expect(socket.writableLength).toBeLessThan(socket.writableHighWaterMark + 10_000);
+    socket.uncork();
+    await harness.until(() => b.frames.length === sent.length, 'the frames');
     expect(b.frames.findIndex(({ frame }, at) => !sent[at]!.equals(frame))).toBe(-1);
   });
 });
