@@ -7,7 +7,7 @@ export interface DueTimerOptions {
   readonly env: Pick<Environment, 'now' | 'after'>;
   /** Time at which the core is due, on the clock of `env`; Infinity for never. */
   readonly due: () => number;
-  /** Calls the core. `lateMs`: delay since it was due, at least 0. */
+  /** Calls the core. `lateMs`: delay since it was due; negative if the timer fires early. */
   readonly run: (lateMs: number) => void;
 }
 

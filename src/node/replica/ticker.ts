@@ -5,7 +5,7 @@
 import { DueTimer } from '../platform/due-timer.ts';
 import type { Environment } from '../platform/env.ts';
 
-/** Longest sleep, and so the most that a pause of the process adds to the count of ticks. */
+/** Longest sleep. It also limits the ticks that are counted for a pause of the process. */
 const MAX_SLEEP_MS = 200;
 
 export interface TickerOptions {

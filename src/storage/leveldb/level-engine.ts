@@ -147,8 +147,9 @@ interface NativeBatch {
 
 /**
  * LevelBatch fills a native batch, which it returns to `spare` after the write. classic-level frees
- * a native batch only in a full collection, and V8 does not know its size. So a new one for each
- * write would keep hundreds of megabytes. The public methods allow only one write.
+ * a native batch only in a full collection, and V8 does not know its size. So a new batch for each
+ * write would keep hundreds of megabytes. LevelBatch calls the private methods of the batch, since
+ * the public methods allow only one write.
  */
 class LevelBatch implements EngineBatch {
   readonly #database: Database;

@@ -77,10 +77,7 @@ export class AccessGate {
     return this.#rules()?.isRevoked(caller) === true ? ended(caller, 'was revoked') : null;
   }
 
-  /**
-   * Returns true if the policy allows this, and the token was valid at the last tick. Nothing is
-   * counted.
-   */
+  /** Returns true if the policy allows this, and the token is valid. Nothing is counted. */
   allows(caller: Caller, needs: readonly Need[]): boolean {
     const rules = this.#rules();
     if (rules === null || rules.missing(caller, needs) !== null) return false;
