@@ -39,6 +39,20 @@ describe('the next batch', () => {
     expect(afterBatch(20, { tookMs: 100 }).delay(1, 100, 100)).toBe(10);
   });
 
+  test.each([
+    { returned: 9, shortWaits: 16 },
+    { returned: 10, shortWaits: 0 },
+  ])('waits 3 ms for $shortWaits batches if $returned of 20 callers returned in time', ({ returned, shortWaits }) => {
+    const gate = afterBatch(20, { tookMs: 100 });
+    const waits = Array.from({ length: 20 }, (_, at) => {
+      const [index, now] = [100 * (at + 1), 200 * (at + 1)];
+      gate.appended(index, at === 0 ? returned : 20, now);
+      gate.applied(index, 0, NO_WAITERS, now + 100);
+      return gate.delay(1, 100, now + 100);
+    });
+    expect(waits).toEqual(waits.map((_, at) => (at < shortWaits ? 3 : 10)));
+  });
+
   test('does not wait if its first proposal comes long after the last batch', () => {
     expect(afterBatch(20).delay(1, 100, 11)).toBe(1);
     expect(afterBatch(20).delay(1, 100, 12)).toBe(0);

@@ -13,6 +13,12 @@ const FULL_BATCH_BYTES = 512 * 1024;
 const RETURNING = 0.9;
 /** Longest wait of a proposal. It limits the effect of a batch that was slow by accident. */
 const MAX_WAIT_MS = 10;
+/**
+ * Longest wait after most callers have missed a wait, and the number of batches that it applies to.
+ * Distant callers return too late for any wait, which then only delays the other callers.
+ */
+const SHORT_WAIT_MS = 3;
+const SHORT_WAITS = 16;
 /** With fewer callers, a larger batch gains less than the wait costs. */
 const MIN_CALLERS = 4;
 
@@ -39,6 +45,9 @@ export class BatchGate {
   #waitMs = 0;
   /** Latest end of the wait. */
   #waitUntil = 0;
+  /** Size of the next batch if half of the callers return in time; 0 if it does not wait. */
+  #halfCount = 0;
+  #shortWaitsLeft = 0;
 
   /**
    * Returns the milliseconds until a batch of the queued proposals is due: 0 if it is due now,
@@ -54,6 +63,9 @@ export class BatchGate {
 
   appended(lastIndex: number, count: number, now: number): void {
     this.#open.push({ lastIndex, count, appendedAt: now });
+    if (this.#shortWaitsLeft > 0) this.#shortWaitsLeft--;
+    else if (count < this.#halfCount) this.#shortWaitsLeft = SHORT_WAITS;
+    this.#halfCount = 0;
     this.#wanted = 0;
   }
 
@@ -66,7 +78,8 @@ export class BatchGate {
     // Without a wait, the old and the new holder of a contended lock take a batch each.
     if (callers < MIN_CALLERS && waiters.granted === 0) return;
     this.#wanted = queued + callers * RETURNING;
-    this.#waitMs = Math.min(MAX_WAIT_MS, now - last.appendedAt);
+    this.#halfCount = queued + callers / 2;
+    this.#waitMs = Math.min(this.#shortWaitsLeft > 0 ? SHORT_WAIT_MS : MAX_WAIT_MS, now - last.appendedAt);
     // If the first proposal comes later than this, the callers of the last batch have left.
     this.#waitUntil = now + 2 * this.#waitMs;
   }
@@ -78,6 +91,7 @@ export class BatchGate {
 
   reset(): void {
     this.#open = [];
+    this.#halfCount = 0;
     this.#wanted = 0;
   }
 }
