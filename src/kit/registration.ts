@@ -31,6 +31,7 @@ export class InstanceRegistration {
   #registration: Registration | null = null;
   #isCritical = false;
   #running: Promise<void> = Promise.resolve();
+  #wake: () => void = () => undefined;
 
   constructor(
     context: KitContext,
@@ -61,6 +62,14 @@ export class InstanceRegistration {
     void this.#checkHealth();
   }
 
+  /**
+   * Registers again if the instance has a new lease. The client's own check would notice the end of
+   * the old lease only after up to 15 s.
+   */
+  checkLease(): void {
+    this.#wake();
+  }
+
   /** Ends the entry first, so that no more requests come while the shards are handed over. */
   async close(): Promise<void> {
     this.#closed.abort();
@@ -88,8 +97,7 @@ export class InstanceRegistration {
   async #follow(): Promise<void> {
     const { environment } = this.#context;
     while (this.#registration !== null) {
-      const { signal } = this.#registration;
-      if (!signal.aborted) await new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
+      await this.#untilLost(this.#registration);
       if (this.#isClosed || this.#instance.signal.aborted) return;
       try {
         await this.#register();
@@ -101,6 +109,17 @@ export class InstanceRegistration {
         await pause(environment, RETRY_MS, this.#instance.signal);
       }
     }
+  }
+
+  /** Resolves when the registration has ended. Closes it if the instance has a new lease. */
+  async #untilLost(registration: Registration): Promise<void> {
+    const { signal, lease } = registration;
+    if (signal.aborted) return;
+    signal.addEventListener('abort', () => this.#wake(), { once: true });
+    while (!registration.signal.aborted && lease === this.#instance.lease) {
+      await new Promise<void>((resolve) => (this.#wake = resolve));
+    }
+    await registration.close().catch((error: unknown) => this.#context.report(error, { part: 'registration' }));
   }
 
   /**

@@ -138,6 +138,7 @@ export class ServiceLifecycle {
 
   async #register(instance: ShardInstance, entry: RegistryEntry, repeat: Repeat): Promise<void> {
     const registration = new InstanceRegistration(this.#parts.home.context, instance, entry, this.#readiness);
+    this.#parts.home.shards.onRenewal(() => registration.checkLease());
     await repeat(() => {
       this.#registration = registration;
       return registration.begin();

@@ -23,6 +23,7 @@ export class ShardHost {
   readonly #parts: readonly ServicePart[];
   readonly #clock: Pick<ServiceClock, 'set'> | undefined;
   #instance: ShardInstance | null = null;
+  #onRenewal: () => void = () => undefined;
 
   /** `clock` gets the times of the cluster, the first before any shard. */
   constructor(context: KitContext, parts: readonly ServicePart[], clock?: Pick<ServiceClock, 'set'>) {
@@ -36,6 +37,11 @@ export class ShardHost {
     return this.#instance;
   }
 
+  /** Sets the function that is called at each join, and at each renewal of the lease. */
+  onRenewal(listener: () => void): void {
+    this.#onRenewal = listener;
+  }
+
   async join(options: ShardHostOptions): Promise<ShardInstance> {
     const { cell, client, service } = this.#context;
     const inService = (shard: Shard): Shard => (cell === undefined ? shard : cellShard(shard, cell));
@@ -46,7 +52,10 @@ export class ShardHost {
       ttl: LEASE_TTL,
       drainTimeout: DRAIN_TIMEOUT,
       onAcquire: (shard) => this.#acquire(inService(shard)),
-      onClock: (reading) => this.#clock?.set(reading),
+      onClock: (reading) => {
+        this.#clock?.set(reading);
+        this.#onRenewal();
+      },
       onError: (error, { step, shard }) =>
         this.#context.report(error, { part: shard === null ? step : `shard ${inService(shard).number}: ${step}` }),
     });

@@ -15,6 +15,7 @@ import { currentContext, takeIdempotencyKey } from './call-context.ts';
 import type { CallResult, CircuitBreaker } from './circuit-breaker.ts';
 import { exchange, retryAfterMs, urlOf } from './http-exchange.ts';
 import type { HttpAnswer, HttpRequest } from './http-exchange.ts';
+import { InstanceWait } from './instance-wait.ts';
 import { sendTracked, statusOf } from './open-requests.ts';
 
 export interface HttpClientOptions {
@@ -108,6 +109,7 @@ export class HttpClient {
   readonly #attempts: number;
   readonly #maxResponseBytes: number;
   readonly #bulkhead: Bulkhead;
+  readonly #instanceWait: InstanceWait;
 
   /** @internal Use `service.httpClient`. */
   constructor(context: KitContext, name: string, options: HttpClientOptions, parts: HttpClientParts) {
@@ -121,6 +123,7 @@ export class HttpClient {
     this.#attempts = positive('retry.attempts', retry.attempts ?? 3);
     this.#maxResponseBytes = positive('maxResponseBytes', options.maxResponseBytes ?? DEFAULT_RESPONSE_BYTES);
     this.#bulkhead = new Bulkhead(name, positive('concurrency', options.concurrency ?? DEFAULT_CONCURRENCY));
+    this.#instanceWait = new InstanceWait(context.environment, Math.min(this.#timeoutMs, this.#attemptMs));
     if (url !== undefined && !/^https?:\/\/[^?#]+$/iu.test(url)) throw invalid('url', 'must begin with http(s)://');
   }
 
@@ -261,7 +264,16 @@ export class HttpClient {
   #send(path: string, request: HttpRequest): Promise<HttpAnswer> {
     const { url } = this.#options;
     if (url !== undefined) return exchange(urlOf(url, path), request);
-    return this.#parts.pick().use(
+    const picker = this.#parts.pick();
+    return this.#sendToInstance(picker, path, request).catch(async (error: unknown) => {
+      if (!KvorumError.is(error, 'ERR_NO_INSTANCE')) throw error;
+      await this.#instanceWait.wait(picker, request.signal);
+      return await this.#sendToInstance(picker, path, request);
+    });
+  }
+
+  #sendToInstance(picker: Picker, path: string, request: HttpRequest): Promise<HttpAnswer> {
+    return picker.use(
       ({ address }) => {
         request.signal.throwIfAborted();
         const base = /^https?:\/\//u.test(address) ? address : `http://${address}`;
