@@ -125,7 +125,7 @@ export class ServiceKeys {
     return this.#isInCell ? `${this.prefix}cell/o` : `${this.prefix}o`;
   }
 
-  /** Topics with which the service has started in all of its cells. */
+  /** Topics with which the service has started in all of its cells, and the place of this cell. */
   get admitted(): string {
     return `${this.prefix}cell/admitted`;
   }

@@ -129,9 +129,7 @@ export class CellsStart {
     const context = contexts[index]!;
     const state = this.#states[index]!;
     const repeat: Repeat = (step) => this.#repeat(index, step);
-    const { signal } = this.#aborted;
-    const entry = await repeat(() => context.client.with(json<string[]>()).get(context.keys.admitted, { signal }));
-    state.admitted = entry?.value ?? [];
+    state.admitted = await repeat(() => readAdmitted(context, this.#aborted.signal));
     state.isAway = false;
     this.#notify();
     await this.#until(() => this.#isAdmitted);
@@ -156,7 +154,7 @@ export class CellsStart {
   /** A lost update only makes a later start wait for all cells. */
   async #noteAdmission(index: number): Promise<void> {
     const context = this.#options.contexts[index]!;
-    const entries = [...new Set([...this.#states[index]!.admitted!, ...this.#needed])];
+    const entries = [...new Set([...this.#states[index]!.admitted!, ...this.#needed, placeEntry(context)])];
     try {
       await context.client.with(json()).put(context.keys.admitted, entries);
     } catch (error) {
@@ -210,4 +208,21 @@ export class CellsStart {
     this.#changed.resolve();
     this.#changed = Promise.withResolvers();
   }
+}
+
+function placeEntry({ cell }: KitContext): string {
+  return `cell ${cell!.index}`;
+}
+
+/** Rejects with ERR_CONFIG if the cluster has the shards of another cell, as after a new `init`. */
+async function readAdmitted(context: KitContext, signal: AbortSignal): Promise<readonly string[]> {
+  const { client, keys, service } = context;
+  const entries = (await client.with(json<string[]>()).get(keys.admitted, { signal }))?.value ?? [];
+  const place = placeEntry(context);
+  const stored = entries.find((entry) => entry.startsWith('cell ')) ?? place;
+  if (stored === place) return entries;
+  const message =
+    `${service} cannot start: ${place} has the data that ${service} stored in ${stored}. ` +
+    'Run `kvorum cells forget` for all cells, and then `kvorum cells init` with the clusters in their first order';
+  throw new KvorumError('ERR_CONFIG', message, { details: { option: 'cluster' } });
 }
