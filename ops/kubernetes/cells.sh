@@ -13,9 +13,9 @@ set -eu
 
 cells=${1-}
 case $cells in
-  1 | 2 | 4 | 8 | 16) ;;
+  2 | 4 | 8 | 16) ;;
   *)
-    echo "usage: sh cells.sh CELLS, where CELLS is 1, 2, 4, 8 or 16" >&2
+    echo "usage: sh cells.sh CELLS, where CELLS is 2, 4, 8 or 16" >&2
     exit 2
     ;;
 esac

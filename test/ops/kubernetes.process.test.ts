@@ -82,10 +82,10 @@ test('each cell has names of its own, and shares only the image, the secret and 
   expect(printed.at(-1)).toMatchObject({ data: { KVORUM_CELLS: `${pods('kvorum-cell0')};${pods('kvorum-cell1')}` } });
 });
 
-test.each([[[]], [['3']], [['two']]])('cells.sh %j prints no manifest', (args) => {
+test.each([[[]], [['1']], [['3']], [['two']]])('cells.sh %j prints no manifest', (args) => {
   expect(printCells(...args)).toMatchObject({
     status: 2,
     stdout: '',
-    stderr: expect.stringContaining('1, 2, 4') as string,
+    stderr: expect.stringContaining('is 2, 4') as string,
   });
 });
