@@ -2,7 +2,7 @@
 import { MAX_CELLS, parseCells } from '../src/client/cells/cell-list.ts';
 import { KvorumError } from '../src/errors.ts';
 import { UsageError } from './exit.ts';
-import { option, type Options } from './options.ts';
+import { environmentName, option, type Options } from './options.ts';
 import { endpoints, type Parse } from './parse.ts';
 
 /** Endpoints of each cell. */
@@ -33,15 +33,36 @@ export const CELLS_OPTION = {
   }),
 } satisfies Options;
 
+/** Sources of an option. An earlier source goes before a later source. */
+const SOURCES = ['flag', 'variable', 'file', 'none'] as const;
+
+function sourceOf(key: string, given: ReadonlyMap<string, string>): (typeof SOURCES)[number] {
+  const shown = given.get(key);
+  if (shown === undefined) return 'none';
+  if (shown.startsWith(`--${key}:`)) return 'flag';
+  return shown.startsWith(`${environmentName(key)}:`) ? 'variable' : 'file';
+}
+
 /**
- * Returns the cells if a command is to work on them, and null for `--endpoints`. A flag goes before
- * the environment and the config file. Among these two, the endpoints go before the cells.
+ * Returns the cells if a command is to work on them, and null for the endpoints. The option with
+ * the earlier source counts. Two variables, or two keys of the config file, mean the endpoints.
  */
 export function chosenCells(
   { cells }: { readonly cells: CellList | undefined },
   given: ReadonlyMap<string, string>,
 ): CellList | null {
-  const isFlag = (key: string): boolean => given.get(key)?.startsWith(`--${key}:`) === true;
-  if (isFlag('cells') && isFlag('endpoints')) throw new UsageError('give --cells or --endpoints, not both');
-  return cells !== undefined && (isFlag('cells') || !given.has('endpoints')) ? cells : null;
+  const [ofCells, ofEndpoints] = [sourceOf('cells', given), sourceOf('endpoints', given)];
+  if (ofCells === 'flag' && ofEndpoints === 'flag') throw new UsageError('give --cells or --endpoints, not both');
+  return SOURCES.indexOf(ofCells) < SOURCES.indexOf(ofEndpoints) ? cells! : null;
+}
+
+/** Throws UsageError if one source has both cells and endpoints, which may be of other clusters. */
+export function checkOneTarget(given: ReadonlyMap<string, string>): void {
+  const source = sourceOf('cells', given);
+  if (source === 'none' || source !== sourceOf('endpoints', given)) return;
+  const both =
+    source === 'file'
+      ? 'the config file has both "cells" and "endpoints"'
+      : 'both KVORUM_CELLS and KVORUM_ENDPOINTS are set';
+  throw new UsageError(`${both}: choose with --cells or --endpoints, or remove one of them`);
 }

@@ -6,7 +6,6 @@ import { SHARDS } from '../src/kit/keys.ts';
 import { shardCountOf, unlessForbidden } from '../src/kit/names/known-names.ts';
 import { EXIT, exitCodeOf } from './exit.ts';
 import { printable } from './output/output.ts';
-import { nullIfUnavailable } from './unreachable.ts';
 
 export class KitCells {
   /** Client of each cell by index, or of the only cluster. */
@@ -72,11 +71,15 @@ export class KitCells {
   async #clientOf(service: string, index: number): Promise<Client> {
     const own = this.all[index]!;
     if (this.all.length === 1) return own;
-    const shardsIn = (at: number): Promise<number | null> =>
-      this.#call(at, (client) => unlessForbidden(shardCountOf(client, service)));
-    if ((await shardsIn(index)) !== null) return own;
-    const others = await Promise.all(this.all.map((_, at) => shardsIn(at).catch(nullIfUnavailable)));
-    return this.all[others.indexOf(SHARDS)] ?? own;
+    const shardsIn = (at: number): Promise<number | null> => this.#call(at, (client) => shardCountOf(client, service));
+    // A caller that may not read the space cannot search for it either.
+    if ((await unlessForbidden(shardsIn(index).then((shards) => shards === null))) !== true) return own;
+    const results = await Promise.allSettled(this.all.map((_, at) => unlessForbidden(shardsIn(at))));
+    const found = this.all[results.findIndex((result) => result.status === 'fulfilled' && result.value === SHARDS)];
+    // A cell that has not answered may have the service.
+    const failure = results.find((result) => result.status === 'rejected');
+    if (found === undefined && failure !== undefined) throw failure.reason;
+    return found ?? own;
   }
 
   /** Names the cell in an error. */

@@ -1,7 +1,7 @@
 /** The clients of `kvorum kit` commands, which fail with exit code 3 for an unknown name. */
 import type { Client } from '../src/client/index.ts';
 import { KvorumError } from '../src/errors.ts';
-import { CELLS_OPTION, chosenCells } from './cells-option.ts';
+import { CELLS_OPTION, checkOneTarget, chosenCells } from './cells-option.ts';
 import { withClient } from './cluster-client.ts';
 import type { Invocation } from './command.ts';
 import { CLIENT_OPTIONS } from './connection.ts';
@@ -37,6 +37,7 @@ export async function withKit<T>(
     return await use(cells);
   };
   const list = chosenCells(values, given);
+  checkOneTarget(given);
   if (list !== null) {
     const { withCells } = await import('./cells/cells-client.ts');
     return await withCells(list, values, (cells) => checked(new KitCells(cells.all, (index) => cells.describe(index))));

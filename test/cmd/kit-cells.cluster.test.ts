@@ -1,5 +1,5 @@
 /** `kvorum kit` and `kvorum doctor` on two cells of one real node each. The tests run in order. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
@@ -135,6 +135,23 @@ describe('with the endpoints of one cell', () => {
   });
 });
 
+describe('with both cells and endpoints', () => {
+  test('two variables are refused, because either may be meant', async () => {
+    const environment = { KVORUM_CELLS: urls.join(';'), KVORUM_ENDPOINTS: urls[1]! };
+    expect(await inProcess(['kit', 'runs', 'old'], environment)).toEqual({
+      code: 2,
+      stdout: '',
+      stderr: expect.stringContaining('choose with --cells or --endpoints') as string,
+    });
+  });
+
+  test('the variable of the cells goes before the endpoints of a config file', async () => {
+    const config = join(directory, 'config.json');
+    writeFileSync(config, JSON.stringify({ endpoints: urls[1] }));
+    expect(await kvorum(`kit runs orders --config ${config}`)).toMatchObject({ code: 0, stderr: '' });
+  });
+});
+
 describe('repairs', () => {
   test('runs and parked events of both cells are repaired', async () => {
     expect(await answer('kit replay orders news --dead')).toEqual({ requested: 2, replayed: 2 });
@@ -164,6 +181,10 @@ describe('while cell 0 is down', () => {
     const { code, stdout, stderr } = await kvorum('kit runs old --timeout 2s -o json');
     expect([code, stderr]).toEqual([5, expect.stringContaining(`the list lacks cell 0 (${urls[0]}`)]);
     expect(JSON.parse(stdout)).toMatchObject({ runs: runsWith([IDS[0]]), missingCells: [0] });
+  });
+
+  test('a run is not reported as absent if that cell may have its service', async () => {
+    expect(await kvorum(`kit run older job ${IDS[1]} --timeout 1s`)).toMatchObject({ code: 5 });
   });
 
   test('a reset changes nothing', async () => {
