@@ -90,8 +90,8 @@ async function checkOldClusters(admission: Admission): Promise<OldCluster[]> {
     return old;
   }
   const rows = await countUnpublished(database!, service, publishedOf(old));
-  // If the service cannot start on its old cluster any more, the cells publish the rows.
-  if (rows === 0 || (await hasMovedNeighbour(first))) return old;
+  // If a service of its topics has left the old cluster, the cells publish the rows.
+  if (rows === 0 || (await hasMovedNeighbour(first, home))) return old;
   throw notDrained(service, first.name, [`the table kit_outbox has ${counted(rows, 'unpublished row')} of ${service}`]);
 }
 
@@ -107,7 +107,9 @@ async function outsideOfCells(home: KitContext, [client]: readonly Client[]): Pr
   return other !== null && other.set === own?.set ? [] : [{ name: 'previousCluster', client, context: null }];
 }
 
-async function hasMovedNeighbour({ client, topics }: OldCluster): Promise<boolean> {
+async function hasMovedNeighbour({ client: old, context, topics }: OldCluster, home: KitContext): Promise<boolean> {
+  // A move leaves no trace in a cluster that is none of the cells.
+  const client = context === null ? home.client : old;
   for (const topic of [...topics.published, ...topics.subscribed]) {
     if ((await serviceOnCells(client, topic)) !== null) return true;
   }

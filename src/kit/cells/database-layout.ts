@@ -90,3 +90,21 @@ export async function moveDatabase({ cell, database, service }: KitContext, publ
     }
   });
 }
+
+/**
+ * Gives the relay of a cell its rows that an instance of the single cluster has committed after the
+ * move, and reports them. No fence stops such an instance, since `tx` needs no shard.
+ */
+export async function adoptLateRows(context: KitContext, sql: Sql): Promise<void> {
+  const { cell, service } = context;
+  const { index, count } = cell!;
+  const { rowCount } = await sql.query(
+    `update kit_outbox set service = $2 where service = $1 and position = 0 and shard % ${count} = ${index}`,
+    [service, nameInCell(service, cell)],
+  );
+  if (rowCount === 0) return;
+  const message =
+    `an instance of ${service} that uses a single cluster has added rows to the outbox after the move to cells. ` +
+    `They are published late and out of order (rows: ${rowCount}): stop that instance`;
+  context.report(new KvorumError('ERR_CONFIG', message, { details: { rows: rowCount } }), { part: 'relay' });
+}

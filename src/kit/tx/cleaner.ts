@@ -2,6 +2,7 @@
 import { pause } from '../../client/environment.ts';
 import type { ClientEnvironment } from '../../client/environment.ts';
 import { nameInCell } from '../cells/cell-place.ts';
+import { adoptLateRows } from '../cells/database-layout.ts';
 import type { Database } from '../database/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import { dateDone, deleteDone } from './done.ts';
@@ -19,7 +20,7 @@ const BATCH_ROWS = 500;
 /** With BATCH_ROWS, this deletes up to 10,000 rows a second. */
 const BATCH_PAUSE_MS = 50;
 
-/** Works on the owner of shard 0. */
+/** Works on the owner of the first shard. */
 export class Cleaner implements ShardWork {
   readonly #context: KitContext;
   readonly #database: Database;
@@ -48,6 +49,7 @@ export class Cleaner implements ShardWork {
       if (signal.aborted) return;
       const now = Math.floor(environment.wallNow());
       try {
+        if (cell !== undefined) await adoptLateRows(this.#context, this.#database);
         // Positions are times in microseconds. A row after `o` is not published, however old it is.
         const published = Number((await client.get(keys.published, { signal }))?.value ?? 0);
         const before = Math.min(published, (now - this.#retentionMs) * 1000);

@@ -153,6 +153,37 @@ test('unpublished rows go to the cells if a subscriber has moved, so that the ol
   expect(shop.billed.toSorted()).toEqual(KEYS.map((key) => `${key}:1`).toSorted());
 });
 
+test('unpublished rows go to the cells if a subscriber has moved from previousCluster', async () => {
+  const shop = await openWithOutside();
+  await (await shop.startBilling(alone(OUTSIDE))).run((running) => running.close());
+  const app = await shop.startOrders(alone(OUTSIDE));
+  await app.run(({ orders }) => orders.close());
+  await shop.publish(app, KEYS, 1);
+  await shop.startBilling(WITH_PREVIOUS);
+  await shop.startOrders(WITH_PREVIOUS);
+  await shop.untilBilled(2);
+  expect(shop.billed.toSorted()).toEqual(KEYS.map((key) => `${key}:1`).toSorted());
+});
+
+test('rows that an instance of the old cluster commits after the move reach the cells, and are reported', async () => {
+  const shop = await Shop.open();
+  const billing = await shop.startBilling(alone(0));
+  const old = await shop.startOrders(alone(0));
+  await billing.run((running) => running.close());
+  // `tx` works without a lease, so the move cannot see this instance.
+  await old.run(({ orders }) => orders.close());
+  const app = await shop.startOrders();
+  await shop.startBilling();
+  await shop.publish(old, KEYS, 1);
+  for (const id of KEYS) await old.run(({ orders, checkout }) => orders.tx((tx) => tx.start(checkout, id, false)));
+  await shop.cluster.advance('4s');
+  await shop.cluster.skip('1m');
+  await shop.cluster.until(() => shop.billed.length + shop.charged.length === 4, 'all rows have taken effect');
+  expect(shop.billed.toSorted()).toEqual(KEYS.map((key) => `${key}:1`).toSorted());
+  expect(shop.charged.toSorted()).toEqual(KEYS.toSorted());
+  expect(app.errors).toMatchObject([0, 1].map(() => ({ code: 'ERR_CONFIG' })));
+});
+
 test('events that a topic keeps move to their cells, also if several instances start at once', async () => {
   const shop = await Shop.open();
   const prices = topic('prices', { set: z.object({ id: z.string() }) }, { key: 'id', retention: 'latest' });
