@@ -18,9 +18,8 @@ COPY --from=build /kvorum/docs/*.md /opt/kvorum/docs/
 COPY --from=build /kvorum/node_modules /opt/kvorum/node_modules
 RUN ln -s /opt/kvorum/dist/cmd/kvorum.js /usr/local/bin/kvorum \
   && install --directory --owner=1000 --group=1000 --mode=700 /data
-ENV NODE_ENV=production KVORUM_DATA_DIR=/data
-# By default, glibc keeps free memory for each thread.
-ENV MALLOC_ARENA_MAX=2
+# Without MALLOC_ARENA_MAX, glibc keeps free memory for each thread.
+ENV NODE_ENV=production KVORUM_DATA_DIR=/data MALLOC_ARENA_MAX=2
 USER 1000:1000
 VOLUME /data
 EXPOSE 7101 7201
