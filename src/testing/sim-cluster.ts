@@ -31,8 +31,8 @@ export interface SimClusterOptions {
   /** Number of nodes, which are named n1, n2, … Default 3. */
   readonly nodes?: number | undefined;
   /**
-   * Number of cells, each with `nodes` nodes. Those of cell 1 are named c1n1, c1n2, … The services
-   * of `startProcess` run on all cells; `client` and `leader` belong to cell 0. Default 1.
+   * Number of cells, each with `nodes` nodes. The nodes of cell 1 are named c1n1, c1n2, … The
+   * services of `startProcess` run on all cells; `client` and `leader` belong to cell 0. Default 1.
    */
   readonly cells?: number | undefined;
   readonly timing?: PartialOptions<Timing> | undefined;
