@@ -1,11 +1,12 @@
 import { describe, expect, test } from 'vitest';
 import { BatchGate } from '../../src/node/replica/batch-gate.ts';
+import { LongWait } from '../../src/node/replica/long-wait.ts';
 
 const NO_WAITERS = { queued: 0, granted: 0 };
 
 /** Returns a gate whose batch of `count` proposals took from time 0 to `tookMs`. */
-function afterBatch(count: number, { queued = 0, tookMs = 4, waiters = NO_WAITERS } = {}): BatchGate {
-  const gate = new BatchGate();
+function afterBatch(count: number, { queued = 0, tookMs = 4, waiters = NO_WAITERS, isBusy = false } = {}): BatchGate {
+  const gate = new BatchGate(() => isBusy);
   gate.appended(count, count, 0);
   gate.applied(count, queued, waiters, tookMs);
   return gate;
@@ -13,7 +14,7 @@ function afterBatch(count: number, { queued = 0, tookMs = 4, waiters = NO_WAITER
 
 describe('the next batch', () => {
   test('waits until the last one is applied, unless it is full', () => {
-    const gate = new BatchGate();
+    const gate = new BatchGate(() => false);
     expect(gate.delay(1, 100, 0)).toBe(0);
     gate.appended(10, 3, 0);
     expect(gate.delay(100, 100, 1)).toBe(Infinity);
@@ -83,5 +84,69 @@ describe('the next batch', () => {
     const gate = afterBatch(count, { waiters: { queued, granted: 1 } });
     expect(gate.delay(1, 100, 5)).toBe(4);
     expect(gate.delay(2, 100, 5)).toBe(0);
+  });
+});
+
+describe('if the leader is short of CPU, the next batch', () => {
+  /** Returns a gate whose trial ended at 28 ms, and the batch of this trial at 30 ms. */
+  function afterTrial(lastArrivalAt: number, count = 20): BatchGate {
+    const gate = afterBatch(20, { tookMs: 2, isBusy: true });
+    expect(gate.delay(1, 100, 4)).toBe(24);
+    expect(gate.delay(count, 100, lastArrivalAt)).toBe(28 - lastArrivalAt);
+    expect(gate.delay(count, 100, 28)).toBe(0);
+    gate.appended(20 + count, count, 28);
+    gate.applied(20 + count, 0, NO_WAITERS, 30);
+    return gate;
+  }
+
+  test('is a trial, which waits for at most 40 ms unless it is full', () => {
+    const gate = afterBatch(20, { tookMs: 100, isBusy: true });
+    expect(gate.delay(511, 100, 100)).toBe(40);
+    expect(gate.delay(512, 100, 100)).toBe(0);
+  });
+
+  test('waits long for the callers if the proposals stopped during the trial', () => {
+    const gate = afterTrial(20);
+    expect(gate.delay(1, 100, 31)).toBe(24);
+    expect(gate.delay(18, 100, 40)).toBe(0);
+  });
+
+  test('waits as usual if the proposals went on', () => {
+    expect(afterTrial(27).delay(1, 100, 31)).toBe(2);
+  });
+
+  test('does not wait long if most callers left during the trial', () => {
+    expect(afterTrial(20, 9).delay(1, 100, 31)).toBe(2);
+  });
+
+  test('does not wait long for few callers', () => {
+    expect(afterBatch(3, { isBusy: true }).delay(1, 100, 4)).toBe(0);
+    expect(afterBatch(1, { isBusy: true, waiters: { queued: 0, granted: 1 } }).delay(1, 100, 4)).toBe(4);
+  });
+});
+
+describe('trials of a long wait', () => {
+  /** Returns the times of the trials of one minute. */
+  function trials(quietShare: number): number[] {
+    const wait = new LongWait(() => true);
+    return Array.from({ length: 240 }, (_, at) => 250 * at).filter((now) => {
+      if (wait.next(now) !== 'trial') return false;
+      wait.tried(quietShare, now);
+      return true;
+    });
+  }
+
+  test('are repeated every 2 s while they pass', () => {
+    expect(trials(0.5)).toEqual(Array.from({ length: 30 }, (_, at) => 2000 * at));
+  });
+
+  test('become rare while they fail', () => {
+    expect(trials(0)).toEqual([0, 250, 750, 1750, 3750, 7750, 15_750, 31_750, 47_750]);
+  });
+
+  test('end with the shortage of CPU, and so do the long waits', () => {
+    const wait = new LongWait(() => false);
+    wait.tried(1, 0);
+    expect([wait.next(1999), wait.next(2000)]).toEqual(['long', 'usual']);
   });
 });

@@ -5,7 +5,7 @@ import { openLevelStore } from '../../storage/leveldb/level-store.ts';
 import { createLibp2pTransport } from '../../transport/libp2p/libp2p-transport.ts';
 import { AuditLog } from './audit/audit-log.ts';
 import { realEnvironment } from './env.ts';
-import { registerMachineMetrics } from './machine-metrics.ts';
+import { registerMachineMetrics } from './machine/machine-metrics.ts';
 import type { Platform } from './platform.ts';
 
 export const realPlatform: Platform = {

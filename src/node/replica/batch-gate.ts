@@ -3,8 +3,10 @@
  * nodes, whatever it contains, so there is one at a time, and it grows meanwhile.
  *
  * After a batch its callers mostly write again, so the next batch waits for them, though at most
- * for the time that a batch takes (ADR 0021). A few callers alone never wait.
+ * for the time that a batch takes (ADR 0021). A few callers alone never wait. A leader that is
+ * short of CPU may wait longer: see `LongWait`.
  */
+import { LongWait, longWaitMs } from './long-wait.ts';
 
 /** A batch of this size is appended at once, even beside another one. */
 const FULL_BATCH_COUNT = 512;
@@ -28,6 +30,13 @@ interface Batch {
   readonly appendedAt: number;
 }
 
+/** Wait that shows whether the proposals stop. */
+interface Trial {
+  /** Queued proposals, and the time when the last of them was noticed. */
+  readonly queued: number;
+  readonly grewAt: number;
+}
+
 /** Changes that applied entries have made to the queues of locks. */
 export interface Waiters {
   /** Callers that have begun to wait. They do not write again soon. */
@@ -48,12 +57,19 @@ export class BatchGate {
   /** Size of the next batch if half of the callers return in time; 0 if it does not wait. */
   #halfCount = 0;
   #shortWaitsLeft = 0;
+  readonly #longWait: LongWait;
+  #trial: Trial | null = null;
+
+  constructor(isShortOfCpu: () => boolean) {
+    this.#longWait = new LongWait(isShortOfCpu);
+  }
 
   /**
    * Returns the milliseconds until a batch of the queued proposals is due: 0 if it is due now,
    * Infinity until the last batch is applied.
    */
   delay(queued: number, queuedBytes: number, now: number): number {
+    if (this.#trial !== null && queued > this.#trial.queued) this.#trial = { queued, grewAt: now };
     if (queued >= FULL_BATCH_COUNT || queuedBytes >= FULL_BATCH_BYTES) return 0;
     if (this.#open.length > 0) return Infinity;
     if (queued >= this.#wanted) return 0;
@@ -63,6 +79,7 @@ export class BatchGate {
 
   appended(lastIndex: number, count: number, now: number): void {
     this.#open.push({ lastIndex, count, appendedAt: now });
+    if (this.#trial !== null) this.#endTrial(this.#trial, now);
     if (this.#shortWaitsLeft > 0) this.#shortWaitsLeft--;
     else if (count < this.#halfCount) this.#shortWaitsLeft = SHORT_WAITS;
     this.#halfCount = 0;
@@ -77,11 +94,24 @@ export class BatchGate {
     const callers = last.count - waiters.queued + waiters.granted;
     // Without a wait, the old and the new holder of a contended lock take a batch each.
     if (callers < MIN_CALLERS && waiters.granted === 0) return;
-    this.#wanted = queued + callers * RETURNING;
+    const kind = callers < MIN_CALLERS ? 'usual' : this.#longWait.next(now);
+    if (kind === 'trial') {
+      this.#trial = { queued: 0, grewAt: now };
+      // The callers that missed a usual wait may be in time for a long one.
+      this.#shortWaitsLeft = 0;
+    }
+    this.#wanted = kind === 'trial' ? Infinity : queued + callers * RETURNING;
     this.#halfCount = queued + callers / 2;
-    this.#waitMs = Math.min(this.#shortWaitsLeft > 0 ? SHORT_WAIT_MS : MAX_WAIT_MS, now - last.appendedAt);
+    const batchMs = now - last.appendedAt;
+    if (this.#shortWaitsLeft > 0) this.#waitMs = Math.min(SHORT_WAIT_MS, batchMs);
+    else this.#waitMs = kind === 'usual' ? Math.min(MAX_WAIT_MS, batchMs) : longWaitMs(batchMs);
     // If the first proposal comes later than this, the callers of the last batch have left.
     this.#waitUntil = now + 2 * this.#waitMs;
+  }
+
+  #endTrial({ grewAt }: Trial, now: number): void {
+    this.#trial = null;
+    this.#longWait.tried((now - grewAt) / this.#waitMs, now);
   }
 
   /** The timer of the wait has run, which may be up to a millisecond early. */
@@ -91,6 +121,7 @@ export class BatchGate {
 
   reset(): void {
     this.#open = [];
+    this.#trial = null;
     this.#halfCount = 0;
     this.#wanted = 0;
   }
