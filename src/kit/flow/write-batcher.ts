@@ -21,6 +21,15 @@ interface WaitingWrite {
 
 /** Number of commits at the same time. More of them would contain less, and cost more. */
 const MAX_COMMITS = 2;
+/**
+ * Writes from which a commit is shared. Its runs mostly write again at once, so the next commit
+ * waits for them. Fewer runs gain less than the wait costs.
+ */
+const SHARED_FROM_WRITES = 4;
+/** Time for these runs to return: the shortest timer. Their steps may take longer. */
+const RETURN_MS = 1;
+/** Waiting writes that do not wait for a shared commit: a larger commit would save little. */
+const ENOUGH_WRITES = 64;
 /** The cluster accepts 128 operations in a transaction. */
 const MAX_OPERATIONS = 128;
 /** Size of the values in a shared commit, in characters. */
@@ -32,6 +41,8 @@ export class WriteBatcher {
   readonly #context: KitContext;
   #waiting: WaitingWrite[] = [];
   #commits = 0;
+  /** Shared commits that are under way, or whose runs may still return. */
+  #sharedCommits = 0;
 
   constructor(context: KitContext) {
     this.#context = context;
@@ -55,7 +66,11 @@ export class WriteBatcher {
   }
 
   #commitNext(): void {
-    while (this.#commits < MAX_COMMITS && this.#waiting.length > 0) void this.#commit(this.#takeBatch());
+    while (this.#isCommitDue) void this.#commit(this.#takeBatch());
+  }
+
+  get #isCommitDue(): boolean {
+    return this.#commits < MAX_COMMITS && this.#waiting.length >= (this.#sharedCommits > 0 ? ENOUGH_WRITES : 1);
   }
 
   #takeBatch(): readonly WaitingWrite[] {
@@ -72,15 +87,26 @@ export class WriteBatcher {
   }
 
   async #commit(writes: readonly WaitingWrite[]): Promise<void> {
+    // If writes are left, the commit is full, and the next one need not wait.
+    const isShared = writes.length >= SHARED_FROM_WRITES && this.#waiting.length === 0;
     this.#commits++;
+    if (isShared) this.#sharedCommits++;
     const isWritten = await this.#tryTogether(writes);
     this.#commits--;
+    if (isShared) this.#endSharedSoon();
     this.#commitNext();
     for (const { shard, make, options, resolve } of writes) {
       // One of the shards may have been lost, and the others have to be written all the same.
       if (isWritten) resolve(true);
       else void writeOwned(this.#context, shard, make, options).then(resolve);
     }
+  }
+
+  #endSharedSoon(): void {
+    this.#context.environment.after(RETURN_MS, () => {
+      this.#sharedCommits--;
+      this.#commitNext();
+    });
   }
 
   async #tryTogether(writes: readonly WaitingWrite[]): Promise<boolean> {

@@ -1,0 +1,62 @@
+/** Counts the commits of runs that write at the same time. A commit takes 4 ms of virtual time. */
+import { expect, test } from 'vitest';
+
+import { put, type Shard } from '../../../src/client/index.ts';
+import { WriteBatcher } from '../../../src/kit/flow/write-batcher.ts';
+import type { KitContext } from '../../../src/kit/types.ts';
+import { VirtualTime } from '../../../src/testing/virtual-time.ts';
+
+const COMMIT_MS = 4;
+const SHARD = { space: 'orders', number: 0, token: 1 } as unknown as Shard;
+
+interface Played {
+  /** Writes of each commit. */
+  readonly sizes: readonly number[];
+  /** End of each run, and of the last one. */
+  readonly endedAtMs: readonly number[];
+  readonly tookMs: number;
+}
+
+/** Lets each run write `steps` times. `stepMs` returns the duration of the steps of a run. */
+async function play(runs: number, steps: number, stepMs: (run: number) => number = () => 0): Promise<Played> {
+  const time = new VirtualTime();
+  const environment = time.process(() => 0);
+  const sleep = (ms: number): Promise<void> => new Promise((resolve) => environment.after(ms, resolve));
+  const sizes: number[] = [];
+  const txn = async ({ then }: { readonly then: readonly unknown[] }): Promise<{ succeeded: boolean }> => {
+    sizes.push(then.length);
+    await sleep(COMMIT_MS);
+    return { succeeded: true };
+  };
+  const batcher = new WriteBatcher({ environment, client: { txn } } as unknown as KitContext);
+  const work = async (run: number): Promise<number> => {
+    for (let step = 0; step < steps; step++) {
+      if (stepMs(run) > 0) await sleep(stepMs(run));
+      expect(await batcher.write(SHARD, () => [put(`${run}/${step}`, '')])).toBe(true);
+    }
+    return time.now;
+  };
+  const endedAtMs = await time.settle(Promise.all(Array.from({ length: runs }, (_, run) => work(run))));
+  return { sizes, endedAtMs, tookMs: time.now };
+}
+
+test('32 runs with quick steps come to share each commit', async () => {
+  const { sizes } = await play(32, 20);
+  expect(sizes.filter((size) => size === 32).length).toBeGreaterThanOrEqual(18);
+  expect(sizes.length).toBeLessThanOrEqual(24);
+});
+
+test.each([1, 2])('%i runs wait neither for each other nor for a timer', async (runs) => {
+  expect((await play(runs, 20)).tookMs).toBe(20 * COMMIT_MS);
+});
+
+test('256 runs have two commits under way', async () => {
+  const { sizes, tookMs } = await play(256, 20);
+  expect(tookMs).toBeLessThan(0.6 * sizes.length * COMMIT_MS);
+  expect(sizes.length).toBeLessThan((256 * 20) / 64);
+});
+
+test('runs with quick steps do not wait for runs with slow steps', async () => {
+  const { endedAtMs } = await play(16, 20, (run) => (run < 8 ? 0 : 30));
+  expect(Math.max(...endedAtMs.slice(0, 8))).toBeLessThanOrEqual(22 * (COMMIT_MS + 1));
+});
