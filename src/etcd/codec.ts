@@ -82,7 +82,8 @@ function writeValue(writer: protobuf.Writer, field: Field, value: unknown): prot
 /** Reads fields up to `reader.len`. */
 function readMessage(reader: Reader, layout: Layout, depth: number): Fields {
   if (depth > MAX_DEPTH) throw new RangeError(`the message has more than ${MAX_DEPTH} levels`);
-  const message = { ...layout.empty };
+  // A spread of so many shapes takes four times as long.
+  const message = Object.assign({}, layout.empty) as Fields;
   while (reader.pos < reader.len) {
     const tag = reader.tag();
     const wireType = tag & 7;

@@ -69,7 +69,8 @@ export function setField(message: Fields, layout: Layout, field: Field, value: u
     return;
   }
   if (field.isOneof) {
-    for (const other of layout.fields) if (other.isOneof) message[other.name] = undefined;
+    for (const { isOneof, name } of layout.fields)
+      if (isOneof && message[name] !== undefined) message[name] = undefined;
   }
   message[field.name] = value;
 }

@@ -375,12 +375,13 @@ export class Machine {
   #refusalOf({ principal, authRevision, operation }: DecodedCommand): CommandRefusal | null {
     // Null below feature level 4, since older replicas ignore the caller.
     const caller = this.#coordinator.principal;
-    if (caller === null) return null;
+    const { access } = this;
+    if (caller === null || access === null) return null;
     const ofLeases = this.needsOfLeases(operation, caller);
     const hasChanged = authRevision !== this.accessRevision;
     if (!hasChanged && ofLeases.length === 0) return null;
     const needs = hasChanged ? [...needsOf(operation), ...ofLeases] : ofLeases;
-    const reason = this.access?.refusal(this.#principalOf(principal!), needs) ?? null;
+    const reason = access.refusal(this.#principalOf(principal!), needs);
     return reason === null ? null : this.#refuse('ERR_FORBIDDEN', reason);
   }
 

@@ -39,10 +39,12 @@ export function hasTooManyOperations(txn: NestedTxn): boolean {
 function countOperations({ compare, then, otherwise }: NestedTxn, allowed: number): number {
   const longest = Math.max(compare.length, then.length, otherwise.length);
   if (longest > allowed) return Number.POSITIVE_INFINITY;
-  let count = compare.length + then.length + otherwise.length;
-  for (const step of [...then, ...otherwise]) {
-    if (step.type === 'txn') count += countOperations(step, allowed - longest);
-  }
+  return compare.length + countSteps(then, allowed - longest) + countSteps(otherwise, allowed - longest);
+}
+
+function countSteps(steps: readonly NestedStep[], allowed: number): number {
+  let count = steps.length;
+  for (const step of steps) if (step.type === 'txn') count += countOperations(step, allowed);
   return count;
 }
 

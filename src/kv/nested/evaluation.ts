@@ -138,7 +138,8 @@ function runPut(step: NestedPut, draft: Draft): NestedResponse {
   // An earlier step may have deleted the key.
   if (before === null && (keepValue || keepLease)) throw errorOfFault('keyNotFound');
   const prev = step.prev && before !== null ? draft.answer(before) : null;
-  const { value, contentType } = keepValue && before !== null ? draft.read(before) : { ...step, contentType: null };
+  const kept = keepValue && before !== null ? draft.read(before) : null;
+  const [value, contentType] = [kept?.value ?? step.value, kept?.contentType ?? null];
   draft.put({ key, value, contentType, lease: keepLease ? (before?.lease ?? null) : step.lease }, before);
   return { type: 'put', revision: draft.revision, prev };
 }

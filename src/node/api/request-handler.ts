@@ -361,7 +361,11 @@ export class RequestHandler {
   #limited(key: Key, extraBytes: number): ByteKey {
     if (typeof key !== 'string' && !(key instanceof Uint8Array))
       throw new KvorumError('ERR_BAD_KEY', 'a key is a string or bytes');
-    const byteKey = typeof key === 'string' ? textToKey(key) : bytesToKey(key);
+    return this.checkLength(typeof key === 'string' ? textToKey(key) : bytesToKey(key), extraBytes);
+  }
+
+  /** Returns a key that is not too long. The end of a range has one of `extraBytes`. */
+  checkLength(byteKey: ByteKey, extraBytes: number): ByteKey {
     const { maxKeyBytes } = this.#limits;
     if (byteKey.length > maxKeyBytes + extraBytes) {
       throw new KvorumError('ERR_TOO_LARGE', `the key has ${byteKey.length} bytes, ${maxKeyBytes} are allowed`, {

@@ -2,12 +2,19 @@
 import type { NodeAccess } from '../../../api/access.ts';
 import type { CallOptions, MutationOptions, StateOptions } from '../../../api/calls.ts';
 import type { LeaseAnswer } from '../../../api/coordination.ts';
-import type { EtcdCalls, HistoryHash, LeaseRequest, NestedTxn, NestedTxnAnswer } from '../../../api/etcd-calls.ts';
+import type {
+  EtcdCalls,
+  HistoryHash,
+  LeaseRequest,
+  NestedStep,
+  NestedTxn,
+  NestedTxnAnswer,
+} from '../../../api/etcd-calls.ts';
 import { MAX_TTL_MS, MIN_TTL_MS } from '../../../api/limits.ts';
 import { writableKey } from '../../../api/reserved-keys.ts';
 import { KvorumError } from '../../../errors.ts';
 import { keyToBytes } from '../../../kv/keys.ts';
-import { allSteps, faultOfNested, isReadOnly } from '../../../kv/nested/check.ts';
+import { faultOfNested, isReadOnly } from '../../../kv/nested/check.ts';
 import { errorOfFault } from '../../../kv/nested/evaluation.ts';
 import type { ByteKey, KeyRange } from '../../../kv/types.ts';
 import { HistoryHasher } from '../../../kv/versions/history-hash.ts';
@@ -52,23 +59,26 @@ export class EtcdApi implements EtcdCalls {
   }
 
   #checkSizes(txn: NestedTxn): void {
-    for (const step of [{ ...txn, type: 'txn' } as const, ...allSteps(txn)]) {
-      if (step.type === 'put') {
-        writableKey(this.#calls.key(keyToBytes(step.key)));
-        this.#calls.value(step.value);
-      } else if (step.type === 'txn') {
-        for (const compare of step.compare) {
-          this.#checkRange(compare);
-          if (compare.target === 'value') this.#calls.value(compare.value);
-        }
-      } else this.#checkRange(step);
+    for (const compare of txn.compare) {
+      this.#checkRange(compare);
+      if (compare.target === 'value') this.#calls.value(compare.value);
     }
+    for (const step of txn.then) this.#checkStep(step);
+    for (const step of txn.otherwise) this.#checkStep(step);
+  }
+
+  #checkStep(step: NestedStep): void {
+    if (step.type === 'put') {
+      writableKey(this.#calls.key(keyToBytes(step.key)));
+      this.#calls.value(step.value);
+    } else if (step.type === 'txn') this.#checkSizes(step);
+    else this.#checkRange(step);
   }
 
   #checkRange({ start, end }: KeyRange): void {
-    this.#calls.bound(keyToBytes(start));
+    this.#calls.checkLength(start, 1);
     // The range of the longest key ends one byte after it.
-    if (end !== null) this.#calls.bound(keyToBytes(end));
+    if (end !== null) this.#calls.checkLength(end, 1);
   }
 
   async leaseGrantAs({ id, ttlMs }: LeaseRequest, options: MutationOptions = {}): Promise<LeaseAnswer> {
