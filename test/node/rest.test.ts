@@ -35,7 +35,6 @@ const counting: SimClusterOptions['platform'] = (node, platform) => {
       now: () => env.now(),
       wallTime: () => env.wallTime(),
       random: () => env.random(),
-      isShortOfCpu: () => env.isShortOfCpu(),
       soon: (task) => env.soon(task),
       endOfTurn: (task) => env.endOfTurn(task),
       after: (delayMs, task) => env.after(delayMs, counted(task)),

@@ -25,7 +25,7 @@ export interface Environment {
   /** Runs `task` once after `delayMs`, unless the returned function is called first. */
   after(delayMs: number, task: () => void): () => void;
   /** The node has lately had to wait for a core, so saving CPU also saves time. */
-  isShortOfCpu(): boolean;
+  isShortOfCpu?(): boolean;
 }
 
 const coreWait = new CoreWait();
