@@ -23,12 +23,8 @@ test.each(['frozen', 'cut off'])('while the leader is %s, instances keep their l
   else cluster.partition([leader.name], others);
   await app.run(({ orders, checkout }) => orders.tx((tx) => tx.start(checkout, 'a', false)));
   await shop.publish(app, ['a'], 1);
-  // Long before the idle timeout of the watches.
-  await cluster.until(
-    () => shop.charged.length + shop.billed.length === 2,
-    'the step and the handler have run',
-    12_000,
-  );
+  // One attempt times out, and the watches follow the call to another node.
+  await cluster.until(() => shop.charged.length + shop.billed.length === 2, 'the step and the handler have run', 4000);
   expect(await leases()).toEqual(before);
   expect(before).toHaveLength(1);
 });

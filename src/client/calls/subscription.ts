@@ -1,6 +1,7 @@
 /** Streams that continue at another node when one fails. */
 import { KvorumError } from '../../errors.ts';
 import type { Attempt, ClientTransport, Stream } from '../transport/api.ts';
+import type { Endpoint } from '../transport/endpoints.ts';
 import { Backoff } from './backoff.ts';
 import type { ClientContext } from '../client-context.ts';
 import { durationMs } from '../duration.ts';
@@ -49,9 +50,11 @@ export async function* follow<M, T>(
     let transport: ClientTransport | null = null;
     let stream: Stream<M> | null = null;
     const close = (): void => stream?.close();
+    let streams: Endpoint['streams'] | undefined;
+    const onAnswer = (endpoint: Endpoint): void => void (streams = endpoint.streams.add(close));
     try {
       const timeoutMs = began ? Infinity : caller.options.timeoutMs;
-      stream = await caller.run('read', { signal: ended, timeoutMs }, (through, attempt) => {
+      stream = await caller.run('read', { signal: ended, timeoutMs, onAnswer }, (through, attempt) => {
         transport = through;
         return follower.open(through, attempt);
       });
@@ -80,6 +83,7 @@ export async function* follow<M, T>(
       }
     } finally {
       ended.removeEventListener('abort', close);
+      streams?.delete(close);
       close();
     }
     if (over()) break;

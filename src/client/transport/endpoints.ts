@@ -18,6 +18,8 @@ export interface Endpoint {
    * here, so it is asked last until then.
    */
   isProved: boolean;
+  /** Functions that close its open streams, which then continue at another endpoint. */
+  readonly streams: Set<() => void>;
 }
 
 /** Turns members into endpoints. */
@@ -178,7 +180,7 @@ export class Endpoints {
 }
 
 function fresh(transport: ClientTransport, isProved: boolean, rank = 0): Endpoint {
-  return { transport, avoidUntil: 0, restUntil: 0, failures: 0, rank, isProved };
+  return { transport, avoidUntil: 0, restUntil: 0, failures: 0, rank, isProved, streams: new Set() };
 }
 
 function rankOf({ rank, isProved }: Endpoint): number {
