@@ -260,12 +260,17 @@ export class InstanceHandle implements ShardInstance {
     const { caller } = this.#context;
     const backoff = new Backoff(caller.environment, caller.options.backoff);
     // The cluster may have kept the old lease, and shards with it.
-    await lost.revoke('the instance joins again').catch((error: unknown) => this.#report(error));
+    const revoke = (): Promise<void> =>
+      lost.revoke('the instance joins again').catch((error: unknown) => this.#report(error));
+    await revoke();
     while (!this.signal.aborted) {
       try {
         // One write without a time limit: a second one could leave a lease behind that no instance
         // uses.
         await this.#join({ signal: this.signal, timeoutMs: Infinity });
+        // A cluster that was down has missed the revocation, and has given the lease a whole TTL.
+        // A new cluster may have given the same id to the new lease.
+        if (this.lease !== lost.id) void revoke();
         return;
       } catch (error) {
         this.#report(error);

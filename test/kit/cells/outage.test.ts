@@ -44,6 +44,21 @@ describe.each([0, 1])('while cell %i is away', (away) => {
     expect(shop.billed.slice(8)).toEqual(Array.from({ length: 8 }, (_, n) => `${waiting}:${n}`));
   });
 
+  test('its runs continue soon after its restart, which has renewed the lost lease of the instance', async () => {
+    const shop = await Shop.open();
+    const { cluster } = shop;
+    const app = await shop.startOrders();
+    await cluster.advance(4000);
+    cluster.cell(away).crash();
+    await app.run(({ orders, checkout }) => orders.tx((tx) => tx.start(checkout, waiting, false)));
+    await cluster.advance(20_000);
+    await cluster.cell(away).start();
+    const begin = cluster.now;
+    await cluster.until(() => shop.charged.length === 1, 'the run has finished');
+    // An election and a pause between attempts. The lease would last for 5 s.
+    expect(cluster.now - begin).toBeLessThan(3000);
+  });
+
   test('an instance starts with the stored settings, and joins the cell when it is back', async () => {
     const shop = await Shop.open();
     const { cluster } = shop;
