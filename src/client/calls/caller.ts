@@ -49,8 +49,6 @@ export interface RunOptions {
   readonly internal?: boolean;
   /** Called for each failed attempt that may be repeated. */
   readonly onFailure?: (error: KvorumError) => void;
-  /** Called with the endpoint that has answered. */
-  readonly onAnswer?: (endpoint: Endpoint) => void;
   /** Repeats a write with its original sequence number; see `unanswered`. */
   readonly slot?: SequenceSlot;
   /**
@@ -198,11 +196,6 @@ export class Caller {
           );
           isOpen = false;
           this.endpoints.answered(endpoint);
-          options.onAnswer?.(endpoint);
-          // A node that hangs or is cut off keeps its streams open, but sends nothing new.
-          if (failed !== endpoint && (last?.code === 'ERR_TIMEOUT' || last?.code === 'ERR_NO_LEADER')) {
-            for (const close of failed!.streams) close();
-          }
           if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(endpoint);
           return result;
         } catch (thrown) {

@@ -69,8 +69,6 @@ export class InstanceLease {
    * released shards to this instance again.
    */
   #isLeaving = false;
-  /** The cluster has confirmed a revocation. */
-  #isRevoked = false;
   /** Difference of the clock of the cluster to `leaseNow`. Null until an answer has a time. */
   #clusterLeadMs: number | null = null;
 
@@ -153,18 +151,15 @@ export class InstanceLease {
 
   /**
    * Ends the lease at once, with all its ownerships. Retries until the cluster answers or the lease
-   * must have ended. Can be repeated.
+   * must have ended.
    */
   async revoke(reason: string): Promise<void> {
     const endsBy = this.#life.endsBy();
     this.#life.end(new KvorumError('ERR_LEASE_NOT_FOUND', `lease ${this.id} was revoked: ${reason}`));
-    if (this.#life.isGone || this.#isRevoked) return;
+    if (this.#life.isGone) return;
     const request = { ...this.#instance, abandon: true };
     try {
-      await releaseOrExpire(this.#context, endsBy, async (transport, attempt) => {
-        await transport.shardsLeave(request, attempt);
-        this.#isRevoked = true;
-      });
+      await releaseOrExpire(this.#context, endsBy, (transport, attempt) => transport.shardsLeave(request, attempt));
     } catch (error) {
       // The space was deleted, so the instance had left.
       if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;

@@ -95,6 +95,8 @@ export class InstanceHandle implements ShardInstance {
   #waiting = 0;
   /** Settles when no join is pending. */
   #joining: Promise<void> | null = null;
+  /** Leases that were lost, until a shard map has the current lease. */
+  readonly #lost: InstanceLease[] = [];
   #closing: Promise<void> | null = null;
 
   constructor(context: ClientContext, options: InstanceOptions) {
@@ -224,6 +226,17 @@ export class InstanceHandle implements ShardInstance {
   #follow(): void {
     const holding = this.#feed.holding(this.lease);
     if (holding !== null) this.#lease?.update(holding);
+    if (this.#lost.length > 0) this.#revokeKept();
+  }
+
+  /** A cluster that was down has missed the revocations, and has given each lease a whole TTL. */
+  #revokeKept(): void {
+    if (this.#lease?.isAlive !== true || this.#feed.instance(this.lease) === undefined) return;
+    for (const lost of this.#lost.splice(0)) {
+      // A new cluster may have given the id to another lease.
+      if (lost.id === this.lease || this.#feed.instance(lost.id)?.name !== this.#options.request.name) continue;
+      lost.revoke('the instance has joined again').catch((error: unknown) => this.#report(error));
+    }
   }
 
   /** The shard may be on its way to this instance. */
@@ -259,18 +272,14 @@ export class InstanceHandle implements ShardInstance {
   async #joinAgain(lost: InstanceLease): Promise<void> {
     const { caller } = this.#context;
     const backoff = new Backoff(caller.environment, caller.options.backoff);
+    this.#lost.push(lost);
     // The cluster may have kept the old lease, and shards with it.
-    const revoke = (): Promise<void> =>
-      lost.revoke('the instance joins again').catch((error: unknown) => this.#report(error));
-    await revoke();
+    await lost.revoke('the instance joins again').catch((error: unknown) => this.#report(error));
     while (!this.signal.aborted) {
       try {
         // One write without a time limit: a second one could leave a lease behind that no instance
         // uses.
         await this.#join({ signal: this.signal, timeoutMs: Infinity });
-        // A cluster that was down has missed the revocation, and has given the lease a whole TTL.
-        // A new cluster may have given the same id to the new lease.
-        if (this.lease !== lost.id) void revoke();
         return;
       } catch (error) {
         this.#report(error);
