@@ -85,12 +85,20 @@ export class SimTransport extends NodeTransport<KvorumNode> {
    */
   #breakable<T>(stream: Stream<T>, starts: number): Stream<T> {
     const simNode = this.#simNode;
+    const closed = Promise.withResolvers<null>();
     return {
       next: () => {
-        if (simNode.starts === starts && simNode.alive) return simNode.call(() => stream.next());
-        return Promise.reject(new KvorumError('ERR_UNAVAILABLE', `the connection to ${simNode.name} broke`));
+        if (simNode.starts !== starts || !simNode.alive) {
+          return Promise.reject(new KvorumError('ERR_UNAVAILABLE', `the connection to ${simNode.name} broke`));
+        }
+        const next = simNode.call(() => stream.next());
+        // A paused node does not get the call, so it cannot end it.
+        return simNode.paused ? Promise.race([next, closed.promise]) : next;
       },
-      close: () => stream.close(),
+      close: () => {
+        stream.close();
+        closed.resolve(null);
+      },
     };
   }
 

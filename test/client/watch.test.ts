@@ -198,6 +198,39 @@ describe('from stream to stream', () => {
     await watch.close();
   });
 
+  test.each([
+    { second: 'answers', code: null },
+    { second: 'refuses the call', code: 'ERR_FORBIDDEN' },
+  ] as const)('moves away from a node at which a call times out, if another node $second', async ({ code }) => {
+    const made = scene(2);
+    const [silent, other] = [made.nodes[0]!, made.nodes[1]!];
+    streams(silent, new FakeStream<RawBatch>().push(batch(5)));
+    streams(other, new FakeStream<RawBatch>().push(batch(6)));
+    const seen: WatchBatch[] = [];
+    const watch = made.client.watch({ key: 'a', from: 5 });
+    void collect(watch, seen);
+    await made.time.pass(100);
+    silent.next('get', fails('ERR_TIMEOUT'));
+    other.next('get', code === null ? gives({ entry: null, revision: 6 }) : fails(code));
+    await made.time.until(Promise.allSettled([made.client.get('b')]));
+    await made.time.pass(100);
+    expect(seen.map(({ revision }) => revision)).toEqual([5, 6]);
+    await watch.close();
+  });
+
+  test('stays at a node that had no leader, if that node answers next', async () => {
+    const made = scene();
+    streams(made.node, new FakeStream<RawBatch>().push(batch(5)));
+    const watch = made.client.watch({ key: 'a', from: 5 });
+    void collect(watch, []);
+    await made.time.pass(100);
+    made.node.next('get', fails('ERR_NO_LEADER'), gives({ entry: null, revision: 5 }));
+    await made.time.until(made.client.get('b'));
+    await made.time.pass(1000);
+    expect(requests(made)).toHaveLength(1);
+    await watch.close();
+  });
+
   test('a stream that broke before its first event begins at the same position', async () => {
     const made = scene();
     streams(made.node, new FakeStream<RawBatch>().push(progress(4), BROKEN));

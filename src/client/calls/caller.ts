@@ -49,6 +49,8 @@ export interface RunOptions {
   readonly internal?: boolean;
   /** Called for each failed attempt that may be repeated. */
   readonly onFailure?: (error: KvorumError) => void;
+  /** Called with the endpoint that has answered. */
+  readonly onAnswer?: (endpoint: Endpoint) => void;
   /** Repeats a write with its original sequence number; see `unanswered`. */
   readonly slot?: SequenceSlot;
   /**
@@ -196,6 +198,7 @@ export class Caller {
           );
           isOpen = false;
           this.endpoints.answered(endpoint);
+          options.onAnswer?.(endpoint);
           if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(endpoint);
           return result;
         } catch (thrown) {
@@ -220,6 +223,7 @@ export class Caller {
           }
           this.#clusterReadAt = -Infinity;
           this.endpoints.failed(endpoint, this.environment.now(), retryAfterMs(error));
+          endpoint.isSilent ||= error.code === 'ERR_TIMEOUT' || error.code === 'ERR_NO_LEADER';
           failed = endpoint;
           last = error;
           options.onFailure?.(error);

@@ -51,7 +51,12 @@ export async function* follow<M, T>(
     let stream: Stream<M> | null = null;
     const close = (): void => stream?.close();
     let streams: Endpoint['streams'] | undefined;
-    const onAnswer = (endpoint: Endpoint): void => void (streams = endpoint.streams.add(close));
+    const move = (): void => {
+      // The call that found the endpoint silent has reported it.
+      transport = null;
+      close();
+    };
+    const onAnswer = (endpoint: Endpoint): void => void (streams = endpoint.streams.add(move));
     try {
       const timeoutMs = began ? Infinity : caller.options.timeoutMs;
       stream = await caller.run('read', { signal: ended, timeoutMs, onAnswer }, (through, attempt) => {
@@ -83,7 +88,7 @@ export async function* follow<M, T>(
       }
     } finally {
       ended.removeEventListener('abort', close);
-      streams?.delete(close);
+      streams?.delete(move);
       close();
     }
     if (over()) break;

@@ -18,7 +18,9 @@ export interface Endpoint {
    * here, so it is asked last until then.
    */
   isProved: boolean;
-  /** Functions that close its open streams, which then continue at another endpoint. */
+  /** A call timed out or found no leader here, and the endpoint has not answered since. */
+  isSilent: boolean;
+  /** Functions that move the open streams of the endpoint to another endpoint. */
   readonly streams: Set<() => void>;
 }
 
@@ -99,6 +101,12 @@ export class Endpoints {
     endpoint.failures = 0;
     endpoint.avoidUntil = 0;
     endpoint.isProved = true;
+    endpoint.isSilent = false;
+    // A node that hangs or is cut off keeps its streams open, but sends nothing new.
+    for (const other of this.#all) {
+      if (other.isSilent) for (const move of other.streams) move();
+      other.isSilent = false;
+    }
     // The answer may belong to a call that was sent before another endpoint was chosen, or to an
     // endpoint that is no member any more.
     const at = this.all.indexOf(endpoint);
@@ -180,7 +188,7 @@ export class Endpoints {
 }
 
 function fresh(transport: ClientTransport, isProved: boolean, rank = 0): Endpoint {
-  return { transport, avoidUntil: 0, restUntil: 0, failures: 0, rank, isProved, streams: new Set() };
+  return { transport, avoidUntil: 0, restUntil: 0, failures: 0, rank, isProved, isSilent: false, streams: new Set() };
 }
 
 function rankOf({ rank, isProved }: Endpoint): number {
