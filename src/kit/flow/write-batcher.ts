@@ -1,6 +1,7 @@
 /**
  * Combines the writes of many runs into few commits. A write begins at once if few are under way.
- * The others wait for them, and then share a commit.
+ * The other writes wait, and then share a commit. Unless they fill a commit, they also wait for a
+ * large commit to end, and for its runs to write again.
  */
 import type { Operation, Shard } from '../../client/index.ts';
 import { ownedShard } from '../cells/cell-shard.ts';
@@ -21,15 +22,10 @@ interface WaitingWrite {
 
 /** Number of commits at the same time. More of them would contain less, and cost more. */
 const MAX_COMMITS = 2;
-/**
- * Writes from which a commit is shared. Its runs mostly write again at once, so the next commit
- * waits for them. Fewer runs gain less than the wait costs.
- */
-const SHARED_FROM_WRITES = 4;
-/** Time for these runs to return: the shortest timer. Their steps may take longer. */
+/** Minimum number of writes in a large commit. Fewer runs gain less than a wait for them costs. */
+const LARGE_FROM_WRITES = 4;
+/** Time for the runs of a large commit to write again: the shortest timer. */
 const RETURN_MS = 1;
-/** Waiting writes that do not wait for a shared commit: a larger commit would save little. */
-const ENOUGH_WRITES = 64;
 /** The cluster accepts 128 operations in a transaction. */
 const MAX_OPERATIONS = 128;
 /** Size of the values in a shared commit, in characters. */
@@ -40,9 +36,11 @@ const TIMEOUT = '5s';
 export class WriteBatcher {
   readonly #context: KitContext;
   #waiting: WaitingWrite[] = [];
+  #waitingOperations = 0;
+  #waitingLength = 0;
   #commits = 0;
-  /** Shared commits that are under way, or whose runs may still return. */
-  #sharedCommits = 0;
+  /** Large commits that are under way, or whose runs may still return. */
+  #largeCommits = 0;
 
   constructor(context: KitContext) {
     this.#context = context;
@@ -61,6 +59,8 @@ export class WriteBatcher {
     }
     return await new Promise((resolve) => {
       this.#waiting.push({ shard, make, operations, options, resolve });
+      this.#waitingOperations += operations.length;
+      this.#waitingLength += lengthOf(operations);
       this.#commitNext();
     });
   }
@@ -70,7 +70,8 @@ export class WriteBatcher {
   }
 
   get #isCommitDue(): boolean {
-    return this.#commits < MAX_COMMITS && this.#waiting.length >= (this.#sharedCommits > 0 ? ENOUGH_WRITES : 1);
+    if (this.#commits >= MAX_COMMITS || this.#waiting.length === 0) return false;
+    return this.#largeCommits === 0 || this.#waitingOperations >= MAX_OPERATIONS || this.#waitingLength >= MAX_LENGTH;
   }
 
   #takeBatch(): readonly WaitingWrite[] {
@@ -82,18 +83,19 @@ export class WriteBatcher {
       length += lengthOf(write.operations);
       if (count > 0 && (operations > MAX_OPERATIONS || length > MAX_LENGTH)) break;
       count++;
+      this.#waitingOperations -= write.operations.length;
+      this.#waitingLength -= lengthOf(write.operations);
     }
     return this.#waiting.splice(0, count);
   }
 
   async #commit(writes: readonly WaitingWrite[]): Promise<void> {
-    // If writes are left, the commit is full, and the next one need not wait.
-    const isShared = writes.length >= SHARED_FROM_WRITES && this.#waiting.length === 0;
+    const isLarge = writes.length >= LARGE_FROM_WRITES;
     this.#commits++;
-    if (isShared) this.#sharedCommits++;
+    if (isLarge) this.#largeCommits++;
     const isWritten = await this.#tryTogether(writes);
     this.#commits--;
-    if (isShared) this.#endSharedSoon();
+    if (isLarge) this.#endLargeSoon();
     this.#commitNext();
     for (const { shard, make, options, resolve } of writes) {
       // One of the shards may have been lost, and the others have to be written all the same.
@@ -102,9 +104,9 @@ export class WriteBatcher {
     }
   }
 
-  #endSharedSoon(): void {
+  #endLargeSoon(): void {
     this.#context.environment.after(RETURN_MS, () => {
-      this.#sharedCommits--;
+      this.#largeCommits--;
       this.#commitNext();
     });
   }

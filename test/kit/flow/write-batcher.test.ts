@@ -53,7 +53,7 @@ test.each([1, 2])('%i runs wait neither for each other nor for a timer', async (
 test('256 runs have two commits under way', async () => {
   const { sizes, tookMs } = await play(256, 20);
   expect(tookMs).toBeLessThan(0.6 * sizes.length * COMMIT_MS);
-  expect(sizes.length).toBeLessThan((256 * 20) / 64);
+  expect(sizes.length).toBeLessThan((256 * 20) / 120);
 });
 
 test('runs with quick steps do not wait for runs with slow steps', async () => {
