@@ -74,7 +74,7 @@ export function withPlainFields(code: string): string {
   return result + code.slice(at);
 }
 
-/** A subclass adds its name, because the classes above it may have members of the same name. */
+/** Returns the new names of a class. A subclass adds its name, so that it hides no member. */
 function namesOf({ id, superClass, body, start }: SyntaxNode): Names {
   const suffix = superClass === null ? '' : `$${id?.name ?? start}`;
   const keys = body!.body.flatMap(({ key }) => (key?.type === 'PrivateIdentifier' ? [key.name!] : []));

@@ -120,7 +120,7 @@ describe('if the leader is short of CPU, the next batch', () => {
   });
 
   test('does not wait long for few callers', () => {
-    expect(afterBatch(3, { isBusy: true }).delay(1, 100, 4)).toBe(0);
+    expect(afterBatch(11, { isBusy: true }).delay(1, 100, 4)).toBe(4);
     expect(afterBatch(1, { isBusy: true, waiters: { queued: 0, granted: 1 } }).delay(1, 100, 4)).toBe(4);
   });
 });
@@ -130,8 +130,8 @@ describe('trials of a long wait', () => {
   function trials(quietShare: number): number[] {
     const wait = new LongWait(() => true);
     return Array.from({ length: 240 }, (_, at) => 250 * at).filter((now) => {
-      if (wait.next(now) !== 'trial') return false;
-      wait.tried(quietShare, now);
+      if (wait.next(12, now) !== 'trial') return false;
+      wait.endTrial(quietShare, now);
       return true;
     });
   }
@@ -146,7 +146,7 @@ describe('trials of a long wait', () => {
 
   test('end with the shortage of CPU, and so do the long waits', () => {
     const wait = new LongWait(() => false);
-    wait.tried(1, 0);
-    expect([wait.next(1999), wait.next(2000)]).toEqual(['long', 'usual']);
+    wait.endTrial(1, 0);
+    expect([wait.next(12, 1999), wait.next(12, 2000)]).toEqual(['long', 'usual']);
   });
 });

@@ -98,21 +98,26 @@ describe('a put costs', () => {
   });
 });
 
-test('callers that write at their own pace wait as long if the leader is short of CPU', async () => {
-  const medianMs = async (hasBusyCores: boolean): Promise<number> => {
-    const { cluster, nodes } = await start();
-    nodes[0]!.env.hasBusyCores = hasBusyCores;
-    const put = async (atMs: number): Promise<number> => {
-      await new Promise<void>((resolve) => cluster.time.schedule(atMs, resolve));
-      const began = cluster.time.now;
-      await nodes[0]!.put('key', 'value');
-      return cluster.time.now - began;
+test.each([1000, 8000])(
+  '%i writes a second at random times are as quick if the leader is short of CPU',
+  async (rate) => {
+    const medianMs = async (hasBusyCores: boolean): Promise<number> => {
+      const { cluster, nodes } = await start();
+      nodes[0]!.env.hasBusyCores = hasBusyCores;
+      const put = async (atMs: number): Promise<number> => {
+        await new Promise<void>((resolve) => cluster.time.schedule(atMs, resolve));
+        const began = cluster.time.now;
+        await nodes[0]!.put('key', 'value');
+        return cluster.time.now - began;
+      };
+      const times = await cluster.settle(
+        Promise.all(Array.from({ length: 1000 }, () => put((cluster.random() * 1e6) / rate))),
+      );
+      return times.sort((a, b) => a - b)[500]!;
     };
-    const times = await cluster.settle(Promise.all(Array.from({ length: 1000 }, (_, at) => put(at / 5))));
-    return times.sort((a, b) => a - b)[500]!;
-  };
-  expect(await medianMs(true)).toBeLessThan(1.1 * (await medianMs(false)));
-});
+    expect(await medianMs(true)).toBeLessThan(1.1 * (await medianMs(false)));
+  },
+);
 
 describe('a handoff of a contended lock costs', () => {
   const ACQUIRE = {

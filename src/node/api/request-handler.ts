@@ -364,7 +364,7 @@ export class RequestHandler {
     return this.checkLength(typeof key === 'string' ? textToKey(key) : bytesToKey(key), extraBytes);
   }
 
-  /** Returns a key that is not too long. The end of a range has one of `extraBytes`. */
+  /** Returns the key. Throws ERR_TOO_LARGE if it exceeds the limit by more than `extraBytes`. */
   checkLength(byteKey: ByteKey, extraBytes: number): ByteKey {
     const { maxKeyBytes } = this.#limits;
     if (byteKey.length > maxKeyBytes + extraBytes) {

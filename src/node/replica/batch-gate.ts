@@ -94,7 +94,7 @@ export class BatchGate {
     const callers = last.count - waiters.queued + waiters.granted;
     // Without a wait, the old and the new holder of a contended lock take a batch each.
     if (callers < MIN_CALLERS && waiters.granted === 0) return;
-    const kind = callers < MIN_CALLERS ? 'usual' : this.#longWait.next(now);
+    const kind = this.#longWait.next(callers, now);
     if (kind === 'trial') {
       this.#trial = { queued: 0, grewAt: now };
       // The callers that missed a usual wait may be in time for a long one.
@@ -111,7 +111,7 @@ export class BatchGate {
 
   #endTrial({ grewAt }: Trial, now: number): void {
     this.#trial = null;
-    this.#longWait.tried((now - grewAt) / this.#waitMs, now);
+    this.#longWait.endTrial((now - grewAt) / this.#waitMs, now);
   }
 
   /** The timer of the wait has run, which may be up to a millisecond early. */

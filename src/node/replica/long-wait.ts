@@ -10,6 +10,11 @@
 /** Longest wait, in times of a batch and in milliseconds. */
 const WAIT_BATCHES = 12;
 const MAX_WAIT_MS = 40;
+/**
+ * Minimum number of callers in a batch. Fewer callers would wait for each stray write, and would
+ * often pass a trial by chance.
+ */
+const MIN_CALLERS = 12;
 /** Last part of a trial that must pass without a proposal. */
 const QUIET_SHARE = 0.2;
 /** Time from a passed trial to the next. A trial leaves the cores idle for a part of its wait. */
@@ -34,14 +39,15 @@ export class LongWait {
     this.#isShortOfCpu = isShortOfCpu;
   }
 
-  /** Returns how the next batch waits. */
-  next(now: number): WaitKind {
+  /** Returns how the batch after a batch of `callers` waits. */
+  next(callers: number, now: number): WaitKind {
+    if (callers < MIN_CALLERS) return 'usual';
     if (now < this.#nextTrialAt) return this.#hasPassed ? 'long' : 'usual';
     return this.#isShortOfCpu() ? 'trial' : 'usual';
   }
 
   /** Ends a trial. `quietShare`: the last part of its wait, in which no proposal arrived. */
-  tried(quietShare: number, now: number): void {
+  endTrial(quietShare: number, now: number): void {
     this.#hasPassed = quietShare >= QUIET_SHARE;
     this.#nextTrialAt = now + (this.#hasPassed ? PASSED_FOR_MS : this.#pauseMs);
     this.#pauseMs = this.#hasPassed ? FIRST_PAUSE_MS : Math.min(MAX_PAUSE_MS, 2 * this.#pauseMs);

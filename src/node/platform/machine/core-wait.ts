@@ -1,12 +1,12 @@
 /** CoreWait tells whether this thread often has to wait for a core. Only Linux reports that. */
 import { readFileSync } from 'node:fs';
 
-/** Has the nanoseconds that the thread has run, and those that it has waited in a run queue. */
+/** File of Linux whose second number is the wait of this thread in run queues, in nanoseconds. */
 const SCHEDULER_FILE = '/proc/thread-self/schedstat';
 
 /** Time over which the wait is averaged: many batches, so that one slow batch decides nothing. */
 const WINDOW_MS = 250;
-/** Share of the time in a run queue from which CPU is short. Full load gives 0.35 to 0.5. */
+/** Minimum share of waiting time that counts as a CPU shortage. Full load gives 0.35 to 0.5. */
 const SHORT_FROM = 0.3;
 
 export class CoreWait {
