@@ -62,7 +62,7 @@ export class LostPositionsError extends Error {}
 export class Outbox {
   readonly lookMs: number;
   /** Each batch costs the nodes some milliseconds of CPU time, however small it is. */
-  readonly gatherMs = 50;
+  readonly gatherMs: number;
   readonly #database: Database;
   readonly #service: string;
   /** Highest position that the table must have. Otherwise its new rows may be published already. */
@@ -71,6 +71,8 @@ export class Outbox {
   /** `service`: see `nameInCell`. The relays of all `cells` together look every 10 ms. */
   constructor(database: Database, service: string, cells = 1) {
     this.lookMs = 10 * cells;
+    // A cell gets only its part of the rows. More than 100 ms would delay the events too much.
+    this.gatherMs = Math.min(100, 50 * cells);
     this.#database = database;
     this.#service = service;
   }
