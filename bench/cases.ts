@@ -10,7 +10,7 @@ import type { Writes } from './machine.ts';
 import { EtcdCluster } from './etcd-cluster.ts';
 import { KvorumCluster, LOAD_KEYS } from './kvorum-cluster.ts';
 import { measureLinks } from './links.ts';
-import type { Figures, LoadResult } from './result.ts';
+import { highest, type Figures, type LoadResult } from './result.ts';
 import type { MeasurePeer } from './peers.ts';
 import { measureRest } from './rest.ts';
 import { measureShards } from './shards.ts';
@@ -169,6 +169,7 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
       { key: 'leaderCpuPercent', title: 'the leader', digits: 2, better: 'less' },
       { key: 'followerCpuPercent', title: 'a follower', digits: 2, better: 'less' },
       { key: 'rssMiB', title: 'RSS MiB', digits: 0, better: 'less' },
+      { key: 'privateMiB', title: 'without mapped files', digits: 0, better: 'less' },
     ],
     run: (bench) => paired(bench, async (cluster) => await measureRest(cluster, bench.options)),
   },
@@ -554,13 +555,6 @@ async function* restarts(bench: Bench): AsyncGenerator<Round> {
     await sleep(SETTLE_MS);
     return await killAndStart(cluster, bench.options.keys);
   });
-}
-
-function highest(values: readonly (number | null)[]): number | null {
-  return values.reduce<number | null>(
-    (most, value) => (most === null || value === null ? null : Math.max(most, value)),
-    0,
-  );
 }
 
 function whole(values: readonly (number | null)[]): string {

@@ -149,7 +149,7 @@ export abstract class Cluster {
   }
 
   /** Returns the memory of each node. */
-  residentMiB(which: 'VmRSS' | 'VmHWM'): (number | null)[] {
+  residentMiB(which: 'VmRSS' | 'VmHWM' | 'RssAnon'): (number | null)[] {
     return this.pids().map((pid) => residentMiB(pid, which));
   }
 

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from './cluster.ts';
 import { cpuPercent } from './machine.ts';
-import type { Figures } from './result.ts';
+import { highest, type Figures } from './result.ts';
 
 export interface RestOptions {
   /** Time between the start of the cluster and the measurement. */
@@ -15,6 +15,7 @@ export async function measureRest(cluster: Cluster, { warmupSeconds, seconds }: 
   await sleep(warmupSeconds * 1000);
   const percents = await Promise.all(cluster.pids().map(async (pid) => await cpuPercent([pid], seconds)));
   const resident = cluster.residentMiB('VmRSS');
+  const unshared = cluster.residentMiB('RssAnon');
   // Asked last, since the request is a use of the cluster.
   const leader = await cluster.leader();
   if (leader === null) throw new Error('the cluster has no leader');
@@ -22,7 +23,8 @@ export async function measureRest(cluster: Cluster, { warmupSeconds, seconds }: 
     cpuPercent: mean(percents),
     leaderCpuPercent: percents[leader] ?? null,
     followerCpuPercent: mean(percents.filter((_, node) => node !== leader)),
-    rssMiB: resident.every((size) => size !== null) ? Math.max(...resident) : null,
+    rssMiB: highest(resident),
+    privateMiB: highest(unshared),
   };
 }
 
