@@ -5,7 +5,7 @@ import type { Shard, ShardErrorContext, ShardInstance } from '../../../src/clien
 import type { ShardsSyncRequest } from '../../../src/client/shards/messages.ts';
 import { shardOfKey } from '../../../src/client/shards/key-hash.ts';
 import { failure, settle } from '../fake-time.ts';
-import { fails } from '../fake-transport.ts';
+import { fails, gives } from '../fake-transport.ts';
 import { DRAIN_TIMEOUT_MS, sharding, SHARDS } from './fake-cluster.ts';
 
 type Made = ReturnType<typeof sharding>;
@@ -275,6 +275,25 @@ test('without a connection, ownerships end before the cluster ends the lease', a
   made.cluster.serve(made.node);
   await made.time.pass(10_000);
   expect(made.cluster.leases).toEqual([instance.lease]);
+});
+
+test.each([
+  { holder: 'shop-1', fate: 'revoked', isKept: false },
+  { holder: 'shop-2', fate: 'left alone', isKept: true },
+])('if the id of a lost lease belongs to $holder after an outage, it is $fate', async ({ holder, isKept }) => {
+  const made = sharding();
+  // This lease does not expire, as in a cluster that is down.
+  const lease = made.cluster.join({ name: holder });
+  const answer = { lease, ttlMs: 5000, version: made.cluster.version, shards: SHARDS };
+  made.node.next('shardsJoin', gives({ ...answer, drainTimeoutMs: DRAIN_TIMEOUT_MS }));
+  const { instance } = await joined(made);
+  for (const call of ['shardsSync', 'shardsJoin', 'shardsLeave'] as const) {
+    made.node.always(call, fails('ERR_UNAVAILABLE'));
+  }
+  await made.time.pass(20_000);
+  made.cluster.serve(made.node);
+  await made.time.pass(10_000);
+  expect(made.cluster.leases).toEqual(isKept ? [lease, instance.lease] : [instance.lease]);
 });
 
 test('a lease that is lost during onAcquire: its end runs once, with the signal aborted', async () => {
