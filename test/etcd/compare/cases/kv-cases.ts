@@ -66,6 +66,8 @@ export const KV_CASES: readonly Case[] = [
     async run(side) {
       for (const member of side.clients.keys()) {
         side.member = member;
+        // This member may not have applied the last write of the member before it.
+        await side.call('KV.Range', { key: 'a' });
         const stream = side.stream('Watch.Watch');
         await exchange(side, stream, { create_request: { key: 'other' } });
         for (const value of '123') {
