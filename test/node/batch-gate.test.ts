@@ -89,13 +89,13 @@ describe('the next batch', () => {
 
 describe('if the leader is short of CPU, the next batch', () => {
   /** Returns a gate whose trial ended at 28 ms, and the batch of this trial at 30 ms. */
-  function afterTrial(lastArrivalAt: number, count = 20): BatchGate {
-    const gate = afterBatch(20, { tookMs: 2, isBusy: true });
+  function afterTrial(lastArrivalAt: number, count = 30): BatchGate {
+    const gate = afterBatch(30, { tookMs: 2, isBusy: true });
     expect(gate.delay(1, 100, 4)).toBe(24);
     expect(gate.delay(count, 100, lastArrivalAt)).toBe(28 - lastArrivalAt);
     expect(gate.delay(count, 100, 28)).toBe(0);
-    gate.appended(20 + count, count, 28);
-    gate.applied(20 + count, 0, NO_WAITERS, 30);
+    gate.appended(30 + count, count, 28);
+    gate.applied(30 + count, 0, NO_WAITERS, 30);
     return gate;
   }
 
@@ -108,7 +108,7 @@ describe('if the leader is short of CPU, the next batch', () => {
   test('waits long for the callers if the proposals stopped during the trial', () => {
     const gate = afterTrial(20);
     expect(gate.delay(1, 100, 31)).toBe(24);
-    expect(gate.delay(18, 100, 40)).toBe(0);
+    expect(gate.delay(27, 100, 40)).toBe(0);
   });
 
   test('waits as usual if the proposals went on', () => {
@@ -116,7 +116,8 @@ describe('if the leader is short of CPU, the next batch', () => {
   });
 
   test('does not wait long if most callers left during the trial', () => {
-    expect(afterTrial(20, 9).delay(1, 100, 31)).toBe(2);
+    expect(afterTrial(20, 14).delay(1, 100, 31)).toBe(2);
+    expect(afterTrial(20, 15).delay(1, 100, 31)).toBe(24);
   });
 
   test('does not wait long for few callers', () => {
