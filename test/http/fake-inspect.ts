@@ -133,7 +133,7 @@ export class FakeInspect implements Inspection {
       seconds: { stepMs: 1000, endMs: NOW, ...columns },
       minutes: { stepMs: 60_000, endMs: NOW, ...columns },
     };
-    const member = { name: 'n1', id: '101', version: '0.2.0', startedMs: NOW - 60_000, appliedIndex: 9 };
+    const member = { name: 'n1', id: '101', version: '0.3.0', startedMs: NOW - 60_000, appliedIndex: 9 };
     const status = {
       ...{ leader: 'n1', term: 3, disk: { freeBytes: 42_949_672_960, sizeBytes: 64_424_509_440 } },
       ...{ queues: { writes: 2, reads: 0, entries: 0 }, unhealthy: {} },
