@@ -142,8 +142,6 @@ const EPOCH_MS = 1_700_000_000_000;
 /** VirtualProcess has the time, timers and event loop of one process. */
 export class VirtualProcess implements Environment {
   readonly random: () => number;
-  /** Set it to simulate a machine whose cores are all busy. */
-  hasBusyCores = false;
   readonly #time: VirtualTime;
   readonly #rate: number;
   #wallMs: number;
@@ -180,10 +178,6 @@ export class VirtualProcess implements Environment {
 
   wallTime(): number {
     return Math.floor(this.#wallMs + this.now());
-  }
-
-  isShortOfCpu(): boolean {
-    return this.hasBusyCores;
   }
 
   /** Sets the wall clock forward or, with a negative number, back. */

@@ -14,7 +14,7 @@ import { Replica, type ReplicaLimits } from '../../src/node/replica/replica.ts';
 import { openMemoryStore, type CrashOptions, type MemoryStore } from '../../src/storage/memory/memory-store.ts';
 import { MemoryNetwork } from '../../src/transport/memory-transport.ts';
 import type { Channel, Hello, Transport } from '../../src/transport/types.ts';
-import { type VirtualProcess, VirtualTime } from '../../src/testing/virtual-time.ts';
+import { VirtualTime } from '../../src/testing/virtual-time.ts';
 
 const SECRET = 'a secret that all nodes share';
 const CLUSTER = '4711';
@@ -43,7 +43,6 @@ export class MemoryNode {
   readonly id: string;
   readonly cluster: MemoryCluster;
   readonly address: string;
-  env!: VirtualProcess;
   store!: MemoryStore;
   replica!: Replica;
   loop!: Loop;
@@ -63,7 +62,6 @@ export class MemoryNode {
   async start(store?: MemoryStore): Promise<void> {
     const { time, network, ids, limits } = this.cluster;
     const env = time.process(this.cluster.random);
-    this.env = env;
     const bootEpoch = ++this.#epoch;
     this.store =
       store ??

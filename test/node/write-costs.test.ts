@@ -45,9 +45,8 @@ async function start(): Promise<{ cluster: MemoryCluster; nodes: MemoryNode[]; c
 }
 
 /** Runs callers that put in closed loops. `at` selects the node of a caller. */
-async function measure(callers: number, at: Place, { pauseMs = 0.4, hasBusyCores = false } = {}): Promise<Costs> {
+async function measure(callers: number, at: Place): Promise<Costs> {
   const { cluster, nodes, count } = await start();
-  nodes[0]!.env.hasBusyCores = hasBusyCores;
   let puts = 0;
   const syncsOf = (node: MemoryNode): number => node.store.stats().syncedBatches;
   const before = nodes.map(syncsOf);
@@ -57,7 +56,7 @@ async function measure(callers: number, at: Place, { pauseMs = 0.4, hasBusyCores
     while (cluster.time.now < end) {
       await node.put(`key-${caller}`, 'value');
       puts++;
-      await new Promise<void>((resolve) => cluster.time.schedule(0.1 + cluster.random() * pauseMs, resolve));
+      await new Promise<void>((resolve) => cluster.time.schedule(0.1 + cluster.random() * 0.4, resolve));
     }
   };
   await cluster.settle(Promise.all(Array.from({ length: callers }, (_, caller) => call(caller))));
@@ -90,34 +89,7 @@ describe('a put costs', () => {
     expect(raftFrames).toBeLessThan(5);
     expect(syncs).toBeLessThan(3.1);
   });
-
-  test('64 slow callers: a batch holds most of them only if the leader is short of CPU', async () => {
-    const spread: Place = (caller, { length }) => caller % length;
-    expect((await measure(64, spread, { pauseMs: 8 })).puts).toBeLessThan(32);
-    expect((await measure(64, spread, { pauseMs: 8, hasBusyCores: true })).puts).toBeGreaterThan(50);
-  });
 });
-
-test.each([1000, 8000])(
-  '%i writes a second at random times are as quick if the leader is short of CPU',
-  async (rate) => {
-    const medianMs = async (hasBusyCores: boolean): Promise<number> => {
-      const { cluster, nodes } = await start();
-      nodes[0]!.env.hasBusyCores = hasBusyCores;
-      const put = async (atMs: number): Promise<number> => {
-        await new Promise<void>((resolve) => cluster.time.schedule(atMs, resolve));
-        const began = cluster.time.now;
-        await nodes[0]!.put('key', 'value');
-        return cluster.time.now - began;
-      };
-      const times = await cluster.settle(
-        Promise.all(Array.from({ length: 1000 }, () => put((cluster.random() * 1e6) / rate))),
-      );
-      return times.sort((a, b) => a - b)[500]!;
-    };
-    expect(await medianMs(true)).toBeLessThan(1.1 * (await medianMs(false)));
-  },
-);
 
 describe('a handoff of a contended lock costs', () => {
   const ACQUIRE = {

@@ -2,7 +2,6 @@
  * Time, randomness and event loop of a node. The simulator replaces them, and so decides everything
  * that happens.
  */
-import { CoreWait } from './machine/core-wait.ts';
 
 export interface Environment {
   /** Monotonic clock, in milliseconds. */
@@ -24,11 +23,7 @@ export interface Environment {
   every(intervalMs: number, task: () => void): () => void;
   /** Runs `task` once after `delayMs`, unless the returned function is called first. */
   after(delayMs: number, task: () => void): () => void;
-  /** The node has lately had to wait for a core, so saving CPU also saves time. */
-  isShortOfCpu?(): boolean;
 }
-
-const coreWait = new CoreWait();
 
 /** Clock, randomness and event loop of the machine. */
 export const realEnvironment: Environment = {
@@ -50,5 +45,4 @@ export const realEnvironment: Environment = {
     const timer = setTimeout(task, delayMs);
     return () => clearTimeout(timer);
   },
-  isShortOfCpu: () => coreWait.isShortOfCpu(performance.now()),
 };

@@ -52,7 +52,7 @@ export interface ProposalPipelineOptions {
 
 export class ProposalPipeline {
   readonly #options: ProposalPipelineOptions;
-  readonly #gate = new BatchGate(() => this.#options.env.isShortOfCpu?.() ?? false);
+  readonly #gate = new BatchGate();
   /** Cancels the timer of the gate's wait; null if none is set. */
   #cancelWait: (() => void) | null = null;
   #pausedForwardTo: { leader: NodeId; until: number } | null = null;
