@@ -219,6 +219,13 @@ const OPTIONS = {
   }),
   ...CONFIG_OPTION,
   ...JOIN_OPTIONS,
+  memoryBudget: limit(
+    '--memory-budget <size>',
+    'memory that the node stays within',
+    'from the limits of the container and the heap',
+    256 * 1024 ** 2,
+    1024 ** 4,
+  ),
   maxKeyBytes: limit('--max-key-bytes <size>', 'largest key', '4KiB', 1, 65_536),
   maxValueBytes: limit('--max-value-bytes <size>', 'largest value', '1MiB', 1, 8 * 1024 ** 2),
   maxUncommittedBytes: limit(
@@ -469,6 +476,7 @@ function nodeOptions(values: StartValues): NodeOptions {
     ...joinOptions(values, process.env),
     http: values.http === 'off' && tls === undefined ? false : httpOptions(values, tls, token),
     limits: defined<Partial<Limits>>({
+      memoryBudgetBytes: values.memoryBudget,
       maxKeyBytes: values.maxKeyBytes,
       maxValueBytes: values.maxValueBytes,
       maxUncommittedBytes: values.maxUncommittedBytes,

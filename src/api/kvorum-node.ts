@@ -268,6 +268,11 @@ export interface Limits {
   readonly logKeepBytes: number;
   /** Clients connected to the peer port at the same time. Default 10,000. */
   readonly maxClients: number;
+  /**
+   * Memory that the node stays within: large answers wait until they fit. Default: three quarters
+   * of the memory of the container or machine, and at most the limit of the heap.
+   */
+  readonly memoryBudgetBytes: number;
 }
 
 /** Timing of Raft, in milliseconds. */

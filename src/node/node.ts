@@ -3,6 +3,7 @@
  * callers.
  */
 import type { Registry } from 'prom-client';
+import type { Budget } from '../budget.ts';
 import { KvorumError } from '../errors.ts';
 import type { ByteKey } from '../kv/types.ts';
 import { FIRST_FEATURE_LEVEL } from '../machine/feature-level.ts';
@@ -102,6 +103,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   readonly inspect: Inspection;
   readonly access: NodeAccess;
   readonly audit: AuditTrail | null;
+  readonly budget: Budget;
   readonly #options: ResolvedOptions;
   readonly #platform: NodePlatform;
   readonly #runtime: PeerRuntime;
@@ -143,6 +145,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     this.#runtime = runtime;
     this.registry = options.registry;
     this.audit = runtime.audit;
+    this.budget = runtime.budget;
     this.failed = new Promise((resolve) => {
       this.#fail = resolve;
     });
@@ -429,6 +432,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       store: store.group(GROUP),
       raft: raftOptions(timing, limits),
       limits,
+      budget: this.budget,
       send: (to, channel, parts) => transport.send(to, channel, parts),
       wake: () => this.#loop.wake(),
       beforeInput: () => this.#loop.catchUp(),

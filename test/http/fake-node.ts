@@ -5,7 +5,9 @@
  */
 import { Registry } from 'prom-client';
 
+import { Budget } from '../../src/budget.ts';
 import { KvorumError } from '../../src/errors.ts';
+import { realEnvironment } from '../../src/node/platform/env.ts';
 import type { ByteKey, Condition, KvEntry } from '../../src/kv/types.ts';
 import type {
   MutationOptions,
@@ -71,9 +73,11 @@ export class FakeNode implements KvorumNode {
     maxUncommittedBytes: 64 * 1024 * 1024,
     maxPending: 16_384,
     maxOverlayBytes: 32 * 1024 * 1024,
+    memoryBudgetBytes: 1024 ** 3,
     logKeepBytes: 64 * 1024 * 1024,
     maxClients: 10_000,
   };
+  budget = new Budget(this.limits.memoryBudgetBytes, realEnvironment);
   readonly failed: Promise<Error>;
   /** All calls in order. */
   readonly calls: Call[] = [];

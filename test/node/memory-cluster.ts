@@ -2,6 +2,7 @@
  * Replica loops on virtual time, disk and network: the production code without a clock, a socket or
  * a file.
  */
+import { Budget } from '../../src/budget.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { createRaft } from '../../src/raft/raft.ts';
 import { encodeCommand } from '../../src/machine/command.ts';
@@ -117,6 +118,7 @@ export class MemoryNode {
       },
     });
     this.replica = await Replica.open({
+      budget: new Budget(1024 ** 3, env),
       env,
       wallTime: () => env.wallTime(),
       group: 1,

@@ -4,6 +4,7 @@
  * each start has a new identity, and the old one is forgotten.
  */
 import type { Registry } from 'prom-client';
+import type { Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import { openMemoryStore } from '../../storage/memory/memory-store.ts';
 import type { MemberEffect } from '../../gossip/index.ts';
@@ -51,6 +52,7 @@ export class Agent extends MemberCalls implements KvorumNode {
   readonly members: Members;
   readonly dht: OwnDht;
   readonly audit: AuditTrail | null;
+  readonly budget: Budget;
   readonly #options: ResolvedOptions;
   readonly #runtime: PeerRuntime;
   readonly #upstream: Upstream;
@@ -91,6 +93,7 @@ export class Agent extends MemberCalls implements KvorumNode {
     this.#map = loadClusterMap(store);
     this.registry = options.registry;
     this.audit = runtime.audit;
+    this.budget = runtime.budget;
     this.failed = new Promise((resolve) => {
       this.#fail = resolve;
     });

@@ -11,6 +11,7 @@ import {
   MAX_TTL_MS,
   MIN_TTL_MS,
 } from '../../api/limits.ts';
+import type { Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import { bytesToKey, prefixEnd, textToKey } from '../../kv/keys.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
@@ -182,6 +183,10 @@ export class RequestHandler {
   /** State machine of this node. Do not keep it: a snapshot replaces it. */
   get machine(): Machine {
     return this.#replica.machine;
+  }
+
+  get budget(): Budget {
+    return this.#replica.budget;
   }
 
   /** Resolves with the result of the command. Rejects if the command had no effect. */

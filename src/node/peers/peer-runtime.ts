@@ -2,6 +2,7 @@
  * PeerRuntime: a process on the peer network, with its store, identity, credentials, addresses,
  * transport and links. A node with a replica and an agent are both built on it.
  */
+import { Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Store } from '../../storage/types.ts';
 import { FEATURE_LEVEL } from '../../machine/feature-level.ts';
@@ -33,6 +34,7 @@ export class PeerRuntime {
   readonly addresses: NodeAddresses;
   readonly audit: AuditTrail | null;
   readonly clock: ClusterClock;
+  readonly budget: Budget;
   /** The HTTP API, once it is served. */
   server: NodeServer | null = null;
   #transport: Transport | null = null;
@@ -71,6 +73,7 @@ export class PeerRuntime {
     this.identity = identity;
     this.process = process;
     this.clock = new ClusterClock(platform.env, () => this.transport);
+    this.budget = new Budget(options.limits.memoryBudgetBytes, platform.env);
     this.credentials = new Credentials(store, options);
     this.addresses = new NodeAddresses(options, store);
     const { auditLog, logger, name } = options;
@@ -144,6 +147,7 @@ export class PeerRuntime {
   /** Closes the links and the peer port, also while the port is being opened. */
   async closePeers(): Promise<void> {
     this.#closed = true;
+    this.budget.close(new KvorumError('ERR_CLOSED', 'the node is closed'));
     this.#links?.close();
     await this.#transport?.close();
     await this.audit?.flushed();

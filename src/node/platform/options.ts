@@ -6,6 +6,7 @@ import { DEFAULT_SETTINGS } from '../../gossip/index.ts';
 import { isWildcardHost } from '../../hosts.ts';
 import type { Tracer } from '../../tracing.ts';
 import { isAddress as isPeerAddress, parseAddress } from '../../transport/address.ts';
+import { defaultBudgetBytes, MIN_BUDGET_BYTES } from './machine/default-budget.ts';
 import { encodeMetadata } from './metadata.ts';
 import { checkSecrets } from './secrets.ts';
 import { resolveRegistry } from '../types/registry.ts';
@@ -29,6 +30,7 @@ export const DEFAULT_LIMITS: Limits = {
   maxOverlayBytes: 32 * 1024 * 1024,
   logKeepBytes: 64 * 1024 * 1024,
   maxClients: 10_000,
+  memoryBudgetBytes: defaultBudgetBytes(),
 };
 
 export const DEFAULT_TIMING: Timing = { tickMs: 10, heartbeatMs: 100, electionTimeoutMs: 1000, crashHintMs: 50 };
@@ -46,6 +48,7 @@ export const LIMIT_BOUNDS: Readonly<Record<keyof Limits, readonly [number, numbe
   logKeepBytes: [1024, 64 * 1024 * 1024 * 1024],
   // Upper limit of the transport.
   maxClients: [0, 10_000],
+  memoryBudgetBytes: [MIN_BUDGET_BYTES, 1024 ** 4],
 };
 
 const TIMING_BOUNDS: Readonly<Record<keyof Timing, readonly [number, number]>> = {

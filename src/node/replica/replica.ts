@@ -6,6 +6,7 @@
  * A turn takes proposals and messages in, carries out the effects of the core, applies committed
  * entries, and answers. Messages that vouch for a write leave after it.
  */
+import type { Budget } from '../../budget.ts';
 import { invariant, KvorumError } from '../../errors.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { CommandResult, Effect } from '../../machine/types.ts';
@@ -58,6 +59,7 @@ export interface ReplicaOptions {
   readonly store: GroupStore;
   readonly raft: Omit<RaftOptions, 'group' | 'id' | 'bootEpoch' | 'random'>;
   readonly limits: ReplicaLimits;
+  readonly budget: Budget;
   send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
   /** Asks the loop for a turn. */
   wake(): void;
@@ -233,6 +235,10 @@ export class Replica {
 
   get machine(): Machine {
     return this.#machine;
+  }
+
+  get budget(): Budget {
+    return this.#options.budget;
   }
 
   get core(): RaftCore {
