@@ -10,7 +10,6 @@ import { join, sep } from 'node:path';
 import { build, type InputOptions, type RolldownOutput } from 'rolldown';
 
 import { ENTRY, nodeScript } from './node-script.ts';
-import { plainFields } from './plain-fields.ts';
 
 const root = join(import.meta.dirname, '..');
 const MODULES = `${sep}node_modules${sep}`;
@@ -82,7 +81,7 @@ async function bundleNode(): Promise<RolldownOutput['output']> {
     ...common,
     input: { start: ENTRY },
     checks: { ineffectiveDynamicImport: false },
-    plugins: [nodeScript(), plainFields()],
+    plugins: [nodeScript()],
     output: {
       dir: folder,
       format: 'cjs',
