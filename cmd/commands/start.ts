@@ -28,8 +28,7 @@ import {
   type ParseContext,
 } from '../parse.ts';
 import { readChanging } from '../changing-file.ts';
-import { tuneCompilerTiers } from '../process/compiler-tiers.ts';
-import { limitOldGeneration, shrinkHeapAtRest } from '../process/old-generation.ts';
+import { limitOldGeneration } from '../process/old-generation.ts';
 import { registeredTracer } from '../process/registered-tracer.ts';
 import { withOriginalFlags } from '../process/v8-flags.ts';
 import { limitYoungGeneration } from '../process/young-generation.ts';
@@ -410,11 +409,9 @@ async function runNode(
   // Written now, because a node that is killed writes nothing at its exit. Costs time only if there
   // is new code.
   module.flushCompileCache();
+  limitOldGeneration();
   whenReady(node, controller.signal, () => {
     if (saveCodeCache !== undefined) withOriginalFlags(saveCodeCache);
-    tuneCompilerTiers();
-    limitOldGeneration();
-    shrinkHeapAtRest();
     announce(node, values);
   });
   const end = await Promise.race([asked, node.failed]);

@@ -31,20 +31,4 @@ describe('the old generation of the heap', () => {
     const [, size, limit] = [...trace.matchAll(/HeapController.*old size: (\d+) KB, new limit: (\d+) KB/g)].at(-1)!;
     expect(Number(limit) / Number(size)).toBeLessThan(1.6);
   });
-
-  it('is optimized for size only while the process is at rest', async () => {
-    const isChanged = await run(`
-      import { cachedDataVersionTag } from 'node:v8';
-      import { shrinkHeapAtRest } from ${MODULE};
-      let check;
-      let user = 0;
-      globalThis.setInterval = (task) => ((check = task), { unref() {} });
-      process.cpuUsage = () => ({ user, system: 0 });
-      const original = cachedDataVersionTag(); // depends on the flags of V8
-      shrinkHeapAtRest();
-      const after = (cpuMs) => ((user += cpuMs * 1000), check(), cachedDataVersionTag() !== original);
-      console.log(JSON.stringify([2000, 50, 50, 2000].map(after)));
-    `);
-    expect(JSON.parse(isChanged)).toEqual([false, true, true, false]);
-  });
 });
