@@ -13,8 +13,8 @@ import { randomUUID } from 'node:crypto';
 import http from 'node:http';
 
 import { finalOutcome, mayRepeat, withOutcome } from '../src/client/calls/retry.ts';
+import { showDuration } from '../src/duration.ts';
 import { ERRORS, KvorumError, type ErrorCode } from '../src/errors.ts';
-import { showDuration } from './parse.ts';
 import { noNode } from './unreachable.ts';
 
 export interface Connection {

@@ -1,9 +1,9 @@
 /** Downloads long answers of the HTTP API, which do not fit into memory. */
 import http from 'node:http';
 
+import { showDuration } from '../src/duration.ts';
 import { KvorumError } from '../src/errors.ts';
 import { problemOf, type Connection } from './client.ts';
-import { showDuration } from './parse.ts';
 
 /** Time without any bytes after which the node counts as gone. */
 const STALLED_MS = 60_000;

@@ -6,6 +6,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
+import { parseDuration, showDuration } from '../src/duration.ts';
 import { isWildcardHost } from '../src/hosts.ts';
 import { cleanText, completeEndpoint, splitList } from '../src/outside-text.ts';
 import { parseJsonText } from './json-reader.ts';
@@ -103,44 +104,26 @@ export const flag: Parse<boolean> = (value) => {
   throw new Error('is not true or false');
 };
 
-const DURATION_UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
-
-/** Milliseconds from `250ms`, `2s`, `5m`, `1h`, or a bare number of milliseconds. */
+/** Milliseconds from `250ms`, `1.5s`, `5m`, `1h`, `2d`, or a bare number of milliseconds. */
 export function duration(minMs: number, maxMs: number): Parse<number> {
   return (value) => {
-    const match = /^(\d{1,12}(?:\.\d{1,6})?)(ms|s|m|h|d)?$/.exec(value);
-    const milliseconds = match === null ? Number.NaN : Number(match[1]) * (DURATION_UNITS[match[2] ?? 'ms'] ?? 1);
-    if (Number.isNaN(milliseconds)) throw new Error('is not a duration such as 250ms, 2s or 5m');
+    const milliseconds = parseDuration(value);
+    if (milliseconds === null) throw new Error('is not a duration such as 250ms, 2s or 5m');
     if (milliseconds < minMs || milliseconds > maxMs) {
       throw new Error(`is not a duration from ${showDuration(minMs)} to ${showDuration(maxMs)}`);
     }
-    return Math.round(milliseconds);
+    return milliseconds;
   };
 }
 
 const MAX_WAIT_MS = 365 * 24 * 3_600_000;
-const boundedWait = duration(0, MAX_WAIT_MS);
 
 /** Returns milliseconds, and Infinity for `forever`. */
-export const wait: Parse<number> = (value, context) => {
-  if (value === 'forever') return Infinity;
-  try {
-    return boundedWait(value, context);
-  } catch (error) {
-    throw new Error('is neither a duration such as 30s or 5m nor forever', { cause: error });
-  }
+export const wait: Parse<number> = (value) => {
+  const milliseconds = parseDuration(value, true);
+  if (milliseconds === Infinity || (milliseconds !== null && milliseconds <= MAX_WAIT_MS)) return milliseconds;
+  throw new Error('is neither a duration such as 30s or 5m nor forever');
 };
-
-export function showDuration(milliseconds: number): string {
-  for (const [unit, factor] of [
-    ['h', 3_600_000],
-    ['m', 60_000],
-    ['s', 1000],
-  ] as const) {
-    if (milliseconds >= factor && milliseconds % factor === 0) return `${milliseconds / factor}${unit}`;
-  }
-  return `${milliseconds}ms`;
-}
 
 const BYTE_UNITS: Readonly<Record<string, number>> = { B: 1, KIB: 1024, MIB: 1024 ** 2, GIB: 1024 ** 3 };
 

@@ -1,6 +1,7 @@
 /** `kvorum lease grant | renew | revoke | get | list | keep` */
 import { setTimeout as delay } from 'node:timers/promises';
 
+import { showDuration } from '../../src/duration.ts';
 import type { Connection, Request } from '../client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf, ONCE_OPTION } from '../connection.ts';
@@ -10,7 +11,7 @@ import { showOwner } from '../output/lock-output.ts';
 import { option, type Options } from '../options.ts';
 import { printable, table, printAnswer, writeJson } from '../output/output.ts';
 import { allPages } from '../output/pages.ts';
-import { flag, leaseId, showDuration } from '../parse.ts';
+import { flag, leaseId } from '../parse.ts';
 import { Signals } from '../process/signals.ts';
 
 interface JsonLease {

@@ -1,8 +1,8 @@
 /** Shard maps as text. */
 import type { ShardInstance, ShardMap, ShardOwner, ShardSpaceInfo, ShardUpdate } from '../../src/api/shards.ts';
+import { showDuration } from '../../src/duration.ts';
 import { printableName } from './lock-output.ts';
 import { printable, table } from './output.ts';
-import { showDuration } from '../parse.ts';
 
 export function showSpaces(spaces: readonly ShardSpaceInfo[]): string {
   return table(

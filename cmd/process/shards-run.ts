@@ -9,13 +9,14 @@ import {
   MIN_TTL_MS,
 } from '../../src/api/limits.ts';
 import type { Shard, ShardInstance, ShardJoinOptions, ShardSpace } from '../../src/client/index.ts';
+import { showDuration } from '../../src/duration.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS } from '../connection.ts';
 import { EXIT, exitCodeOf, reportError, UsageError, type ExitCode } from '../exit.ts';
 import { option, type Options, type Values } from '../options.ts';
-import { duration, flag, integer, showDuration, text } from '../parse.ts';
+import { duration, flag, integer, text } from '../parse.ts';
 import { withoutSecrets } from '../commands/secret.ts';
 import { COMMAND_NOT_FOUND, COMMAND_NOT_STARTED } from './process-tree.ts';
 import { ShardWorker } from './shard-worker.ts';

@@ -47,12 +47,11 @@ export function fromEnvironment(
   const hasAccessToken = typeof options.token === 'string' && firstToken(options.token).startsWith('kva');
   const needsSecret = options.secret === undefined && !hasAccessToken && endpoints.some(isStreamEndpoint);
   const secret = needsSecret ? readSecret('KVORUM_SECRET') : undefined;
-  const timeout = read('KVORUM_TIMEOUT');
   return {
     endpoints,
     options: {
       ...options,
-      timeout: options.timeout ?? (/^\d+$/u.test(timeout ?? '') ? Number(timeout) : timeout),
+      timeout: options.timeout ?? read('KVORUM_TIMEOUT'),
       token: options.token ?? readSecret('KVORUM_HTTP_TOKEN'),
       // Read again for each connection, since the file may change.
       secret: options.secret ?? (secret && (() => readSecret('KVORUM_SECRET') ?? secret)),

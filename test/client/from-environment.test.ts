@@ -20,7 +20,7 @@ test('takes the endpoints and secrets that the command line takes', async () => 
   vi.stubEnv('KVORUM_TIMEOUT', '1500');
   expect(fromEnvironment({ token: 'mine' })).toEqual({
     endpoints: ['https://a:1/x', 'http://b:7102', 'http://c:7101', 'kvorum://d:7201'],
-    options: { token: 'mine', secret: expect.any(Function), timeout: 1500 },
+    options: { token: 'mine', secret: expect.any(Function), timeout: '1500' },
   });
   const { options } = fromEnvironment({ timeout: '2s' });
   expect(options).toMatchObject({ token: 'token', timeout: '2s' });

@@ -63,7 +63,7 @@ function graph(): Map<string, string> {
   return files;
 }
 
-test('outside of src/client only the call table, limits and four small modules are loaded', () => {
+test('outside of src/client only the call table, limits and five small modules are loaded', () => {
   const outside = [...graph().keys()]
     .map((file) => relative(ROOT, file))
     .filter((file) => !file.startsWith('src/client/'));
@@ -72,6 +72,7 @@ test('outside of src/client only the call table, limits and four small modules a
     'src/api/group-calls.ts',
     'src/api/limits.ts',
     'src/api/regular-calls.ts',
+    'src/duration.ts',
     'src/errors.ts',
     'src/hosts.ts',
     'src/outside-text.ts',

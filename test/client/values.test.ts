@@ -406,7 +406,7 @@ describe('durations', () => {
     ['1h', 3_600_000],
   ])('%j', (written, ms) => expect(durationMs('ttl', written)).toBe(ms));
 
-  test.each([-1, Number.NaN, Infinity, '', '15', '1.5s', 's', '15 s', '1w', '99999999999999999h'])(
+  test.each([-1, Number.NaN, Infinity, '', 'forever', 's', '15 s', '1w', '99999999999999999h'])(
     '%j is none',
     (written) => {
       expect(() => durationMs('ttl', written)).toThrow(KvorumError);

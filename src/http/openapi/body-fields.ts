@@ -1,6 +1,7 @@
 /** Turns the fields of calls (api/fields.ts) into the fields and parsers of JSON bodies. */
 import type { Field, Fields, ValuesOf } from '../../api/fields.ts';
 import { nameInHttp } from '../../api/regular-calls.ts';
+import { showDuration } from '../../duration.ts';
 import {
   choiceField,
   durationField,
@@ -15,7 +16,6 @@ import {
   textField,
 } from '../request/body.ts';
 import type { BodyParser, BodySpec, Field as BodyField } from '../request/body.ts';
-import { showDuration } from '../request/duration.ts';
 
 /** Returns the fields of a body, under their names in HTTP. */
 export function bodySpec(fields: Fields): BodySpec {

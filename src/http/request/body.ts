@@ -8,8 +8,8 @@ import { Buffer } from 'node:buffer';
 import type { TSchema } from 'typebox';
 import { Type } from 'typebox';
 
+import { parseDuration, showDuration } from '../../duration.ts';
 import { KvorumError } from '../../errors.ts';
-import { parseDuration, showDuration } from './duration.ts';
 
 export interface Field<T> {
   readonly schema: TSchema;
@@ -227,7 +227,7 @@ export function durationField(
   standard: string,
 ): Field<number> {
   return {
-    schema: Type.Union([Type.Integer({ minimum: minimumMs, maximum: maximumMs }), Type.String()], {
+    schema: Type.Union([Type.Number({ minimum: minimumMs, maximum: maximumMs }), Type.String()], {
       description: `${description}. Milliseconds, or text such as "250ms", "15s", "5m", "1h"`,
       default: standard,
     }),

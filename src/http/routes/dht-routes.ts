@@ -4,12 +4,12 @@ import { isUtf8 } from 'node:buffer';
 import { Type } from 'typebox';
 
 import { MAX_PATHS, MAX_RECORD_TTL_MS, MIN_TTL_MS } from '../../api/limits.ts';
+import { parseDuration } from '../../duration.ts';
 import { KvorumError } from '../../errors.ts';
 import { MAX_BODY_BYTES } from '../../node/dht/named-value.ts';
 import type { DhtPutOptions, DhtQueryOptions, DhtRecord, DhtReport } from '../../api/kvorum-node.ts';
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
-import { parseDuration } from '../request/duration.ts';
 import { asBuffer } from '../request/entry-json.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { nameIn } from './acquire-fields.ts';
