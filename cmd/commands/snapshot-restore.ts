@@ -64,7 +64,8 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
     'Create a cluster of one member from a snapshot, in an empty data directory. Then start the node with `kvorum start`,\n' +
     'and let the other nodes join it, each with an empty data directory.\n' +
     'All leases end. Revisions and fencing tokens continue above those of the old cluster.\n' +
-    'FILE may be a snapshot of etcd. Its keys, history, leases, users and roles are restored, without passwords.',
+    'FILE may be a snapshot of etcd. Its keys, history, leases, users and roles are restored, without passwords.\n' +
+    'A file that `etcdctl snapshot save` took from Kvorum loses its history and leases, like every snapshot of Kvorum.',
   args: [FILE],
   options: OPTIONS,
   examples: [
@@ -84,7 +85,8 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
     const imported = await fromFile(file, () => withEtcdSnapshot(file, (etcd) => importEtcd(etcd, options)));
     if (imported !== null) {
       for (const warning of imported.warnings) console.error(`kvorum: warning: ${warning}`);
-      await printAnswer(values, { dataDir, ...imported }, shownImport(imported));
+      const { isOfKvorum, ...answer } = imported;
+      await printAnswer(values, { dataDir, ...answer }, isOfKvorum ? shown(answer) : shownImport(answer));
       return EXIT.ok;
     }
     const cluster = await keepOwner(dataDir, () => fromFile(file, () => restoreSnapshot(options, realPlatform)));
@@ -101,7 +103,10 @@ interface Imported extends NewCluster {
   readonly warnings: readonly string[];
 }
 
-async function importEtcd(etcd: EtcdSnapshot, options: RestoreOptions): Promise<Imported> {
+async function importEtcd(
+  etcd: EtcdSnapshot,
+  options: RestoreOptions,
+): Promise<Imported & Pick<EtcdSnapshot, 'isOfKvorum'>> {
   const { warningsOf } = await import('../etcd-snapshot.ts');
   const { checkLimits } = await import('../../src/node/backup/content-limits.ts');
   const { restoreContent } = await import('../../src/node/backup/restore.ts');
@@ -114,6 +119,7 @@ async function importEtcd(etcd: EtcdSnapshot, options: RestoreOptions): Promise<
     users: Object.keys(etcd.policy?.principals ?? {}).length,
     roles: Object.keys(etcd.policy?.keyRoles ?? {}).length,
     warnings,
+    isOfKvorum: etcd.isOfKvorum,
   };
 }
 

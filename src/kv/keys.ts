@@ -87,7 +87,7 @@ export function prefixEnd(prefix: ByteKey): ByteKey | null {
   return null;
 }
 
-const RESERVED_START = '_kvorum/';
+export const RESERVED_START = '_kvorum/';
 /** First key after all keys that begin with RESERVED_START. */
 const RESERVED_END = '_kvorum0';
 

@@ -97,9 +97,10 @@ export class StoreReader {
     return version === null ? null : this.history.entry(version);
   }
 
-  /** Returns the entry as it was at `revision`. Throws like `checkRevision`. */
+  /** Returns the entry as it was at `revision`. Throws like `range`. */
   getAt(key: ByteKey, revision: number): KvEntry | null {
     this.checkRevision(revision);
+    this.checkNotLost(revision);
     const latest = this.index.find(key);
     const version = latest === undefined ? null : versionAt(latest, revision);
     return version === null ? null : this.history.entry(version);
@@ -117,14 +118,26 @@ export class StoreReader {
   }
 
   /**
+   * Throws ERR_COMPACTED for a revision that was lost by the restore of an etcd's snapshot: a
+   * caller that names it remembers writes that are gone. Commands do not check this when they are
+   * applied, since replicas of older versions would decide otherwise.
+   */
+  checkNotLost(revision: number): void {
+    if (!this.gaps.isLost(revision)) return;
+    const oldest = Math.max(this.gaps.importedRevision, this.compactedRevision);
+    throw new KvorumError(...compactedRevision(`Revision ${revision} was lost by a restore`, oldest));
+  }
+
+  /**
    * Returns entries in key order, as they were at `revision` (default: now). Throws like
-   * `checkRevision`.
+   * `checkRevision` and `checkNotLost`.
    *
    * Counting is cheap at the current revision and walks the whole range at an older one: pass
    * `knownCount` for later pages.
    */
   range(query: RangeQuery, revision = this.lastRevision): RangeResult {
     this.checkRevision(revision);
+    this.checkNotLost(revision);
     const { start, end, after } = query;
     const page = new Page(query);
     let count = query.knownCount ?? null;
@@ -214,7 +227,7 @@ export class StoreReader {
    * an imported history.
    *
    * Throws ERR_COMPACTED (`details.compactRevision`: only later revisions still have all their
-   * changes) or ERR_FUTURE_REVISION (`details.revision`).
+   * changes), also after a lost revision, or ERR_FUTURE_REVISION (`details.revision`).
    */
   changes(revision: number, limit?: number): readonly Change[] {
     this.#checkChanges(revision);
@@ -238,6 +251,7 @@ export class StoreReader {
 
   #checkChanges(revision: number): void {
     if (revision > this.lastRevision) throw new KvorumError(...futureRevision(revision, this.lastRevision));
+    this.checkNotLost(revision - 1);
     if (revision <= this.compactedRevision) {
       throw new KvorumError(
         ...compactedRevision(`The changes of revision ${revision} were compacted`, this.compactedRevision),

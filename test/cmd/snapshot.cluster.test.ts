@@ -6,7 +6,10 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import { Metrics } from '../../cmd/doctor/metrics-text.ts';
 import { openFileTarget } from '../../cmd/snapshot-target.ts';
+import type { SnapshotSource } from '../../src/api/snapshot.ts';
+import { writeEtcdDatabase } from '../../src/etcd/bolt/etcd-export.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { bytesOf, withSha256 } from '../etcd/bolt/memory-files.ts';
 import { FakeNode } from './fake-node.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
@@ -193,6 +196,26 @@ describe('kvorum snapshot restore', () => {
     }
     const again = await run('restore', saved, '--data-dir', dataDir);
     expect(again.stderr).toMatch(/^kvorum: ERR_DATA_DIR_FOREIGN: .* is not empty/);
+  });
+
+  test("ends the leases, locks and watches of Kvorum's clients also if etcdctl has saved the file", async () => {
+    const [saved, dataDir] = [path.join(directory, 'kvorum.db'), path.join(directory, 'from-etcdctl')];
+    const lease = await node.leases.grant({ ttlMs: 60_000 });
+    await node.locks.acquire('held', { lease: lease.id });
+    const snapshot = await (node as unknown as SnapshotSource).snapshot();
+    await writeFile(saved, withSha256(await bytesOf(await writeEtcdDatabase(await snapshot.content()))));
+    snapshot.close();
+    const { revision: seen } = await node.put('config/c', 'lost');
+
+    expect((await run('restore', saved, '--data-dir', dataDir, '--name', 'm2')).stdout).toMatch(/leases? ended\n$/u);
+    const restored = await startNode({ name: 'm2', dataDir });
+    try {
+      expect((await restored.get('config/a')).entry?.version).toBe(2);
+      await expect(restored.leases.renew(lease.id)).rejects.toMatchObject({ code: 'ERR_LEASE_NOT_FOUND' });
+      await expect(restored.watch({ from: seen + 1 })).rejects.toMatchObject({ code: 'ERR_COMPACTED' });
+    } finally {
+      await restored.close();
+    }
   });
 
   test('a damaged file is refused, and the directory stays empty', async () => {

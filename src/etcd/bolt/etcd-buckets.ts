@@ -20,13 +20,15 @@ export const BUCKET = {
   auth: 'auth',
   users: 'authUsers',
   roles: 'authRoles',
+  members: 'members',
 } as const;
 
 /** Buckets that a restored etcd fills itself. */
-export const EMPTY_BUCKETS = ['alarm', 'cluster', 'members', 'members_removed', BUCKET.auth] as const;
+export const EMPTY_BUCKETS = ['alarm', 'cluster', BUCKET.members, 'members_removed', BUCKET.auth] as const;
 
 /** Keys of the bucket `meta`, in their order. */
 export const COMPACTED_KEYS: readonly string[] = ['finishedCompactRev', 'scheduledCompactRev'];
+export const APPLIED_INDEX_KEY = 'consistent_index';
 export const AUTH_ENABLED_KEY = 'authEnabled';
 
 const REVISION_BYTES = 17;

@@ -7,11 +7,13 @@ import { decode } from '../codec.ts';
 import type { Message, MessageName } from '../messages.ts';
 import type { BoltEntry } from './bolt-format.ts';
 import { BoltReader, corrupt, type ByteSource } from './bolt-reader.ts';
-import { AUTH_ENABLED_KEY, BUCKET, COMPACTED_KEYS, decodeRevision } from './etcd-buckets.ts';
+import { APPLIED_INDEX_KEY, AUTH_ENABLED_KEY, BUCKET, COMPACTED_KEYS, decodeRevision } from './etcd-buckets.ts';
 import { policyOf, type ConvertedAuth } from './stored-auth.ts';
 
 export interface EtcdSnapshot extends StoreContent, ConvertedAuth {
   readonly hasChecksum: boolean;
+  /** A node of Kvorum has written the file, for `etcdctl snapshot save`. */
+  readonly isOfKvorum: boolean;
   /** Number of stored versions of all keys. */
   readonly versionCount: number;
 }
@@ -43,10 +45,18 @@ export async function readEtcdSnapshot(source: ByteSource): Promise<EtcdSnapshot
     compactedRevision,
     versionCount,
     hasChecksum: reader.hasChecksum,
+    isOfKvorum: await isOfKvorum(reader),
     versions: () => readVersions(reader),
     leases: await mapBucket(reader, BUCKET.leases, leaseOf),
     ...(await readAuth(reader)),
   };
+}
+
+/** Every etcd stores its members and the position of its log. Kvorum writes neither. */
+async function isOfKvorum(reader: BoltReader): Promise<boolean> {
+  const members = await mapBucket(reader, BUCKET.members, () => true);
+  const meta = await mapBucket(reader, BUCKET.meta, ({ key }) => bytesToKey(key));
+  return members.length === 0 && !meta.includes(APPLIED_INDEX_KEY);
 }
 
 /** The empty key only marks a revision: see etcd-export.ts. */

@@ -91,6 +91,7 @@ export class WatchHub {
     }
     const { revision, kv } = this.machine;
     const position = from ?? revision + 1;
+    kv.checkNotLost(position - 1);
     if (position <= kv.compactedRevision) throw compacted(position, kv.compactedRevision);
     this.catchUp();
     const watch = new HubWatch(this, this.#group(range, prev, filter ?? null), position, signal);

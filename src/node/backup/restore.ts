@@ -40,13 +40,18 @@ export async function restoreSnapshot(options: RestoreOptions, platform: Platfor
   }
 }
 
-/** Restores the content of an etcd, with its history and leases. Rejects as `restoreSnapshot`. */
+/**
+ * Restores a file in etcd's format. The content of an etcd keeps its history and leases. That of
+ * Kvorum is restored as its own snapshots are: a client whose lease went on would trust in locks
+ * and shards that the file lacks. Rejects as `restoreSnapshot`.
+ */
 export async function restoreContent(
-  content: StoreContent,
+  content: StoreContent & { readonly isOfKvorum: boolean },
   options: Omit<RestoreOptions, 'file'>,
   platform: Platform,
 ): Promise<NewCluster> {
-  return { ...(await restoreFrom(originOf(content), options, platform)), revision: content.revision };
+  const origin = { ...originOf(content), isImport: !content.isOfKvorum };
+  return { ...(await restoreFrom(origin, options, platform)), revision: content.revision };
 }
 
 async function restoreFrom(

@@ -2,12 +2,15 @@
 import { describe, expect, test } from 'vitest';
 import { accessOf } from '../../../src/api/access.ts';
 import type { WatchBatch } from '../../../src/api/coordination.ts';
+import { etcdCallsOf } from '../../../src/api/etcd-calls.ts';
+import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
 import type { SnapshotSource, StoreContent, StoredVersion } from '../../../src/api/snapshot.ts';
 import { writeBolt } from '../../../src/etcd/bolt/bolt-writer.ts';
 import { encodeRevision } from '../../../src/etcd/bolt/etcd-buckets.ts';
 import { writeEtcdDatabase } from '../../../src/etcd/bolt/etcd-export.ts';
 import { readEtcdSnapshot } from '../../../src/etcd/bolt/etcd-import.ts';
 import { policyOf } from '../../../src/etcd/bolt/stored-auth.ts';
+import { rangeStep } from '../../../src/etcd/calls/range-reader.ts';
 import { encode } from '../../../src/etcd/codec.ts';
 import { ACCESS_KEY } from '../../../src/machine/access/policy.ts';
 import { checkLimits } from '../../../src/node/backup/content-limits.ts';
@@ -171,7 +174,7 @@ describe('an imported cluster', () => {
         'put leased',
         'put last',
       ]);
-      expect(await eventsFrom(cluster, member, 1e9)).toEqual(['put last']);
+      expect(await eventsFrom(cluster, member, revision - 1)).toEqual(['put last']);
     }
     const leased = () => cluster.run(first.call((node) => node.get('leased')));
     expect((await leased()).entry).toMatchObject({ lease: LARGE_LEASE });
@@ -179,6 +182,55 @@ describe('an imported cluster', () => {
     expect((await leased()).entry).toBeNull();
     cluster.close();
   });
+
+  test.each([
+    ['without users', null],
+    ['with users', { enforce: false, principals: { root: { roles: ['admin'] } } }],
+  ] as const)(
+    'ends each watch and read of a client that has seen a write after the snapshot, %s',
+    async (_, policy) => {
+      const cluster = await clusterOfToday(3);
+      const { node: member, founded } = await begin(
+        cluster,
+        'r1',
+        originOf(contentOf(VERSIONS, { compactedRevision: 4, policy })),
+      );
+      const restoredAt = founded.nextRevision - 1;
+      await cluster.run(member.call((node) => node.put('last', Buffer.from('x'))));
+      const gone = { code: 'ERR_COMPACTED', details: { compactRevision: restoredAt } };
+      const mustEnd = async (seen: number): Promise<void> => {
+        const step = rangeStep({ start: 'a', end: 'z' }, { revision: seen });
+        const put = {
+          type: 'put',
+          key: 'b',
+          value: Buffer.from('x'),
+          lease: null,
+          prev: false,
+          keepValue: false,
+          keepLease: false,
+        } as const;
+        const calls: ((node: KvorumNode) => Promise<unknown>)[] = [
+          (node) => node.watch({ from: seen + 1 }),
+          (node) => node.get('a', { revision: seen }),
+          (node) => node.list({ revision: seen }),
+          (node) => etcdCallsOf(node).nestedTxn({ compare: [], then: [step], otherwise: [] }),
+          (node) => etcdCallsOf(node).nestedTxn({ compare: [], then: [step, put], otherwise: [] }),
+        ];
+        for (const call of calls) await expect(cluster.run(member.call(call)), `${seen}`).rejects.toMatchObject(gone);
+      };
+      for (const seen of [9, 10, 11, 1e9, restoredAt - 2]) await mustEnd(seen);
+      for (const from of [9, restoredAt, restoredAt + 1])
+        expect(await eventsFrom(cluster, member, from)).toEqual(['put last']);
+
+      // A compactor, such as that of Kubernetes, remembers a lost revision too.
+      await cluster.run(member.call((node) => node.compact(20)));
+      await cluster.run(member.close());
+      await cluster.run(member.start());
+      await cluster.until(() => member.node.readiness().ready, 'r1');
+      await mustEnd(20);
+      cluster.close();
+    },
+  );
 
   test('exports its content again, without the versions of its policy', async () => {
     const cluster = await clusterOfToday(2);

@@ -73,6 +73,7 @@ export class EtcdApi implements EtcdCalls {
       this.#calls.value(step.value);
     } else if (step.type === 'txn') this.#checkSizes(step);
     else this.#checkRange(step);
+    if (step.type === 'range') this.#calls.machine.kv.checkNotLost(step.revision);
   }
 
   #checkRange({ start, end }: KeyRange): void {
