@@ -74,7 +74,7 @@ function requestNotice(leadership: Leadership, progress: Progress | undefined, i
 
 export function tickLeader(state: RaftState, leadership: Leadership): void {
   const { electionTicks, heartbeatTicks } = state.options;
-  if (state.diskStalled) {
+  if (isOutrun(state, leadership)) {
     // The leader can still send, so it spares the others their election time-out.
     const successor = bestSuccessor(state, leadership);
     if (successor !== null) sendTimeoutNow(state, leadership, successor);
@@ -96,6 +96,38 @@ export function tickLeader(state: RaftState, leadership: Leadership): void {
   // Repeats a TimeoutNow that may have been lost. A second one does no harm, since the successor is
   // in a later term by then.
   tryTransfer(state, leadership);
+}
+
+/**
+ * Whether the leader's disk has stalled, and a quorum may do better without this node. A sole voter
+ * keeps leading, and so does a leader whose followers wait for the same storage system: no election
+ * could succeed, and the leader still serves reads.
+ *
+ * Acknowledgements from before the stall prove nothing about the followers' disks. So the leader
+ * appends a no-op after half an election time-out. The other half passes after a quorum has written
+ * it, because disks that resume together do not finish in the same tick.
+ */
+function isOutrun(state: RaftState, leadership: Leadership): boolean {
+  const { log, options, ticks } = state;
+  const halfTicks = Math.ceil(options.electionTicks / 2);
+  if (state.writes.stalledTicks(ticks) < halfTicks) {
+    leadership.outrunTicks = 0;
+    return false;
+  }
+  if (leadership.diskProbeIndex <= log.persisted) {
+    leadership.diskProbeIndex = log.lastIndex + 1;
+    leadership.appendsDue = true;
+    state.append([{ index: leadership.diskProbeIndex, term: state.term, kind: 'noop', data: NO_DATA }]);
+  }
+  const mayWrite = (id: NodeId): number => {
+    const progress = leadership.progress.get(id);
+    if (progress === undefined) return 0;
+    // Another leader may reach a silent follower, or send the snapshot that this disk withholds.
+    const isUnknown = progress.state === 'snapshot' || ticks - progress.lastContactTick >= options.electionTicks;
+    return isUnknown || progress.match >= leadership.diskProbeIndex ? 1 : 0;
+  };
+  leadership.outrunTicks = quorumIndex(state.configuration, mayWrite) === 1 ? leadership.outrunTicks + 1 : 0;
+  return leadership.outrunTicks >= halfTicks && state.diskStalled;
 }
 
 /** Returns the tick of the last contact with a majority. */

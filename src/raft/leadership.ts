@@ -101,6 +101,11 @@ export class Leadership {
   /** Number of the latest proposals in a row that each followed a commit at once. */
   backToBackProposals = 0;
 
+  /** Index of the last no-op that has tested the followers' disks while the own disk stalled. */
+  diskProbeIndex = 0;
+  /** Ticks of this stall for which a quorum could have written without this node. */
+  outrunTicks = 0;
+
   transferTo: NodeId | null = null;
   transferElapsed = 0;
   /**

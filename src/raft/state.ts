@@ -304,7 +304,8 @@ export class RaftState {
   }
 
   /**
-   * Whether the disk has not finished a write for an election time-out. Such a node must not lead.
+   * Whether the disk has not finished a write for an election time-out. Such a node must not
+   * campaign.
    */
   get diskStalled(): boolean {
     return this.writes.stalledTicks(this.ticks) >= this.options.electionTicks;

@@ -56,6 +56,8 @@ function fake({ id = '1', status = {}, log = [], durable = log, term = 1, vote =
       firstIndex: 1,
       lastIndex,
       persistedIndex: lastIndex,
+      persistedTerm: 0,
+      isDiskStalled: false,
       uncommittedBytes: 0,
       configuration: THREE,
       configurationIndex: 0,

@@ -766,6 +766,50 @@ describe('10. a frozen disk', () => {
     expect(cluster.leader()?.status.term).toBeGreaterThan(term);
   });
 
+  /** Ticks a leader whose disk hangs. `answering` answer heartbeats, `writing` also write. */
+  function hang(solo: Solo, ticks: number, answering: readonly string[], writing: readonly string[] = []): void {
+    const { host } = solo;
+    for (let tick = 0; tick < ticks && host.status.role === 'leader'; tick++) {
+      host.tick();
+      while (host.takeReady() !== null);
+      const { term, lastIndex: index } = host.status;
+      const common = { group: 1, to: '1', term };
+      for (const from of answering) host.step({ ...common, type: 'HeartbeatResponse', from, round: 0 });
+      const accepted = { type: 'AppendResponse', rejected: false, index, hintIndex: 0, hintTerm: 0 } as const;
+      for (const from of writing) host.step({ ...common, ...accepted, from });
+    }
+  }
+
+  /** Returns a leader of five whose followers have written an entry that its own disk has not. */
+  function outrunOnce(): Solo {
+    const solo = new Solo({ members: FIVE });
+    solo.lead();
+    solo.host.propose(bytes(1));
+    hang(solo, 1, [], ['2', '3', '4', '5']);
+    return solo;
+  }
+
+  test.each([
+    { role: 'leader', others: 'all wait for their disks', answering: ['2', '3', '4', '5'], writing: [] },
+    { role: 'leader', others: 'that write are no majority', answering: ['4', '5'], writing: ['2', '3'] },
+    { role: 'follower', others: 'that write are a majority', answering: ['5'], writing: ['2', '3', '4'] },
+    { role: 'follower', others: 'that write or are silent are a majority', answering: [], writing: ['2', '3'] },
+  ])('a leader whose disk hangs is $role if the others $others', ({ role, answering, writing }) => {
+    const solo = outrunOnce();
+    const { lastIndex } = solo.status;
+    hang(solo, 200, answering, writing);
+    expect(solo.status).toMatchObject({ role, lastIndex: lastIndex + 1 });
+  });
+
+  test('a leader stays if its disk resumes shortly after those of the others', () => {
+    const solo = outrunOnce();
+    hang(solo, 100, ['2', '3', '4', '5']);
+    hang(solo, 3, [], ['2', '3', '4', '5']);
+    solo.settle();
+    hang(solo, 100, ['2', '3', '4', '5']);
+    expect(solo.status.role).toBe('leader');
+  });
+
   test('etcd#15247: an idle leader with nothing to write is not suspected', () => {
     const cluster = clusterOf({ '1': {}, '2': {}, '3': {} });
     elect(cluster, '1');

@@ -145,8 +145,8 @@ export const elections = inArea('raft', [
     name: 'leads-on-a-frozen-disk',
     file: LEADER,
     about: 'A leader whose disk hangs steps down (trap 10, hashicorp/raft#503).',
-    find: 'if (state.diskStalled) {\n    // The leader can still send',
-    replace: 'if (state.diskStalled && state.options.electionTicks < 0) {\n    // The leader can still send',
+    find: 'if (isOutrun(state, leadership)) {\n    // The leader can still send',
+    replace: 'if (isOutrun(state, leadership) && state.options.electionTicks < 0) {\n    // The leader can still send',
   },
   {
     name: 'learner-counts-for-commit',
