@@ -9,7 +9,7 @@ import type { KeyBounds } from './keys.ts';
 export type EngineRecord = readonly [key: Uint8Array, value: Uint8Array];
 
 export interface EngineBatch {
-  /** The caller must not change key and value afterwards: see `Engine.copiesRecords`. */
+  /** The engine of a state copies key and value at once. That of log files may keep them. */
   put(key: Uint8Array, value: Uint8Array): void;
   delete(key: Uint8Array): void;
   /** Writes the batch atomically. Calls `callback` exactly once, never before this returns. */
@@ -55,8 +55,6 @@ export interface Engine extends EngineReader {
   now(): number;
   /** Differs between processes that opened the same data. */
   readonly nonce: number;
-  /** True if a batch copies keys and values at once, so that the caller may change them. */
-  readonly copiesRecords?: boolean;
   close(): Promise<void>;
 }
 

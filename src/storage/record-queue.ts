@@ -14,11 +14,11 @@ const SLAB_BYTES = 16 * 1024;
 const MAX_SHARED_BYTES = SLAB_BYTES / 4;
 /** Empty slabs that are kept: enough for the records of two flushes. */
 const MAX_SPARE_SLABS = 128;
+const FREED = 0xdb;
 const KEY_AT = 8;
 const OWN_KEY_AT = KEY_AT + STATE_PREFIX_BYTES;
 
 export class RecordQueue {
-  readonly #reusesSlabs: boolean;
   #slab: Buffer = Buffer.alloc(0);
   #used = 0;
   /** Earlier slabs, oldest first, each with the number of the first record after it. */
@@ -29,14 +29,6 @@ export class RecordQueue {
   #offsets: number[] = [];
   /** Number of the first record. Records are numbered from 0. */
   #first = 0;
-
-  /**
-   * `reusesSlabs`: no view of a record is used after the record is dropped. A slab that is not
-   * used again keeps its memory until a full collection.
-   */
-  constructor(reusesSlabs: boolean) {
-    this.#reusesSlabs = reusesSlabs;
-  }
 
   get size(): number {
     return this.#offsets.length;
@@ -53,7 +45,7 @@ export class RecordQueue {
     const bytes = valueAt + value.length;
     const isShared = bytes <= MAX_SHARED_BYTES;
     if (isShared && this.#used + bytes > this.#slab.length) {
-      if (this.#reusesSlabs && this.#used > 0) this.#full.push({ slab: this.#slab, end: this.end });
+      if (this.#used > 0) this.#full.push({ slab: this.#slab, end: this.end });
       this.#slab = this.#spare.pop() ?? Buffer.allocUnsafeSlow(SLAB_BYTES);
       this.#used = 0;
     }
@@ -108,7 +100,7 @@ export class RecordQueue {
     return slab.subarray(from, from + RECORD_HEADER_BYTES + readU32LE(slab, at + 4));
   }
 
-  /** Drops the records with lower numbers. */
+  /** Drops the records with lower numbers. Their views must not be used afterwards. */
   dropBefore(number: number): void {
     if (number === this.#first) return;
     this.#slabs = this.#slabs.slice(number - this.#first);
@@ -116,6 +108,8 @@ export class RecordQueue {
     this.#first = number;
     while ((this.#full[0]?.end ?? Infinity) <= number) {
       const { slab } = this.#full.shift()!;
+      // A view that outlives its record is wrong at once, and not only under load.
+      slab.fill(FREED);
       if (this.#spare.length < MAX_SPARE_SLABS) this.#spare.push(slab);
     }
   }

@@ -95,8 +95,8 @@ export class GroupState implements StateStore, BatchWriter {
   #sealed: AppliedPosition = { index: 0, term: 0 };
   /** The latest unflushed operation on each key. */
   readonly #overlay = new Map<string, Operation>();
-  readonly #appended: RecordQueue;
-  readonly #erased: RecordQueue;
+  readonly #appended = new RecordQueue();
+  readonly #erased = new RecordQueue();
   /** Numbers of the first records of these queues that are not staged. */
   #appendedStaged = 0;
   #erasedStaged = 0;
@@ -128,8 +128,6 @@ export class GroupState implements StateStore, BatchWriter {
     this.#reclaimer = reclaimer;
     this.#group = group;
     this.#logQueue = logQueue;
-    this.#appended = new RecordQueue(engine.copiesRecords === true);
-    this.#erased = new RecordQueue(engine.copiesRecords === true);
   }
 
   get flushed(): AppliedPosition {

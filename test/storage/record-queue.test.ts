@@ -9,7 +9,7 @@ const keyOf = (number: number): Buffer => Buffer.from(String(number).padStart(6,
 const valueOf = (number: number): Buffer => Buffer.alloc(number % 50 === 0 ? 5000 : 300, String(number));
 
 test('a queue that is flushed uses the same few slabs, and found values stay valid', () => {
-  const queue = new RecordQueue(true);
+  const queue = new RecordQueue();
   const slabs = new Set<ArrayBufferLike>();
   const found: Uint8Array[] = [];
   for (let number = 0; number < 5000; number++) {
@@ -24,13 +24,10 @@ test('a queue that is flushed uses the same few slabs, and found values stay val
   expect(queue.find(keyOf(0))).toBeUndefined();
 });
 
-test('without reuse, the views of dropped records stay valid', () => {
-  const queue = new RecordQueue(false);
-  const keys = Array.from({ length: 500 }, (_, number) => {
-    queue.push(PREFIX, keyOf(number), valueOf(number));
-    const key = queue.key(number);
-    queue.dropBefore(queue.end);
-    return key;
-  });
-  expect(keys.filter((key, number) => Buffer.compare(key, stateKey(1, 1, keyOf(number))) !== 0)).toEqual([]);
+test('a slab is overwritten when its last record is dropped', () => {
+  const queue = new RecordQueue();
+  for (let number = 0; number < 20; number++) queue.push(PREFIX, Uint8Array.of(number), new Uint8Array(1000));
+  const view = queue.record(0);
+  queue.dropBefore(queue.end);
+  expect(view.includes(0)).toBe(false);
 });

@@ -59,7 +59,6 @@ function unreadable(error: unknown): unknown {
 
 class LevelEngine implements Engine {
   readonly nonce = randomInt(2 ** 32);
-  readonly copiesRecords = true;
   readonly #directory: string;
   readonly #database: Database;
   /** Empty native batches. Two exist at most, since one is staged while one is written. */

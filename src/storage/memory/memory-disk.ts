@@ -283,7 +283,8 @@ class MemoryBatch implements EngineBatch {
   }
 
   put(key: Uint8Array, value: Uint8Array): void {
-    this.#operations.push([byteString(key), [key, value]]);
+    // Copies, as LevelDB does: the caller uses the memory again.
+    this.#operations.push([byteString(key), [Buffer.from(key), Buffer.from(value)]]);
   }
 
   delete(key: Uint8Array): void {
