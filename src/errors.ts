@@ -61,8 +61,10 @@ export const ERRORS = {
   ERR_TIMEOUT: { status: 504, title: 'Timed out', retryable: true },
   ERR_QUOTA: { status: 507, title: 'Store quota exceeded', retryable: false },
 
-  // Reported by clients, never by a node.
+  // Reported by clients, and by a stalled member.
   ERR_UNAVAILABLE: { status: 503, title: 'No node could be reached', retryable: true },
+
+  // Reported by clients, never by a node.
   ERR_NO_INSTANCE: { status: 503, title: 'No instance of the service is registered', retryable: true },
   ERR_NO_OWNER: { status: 503, title: 'The shard has no owner', retryable: true },
   ERR_NO_HEALTHY_INSTANCE: { status: 503, title: 'No instance of the service is healthy', retryable: true },

@@ -23,6 +23,7 @@ interface NodeStatus {
   readonly revision: number | null;
   readonly appliedIndex: number | null;
   readonly health: 'ready' | 'not ready' | 'alive' | 'suspect' | 'unreachable';
+  /** Why the node is not ready, or was not reached. */
   readonly error: string | null;
 }
 
@@ -48,7 +49,9 @@ export const status: CommandDeclaration<typeof OPTIONS> = {
     const { table, write, writeJson } = await import('../output/output.ts');
     const views = await Promise.all(connection.endpoints.map((endpoint) => view(connection, endpoint)));
     const clusters = views.map(({ cluster }) => cluster).filter((cluster) => cluster !== null);
-    const newest = newestOf(clusters);
+    // A stalled member may have a term that it cannot tell the others.
+    const following = views.flatMap(({ cluster, isStalled }) => (cluster === null || isStalled ? [] : [cluster]));
+    const newest = newestOf(following) ?? newestOf(clusters);
     if (newest === undefined) throw noNode(views.map(({ node }) => node.error ?? ''));
     const nodes = views.map(({ node }) => (node.name === null ? named(node, newest) : node));
     for (const member of newest.members) {
@@ -84,12 +87,16 @@ export const status: CommandDeclaration<typeof OPTIONS> = {
   },
 };
 
-async function view(connection: Connection, endpoint: URL): Promise<{ node: NodeStatus; cluster: Cluster | null }> {
+async function view(
+  connection: Connection,
+  endpoint: URL,
+): Promise<{ node: NodeStatus; cluster: Cluster | null; isStalled: boolean }> {
   const { attempt } = await import('../client.ts');
   const { clusterAt, messageOf } = await import('../output/cluster-view.ts');
   try {
     const cluster = await clusterAt(connection, endpoint);
     const ready = await attempt(connection, endpoint, { method: 'GET', path: '/readyz' });
+    const checks = new TextDecoder().decode(ready.body);
     const own = cluster.members.find(({ name }) => name === cluster.name);
     const leads = cluster.leader === cluster.name;
     const node: NodeStatus = {
@@ -101,9 +108,9 @@ async function view(connection: Connection, endpoint: URL): Promise<{ node: Node
       revision: cluster.revision,
       appliedIndex: own?.appliedIndex ?? null,
       health: ready.status === 200 ? 'ready' : 'not ready',
-      error: null,
+      error: failedChecks(checks),
     };
-    return { node, cluster };
+    return { node, cluster, isStalled: checks.includes('[-]applying') };
   } catch (error) {
     const node: NodeStatus = {
       name: null,
@@ -116,8 +123,13 @@ async function view(connection: Connection, endpoint: URL): Promise<{ node: Node
       health: 'unreachable',
       error: messageOf(error),
     };
-    return { node, cluster: null };
+    return { node, cluster: null, isStalled: false };
   }
+}
+
+/** Returns the details of the failed checks in an answer of `/readyz`; null for none. */
+function failedChecks(text: string): string | null {
+  return Array.from(text.matchAll(/^\[-\]\S+ failed: (.*)$/gm), ([, detail]) => detail).join('; ') || null;
 }
 
 /**

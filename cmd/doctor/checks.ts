@@ -1,4 +1,5 @@
 /** The checks of `kvorum doctor`. Each looks at what all nodes have answered. */
+import { STALL_REASONS, type StallReason } from '../../src/api/replica-status.ts';
 import { isLoopbackHost } from '../../src/hosts.ts';
 import type { Cluster, Member } from '../output/cluster-view.ts';
 import { newestOf } from '../output/cluster-view.ts';
@@ -47,6 +48,8 @@ type Check = (sources: Sources) => readonly Problem[] | string | null;
 
 const MAX_LAG = 10_000;
 const SLOW_SYNC_SECONDS = 0.1;
+/** Age of a write that makes the disk a failure. */
+const HUNG_WRITE_SECONDS = 5;
 const MAX_CLOCK_DIFFERENCE_SECONDS = 1;
 const MIN_OPEN_FILES = 4096;
 const CERTIFICATE_DAYS = 21;
@@ -56,6 +59,7 @@ const MAX_BACKUP_HOURS = 26;
 const MAX_BACKUP_AHEAD_HOURS = 1;
 
 const CHANGE_OF_SECRET = manual('Changing the secret', 'operations.md');
+const STALLED = manual('Stalled member', 'troubleshooting.md');
 const TLS = manual('TLS', 'operations.md');
 
 const CHECKS: Readonly<Record<string, Check>> = {
@@ -76,17 +80,24 @@ const CHECKS: Readonly<Record<string, Check>> = {
     return [fail('no leader is known: writes wait', 'start the voters that are down, and check their network')];
   },
 
-  voters: ({ members }) => {
+  voters: ({ members, nodes }) => {
     const voters = members.filter(({ role }) => role === 'voter');
     const down = voters.filter(({ health }) => health === 'unreachable');
     const survives = Math.ceil(voters.length / 2) - 1;
     const problems: Problem[] = [];
+    // A diverged voter still stores entries.
+    const mute = nodes.filter((node) => stallOf(node) !== null && stallOf(node) !== 'diverged');
+    const stalled = voters.filter(
+      (voter) => !down.includes(voter) && mute.some(({ cluster }) => cluster.name === voter.name),
+    );
+    const left = survives - down.length - stalled.length;
+    const level = left < 0 ? 'fail' : 'warn';
+    const effect = left < 0 ? 'there is no majority' : `${left} more may fail`;
     if (down.length > 0) {
-      const left = survives - down.length;
-      const effect = left < 0 ? 'there is no majority' : `${left} more may fail`;
       const help = 'start the node, or replace it: `kvorum start --replace NAME`';
-      problems.push({ level: left < 0 ? 'fail' : 'warn', message: `${names(down)}: unreachable; ${effect}`, help });
+      problems.push({ level, message: `${names(down)}: unreachable; ${effect}`, help });
     }
+    if (stalled.length > 0) problems.push({ level, message: `${names(stalled)}: stalled; ${effect}`, help: STALLED });
     if (voters.length > 1 && voters.length % 2 === 0) {
       const message = `${voters.length} voters survive no more failures than ${voters.length - 1}`;
       problems.push(warn(message, 'add a voter, or make one a learner: `kvorum member demote NAME`'));
@@ -112,7 +123,11 @@ const CHECKS: Readonly<Record<string, Check>> = {
   progress: ({ nodes }) => {
     // A node that receives nothing commits nothing, and has applied all that it knows.
     const highest = Math.max(...nodes.map(({ metrics }) => metrics?.max('kvorum_raft_commit_index') ?? 0));
-    return each(nodes, 'all have applied what is committed', ({ metrics }) => {
+    return each(nodes, 'all have applied what is committed', (node) => {
+      const stall = stallOf(node);
+      // A member that gets a snapshot recovers by itself.
+      if (stall !== null) return (stall === 'snapshot' ? warn : fail)(`is stalled: ${STALL_REASONS[stall]}`, STALLED);
+      const { metrics } = node;
       const applied = metrics?.max('kvorum_raft_applied_index') ?? null;
       if (applied === null) return null;
       const late = (metrics?.max('kvorum_raft_commit_index') ?? 0) - applied;
@@ -143,12 +158,23 @@ const CHECKS: Readonly<Record<string, Check>> = {
 
   disk: ({ nodes }) =>
     each(nodes, 'there is space, and syncs are fast', ({ metrics }) => {
+      const pending = metrics?.max('kvorum_store_pending_write_seconds') ?? 0;
+      if (pending >= HUNG_WRITE_SECONDS) {
+        return fail(
+          `the disk has not finished a write for ${Math.floor(pending)} s`,
+          'look for errors of the disk: `dmesg`',
+        );
+      }
       const free = metrics?.max('kvorum_disk_free_bytes') ?? null;
       const size = metrics?.max('kvorum_disk_size_bytes') ?? null;
       if (free !== null && size !== null && free < size / 10) {
         const message = `${percent(free / size)} of the disk is free (${gibibytes(free)})`;
         const help = 'free space: without it, the node stops';
         return { level: free < size / 50 ? 'fail' : 'warn', message, help };
+      }
+      if (metrics?.max('kvorum_disk_in_memory') === 1) {
+        const message = 'the data directory is in memory (tmpfs): a restart of the machine loses it';
+        return warn(message, 'stop the node, and move the directory to a disk');
       }
       const seconds = metrics?.max('kvorum_store_last_sync_seconds') ?? 0;
       if (seconds <= SLOW_SYNC_SECONDS) return null;
@@ -278,6 +304,11 @@ const CHECKS: Readonly<Record<string, Check>> = {
   },
 };
 
+function stallOf({ metrics }: NodeReport): StallReason | null {
+  const reasons = Object.keys(STALL_REASONS) as StallReason[];
+  return reasons.find((reason) => metrics?.max('kvorum_replica_stalled', `reason="${reason}"`) === 1) ?? null;
+}
+
 /** Whether other machines can use the HTTP API of the node with this protocol. */
 function isOpenToNetwork({ endpoint, metrics }: NodeReport, protocol: 'http' | 'https'): boolean {
   // A node that is asked over loopback may also listen for others.
@@ -291,7 +322,9 @@ export function examine(
   nowMs: number,
   clearText: readonly string[] = [],
 ): readonly Finding[] {
-  const cluster = newestOf(nodes.map((node) => node.cluster))!;
+  // A stalled member may have a term that it cannot tell the others.
+  const following = nodes.filter((node) => stallOf(node) === null);
+  const cluster = newestOf((following.length > 0 ? following : nodes).map((node) => node.cluster))!;
   const members = cluster.members.filter(({ role }) => role !== 'agent');
   const sources = { nodes, cluster, members, nowMs, clearText };
   return Object.entries(CHECKS).flatMap(([check, run]): readonly Finding[] => {

@@ -82,6 +82,30 @@ tests:
               summary: 'n1: a sync of the disk takes 250ms'
               description: Each write waits for the disks of a majority.
 
+  - name: a disk hangs
+    interval: 1m
+    input_series:
+      - { series: 'kvorum_store_pending_write_seconds{job="kvorum", instance="n1"}', values: '0 0 30+60x10' }
+      - { series: 'kvorum_store_pending_write_seconds{job="kvorum", instance="n2"}', values: '0.01x12' }
+      - { series: 'kvorum_replica_stalled{job="kvorum", instance="n1", reason="disk"}', values: '0 0 1x10' }
+      - { series: 'kvorum_replica_stalled{job="kvorum", instance="n2", reason="snapshot"}', values: '1x3 0x9' }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KvorumSlowDisk
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum, instance: n1 }
+            exp_annotations:
+              summary: 'n1: a sync of the disk takes 30s'
+              description: Each write waits for the disks of a majority.
+      - { eval_time: 6m, alertname: KvorumMemberStalled, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: KvorumMemberStalled
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum, instance: n1, reason: disk }
+            exp_annotations:
+              summary: 'n1 applies nothing: it waits for its disk'
+              description: The member refuses streams and reads, and does not count for the majority.
+
   - name: the store fills up, applies late and refuses
     interval: 1m
     input_series:

@@ -72,10 +72,20 @@ groups:
           summary: 'The states of members differ{{ with $labels.cell }} in cell {{ . }}{{ end }}'
           description: The log of each node names the member. Replace it.
 
+      - alert: KvorumMemberStalled
+        # A diverged member has the alert above.
+        expr: kvorum_replica_stalled{reason!="diverged"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} applies nothing: it waits for its {{ $labels.reason }}'
+          description: The member refuses streams and reads, and does not count for the majority.
+
       - alert: KvorumSlowDisk
-        # The metric keeps its value while nothing is written.
+        # The duration of the last sync keeps its value while nothing is written, or no write ends.
         expr: >-
-          min_over_time(kvorum_store_last_sync_seconds[5m]) > 0.1
+          kvorum_store_pending_write_seconds > 10
+          or min_over_time(kvorum_store_last_sync_seconds[5m]) > 0.1
           and rate(kvorum_store_synced_batches_total[5m]) > 0
         labels: { severity: warning }
         annotations:

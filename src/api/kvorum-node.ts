@@ -454,7 +454,8 @@ export interface KvorumNode extends Coordination, AsyncDisposable {
   readonly failed: Promise<Error>;
   /**
    * Stops the node: it reports not ready, transfers leadership, drains requests for at most
-   * `drainTimeoutMs` (default 2000), and closes. Further calls are safe.
+   * `drainTimeoutMs` (default 2000), and closes. Further calls are safe. Rejects with ERR_TIMEOUT
+   * if the disk does not finish a write within 20 s.
    */
   close(options?: { drainTimeoutMs?: number | undefined }): Promise<void>;
 }

@@ -11,6 +11,15 @@ export interface ReplicaStatus {
   readonly isFull: boolean;
 }
 
+/** Reasons why a member cannot follow its cluster, as in `kvorum_replica_stalled`. */
+export const STALL_REASONS = {
+  disk: 'its disk does not finish a write',
+  snapshot: 'it waits for a snapshot or entries from the leader',
+  diverged: 'its state differs from that of a majority',
+} as const;
+
+export type StallReason = keyof typeof STALL_REASONS;
+
 /** Returns null for an agent, and for a member that has not joined its cluster yet. */
 export function replicaStatusOf(node: object): ReplicaStatus | null {
   return 'replicaStatus' in node ? (node.replicaStatus as ReplicaStatus | null) : null;

@@ -10,6 +10,7 @@ import { PeerDiscovery } from './dht/peer-discovery.ts';
 import { unhealthyMembers } from './cluster-info.ts';
 import { DiskChecker } from './inspect/disk-checker.ts';
 import { Inspector } from './inspect/inspector.ts';
+import { StallMonitor } from './inspect/stall-monitor.ts';
 import { MemberManager } from './membership/member-manager.ts';
 import type { PeerHistory } from './peers/peer-history.ts';
 import type { PeerRuntime } from './peers/peer-runtime.ts';
@@ -25,6 +26,7 @@ export interface JoinedNode {
   readonly clusterId: string;
   readonly replica: Replica;
   readonly comparison: ReplicaComparison;
+  readonly stalls: StallMonitor;
   readonly services: GroupApi;
   readonly transfer: Transfer;
   readonly members: MemberManager;
@@ -51,7 +53,7 @@ export interface JoinedNodeOptions {
   readonly memory: PeerHistory;
   readonly replica: Replica;
   readonly runtime: PeerRuntime;
-  /** Interval at which the node calls `Inspector.tick`. */
+  /** Interval at which the node calls `Inspector.tick` and `StallMonitor.tick`. */
   readonly inspectEveryMs: number;
   /** Something was staged for the next commit of the store, which need not be synced. */
   readonly staged: () => void;
@@ -102,6 +104,11 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       },
       // The node goes on: a defect of this check must not stop a cluster.
       differs: (difference) => logger.error({ node: name }, describeDifference(difference, replica.machine.members)),
+    }),
+    stalls: new StallMonitor({
+      ...{ name, logger, replica, store: runtime.store, tickMs: options.inspectEveryMs },
+      isWrong: () => joined.comparison.isWrong,
+      stalled: () => services.stalled(),
     }),
     exporter: new SnapshotExporter({
       env,

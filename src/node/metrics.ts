@@ -3,6 +3,8 @@
  * nothing for them.
  */
 import { Counter, Gauge, type Registry } from 'prom-client';
+import { STALL_REASONS } from '../api/replica-status.ts';
+import type { StallMonitor } from './inspect/stall-monitor.ts';
 import type { Store } from '../storage/types.ts';
 import type { Transport } from '../transport/types.ts';
 import type { RemoteServer } from './remote/server.ts';
@@ -18,6 +20,7 @@ export interface MetricsSources {
   /** Secrets that this node accepts. It proves the first one. */
   readonly secrets: () => readonly string[];
   readonly comparison: ReplicaComparison;
+  readonly stalls: StallMonitor;
   readonly lastBackup: LastBackup;
   readonly replica: Replica;
   readonly services: GroupApi;
@@ -70,6 +73,16 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   gauge('kvorum_replica_diverged', '1 if the states of members differ.', () =>
     comparison.difference === null ? 0 : 1,
   );
+  const stalled: Gauge = new Gauge({
+    name: 'kvorum_replica_stalled',
+    help: '1 while this member cannot follow its cluster, by reason.',
+    labelNames: ['group', 'reason'],
+    registers,
+    collect: () => {
+      for (const reason of Object.keys(STALL_REASONS))
+        stalled.set({ group, reason }, reason === sources.stalls.reason ? 1 : 0);
+    },
+  });
   gauge('kvorum_last_backup_seconds', 'Time of the last snapshot that this node has sent, 0 for none.', () =>
     Math.round(lastBackup.timeMs / 1000),
   );
@@ -132,6 +145,12 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
     help: 'Duration of the last synced batch.',
     registers,
     collect: () => lastSync.set(store.stats().lastSyncMs / 1000),
+  });
+  const pendingWrite: Gauge = new Gauge({
+    name: 'kvorum_store_pending_write_seconds',
+    help: 'Age of the oldest write that the disk has not finished, 0 for none.',
+    registers,
+    collect: () => pendingWrite.set(store.stats().pendingWriteMs / 1000),
   });
   total(
     'kvorum_peer_malformed_total',

@@ -10,7 +10,7 @@ import { FIRST_FEATURE_LEVEL } from '../machine/feature-level.ts';
 import type { NodeId, SoftState } from '../raft/types.ts';
 import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
-import { flushApplied, handOver, until } from './shutdown.ts';
+import { flushApplied, handOver, until, withDisk } from './shutdown.ts';
 import { registerGossipMetrics } from './gossip/metrics.ts';
 import { PeerRuntime } from './peers/peer-runtime.ts';
 import { checkTimeout } from './api/request-handler.ts';
@@ -89,6 +89,9 @@ const DRAIN_TIMEOUT_MS = 2000;
 /** Longest time that a closing node waits for the others to learn that it leaves. */
 const LEAVE_TIMEOUT_MS = 1000;
 
+const IN_MEMORY =
+  'the data directory is in memory (tmpfs): a restart of the machine loses all its data; move it to a disk';
+
 export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSource {
   readonly failed: Promise<Error>;
   readonly registry: Registry;
@@ -131,6 +134,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const options = resolveOptions(given);
     const runtime = await PeerRuntime.open(options, platform);
     try {
+      if (platform.isInMemory?.(options.dataDir) === true)
+        options.logger.warn({ node: options.name, dataDir: options.dataDir }, IN_MEMORY);
       return new Node(runtime, platform);
     } catch (error) {
       await runtime.store.close();
@@ -355,6 +360,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       clusterId: this.clusterId,
       replica: this.#joined?.replica ?? null,
       isWrong: this.#joined?.comparison.isWrong ?? false,
+      stall: this.#joined?.stalls.reason ?? null,
     });
   }
 
@@ -440,7 +446,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       applied: (effects, now) => {
         this.#joined?.services.applied(effects, now);
         this.#joined?.inspector.recorder.applied(effects);
-        this.#checkClock();
       },
       digested: (index, digest) => this.#joined?.comparison.add(index, digest),
       stateReplaced: () => {
@@ -457,23 +462,25 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     });
   }
 
-  #registerMetrics({ comparison, lastBackup, replica, services, discovery }: JoinedNode): void {
+  #registerMetrics({ stalls, comparison, lastBackup, replica, services, discovery }: JoinedNode): void {
     const { store, transport, links } = this.#runtime;
     const secrets = (): readonly string[] => this.#runtime.credentials.secrets;
     const remote = this.#remote;
     registerMetrics(this.registry, {
-      ...{ comparison, lastBackup, replica, services, store, transport, remote, secrets },
+      ...{ stalls, comparison, lastBackup, replica, services, store, transport, remote, secrets },
     });
     registerGossipMetrics(this.registry, discovery.gossip, { links, agents: this.#agents });
     discovery.dht.register(this.registry);
   }
 
-  #startBeats({ inspector, notes, members, replica, services }: JoinedNode): void {
+  #startBeats({ inspector, notes, members, replica, services, stalls }: JoinedNode): void {
     const { env } = this.#runtime;
     const note = (): void => {
       if (notes.tick(env.now())) this.#commitLater();
       inspector.tick();
+      stalls.tick();
       this.#tickClock(replica);
+      this.#checkClock(replica);
       this.#secrets.tick(env.now());
       this.#secrets.hangUpFormer(env.now(), (id) => replica.machine.members.some((member) => member.id === id));
       const { store } = this.#runtime;
@@ -510,11 +517,10 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     this.#runtime.clock.tick({ otherVoters, time: machine.time });
   }
 
-  #checkClock(): void {
-    const replica = this.#joined?.replica;
-    // An entry that is applied late has an old time stamp.
-    if (replica?.caughtUp !== true || replica.machine.time === 0) return;
-    const warning = this.#clockWatch.check(this.#runtime.env.now(), this.#runtime.env.wallTime(), replica.machine.time);
+  #checkClock({ machine }: Replica): void {
+    const { clock, env } = this.#runtime;
+    // The time of the state alone would blame the clock for entries that are applied late.
+    const warning = this.#clockWatch.check(env.now(), env.wallTime(), Math.max(clock.now(), machine.time));
     if (warning !== null) this.#options.logger.warn({ node: this.#options.name }, warning);
   }
 
@@ -593,10 +599,13 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       joined?.exporter.close();
       joined?.diskChecker.close();
       this.#loop.stop(new KvorumError('ERR_CLOSED', 'the node is closed'));
-      if (joined !== null && this.#failure === null) await flushApplied(this.#runtime.store, GROUP, warn);
-      this.#remote.close();
-      await this.#runtime.closePeers();
-      await this.#runtime.store.close();
+      const { store } = this.#runtime;
+      await withDisk(env, store, async (hung) => {
+        if (joined !== null && this.#failure === null) await Promise.race([flushApplied(store, GROUP, warn), hung]);
+        this.#remote.close();
+        await this.#runtime.closePeers();
+        await store.close();
+      });
     }
   }
 }

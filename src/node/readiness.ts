@@ -1,6 +1,7 @@
 /** Readiness of a node: one check for each condition, with the reason if it fails. */
 import type { Replica } from './replica/replica.ts';
 import type { Readiness } from '../api/kvorum-node.ts';
+import { STALL_REASONS, type StallReason } from '../api/replica-status.ts';
 
 export interface NodeState {
   readonly failure: Error | null;
@@ -14,6 +15,7 @@ export interface NodeState {
   readonly replica: Replica | null;
   /** The state differs from that of a majority. */
   readonly isWrong: boolean;
+  readonly stall: StallReason | null;
 }
 
 export function readinessOf({
@@ -24,6 +26,7 @@ export function readinessOf({
   clusterId,
   replica,
   isWrong,
+  stall,
 }: NodeState): Readiness {
   const checks: { name: string; ok: boolean; detail: string }[] = [];
   const check = (name: string, ok: boolean, detail: string): void => void checks.push({ name, ok, detail });
@@ -41,6 +44,9 @@ export function readinessOf({
     check('joined', true, `cluster ${clusterId}`);
     check('leader', leader !== null, leader === null ? 'no leader is known' : `${named} leads`);
     check('caught-up', replica.caughtUp, `applied ${appliedIndex} of ${committed} known to be committed`);
+    // The next check reports a diverged member.
+    const isStuck = stall !== null && stall !== 'diverged';
+    check('applying', !isStuck, isStuck ? `stalled: ${STALL_REASONS[stall]}` : 'committed entries can be applied');
     const advice = 'the state differs from that of a majority: replace this member with an empty data directory';
     check('same-state', !isWrong, isWrong ? advice : 'no difference from a majority');
   }

@@ -1,4 +1,5 @@
 /** Steps of a graceful shutdown, each with a time limit. */
+import { KvorumError } from '../errors.ts';
 import type { Store } from '../storage/types.ts';
 import type { Environment } from './platform/env.ts';
 import type { Replica } from './replica/replica.ts';
@@ -7,6 +8,10 @@ import type { Transfer } from './replica/transfer.ts';
 const LOOK_MS = 5;
 /** Bytes of applied state flushed in one batch. */
 const FLUSH_BYTES = 4 * 1024 * 1024;
+
+/** Longest wait for one write. It is below the 30 s that Kubernetes gives a pod to end. */
+const WRITE_TIMEOUT_MS = 20_000;
+const LOOK_AT_DISK_MS = 200;
 
 export type Warn = (error: unknown, message: string) => void;
 
@@ -36,6 +41,32 @@ export function until(env: Environment, condition: () => boolean, timeoutMs: num
       resolve();
     });
   });
+}
+
+/**
+ * Runs steps that wait for the disk. Rejects with ERR_TIMEOUT if one write takes too long; `hung`
+ * resolves then. The steps go on, because a write cannot be cancelled.
+ */
+export async function withDisk(
+  env: Environment,
+  store: Store,
+  steps: (hung: Promise<void>) => Promise<void>,
+): Promise<void> {
+  const hung = Promise.withResolvers<void>();
+  // Looks are counted, so that a pause of the process is not blamed on the disk.
+  let waitedMs = 0;
+  const stop = env.every(LOOK_AT_DISK_MS, () => {
+    waitedMs = Math.min(store.stats().pendingWriteMs, waitedMs + LOOK_AT_DISK_MS);
+    if (waitedMs >= WRITE_TIMEOUT_MS) hung.resolve();
+  });
+  const isDone = await Promise.race([steps(hung.promise).then(() => true), hung.promise.then(() => false)]).finally(
+    stop,
+  );
+  if (isDone) return;
+  throw new KvorumError(
+    'ERR_TIMEOUT',
+    `the disk has not finished a write for ${WRITE_TIMEOUT_MS / 1000} s: the node has stopped, but its data directory stays in use until the write ends`,
+  );
 }
 
 /**

@@ -108,6 +108,7 @@ export class EngineStore implements Store {
       batches: log.batches + state.batches,
       syncedBatches: log.syncedBatches + state.syncedBatches,
       bytesWritten: log.bytesWritten + state.bytesWritten,
+      pendingWriteMs: Math.max(log.pendingWriteMs, state.pendingWriteMs),
     };
   }
 

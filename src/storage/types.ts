@@ -76,6 +76,8 @@ export interface StoreStats {
   /** Duration in milliseconds of the last and of the slowest synced batch. */
   readonly lastSyncMs: number;
   readonly maxSyncMs: number;
+  /** Milliseconds since the oldest unfinished write began; 0 if there is none. */
+  readonly pendingWriteMs: number;
 }
 
 export interface NodeRecords {

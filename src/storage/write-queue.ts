@@ -62,6 +62,7 @@ export class WriteQueue {
   #bytesWritten = 0;
   #lastSyncMs = 0;
   #maxSyncMs = 0;
+  #writingSinceMs: number | null = null;
 
   /** `syncsAll`: every batch is synced, whatever its commits ask for. */
   constructor(engine: Engine, link: ChainLink | null, { syncsAll = false }: { syncsAll?: boolean } = {}) {
@@ -100,6 +101,7 @@ export class WriteQueue {
       bytesWritten: this.#bytesWritten,
       lastSyncMs: this.#lastSyncMs,
       maxSyncMs: this.#maxSyncMs,
+      pendingWriteMs: this.#writingSinceMs === null ? 0 : this.#engine.now() - this.#writingSinceMs,
     };
   }
 
@@ -209,7 +211,9 @@ export class WriteQueue {
     const number = this.stagingNumber;
     this.#batch = null;
     const startedMs = this.#engine.now();
+    this.#writingSinceMs = startedMs;
     batch.write(sync, (error) => {
+      this.#writingSinceMs = null;
       if (error !== null) {
         this.poison(error);
         this.#finish(callbacks, this.#poisoned);

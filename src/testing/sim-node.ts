@@ -65,6 +65,8 @@ export class SimNode {
   readonly #spec: SimNodeSpec;
   #process: VirtualProcess | null = null;
   #node: Node | Agent | null = null;
+  /** Set while the process closes. It resolves if the process ends in another way. */
+  #closing: PromiseWithResolvers<void> | null = null;
   #wallJumpMs = 0;
   /** Reject functions of open calls, which a crash ends. */
   readonly #calls = new Set<(error: Error) => void>();
@@ -115,7 +117,11 @@ export class SimNode {
       const node = await openNode(this.options, this.#platform(process));
       if (process.stopped) return;
       this.#node = node;
-      void node.failed.then(failed);
+      void node.failed.then((error) => {
+        // As `kvorum start` does, a process that closes goes on with that.
+        if (this.#process === process && this.#closing !== null) this.failure = error;
+        else failed(error);
+      });
       await node.join();
       if (!process.stopped && this.state === 'starting') this.state = 'running';
     } catch (error) {
@@ -133,15 +139,27 @@ export class SimNode {
     this.#endCalls(new KvorumError('ERR_CLOSED', `${this.name} crashed`, { outcome: 'unknown' }));
   }
 
-  /** Transfers leadership and stops, as on SIGTERM. */
+  /**
+   * Transfers leadership and stops, as on SIGTERM. Resolves when the process has ended, also by a
+   * crash meanwhile.
+   */
   async close(): Promise<void> {
     const process = this.#process;
-    await this.#node?.close();
-    if (process === null || this.#process !== process) return;
+    if (process === null) return;
+    this.#closing ??= Promise.withResolvers();
+    try {
+      await Promise.race([this.#node?.close(), this.#closing.promise]);
+    } catch (error) {
+      if (this.#process === process) this.#failed(error instanceof Error ? error : new Error(String(error)));
+      throw error;
+    }
+    if (this.#process !== process) return;
+    if (this.failure !== null) return this.#failed(this.failure);
     process.stop();
     this.#process = null;
     this.#node = null;
-    if (this.alive) this.state = 'down';
+    this.#closing = null;
+    this.state = 'down';
     this.#spec.ended?.(this);
     this.#endCalls(new KvorumError('ERR_CLOSED', `${this.name} was closed`, { outcome: 'unknown' }));
   }
@@ -230,6 +248,8 @@ export class SimNode {
     this.#process?.stop();
     this.#process = null;
     this.#node = null;
+    this.#closing?.resolve();
+    this.#closing = null;
     this.state = state;
     this.#spec.network.crash(this.address);
     this.disk = this.disk.crash(options);

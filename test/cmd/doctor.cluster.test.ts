@@ -31,7 +31,9 @@ interface Options {
 
 function node(name: string, options: Options = {}): NodeReport {
   const { members = three, leader = 'n1', metrics = {}, endpoint = 'http://127.0.0.1:7101' } = options;
-  const text = Object.entries(metrics).map(([key, value]) => `kvorum_${key}{group="1"} ${value}\n`);
+  const text = Object.entries(metrics).map(
+    ([key, value]) => `kvorum_${key}${key.includes('{') ? '' : '{group="1"}'} ${value}\n`,
+  );
   return {
     endpoint: new URL(endpoint),
     cluster: { clusterId: '7', name, leader, term: 3, revision: 9, featureLevel: 3, members } as never,
@@ -46,6 +48,12 @@ const healthy = ['n1', 'n2', 'n3'].map((name) => node(name));
 
 test('a healthy cluster has no problem', () => {
   expect(examine(healthy, NOW).filter(({ level }) => level !== 'ok')).toEqual([]);
+});
+
+test('the term of a stalled member does not hide the leader of the others', () => {
+  const hung = node('n3', { leader: null, metrics: { 'replica_stalled{reason="disk"}': 1 } });
+  const nodes = [...healthy.slice(0, 2), { ...hung, cluster: { ...hung.cluster, term: 4 } }];
+  expect(examine(nodes, NOW).find(({ check }) => check === 'leader')).toMatchObject({ level: 'ok' });
 });
 
 test('nodes of different clusters are a failure that names the clusters', () => {
@@ -88,6 +96,11 @@ const problems: readonly (readonly [check: string, level: Level, message: string
     'n2: applies 20000 entries late',
     { metrics: { raft_commit_index: 50_000, raft_applied_index: 30_000 } },
   ],
+  ['voters', 'warn', 'n2: stalled; 0 more may fail', { metrics: { 'replica_stalled{reason="disk"}': 1 } }],
+  ['progress', 'fail', 'n2: is stalled: its disk', { metrics: { 'replica_stalled{reason="disk"}': 1 } }],
+  ['progress', 'warn', 'waits for a snapshot', { metrics: { 'replica_stalled{reason="snapshot"}': 1 } }],
+  ['disk', 'fail', 'has not finished a write for 7 s', { metrics: { store_pending_write_seconds: 7.5 } }],
+  ['disk', 'warn', 'in memory', { metrics: { disk_in_memory: 1 } }],
   ['replicas', 'fail', 'differ', { metrics: { replica_diverged: 1 } }],
   [
     'versions',

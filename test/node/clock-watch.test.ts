@@ -21,7 +21,7 @@ describe('a warning about clocks', () => {
     expect(watch.check(30, WALL, WALL)).toContain('jumped 86400 s back');
   });
 
-  test('is reported every hour while the clock differs from the leader’s time stamps', () => {
+  test('is reported every hour while the clock differs from that of the cluster', () => {
     for (const [differenceMs, warning] of [
       [60_000, '60 s behind the time of the cluster'],
       [-60_000, '60 s ahead of the time of the cluster'],
@@ -29,16 +29,16 @@ describe('a warning about clocks', () => {
       const watch = new ClockWatch();
       const check = (ms: number): string | null => watch.check(ms, WALL + ms, WALL + ms + differenceMs);
       expect(check(0)).toBeNull();
-      expect(check(1000)).toContain(warning);
-      expect(check(2000)).toBeNull();
-      expect(check(1000 + HOUR)).toContain(warning);
+      expect(check(60_000)).toContain(warning);
+      expect(check(61_000)).toBeNull();
+      expect(check(60_000 + HOUR)).toContain(warning);
     }
   });
 
-  test('is not reported after an idle time, because the cluster’s time stops until the next write', () => {
+  test('is not reported for a difference that ends within a minute', () => {
     const watch = new ClockWatch();
-    expect(watch.check(0, WALL, WALL - 24 * HOUR)).toBeNull();
-    expect(watch.check(1000, WALL + 1000, WALL - 24 * HOUR)).toBeNull();
-    expect(watch.check(2000, WALL + 2000, WALL + 2000)).toBeNull();
+    for (let ms = 0; ms < 600_000; ms += 1000) {
+      expect(watch.check(ms, WALL + ms, WALL + ms - (ms % 60_000 === 0 ? 0 : 20_000))).toBeNull();
+    }
   });
 });

@@ -108,6 +108,7 @@ test('a flipped bit on one replica is reported within 4,096 log entries, and the
   const ready = cluster.nodes.map(({ node }) => node.readiness());
   expect(ready.map((each) => each.ready)).toEqual([true, true, false]);
   expect(ready[2]!.checks.find(({ name }) => name === 'same-state')?.detail).toContain('replace this member');
+  await expect(cluster.nodes[2]!.node.watch({ from: 1 })).rejects.toThrow('stalled: its state differs');
   const registry = cluster.nodes[0]!.node.registry as Registry;
   expect(await registry.getSingleMetricAsString('kvorum_replica_diverged')).toContain('{group="1"} 1');
   cluster.close();

@@ -49,7 +49,7 @@ const COMMON_ERRORS: readonly ErrorCode[] = [
   'ERR_INTERNAL',
 ];
 const SHED_ERRORS: readonly ErrorCode[] = ['ERR_OVERLOADED', 'ERR_CLOSED'];
-const CLUSTER_ERRORS: readonly ErrorCode[] = ['ERR_NO_LEADER', 'ERR_TIMEOUT'];
+const CLUSTER_ERRORS: readonly ErrorCode[] = ['ERR_NO_LEADER', 'ERR_UNAVAILABLE', 'ERR_TIMEOUT'];
 
 const ANSWER_HEADERS: Readonly<Record<string, string>> = {
   'X-Group': 'Raft group that answered',

@@ -25,8 +25,8 @@ export interface UpstreamOptions {
 }
 
 /**
- * A member that knows no leader is avoided for this long if there are others: it may be the only
- * one that is cut off.
+ * A member that knows no leader, or is stalled, is avoided for this long if there are others: it
+ * may be the only one.
  */
 const PASS_OVER_MS = 3000;
 
@@ -131,10 +131,14 @@ export class Upstream {
     const requester = new Requester({
       send: (parts) => this.#options.send(id, parts),
       soon: (task) => this.#options.soon(task),
+      failed: ({ code }) => {
+        if (code === 'ERR_UNAVAILABLE') this.#passOver(node);
+      },
     });
+    const node = new RemoteNode(requester);
     requester.revision = this.#revision;
     requester.term = this.#term;
-    this.#members.set(id, { name, requester, node: new RemoteNode(requester), passedOverUntilMs: -Infinity });
+    this.#members.set(id, { name, requester, node, passedOverUntilMs: -Infinity });
   }
 
   down(id: NodeId): void {

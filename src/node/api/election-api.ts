@@ -86,7 +86,10 @@ export class ElectionApi implements Elections {
     const name = checkName(given);
     return new Observation<ElectionInfo>({
       begin: () => this.#calls.confirm(options),
-      read: () => this.#info(name),
+      read: () => {
+        this.#calls.checkStall();
+        return this.#info(name);
+      },
       subscribe: (changed) => this.#waits.observe(name, changed),
       signals: options.signal === undefined ? [this.#closed] : [options.signal, this.#closed],
     });

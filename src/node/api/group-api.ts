@@ -89,6 +89,7 @@ export class GroupApi implements Coordination {
       calls: background,
       clock: replica.clock,
       leaderTerm,
+      isDiskStalled: () => replica.core.status().isDiskStalled,
       failed: (error) => warn(error, 'proposing lease expiry failed, retrying'),
     });
     const renewals = new Renewals(background);
@@ -182,6 +183,13 @@ export class GroupApi implements Coordination {
     this.#shardFeed.stateReplaced();
     this.#waits.stateReplaced(this.#options.replica.machine.coordinator.locks);
     this.watches.stateReplaced();
+  }
+
+  /** Wakes all streams and lock waits of a stalled replica, so that they end with its error. */
+  stalled(): void {
+    this.watches.wakeAll();
+    this.#waits.interrupt();
+    this.#shardFeed.stateReplaced();
   }
 
   /** Ends watches and observations. */

@@ -23,6 +23,8 @@ export interface LeaseExpirerOptions {
   readonly clock: StateClock;
   /** Term in which this node leads, once it has applied an entry of that term; null otherwise. */
   readonly leaderTerm: () => number | null;
+  /** True while this node's disk finishes no write, so that renewals wait. */
+  readonly isDiskStalled: () => boolean;
   /** Logs the error of a failed proposal, which is repeated. */
   readonly failed: (error: unknown) => void;
 }
@@ -89,8 +91,9 @@ export class LeaseExpirer {
     const now = calls.env.now();
     const late = now - this.#lastTick - KEEPER_EVERY_MS;
     this.#lastTick = now;
-    if (late > STALLED_MS) this.lessor.extend(late);
     const term = this.#options.leaderTerm();
+    if (term !== null && this.#options.isDiskStalled()) this.lessor.extend(late + KEEPER_EVERY_MS);
+    else if (late > STALLED_MS) this.lessor.extend(late);
     if (term !== this.#leaderTerm) {
       this.#leaderTerm = term;
       // A new leader counts every lease anew. The previous leader may have acknowledged a renewal

@@ -64,8 +64,8 @@ export class Lessor {
   }
 
   /**
-   * Extends all leases by the time for which this process was suspended, because renewals may still
-   * be unread.
+   * Extends all leases by the time for which this process was suspended, or its disk has stalled,
+   * because renewals may still wait.
    */
   extend(byMs: number): void {
     for (const counted of this.#leases.values()) counted.deadline += byMs;

@@ -97,7 +97,11 @@ export class LockAcquirer {
       }
       if (decision.type === 'closed') {
         // A retry at another node continues the wait at the same position.
-        throw new KvorumError('ERR_CLOSED', `the node closed during the wait for ${name}`, { outcome: 'unknown' });
+        const { code, message } = this.#calls.stallError ?? {
+          code: 'ERR_CLOSED',
+          message: `the node closed during the wait for ${name}`,
+        };
+        throw new KvorumError(code, message, { outcome: 'unknown' });
       }
       if (decision.type === 'waited') throw this.#held(name, wanted.kind, keepPlace);
       // A retry may find that its first wait was cancelled when the connection broke.
@@ -180,6 +184,7 @@ export class LockAcquirer {
       const isApplied = machine.appliedNumber >= waitId || this.#waits.closed;
       const decision = isApplied ? this.#waits.decisionOn(machine.coordinator.locks, name, waitId) : null;
       if (decision !== null || signal?.aborted === true) settle(decision);
+      else if (this.#calls.stallError !== null) settle({ type: 'closed' });
     });
   }
 

@@ -9,7 +9,7 @@ import type { LockEffect } from '../../lock/types.ts';
 export type WaitResult =
   | { readonly type: 'granted'; readonly token: number }
   | { readonly type: 'gone' }
-  /** The node closes. The lease keeps the position in the queue. */
+  /** The node closes, or is stalled. The lease keeps the position in the queue. */
   | { readonly type: 'closed' };
 
 /**
@@ -103,9 +103,15 @@ export class LockWaits {
   /** Ends all waits of this node, and those that come later. */
   close(): void {
     this.#closed = true;
+    this.interrupt();
+  }
+
+  /** Ends the present waits, and wakes the observers. */
+  interrupt(): void {
     const waits = [...this.#waits.values()];
     this.#waits.clear();
     for (const { settle } of waits) settle({ type: 'closed' });
+    this.#wakeObservers();
   }
 
   /** Decides the waits again after a snapshot has replaced the state. */
@@ -115,6 +121,10 @@ export class LockWaits {
       const decision = decisionOf(locks, name, waitId);
       if (decision !== null) this.#settle(name, waitId, decision);
     }
+    this.#wakeObservers();
+  }
+
+  #wakeObservers(): void {
     for (const observers of this.#observers.values()) for (const changed of observers) changed();
   }
 }

@@ -5,6 +5,7 @@
 export interface ObservationOptions<T> {
   /** Resolves when the state may be read for the first time. */
   begin(): Promise<void>;
+  /** An error ends the iteration. */
   read(): T;
   /** Text by which two values are compared. Default: the whole value as JSON. */
   readonly text?: (value: T) => string;
@@ -52,7 +53,7 @@ export class Observation<T> implements AsyncIterableIterator<T> {
     while (!this.#closed) {
       if (this.#changed) {
         this.#changed = false;
-        const value = this.#options.read();
+        const value = this.#read();
         const text = this.#options.text?.(value) ?? JSON.stringify(value);
         if (text !== this.#last) {
           this.#last = text;
@@ -64,6 +65,15 @@ export class Observation<T> implements AsyncIterableIterator<T> {
       });
     }
     return { done: true, value: undefined };
+  }
+
+  #read(): T {
+    try {
+      return this.#options.read();
+    } catch (error) {
+      this.close();
+      throw error;
+    }
   }
 
   return(): Promise<IteratorResult<T>> {

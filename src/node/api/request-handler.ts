@@ -324,11 +324,22 @@ export class RequestHandler {
       if (!this.#replica.loading) return;
       throw new KvorumError('ERR_OVERLOADED', 'this node is loading a snapshot; retry soon');
     }
+    this.checkStall();
     const startedAt = this.env.now();
     // A snapshot may have begun to replace the state since the confirmation. If so, wait again.
     do await this.#barrier(startedAt + timeoutMs, options.signal);
     while (this.#replica.loading);
     this.#timer?.read(this.env.now() - startedAt);
+  }
+
+  /** Error for the calls that need the local state, while the replica is stalled. */
+  get stallError(): KvorumError | null {
+    return this.#replica.stallError;
+  }
+
+  /** Throws ERR_UNAVAILABLE while the replica is stalled. */
+  checkStall(): void {
+    if (this.#replica.stallError) throw this.#replica.stallError;
   }
 
   #barrier(deadline: number, signal: AbortSignal | undefined): Promise<void> {

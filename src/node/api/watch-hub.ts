@@ -65,6 +65,10 @@ export class WatchHub {
     return this.#closed;
   }
 
+  get stallError(): KvorumError | null {
+    return this.#options.calls.stallError;
+  }
+
   get machine(): Machine {
     return this.#options.calls.machine;
   }
@@ -86,6 +90,7 @@ export class WatchHub {
     }
     signal?.throwIfAborted();
     if (this.#closed) throw closed();
+    this.#options.calls.checkStall();
     if (this.#count >= MAX_WATCHES) {
       throw new KvorumError('ERR_OVERLOADED', `${MAX_WATCHES} watches are open on this node`);
     }
@@ -254,6 +259,10 @@ export class WatchHub {
 
   close(): void {
     this.#closed = true;
+    this.wakeAll();
+  }
+
+  wakeAll(): void {
     const waiting = [...this.#groups.values()].flatMap(({ synced }) => [...synced]);
     for (const watch of [...waiting, ...this.#ahead]) watch.wake();
   }
@@ -341,6 +350,7 @@ class HubWatch implements Watch {
   #poll(): WatchBatch | null {
     const hub = this.#hub;
     if (hub.closed) throw closed();
+    if (hub.stallError !== null) throw hub.stallError;
     if (this.#position === null || hub.loading) {
       if (this.#position !== null) hub.waitsFor(this);
       return null;
@@ -385,7 +395,7 @@ class HubWatch implements Watch {
 
   changed(callback: () => void): void {
     this.#callback = callback;
-    if (this.#closed || this.#hub.closed) return this.wake();
+    if (this.#closed || this.#hub.closed || this.#hub.stallError !== null) return this.wake();
     if (this.#position === null) return;
     if (this.#position <= this.#hub.head && !this.#hub.loading) this.wake();
     else this.#waitForChanges();

@@ -38,6 +38,8 @@ export interface Platform {
   readonly createCore: typeof createRaft;
   /** Adds metrics of the machine. */
   readonly registerMetrics?: (registry: Registry, dataDir: string) => void;
+  /** Whether the files of a directory are in memory only. Absent in the simulator. */
+  readonly isInMemory?: (directory: string) => boolean;
   /** Opens the audit log of a node that has one. Absent in the simulator. */
   readonly openAuditLog?: (options: AuditLogOptions) => AuditTrail;
   /** Highest feature level that this node supports. Default: that of this version. */

@@ -5,7 +5,7 @@ import { openLevelStore } from '../../storage/leveldb/level-store.ts';
 import { createLibp2pTransport } from '../../transport/libp2p/libp2p-transport.ts';
 import { AuditLog } from './audit/audit-log.ts';
 import { realEnvironment } from './env.ts';
-import { registerMachineMetrics } from './machine/machine-metrics.ts';
+import { isInMemory, registerMachineMetrics } from './machine/machine-metrics.ts';
 import type { Platform } from './platform.ts';
 
 export const realPlatform: Platform = {
@@ -16,5 +16,6 @@ export const realPlatform: Platform = {
   createKey: () => generateKeyPair('Ed25519'),
   createCore: createRaft,
   registerMetrics: registerMachineMetrics,
+  isInMemory,
   openAuditLog: (options) => new AuditLog(options),
 };

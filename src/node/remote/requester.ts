@@ -44,6 +44,8 @@ interface Call {
 }
 
 export interface RequesterOptions {
+  /** Called with each error that the node answers, to a call or to a stream. */
+  readonly failed?: (error: KvorumError) => void;
   /** Returns false if the frame was not sent. */
   send(parts: readonly Uint8Array[]): boolean;
   /** Runs `task` after the current callback and all microtasks. Default: process.nextTick. */
@@ -253,14 +255,20 @@ export class Requester {
     if (sink === undefined) return;
     if (kind === ANSWER.opened) return sink.opened(answer);
     this.#streams.delete(id);
-    if (kind === ANSWER.error) sink.failed(decodeError(answer, 2));
+    if (kind === ANSWER.error) sink.failed(this.#errorOf(answer));
     else if (kind === ANSWER.end) sink.ended();
     else throw malformed('kind of answer');
   }
 
+  #errorOf(answer: unknown[]): KvorumError {
+    const error = decodeError(answer, 2);
+    this.#options.failed?.(error);
+    return error;
+  }
+
   #settle(call: Call, answer: unknown[], frameBytes: number): void {
     if (answer[1] === ANSWER.error) {
-      call.reject(decodeError(answer, 2));
+      call.reject(this.#errorOf(answer));
       return;
     }
     try {

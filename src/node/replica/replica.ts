@@ -114,6 +114,8 @@ export class Replica {
   readonly group: GroupId;
   /** Clock for the time stamps of entries. */
   readonly clock: StateClock;
+  /** Error for the calls that need the state, while `StallMonitor` finds that it cannot follow. */
+  stallError: KvorumError | null = null;
   readonly #options: ReplicaOptions;
   readonly #env: Environment;
   readonly #store: GroupStore;

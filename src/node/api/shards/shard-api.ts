@@ -151,6 +151,7 @@ export class ShardApi implements Shards {
     return new Observation<ShardUpdate>({
       begin: () => this.#calls.confirm(options),
       read: () => {
+        this.#calls.checkStall();
         const update = this.#feed.update(space, since);
         since = update.shards === 0 ? null : update.version;
         return update;

@@ -1,26 +1,59 @@
 /** Metrics of the machine that a node runs on: its disk, its clock and its limits. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, statfsSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
 import { Gauge, type Registry } from 'prom-client';
 
+/** Longest wait of a scrape for the free space. A disk that hangs must not silence all metrics. */
+const SPACE_TIMEOUT_MS = 500;
+/** Magic numbers of tmpfs and ramfs in Linux's statfs(2). */
+const MEMORY_FILE_SYSTEMS: readonly number[] = [0x01_02_19_94, 0x85_84_58_f6];
+
+/** Whether the files of the directory are in memory only. Only Linux tells. */
+export function isInMemory(directory: string): boolean {
+  try {
+    return process.platform === 'linux' && MEMORY_FILE_SYSTEMS.includes(statfsSync(directory).type);
+  } catch {
+    // Some sandboxes forbid the call.
+    return false;
+  }
+}
+
 export function registerMachineMetrics(registry: Registry, dataDir: string): void {
   const registers = [registry];
-  const free = new Gauge({
+  const readSpace = async (): Promise<void> => {
+    try {
+      const { bavail, blocks, bsize } = await statfs(dataDir);
+      free.set(bavail * bsize);
+      size.set(blocks * bsize);
+    } catch {
+      // Without the directory, the log of the node says what happened.
+      free.reset();
+      size.reset();
+    }
+  };
+  // Each pending read occupies a thread of the process, so there is at most one.
+  let reading: Promise<void> | null = null;
+  const free: Gauge = new Gauge({
     name: 'kvorum_disk_free_bytes',
     help: 'Space that the node can still use on the disk of its data directory.',
     registers,
-    collect: async () => {
-      try {
-        const { bavail, blocks, bsize } = await statfs(dataDir);
-        free.set(bavail * bsize);
-        size.set(blocks * bsize);
-      } catch {
-        // Without the directory, the log of the node says what happened.
-        free.reset();
-        size.reset();
-      }
+    collect: () => {
+      reading ??= new Promise((resolve) => {
+        const timer = setTimeout(resolve, SPACE_TIMEOUT_MS);
+        void readSpace().finally(() => {
+          clearTimeout(timer);
+          reading = null;
+          resolve();
+        });
+      });
+      return reading;
     },
   });
+  new Gauge({
+    name: 'kvorum_disk_in_memory',
+    help: '1 if the data directory is on tmpfs or ramfs, where no write reaches a disk.',
+    registers,
+  }).set(isInMemory(dataDir) ? 1 : 0);
   const size = new Gauge({
     name: 'kvorum_disk_size_bytes',
     help: 'Size of the disk of the data directory.',
