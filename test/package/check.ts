@@ -1,14 +1,16 @@
 /**
  * `npm run test:package` tests the package as users get it. It packs the package, installs it in an
  * empty project, and runs it on each supported line of Node: import, require, `npx kvorum`. It
- * checks the types (types.ts). Then it installs the package with pnpm, with Yarn's Plug'n'Play, and
- * without optional dependencies, and the last commit from a git URL. It also runs publint and attw,
- * and measures the size of the installation. Needs the npm registry, and takes a few minutes.
+ * checks the types (types.ts), and a cluster with the newest libp2p (newest-libp2p.ts). Then it
+ * installs the package with pnpm, with Yarn's Plug'n'Play, and without optional dependencies, and
+ * the last commit from a git URL. It also runs publint and attw, and measures the size of the
+ * installation. Needs the npm registry, and takes a few minutes.
  */
 import { spawnSync } from 'node:child_process';
 import { lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 
+import { checkNewestLibp2p } from './newest-libp2p.ts';
 import { checkTypes } from './types.ts';
 import { folder, makeProject, root, run, step, TIMEOUT_MS } from './workspace.ts';
 
@@ -64,6 +66,7 @@ function check(): void {
   refuseOn(installNode(REFUSED_NODE), project);
 
   checkTypes(tarball);
+  checkNewestLibp2p(tarball);
 
   installWithPnpm(tarball);
   installWithYarn(tarball);

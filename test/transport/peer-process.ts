@@ -1,6 +1,6 @@
 /**
  * Peer in a separate process, to be killed: it prints its address, admits every peer with the
- * secret, and echoes frames.
+ * secret, and echoes frames. Its warnings go to standard error.
  */
 import { generateKeyPair } from '@libp2p/crypto/keys';
 import { peerIdFromPrivateKey } from '@libp2p/peer-id';
@@ -17,6 +17,7 @@ transport = await createLibp2pTransport({
   listen: '127.0.0.1:0',
   credential: () => ({ secret }),
   wallTime: Date.now,
+  logger: { debug: () => undefined, warn: (_, message) => console.error(message) },
   handlers: {
     hello: () => ({
       clusterId: null,

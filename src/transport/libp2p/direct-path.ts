@@ -4,10 +4,12 @@
  *
  * The path takes only the common case: an open stream with room in its window and empty buffers.
  * libp2p gets everything else, such as window updates, partial frames and back pressure. Both use
- * the same state and write the same bytes.
+ * the same state and write the same bytes. If libp2p lacks an internal that the path needs, libp2p
+ * gets all data.
  */
 import type { Connection, Stream } from '@libp2p/interface';
-import { isFlowing, isWritable, muxerOf, type Muxer, type MuxedStream } from './stream-internals.ts';
+import { isFlowing, isMuxed, isWritable, muxerOf } from './stream-internals.ts';
+import type { Bytes, Muxer, MuxedStream } from './stream-internals.ts';
 
 /** Header of a yamux frame: version u8, type u8, flags u16, stream id u32, length u32. */
 const HEADER_BYTES = 12;
@@ -21,36 +23,40 @@ interface Reader {
 }
 
 export class DirectPath {
-  readonly #muxer: Muxer;
+  /** Null until the path has started. */
+  #muxer: Muxer | null = null;
   /** Readers by the id of their stream. */
   readonly #readers = new Map<number, Reader>();
 
-  constructor(connection: Connection) {
-    this.#muxer = muxerOf(connection);
-  }
-
-  /** Takes over the bytes of the socket. Call it after admission: the socket guard is bypassed. */
-  start(): void {
-    const encrypted = this.#muxer.maConn;
-    const tcp = encrypted.stream;
+  /**
+   * Takes over the bytes of the socket. Call it after admission: the socket guard is bypassed.
+   * `control` has carried data both ways, and stands for all streams of the connection. Returns
+   * false, and changes nothing, if libp2p has other internals.
+   */
+  start(connection: Connection, control: Stream): boolean {
+    const muxer = muxerOf(connection);
+    if (muxer === null || !isMuxed(control) || control.state !== ESTABLISHED) return false;
+    this.#muxer = muxer;
+    const tcp = muxer.maConn.stream;
     const onData = tcp.onData.bind(tcp);
     tcp.onData = (data) => {
-      if (isFlowing(tcp)) this.#decrypt(data);
+      if (isFlowing(tcp)) this.#decrypt(muxer, data);
       else onData(data);
     };
+    return true;
   }
 
   /** Passes data of `stream` to `deliver`. The caller also listens for the event `message`. */
   read(stream: Stream, deliver: Reader['deliver']): void {
-    const muxed = stream as MuxedStream;
-    this.#readers.set(muxed.streamId, { stream: muxed, deliver });
+    if (isMuxed(stream)) this.#readers.set(stream.streamId, { stream, deliver });
   }
 
   /** Does the same as `stream.send`. */
   send(stream: Stream, data: Uint8Array): void {
     const muxed = stream as MuxedStream;
+    const muxer = this.#muxer;
     const { length } = data;
-    if (muxed.state !== ESTABLISHED || length > muxed.sendWindowCapacity || !isWritable(muxed)) {
+    if (muxer === null || muxed.state !== ESTABLISHED || length > muxed.sendWindowCapacity || !isWritable(muxed)) {
       stream.send(data);
       return;
     }
@@ -60,18 +66,18 @@ export class DirectPath {
     header.writeUInt32BE(muxed.streamId, 4);
     header.writeUInt32BE(length, 8);
     // If the socket is full, the multiplexer sets `writableNeedsDrain` of its streams.
-    this.#muxer.send(header);
-    this.#muxer.send(data);
+    muxer.send(header);
+    muxer.send(data);
   }
 
-  #decrypt(data: Parameters<Stream['send']>[0]): void {
-    const encrypted = this.#muxer.maConn;
+  #decrypt(muxer: Muxer, data: Bytes): void {
+    const encrypted = muxer.maConn;
     try {
       for (const message of encrypted.decoder.decode(data)) {
         if (message.length < TAG_BYTES) throw new Error('a message of noise is shorter than its tag');
         const inPlace = message.subarray(0, message.length - TAG_BYTES);
         const plaintext = encrypted.handshake.decrypt(message, inPlace);
-        this.#split(plaintext instanceof Uint8Array ? plaintext : plaintext.subarray());
+        this.#split(muxer, plaintext instanceof Uint8Array ? plaintext : plaintext.subarray());
       }
     } catch (error) {
       encrypted.abort(error instanceof Error ? error : new Error(String(error)));
@@ -79,8 +85,7 @@ export class DirectPath {
   }
 
   /** Delivers the whole data frames at the start of `bytes`, and passes the rest to libp2p. */
-  #split(bytes: Uint8Array): void {
-    const { maConn: encrypted, decoder } = this.#muxer;
+  #split({ maConn: encrypted, decoder }: Muxer, bytes: Uint8Array): void {
     let at = 0;
     // Version, type and flags of a plain data frame are all zero.
     while (bytes.length - at >= HEADER_BYTES && readU32(bytes, at) === 0) {

@@ -73,6 +73,7 @@ class Libp2pTransport extends BaseTransport<Link> implements LinkOwner {
   #ticker: NodeJS.Timeout | null = null;
   #lastTickMs = 0;
   #dirty: OutStream[] = [];
+  #hasWarnedOfPath = false;
   #closed: Promise<void> | null = null;
 
   constructor(options: Libp2pTransportOptions) {
@@ -204,6 +205,15 @@ class Libp2pTransport extends BaseTransport<Link> implements LinkOwner {
     this.#dials.delete(link);
     this.onAdmitted(link, hello, dial?.address ?? null);
     dial?.done({ type: 'linked', id: hello.id });
+  }
+
+  lacksDirectPath(): void {
+    if (this.#hasWarnedOfPath) return;
+    this.#hasWarnedOfPath = true;
+    this.logger?.warn(
+      {},
+      "direct path disabled: the installed libp2p has other internals, so frames take more CPU; install the versions in Kvorum's package.json",
+    );
   }
 
   failed(link: Link, failure: Failure): void {

@@ -19,7 +19,7 @@ import {
 } from '../limits.ts';
 import { DirectPath } from './direct-path.ts';
 import { OutStream } from './out-stream.ts';
-import type { MuxedStream } from './stream-internals.ts';
+import { isMuxed, type MuxedStream } from './stream-internals.ts';
 import { CHANNELS } from '../types.ts';
 import type { Channel, Hello, PeerCredential, TransportLimits } from '../types.ts';
 
@@ -40,6 +40,8 @@ export interface LinkOwner {
   closed(link: Link): void;
   /** The underlying connection has closed as well. Called after `closed`. */
   ended(link: Link): void;
+  /** libp2p has other internals than the direct path needs, so its streams carry all data. */
+  lacksDirectPath(): void;
   /** Flushes this stream at the end of the turn. */
   flushLater(stream: OutStream): void;
 }
@@ -65,7 +67,7 @@ export class Link implements BaseLink {
   /** Ticks since a newer connection to the same peer replaced this one. */
   replacedTicks = 0;
   readonly #owner: LinkOwner;
-  readonly #path: DirectPath;
+  readonly #path = new DirectPath();
   readonly #out = new Map<Channel, OutStream>();
   /** Streams that the peer opened before this side had finished admission: not read until then. */
   #waiting: { channel: Channel; stream: Stream }[] = [];
@@ -81,7 +83,6 @@ export class Link implements BaseLink {
     this.role = connection.direction === 'outbound' ? 'dialer' : 'listener';
     this.id = id;
     this.#owner = owner;
-    this.#path = new DirectPath(connection);
     this.#timer = setTimeout(() => this.#timedOut(), ADMISSION_TIMEOUT_MS);
     connection.addEventListener('close', () => this.#onClose());
   }
@@ -215,11 +216,11 @@ export class Link implements BaseLink {
 
   #read(stream: Stream, maxFrameBytes: number, emit: (frame: Uint8Array) => void): void {
     const reader = new FrameReader(maxFrameBytes, emit);
-    const window = lazyWindow(stream as MuxedStream);
+    const window = isMuxed(stream) ? lazyWindow(stream) : null;
     const deliver = (data: Uint8Array): void => {
       if (this.phase === 'closed') return;
       this.hasReceived = true;
-      window.received(data.byteLength);
+      window?.received(data.byteLength);
       try {
         reader.push(data);
       } catch (error) {
@@ -266,7 +267,7 @@ export class Link implements BaseLink {
     this.#handshake = null;
     if (outcome.type === 'admitted') {
       this.phase = 'up';
-      this.#path.start();
+      if (!this.#path.start(this.connection, this.#control!)) this.#owner.lacksDirectPath();
       this.hello = outcome.hello;
       this.credential = outcome.credential;
       this.bearsToken = outcome.bearsToken;

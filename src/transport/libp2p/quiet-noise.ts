@@ -8,7 +8,7 @@ import type { NoiseComponents } from '@libp2p/noise';
 import { noiseCrypto } from './noise-crypto.ts';
 import { encodeMessages, MessageReader } from './noise-framing.ts';
 import { SendJoiner } from './send-joiner.ts';
-import { asEncrypted, isWritable, type Bytes, type EncryptedStream } from './stream-internals.ts';
+import { isEncrypted, isWritable, type Bytes, type EncryptedStream } from './stream-internals.ts';
 import type { ConnectionEncrypter, SecuredConnection } from '@libp2p/interface';
 
 export function quietNoise(): (components: NoiseComponents) => ConnectionEncrypter {
@@ -23,12 +23,13 @@ export function quietNoise(): (components: NoiseComponents) => ConnectionEncrypt
 }
 
 function quiet<T extends SecuredConnection>(secured: T): T {
-  const connection = asEncrypted(secured.connection);
+  const { connection } = secured;
+  const known = isEncrypted(connection) ? connection : null;
   const send = connection.send.bind(connection);
   const joiner = new SendJoiner((data) => {
     if (connection.status !== 'open') return false;
     try {
-      return isWritable(connection) && isWritable(connection.stream) ? writeDirectly(connection, data) : send(data);
+      return known !== null && isWritable(known) && isWritable(known.stream) ? writeDirectly(known, data) : send(data);
     } catch (error) {
       // The socket has closed and noise has not noticed yet. Users of the connection get its
       // 'close' event.
@@ -40,7 +41,7 @@ function quiet<T extends SecuredConnection>(secured: T): T {
     if (connection.status !== 'open') return false;
     return joiner.send(data) && !connection.writableNeedsDrain;
   };
-  frameQuickly(connection);
+  if (known !== null) frameQuickly(known);
   return secured;
 }
 

@@ -1,12 +1,12 @@
 /**
- * Internals of libp2p's streams that the transport uses. They may change in any release, so
- * package.json pins exact versions of libp2p's packages.
+ * Internals of libp2p's streams that the transport uses as shortcuts. A user's project may install
+ * other versions of libp2p's packages than package.json names. So every object is checked for the
+ * fields that the shortcut needs, and is left to libp2p if one is missing.
  */
-import type { Socket } from 'node:net';
+import { Socket } from 'node:net';
 import type { Connection, MessageStream, Stream } from '@libp2p/interface';
 import type { AbstractMessageStream } from '@libp2p/utils';
-import { invariant } from '../../errors.ts';
-import type { MessageReader } from './noise-framing.ts';
+import { MessageReader } from './noise-framing.ts';
 
 export type Bytes = Parameters<MessageStream['send']>[0];
 
@@ -44,23 +44,65 @@ export interface MuxedStream extends Stream {
   sendWindowUpdate(): void;
 }
 
-export function asEncrypted(connection: object): EncryptedStream {
-  const { decoder, handshake, stream } = connection as Partial<EncryptedStream>;
-  invariant(
-    decoder !== undefined && handshake !== undefined && stream?.socket !== undefined,
-    'unsupported version of libp2p: its noise has other fields',
-  );
-  return connection as EncryptedStream;
+/** Fields of an object, each with its `typeof`, its class, or its own fields. */
+interface Shape {
+  readonly [field: string]: 'boolean' | 'function' | 'number' | 'string' | (new () => object) | Shape;
 }
 
-export function muxerOf(connection: Connection): Muxer {
-  const { muxer } = connection as { readonly muxer?: Partial<Muxer> };
-  invariant(
-    muxer?.maConn !== undefined && muxer.decoder?.buffer !== undefined,
-    'unsupported version of libp2p: its multiplexer has other fields',
-  );
-  asEncrypted(muxer.maConn);
-  return muxer as Muxer;
+const MESSAGE_STREAM = {
+  readStatus: 'string',
+  writeStatus: 'string',
+  remoteWriteStatus: 'string',
+  readBufferLength: 'number',
+  writeBufferLength: 'number',
+  writableNeedsDrain: 'boolean',
+  onData: 'function',
+  sendData: 'function',
+} satisfies Shape;
+
+const DECODER = { buffer: { byteLength: 'number' } } satisfies Shape;
+
+const ENCRYPTED_STREAM = {
+  ...MESSAGE_STREAM,
+  decoder: { ...DECODER, decode: 'function' },
+  stream: { ...MESSAGE_STREAM, socket: Socket },
+  encrypt: 'function',
+  handshake: { encrypt: 'function', decrypt: 'function' },
+} satisfies Shape;
+
+/** Only a connection of noise that has passed its own check has a MessageReader. */
+const MUXER = { maConn: { decoder: MessageReader }, decoder: DECODER, send: 'function' } satisfies Shape;
+
+const MUXED_STREAM = {
+  ...MESSAGE_STREAM,
+  streamId: 'number',
+  state: 'number',
+  sendWindowCapacity: 'number',
+  recvWindowCapacity: 'number',
+  sendWindowUpdate: 'function',
+} satisfies Shape;
+
+export function isEncrypted(connection: object): connection is EncryptedStream {
+  return hasShape(connection, ENCRYPTED_STREAM);
+}
+
+export function isMuxed(stream: Stream): stream is MuxedStream {
+  return hasShape(stream, MUXED_STREAM);
+}
+
+/** Returns null if the multiplexer, or a layer below it, lacks a field. */
+export function muxerOf(connection: Connection): Muxer | null {
+  const { muxer } = connection as { readonly muxer?: unknown };
+  return hasShape(muxer, MUXER) ? (muxer as Muxer) : null;
+}
+
+function hasShape(value: unknown, shape: Shape): boolean {
+  if (typeof value !== 'object' || value === null) return false;
+  return Object.entries(shape).every(([name, wanted]) => {
+    const field: unknown = Reflect.get(value, name);
+    if (typeof wanted === 'string') return typeof field === wanted;
+    return typeof wanted === 'function' ? field instanceof wanted : hasShape(field, wanted);
+  });
 }
 
 /** Whether libp2p would pass received data to the stream's listeners at once. */
