@@ -56,7 +56,7 @@ function isPrivate(folder: string): boolean {
 }
 
 function besideDependencies(): string | null {
-  const dependency = fileURLToPath(import.meta.resolve('level'));
+  const dependency = fileURLToPath(import.meta.resolve('classic-level'));
   const end = dependency.lastIndexOf(`node_modules${path.sep}`);
   return end === -1 ? null : path.join(dependency.slice(0, end), 'node_modules', '.cache', 'kvorum');
 }

@@ -18,7 +18,7 @@ const MODULES = `${sep}node_modules${sep}`;
  * Packages that stay outside: they load native code from their own folder. Only direct
  * dependencies, because some package managers hide the others from Kvorum.
  */
-const NATIVE = ['level', 'msgpackr'];
+const NATIVE = ['classic-level', 'msgpackr'];
 
 const folder = process.argv[2] ?? join(root, 'dist', 'cmd');
 const START = join(root, 'cmd', 'commands', 'start.ts');

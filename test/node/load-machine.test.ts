@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-import { Level } from 'level';
+import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { historyKey, RecordWriter } from '../../src/kv/record.ts';
@@ -35,11 +35,11 @@ async function storeDamaged(key: Uint8Array, at: number): Promise<void> {
   await new Promise((resolve) => store.commitAll(resolve));
   await store.close();
 
-  const database = new Level<Uint8Array, Uint8Array>(join(directory, 'db'), {
+  const database = new ClassicLevel<Uint8Array, Uint8Array>(join(directory, 'db'), {
     keyEncoding: 'view',
     valueEncoding: 'view',
   });
-  const stored = await database.get(stateKey(1, 1, key));
+  const stored = (await database.get(stateKey(1, 1, key)))!;
   await database.put(stateKey(1, 1, key), stored.with(at, stored.at(at)! ^ 1));
   await database.close();
   // Opening moves this write into a table. Kvorum would refuse it in a write-ahead file.

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { chmod, cp, mkdir, readFile, readdir, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { Level } from 'level';
+import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { commit, makeFirstFormat, temporaryDirectory } from './harness.ts';
@@ -261,7 +261,7 @@ describe('data directory', () => {
 
     it('a database with data is kept, also if the files of the log are missing', async () => {
       await make();
-      const database = new Level(join(directory, 'db'));
+      const database = new ClassicLevel(join(directory, 'db'));
       await database.put('applied', 'state');
       await database.close();
       await writeFile(join(directory, 'kvorum.json'), '{"kvorum":"data","format":3,"state":"new"}');

@@ -2,8 +2,7 @@
  * Tests the engine's calls of LevelDB. No test can see that a sync reaches the platter, but this
  * one checks that it is requested.
  */
-import type { ClassicLevel } from 'classic-level';
-import { Level } from 'level';
+import { ClassicLevel } from 'classic-level';
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -15,8 +14,8 @@ import { openLevelEngine } from '../../src/storage/leveldb/level-engine.ts';
 /** Database of the next engine that is opened. */
 function nextDatabase(): { database: ClassicLevel<Uint8Array, Uint8Array> | null } {
   const seen: { database: ClassicLevel<Uint8Array, Uint8Array> | null } = { database: null };
-  const open = Level.prototype.open;
-  vi.spyOn(Level.prototype, 'open').mockImplementation(function (this: ClassicLevel<Uint8Array, Uint8Array>) {
+  const open = ClassicLevel.prototype.open;
+  vi.spyOn(ClassicLevel.prototype, 'open').mockImplementation(function (this: ClassicLevel<Uint8Array, Uint8Array>) {
     seen.database = this;
     return Reflect.apply(open, this, []) as Promise<void>;
   });
@@ -32,7 +31,7 @@ describe('LevelDB as the engine', () => {
 
   test('uses two native batches for any number of writes, and refuses a write after the close', async () => {
     const engine = await openLevelEngine(directory);
-    const made = vi.spyOn(Level.prototype, 'batch');
+    const made = vi.spyOn(ClassicLevel.prototype, 'batch');
     const write = (batch: EngineBatch): Promise<Error | null> => new Promise((resolve) => batch.write(true, resolve));
     let staged = engine.batch();
     for (let i = 0; i < 10; i++) {
@@ -53,10 +52,10 @@ describe('LevelDB as the engine', () => {
 
   test('syncs every batch, also without a request: only the last one can ever be torn', async () => {
     const writes: unknown[] = [];
-    const makeBatch = Level.prototype.batch as unknown as (this: unknown) => {
+    const makeBatch = ClassicLevel.prototype.batch as unknown as (this: unknown) => {
       _write(options?: unknown): Promise<void>;
     };
-    vi.spyOn(Level.prototype, 'batch').mockImplementation(function (this: unknown) {
+    vi.spyOn(ClassicLevel.prototype, 'batch').mockImplementation(function (this: unknown) {
       const batch = makeBatch.call(this);
       const write = batch._write.bind(batch);
       batch._write = (options) => {

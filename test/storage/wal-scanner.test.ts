@@ -249,12 +249,12 @@ describe('which files are read', () => {
   });
 
   it('a batch of another program is refused', async () => {
-    const { Level } = await import('level');
+    const { ClassicLevel } = await import('classic-level');
     const directory = join(root, `foreign-${copies++}`);
     await mkdir(directory);
     const store = await openLevelStore({ directory });
     await store.close();
-    const other = new Level<string, string>(join(directory, 'db'));
+    const other = new ClassicLevel<string, string>(join(directory, 'db'));
     await other.put('hello', 'world');
     await other.close();
     await expect(openLevelStore({ directory })).rejects.toMatchObject({

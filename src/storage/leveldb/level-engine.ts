@@ -1,5 +1,5 @@
 /** LevelDB as the engine of the store. */
-import { Level } from 'level';
+import { ClassicLevel } from 'classic-level';
 import { randomInt } from 'node:crypto';
 import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, EngineRecord } from '../engine.ts';
 import type { KeyBounds } from '../keys.ts';
@@ -36,11 +36,11 @@ const FETCH_BYTES = 1024 * 1024;
 const MAX_SPARE_BYTES = 4 * 1024 * 1024;
 
 type Bytes = Uint8Array;
-type Database = Level<Bytes, Bytes>;
+type Database = ClassicLevel<Bytes, Bytes>;
 type Snapshot = ReturnType<Database['snapshot']>;
 
 export async function openLevelEngine(directory: string): Promise<Engine> {
-  const database: Database = new Level<Bytes, Bytes>(directory, OPTIONS);
+  const database: Database = new ClassicLevel<Bytes, Bytes>(directory, OPTIONS);
   await database.open();
   return new LevelEngine(directory, database);
 }
@@ -148,7 +148,7 @@ interface NativeBatch {
  * LevelBatch fills a native batch, which it returns to `spare` after the write. classic-level frees
  * a native batch only in a full collection, and V8 does not know its size. So a new batch for each
  * write would keep hundreds of megabytes. LevelBatch calls the private methods of the batch, since
- * the public methods allow only one write.
+ * the public methods allow only one write. So package.json pins the version of classic-level.
  */
 class LevelBatch implements EngineBatch {
   readonly #database: Database;

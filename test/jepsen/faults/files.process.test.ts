@@ -5,7 +5,7 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { readLogFile } from '../../../src/storage/leveldb/leveldb-log.ts';
-import { Level } from 'level';
+import { ClassicLevel } from 'classic-level';
 import { Random } from '../../../src/testing/random.ts';
 import { removeTree } from './cleanup.ts';
 import { copyDirectory, emptyDirectory, flipBit, liveLog, positionMidLog } from './files.ts';
@@ -17,7 +17,7 @@ beforeEach(() => {
 afterEach(() => removeTree(directory));
 
 test('every position in the middle of a log breaks a batch that valid ones follow', async () => {
-  const db = new Level(path.join(directory, 'db'));
+  const db = new ClassicLevel(path.join(directory, 'db'));
   // Some records cross the end of a block of 32 KiB.
   for (let index = 0; index < 60; index++) await db.put(`key ${index}`, 'x'.repeat(index % 7 === 0 ? 20_000 : 100));
   await db.close();

@@ -17,11 +17,11 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
-import { Level } from 'level';
+import { ClassicLevel } from 'classic-level';
 
 const [root = ''] = process.argv.slice(2);
 mkdirSync(root, { recursive: true });
-const db = new Level(path.join(root, 'db'));
+const db = new ClassicLevel(path.join(root, 'db'));
 await db.open();
 
 const VALUE = 'x'.repeat(200);

@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, statSync
 import os from 'node:os';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
-import { Level } from 'level';
+import { ClassicLevel } from 'classic-level';
 import { afterEach, describe, expect, test } from 'vitest';
 
 import { Random } from '../../../src/testing/random.ts';
@@ -75,7 +75,7 @@ afterEach(async () => {
 });
 
 async function keysOf(writer: Writer): Promise<string[]> {
-  const db = new Level(path.join(writer.directory, 'data/db'));
+  const db = new ClassicLevel(path.join(writer.directory, 'data/db'));
   try {
     return await db.keys().all();
   } finally {
