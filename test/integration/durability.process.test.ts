@@ -1,7 +1,7 @@
 /**
- * Kills all nodes at once with SIGKILL under load, repeatedly: every acknowledged write must
- * survive. `test:all` runs a few rounds, and `npm run test:durability` fifty
- * (`KVORUM_TEST_ROUNDS`). The seed is printed, and can be set with `KVORUM_TEST_SEED`.
+ * Kills all nodes of the built program at once with SIGKILL under load, repeatedly: every
+ * acknowledged write must survive. `test:all` runs a few rounds, and `npm run test:durability`
+ * fifty (`KVORUM_TEST_ROUNDS`). The seed is printed, and can be set with `KVORUM_TEST_SEED`.
  *
  * `npm run test:million` acknowledges a million writes (`KVORUM_TEST_WRITES`) in ten rounds. In
  * each, single nodes are killed as well, until all three are.
@@ -14,6 +14,7 @@ import { Load } from './load.ts';
 import { seededRandom } from './random.ts';
 import { report } from './report.ts';
 import { until } from './until.ts';
+import { builtCommand } from '../processes/built-command.ts';
 import { TEST_SEED } from '../seed.ts';
 
 const ROUNDS = Number(process.env['KVORUM_TEST_ROUNDS'] ?? 5);
@@ -44,7 +45,10 @@ test(
   async () => {
     const seed = TEST_SEED;
     const random = seededRandom(seed);
-    const cluster = await Cluster.start();
+    const entry = await builtCommand();
+    const cluster = await Cluster.prepare();
+    for (const node of cluster.nodes) node.entry = entry;
+    await cluster.startAll();
     const everything = new Map<string, string>();
     let kills = 0;
     for (let round = 0; round < ROUNDS; round++) {

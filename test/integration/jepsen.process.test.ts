@@ -1,6 +1,6 @@
 /**
- * Runs the fault lab for a short time: with cuts, kills and pauses, clients must see one consistent
- * state, and lose no write.
+ * Runs the fault lab on the built program for a short time: with cuts, kills and pauses, clients
+ * must see one consistent state, and lose no write.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
@@ -9,6 +9,7 @@ import { expect, test } from 'vitest';
 
 import { run } from '../jepsen/run.ts';
 import { WORKLOADS } from '../jepsen/workloads.ts';
+import { builtCommand } from '../processes/built-command.ts';
 import { report } from './report.ts';
 import { TEST_SEED } from '../seed.ts';
 
@@ -17,11 +18,13 @@ const RATE = 160;
 
 test('three nodes under partitions, kills and pauses keep every promise', async () => {
   const seed = TEST_SEED;
+  const entry = await builtCommand();
   const out = await mkdtemp(path.join(os.tmpdir(), 'kvorum-jepsen-'));
   const lines: string[] = [];
   const result = await run({
     ...{ nodes: 3, seconds: SECONDS, nemeses: ['partition', 'kill', 'pause'], workloads: ['all'] },
     ...{ seed, rate: RATE, clients: 6, network: 'auto', out, say: (text) => lines.push(text) },
+    entry,
     acceptsAnyRate: true,
     command: `KVORUM_TEST_SEED=${seed} npx vitest run --project integration jepsen`,
   });

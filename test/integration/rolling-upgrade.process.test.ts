@@ -1,7 +1,7 @@
 /**
- * Rolling upgrade from the first release to this version, under load. Nodes are replaced one at a
- * time, and some go back and forward again. The histories of all clients are checked. The seed is
- * printed, and can be set with `KVORUM_TEST_SEED`.
+ * Rolling upgrade from the first release to the built program, under load. Nodes are replaced one
+ * at a time, and some go back and forward again. The histories of all clients are checked. The seed
+ * is printed, and can be set with `KVORUM_TEST_SEED`.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
@@ -9,13 +9,13 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
-import { ENTRY } from '../cmd/cli.ts';
 import { KvClient } from '../jepsen/kv-client.ts';
 import type { RealNode } from '../jepsen/lab-node.ts';
 import { startLab, type RunningLab } from '../jepsen/lab.ts';
 import { Load } from '../jepsen/load.ts';
 import { RevisionLog } from '../jepsen/revision-log.ts';
 import { chooseWorkloads } from '../jepsen/workloads.ts';
+import { builtCommand } from '../processes/built-command.ts';
 import { joinArguments, NodeProcess } from '../processes/node-process.ts';
 import { freePorts } from '../processes/ports.ts';
 import { releasedVersion } from '../processes/released-version.ts';
@@ -36,6 +36,7 @@ test('a cluster of the first release is upgraded node by node under load, and lo
     return context.skip(`the history has no commit ${FIRST_RELEASE}`);
   }
   onTestFinished(() => released.remove());
+  const built = await builtCommand();
   const seed = TEST_SEED;
   const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-upgrade-'));
   onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
@@ -77,17 +78,17 @@ test('a cluster of the first release is upgraded node by node under load, and lo
 
   // One node at a time. Until the upgrade is finished, the log has no command that the first
   // release does not know.
-  await restart(n1, ENTRY);
+  await restart(n1, built);
   await upgradeSays(/ERR_FEATURE_LEVEL.*n2 supports feature levels up to 2.*n3 supports/, '--finish');
   expect((await upgrade('--finish')).code).toBe(4);
-  await restart(n2, ENTRY);
+  await restart(n2, built);
   await upgradeSays(/next: upgrade n3/);
-  await restart(n3, ENTRY);
+  await restart(n3, built);
   await upgradeSays(/next: `kvorum upgrade --finish`/);
 
   // All nodes run this version, and each can still go back.
   await restart(n1, released.entry);
-  await restart(n1, ENTRY);
+  await restart(n1, built);
 
   // Shards came with feature level 3.
   const createSpace = async () => await run('shards', 'create', 'orders');
@@ -106,7 +107,7 @@ test('a cluster of the first release is upgraded node by node under load, and lo
   // joins.
   await n3.kill('SIGTERM');
   expect(await lastWords(lab, released.entry, n3.args, n3.dataDir)).toMatch(/ERR_DATA_VERSION/);
-  await restart(n3, ENTRY);
+  await restart(n3, built);
   const [http = 0, peer = 0] = await freePorts(2);
   // The network of the lab accepts only its own nodes, so the new node connects to the member
   // directly.

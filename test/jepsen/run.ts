@@ -32,6 +32,8 @@ export interface RunOptions {
   /** Number of clients of each workload. */
   readonly clients: number;
   readonly network: NetworkChoice;
+  /** File of the command line that the nodes run. Default: the sources. */
+  readonly entry?: string;
   /** True: all gets are stale reads, to test that the lab detects them. Default false. */
   readonly staleReads?: boolean;
   /**
@@ -76,6 +78,7 @@ export async function run(options: RunOptions): Promise<RunResult> {
     args: ['--log-keep-bytes', String(LOG_KEEP_BYTES)],
     ...(options.signal === undefined ? {} : { signal: options.signal }),
   });
+  if (options.entry !== undefined) for (const node of lab.nodes) node.entry = options.entry;
   say(`${options.nodes} nodes, network ${lab.network.kind} (${lab.networkReason}), seed ${options.seed}`);
   const prepared: ListedNemesis[] = [];
   const checker = new RunChecker();
