@@ -155,7 +155,7 @@ export interface NodeOptions {
    * that `initialCluster` names forms the cluster instead, unless it `replaces` a member, or one of
    * these addresses belongs to a formed cluster. So all nodes can have the same options. Once the
    * data directory belongs to a cluster, the node uses these addresses only to look for members
-   * that have moved.
+   * that have moved. A DNS name stands for each of its addresses.
    */
   readonly join?: readonly string[] | undefined;
   /**

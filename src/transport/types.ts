@@ -226,6 +226,12 @@ export interface Transport {
    */
   connect(address: string): void;
   disconnect(address: string): void;
+  /**
+   * Finds the peer addresses that `address` stands for: several if its host is the name of several
+   * machines, else itself. Null: the name cannot be resolved now. Calls `done` at once only for an
+   * IP address. Absent in a network without DNS.
+   */
+  lookUp?(address: string, done: (found: readonly string[] | null) => void): void;
   /** Admitted peers that are connected now. */
   peers(): readonly Peer[];
   peer(id: NodeId): Peer | undefined;

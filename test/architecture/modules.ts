@@ -22,6 +22,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/errors.ts', layer: 0, pure: true },
   { path: 'src/hosts.ts', layer: 0, pure: true },
   { path: 'src/msgpack.ts', layer: 0, pure: true },
+  { path: 'src/name-addresses.ts', layer: 0, pure: true },
   { path: 'src/node-version.ts', layer: 1 },
   { path: 'src/outside-text.ts', layer: 0, pure: true },
   { path: 'src/supported-node.ts', layer: 0, pure: true },

@@ -8,11 +8,13 @@ import type { Member } from '../../gossip/index.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { GossipDriver } from '../gossip/driver.ts';
 import { decodeMetadata } from '../platform/metadata.ts';
+import { NameFollower, type NameFollowerOptions } from '../peers/name-follower.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import type { ClusterInfo, MemberInfo } from '../../api/kvorum-node.ts';
 import type { Upstream } from './upstream.ts';
 
 export interface AgentViewOptions extends Pick<NodeContext, 'env' | 'clusterId' | 'name' | 'links' | 'logger'> {
+  readonly transport: NameFollowerOptions['transport'];
   readonly gossip: GossipDriver;
   readonly upstream: Upstream;
   /** Addresses of members from earlier runs. They are dialled until gossip knows members. */
@@ -51,7 +53,7 @@ export class AgentView {
   #toldMs = -Infinity;
   #asking = false;
   /** Addresses from the options and the DHT, while no member is linked. */
-  #found: readonly string[];
+  #found: NameFollower | null = null;
   /** Time since when no member is linked; null while one is. */
   #aloneMs: number | null = null;
   #findMs = -Infinity;
@@ -61,7 +63,6 @@ export class AgentView {
 
   constructor(options: AgentViewOptions) {
     this.#options = options;
-    this.#found = options.given;
   }
 
   start(): void {
@@ -78,7 +79,7 @@ export class AgentView {
       unsubscribe();
       stopAsking();
     };
-    this.#choose();
+    this.#keepFound(this.#options.given);
   }
 
   /** The peer is a voter or a learner. */
@@ -110,6 +111,7 @@ export class AgentView {
   close(): void {
     this.#closed = true;
     this.#stop();
+    this.#found?.stop();
     for (const address of this.#kept) this.#options.links.release(address);
     this.#kept = new Set();
     this.#listeners.clear();
@@ -131,7 +133,7 @@ export class AgentView {
     const known = (well.length > 0 ? well : members).map(({ addresses: [first] }) => first ?? '').filter(Boolean);
     const staying = known.filter((address) => this.#kept.has(address));
     const chosen = known.length === 0 ? contacts : [...new Set([...staying, ...known])].slice(0, MAX_KEPT);
-    const wanted = new Set([...chosen, ...this.#found]);
+    const wanted = new Set([...chosen, ...(this.#found?.addresses ?? [])]);
     for (const address of wanted) if (!this.#kept.has(address)) links.keep(address);
     for (const address of this.#kept) if (!wanted.has(address)) links.release(address);
     this.#kept = wanted;
@@ -143,7 +145,7 @@ export class AgentView {
     if (upstream.size > 0) {
       this.#aloneMs = null;
       // Gossip knows members by now.
-      if (this.#found.length > 0) this.#keepFound([]);
+      if (this.#found !== null) this.#keepFound([]);
       return;
     }
     this.#aloneMs ??= now;
@@ -165,7 +167,11 @@ export class AgentView {
   }
 
   #keepFound(addresses: readonly string[]): void {
-    this.#found = addresses;
+    const { env, transport } = this.#options;
+    const after = (delayMs: number, task: () => void): (() => void) => env.after(delayMs, task);
+    this.#found?.stop();
+    this.#found =
+      addresses.length === 0 ? null : new NameFollower(addresses, { transport, after, changed: () => this.#choose() });
     this.#choose();
   }
 

@@ -23,6 +23,7 @@ import type { Store } from '../../storage/types.ts';
 import { decodeControl, encodeControl } from '../../transport/handshake/handshake.ts';
 import { parseAddress } from '../../transport/address.ts';
 import type { Channel, Hello, PeerEvent, Transport, AdmissionResult } from '../../transport/types.ts';
+import { NameFollower } from '../peers/name-follower.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
 import { conflictBetween, decide, sortedInitialCluster } from './bootstrap-decision.ts';
 import type { BootstrapFacts, Decision } from './bootstrap-decision.ts';
@@ -90,6 +91,8 @@ export class Bootstrap {
   readonly #schedule: (delayMs: number, task: () => void) => () => void;
   readonly #initialCluster: [string, string][];
   readonly #search: ClusterSearch;
+  /** Addresses of the search, before their names are resolved. */
+  readonly #given: readonly string[];
   /** The first members are connected, and only the search keeps this node from binding itself. */
   #isSearching = false;
   /** Newest facts of the connected peers. */
@@ -123,6 +126,7 @@ export class Bootstrap {
     this.#proposal = new MapProposal(options.store, Object.keys(options.initialCluster));
     if (this.#map === null) this.#check();
     this.#search = new ClusterSearch(options.join ?? [], Object.values(options.initialCluster));
+    this.#given = this.#search.addresses;
   }
 
   /** Map of the cluster that this node's data belongs to; null before a map is adopted. */
@@ -157,7 +161,7 @@ export class Bootstrap {
 
   /** A formed cluster may answer at an address in `join`, so `run` must look for it. */
   get mustSearch(): boolean {
-    return this.#search.addresses.length > 0;
+    return this.#given.length > 0;
   }
 
   /** False as soon as a map is being written. */
@@ -296,7 +300,15 @@ export class Bootstrap {
     // From here on the configuration decides which peers are dialled.
     if (this.#map !== null) return this.#map;
     for (const [name, address] of this.#initialCluster) if (name !== this.#options.name) transport.connect(address);
-    for (const address of this.#search.addresses) transport.connect(address);
+    const names = new NameFollower(this.#given, {
+      transport,
+      after: this.#schedule,
+      changed: () => {
+        this.#dialSearched(transport, names);
+        this.#consider();
+      },
+    });
+    this.#dialSearched(transport, names);
     let aborted = (): void => undefined;
     try {
       return await new Promise<ClusterMap>((resolve, reject) => {
@@ -309,8 +321,20 @@ export class Bootstrap {
       this.#settle = null;
       signal?.removeEventListener('abort', aborted);
       this.#cancelRepeat?.();
+      names.stop();
       for (const address of this.#search.addresses) transport.disconnect(address);
     }
+  }
+
+  #dialSearched(transport: Transport, { addresses, isComplete }: NameFollower): void {
+    const search = this.#search;
+    const before = search.addresses;
+    search.update(
+      addresses.filter((address) => address !== transport.address),
+      isComplete,
+    );
+    for (const address of before) if (!search.addresses.includes(address)) transport.disconnect(address);
+    for (const address of search.addresses) transport.connect(address);
   }
 
   #begin(transport: Transport): void {

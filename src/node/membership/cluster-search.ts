@@ -16,12 +16,15 @@ import { joinRoleOf } from './join-frames.ts';
 const SEARCH_MS = 30_000;
 
 export class ClusterSearch {
-  readonly addresses: readonly string[];
+  #addresses: readonly string[] = [];
+  /** False while a name in `join` may still bring further addresses. */
+  #isComplete = true;
+  readonly #firstMembers: ReadonlySet<string>;
   /**
    * Addresses whose node may still turn out to be a member of a cluster, each with the reason why
    * the last dial has reached no node.
    */
-  readonly #silent: Map<string, DialFailure | null>;
+  readonly #silent = new Map<string, DialFailure | null>();
   readonly #isSole: boolean;
   /**
    * Addresses where a sole first member has met a member of a cluster. Silence there does not end
@@ -31,19 +34,33 @@ export class ClusterSearch {
   #waitedMs = 0;
 
   constructor(join: readonly string[], firstMembers: readonly string[]) {
-    const known = new Set(firstMembers.map(withoutAlias));
-    this.addresses = join.filter((address) => !known.has(withoutAlias(address)));
-    this.#silent = new Map(this.addresses.map((address) => [address, null]));
+    this.#firstMembers = new Set(firstMembers.map(withoutAlias));
     this.#isSole = firstMembers.length === 1;
+    this.update(join, true);
+  }
+
+  get addresses(): readonly string[] {
+    return this.#addresses;
+  }
+
+  /** Takes the addresses that `join` stands for now. One where a member was met stays. */
+  update(join: readonly string[], isComplete: boolean): void {
+    const before = this.#addresses;
+    const others = join.filter((address) => !this.#firstMembers.has(withoutAlias(address)));
+    this.#addresses = [...new Set([...others, ...this.#members])];
+    this.#isComplete = isComplete;
+    for (const address of before) if (!this.#addresses.includes(address)) this.#silent.delete(address);
+    for (const address of this.#addresses) if (!before.includes(address)) this.#silent.set(address, null);
   }
 
   /** True once the first members may form a new cluster. */
   get isOver(): boolean {
-    return this.#members.size === 0 && (this.#silent.size === 0 || this.#waitedMs >= SEARCH_MS);
+    return this.#members.size === 0 && ((this.#isComplete && this.#silent.size === 0) || this.#waitedMs >= SEARCH_MS);
   }
 
   /** Addresses that the search waits for, with the reasons. Empty if there are none. */
   describeSilent(): string {
+    if (!this.#isComplete && this.#silent.size === 0) return 'a name in join is not resolved yet';
     const silent = [...this.#silent].map(([address, failure]) =>
       failure === null ? address : `${address} (${describeDialFailure(failure)})`,
     );

@@ -10,6 +10,7 @@ import type { Store } from '../../storage/types.ts';
 import { describeDialFailure, type DialFailure } from '../../transport/dial-failure.ts';
 import { DIAL_TIMEOUT_MS } from '../../transport/limits.ts';
 import type { Channel, Hello, PeerEvent, Transport, AdmissionResult } from '../../transport/types.ts';
+import { NameFollower } from '../peers/name-follower.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
 import type { ClusterMap } from '../platform/cluster-map.ts';
 import { stageClusterMap } from '../platform/cluster-map.ts';
@@ -25,7 +26,7 @@ export interface JoinClientOptions {
   readonly env: Environment;
   readonly name: string;
   readonly bootEpoch: number;
-  /** Peer addresses of members. */
+  /** Peer addresses of members. A name stands for each of its addresses. */
   readonly addresses: readonly string[];
   readonly role: JoinRole;
   readonly replaces: string | null;
@@ -85,6 +86,10 @@ interface JoinRefusal {
 export class JoinClient {
   readonly #options: JoinClientOptions;
   #transport: Transport | null = null;
+  /** The configured addresses, with their names resolved. */
+  #given: NameFollower | null = null;
+  /** Member addresses in the last response. */
+  #contacts: readonly string[] = [];
   /** The request in progress, and the member that it was sent to. */
   #pending: { readonly id: string; readonly request: number; readonly untilMs: number; repeatMs: number } | null = null;
   #nextRequest = 1;
@@ -162,6 +167,14 @@ export class JoinClient {
         this.#settle = { resolve, reject };
         aborted = () => reject(signal?.reason instanceof Error ? signal.reason : new Error('aborted'));
         signal?.addEventListener('abort', aborted, { once: true });
+        this.#given = new NameFollower(this.#options.addresses, {
+          transport,
+          after: (delayMs, task) => env.after(delayMs, task),
+          changed: () => {
+            this.#dial(this.#contacts);
+            this.#onRefused();
+          },
+        });
         this.#dial([]);
         stop = env.every(POLL_INTERVAL_MS, () => {
           if (!this.#giveUpCluster()) this.#askNext();
@@ -172,6 +185,7 @@ export class JoinClient {
       this.#settle = null;
       signal?.removeEventListener('abort', aborted);
       stop();
+      this.#given?.stop();
       for (const address of this.#dialled) transport.disconnect(address);
     }
   }
@@ -187,7 +201,8 @@ export class JoinClient {
   #dial(contacts: readonly string[]): void {
     const linked = new Set(this.#transport?.peers().map(({ id }) => id));
     const found = [...this.#reached].filter(([, id]) => linked.has(id)).map(([address]) => address);
-    const wanted = new Set([...this.#options.addresses, ...contacts, ...found]);
+    this.#contacts = contacts;
+    const wanted = new Set([...this.#given!.addresses, ...contacts, ...found]);
     const before = this.#dialled;
     this.#dialled = wanted;
     for (const address of before) {
@@ -209,6 +224,7 @@ export class JoinClient {
     if (id === null) {
       this.#reached.delete(address);
       this.#failed.set(address, failure);
+      if (failure === 'self') this.#onRefused();
       // A member may wait for the answer of this address.
       if (this.#reached.size > 0) this.#askNext();
       return;
@@ -301,7 +317,8 @@ export class JoinClient {
    * An agent asks at once: it has no data that could end up in the wrong cluster.
    */
   #isOneCluster(): boolean {
-    const { addresses, env, role } = this.#options;
+    const { env, role } = this.#options;
+    const { addresses, isComplete } = this.#given!;
     if (role === 'agent') return true;
     const answers = addresses.map((address) => ({ address, clusterId: this.#clusterAt(address) }));
     const clusters = new Map<string, string>();
@@ -315,7 +332,7 @@ export class JoinClient {
       return false;
     }
     const isFirstRequest = this.#nextRequest === 1 && env.now() - this.#startedMs < ANSWERS_MS;
-    return !isFirstRequest || answers.every(({ clusterId }) => clusterId !== undefined);
+    return !isFirstRequest || (isComplete && answers.every(({ clusterId }) => clusterId !== undefined));
   }
 
   /** Cluster of the node at an address: null if there is none, undefined before an answer. */
@@ -363,7 +380,12 @@ export class JoinClient {
     return FATAL.has(code);
   }
 
+  #isOwn(address: string): boolean {
+    return address === this.#transport?.address || this.#failed.get(address) === 'self';
+  }
+
   #onRefused(): void {
+    const others = [...this.#dialled].filter((address) => !this.#isOwn(address)).length;
     let strangers = 0;
     for (const refusal of this.#refused.values()) {
       // A refusal that this node issued says nothing about this node.
@@ -371,7 +393,7 @@ export class JoinClient {
       if (isOfStranger(refusal)) {
         // If one peer has another secret or does not accept the join token, that peer is wrong. If
         // all do so, this node is.
-        if (++strangers === this.#dialled.size) return this.#reject(refusal);
+        if (++strangers === others && this.#given!.isComplete) return this.#reject(refusal);
         if (refusal.code === 'ERR_BAD_TOKEN') this.#tokenRefusedMs ??= this.#options.env.now();
       } else if (this.#isFinal(refusal.code)) return this.#reject(refusal);
     }

@@ -10,6 +10,7 @@ import type { MemberMap } from '../../machine/members.ts';
 import type { MemberRecord } from '../../machine/types.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { contactsOf } from './join-frames.ts';
+import { NameFollower } from '../peers/name-follower.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import { loadContacts, stageContacts } from '../platform/join-records.ts';
 import { wasRemoved } from './change-plan.ts';
@@ -40,14 +41,18 @@ export class MemberConnections {
   #members: ReadonlyMap<NodeId, MemberRecord> = new Map();
   readonly #disconnecting = new Map<NodeId, () => void>();
   #contacts: readonly string[];
-  /** Empty once every member was connected at its address in the configuration. */
-  #given: readonly string[];
+  /** Null once every member was connected at its address in the configuration. */
+  #given: NameFollower | null;
   #closed = false;
 
   constructor(options: MemberConnectionsOptions) {
     this.#options = options;
     this.#contacts = loadContacts(options.store);
-    this.#given = options.given;
+    this.#given = new NameFollower(options.given, {
+      transport: options.transport,
+      after: (delayMs, task) => options.env.after(delayMs, task),
+      changed: () => this.#dialMembers(),
+    });
   }
 
   /** `inForce`: members of the configuration in force; `committed`: members of the applied one. */
@@ -62,7 +67,7 @@ export class MemberConnections {
 
   /** Called when a peer has connected, which may be a member that has moved. */
   peerUp(): void {
-    if (!this.#closed && this.#given.length > 0) this.#dialMembers();
+    if (!this.#closed && this.#given !== null) this.#dialMembers();
   }
 
   /** True for members, whose connections are kept. */
@@ -72,6 +77,7 @@ export class MemberConnections {
 
   close(): void {
     this.#closed = true;
+    this.#given?.stop();
     for (const cancel of this.#disconnecting.values()) cancel();
     this.#disconnecting.clear();
   }
@@ -83,8 +89,11 @@ export class MemberConnections {
     const known = members.length === 0 ? [...this.#contacts, ...first] : contactsOf(members, ownId);
     const isSettled = ({ id, address }: MemberRecord): boolean =>
       id === ownId || transport.peer(id)?.address === address;
-    if (members.length > 0 && members.every(isSettled)) this.#given = [];
-    this.#dial([...new Set([...known, ...this.#given])]);
+    if (members.length > 0 && members.every(isSettled)) {
+      this.#given?.stop();
+      this.#given = null;
+    }
+    this.#dial([...new Set([...known, ...(this.#given?.addresses ?? [])])]);
   }
 
   #dial(addresses: readonly string[]): void {

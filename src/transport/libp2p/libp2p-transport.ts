@@ -22,6 +22,7 @@ import {
   channelProtocol,
 } from '../limits.ts';
 import type { PartialTransportLimits } from '../limits.ts';
+import { lookUpAddress } from '../name-lookup.ts';
 import { Link } from './link.ts';
 import type { LinkOwner } from './link.ts';
 import { inMicrotask } from './microtask.ts';
@@ -63,6 +64,7 @@ export async function createLibp2pTransport(options: Libp2pTransportOptions): Pr
 }
 
 class Libp2pTransport extends BaseTransport<Link> implements LinkOwner {
+  readonly lookUp = lookUpAddress;
   readonly #guard: SocketGuard;
   readonly #links = new Map<Connection, Link>();
   /** Dials in progress: their address, and the callback for the result. */

@@ -31,6 +31,7 @@ beforeEach(() => {
     env: time.process(() => 0),
     ...{ clusterId: '7', name: 'a1', logger: SILENT, contacts: ['n1:1'], given: [] },
     gossip: { members: () => [], subscribe: () => () => undefined } as unknown as GossipDriver,
+    transport: {},
     links: {
       keep: (address: string) => kept.add(address),
       release: (address: string) => kept.delete(address),

@@ -1,0 +1,21 @@
+/** Resolves a peer address whose host name stands for several nodes. */
+import { lookup } from 'node:dns/promises';
+import { isIP } from 'node:net';
+import { separateAddresses } from '../name-addresses.ts';
+import { formatAddress, isAddress, parseAddress } from './address.ts';
+
+/** Implements `Transport.lookUp` with the resolver of the machine. */
+export function lookUpAddress(address: string, done: (found: readonly string[] | null) => void): void {
+  // A malformed address from another node is never dialled.
+  if (!isAddress(address)) return done([address]);
+  const { host, port } = parseAddress(address);
+  if (isIP(host) !== 0) return done([address]);
+  lookup(host, { all: true }).then(
+    (all) => {
+      const found = separateAddresses(all).map((each) => formatAddress(each.address, port));
+      done(found.length === 0 ? [address] : found);
+    },
+    // The dial to the name fails in the same way, and reports it.
+    () => done(null),
+  );
+}
