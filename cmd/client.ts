@@ -15,6 +15,7 @@ import http from 'node:http';
 import { finalOutcome, mayRepeat, withOutcome } from '../src/client/calls/retry.ts';
 import { showDuration } from '../src/duration.ts';
 import { ERRORS, KvorumError, type ErrorCode } from '../src/errors.ts';
+import { alternativeAddresses } from '../src/name-addresses.ts';
 import { noNode } from './unreachable.ts';
 
 export interface Connection {
@@ -62,9 +63,9 @@ export async function call(connection: Connection, request: Request): Promise<An
   const kind = request.method === 'GET' ? 'read' : request.repeatable === true ? 'idempotent' : 'write';
   const outcome = (error: KvorumError): KvorumError =>
     withOutcome(error, finalOutcome(error, kind, failures.some(mayHaveHappened)));
-  for (const endpoint of connection.endpoints) {
+  for await (const { endpoint, address } of targetsOf(connection.endpoints)) {
     try {
-      const answer = await attempt(connection, endpoint, request);
+      const answer = await attempt(connection, endpoint, request, address);
       if (answer.status < 400) return answer;
       throw problemOf(answer, request);
     } catch (error) {
@@ -79,6 +80,18 @@ export async function call(connection: Connection, request: Request): Promise<An
   if (answered === undefined || answered.code === 'ERR_UNAVAILABLE')
     throw outcome(noNode(failures.map(({ message }) => message)));
   throw outcome(answered);
+}
+
+/** Yields the endpoints, and then each address of those whose name stands for several nodes. */
+async function* targetsOf(endpoints: readonly URL[]): AsyncGenerator<{ endpoint: URL; address?: string }> {
+  for (const endpoint of endpoints) yield { endpoint };
+  const { lookup } = await import('node:dns/promises');
+  for (const endpoint of endpoints) {
+    if (endpoint.hostname.startsWith('[')) continue;
+    // The attempt at the name has reported that it cannot be resolved.
+    const found = await lookup(endpoint.hostname, { all: true }).catch(() => []);
+    for (const { address } of alternativeAddresses(found)) yield { endpoint, address };
+  }
 }
 
 function mayHaveHappened(error: KvorumError): boolean {
@@ -102,8 +115,13 @@ export async function callJson(
   return jsonOf(await call(connection, { ...rest, ...body, once }));
 }
 
-/** Sends one request to one endpoint. Resolves with any status. */
-export async function attempt(connection: Connection, endpoint: URL, request: Request): Promise<Answer> {
+/** Sends one request to one endpoint, or to an `address` of its name. Resolves with any status. */
+export async function attempt(
+  connection: Connection,
+  endpoint: URL,
+  request: Request,
+  address?: string,
+): Promise<Answer> {
   const transport = endpoint.protocol === 'https:' ? (await import('node:https')).default : http;
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries(request.query ?? {})) {
@@ -113,6 +131,8 @@ export async function attempt(connection: Connection, endpoint: URL, request: Re
   const search = query.size === 0 ? '' : `?${query.toString()}`;
   const headers: Record<string, string | number> = { ...request.headers };
   if (connection.token !== undefined) headers['authorization'] = `Bearer ${connection.token}`;
+  // Node.js takes the name for TLS from this header.
+  if (address !== undefined) headers['host'] = endpoint.host;
   if (request.once !== undefined) headers['idempotency-key'] = request.once;
   if (request.body !== undefined) headers['content-length'] = request.body.byteLength;
 
@@ -120,7 +140,7 @@ export async function attempt(connection: Connection, endpoint: URL, request: Re
     let connected = false;
     const outgoing = transport.request({
       protocol: endpoint.protocol,
-      hostname: endpoint.hostname.replace(/^\[|\]$/g, ''),
+      hostname: address ?? endpoint.hostname.replace(/^\[|\]$/g, ''),
       port: endpoint.port,
       method: request.method,
       path: `${endpoint.pathname.replace(/\/$/, '')}${request.path}${search}`,
@@ -131,7 +151,7 @@ export async function attempt(connection: Connection, endpoint: URL, request: Re
       clearTimeout(answerTimer);
       outgoing.destroy();
       const advice = /CERT|ISSUER|ALTNAME/u.test(error.code ?? '') ? ` (${error.message}; see --ca-file)` : '';
-      const what = `${endpoint.origin}: ${error.code ?? error.message}${advice}`;
+      const what = `${endpoint.origin}${address === undefined ? '' : ` at ${address}`}: ${error.code ?? error.message}${advice}`;
       reject(
         connected
           ? new KvorumError('ERR_TIMEOUT', `${what}: connection lost, or no response in time`, {

@@ -8,7 +8,7 @@ import type { Client } from './client.ts';
 import { checkedTransport } from './transport/cluster-check.ts';
 import { text } from './codec.ts';
 import { REAL_ENVIRONMENT } from './environment.ts';
-import type { Discovery } from './transport/endpoints.ts';
+import type { Discovery, GivenTransport } from './transport/endpoints.ts';
 import { FetchTransport } from './transport/fetch-transport.ts';
 import { fromEnvironment } from './from-environment.ts';
 import { baseUrlOf } from './transport/http-link.ts';
@@ -19,7 +19,8 @@ import { isStreamEndpoint, peerAddressOf, StreamEndpoints, streamEndpoint } from
 /**
  * Creates a client of the cluster at `endpoints`: the base URLs of one or more nodes, in any order.
  * Every node serves every call. The client sends nothing before its first call. Throws
- * ERR_INVALID_ARGUMENT.
+ * ERR_INVALID_ARGUMENT. If a call to a DNS name fails, each address of the name becomes an
+ * endpoint; in a browser, and with the option `fetch`, the name stays the only one.
  *
  * In Node.js an endpoint may also be `kvorum://HOST:PEERPORT`, with an access token as `token`, or
  * the `secret` of the cluster. Such a client sends all calls over one encrypted connection to the
@@ -65,8 +66,8 @@ export function openEndpoints(
   options: ConnectOptions,
 ): { readonly transports: readonly ClientTransport[]; readonly discovery: Discovery | null } {
   const list = splitLists(texts);
-  const { fetch: send = globalFetch, environment = REAL_ENVIRONMENT, tracer } = options;
-  const fetch: Fetch =
+  const { environment = REAL_ENVIRONMENT, tracer } = options;
+  const traced = (send: Fetch): Fetch =>
     tracer === undefined
       ? send
       : async (url, init) => (await import('./transport/traced-fetch.ts')).tracedFetch(tracer, send, url, init);
@@ -74,10 +75,19 @@ export function openEndpoints(
   const streams = [...new Set(list.filter(isStreamEndpoint))];
   const urls = [...new Set(list.filter((endpoint) => !isStreamEndpoint(endpoint)).map(baseUrlOf))];
   const peers = streams.length === 0 ? null : new StreamEndpoints({ ...options, token });
-  const open = (endpoint: string): ClientTransport =>
+  const open = (endpoint: string, send = options.fetch ?? globalFetch): ClientTransport =>
     peers !== null && isStreamEndpoint(endpoint)
       ? peers.open(endpoint)
-      : new FetchTransport(endpoint, { fetch, token, environment });
+      : new FetchTransport(endpoint, { fetch: traced(send), token, environment });
+  // A `fetch` of the user decides by itself where a name leads.
+  const openGiven = (endpoint: string): GivenTransport => {
+    const transport: GivenTransport = open(endpoint);
+    if (isName(hostOf(endpoint)) && (options.fetch === undefined || isStreamEndpoint(endpoint))) {
+      const name = { endpoint, open, added: new Map() };
+      transport.lookUp = async (add) => (await import('./transport/name-endpoints.ts')).followName(name, add);
+    }
+    return transport;
+  };
   // A loopback address in a member's record means the machine of that member, not this one. So
   // loopback addresses are used only if a configured endpoint is one.
   const isLocal = [...streams, ...urls].some((endpoint) => isLoopbackHost(hostOf(endpoint)));
@@ -94,7 +104,7 @@ export function openEndpoints(
   const openChecked = (endpoint: string, clusterId: () => string): ClientTransport =>
     checkedTransport(open(endpoint), clusterId, environment);
   const discovery = options.discover === true ? { endpointsOf, open: openChecked } : null;
-  return { transports: [...streams, ...urls].map(open), discovery };
+  return { transports: [...streams, ...urls].map(openGiven), discovery };
 }
 
 /** Checks an address that a member advertises: it may be malformed. */
@@ -107,6 +117,11 @@ function isEndpoint(text: string): boolean {
     if (KvorumError.is(error, 'ERR_INVALID_ARGUMENT')) return false;
     throw error;
   }
+}
+
+/** False for an IP address, and for the local machine. */
+function isName(host: string): boolean {
+  return !/^(?:[\d.]+$|\[)/u.test(host) && !isLoopbackHost(host);
 }
 
 /** Returns the host name of a valid endpoint. */

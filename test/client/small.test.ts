@@ -21,7 +21,7 @@ const MAX_COMPRESSED_BYTES = 48_000;
 
 /**
  * Files that are loaded on first use: `kvorum://` endpoints, registrations of instances, health
- * checks by TCP, instances of shard spaces, tracing, and cells.
+ * checks by TCP, instances of shard spaces, tracing, cells, and the addresses of a name.
  */
 const LAZY = new Set([
   "src/client/cells/connect-cells.ts './open-cells.ts'",
@@ -29,6 +29,7 @@ const LAZY = new Set([
   "src/client/services/registration-loader.ts './registration.ts'",
   "src/client/shards/runtime-loader.ts './runtime.ts'",
   "src/client/connect.ts './transport/traced-fetch.ts'",
+  "src/client/connect.ts './transport/name-endpoints.ts'",
 ]);
 
 /** Files that a file loads when it runs: imports and re-exports of values. */

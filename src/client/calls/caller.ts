@@ -67,6 +67,8 @@ export type Send<T> = (transport: ClientTransport, attempt: Attempt) => Promise<
 const GRACE_MS = 500;
 /** Number of sessions that one write may lose before it fails. */
 const MAX_SESSIONS_A_WRITE = 3;
+/** Longest time for which a retry waits for the other addresses of a name. */
+const LOOKUP_WAIT_MS = 500;
 const CLUSTER_REFRESH_MS = 5000;
 const MAX_WAITING_WRITES = 10_000;
 const MAX_WAITING_SESSIONS = 16;
@@ -229,6 +231,10 @@ export class Caller {
           options.onFailure?.(error);
           if (!mayRepeat(error, kind, bySession || key !== null)) throw giveUp(error);
           if (error.outcome === 'unknown') uncertain = true;
+          const { lookup } = this.endpoints;
+          if (lookup !== null) {
+            await this.#pause(Math.min(LOOKUP_WAIT_MS, (deadline - this.environment.now()) / 2), options, lookup);
+          }
           backoff ??= new Backoff(this.environment, this.options.backoff);
           const delayMs = isEndpointFault(error) && attempts < this.endpoints.size ? 0 : backoff.next();
           if (this.environment.now() + delayMs >= deadline) throw giveUp(error);
@@ -301,7 +307,7 @@ export class Caller {
     this.#isClosed = true;
     for (const attempt of this.#pending.slice()) attempt.fail(error);
     await sessions;
-    await Promise.all(this.endpoints.all.map(({ transport }) => transport.close()));
+    await this.endpoints.close();
   }
 
   #sessionCalls(): SessionCalls {
@@ -378,9 +384,12 @@ export class Caller {
     return failure === null ? new KvorumError('ERR_TIMEOUT', missing) : withOutcome(failure, 'none', ` (${missing})`);
   }
 
-  #pause(delayMs: number, { signal, internal = false }: RunOptions): Promise<void> {
+  /** `until` ends the pause early. */
+  #pause(delayMs: number, { signal, internal = false }: RunOptions, until?: Promise<unknown>): Promise<void> {
     const attempt = new PendingAttempt(delayMs, null, internal);
-    return this.#within(attempt, Infinity, signal, null, () => sleep(this.environment, delayMs, attempt.signal));
+    return this.#within(attempt, Infinity, signal, null, () =>
+      until === undefined ? sleep(this.environment, delayMs, attempt.signal) : within(this.environment, delayMs, until),
+    );
   }
 
   /**

@@ -7,6 +7,7 @@
 import { KvorumError } from '../../errors.ts';
 import { isEndpointFault, isTransient, withOutcome } from '../calls/retry.ts';
 import type { ClientTransport } from '../transport/api.ts';
+import type { GivenTransport } from '../transport/endpoints.ts';
 import { forwardingTransport } from '../transport/forwarding-transport.ts';
 import { warn } from '../warning.ts';
 import { checkDistinct, checkIsCell, checkSameSet, mixedClusters } from './cell-checks.ts';
@@ -46,13 +47,13 @@ export class CellDirectory {
   }
 
   /** Returns transports of a group that pass on calls only to cell `index`. */
-  guard(index: number, group: CellGroup, transports: readonly ClientTransport[]): ClientTransport[] {
+  guard(index: number, group: CellGroup, transports: readonly GivenTransport[]): GivenTransport[] {
     const { environment } = this.#options;
     const closed = new AbortController();
     const probing = { ...this.#options, signal: closed.signal };
     /** Endpoints whose last verification has failed for good. */
     const refused = new Set<ClientTransport>();
-    return transports.map((transport) => {
+    const guarded = (transport: ClientTransport): ClientTransport => {
       let verified = UNVERIFIED;
       let verifying: Promise<void> | null = null;
       const verify = async (): Promise<void> => {
@@ -71,7 +72,7 @@ export class CellDirectory {
           verified = UNVERIFIED;
           if (!refused.has(transport)) warn(`an endpoint of the cells is not used: ${error.message}`);
           refused.add(transport);
-          const isLast = refused.size === transports.length && this.candidates(index).length === 1;
+          const isLast = transports.every((each) => refused.has(each)) && this.candidates(index).length === 1;
           throw isLast
             ? withOutcome(error, 'none')
             : new KvorumError('ERR_UNAVAILABLE', error.message, { cause: error });
@@ -85,7 +86,8 @@ export class CellDirectory {
       return forwardingTransport({
         endpoint: transport.endpoint,
         close: () => {
-          closed.abort();
+          // The address of a name may go while the client stays.
+          if (transports.includes(transport)) closed.abort();
           return transport.close();
         },
         // Another cell may have a member with the name of this cell's leader.
@@ -98,6 +100,12 @@ export class CellDirectory {
           return forward(transport).catch(onFailure);
         },
       });
+    };
+    return transports.map((transport) => {
+      const { lookUp } = transport;
+      const own: GivenTransport = guarded(transport);
+      own.lookUp = lookUp && ((add) => lookUp((open) => add(() => guarded(open()))));
+      return own;
     });
   }
 

@@ -1,8 +1,9 @@
 /** Functions of the user, prepared for the instance that calls them. */
 import type { ClientEnvironment } from '../environment.ts';
 import { warn } from '../warning.ts';
-import { checkFunction, invalid } from './options.ts';
+import { invalid } from './options.ts';
 import type { ShardJoinOptions } from './options.ts';
+import { checkFunction } from './runtime-options.ts';
 import type { ReportError, ShardFunctions } from './shard.ts';
 import { acquireWith } from './worker.ts';
 

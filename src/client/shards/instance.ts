@@ -16,7 +16,7 @@ import type { ClockReading, ShardsJoinAnswer, ShardsJoinRequest } from './messag
 import { NotOwnerError } from './not-owner.ts';
 import { OwnedShards } from './owned-shards.ts';
 import type { OwnershipOptions } from './ownership.ts';
-import { checkFunction, checkKey } from './options.ts';
+import { checkFunction, checkKey } from './runtime-options.ts';
 import type { Shard, ShardFunctions } from './shard.ts';
 
 /**

@@ -1,13 +1,10 @@
 /** Options of shard spaces, and their validation. */
-import { MAX_TTL_MS, MAX_WEIGHT, MIN_TTL_MS } from '../../api/limits.ts';
 import type { KvorumError } from '../../errors.ts';
 import { invalidOption } from '../invalid-option.ts';
 import { durationMs } from '../duration.ts';
 import type { Duration } from '../duration.ts';
-import type { ClientEnvironment } from '../environment.ts';
 import type { CallOptions } from '../options.ts';
-import { randomId } from '../random-id.ts';
-import type { ClockReading, ShardsJoinRequest, ShardSpaceSettings } from './messages.ts';
+import type { ClockReading, ShardSpaceSettings } from './messages.ts';
 import type { EndOfShard, ReportError, Shard } from './shard.ts';
 
 interface JoinSettings extends Omit<CallOptions, 'once'> {
@@ -70,15 +67,6 @@ export function invalid(option: string, expected: string): KvorumError {
   return invalidOption(option, `must be ${expected}`);
 }
 
-export function checkKey(key: unknown): string {
-  if (typeof key !== 'string') throw invalid('key', `a string, not ${key === null ? 'null' : `a ${typeof key}`}`);
-  return key;
-}
-
-export function checkFunction(option: string, value: unknown): void {
-  if (typeof value !== 'function') throw invalid(option, 'a function');
-}
-
 /**
  * Validates a text that becomes a segment of a URL path. `.` and `..` have a meaning of their own
  * there.
@@ -89,7 +77,7 @@ export function checkText(option: string, text: unknown): string {
   return text;
 }
 
-function checkShards(shards: unknown): number {
+export function checkShards(shards: unknown): number {
   const isPower = typeof shards === 'number' && Number.isInteger(shards) && (shards & (shards - 1)) === 0;
   if (!isPower || shards < 16 || shards > 16_384) throw invalid('shards', 'a power of two from 16 to 16384');
   return shards;
@@ -105,7 +93,7 @@ export function checkShard(shard: unknown): number {
  * Returns an object with the validated option, or an empty one if it is absent: absent options are
  * not sent.
  */
-function given<K extends string, V, R>(
+export function given<K extends string, V, R>(
   name: K,
   value: V | undefined,
   check: (value: V) => R,
@@ -126,28 +114,5 @@ export function settingsOf(
       if (typeof ratio === 'number' && ratio > 0 && ratio <= 1) return ratio;
       throw invalid('maxMovingRatio', 'above 0 and up to 1');
     }),
-  };
-}
-
-export function joinRequest(
-  space: string,
-  options: ShardJoinOptions,
-  environment: Pick<ClientEnvironment, 'random'>,
-): ShardsJoinRequest {
-  const { instance = randomId(environment), ttl = '5s', weight } = options;
-  const ttlMs = durationMs('ttl', ttl);
-  if (ttlMs < MIN_TTL_MS || ttlMs > MAX_TTL_MS) throw invalid('ttl', "from '1s' to '24h'");
-  return {
-    space,
-    name: checkText('instance', instance),
-    ttlMs,
-    ...given('shards', options.shards, checkShards),
-    ...given('address', options.address, (value) => checkText('address', value)),
-    ...given('appVersion', options.version, (value) => checkText('version', value)),
-    ...given('weight', weight, (value) => {
-      if (Number.isInteger(value) && value >= 1 && value <= MAX_WEIGHT) return value;
-      throw invalid('weight', `a whole number from 1 to ${MAX_WEIGHT}`);
-    }),
-    ...given('drainTimeoutMs', options.drainTimeout, (value) => durationMs('drainTimeout', value)),
   };
 }

@@ -10,7 +10,7 @@ import { MapFeed } from './map-feed.ts';
 import type { ShardMap } from './messages.ts';
 import { isNotConnected, refusalInError, refusalInResult } from './no-effect.ts';
 import { afterEffect } from './not-owner.ts';
-import { checkFunction, checkKey } from './options.ts';
+import { checkFunction, checkKey } from './runtime-options.ts';
 
 export type LookupOptions = Omit<CallOptions, 'once'>;
 

@@ -7,8 +7,8 @@ import { InstanceHandle } from './instance.ts';
 import type { ShardInstance } from './instance.ts';
 import { MapFeed } from './map-feed.ts';
 import type { ShardMap } from './messages.ts';
-import { joinRequest } from './options.ts';
 import type { ShardJoinOptions } from './options.ts';
+import { joinRequest } from './runtime-options.ts';
 
 export { findOwner, findShard, routeCall } from './routing.ts';
 

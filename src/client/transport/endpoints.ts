@@ -32,6 +32,18 @@ export interface Discovery {
   open(endpoint: string, clusterId: () => string): ClientTransport;
 }
 
+/** Opens a further endpoint, unless the client is closed. Returns a function that removes it. */
+export type AddEndpoint = (open: () => ClientTransport) => (() => Promise<void>) | null;
+
+/** Transport of a configured endpoint. */
+export interface GivenTransport extends ClientTransport {
+  /** Makes each address of the endpoint's name an endpoint. Absent for an IP address. */
+  lookUp?: ((add: AddEndpoint) => Promise<void>) | undefined;
+}
+
+/** Shortest time between two lookups of the names. */
+const LOOKUP_PAUSE_MS = 1000;
+
 /** Most endpoints of discovered members. */
 const MAX_DISCOVERED = 64;
 
@@ -46,15 +58,21 @@ export class Endpoints {
   #all: readonly Endpoint[];
   #current: number;
   readonly #discovery: Discovery | null;
-  /** Configured endpoints, which always stay. */
-  readonly #given: ReadonlySet<Endpoint>;
+  /** Configured endpoints, which always stay, and the endpoints at the addresses of their names. */
+  readonly #given: Set<Endpoint>;
+  /** Configured endpoints with a name; none once the client is closed. */
+  #names: readonly GivenTransport[];
+  /** Lookup of the names that is in progress. Never rejects. */
+  lookup: Promise<unknown> | null = null;
+  #lookupAt = -Infinity;
   /** Cluster of the last list of members. */
   #clusterId = '';
 
   /** `first`: index of the first endpoint to use. */
-  constructor(transports: readonly ClientTransport[], first: number, discovery: Discovery | null = null) {
+  constructor(transports: readonly GivenTransport[], first: number, discovery: Discovery | null = null) {
     this.#all = transports.map((transport) => fresh(transport, true));
     this.#given = new Set(this.#all);
+    this.#names = transports.filter((each) => each.lookUp !== undefined);
     this.#current = first;
     this.#discovery = discovery;
   }
@@ -78,7 +96,8 @@ export class Endpoints {
   /**
    * Returns the current endpoint, or the next one that has not failed and did not ask for a pause.
    * `last` has just failed, and is returned only if no other may be asked now. If all have failed,
-   * returns the one whose time ends first.
+   * returns the one whose time ends first. Fewer failures win, or two silent endpoints would take
+   * turns: the time of one ends while the other is asked.
    */
   pick(now: number, last: Endpoint | null): Endpoint {
     const hasOther = this.all.some((endpoint) => endpoint !== last && endpoint.restUntil <= now);
@@ -88,11 +107,14 @@ export class Endpoints {
       const endpoint = this.all[(this.#current + i) % this.all.length]!;
       const at = Math.max(endpoint.avoidUntil, endpoint.restUntil, now);
       if (endpoint === last && hasOther) continue;
-      if (at < bestAt || (at === bestAt && best !== null && rankOf(endpoint) < rankOf(best))) {
+      if (
+        at < bestAt ||
+        (at === bestAt && best !== null && (rankOf(endpoint) - rankOf(best) || endpoint.failures - best.failures) < 0)
+      ) {
         best = endpoint;
         bestAt = at;
       }
-      if (at <= now && rankOf(endpoint) === 0) break;
+      if (at <= now && rankOf(endpoint) === 0 && endpoint.failures === 0) break;
     }
     return best ?? this.current;
   }
@@ -118,6 +140,31 @@ export class Endpoints {
   failed(endpoint: Endpoint, now: number, retryAfterMs: number): void {
     endpoint.avoidUntil = now + Math.min(MAX_AVOID_MS, FIRST_AVOID_MS * 2 ** Math.min(endpoint.failures++, 10));
     endpoint.restUntil = Math.max(endpoint.restUntil, now + retryAfterMs);
+    if (this.#names.length === 0 || this.lookup !== null || now < this.#lookupAt) return;
+    this.#lookupAt = now + LOOKUP_PAUSE_MS;
+    // After a failed lookup the client continues with the endpoints that it has.
+    this.lookup = Promise.allSettled(this.#names.map((name) => name.lookUp!((open) => this.#add(open)))).then(() => {
+      this.lookup = null;
+    });
+  }
+
+  #add(open: () => ClientTransport): ReturnType<AddEndpoint> {
+    if (this.#names.length === 0) return null;
+    const endpoint = fresh(open(), true);
+    this.#given.add(endpoint);
+    this.#all = [...this.#all, endpoint];
+    return () => {
+      const { current } = this;
+      this.#given.delete(endpoint);
+      this.#all = this.#all.filter((each) => each !== endpoint);
+      this.#current = Math.max(0, this.#all.indexOf(current));
+      return endpoint.transport.close();
+    };
+  }
+
+  async close(): Promise<void> {
+    this.#names = [];
+    await Promise.all(this.#all.map(({ transport }) => transport.close()));
   }
 
   /** Returns the endpoints that have never answered and may be asked now. */

@@ -1,0 +1,185 @@
+/**
+ * Clients of a DNS name with several addresses. The resolver is replaced, and all addresses are on
+ * loopback: a node at 127.0.0.1, a server that never answers at 127.0.0.2, nothing at 127.0.0.3.
+ */
+import { execFileSync, spawnSync } from 'node:child_process';
+import dns from 'node:dns';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import net from 'node:net';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import tls from 'node:tls';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
+
+import { initCells } from '../../src/client/cells/init-cells.ts';
+import { openEndpoints } from '../../src/client/connect.ts';
+import { connect, connectCells } from '../../src/client/index.ts';
+import type { ClientTransport } from '../../src/client/transport/api.ts';
+import type { GivenTransport } from '../../src/client/transport/endpoints.ts';
+import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { inProcess } from '../cmd/in-process.ts';
+import { freePorts } from '../processes/ports.ts';
+
+const SECRET = 'a-secret-for-this-test-0123456789';
+const TOKEN = 'a-token-for-this-test-0123456789';
+const OPTIONS = { secret: SECRET, token: TOKEN, attemptTimeout: 300, timeout: '20s' };
+const canRun = process.platform === 'linux' && spawnSync('openssl', ['version']).status === 0;
+if (!canRun) console.log('skipped: needs 127.0.0.2, as on Linux, and openssl, which makes a certificate');
+
+describe.skipIf(!canRun)('a name with several addresses', { timeout: 30_000 }, () => {
+  const trusted = tls.getCACertificates('default');
+  const silent: net.Server[] = [];
+  const sockets: net.Socket[] = [];
+  let directory: string;
+  let node: EmbeddedNode;
+  let ports: Readonly<Record<string, number>>;
+  let addresses: readonly string[];
+  let lookups: number;
+
+  beforeAll(async () => {
+    directory = mkdtempSync(path.join(tmpdir(), 'kvorum-test-'));
+    const [certFile, keyFile] = [path.join(directory, 'crt'), path.join(directory, 'key')];
+    const key = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', keyFile];
+    const subject = ['-subj', '/CN=nodes.test', '-addext', 'subjectAltName=DNS:nodes.test'];
+    execFileSync('openssl', ['req', '-x509', ...key, ...subject, '-out', certFile], { stdio: 'ignore' });
+    tls.setDefaultCACertificates([readFileSync(certFile, 'utf8')]);
+    const [http = 0, https = 0, kvorum = 0] = await freePorts(3);
+    ports = { http, https, kvorum };
+    node = await startNode({
+      dataDir: path.join(directory, 'node'),
+      listen: `127.0.0.1:${kvorum}`,
+      secret: SECRET,
+      http: { port: http, token: TOKEN, tls: { port: https, certFile, keyFile } },
+    });
+    await node.put('greeting', 'hello');
+    for (const port of Object.values(ports)) {
+      const server = net.createServer((socket) => sockets.push(socket.on('error', () => socket.destroy())));
+      silent.push(server);
+      await once(server.listen(port, '127.0.0.2'), 'listening');
+    }
+  });
+  afterAll(async () => {
+    tls.setDefaultCACertificates(trusted);
+    for (const socket of sockets) socket.destroy();
+    for (const server of silent) server.close();
+    await node.close();
+    rmSync(directory, { recursive: true });
+  });
+
+  beforeEach(() => {
+    addresses = ['127.0.0.2', '127.0.0.3', '127.0.0.1'];
+    lookups = 0;
+    const found = (host: string) =>
+      (net.isIP(host) === 0 ? addresses : [host]).map((address) => ({ address, family: 4 }));
+    type Done = (error: null, ...answer: unknown[]) => void;
+    vi.spyOn(dns, 'lookup').mockImplementation(((host: string, { all }: dns.LookupOptions, done: Done) => {
+      process.nextTick(done, null, ...(all === true ? [found(host)] : [found(host)[0]!.address, 4]));
+    }) as never);
+    vi.spyOn(dns.promises, 'lookup').mockImplementation((async (host: string) => {
+      lookups++;
+      return found(host);
+    }) as never);
+    syncBuiltinESMExports();
+  });
+  afterEach(() => {
+    vi.restoreAllMocks();
+    syncBuiltinESMExports();
+  });
+
+  test.each(['http', 'https', 'kvorum'])('%s:// reaches the node behind a silent first address', async (scheme) => {
+    await using client = connect(`${scheme}://nodes.test:${ports[scheme]}`, OPTIONS);
+    const { revision } = await client.put(scheme, 'é');
+    expect((await client.get(scheme))?.value).toBe('é');
+    expect(await client.get('missing')).toBeNull();
+    await client.delete(scheme);
+    const types: string[] = [];
+    for await (const { events } of client.watch({ key: scheme, from: revision })) {
+      if (types.push(...events.map(({ type }) => type)) === 2) break;
+    }
+    expect(types).toEqual(['put', 'delete']);
+  });
+
+  /** Returns the open endpoints at the addresses of a name, and a function that resolves it. */
+  function follow(url: string): { readonly open: Set<ClientTransport>; readonly lookUp: () => Promise<void> } {
+    const [name]: readonly GivenTransport[] = openEndpoints([url], OPTIONS).transports;
+    const open = new Set<ClientTransport>();
+    const lookUp = () =>
+      name!.lookUp!((create) => {
+        const transport = create();
+        open.add(transport);
+        return () => (open.delete(transport) ? transport.close() : expect.unreachable());
+      });
+    return { open, lookUp };
+  }
+  const attempt = { timeoutMs: 5000, signal: new AbortController().signal, once: null };
+
+  test('the certificate is checked against the name at each address', async () => {
+    addresses = ['127.0.0.2', '127.0.0.1'];
+    const { open, lookUp } = follow(`https://other.test:${ports['https']}`);
+    await lookUp();
+    await expect([...open][0]!.cluster(attempt)).rejects.toThrow(/other\.test\. is not in the cert/u);
+  });
+
+  test('an address that the name has lost gets no new connection, and its endpoint goes', async () => {
+    addresses = ['127.0.0.2', '127.0.0.1'];
+    const { open, lookUp } = follow(`http://nodes.test:${ports['http']}`);
+    await lookUp();
+    const [lost, kept] = open;
+    addresses = ['127.0.0.2', '127.0.0.3'];
+    await expect(lost!.cluster(attempt)).rejects.toMatchObject({
+      code: 'ERR_UNAVAILABLE',
+      outcome: 'none',
+      message: expect.stringContaining('no longer has the address 127.0.0.1'),
+    });
+    await lookUp();
+    expect([open.size, open.has(lost!), open.has(kept!)]).toEqual([2, false, true]);
+  });
+
+  test('the client of a cell finds the addresses of its name too', async () => {
+    await initCells([node.client()]);
+    addresses = ['127.0.0.1'];
+    await using cells = await connectCells([[`http://cell.test:${ports['http']}`]], {
+      ...OPTIONS,
+      attemptTimeout: '2s',
+    });
+    addresses = ['127.0.0.3', '127.0.0.1'];
+    vi.stubGlobal('fetch', () => Promise.reject(new Error('connection refused')));
+    expect((await cells.all[0]!.get('greeting'))?.value).toBe('hello');
+  });
+
+  test('an address that the name gets later is found', async () => {
+    addresses = ['127.0.0.2', '127.0.0.3'];
+    await using client = connect(`http://nodes.test:${ports['http']}`, OPTIONS);
+    const reading = client.get('greeting');
+    await vi.waitUntil(() => lookups > 0, { timeout: 20_000 });
+    addresses = ['127.0.0.2', '127.0.0.1'];
+    expect((await reading)?.value).toBe('hello');
+  });
+
+  test('a name that answers, and a client with a fetch of its own, need no lookup', async () => {
+    addresses = ['127.0.0.1', '127.0.0.2'];
+    const url = `http://nodes.test:${ports['http']}`;
+    await using healthy = connect(url, { token: TOKEN, attemptTimeout: '10s' });
+    await healthy.get('greeting');
+    await using own = connect(url, { fetch: () => Promise.reject(new Error('offline')), timeout: 200 });
+    await expect(own.get('greeting')).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' });
+    expect(lookups).toBe(0);
+  });
+
+  test('a runtime without the modules of Node.js keeps to the name', async () => {
+    vi.spyOn(process, 'getBuiltinModule').mockReturnValue(undefined);
+    const { open, lookUp } = follow(`http://nodes.test:${ports['http']}`);
+    await lookUp();
+    expect(open.size).toBe(0);
+  });
+
+  test('the command line tries each address, with the name for TLS', async () => {
+    const environment = { KVORUM_ENDPOINTS: `https://nodes.test:${ports['https']}`, KVORUM_HTTP_TOKEN: TOKEN };
+    expect(await inProcess(['get', 'greeting'], environment)).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining('hello'),
+    });
+  });
+});
