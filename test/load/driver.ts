@@ -47,7 +47,7 @@ export class Driver {
 
   /** Writes keys that the load needs. They count for no kind. */
   async store(keys: Keys): Promise<void> {
-    await new StepRun(this.#cluster, { api: 'grpc', member: 0, actions: [{ type: 'fill', keys }] }, () => {}).run();
+    await new StepRun(this.#cluster, { api: 'http', member: 0, actions: [{ type: 'fill', keys }] }, () => {}).run();
     await this.#cluster.settled();
   }
 
@@ -154,7 +154,7 @@ class StepRun {
       case 'stop':
         return await this.#cluster.stopFollower();
       case 'restart': {
-        const source = await this.#cluster.restartFollower();
+        const source = await this.#cluster.restartFollower(action.from);
         return this.#count('restart', source === action.from ? DONE : `from the ${source}`);
       }
     }

@@ -110,6 +110,19 @@ test('chosen kinds run alone, but for the compactions that they need', () => {
   expect(new Set(steps.map(({ kind }) => kind))).toEqual(new Set(['puts', 'ranges', 'compaction']));
 });
 
+test('each kind stores the keys that it reads, and no others', () => {
+  for (const kind of ALL_KINDS) {
+    const read = roundsOf({ kinds: [kind] })
+      .flatMap(actionsOf)
+      .flatMap((action) => {
+        if (action.type !== 'transactions') return action.type === 'ranges' || action.type === 'idle' ? [action] : [];
+        return action.operations.filter(({ type }) => type !== 'put').map(({ keys }) => ({ keys }));
+      });
+    const { stored } = generateLoad({ seed: TEST_SEED, kinds: [kind] });
+    expect(new Set(stored.map(({ prefix }) => prefix)), kind).toEqual(new Set(read.map(({ keys }) => keys.prefix)));
+  }
+});
+
 test('the batches of a fill have each key once', () => {
   const keys = { prefix: 'a/', first: 5, count: 1000, valueBytes: 10_000 };
   expect(batchesOf(keys).flatMap(namesOf)).toEqual(namesOf(keys));

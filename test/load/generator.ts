@@ -30,6 +30,17 @@ const STEPS_OF_ROUND = 3;
 const HISTORY_BYTES = 400 * MIB;
 const ETCD_ONLY: readonly Kind[] = ['sorting', 'keeping'];
 const CATCH_UPS: readonly Kind[] = ['log-catch-up', 'snapshot-catch-up'];
+/** Kinds that read the stored small values, and the stored large ones. */
+const NEED_SMALL: readonly Kind[] = ['listing', 'sorting', 'read-only', 'ranges'];
+const NEED_LARGE: readonly Kind[] = [
+  'reading',
+  'keeping',
+  'read-only',
+  'ranges',
+  'slow-readers',
+  'idle',
+  'log-catch-up',
+];
 /** Kinds that need old revisions while they run. */
 const NEED_HISTORY: readonly Kind[] = ['ranges', 'key-deletion', 'value-deletion', 'leases', 'slow-readers', 'idle'];
 /** Kinds whose entries may push those of a stopped follower out of the log. */
@@ -39,7 +50,11 @@ export function generateLoad({ seed, kinds = ALL_KINDS, scale = 1 }: LoadOptions
   if (!(scale > 0 && scale <= 1)) throw new RangeError(`the scale must be above 0 and at most 1, not ${scale}`);
   if (kinds.length === 0) throw new RangeError('a load needs at least one kind');
   const generator = new LoadGenerator(seed, scale);
-  return { stored: [generator.small, generator.large], rounds: generator.rounds([...new Set(kinds)]) };
+  const stored = [
+    ...(kinds.some((kind) => NEED_SMALL.includes(kind)) ? [generator.small] : []),
+    ...(kinds.some((kind) => NEED_LARGE.includes(kind)) ? [generator.large] : []),
+  ];
+  return { stored, rounds: generator.rounds([...new Set(kinds)]) };
 }
 
 /** Bytes that an action adds to the store, until a compaction drops what it has replaced. */

@@ -19,6 +19,7 @@ npm run load -- pauses [CASE...] [--budget SIZE]
   --minutes N        duration; each kind has at least one turn (default: 10)
   --budget SIZE      memory budget of each member (default: 512MiB; for pauses 2GiB)
   --kind NAME        only this kind of load; may be repeated, or be a list with commas
+  --scale N          factor for the keys and bytes of each step and for the kept log (default: 1)
   --help
 
 kinds:
@@ -57,6 +58,7 @@ async function main(): Promise<number> {
       minutes: { type: 'string' },
       budget: { type: 'string' },
       kind: { type: 'string', multiple: true },
+      scale: { type: 'string' },
       help: { type: 'boolean' },
     },
   });
@@ -77,6 +79,7 @@ async function main(): Promise<number> {
     failures = await runMixedLoad({
       seed: numberOf('seed', seed, /^\d{1,9}$/, 'a whole number of up to 9 digits'),
       kinds: chosen('kind', kind, ALL_KINDS),
+      scale: numberOf('scale', values.scale ?? '1', /^(?:1|0\.\d+)$/, 'a number above 0 and at most 1'),
       durationMs: 60_000 * numberOf('minutes', minutes, /^\d+(?:\.\d+)?$/, 'a number from 0 on'),
       budgetBytes: budgetOf(budget),
     });

@@ -1,4 +1,5 @@
 /** Runs the generated load on three members, and judges what they did under it. */
+import { DEFAULT_LIMITS } from '../../src/node/platform/options.ts';
 import { DONE } from './connection.ts';
 import { Driver } from './driver.ts';
 import { generateLoad } from './generator.ts';
@@ -12,14 +13,17 @@ const TOLERANCE = 1.25;
 export interface MixedLoadOptions {
   readonly seed: number;
   readonly kinds: readonly Kind[];
+  readonly scale: number;
   readonly durationMs: number;
   readonly budgetBytes: number;
 }
 
 /** Prints a report, and resolves with the reasons why the run has failed. */
-export async function runMixedLoad({ seed, kinds, durationMs, budgetBytes }: MixedLoadOptions): Promise<string[]> {
-  const { stored, rounds } = generateLoad({ seed, kinds });
-  const cluster = await ObservedCluster.start({ budgetBytes });
+export async function runMixedLoad(options: MixedLoadOptions): Promise<string[]> {
+  const { seed, kinds, scale, durationMs, budgetBytes } = options;
+  const { stored, rounds } = generateLoad({ seed, kinds, scale });
+  const args = ['--log-keep-bytes', String(Math.ceil(scale * DEFAULT_LIMITS.logKeepBytes))];
+  const cluster = await ObservedCluster.start({ budgetBytes, args });
   try {
     const driver = new Driver(cluster);
     const report = new Report(cluster, driver);

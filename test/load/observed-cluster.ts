@@ -46,13 +46,13 @@ export class ObservedCluster {
   readonly #cluster: Cluster;
   readonly #observer: ChildProcess;
   readonly #ready = Promise.withResolvers<void>();
-  readonly #finished = Promise.withResolvers<void>();
   /** Resolves when a process has ended by itself, so that the run cannot continue. */
   readonly #broken = Promise.withResolvers<void>();
   /** Times in which the follower loaded its data. Its event loop serves nobody then. */
   readonly #starts: { readonly fromMs: number; toMs: number }[] = [];
   #stopping: NodeProcess | null = null;
   #stoppedAtIndex = 0;
+  #isFinished = false;
   #isOver = false;
 
   private constructor(cluster: Cluster, leader: NodeProcess, term: number, budgetBytes: number) {
@@ -95,7 +95,7 @@ export class ObservedCluster {
       await this.#ready.promise;
       await work();
       this.#order({ type: 'finish' });
-      await this.#finished.promise;
+      await until(() => this.#isFinished, { what: 'the last renewals and answers on the term' });
     };
     await Promise.race([whole().catch((error: Error) => this.#break(error.message.trim())), this.#broken.promise]);
     this.#isOver = true;
@@ -123,9 +123,13 @@ export class ObservedCluster {
   }
 
   /** Resolves when the follower has caught up, with the source that the leader had for it. */
-  async restartFollower(): Promise<'log' | 'snapshot'> {
+  async restartFollower(wanted: 'log' | 'snapshot'): Promise<'log' | 'snapshot'> {
     const follower = this.members[STOPPED_MEMBER];
-    const firstIndex = await this.members[0].api.metric('kvorum_raft_first_index');
+    const isDropped = async (): Promise<boolean> =>
+      (await this.members[0].api.metric('kvorum_raft_first_index')) > this.#stoppedAtIndex + 1;
+    // A leader drops entries only after their effects are on disk.
+    if (wanted === 'snapshot') await until(isDropped, { what: "the compaction of the leader's log", pollMs: 200 });
+    const source = (await isDropped()) ? 'snapshot' : 'log';
     if (this.#isOver) throw new Error('the run is over');
     const start = { fromMs: Date.now(), toMs: Infinity };
     this.#starts.push(start);
@@ -135,7 +139,7 @@ export class ObservedCluster {
     start.toMs = Date.now();
     await follower.ready(PATIENCE_MS);
     await this.settled([STOPPED_MEMBER]);
-    return firstIndex > this.#stoppedAtIndex + 1 ? 'snapshot' : 'log';
+    return source;
   }
 
   /** Pauses of a member that overlap the time. */
@@ -176,7 +180,8 @@ export class ObservedCluster {
     if (observation.type === 'memory') this.peaks.set(observation.name, observation);
     else if (observation.type === 'renewal') this.renewalGapsMs.set(observation.lock, observation.gapMs);
     else if (observation.type === 'problem') this.problems.push(observation);
-    else (observation.type === 'ready' ? this.#ready : this.#finished).resolve();
+    else if (observation.type === 'ready') this.#ready.resolve();
+    else this.#isFinished = true;
   }
 
   #complain(text: string): void {
