@@ -117,6 +117,7 @@ export class ClientContext {
       'idempotent',
       {
         internal: true,
+        isFreeing: true,
         signal,
         timeoutMs: Math.max(1, deadline - this.leaseNow()),
         // A node that hangs must not use up the whole TTL.

@@ -181,6 +181,18 @@ describe('time', () => {
     expect(time.now() - started).toBeLessThan(100);
   });
 
+  test('Retry-After of another call does not hold up the renewal or the release of a lease', async () => {
+    const { client, node, time } = scene();
+    for (const call of ['leaseGrant', 'leaseRenew'] as const) node.always(call, gives({ id: '900', ttlMs: 3000 }));
+    const lease = await time.until(client.lease({ ttl: '3s' }));
+    node.next('get', fails('ERR_OVERLOADED', 'none', { retryAfterMs: 30_000 }));
+    await failure(time.until(client.get('a')));
+    await time.pass(10_000);
+    expect(lease.signal.aborted).toBe(false);
+    await time.until(lease.close());
+    expect(node.of('leaseRevoke')).toHaveLength(1);
+  });
+
   test('Retry-After is about one endpoint: another is asked meanwhile', async () => {
     const { client, nodes, time } = scene(2);
     nodes[0]!.next('get', fails('ERR_OVERLOADED', 'none', { retryAfterMs: 5000 }));

@@ -47,6 +47,8 @@ export interface RunOptions {
   readonly once?: { readonly key: string } | false | undefined;
   /** A call of the client itself, which continues while the client closes. */
   readonly internal?: boolean;
+  /** A renewal or release. Nodes take these under any load, so it ignores their `Retry-After`. */
+  readonly isFreeing?: boolean;
   /** Called for each failed attempt that may be repeated. */
   readonly onFailure?: (error: KvorumError) => void;
   /** Called with the endpoint that has answered. */
@@ -179,7 +181,7 @@ export class Caller {
         }
         const endpoint = this.endpoints.pick(this.environment.now(), failed);
         const restMs = endpoint.restUntil - this.environment.now();
-        if (restMs > 0) {
+        if (restMs > 0 && options.isFreeing !== true) {
           if (this.environment.now() + restMs >= deadline) {
             throw last === null ? overloaded(endpoint) : giveUp(last);
           }
@@ -343,7 +345,7 @@ export class Caller {
         let sentAt = 0;
         const { ttlMs } = await this.run(
           'idempotent',
-          { internal: true, timeoutMs: Math.max(1, deadline - this.environment.now()) },
+          { internal: true, isFreeing: true, timeoutMs: Math.max(1, deadline - this.environment.now()) },
           (transport, attempt) => {
             sentAt = this.environment.now();
             return transport.call('leases', 'renew', [id], attempt);
@@ -353,8 +355,10 @@ export class Caller {
       },
       revoke: async (id) => {
         try {
-          await this.run('idempotent', { internal: true, timeoutMs: REVOKE_TIMEOUT_MS }, (transport, attempt) =>
-            transport.call('leases', 'revoke', [id], attempt),
+          await this.run(
+            'idempotent',
+            { internal: true, isFreeing: true, timeoutMs: REVOKE_TIMEOUT_MS },
+            (transport, attempt) => transport.call('leases', 'revoke', [id], attempt),
           );
         } catch {
           // The lease expires instead.

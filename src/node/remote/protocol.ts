@@ -77,7 +77,7 @@ export const STATE_ID = 0;
 /** Ids count from 1 to this, then begin again. */
 export const MAX_ID = 2 ** 31 - 1;
 
-/** Unanswered calls of one connection. Further calls get ERR_OVERLOADED. */
+/** Unanswered calls of one connection, in each class of call-classes.ts. */
 export const MAX_INFLIGHT = 4096;
 /** Watches and observations of one connection. */
 export const MAX_STREAMS = 10_000;

@@ -5,6 +5,7 @@
 import { KvorumError } from '../../errors.ts';
 import { pack } from '../../msgpack.ts';
 import { TransientMap } from '../../transient-map.ts';
+import { CallClasses, classOf, type CallClass } from './call-classes.ts';
 import { decodeError } from './entries.ts';
 import {
   ANSWER,
@@ -57,6 +58,7 @@ export interface RequesterOptions {
 export class Requester {
   readonly #options: RequesterOptions;
   readonly #calls = new TransientMap<number, Call>();
+  readonly #classes = new CallClasses();
   readonly #streams = new Map<number, StreamSink>();
   #next = 1;
   /** Encoded requests of this turn, and their ids. */
@@ -87,12 +89,14 @@ export class Requester {
    */
   call<T>(request: unknown[], decode: Decode<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      const id = this.#enter(request);
+      const callClass = classOf(request[1]);
+      const id = this.#enter(request, callClass);
       if (typeof id !== 'number') {
         reject(id);
         return;
       }
       this.#calls.set(id, { resolve: resolve as (value: unknown) => void, reject, decode, sent: false });
+      this.#classes.add(id, callClass);
     });
   }
 
@@ -105,7 +109,7 @@ export class Requester {
     if (signal.aborted) return Promise.reject(signal.reason as Error);
     return new Promise((resolve, reject) => {
       const onAbort = (): void => {
-        if (this.#calls.delete(request[0] as number)) this.#push([request[0], METHOD.cancel]);
+        if (this.#forget(request[0] as number)) this.#push([request[0], METHOD.cancel]);
         reject(signal.reason as Error);
       };
       signal.addEventListener('abort', onAbort, { once: true });
@@ -117,7 +121,7 @@ export class Requester {
 
   /** Returns the id, which `credit` and `cancel` take. Throws as `call` rejects. */
   stream(request: unknown[], sink: StreamSink): number {
-    const id = this.#enter(request);
+    const id = this.#enter(request, 'stream');
     if (typeof id !== 'number') throw id;
     this.#streams.set(id, sink);
     return id;
@@ -163,9 +167,13 @@ export class Requester {
   }
 
   /** Queues a request with a new id. Returns the id, or the reason why the request is refused. */
-  #enter(request: unknown[]): number | KvorumError {
+  #enter(request: unknown[], callClass: CallClass): number | KvorumError {
     if (this.#closed !== null) return this.#closed;
-    if (this.#calls.size >= this.maxInflight || this.#streams.size >= MAX_STREAMS) {
+    const isFull =
+      callClass === 'stream'
+        ? this.#streams.size >= MAX_STREAMS
+        : this.#classes.count(callClass, this.#calls.size) >= this.maxInflight;
+    if (isFull) {
       return new KvorumError('ERR_OVERLOADED', 'too many calls or streams of this connection are open');
     }
     const id = this.#freeId();
@@ -177,6 +185,12 @@ export class Requester {
     this.#queue(id, encoded);
     // A full frame may have been sent meanwhile, which can close the connection.
     return this.#closed ?? id;
+  }
+
+  /** Returns false if the call was not open. */
+  #forget(id: number): boolean {
+    this.#classes.delete(id);
+    return this.#calls.delete(id);
   }
 
   #freeId(): number {
@@ -212,20 +226,28 @@ export class Requester {
     this.#out = [];
     this.#outIds = [];
     this.#outBytes = 0;
-    if (!this.#options.send(encodeRequests(requests))) {
-      this.#refuse(ids, new KvorumError('ERR_OVERLOADED', 'the node does not take requests as fast as they come'));
-      return;
-    }
+    if (this.#send(requests, ids)) return;
+    // The queue of the link may still have room for the few bytes of renewals and releases.
+    const isFreeing = (id: number): boolean => this.#classes.isFreeing(id);
+    const freeing = requests.filter((_, at) => isFreeing(ids[at]!));
+    const isSent = freeing.length > 0 && freeing.length < requests.length && this.#send(freeing, ids.filter(isFreeing));
+    const error = new KvorumError('ERR_OVERLOADED', 'the node does not take requests as fast as they come');
+    this.#refuse(isSent ? ids.filter((id) => !isFreeing(id)) : ids, error);
+  }
+
+  #send(requests: readonly Uint8Array[], ids: readonly number[]): boolean {
+    if (!this.#options.send(encodeRequests(requests))) return false;
     for (const id of ids) {
       const call = this.#calls.get(id);
       if (call !== undefined) call.sent = true;
     }
+    return true;
   }
 
   #refuse(ids: readonly number[], error: KvorumError): void {
     for (const id of ids) {
       const call = this.#calls.get(id);
-      this.#calls.delete(id);
+      this.#forget(id);
       call?.reject(error);
       const sink = this.#streams.get(id);
       this.#streams.delete(id);
@@ -245,7 +267,7 @@ export class Requester {
     if (kind === ANSWER.result || kind === ANSWER.error) {
       const call = this.#calls.get(id);
       if (call !== undefined) {
-        this.#calls.delete(id);
+        this.#forget(id);
         this.#settle(call, answer, frameBytes);
         return;
       }

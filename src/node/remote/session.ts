@@ -27,12 +27,13 @@ import {
   REQUESTS,
   trimmed,
 } from './protocol.ts';
+import { CallClasses, classOf } from './call-classes.ts';
 import { CallSpans } from './call-spans.ts';
 import { ObservationStream, WatchStream, type Outlet, type ServedStream } from './streams.ts';
 
 export interface SessionOptions {
   readonly node: RemoteTarget;
-  /** Most unanswered calls. Default 4,096. */
+  /** Most unanswered calls of each class. Default 4,096. */
   readonly maxInflight?: number;
   /** Returns false if the queue is full and the frame was dropped. */
   send(parts: readonly Uint8Array[]): boolean;
@@ -76,6 +77,9 @@ export class Session implements Outlet {
   readonly #options: SessionOptions;
   readonly #node: RemoteTarget;
   readonly #calls = new TransientMap<number, typeof RUNNING | typeof CANCELLED | AbortController>();
+  readonly #classes = new CallClasses();
+  /** Results of calls that free something. They are sent even if the backlog is full. */
+  readonly #freed = new WeakSet<object>();
   readonly #streams = new Map<number, ServedStream>();
   /** Null: nothing is traced. */
   readonly #spans: CallSpans | null;
@@ -153,7 +157,8 @@ export class Session implements Outlet {
     if (method === METHOD.trace) return this.#spans?.announce(request);
     if (this.#calls.has(id) || this.#streams.has(id)) throw malformed('an id that is in use');
     const { maxInflight = MAX_INFLIGHT } = this.#options;
-    if (this.#calls.size >= maxInflight) {
+    const callClass = classOf(method);
+    if (callClass !== 'stream' && this.#classes.count(callClass, this.#calls.size) >= maxInflight) {
       return this.#fail(id, new KvorumError('ERR_OVERLOADED', `${maxInflight} calls of this connection are open`));
     }
     const refused = this.#options.refusal?.(method) ?? null;
@@ -166,6 +171,7 @@ export class Session implements Outlet {
         // An observation is open, and its span says nothing about how long it lasts.
         if (!this.#calls.has(id)) this.#spans?.end(id, null);
       }
+      if (callClass !== 'ordinary' && this.#calls.has(id)) this.#classes.add(id, callClass);
     } catch (error) {
       this.#end(id, error);
       this.#fail(id, error);
@@ -180,6 +186,7 @@ export class Session implements Outlet {
   #end(id: number, error: unknown): void {
     const state = this.#calls.get(id);
     this.#calls.delete(id);
+    this.#classes.delete(id);
     if (state !== undefined && isCounted(state)) this.#options.openCalls?.(-1);
     this.#spans?.end(id, error);
   }
@@ -258,7 +265,9 @@ export class Session implements Outlet {
     this.#begin(id, controller ?? RUNNING);
     answer.then(
       (result) => {
-        if (this.#settle(id)) this.push([id, ANSWER.result, result], sizeOf(result));
+        const sent = [id, ANSWER.result, result];
+        if (this.#classes.isFreeing(id)) this.#freed.add(sent);
+        if (this.#settle(id)) this.push(sent, sizeOf(result));
       },
       (error: unknown) => this.#failed(id, error),
     );
@@ -300,7 +309,7 @@ export class Session implements Outlet {
   }
 
   #checkStreams(): void {
-    if (this.#streams.size < MAX_STREAMS) return;
+    if (this.#streams.size + this.#classes.count('stream', this.#calls.size) < MAX_STREAMS) return;
     throw new KvorumError('ERR_OVERLOADED', `${MAX_STREAMS} streams of this connection are open`);
   }
 
@@ -409,7 +418,8 @@ export class Session implements Outlet {
 
   #sendLater(parts: readonly Uint8Array[], length: number, answers: readonly unknown[]): void {
     const bytes = this.#backlogBytes + length;
-    const isResult = (answer: unknown): boolean => (answer as unknown[])[1] === ANSWER.result;
+    const isResult = (answer: unknown): boolean =>
+      (answer as unknown[])[1] === ANSWER.result && !this.#freed.has(answer as unknown[]);
     if (bytes > MAX_BACKLOG_BYTES && answers.some(isResult)) {
       const others = answers.filter((answer) => !isResult(answer));
       if (others.length > 0) this.#send(others);

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 
 import { startNode } from '../../../src/index.ts';
 import type { KvorumError, KvorumNode } from '../../../src/index.ts';
-import { MAX_INFLIGHT, STREAM_BATCHES } from '../../../src/node/remote/protocol.ts';
+import { MAX_INFLIGHT, MAX_STREAMS, STREAM_BATCHES } from '../../../src/node/remote/protocol.ts';
 import { GROUP_CALLS } from '../../../src/api/group-calls.ts';
 import type { RemoteNode } from '../../../src/node/remote/remote-node.ts';
 import { wireTo } from './wire.ts';
@@ -232,6 +232,19 @@ test('a broken connection ends pending calls, outcome unknown if they were sent,
 });
 
 describe('calls in flight', () => {
+  test('leave room for renewals and releases, and so do watches', async () => {
+    const { token, lease } = await node.locks.acquire('crowd', { ttlMs: 30_000 });
+    const watches = Array.from({ length: MAX_STREAMS }, () => remote.watch({ key: 'crowd' }));
+    const reads = Array.from({ length: MAX_INFLIGHT }, () => remote.get('crowd'));
+    const renewal = remote.leases.renew(lease);
+    const waiter = remote.locks.acquire('crowd', { waitMs: 30_000 });
+    await expect(remote.watch({ key: 'crowd' })).rejects.toMatchObject({ code: 'ERR_OVERLOADED' });
+    await Promise.all([renewal, ...reads, ...watches]);
+    expect(await remote.locks.release('crowd', { token })).toMatchObject({ released: true });
+    expect((await waiter).token).toBeGreaterThan(token);
+    wire.cut();
+  });
+
   test('are limited by the caller and by the node', async () => {
     const many = Array.from({ length: MAX_INFLIGHT }, (_, i) => remote.get(`flood/${i}`));
     await expect(remote.get('flood')).rejects.toMatchObject({ code: 'ERR_OVERLOADED', outcome: 'none' });
