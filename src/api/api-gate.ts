@@ -11,6 +11,12 @@ import type { Caller, NodeAccess } from './access.ts';
 import type { AuditTrail } from './audit.ts';
 import type { KvorumNode, Logger } from './kvorum-node.ts';
 
+/** Size of one read from a socket or a stream of HTTP/2, in bytes. */
+export const READ_BYTES = 64 * 1024;
+
+/** Bytes that Node.js may still receive for a paused request: its buffer, and one more read. */
+export const PAUSED_BYTES = 2 * READ_BYTES;
+
 export interface ApiGate {
   /** Checks each call against the access policy, and records it in the audit log. */
   readonly node: KvorumNode;
@@ -23,11 +29,6 @@ export interface ApiGate {
   readonly timing: GateTiming;
   /** Registers a route, which gets its own series in the metrics. */
   route(rules: GateRules): GateRoute;
-  /**
-   * If the event loop is late, runs `start` when it has caught up, or after a short time. Returns
-   * false without running `start` if there is no reason or no room to wait.
-   */
-  deferWhileLate(start: () => void): boolean;
   /** Returns the CORS headers of an answer as a flat list of names and values. */
   corsHeaders(request: IncomingMessage): readonly string[];
 }
@@ -51,14 +52,14 @@ export interface GateRules {
   readonly isOpen: boolean;
   /** Answered even under overload and while closing. */
   readonly isProbe: boolean;
-  /** Not refused because of the limits of its caller. */
+  /** Frees something or keeps it alive: no other load and no limit of its caller delays it. */
   readonly isUnlimited: boolean;
   /** A token for a password is accepted after its expiry, until the password changes. */
   readonly acceptsExpiredLogin?: boolean;
 }
 
 export interface GateRoute {
-  /** Counts a request. The guest must check `refusal`, and call `finish` in any case. */
+  /** Checks the caller. The guest must check `refusal`, and call `finish` in any case. */
   enter(request: GateRequest): GatePass;
 }
 
@@ -71,7 +72,21 @@ export interface GateRequest {
   readonly message: IncomingMessage | null;
 }
 
-/** Place of one request within the limits of the server. */
+/** Request that may have to wait for a limit of the server. */
+export interface Applicant {
+  /** Time for which a wait that begins now may last. */
+  readonly maxWaitMs: number;
+  /** Bytes that the request has received, and may receive while it waits. */
+  readonly heldBytes: number;
+  /** Called at the end of a wait; with null if the request may go on. */
+  onTurn(refusal: KvorumError | null): void;
+}
+
+/**
+ * Place of one request within the limits of the server. If `takePlace`, `reserveBody` or
+ * `becomeStream` returns false, the request waits until `onTurn` of its applicant. They throw
+ * ERR_OVERLOADED or ERR_RATE_LIMITED if it cannot wait.
+ */
 export interface GatePass {
   /** Null if the request is admitted. */
   readonly refusal: KvorumError | null;
@@ -79,16 +94,22 @@ export interface GatePass {
   readonly caller: Caller | null;
   /** Runs a part of the request for its caller, whose permissions the node checks. */
   run<T>(task: () => T): T;
-  /** Counts received bytes until `release` or `finish`. Throws ERR_OVERLOADED at the limit. */
-  reserve(bytes: number): void;
-  release(bytes: number): void;
+  /** Counts the request as in progress. Precedes the methods below. */
+  takePlace(applicant: Applicant): boolean;
   /**
-   * Counts something that lasts, such as a watch, as an event stream of the caller. Returns the
-   * function that ends the count. Throws ERR_OVERLOADED or ERR_RATE_LIMITED at a limit.
+   * Reserves memory for the size that the request can reach. Also called when a request that waits
+   * has received more.
    */
-  holdStream(): () => void;
-  /** Counts the request as an event stream from now on. Throws as `holdStream`. */
-  becomeStream(): void;
+  reserveBody(receivedBytes: number, expectedBytes: number): boolean;
+  /** Counts the request as an event stream from now on. */
+  becomeStream(): boolean;
+  /** Counts the request as a call that only waits from now on. Throws if there are too many. */
+  becomeWaiter(): void;
+  /**
+   * Counts a watch. Returns the function that ends the count. Throws ERR_OVERLOADED or
+   * ERR_RATE_LIMITED at a limit.
+   */
+  holdWatch(): () => void;
   /** Checks the token again, for a call that lasts. */
   isAdmitted(): boolean;
   /** Ends all counts. `status`: HTTP status for the metrics. `error`: why the request failed. */

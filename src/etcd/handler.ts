@@ -33,6 +33,11 @@ export interface Call {
    * the response, or is gone. Throws ERR_OVERLOADED if all such responses are too large together.
    */
   holdResponse(bytes: number): void;
+  /**
+   * Declares that the call only waits from now on, so that it leaves its place to other requests.
+   * Throws ERR_OVERLOADED or ERR_RATE_LIMITED if too many calls wait.
+   */
+  becomeWaiter(): void;
 }
 
 /** Call with a stream of responses. The stream ends when the promise of its handler settles. */
@@ -44,7 +49,7 @@ export interface StreamCall<Response> extends Call {
   send(response: Response): boolean;
   /** Resolves when the client has caught up, or the call has ended. Never rejects. */
   drained(): Promise<void>;
-  /** Counts a watch as an event stream of the caller: see `GatePass.holdStream`. */
+  /** Counts a watch of the stream: see `GatePass.holdWatch`. */
   holdStream(): () => void;
 }
 

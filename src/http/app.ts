@@ -17,7 +17,6 @@ import { KvorumError } from '../errors.ts';
 import { isUnlimited } from '../node/api/access/caller-shares.ts';
 import type { KvorumNode } from '../api/kvorum-node.ts';
 import { answerClientError } from './client-error.ts';
-import { connectionOf } from './connection.ts';
 import { GuestPort } from './guest/guest-port.ts';
 import { docsPageOf } from './openapi/docs-page.ts';
 import { RequestContext } from './request/request-context.ts';
@@ -78,8 +77,9 @@ export function createApp(
       answerClientError(serverContext, error, socket),
     frameworkErrors: (_error, request, reply) => {
       // Only the router reports errors here: it cannot decode the escapes of a path.
-      const { context } = open(serverContext, NOT_FOUND, request.raw, reply.raw);
-      context.fail(new KvorumError('ERR_INVALID_ARGUMENT', 'the path is not percent-encoded UTF-8'));
+      open(serverContext, NOT_FOUND, request.raw, reply.raw).begin((context) =>
+        context.fail(new KvorumError('ERR_INVALID_ARGUMENT', 'the path is not percent-encoded UTF-8')),
+      );
     },
   });
 
@@ -95,11 +95,7 @@ export function createApp(
         url: route.path.replaceAll(/\{(\w+)\}/gu, ':$1'),
         handler: (request, reply) => {
           const context = new RequestContext(serverContext, rules, metrics, request.raw, reply.raw);
-          try {
-            if (context.admit()) context.run(() => route.handle(context));
-          } catch (error) {
-            context.fail(error);
-          }
+          context.begin(route.handle);
         },
       });
     }
@@ -139,9 +135,8 @@ function open(
   route: RouteRules,
   request: IncomingMessage,
   response: ServerResponse,
-): { context: RequestContext; admitted: boolean } {
-  const context = new RequestContext(serverContext, route, serverContext.metrics.none, request, response);
-  return { context, admitted: context.admit() };
+): RequestContext {
+  return new RequestContext(serverContext, route, serverContext.metrics.none, request, response);
 }
 
 /**
@@ -169,15 +164,17 @@ function answerNoRoute(
   }
   // A browser sends no credentials with a preflight.
   const route = { ...NOT_FOUND, open: preflight || !path.startsWith('/v1/') };
-  const { context, admitted } = open(serverContext, route, request, response);
-  if (!admitted) return;
+  open(serverContext, route, request, response).begin((context) => answerMethods(context, methods, preflight));
+}
+
+function answerMethods(context: RequestContext, methods: readonly string[], preflight: boolean): void {
   if (methods.length === 0) {
     context.fail(new KvorumError('ERR_NOT_FOUND', 'no such resource; /docs lists all resources'));
     return;
   }
   const allow = methods.join(', ');
   if (preflight) {
-    context.sendNothing(204, serverContext.preflightHeaders(allow));
+    context.sendNothing(204, context.server.preflightHeaders(allow));
     return;
   }
   const error = new KvorumError('ERR_METHOD_NOT_ALLOWED', `this resource supports only ${allow}`, {
@@ -198,18 +195,9 @@ function watchConnections(app: FastifyInstance, serverContext: ServerContext, gu
   const { server } = app;
   // A client may close its sending side after the request, and still read the answer.
   (server as Server & { httpAllowHalfOpen: boolean }).httpAllowHalfOpen = true;
-  const maxConnections = serverContext.options.maxConnections ?? 10_000;
   // Not `server.maxConnections`, which counts only one of the addresses (server.ts).
   server.on('connection', (socket: Socket) => {
-    if (serverContext.connections >= maxConnections) {
-      serverContext.metrics.shed('connections');
-      socket.destroy();
-      return;
-    }
-    connectionOf(socket);
-    serverContext.connections++;
-    socket.once('close', () => serverContext.connections--);
-    guestPort?.take(socket);
+    if (serverContext.limiter.connections.add(socket)) guestPort?.take(socket);
   });
   // The request context sends "100 Continue" only if it reads the body.
   server.on('checkContinue', (request: IncomingMessage, response: ServerResponse) => {

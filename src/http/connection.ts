@@ -49,6 +49,12 @@ export class Connection {
    * probe is sent at once.
    */
   waiting = false;
+  /** Calls in progress; those of them that take something; and the streams and waiters. */
+  calls = 0;
+  takingCalls = 0;
+  lastingCalls = 0;
+  /** The connection is new or had a call since the table of connections has examined it. */
+  wasUsed = true;
   /** Caller whose connections this one counts towards; null if it is not counted. */
   counted: { readonly caller: Caller | null; readonly share: CallerShare } | null = null;
   /** Sends bytes that clients ignore. If the client is gone, its machine resets the connection. */

@@ -61,11 +61,20 @@ export class RouteMetrics {
   }
 }
 
-export type ShedReason = 'requests' | 'streams' | 'event_loop' | 'body_bytes' | 'connections' | 'closing';
+export type ShedReason =
+  | 'requests'
+  | 'streams'
+  | 'watches'
+  | 'waiters'
+  | 'event_loop'
+  | 'body_bytes'
+  | 'connections'
+  | 'closing';
 
 /** Values of the gauges at the time of a scrape. */
 export interface Levels {
   readonly inflightRequests: number;
+  readonly queuedRequests: number;
   readonly inflightBodyBytes: number;
   readonly connections: number;
   readonly streams: number;
@@ -91,6 +100,8 @@ export class HttpMetrics {
   readonly #shed: Record<ShedReason, number> = {
     requests: 0,
     streams: 0,
+    watches: 0,
+    waiters: 0,
     event_loop: 0,
     body_bytes: 0,
     connections: 0,
@@ -143,6 +154,7 @@ export class HttpMetrics {
         },
       });
     gauge('inflight_requests', 'Requests being answered', (now) => now.inflightRequests);
+    gauge('queued_requests', 'Requests that wait because a limit is reached', (now) => now.queuedRequests);
     gauge('inflight_body_bytes', 'Bytes of request bodies in memory', (now) => now.inflightBodyBytes);
     gauge('connections', 'Open connections', (now) => now.connections);
     gauge('streams', 'Open streams of events', (now) => now.streams);

@@ -10,25 +10,25 @@ export interface ServeOptions extends HttpOptions {
   readonly guest?: GuestOptions;
   /** Default: no spans. */
   readonly tracer?: Tracer;
-  /**
-   * Limits the request bodies in memory, in bytes. Further requests get 503 ERR_OVERLOADED. Default
-   * 64 MiB.
-   */
+  /** Limits the request bodies in memory, in bytes. Further ones wait. Default: by the budget. */
   readonly maxInflightBodyBytes?: number;
-  /**
-   * Requests get 503 ERR_OVERLOADED while the delay of the event loop is above this. Default 400
-   * ms.
-   */
+  /** Limits the memory of the requests that wait for one limit, in bytes. Default: the same. */
+  readonly maxQueueBytes?: number;
+  /** Few requests start while the delay of the event loop is above this. Default 400 ms. */
   readonly maxEventLoopDelayMs?: number;
-  /** Limits the number of connections. Further ones are closed at once. Default 10,000. */
+  /** Limits the number of connections. Default 11,000, or less if the process lacks the files. */
   readonly maxConnections?: number;
+  /** Limits the calls that wait for a lock, an election or a barrier. Default: by the budget. */
+  readonly maxWaiters?: number;
+  /** Limits the watches of etcd's API. Default: by the budget. */
+  readonly maxWatches?: number;
   /** Time within which the head of a request must arrive. Default 10,000 ms. */
   readonly headersTimeoutMs?: number;
   /** Time within which a request must arrive with its body. Default 30,000 ms. */
   readonly requestTimeoutMs?: number;
   /** Interval of the checks of the two time-outs above. Default 1000 ms. */
   readonly timeoutCheckMs?: number;
-  /** Limits the number of event streams. Further ones get 503 ERR_OVERLOADED. Default 10,000. */
+  /** Limits the number of event streams. Further ones wait. Default 10,000. */
   readonly maxStreams?: number;
   /** Interval of the heartbeats on every event stream. Default 10,000 ms. */
   readonly streamHeartbeatMs?: number;

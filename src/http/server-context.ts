@@ -5,6 +5,7 @@ import type { Socket } from 'node:net';
 
 import { Registry } from 'prom-client';
 
+import { budgetOf } from '../budget.ts';
 import { KvorumError } from '../errors.ts';
 import type { Role } from '../machine/access/policy.ts';
 import { CallerShares } from '../node/api/access/caller-shares.ts';
@@ -14,8 +15,9 @@ import { auditOf, type AuditTrail } from '../api/audit.ts';
 import { isRegistry } from '../node/types/registry.ts';
 import type { KvorumNode, Logger } from '../api/kvorum-node.ts';
 import type { Tracer } from '../tracing.ts';
+import { fileSharesOf } from '../node/platform/machine/open-files.ts';
 import { connectionOf } from './connection.ts';
-import { RequestLimiter } from './request-limiter.ts';
+import { RequestLimiter } from './admission/request-limiter.ts';
 import { BearerTokens } from './bearer-tokens.ts';
 import { BrowserGuard } from './browser-guard.ts';
 import { EventStreams } from './request/event-stream.ts';
@@ -57,12 +59,22 @@ const ALLOWED_HEADERS = [
 
 const REQUEST_ID = /^[\x21-\x7e]{1,128}$/u;
 
-const WHY_SHED: Readonly<Record<Exclude<ShedReason, 'closing' | 'connections'>, string>> = {
+const WHY_SHED: Readonly<Record<Exclude<ShedReason, 'closing'>, string>> = {
   requests: 'too many requests at the same time',
   streams: 'too many streams at the same time',
+  watches: 'too many watches at the same time',
+  waiters: 'too many calls wait for locks and elections',
+  connections: 'too many connections are in use',
   event_loop: 'the event loop of this node is overloaded',
   body_bytes: 'too many request bodies at the same time',
 };
+
+/** Of the node's 100,000 watches, these leave one for each event stream and each waiter. */
+const MAX_WATCHES = 80_000;
+const MAX_WAITERS = 10_000;
+/** A watch takes about 2 KiB and a waiter 8 KiB, so each kind gets up to a sixth of the budget. */
+const BUDGET_A_WATCH = 16 * 1024;
+const BUDGET_A_WAITER = 48 * 1024;
 
 /** Documentation of the API, generated on first use. */
 export interface Documents {
@@ -99,7 +111,10 @@ export class ServerContext {
   /** CORS headers of answers to pages of `--cors-origin`; null without it. */
   readonly #cors: readonly string[] | null;
   readonly audit: AuditTrail | null;
-  connections = 0;
+  /** Limits the watches of the guest. */
+  readonly maxWatches: number;
+  /** Streams and watches of the guest, for the metrics. */
+  guestStreams = 0;
   /** Set while the API is served over HTTPS. */
   tls: TlsState | null = null;
   /** Whether other machines can connect to each listener. */
@@ -122,19 +137,26 @@ export class ServerContext {
     this.logger = options.logger ?? null;
     this.tracer = options.tracer ?? null;
     this.registry = isRegistry(node.registry) ? node.registry : new Registry();
-    this.limiter = new RequestLimiter({
+    const { requestBytes, bytes: budgetBytes } = budgetOf(node);
+    this.maxWatches = options.maxWatches ?? Math.min(MAX_WATCHES, Math.floor(budgetBytes / BUDGET_A_WATCH));
+    const limits = {
       maxInflightRequests: options.maxInflightRequests ?? 4096,
-      maxInflightBodyBytes: options.maxInflightBodyBytes ?? 64 * 1024 * 1024,
+      maxInflightBodyBytes: options.maxInflightBodyBytes ?? requestBytes,
+      maxQueueBytes: options.maxQueueBytes ?? requestBytes,
+      maxStreams: options.maxStreams ?? 10_000,
+      maxWaiters: options.maxWaiters ?? Math.min(MAX_WAITERS, Math.floor(budgetBytes / BUDGET_A_WAITER)),
+      maxConnections: options.maxConnections ?? fileSharesOf().http,
       maxEventLoopDelayMs: options.maxEventLoopDelayMs ?? 400,
-    });
-    const { maxConnections = 10_000 } = options;
-    // The request and its connection are counted already, so each has a place more.
+    };
+    this.limiter = new RequestLimiter(limits, (reason) => this.shed(reason));
+    const { taking, connections } = this.limiter;
     this.shares = new CallerShares(() => this.access?.limits ?? null, {
-      requests: () => this.limiter.limits.maxInflightRequests - this.limiter.inflightRequests + 1,
-      connections: () => maxConnections - this.connections + 1,
+      // A caller without a request may always wait for a place.
+      requests: () => Math.max(1, taking.requests.free),
+      // The connection is counted already, so it has a place more.
+      connections: () => connections.capacity - connections.size + 1,
     });
     this.streams = new EventStreams({
-      maxStreams: options.maxStreams ?? 10_000,
       heartbeatMs: options.streamHeartbeatMs ?? 10_000,
       stallMs: options.streamStallMs ?? 60_000,
       logger: this.logger,
@@ -142,8 +164,9 @@ export class ServerContext {
     this.metrics = new HttpMetrics(this.registry, () => ({
       inflightRequests: this.limiter.inflightRequests,
       inflightBodyBytes: this.limiter.inflightBodyBytes,
-      connections: this.connections,
-      streams: this.streams.size + this.streams.held,
+      queuedRequests: this.limiter.queuedRequests,
+      connections: connections.size,
+      streams: this.streams.size + this.guestStreams,
       eventLoopDelayMs: this.limiter.eventLoopDelayMs,
       auditLost: this.audit?.lost ?? 0,
       tls: this.tls,
@@ -212,25 +235,19 @@ export class ServerContext {
     return this.browsers.allows(origin) ? corsHeaders(origin) : this.#cors;
   }
 
-  /** Returns why a request is refused now, null if it is not. */
+  /** Returns why every request is refused now, null if it is not. */
   refusal(): KvorumError | null {
-    const reason = this.limiter.refusal();
-    return reason === null ? null : this.shed(reason);
-  }
-
-  /** Returns why another stream is refused now, null if it is not. */
-  streamRefusal(): KvorumError | null {
-    return this.streams.full ? this.shed('streams') : null;
+    return this.limiter.closing ? this.shed('closing') : null;
   }
 
   /** Refuses requests from now on, and ends all streams. */
   stopAccepting(): void {
-    this.limiter.closing = true;
+    this.limiter.stopAccepting();
     this.streams.close(new KvorumError('ERR_CLOSED', 'this node is closing; continue on another node'));
   }
 
   /** Counts a refusal, and returns its error. */
-  shed(reason: Exclude<ShedReason, 'connections'>): KvorumError {
+  shed(reason: ShedReason): KvorumError {
     this.metrics.shed(reason);
     if (reason === 'closing') return new KvorumError('ERR_CLOSED', 'this node is closing; use another node');
     return new KvorumError('ERR_OVERLOADED', WHY_SHED[reason]);

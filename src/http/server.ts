@@ -56,9 +56,7 @@ export async function startHttp(node: KvorumNode, options: ServeOptions = {}): P
       url = urlOf('http', address);
     }
     if (tls !== undefined) {
-      const listener = await listenTls(app, options, tls, () =>
-        serverContext.audit?.record({ call: 'reloadCertificate' }),
-      );
+      const listener = await listenTls(app, serverContext, tls);
       further.push(listener);
       serverContext.tls = listener;
       serverContext.listeners.set('https', !isLoopbackHost(listener.address.address));
@@ -97,14 +95,15 @@ interface Closable {
   close(): Promise<void>;
 }
 
-async function listenTls(
-  app: FastifyInstance,
-  options: ServeOptions,
-  tls: TlsOptions,
-  reloaded: () => void,
-): Promise<TlsListener> {
-  const { logger = null, maxConnections = 10_000, readCertificateEveryMs: readEveryMs } = options;
-  const listener = new TlsListener(app.server, { ...tls, logger, maxConnections, readEveryMs, reloaded });
+async function listenTls(app: FastifyInstance, serverContext: ServerContext, tls: TlsOptions): Promise<TlsListener> {
+  const { logger, options, limiter } = serverContext;
+  const listener = new TlsListener(app.server, {
+    ...tls,
+    logger,
+    connections: limiter.connections,
+    readEveryMs: options.readCertificateEveryMs,
+    reloaded: () => serverContext.audit?.record({ call: 'reloadCertificate' }),
+  });
   try {
     await listener.listen();
   } catch (error) {

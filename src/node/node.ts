@@ -187,7 +187,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       access: this.access,
       audit: runtime.audit,
       env: this.#runtime.env,
-      maxClients: options.limits.maxClients,
+      maxClients: Math.min(options.limits.maxClients, platform.maxClients ?? Infinity),
       maxRequests: options.limits.maxPending,
       tracer: options.tracer,
       send: (to, parts) => this.#runtime.transport.send(to, 'client', parts),

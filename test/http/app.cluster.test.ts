@@ -226,62 +226,6 @@ test('metrics go into the registry of the node and out of it again', async () =>
   }
 });
 
-test('too many requests at the same time: 503 at once, probes excepted', async () => {
-  const { node, send, put } = await serve({ maxInflightRequests: 2 });
-  const release = node.hold();
-  const held = [put('/v1/kv/a', 'x'), send('/v1/kv/a')];
-  await eventually(() => node.calls.length === 2);
-  for (const answer of [
-    await send('/v1/kv/a'),
-    await put('/v1/kv/a', Buffer.alloc(1000)),
-    await send('/openapi.json'),
-  ]) {
-    expect(answer.status).toBe(503);
-    expect(answer.json).toMatchObject({ code: 'ERR_OVERLOADED', retryable: true, outcome: 'none' });
-    expect(answer.headers['retry-after']).toBe('1');
-  }
-  for (const target of ['/livez', '/readyz']) expect((await send(target)).status).toBe(200);
-  expect((await send('/metrics')).text).toContain('kvorum_http_shed_total{reason="requests"} 3');
-  release();
-  expect((await Promise.all(held)).map(({ status }) => status)).toEqual([200, 200]);
-  expect((await send('/v1/kv/a')).status).toBe(200);
-});
-
-test('too many bytes of bodies at the same time', async () => {
-  const { node, send, put } = await serve({ maxInflightBodyBytes: 1000 });
-  const release = node.hold();
-  const held = put('/v1/kv/a', Buffer.alloc(900));
-  await eventually(() => node.calls.length === 1);
-  const refused = await put('/v1/kv/b', Buffer.alloc(101));
-  expect([refused.status, refused.json['code']]).toEqual([503, 'ERR_OVERLOADED']);
-  const small = put('/v1/kv/c', Buffer.alloc(100));
-  await eventually(() => node.calls.length === 2);
-  expect((await send('/metrics')).text).toContain('kvorum_http_inflight_body_bytes 1000');
-  release();
-  await Promise.all([held, small]);
-  expect((await put('/v1/kv/b', Buffer.alloc(1000))).status).toBe(200);
-});
-
-test('an event loop that falls behind sends clients away, and takes them back', async () => {
-  const { send } = await serve({ maxEventLoopDelayMs: 100 });
-  const accepted = async (): Promise<void> => {
-    let answer = await send('/v1/cluster');
-    while (answer.status === 503) answer = await send('/v1/cluster');
-    expect(answer.status).toBe(200);
-  };
-  // Other processes may have delayed the start.
-  await accepted();
-  // Blocks the process, as a burst of other work does. The request is waiting when the event loop
-  // continues.
-  const late = send('/v1/cluster');
-  await new Promise((resolve) => setImmediate(resolve));
-  const until = performance.now() + 300;
-  while (performance.now() < until);
-  expect((await late).json).toMatchObject({ code: 'ERR_OVERLOADED' });
-  expect((await send('/livez')).status).toBe(200);
-  await accepted();
-});
-
 test('the documents', async () => {
   const { send } = await serve();
   const openapi = await send('/openapi.json');

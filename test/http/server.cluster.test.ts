@@ -125,12 +125,11 @@ test('close does not exceed its time limit', async () => {
 test('connections are bounded', async () => {
   const { port, send } = await serve({ maxConnections: 1 });
   const first = new Wire(port);
-  first.write('GET /livez HTTP/1.1\r\nhost: a\r\n\r\n');
-  await first.answers(1);
+  first.write('GET /v1/watch HTTP/1.1\r\nhost: a\r\n\r\n');
+  await first.until(({ received }) => received !== '');
   const second = new Wire(port);
   await second.until(() => second.closed);
-  first.socket.end();
-  await first.until(() => first.closed);
+  first.socket.resetAndDestroy();
   let metrics = '';
   while (metrics === '')
     metrics = await send('/metrics').then(

@@ -15,7 +15,7 @@ import { startHttp, type HttpServer } from '../../src/http/server.ts';
 import { frame } from '../etcd/wire/frames.ts';
 import { connect, guestOf, RawCall } from '../etcd/wire/served.ts';
 import { FakeNode } from './fake-node.ts';
-import { eventually } from './wire.ts';
+import { eventually, Wire } from './wire.ts';
 
 const hasOpenssl = spawnSync('openssl', ['version']).status === 0;
 if (!hasOpenssl) console.log('skipped: there is no openssl, which makes the certificates');
@@ -143,6 +143,15 @@ test.runIf(hasOpenssl)('HTTP and HTTPS serve the same application', async () => 
   const { text } = await get('/metrics');
   const [, expiry] = /^kvorum_tls_not_after_seconds\{listener="http"\} (\d+)$/mu.exec(text) ?? [];
   expect(Number(expiry) - Date.now() / 1000).toBeCloseTo(90 * 86_400, -3);
+});
+
+test.runIf(hasOpenssl)('a socket counts once, also before its handshake, and gives way to a caller', async () => {
+  const { server, get } = await serveTls({ maxConnections: 3 });
+  expect((await get('/metrics')).text).toContain('kvorum_http_connections 1\n');
+  const silent = Array.from({ length: 5 }, () => new Wire(Number(new URL(server.secureUrl!).port)));
+  await eventually(() => silent.filter(({ closed }) => closed).length === 2);
+  expect((await get('/metrics')).text).toContain('kvorum_http_connections 3\n');
+  for (const { socket } of silent) socket.destroy();
 });
 
 test.runIf(hasOpenssl)('HTTPS works without plain HTTP, and is closed with the node', async () => {

@@ -338,7 +338,7 @@ test('streams are counted by themselves, and bounded', async () => {
   const streams = [await listen('/v1/watch'), await listen('/v1/elections/a/observe'), await listen('/v1/watch')];
   expect((await send('/v1/cluster')).status).toBe(200);
   for (const target of ['/v1/watch', '/v1/elections/a/observe']) {
-    const refused = await send(target);
+    const refused = await send(`${target}?timeout=50`);
     expect([refused.status, refused.headers['retry-after']]).toEqual([503, '1']);
     expect(refused.json).toMatchObject({ code: 'ERR_OVERLOADED', retryable: true, outcome: 'none' });
   }
@@ -346,14 +346,12 @@ test('streams are counted by themselves, and bounded', async () => {
   expect(text).toContain('kvorum_http_streams 3\n');
   expect(text).toContain('kvorum_http_shed_total{reason="streams"} 2');
   expect(text).toContain('kvorum_http_requests_total{method="GET",route="/v1/watch",status="200"} 2');
+  const waiting = listen('/v1/watch?timeout=60s');
+  while (!(await send('/metrics')).text.includes('kvorum_http_queued_requests 1\n'));
+  // It waits without the place of a request.
+  expect((await send('/v1/cluster')).status).toBe(200);
   streams[0]!.close();
-  let again = 503;
-  while (again === 503) {
-    again = await listen('/v1/watch').then(
-      () => 200,
-      () => 503,
-    );
-  }
+  await waiting;
 });
 
 test('streams end when the server does', async () => {

@@ -75,6 +75,7 @@ export class KeyQueue {
         const ahead = entries.find(({ key }) => key !== place.key);
         if (ahead === undefined) return revision;
         mayLeave = true;
+        call.becomeWaiter();
         await this.#waitForDeletion(ahead.key, revision + 1);
       }
     } catch (error) {

@@ -33,7 +33,9 @@ export class GatewayCall extends ServerCall {
 
   constructor(server: ServerState, endpoint: Endpoint, request: IncomingMessage, response: ServerResponse) {
     const { socket, headers } = request;
-    const reader = new JsonReader(endpoint.request, JSON_GROWTH * endpoint.maxRequestBytes, endpoint.kind === 'twoWay');
+    const maxBytes = JSON_GROWTH * endpoint.maxRequestBytes;
+    const length = Number(headers['content-length'] ?? Infinity);
+    const reader = new JsonReader(endpoint.request, maxBytes, endpoint.kind === 'twoWay', length);
     const timeoutMs = parseTimeout(headers['grpc-timeout']);
     const token = tokenOf({ ...headers, token: headers['grpc-metadata-token'] });
     super(server, endpoint, { socket, headers, token, message: request }, reader, timeoutMs || Infinity);

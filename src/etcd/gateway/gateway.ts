@@ -1,7 +1,7 @@
 /** Routes etcd's requests in HTTP/1.1: the gateway at `/v3/`, `/version` and `/health`. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 
-import type { GateRoute } from '../../api/api-gate.ts';
+import type { Applicant, GateRoute } from '../../api/api-gate.ts';
 import { replicaStatusOf } from '../../api/replica-status.ts';
 import { KvorumError } from '../../errors.ts';
 import { METHODS, type MethodName } from '../methods.ts';
@@ -17,6 +17,9 @@ const ALSO_BELOW_KV: ReadonlySet<string> = new Set(['LeaseRevoke', 'LeaseTimeToL
 
 /** Time within which a healthy node completes a linearizable read. */
 const HEALTH_TIMEOUT_MS = 1000;
+
+/** No limit holds for a probe, so it never waits. */
+const PROBE: Applicant = { maxWaitMs: 0, heldBytes: 0, onTurn: () => undefined };
 
 interface Answer {
   readonly status: number;
@@ -72,6 +75,7 @@ export class Gateway {
     const { req: message } = response;
     const pass = route.enter({ socket: message.socket, headers: message.headers, token: undefined, message });
     const { refusal } = pass;
+    if (refusal === null) pass.takePlace(PROBE);
     const { status, type, text } =
       refusal === null ? await find() : { status: refusal.status, type: PLAIN_TEXT, text: `${refusal.message}\n` };
     sendText(this.#server.gate, response, status, type, text);

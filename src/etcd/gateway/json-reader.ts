@@ -1,6 +1,7 @@
 /** Cuts the body of a gateway request into JSON objects. A stream sends them one after another. */
 import type { Buffer } from 'node:buffer';
 
+import { READ_BYTES } from '../../api/api-gate.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { MessageName } from '../messages.ts';
 import { MalformedRequest } from '../serving/call-errors.ts';
@@ -18,13 +19,16 @@ export class JsonReader implements RequestReader {
   readonly #name: MessageName;
   readonly #maxBytes: number;
   readonly #isStream: boolean;
+  readonly #contentLength: number;
   readonly #received = new ReceivedBytes();
   /** State of the scan for the end of the next object. */
   #position = 0;
   #depth = 0;
   #isInString = false;
 
-  constructor(name: MessageName, maxBytes: number, isStream: boolean) {
+  /** `contentLength`: bytes of the whole body, Infinity if the client does not tell. */
+  constructor(name: MessageName, maxBytes: number, isStream: boolean, contentLength = Infinity) {
+    this.#contentLength = contentLength;
     this.#name = name;
     this.#maxBytes = maxBytes;
     this.#isStream = isStream;
@@ -32,6 +36,12 @@ export class JsonReader implements RequestReader {
 
   get bufferedBytes(): number {
     return this.#received.length;
+  }
+
+  /** JSON does not tell its length, so a long object may reach the limit. */
+  get expectedBytes(): number {
+    const { length } = this.#received;
+    return length <= READ_BYTES ? length : Math.max(length, Math.min(this.#maxBytes, this.#contentLength));
   }
 
   push(chunk: Buffer): void {

@@ -27,6 +27,14 @@ export class FrameReader implements RequestReader {
     return this.#received.length;
   }
 
+  get expectedBytes(): number {
+    const { bytes, length } = this.#received;
+    if (length < FRAME_HEAD_BYTES) return length;
+    const announced = bytes.readUInt32BE(1);
+    // `read` refuses a longer message, which must not wait for memory before that.
+    return announced > this.#maxBytes ? 0 : Math.max(length, FRAME_HEAD_BYTES + announced);
+  }
+
   push(chunk: Buffer): void {
     this.#received.push(chunk);
   }

@@ -20,6 +20,8 @@ export interface CallConnection {
   touch(): void;
   /** Counts the unread bytes of an ended call until its stream closes. False at the limit. */
   holdUnread(stream: ServerHttp2Stream, bytes: number): boolean;
+  /** Counts a stream, or a call that only waits, until it closes. */
+  holdLasting(stream: ServerHttp2Stream): void;
 }
 
 const WITH_TRAILERS = { waitForTrailers: true, sendDate: false };
@@ -87,6 +89,10 @@ export class GrpcCall extends ServerCall {
       stream.on('wantTrailers', () => sendTrailers(stream, error));
       stream.end();
     }
+  }
+
+  protected override onLasting(): void {
+    if (!isClosed(this.#stream)) this.#connection.holdLasting(this.#stream);
   }
 
   protected reset(): void {

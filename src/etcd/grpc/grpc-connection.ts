@@ -10,6 +10,7 @@ import type { Endpoint, ServerState, Supervised } from '../serving/server-state.
 import { endWithoutResponse, GrpcCall, isClosed, type CallConnection } from './grpc-call.ts';
 import { isGrpcType, parseTimeout } from './metadata.ts';
 
+/** Limits the calls of a connection, beside its streams and the calls that only wait. */
 export const MAX_STREAMS = 1000;
 
 /** Limits the bytes of finished responses that a client has not read, plus one response. */
@@ -61,6 +62,10 @@ export class GrpcConnection implements CallConnection, Supervised {
   #unreadBytes = 0;
   /** Streams of all connections with a small unread response, oldest first. */
   readonly #smallUnread: Set<ServerHttp2Stream>;
+  /** Streams and calls that only wait. */
+  #lastingCalls = 0;
+  #streamLimit = MAX_STREAMS;
+  #isRaisingLimit = false;
   /** The client has sent something since the last check. */
   #isTouched = false;
   #silentSince = performance.now();
@@ -104,6 +109,27 @@ export class GrpcConnection implements CallConnection, Supervised {
     return true;
   }
 
+  holdLasting(stream: ServerHttp2Stream): void {
+    this.#lastingCalls++;
+    stream.once('close', () => this.#lastingCalls--);
+    this.#raiseStreamLimit();
+  }
+
+  /**
+   * A client holds its calls back at the limit of HTTP/2. So the limit grows with the calls that
+   * last: else a thousand candidates would keep the leader on their connection from resigning.
+   */
+  #raiseStreamLimit(): void {
+    if (this.#isRaisingLimit || this.#lastingCalls + MAX_STREAMS / 2 <= this.#streamLimit) return;
+    if (this.#session.closed || this.#session.destroyed) return;
+    this.#isRaisingLimit = true;
+    this.#streamLimit = this.#lastingCalls + MAX_STREAMS;
+    this.#session.settings({ maxConcurrentStreams: this.#streamLimit }, () => {
+      this.#isRaisingLimit = false;
+      this.#raiseStreamLimit();
+    });
+  }
+
   #addSmall(stream: ServerHttp2Stream): void {
     const streams = this.#smallUnread.add(stream);
     if (streams.size <= MAX_SMALL_UNREAD) return;
@@ -144,11 +170,6 @@ export class GrpcConnection implements CallConnection, Supervised {
   #takeStream(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     this.touch();
     stream.on('error', ignore);
-    const start = (): void => this.#startCall(stream, headers);
-    if (!this.server.gate.deferWhileLate(start)) start();
-  }
-
-  #startCall(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     if (isClosed(stream)) return;
     if (headers[':method'] !== 'POST' || !isGrpcType(headers['content-type'])) {
       refuseOtherProtocol(stream);

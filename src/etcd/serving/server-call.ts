@@ -5,7 +5,7 @@
 import { performance } from 'node:perf_hooks';
 
 import type { Caller } from '../../api/access.ts';
-import type { GatePass, GateRequest } from '../../api/api-gate.ts';
+import { PAUSED_BYTES, READ_BYTES, type Applicant, type GatePass, type GateRequest } from '../../api/api-gate.ts';
 import type { KvorumNode } from '../../api/kvorum-node.ts';
 import { KvorumError } from '../../errors.ts';
 import { EtcdError, etcdError } from '../errors.ts';
@@ -20,6 +20,8 @@ import type { Endpoint, ServerState, Supervised } from './server-state.ts';
 export interface RequestReader {
   /** Bytes that were pushed and are not part of a returned request. */
   readonly bufferedBytes: number;
+  /** Size that `bufferedBytes` may reach until the next request is complete. */
+  readonly expectedBytes: number;
   push(chunk: Buffer): void;
   /** Returns the next request; null if it is not complete. `isLast`: no more bytes follow. */
   read(isLast: boolean): object | null;
@@ -36,7 +38,7 @@ const MAX_HELD_BYTES = 1024 * 1024 * 1024;
 /** Longest delay that a timer can have. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
-export abstract class ServerCall implements StreamCall<object>, Supervised {
+export abstract class ServerCall implements StreamCall<object>, Supervised, Applicant {
   protected readonly server: ServerState;
   protected readonly endpoint: Endpoint;
   readonly #request: GateRequest;
@@ -50,6 +52,12 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
   /** Begin of the wait for the client to read; null if it does not lag. */
   #laggingSince: number | null = null;
   #queue: RequestQueue<object> | null = null;
+  /** Continues the call after its wait for a limit of the server; null if it does not wait. */
+  #afterWait: (() => void) | null = null;
+  /** The call has its place, and takes its requests. */
+  #isReading = false;
+  #isPaused = false;
+  #isWaiter = false;
   #isInputEnded = false;
   #isStarted = false;
   #isRunning = false;
@@ -88,6 +96,9 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
   /** Stops or resumes the delivery of received bytes. */
   protected abstract setPaused(isPaused: boolean): void;
 
+  /** Called when the call has become a stream, or only waits. */
+  protected onLasting(): void {}
+
   get node(): KvorumNode {
     return this.server.gate.node;
   }
@@ -109,6 +120,29 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
     if (this.#deadline === Infinity) return undefined;
     const leftMs = Math.ceil(this.#deadline - performance.now());
     return leftMs < NODE_TIMEOUT_MS ? Math.max(0, leftMs) : undefined;
+  }
+
+  get maxWaitMs(): number {
+    if (this.#deadline === Infinity) return this.server.gate.timing.requestTimeoutMs;
+    // A timer may fire a little early, and the client should learn that its deadline has passed.
+    return Math.min(MAX_TIMER_MS, Math.max(0, this.#deadline - performance.now()) + 2);
+  }
+
+  get heldBytes(): number {
+    const { bufferedBytes } = this.#reader;
+    return this.#isPaused || bufferedBytes >= READ_BYTES ? bufferedBytes + PAUSED_BYTES : bufferedBytes;
+  }
+
+  onTurn(refusal: KvorumError | null): void {
+    const next = this.#afterWait!;
+    this.#afterWait = null;
+    if (this.#isEnded) return;
+    try {
+      if (refusal !== null) throw refusal;
+      next();
+    } catch (error) {
+      this.fail(error);
+    }
   }
 
   metadata(name: string): string | undefined {
@@ -147,7 +181,14 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
   }
 
   holdStream(): () => void {
-    return this.#pass.holdStream();
+    return this.#pass.holdWatch();
+  }
+
+  becomeWaiter(): void {
+    if (this.#isWaiter) return;
+    this.#pass.becomeWaiter();
+    this.#isWaiter = true;
+    this.onLasting();
   }
 
   /** Admits the call, or answers with the reason for refusing it. */
@@ -155,10 +196,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
     this.server.supervise(this);
     try {
       this.#admit();
-      if (this.endpoint.kind !== 'twoWay') return;
-      this.#readingSince = null;
-      this.#queue = new RequestQueue({ take: () => this.#takeFromStream() });
-      this.#start(this.#queue);
+      if (this.#pass.takePlace(this)) this.#enter();
+      else this.#await(() => this.#enter());
     } catch (error) {
       this.fail(error);
     }
@@ -189,11 +228,17 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
   protected onData(chunk: Buffer): void {
     if (this.#isEnded || (this.#isStarted && this.#queue === null)) return;
     try {
-      this.#pass.reserve(chunk.length);
       this.#reader.push(chunk);
-      if (this.#queue === null) this.#readOnlyRequest();
-      else if (this.#queue.isAwaited) this.#queue.wake();
-      else this.setPaused(true);
+      if (this.#queue?.isAwaited === true) {
+        this.#queue.wake();
+      } else if (this.#queue !== null) {
+        this.#pause(true);
+        this.#reserve();
+      } else if (this.#isReading) {
+        this.#readOnlyRequest();
+      } else {
+        this.#reserve();
+      }
     } catch (error) {
       this.fail(error);
     }
@@ -203,7 +248,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
   protected onInputEnd(): void {
     this.#isInputEnded = true;
     this.#queue?.end();
-    if (this.#isEnded || this.#isStarted) return;
+    if (this.#isEnded || this.#isStarted || !this.#isReading) return;
     try {
       this.#readOnlyRequest();
     } catch (error) {
@@ -263,24 +308,75 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
     if (this.endpoint.kind === 'unary' || this.server.isLeaderLost) throw etcdError('noLeader');
   }
 
-  #readOnlyRequest(): void {
-    const request = this.#reader.read(this.#isInputEnded);
-    if (request === null) return;
+  #await(next: () => void): void {
+    this.#afterWait = next;
+    // The client is not to blame for the rest of its request while the call does not read.
     this.#readingSince = null;
-    if (this.timeoutMs === 0) throw deadlineExceeded();
-    this.#start(request);
   }
 
+  #pause(isPaused: boolean): void {
+    if (isPaused === this.#isPaused) return;
+    this.#isPaused = isPaused;
+    this.setPaused(isPaused);
+  }
+
+  /** Goes on with a call that has its place among the requests. */
+  #enter(): void {
+    if (this.endpoint.kind !== 'twoWay') {
+      this.#isReading = true;
+      this.#readOnlyRequest();
+      return;
+    }
+    this.#readingSince = null;
+    this.#startStream(() => {
+      this.#isReading = true;
+      this.#queue = new RequestQueue({ take: () => this.#takeFromStream() });
+      if (this.#isInputEnded) this.#queue.end();
+      this.#reserve();
+      this.#start(this.#queue);
+    });
+  }
+
+  /** Reserves memory for the request that is arriving. Returns false if the call waits. */
+  #reserve(): boolean {
+    if (this.#pass.reserveBody(this.#reader.bufferedBytes, this.#reader.expectedBytes)) {
+      this.#afterWait = null;
+      return true;
+    }
+    // A short request arrives meanwhile, so that its queue counts what it really holds.
+    if (this.#reader.bufferedBytes >= READ_BYTES) this.#pause(true);
+    this.#await(this.#afterWait ?? (() => (this.#queue === null ? this.#readOnlyRequest() : this.#queue.wake())));
+    return false;
+  }
+
+  #readOnlyRequest(): void {
+    if (!this.#reserve()) return;
+    const { bufferedBytes } = this.#reader;
+    const request = this.#reader.read(this.#isInputEnded);
+    this.#pause(false);
+    if (request === null) {
+      this.#readingSince ??= performance.now();
+      return;
+    }
+    this.#readingSince = null;
+    if (this.timeoutMs === 0) throw deadlineExceeded();
+    this.#isStarted = true;
+    // JSON of unknown length has reserved more than it needs.
+    if (bufferedBytes > READ_BYTES) this.#pass.reserveBody(bufferedBytes, bufferedBytes);
+    if (this.endpoint.kind === 'unary') this.#start(request);
+    else this.#startStream(() => this.#start(request));
+  }
+
+  /** A complete request never waits for memory: taking it frees its bytes. */
   #takeFromStream(): object | null {
     if (this.#isEnded) return null;
     try {
       const reader = this.#reader;
-      const before = reader.bufferedBytes;
-      const request = before === 0 ? null : reader.read(this.#isInputEnded);
-      this.#pass.release(before - reader.bufferedBytes);
-      const isPartial = request === null && reader.bufferedBytes > 0;
+      const request = reader.bufferedBytes === 0 ? null : reader.read(this.#isInputEnded);
+      const mayRead = this.#reserve() && request === null;
+      const isPartial = mayRead && reader.bufferedBytes > 0;
       this.#readingSince = isPartial ? (this.#readingSince ?? performance.now()) : null;
-      if (request === null) this.setPaused(false);
+      if (mayRead) this.#pause(false);
       return request;
     } catch (error) {
       this.fail(error);
@@ -288,15 +384,19 @@ export abstract class ServerCall implements StreamCall<object>, Supervised {
     }
   }
 
+  #startStream(start: () => void): void {
+    const hasPlace = this.#pass.becomeStream();
+    this.onLasting();
+    this.#armDeadline();
+    if (hasPlace) start();
+    else this.#await(start);
+  }
+
   #start(input: object): void {
-    const { name, kind, service } = this.endpoint;
+    const { name, service } = this.endpoint;
     const handler = this.server.handlers[name] as AnyHandler | undefined;
     if (handler === undefined) throw new EtcdError('UNIMPLEMENTED', `unknown method ${name} for service ${service}`);
     this.#isStarted = true;
-    if (kind !== 'unary') {
-      this.#pass.becomeStream();
-      this.#armDeadline();
-    }
     const result = Promise.resolve(this.#pass.run(() => handler(input, this)));
     this.#isRunning = true;
     this.#answerWith(result);

@@ -39,8 +39,6 @@ function openFeed(context: RequestContext): void {
     typeof last === 'string' && last !== ''
       ? positionOf(last, wanted.filter(({ name }) => name !== 'events').length)
       : null;
-  const refused = context.server.streamRefusal();
-  if (refused !== null) throw refused;
   context.settle(openSource(context.server, wanted, position), (self, source) => self.stream(source));
 }
 

@@ -2,13 +2,14 @@
 import { performance } from 'node:perf_hooks';
 
 import type { Caller } from '../../api/access.ts';
-import type { ApiGate, GatePass, GateRequest, GateRules } from '../../api/api-gate.ts';
+import type { ApiGate, Applicant, GatePass, GateRequest, GateRules } from '../../api/api-gate.ts';
 import { callerKey } from '../../api/caller-limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { CallerShare } from '../../node/api/access/caller-shares.ts';
 import { runAs, runFrom, type RequestOrigin } from '../../node/platform/caller.ts';
 import { runInSpan } from '../../node/platform/current-span.ts';
 import type { Span } from '../../tracing.ts';
+import { Admission } from '../admission/admission.ts';
 import { connectionOf } from '../connection.ts';
 import type { RouteMetrics } from '../metrics.ts';
 import { enterShare, leaveShare } from '../request/caller-share.ts';
@@ -26,8 +27,12 @@ const MAX_OPEN_REQUESTS = 200;
 
 export function createGate(context: ServerContext): ApiGate {
   const { node, access, audit, logger, httpTokens, options, streams } = context;
-  // Streams of renewals count apart, so that a caller with too many watches keeps its leases.
-  const [watching, renewing] = [new PlaceCounts(), new PlaceCounts()];
+  const [taking, renewing, waiters, watches] = [
+    new PlaceCounts(),
+    new PlaceCounts(),
+    new PlaceCounts(),
+    new PlaceCounts(),
+  ];
   return {
     node,
     access,
@@ -41,31 +46,35 @@ export function createGate(context: ServerContext): ApiGate {
       checkMs: options.timeoutCheckMs ?? 1000,
     },
     route: (rules) => {
-      const route = routeOf(context, rules, rules.isUnlimited ? renewing : watching);
+      const route = routeOf(context, rules, { streams: rules.isUnlimited ? renewing : taking, waiters, watches });
       return { enter: (request) => new Pass(context, route, request) };
     },
-    deferWhileLate: (start) => context.limiter.deferWhileLate(start),
     corsHeaders: (request) => context.corsOf(request) ?? [],
   };
 }
 
-interface Route extends RouteRules {
+/** Places by caller. One connection can have many, so the share of connections is no limit. */
+interface LastingCounts {
+  readonly streams: PlaceCounts;
+  readonly waiters: PlaceCounts;
+  readonly watches: PlaceCounts;
+}
+
+interface Route extends RouteRules, LastingCounts {
   readonly method: string;
   readonly operationId: string;
   readonly metrics: RouteMetrics;
   readonly acceptsExpiredLogin: boolean;
-  /** Streams by caller. One connection can have many, so the share of connections is no limit. */
-  readonly streams: PlaceCounts;
   /** Requests in progress by address; null if the route needs a token. */
   readonly openRequests: PlaceCounts | null;
 }
 
-function routeOf(context: ServerContext, rules: GateRules, streams: PlaceCounts): Route {
+function routeOf(context: ServerContext, rules: GateRules, counts: LastingCounts): Route {
   const { method, path, isOpen, isProbe, isUnlimited, acceptsExpiredLogin = false } = rules;
   const metrics = context.metrics.of({ method, path });
   return {
     ...{ method, operationId: path, metrics, open: isOpen, always: isProbe, unlimited: isUnlimited, mutating: true },
-    ...{ acceptsExpiredLogin, streams, openRequests: isOpen ? new PlaceCounts() : null },
+    ...{ acceptsExpiredLogin, ...counts, openRequests: isOpen ? new PlaceCounts() : null },
   };
 }
 
@@ -78,13 +87,13 @@ class Pass implements GatePass {
   readonly #startedAt = performance.now();
   readonly #origin: RequestOrigin | null;
   readonly #span: Span | null;
-  /** The request counts towards the limit of requests in progress. */
-  #isCounted = false;
+  /** Set by `takePlace`. */
+  #admission: Admission | null = null;
   #share: CallerShare | null = null;
   #releaseOpenRequest: (() => void) | null = null;
-  #bodyBytes = 0;
-  /** Set once the request is a stream. */
-  #releaseStream: (() => void) | null = null;
+  /** Ends the count of a stream or a waiter in the share of its caller. */
+  #releaseLasting: (() => void) | null = null;
+  #isStream = false;
 
   constructor(context: ServerContext, route: Route, request: GateRequest) {
     this.#context = context;
@@ -105,35 +114,48 @@ class Pass implements GatePass {
     return this.caller === null ? recorded() : runAs(this.caller, recorded);
   }
 
-  reserve(bytes: number): void {
-    if (!this.#context.limiter.reserve(bytes)) throw this.#context.shed('body_bytes');
-    this.#bodyBytes += bytes;
+  takePlace(applicant: Applicant): boolean {
+    const { socket, headers } = this.#request;
+    this.#admission = new Admission(this.#context.limiter, this.#route, connectionOf(socket), headers, applicant);
+    return this.#admission.enter();
   }
 
-  release(bytes: number): void {
-    this.#context.limiter.inflightBodyBytes -= bytes;
-    this.#bodyBytes -= bytes;
+  reserveBody(receivedBytes: number, expectedBytes: number): boolean {
+    return this.#admission!.reserveBody(receivedBytes, expectedBytes);
   }
 
-  holdStream(): () => void {
-    const { access, streams } = this.#context;
-    const counts = this.#route.streams;
-    const key = callerKey(this.caller, this.#address);
-    const usage = { own: counts.of(key), free: streams.limits.maxStreams - streams.size - streams.held };
-    const refusal = this.#context.streamRefusal() ?? access?.limits?.streamRefusal(this.caller, usage) ?? null;
-    if (refusal !== null) throw refusal;
-    const [releaseStream, releaseShare] = [streams.hold(), counts.hold(key)];
-    return () => {
-      releaseStream();
-      releaseShare();
-    };
-  }
-
-  becomeStream(): void {
-    if (this.#context.limiter.closing) throw this.#context.shed('closing');
-    this.#releaseStream = this.holdStream();
+  becomeStream(): boolean {
+    const { taking, freeing } = this.#context.limiter;
+    const { streams } = this.#route.unlimited === true ? freeing : taking;
+    this.#releaseLasting = this.#holdShare(this.#route.streams, streams.free);
+    const hasPlace = this.#admission!.becomeStream();
+    this.#isStream = true;
+    this.#context.guestStreams++;
     // Recorded now, because the duration of a stream says nothing about the speed of this node.
     this.#endRequest(200);
+    return hasPlace;
+  }
+
+  becomeWaiter(): void {
+    if (this.#releaseLasting !== null) return;
+    this.#releaseLasting = this.#holdShare(this.#route.waiters, this.#context.limiter.waiters.free);
+    this.#admission!.becomeWaiter();
+    this.#leaveShare();
+  }
+
+  holdWatch(): () => void {
+    const context = this.#context;
+    const { watches } = this.#route;
+    // A wait would hold up the cancellations behind this request on its stream.
+    if (watches.total >= context.maxWatches) throw context.shed('watches');
+    const release = this.#holdShare(watches, context.maxWatches - watches.total);
+    let isHeld = true;
+    context.guestStreams++;
+    return () => {
+      if (isHeld) context.guestStreams--;
+      isHeld = false;
+      release();
+    };
   }
 
   isAdmitted(): boolean {
@@ -146,13 +168,23 @@ class Pass implements GatePass {
       const request = `${this.#route.method} ${this.#route.operationId}`;
       recordRefusal(audit, error, { request, caller: this.caller, origin: this.#origin });
     }
-    this.release(this.#bodyBytes);
-    if (this.#releaseStream === null) this.#endRequest(status);
-    else this.#releaseStream();
+    this.#admission?.leave();
+    this.#releaseLasting?.();
+    if (this.#isStream) this.#context.guestStreams--;
+    else this.#endRequest(status);
   }
 
   get #address(): string {
     return this.#request.socket.remoteAddress ?? '';
+  }
+
+  /** Counts a place of the caller. Throws ERR_RATE_LIMITED if it has as many as are free. */
+  #holdShare(counts: PlaceCounts, free: number): () => void {
+    const key = callerKey(this.caller, this.#address);
+    const usage = { own: counts.of(key), free: Math.max(1, free) };
+    const refusal = this.#context.access?.limits?.streamRefusal(this.caller, usage) ?? null;
+    if (refusal !== null) throw refusal;
+    return counts.hold(key);
   }
 
   #admit(): KvorumError | null {
@@ -163,8 +195,6 @@ class Pass implements GatePass {
       (message === null ? null : context.browsers.refusal(message, false)) ??
       this.#enterOpenRoute();
     if (refusal !== null) return refusal;
-    context.limiter.enter();
-    this.#isCounted = true;
     const caller = this.#identify(this.#startedAt);
     if (caller === null) return new KvorumError('ERR_UNAUTHENTICATED', 'this call needs the right token');
     if (caller !== 'everyone') this.caller = caller;
@@ -194,7 +224,11 @@ class Pass implements GatePass {
     if (this.#span !== null) endSpan(this.#span, status);
     this.#route.metrics.record(status, (performance.now() - this.#startedAt) / 1000);
     this.#releaseOpenRequest?.();
-    if (this.#isCounted) this.#context.limiter.leave(0);
+    this.#leaveShare();
+  }
+
+  #leaveShare(): void {
     if (this.#share !== null) leaveShare(this.#context.shares, this.#share);
+    this.#share = null;
   }
 }

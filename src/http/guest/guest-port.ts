@@ -53,12 +53,7 @@ export class GuestPort {
   answer(request: IncomingMessage, response: ServerResponse): void {
     connectionOf(request.socket).last = response;
     if (this.#context.limiter.closing) response.shouldKeepAlive = false;
-    this.#withGuest(request.socket, (guest) => {
-      const start = (): void => {
-        if (!request.socket.destroyed) guest.answer(request, response);
-      };
-      if (!this.#context.limiter.deferWhileLate(start)) start();
-    });
+    this.#withGuest(request.socket, (guest) => guest.answer(request, response));
   }
 
   stopAccepting(): void {

@@ -24,7 +24,6 @@ export interface EventSource {
 }
 
 export interface StreamLimits {
-  readonly maxStreams: number;
   readonly heartbeatMs: number;
   readonly stallMs: number;
   readonly logger: Logger | null;
@@ -35,6 +34,7 @@ export interface StreamRequest {
   readonly requestId: string;
   /** False if the node would refuse the request now, because its token is not valid any more. */
   isAdmitted(): boolean;
+  onStreamEnd(): void;
 }
 
 const HEARTBEAT = Buffer.from(': alive\n\n');
@@ -61,25 +61,9 @@ export class EventStreams {
   #timer: NodeJS.Timeout | null = null;
   #scheduled = false;
   size = 0;
-  /** Streams of a guest, which count towards the same limit. */
-  held = 0;
 
   constructor(limits: StreamLimits) {
     this.limits = limits;
-  }
-
-  get full(): boolean {
-    return this.size + this.held >= this.limits.maxStreams;
-  }
-
-  /** Counts a stream of a guest, until the first call of the returned function. */
-  hold(): () => void {
-    let isHeld = true;
-    this.held++;
-    return () => {
-      if (isHeld) this.held--;
-      isHeld = false;
-    };
   }
 
   add(stream: EventStream): void {
@@ -154,6 +138,8 @@ export class EventStream {
     this.#request = request;
     response.on('drain', () => this.#drained());
     response.on('close', () => this.#close());
+    // The response of a pipelined request does not learn that its socket has closed.
+    response.req.on('close', () => response.req.socket.destroyed && this.#close());
     // The time-out is set only while the buffer is full. Node.js restarts it when the client reads.
     response.on('timeout', () => this.#stalled());
   }
@@ -249,5 +235,6 @@ export class EventStream {
     this.#ended = true;
     this.#streams.remove(this);
     this.#source.close();
+    this.#request.onStreamEnd();
   }
 }

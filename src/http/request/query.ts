@@ -39,6 +39,12 @@ export function parseQuery<S extends QuerySpec>(raw: string, spec: S): QueryOf<S
   return options as QueryOf<S>;
 }
 
+/** Returns the option `timeout` of a query that is not checked yet; null if it has no valid one. */
+export function timeoutIn(raw: string): number | null {
+  const ms = parseDuration(new URLSearchParams(raw).get('timeout'));
+  return ms === null || ms === 0 ? null : Math.min(ms, MAX_TIMEOUT_MS);
+}
+
 function parseOne(piece: string, spec: QuerySpec, options: Record<string, unknown>): void {
   const equals = piece.indexOf('=');
   const name = decodeForm(equals === -1 ? piece : piece.slice(0, equals));

@@ -1,7 +1,6 @@
 /**
- * One request and its answer. On the hot path it is the only object that HTTP creates for a
- * request. It writes a flat list of headers and one string directly to the response of Node.js,
- * which sends both in one write.
+ * One request and its answer. It writes a flat list of headers and one string directly to the
+ * response of Node.js, which sends both in one write.
  */
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
@@ -16,6 +15,9 @@ import { runInSpan } from '../../node/platform/current-span.ts';
 import type { Caller } from '../../api/access.ts';
 import type { AnswerHead, Key } from '../../api/kvorum-node.ts';
 import type { Span } from '../../tracing.ts';
+import { PAUSED_BYTES, READ_BYTES, type Applicant } from '../../api/api-gate.ts';
+import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
+import { Admission } from '../admission/admission.ts';
 import type { BodyParser } from './body.ts';
 import { enterShare, leaveShare } from './caller-share.ts';
 import { connectionOf } from '../connection.ts';
@@ -30,7 +32,7 @@ import type { RouteMetrics } from '../metrics.ts';
 import { REPLAYED } from './idempotency.ts';
 import { MAX_JSON_BYTES } from '../options.ts';
 import { PROBLEM_TYPE, problemOf, reportable } from '../problem.ts';
-import { parseQuery } from './query.ts';
+import { parseQuery, timeoutIn } from './query.ts';
 import { originOf, recordRefusal } from './request-audit.ts';
 import { endSpan, startSpan } from './request-span.ts';
 import type { QueryOf, QuerySpec } from './query.ts';
@@ -56,7 +58,7 @@ const MAX_DISCARDED_BYTES = 8 * 1024 * 1024;
 /** Values up to this size are copied, so that headers and value are one write. */
 const ONE_WRITE_BYTES = 8 * 1024;
 
-export class RequestContext implements BodyReader {
+export class RequestContext implements BodyReader, Applicant {
   readonly server: ServerContext;
   readonly request: Request;
   readonly requestId: string;
@@ -71,11 +73,18 @@ export class RequestContext implements BodyReader {
   #caller: Caller | null = null;
   /** Source of the calls; null without an audit log. */
   readonly #origin: RequestOrigin | null;
-  #entered = false;
+  readonly #admission: Admission;
+  /** Continues the request after its wait for a limit. */
+  #afterWait: (() => void) | null = null;
+  /** Time that the request has waited for its place. */
+  #queuedMs = 0;
+  /** Source of a stream that waits for its place. */
+  #source: EventSource | null = null;
   /** Share of the caller that the request counts towards. */
   #share: CallerShare | null = null;
   #done = false;
-  #bodyBytes = 0;
+  #isReading = false;
+  #receivedBytes = 0;
   #discardedBytes = 0;
 
   constructor(
@@ -92,13 +101,62 @@ export class RequestContext implements BodyReader {
     this.#response = response;
     this.#connection = connectionOf(request.socket);
     this.#connection.last = response;
+    this.#admission = new Admission(server.limiter, route, this.#connection, request.headers, this);
     this.requestId = server.requestId(request.headers['x-request-id']);
     this.#origin = server.audit === null ? null : originOf(request, this.requestId);
     this.#span = server.tracer === null ? null : startSpan(server.tracer, request, route);
   }
 
-  /** Admits the request, or answers with the reason for refusing it. */
-  admit(): boolean {
+  /** Runs `handle` when the request has a place, or answers with the reason for refusing it. */
+  begin(handle: (context: RequestContext) => void): void {
+    try {
+      if (!this.#admit()) return;
+      if (this.#admission.enter()) {
+        this.run(() => handle(this));
+        return;
+      }
+      this.#await(() => {
+        this.#queuedMs = Math.floor(performance.now() - this.#startedAt);
+        this.run(() => handle(this));
+      });
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  get maxWaitMs(): number {
+    const timeoutMs = timeoutIn(this.#rawQuery) ?? DEFAULT_TIMEOUT_MS;
+    return Math.max(1, this.#startedAt + timeoutMs - performance.now());
+  }
+
+  get heldBytes(): number {
+    const { 'content-length': length, 'transfer-encoding': encoding } = this.request.headers;
+    const announced = encoding === undefined ? Number(length ?? 0) : Infinity;
+    return this.#target.length + Math.min(announced, this.#receivedBytes + PAUSED_BYTES);
+  }
+
+  onTurn(refusal: KvorumError | null): void {
+    const next = this.#afterWait!;
+    this.#afterWait = null;
+    try {
+      if (refusal !== null) this.fail(refusal);
+      else if (this.request.socket.destroyed) this.hangUp();
+      else next();
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  #await(next: () => void): void {
+    this.#afterWait = next;
+    // The connection tells only its newest request that it has closed.
+    this.request.once('close', () => {
+      if (this.request.socket.destroyed && (this.#admission.isWaiting || this.#isReading)) this.hangUp();
+    });
+  }
+
+  /** Checks the caller. Answers with the reason if it is refused. */
+  #admit(): boolean {
     const { server, request } = this;
     const { always, open, linkable = false } = this.#route;
     const refused = (always ? null : server.refusal()) ?? server.browsers.refusal(request, linkable);
@@ -106,8 +164,6 @@ export class RequestContext implements BodyReader {
       this.fail(refused);
       return false;
     }
-    server.limiter.enter();
-    this.#entered = true;
     const caller = open ? 'everyone' : server.callerOf(request, this.#startedAt);
     if (caller === null) {
       const error = new KvorumError(
@@ -154,15 +210,27 @@ export class RequestContext implements BodyReader {
     return this.#connection.signal;
   }
 
-  /** Declares a long wait, so that the call ends as soon as the client is gone. */
+  /**
+   * Declares a long wait: the call ends as soon as the client is gone, and leaves its place to
+   * other requests. Throws ERR_OVERLOADED if too many calls wait.
+   */
   wait(): void {
+    this.#admission.becomeWaiter();
+    this.#leaveShare();
     this.#connection.waiting = true;
   }
 
+  /** Parses the query. Its `timeout` is what the wait for a place has left. */
   query<S extends QuerySpec>(spec: S): QueryOf<S> {
+    const options = parseQuery(this.#rawQuery, spec);
+    if (this.#queuedMs === 0 || typeof options['timeout'] !== 'number') return options;
+    return { ...options, timeout: Math.max(1, options['timeout'] - this.#queuedMs) };
+  }
+
+  get #rawQuery(): string {
     const target = this.#target;
     const at = target.indexOf('?');
-    return parseQuery(at === -1 ? '' : target.slice(at + 1), spec);
+    return at === -1 ? '' : target.slice(at + 1);
   }
 
   /** Returns the key in the path. */
@@ -227,37 +295,48 @@ export class RequestContext implements BodyReader {
     if (length !== undefined && Number(length) > limit) throw tooLarge(limit);
     if (headers.expect !== undefined && awaitsContinue(this.request)) this.#response.writeContinue();
 
-    let size = 0;
+    const { request } = this;
     let first: Buffer | null = null;
     let chunks: Buffer[] | null = null;
-    this.#connection.reading = this;
-    this.request.on('data', (chunk: Buffer) => {
-      if (this.#done) {
-        this.#discard(chunk);
-        return;
-      }
-      size += chunk.length;
-      if (size > limit) {
-        this.fail(tooLarge(limit));
-      } else if (!this.server.limiter.reserve(chunk.length)) {
-        this.fail(this.server.shed('body_bytes'));
-      } else {
-        this.#bodyBytes += chunk.length;
-        if (first === null) first = chunk;
-        else (chunks ??= [first]).push(chunk);
-      }
-    });
-    this.request.on('end', () => {
-      if (this.#done) return;
+    const complete = (): void => {
+      const size = this.#receivedBytes;
+      this.#isReading = false;
       // With pipelining, the body of the next request may be arriving already.
       if (this.#connection.reading === this) this.#connection.reading = null;
       try {
+        if (length === undefined) this.#admission.reserveBody(size, size);
         const body = chunks === null ? (first ?? NO_BYTES) : Buffer.concat(chunks, size);
+        // The listeners last as long as the request, and must not keep a second copy.
+        chunks = null;
         // This event has lost the context of the request.
         this.run(() => next(this, body));
       } catch (error) {
         this.fail(error);
       }
+    };
+    this.#isReading = true;
+    if (!request.complete) this.#connection.reading = this;
+    request.on('data', (chunk: Buffer) => {
+      if (this.#done) {
+        this.#discard(chunk);
+        return;
+      }
+      const size = (this.#receivedBytes += chunk.length);
+      if (first === null) first = chunk;
+      else (chunks ??= [first]).push(chunk);
+      try {
+        if (size > limit) throw tooLarge(limit);
+        // A long body of unknown length may reach the limit.
+        const expected = Number(length ?? (size > READ_BYTES ? limit : size));
+        if (this.#admission.reserveBody(size, expected)) return;
+        request.pause();
+        this.#await(() => (request.readableEnded ? complete() : request.resume()));
+      } catch (error) {
+        this.fail(error);
+      }
+    });
+    request.on('end', () => {
+      if (!this.#done && !this.#admission.isWaiting) complete();
     });
   }
 
@@ -371,7 +450,8 @@ export class RequestContext implements BodyReader {
     headers.push('Content-Type', PROBLEM_TYPE, 'X-Content-Type-Options', 'nosniff');
     if (error.details['replayed'] === true) headers.push(...REPLAYED);
     if (problem.retryAfter !== null) headers.push('Retry-After', String(problem.retryAfter));
-    if (this.#connection.reading !== this) this.request.on('data', (chunk: Buffer) => this.#discard(chunk));
+    if (this.#isReading) this.request.resume();
+    else this.request.on('data', (chunk: Buffer) => this.#discard(chunk));
     this.send(problem.status, headers, null, Buffer.from(problem.json, 'utf8'));
   }
 
@@ -380,17 +460,29 @@ export class RequestContext implements BodyReader {
    * `source` is always closed in the end, even if the client is gone already.
    */
   stream(source: EventSource): void {
-    const { streams, limiter, node } = this.server;
-    const refused = limiter.closing ? this.server.shed('closing') : this.server.streamRefusal();
-    if (this.#done || this.request.socket.destroyed || refused !== null) {
+    if (this.#done || this.request.socket.destroyed) {
       source.close();
-      this.fail(refused);
+      this.hangUp();
       return;
     }
+    this.#source = source;
+    try {
+      if (this.#admission.becomeStream()) this.#startStream(source);
+      else this.#await(() => this.#startStream(source));
+    } catch (error) {
+      this.fail(error);
+    }
+  }
+
+  onStreamEnd(): void {
+    this.#admission.leave();
+  }
+
+  #startStream(source: EventSource): void {
+    const { streams, node } = this.server;
     const headers = ['Content-Type', 'text/event-stream', 'X-Accel-Buffering', 'no'];
     headers.push('X-Content-Type-Options', 'nosniff', 'Connection', 'close');
     if (this.request.method === 'HEAD') {
-      source.close();
       this.sendNothing(200, headers);
       return;
     }
@@ -401,7 +493,8 @@ export class RequestContext implements BodyReader {
     const head = node.head();
     response.writeHead(200, this.#head(200, headers, head, head.revision));
     // Recorded now, because the duration of a stream says nothing about the speed of this node.
-    this.#finish(200);
+    this.#source = null;
+    this.#record(200);
     const stream = new EventStream(streams, response, source, this);
     this.#connection.probe = () => stream.sendHeartbeat();
     streams.add(stream);
@@ -425,6 +518,8 @@ export class RequestContext implements BodyReader {
     }
     this.#response.writeHead(200, this.#head(200, headers, node.head(), revision));
     this.#finish(200);
+    // The connection ends with the file, and is not idle until then.
+    this.#connection.calls++;
     sendParts(this.#response, file, streams.limits.stallMs, () => this.#checkLasting(role))
       .then((isSent) => {
         if (isSent) download.completed?.();
@@ -472,12 +567,22 @@ export class RequestContext implements BodyReader {
   }
 
   #finish(status: number): void {
+    this.#record(status);
+    this.#admission.leave();
+    this.#source?.close();
+  }
+
+  #record(status: number): void {
     this.#done = true;
     if (this.#span !== null) endSpan(this.#span, status);
     if (this.#connection.reading === this) this.#connection.reading = null;
     this.#metrics.record(status, (performance.now() - this.#startedAt) / 1000);
-    if (this.#entered) this.server.limiter.leave(this.#bodyBytes);
+    this.#leaveShare();
+  }
+
+  #leaveShare(): void {
     if (this.#share !== null) leaveShare(this.server.shares, this.#share);
+    this.#share = null;
   }
 
   #discard(chunk: Buffer): void {

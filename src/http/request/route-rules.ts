@@ -36,7 +36,7 @@ export interface RouteRules {
    * report both.
    */
   readonly always: boolean;
-  /** Not refused because of the limits of its caller. */
+  /** Frees something or keeps it alive: no other load and no limit of its caller delays it. */
   readonly unlimited?: boolean;
   /** May change something: an internal error leaves its outcome unknown. */
   readonly mutating: boolean;

@@ -46,7 +46,7 @@ export interface Route extends RouteRules {
   readonly answers: Readonly<Record<number, AnswerDoc>>;
   /** Error codes of this route, in addition to the common ones. */
   readonly errors: readonly ErrorCode[];
-  handle(context: RequestContext): void;
+  readonly handle: (context: RequestContext) => void;
 }
 
 // --- common parts of routes ----------------------------------------------------------------------

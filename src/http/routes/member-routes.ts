@@ -30,8 +30,6 @@ function listMembers(context: RequestContext): void {
 function watchMembers(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
   const { 'last-event-id': seen } = context.request.headers;
-  const refused = context.server.streamRefusal();
-  if (refused !== null) throw refused;
   const observation = context.server.node.members.watch(callOptions(context, timeout));
   let isFirst = true;
   const frameOf = (members: readonly MemberInfo[]): Buffer => {

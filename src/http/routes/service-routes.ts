@@ -275,8 +275,6 @@ function getService(context: RequestContext): void {
 function watchService(context: RequestContext): void {
   const { passing: only = false, timeout } = context.query(WATCH_QUERY);
   const name = nameOf(context);
-  const refused = context.server.streamRefusal();
-  if (refused !== null) throw refused;
   const source = openServiceSource(context.server.node, name, only, callOptions(context, timeout));
   context.settle(source, (self, opened) => self.stream(opened));
 }

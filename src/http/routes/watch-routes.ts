@@ -39,8 +39,6 @@ function watchKeys(context: RequestContext): void {
   const { group } = context.server.node.head();
   const last = context.request.headers['last-event-id'];
   if (typeof last === 'string' && last !== '') options.from = revisionOf(last, group) + 1;
-  const refused = context.server.streamRefusal();
-  if (refused !== null) throw refused;
   context.settle(context.server.node.watch(options), (self, watch) => self.stream(new WatchSource(watch, group)));
 }
 

@@ -6,11 +6,12 @@
  * links. A valid certificate is replaced only by a valid one.
  */
 import type { Server as HttpServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
 import { createServer, type Server } from 'node:tls';
 
 import { KvorumError } from '../../errors.ts';
 import type { Logger, TlsOptions } from '../../api/kvorum-node.ts';
+import type { ConnectionTable } from '../admission/connection-table.ts';
 import { closeServer } from '../further-addresses.ts';
 import { checkPair, readPair, whyInvalid, type CertificatePair, type Validity } from './certificate.ts';
 
@@ -24,7 +25,7 @@ const PROTOCOLS = ['http/1.1', 'h2'];
 
 export interface TlsListenerOptions extends TlsOptions {
   readonly logger: Logger | null;
-  readonly maxConnections: number;
+  readonly connections: ConnectionTable;
   /** Called after the certificate was replaced. */
   readonly reloaded?: () => void;
   /** Interval at which the files are read. Default 10,000 ms. */
@@ -51,12 +52,22 @@ export class TlsListener {
       const message = `TLS certificate ${options.certFile} with key ${options.keyFile}: ${(cause as Error).message}`;
       throw new KvorumError('ERR_CONFIG', message, { cause });
     }
+    // A socket takes a file before its handshake, when the HTTP server does not know it yet.
+    const handshaking = new Map<string, Socket>();
     this.#server = createServer(
       { ...this.#pair, ALPNProtocols: PROTOCOLS, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, noDelay: true },
-      (socket) => http.emit('connection', socket),
+      (socket) => {
+        const plain = handshaking.get(endsOf(socket));
+        if (plain !== undefined) options.connections.forget(plain);
+        http.emit('connection', socket);
+      },
     );
-    // Also counts connections without a handshake yet, which the HTTP server does not know.
-    this.#server.maxConnections = options.maxConnections;
+    this.#server.on('connection', (socket: Socket) => {
+      const ends = endsOf(socket);
+      if (!options.connections.add(socket)) return;
+      handshaking.set(ends, socket);
+      socket.once('close', () => handshaking.get(ends) === socket && handshaking.delete(ends));
+    });
     // Clients that speak plain HTTP, or do not trust the certificate.
     this.#server.on('tlsClientError', (error, socket) => {
       options.logger?.debug({ address: socket.remoteAddress, error: error.message }, 'TLS handshake failed');
@@ -135,4 +146,9 @@ export class TlsListener {
     if (problem === null) logger?.warn(fields, 'TLS certificate expires in less than 21 days');
     else logger?.error({ ...fields, problem }, 'TLS certificate is not valid now: clients refuse it');
   }
+}
+
+/** Identifies a TCP connection, both by its plain socket and by the TLS socket around it. */
+function endsOf({ localAddress, remoteAddress, remotePort }: Socket): string {
+  return `${localAddress} ${remoteAddress} ${remotePort}`;
 }

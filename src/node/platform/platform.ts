@@ -21,6 +21,8 @@ export interface Platform {
   readonly env: Environment;
   /** Process id, shown in /v1/cluster. */
   readonly pid: number;
+  /** Most clients on the peer port for which the process has files. Default: any number. */
+  readonly maxClients?: number;
   openStore(options: { readonly directory: string; log(message: string): void }): Promise<Store>;
   createTransport(options: {
     readonly privateKey: PrivateKey;

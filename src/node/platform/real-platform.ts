@@ -6,13 +6,17 @@ import { createLibp2pTransport } from '../../transport/libp2p/libp2p-transport.t
 import { AuditLog } from './audit/audit-log.ts';
 import { realEnvironment } from './env.ts';
 import { isInMemory, registerMachineMetrics } from './machine/machine-metrics.ts';
+import { fileSharesOf } from './machine/open-files.ts';
 import type { Platform } from './platform.ts';
+
+const FILES = fileSharesOf();
 
 export const realPlatform: Platform = {
   env: realEnvironment,
   pid: process.pid,
+  maxClients: FILES.clients,
   openStore: openLevelStore,
-  createTransport: createLibp2pTransport,
+  createTransport: (options) => createLibp2pTransport({ ...options, maxSockets: FILES.clients + FILES.peers }),
   createKey: () => generateKeyPair('Ed25519'),
   createCore: createRaft,
   registerMetrics: registerMachineMetrics,

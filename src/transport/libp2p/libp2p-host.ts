@@ -61,6 +61,7 @@ export async function createHost(
   guard: SocketGuard,
   serve: (libp2p: Libp2p) => Promise<void>,
   waiting: { readonly logger?: TransportLogger | undefined; readonly signal?: AbortSignal | undefined },
+  maxSockets = MAX_CONNECTIONS,
 ): Promise<Libp2pHost> {
   const addresses = listen === null ? [] : await listenAddresses(listen, waiting);
   const libp2p = await createLibp2p({
@@ -78,7 +79,7 @@ export async function createHost(
         // 40 ms.
         dialOpts: { noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 },
         listenOpts: LISTEN_OPTIONS,
-        maxConnections: MAX_CONNECTIONS,
+        maxConnections: maxSockets,
         backlog: 128,
       }),
     ],

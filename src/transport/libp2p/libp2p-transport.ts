@@ -47,6 +47,8 @@ export interface Libp2pTransportOptions {
   readonly wallTime: () => number;
   readonly handlers: TransportHandlers;
   readonly limits?: PartialTransportLimits;
+  /** Limits the incoming sockets, admitted or not. Default 11,024. */
+  readonly maxSockets?: number;
   /** Default: no log. */
   readonly logger?: TransportLogger;
   /** Ends the wait for the name in `listen` to resolve. */
@@ -94,9 +96,16 @@ class Libp2pTransport extends BaseTransport<Link> implements LinkOwner {
     this.#guard = new SocketGuard((remote) => this.onMalformed(remote, 'not libp2p'));
   }
 
-  async open({ privateKey, listen, logger, signal }: Libp2pTransportOptions): Promise<void> {
+  async open({ privateKey, listen, logger, signal, maxSockets }: Libp2pTransportOptions): Promise<void> {
     const serve = (host: Libp2p): Promise<void> => this.#serve(host);
-    const { libp2p, address } = await createHost(privateKey, listen, this.#guard, serve, { logger, signal });
+    const { libp2p, address } = await createHost(
+      privateKey,
+      listen,
+      this.#guard,
+      serve,
+      { logger, signal },
+      maxSockets,
+    );
     this.#libp2p = libp2p;
     this.#address = address;
     this.#lastTickMs = performance.now();

@@ -14,7 +14,7 @@ import { must, SECRET, serveNode } from './served-node.ts';
 const RESOURCE_EXHAUSTED = 8;
 
 test('a caller gets half of the streams and watches, and keeps its leases beyond them', async () => {
-  const { node, client } = await serveNode({ secret: SECRET, http: { maxStreams: 8 } });
+  const { node, client } = await serveNode({ secret: SECRET, http: { maxStreams: 2, maxWatches: 6 } });
   const access = accessOf(node)!;
   await access.apply({ enforce: true, principals: { greedy: { read: [''] }, modest: { read: [''] } } });
   const open = async (name: string, method = 'Watch.Watch') =>
@@ -25,7 +25,6 @@ test('a caller gets half of the streams and watches, and keeps its leases beyond
     greedy.send({ create_request: { key: 'a' } });
     reasons.push((await greedy.next())['cancel_reason'] as unknown);
   }
-  // The stream itself has one of the four places.
   expect(reasons).toEqual([...Array(3), ...Array(5).fill(expect.stringContaining('too many requests'))]);
   const refused = { error: { code: 14, text: expect.stringContaining('greedy has more streams') } };
   expect(await (await open('greedy')).next()).toEqual(refused);

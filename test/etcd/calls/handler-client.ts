@@ -176,6 +176,7 @@ export class HandlerClient {
       timeoutMs: undefined,
       metadata: () => undefined,
       holdResponse: () => undefined,
+      becomeWaiter: () => undefined,
       header: (revision) => {
         this.#answered = Math.max(this.#answered, revision ?? node.head().revision);
         return { clusterId: 1n, memberId: 1n, revision: revision ?? this.#answered, raftTerm: 1 };

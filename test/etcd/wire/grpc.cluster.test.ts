@@ -100,7 +100,7 @@ test.each(['stream', 'connection'])('the loss of its %s aborts a waiting call', 
 });
 
 test('a cancelled call counts towards the limit until the node has finished it', async () => {
-  const { open, call, node, untilIdle } = await serveEtcd({}, { maxInflightRequests: 1 });
+  const { open, call, node, untilIdle } = await serveEtcd({}, { maxInflightRequests: 1, maxQueueBytes: 0 });
   const release = node.hold();
   const { stream } = open('Put');
   stream.end(KEY);
@@ -112,19 +112,19 @@ test('a cancelled call counts towards the limit until the node has finished it',
   expect(await call('Range', KEY)).toEqual(OK);
 });
 
-test('bodies count towards their limit, and a stream frees each request', async () => {
+test('a stream frees the memory of each request', async () => {
   const served = await serveEtcd({}, { maxInflightBodyBytes: 1000 });
-  expect(await served.call('Put', frame('PutRequest', { value: Buffer.alloc(1000) }))).toEqual(TOO_MANY);
   const call = await openStream(served);
   for (let round = 0; round < 200; round++) {
     call.stream.write(RENEWAL);
     await once(call.stream, 'data');
   }
+  await served.untilMetric('kvorum_http_inflight_body_bytes 0');
   expect(await call.end()).toEqual(OK);
 });
 
-test('a stream beyond the limit gets UNAVAILABLE, after which clients try again', async () => {
-  const served = await serveEtcd({}, { maxStreams: 1 });
+test('a stream that has waited in vain gets UNAVAILABLE, after which clients try again', async () => {
+  const served = await serveEtcd({}, { maxStreams: 1, requestTimeoutMs: 200 });
   const first = await openStream(served);
   const refusal = { status: 14, message: 'kvorum: too many streams at the same time' };
   expect(await served.open('LeaseKeepAlive').outcome).toEqual(refusal);

@@ -123,7 +123,10 @@ test('connections count towards the limit, and end whenever their clients leave'
   const starts = [Buffer.from('P'), PREFACE, Buffer.concat([PREFACE, EMPTY_SETTINGS]), OPENING];
   const wires = await Promise.all(starts.map((bytes) => sendApart(port, bytes)));
   await untilMetric('kvorum_http_connections 5');
-  expect(await new Wire(port).untilClosed()).toEqual([]);
+  // A further connection takes the place of an idle one.
+  wires.push(new Wire(port));
+  await untilMetric('kvorum_http_shed_total{reason="connections"} 1');
+  await untilMetric('kvorum_http_connections 5');
   for (const wire of wires) wire.socket.end();
   session.close();
   await untilMetric('kvorum_http_connections 0');

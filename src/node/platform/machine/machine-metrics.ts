@@ -1,7 +1,8 @@
 /** Metrics of the machine that a node runs on: its disk, its clock and its limits. */
-import { readFileSync, statfsSync } from 'node:fs';
+import { statfsSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
 import { Gauge, type Registry } from 'prom-client';
+import { maxOpenFiles } from './open-files.ts';
 
 /** Longest wait of a scrape for the free space. A disk that hangs must not silence all metrics. */
 const SPACE_TIMEOUT_MS = 500;
@@ -68,15 +69,4 @@ export function registerMachineMetrics(registry: Registry, dataDir: string): voi
   const limit = maxOpenFiles();
   if (limit === null) return;
   new Gauge({ name: 'kvorum_max_open_files', help: 'Files that the process may open.', registers }).set(limit);
-}
-
-/** Null if the system does not tell, or has no limit. */
-function maxOpenFiles(): number | null {
-  try {
-    const limits = readFileSync('/proc/self/limits', 'utf8');
-    const [, soft] = /^Max open files\s+(\d+)/m.exec(limits) ?? [];
-    return soft === undefined ? null : Number(soft);
-  } catch {
-    return null;
-  }
 }

@@ -1,0 +1,230 @@
+/**
+ * Admission is what one request holds of the bounds of the server: a place, memory for its body,
+ * and its connection. If a bound is reached, the request waits in the queue of that bound. It is
+ * refused only if its time is over, or the queue is full.
+ *
+ * Invariant: a request that waits for memory holds none of it. So bodies that have partly arrived
+ * never wait for each other in a circle.
+ */
+import type { IncomingHttpHeaders } from 'node:http';
+
+import type { Applicant } from '../../api/api-gate.ts';
+import type { Connection } from '../connection.ts';
+import type { RouteRules } from '../request/route-rules.ts';
+import type { Demand, Pool } from './pool.ts';
+import type { Lane, RequestLimiter } from './request-limiter.ts';
+
+/** Memory of the objects of a request, in bytes. */
+const REQUEST_BYTES = 8 * 1024;
+
+/** A body up to this size is part of its place, so it never waits behind large bodies. */
+const SMALL_BODY_BYTES = 4 * 1024;
+
+/** A stream or a waiter keeps its request. It takes one more place for each of these bytes. */
+const BYTES_A_PLACE = 16 * 1024;
+
+interface Wait extends Demand {
+  readonly pool: Pool;
+  readonly timer: NodeJS.Timeout;
+}
+
+/**
+ * The methods that return a boolean return false if the request waits: `onTurn` of its applicant
+ * follows. They throw ERR_OVERLOADED if it cannot wait, and ERR_CLOSED while the node closes.
+ */
+export class Admission {
+  readonly #limiter: RequestLimiter;
+  /** Null for a probe, which no bound holds for. */
+  readonly #lane: Lane | null;
+  readonly #connection: Connection;
+  readonly #headers: IncomingHttpHeaders;
+  readonly #applicant: Applicant;
+  #wait: Wait | null = null;
+  /** Pool of the places that the request holds. */
+  #places: Pool | null = null;
+  #placeCount = 0;
+  #bodyBytes = 0;
+  /** Part of the pool of body bytes that the request holds. */
+  #reservedBytes = 0;
+  #isEntered = false;
+  #isInflight = false;
+  #isLasting = false;
+
+  constructor(
+    limiter: RequestLimiter,
+    { always, unlimited = false }: RouteRules,
+    connection: Connection,
+    headers: IncomingHttpHeaders,
+    applicant: Applicant,
+  ) {
+    this.#limiter = limiter;
+    this.#lane = always ? null : unlimited ? limiter.freeing : limiter.taking;
+    this.#connection = connection;
+    this.#headers = headers;
+    this.#applicant = applicant;
+  }
+
+  get isWaiting(): boolean {
+    return this.#wait !== null;
+  }
+
+  /** Takes a place among the requests in progress. */
+  enter(): boolean {
+    const limiter = this.#limiter;
+    const lane = this.#lane;
+    const connection = this.#connection;
+    // The request cannot wait for this bound: it would occupy the connection meanwhile.
+    if (lane === limiter.taking && !limiter.connections.beginTaking(connection)) throw limiter.shed('connections');
+    this.#isEntered = true;
+    connection.calls++;
+    connection.wasUsed = true;
+    if (lane === null) {
+      this.#setInflight(true);
+      return true;
+    }
+    limiter.keepSampling();
+    return this.#acquire(lane.requests, 1);
+  }
+
+  /**
+   * Reserves memory for the size that the body can reach. A body that exceeds the whole bound waits
+   * until it is alone. Call this also when a waiting request has received more.
+   */
+  reserveBody(receivedBytes: number, expectedBytes: number): boolean {
+    if (this.#lane === null) return true;
+    const pool = this.#lane.bodyBytes;
+    const wait = this.#wait;
+    if (wait !== null && wait.pool !== pool) return this.#enqueue(wait.pool, wait.amount);
+    this.#countBody(receivedBytes);
+    const amount = expectedBytes <= SMALL_BODY_BYTES ? 0 : Math.min(expectedBytes, pool.capacity);
+    const more = amount - this.#reservedBytes;
+    if (more > 0 && !pool.take(more)) {
+      this.#releaseReservation();
+      return this.#enqueue(pool, amount);
+    }
+    if (more < 0) pool.release(-more);
+    this.#reservedBytes = amount;
+    this.#withdraw();
+    return true;
+  }
+
+  /** Gives up the place of a request for that of a stream. */
+  becomeStream(): boolean {
+    if (this.#limiter.closing) throw this.#limiter.shed('closing');
+    const pool = (this.#lane ?? this.#limiter.taking).streams;
+    const count = this.#beginLasting(pool);
+    this.#releasePlaces();
+    this.#releaseBody();
+    this.#setInflight(false);
+    return this.#acquire(pool, count);
+  }
+
+  /** Gives up the place of a request for that of a call that only waits. Throws ERR_OVERLOADED. */
+  becomeWaiter(): void {
+    const pool = this.#limiter.waiters;
+    const count = this.#beginLasting(pool);
+    if (!pool.take(count)) throw this.#limiter.shed('waiters');
+    this.#releasePlaces();
+    this.#releaseBody();
+    this.#hold(pool, count);
+  }
+
+  /** Ends the wait, and releases everything. Can be called repeatedly. */
+  leave(): void {
+    if (!this.#isEntered) return;
+    this.#isEntered = false;
+    this.#withdraw();
+    this.#releasePlaces();
+    this.#releaseBody();
+    const { connections, taking } = this.#limiter;
+    this.#connection.calls--;
+    if (this.#lane === taking) connections.endTaking(this.#connection);
+    if (this.#isLasting) connections.endLasting(this.#connection);
+    this.#setInflight(false);
+  }
+
+  /** Returns the number of places that the call needs in `pool`. */
+  #beginLasting(pool: Pool): number {
+    const limiter = this.#limiter;
+    this.#isLasting ||= limiter.connections.beginLasting(this.#connection, this.#lane === limiter.freeing);
+    if (!this.#isLasting) throw limiter.shed('connections');
+    return Math.min(pool.capacity, Math.floor(this.#bodyBytes / BYTES_A_PLACE) + 1);
+  }
+
+  #acquire(pool: Pool, count: number): boolean {
+    if (!pool.take(count)) return this.#enqueue(pool, count);
+    this.#hold(pool, count);
+    return true;
+  }
+
+  #hold(pool: Pool, amount: number): void {
+    if (pool === this.#lane?.bodyBytes) {
+      this.#reservedBytes = amount;
+      return;
+    }
+    this.#places = pool;
+    this.#placeCount = amount;
+    if (pool === this.#lane?.requests) this.#setInflight(true);
+  }
+
+  #enqueue(pool: Pool, amount: number): false {
+    const wait = (this.#wait ??= {
+      pool,
+      amount: 0,
+      heldBytes: 0,
+      timer: setTimeout(() => this.#settle(false), this.#applicant.maxWaitMs).unref(),
+      settle: (isGranted) => this.#settle(isGranted),
+    });
+    if (pool.enqueue(wait, amount, REQUEST_BYTES + sizeOf(this.#headers) + this.#applicant.heldBytes)) return false;
+    this.#withdraw();
+    throw this.#limiter.shed(this.#limiter.reasonOf(pool, this.#lane!));
+  }
+
+  #settle(isGranted: boolean): void {
+    const { pool, amount } = this.#wait!;
+    this.#withdraw();
+    if (isGranted) this.#hold(pool, amount);
+    this.#applicant.onTurn(isGranted ? null : this.#limiter.shed(this.#limiter.reasonOf(pool, this.#lane!)));
+  }
+
+  #withdraw(): void {
+    const wait = this.#wait;
+    if (wait === null) return;
+    this.#wait = null;
+    clearTimeout(wait.timer);
+    wait.pool.withdraw(wait);
+  }
+
+  #releasePlaces(): void {
+    this.#places?.release(this.#placeCount);
+    this.#places = null;
+  }
+
+  #releaseBody(): void {
+    this.#releaseReservation();
+    this.#countBody(0);
+  }
+
+  #releaseReservation(): void {
+    if (this.#reservedBytes > 0) this.#lane!.bodyBytes.release(this.#reservedBytes);
+    this.#reservedBytes = 0;
+  }
+
+  #countBody(bytes: number): void {
+    this.#limiter.inflightBodyBytes += bytes - this.#bodyBytes;
+    this.#bodyBytes = bytes;
+  }
+
+  #setInflight(isInflight: boolean): void {
+    if (isInflight === this.#isInflight) return;
+    this.#isInflight = isInflight;
+    if (isInflight) this.#limiter.inflightRequests++;
+    else this.#limiter.requestEnded();
+  }
+}
+
+function sizeOf(headers: IncomingHttpHeaders): number {
+  let bytes = 0;
+  for (const name in headers) bytes += name.length + String(headers[name]).length;
+  return bytes;
+}

@@ -1,0 +1,54 @@
+/** LoopDelay measures the delay of the event loop by the delay of a timer. */
+import { performance } from 'node:perf_hooks';
+
+const SAMPLE_MS = 50;
+/** Interval of the samples while no requests arrive: each sample wakes the process. */
+const IDLE_SAMPLE_MS = 2000;
+/** Number of samples after the last request until the long interval begins. */
+const SAMPLES_UNTIL_IDLE = 10;
+
+export class LoopDelay {
+  readonly #limitMs: number;
+  readonly #sampled: () => void;
+  #timer: NodeJS.Timeout | undefined;
+  #isStopped = false;
+  #due = 0;
+  #samplesUntilIdle = 0;
+  ms = 0;
+  late = false;
+
+  constructor(limitMs: number, sampled: () => void) {
+    this.#limitMs = limitMs;
+    this.#sampled = sampled;
+    this.#schedule();
+  }
+
+  /** Called when a request arrives. */
+  keepSampling(): void {
+    const wasIdle = this.#samplesUntilIdle === 0;
+    this.#samplesUntilIdle = SAMPLES_UNTIL_IDLE;
+    if (wasIdle) this.#schedule();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    clearTimeout(this.#timer);
+  }
+
+  #schedule(): void {
+    if (this.#isStopped) return;
+    clearTimeout(this.#timer);
+    const intervalMs = this.#samplesUntilIdle === 0 ? IDLE_SAMPLE_MS : SAMPLE_MS;
+    this.#due = performance.now() + intervalMs;
+    this.#timer = setTimeout(() => this.#sample(), intervalMs).unref();
+  }
+
+  #sample(): void {
+    this.ms = Math.max(0, performance.now() - this.#due);
+    // Resets only below half of the limit, to avoid flapping.
+    this.late = this.ms > (this.late ? this.#limitMs / 2 : this.#limitMs);
+    this.#samplesUntilIdle = this.late ? SAMPLES_UNTIL_IDLE : Math.max(0, this.#samplesUntilIdle - 1);
+    this.#schedule();
+    this.#sampled();
+  }
+}
