@@ -31,6 +31,8 @@ const MAX_BYTES_A_TURN = 4 * MIB;
 const BASE_BYTES = 192 * MIB;
 /** Part of the capacity for reservations. The rest lets the steps of their owners go on. */
 const RESERVABLE = 0.75;
+/** Answers that were admitted together stay below this multiple of the capacity. */
+const OVERRUN = 1.5;
 
 export interface BudgetEnvironment {
   now(): number;
@@ -57,7 +59,7 @@ export interface WaitLimits {
 interface Waiter {
   readonly bytes: number;
   readonly start: () => void;
-  readonly fail: (error: unknown) => void;
+  readonly fail: (error: Error) => void;
 }
 
 /** Returns the budget of a member or an agent, which may be guarded. */
@@ -111,6 +113,11 @@ export class Budget {
 
   get hasRoom(): boolean {
     return this.usedBytes < this.capacity;
+  }
+
+  /** Answers take far more than the capacity, because they were larger than their estimates. */
+  get isOverrun(): boolean {
+    return this.#heldBytes > OVERRUN * this.capacity;
   }
 
   /** The index of the stored keys leaves less memory for callers than they need. */
@@ -208,20 +215,21 @@ export class Budget {
         },
         fail: (error) => {
           leave();
-          reject(error as Error);
+          reject(error);
           // A smaller reservation behind this one may fit.
           this.#schedule();
         },
       };
-      const onAbort = (): void => waiter.fail(signal?.reason);
-      const cancelTimer = timeoutMs === undefined ? null : this.#env.after(timeoutMs, () => waiter.fail(this.#late()));
+      const onAbort = (): void => waiter.fail(signal?.reason as Error);
+      const cancelTimer = timeoutMs === undefined ? null : this.#env.after(timeoutMs, () => waiter.fail(this.late()));
       signal?.addEventListener('abort', onAbort);
       queue.add(waiter);
       this.#schedule();
     });
   }
 
-  #late(): KvorumError {
+  /** Returns the error of a call that has waited for the budget until its deadline. */
+  late(): KvorumError {
     const cause = this.hasRoom && this.#reservedBytes === 0 ? 'other large requests' : 'memory that other answers take';
     return new KvorumError('ERR_OVERLOADED', `the call has waited for ${cause} until its time-out; retry later`);
   }

@@ -111,3 +111,8 @@ export function deletableRanges(range: KeyRange): readonly KeyRange[] {
   if (end === null || end > RESERVED_END) parts.push({ start: RESERVED_END, end });
   return parts;
 }
+
+/** Orders keys by their bytes. */
+export function compareKeys(a: ByteKey, b: ByteKey): number {
+  return a < b ? -1 : Number(a > b);
+}

@@ -1,5 +1,7 @@
 import type { ByteKey } from './types.ts';
 
+const NO_KEYS: ReadonlySet<ByteKey> = new Set();
+
 /**
  * Index of the keys that are attached to each lease. In memory only, and only for leases that have
  * keys.
@@ -21,19 +23,19 @@ export class LeaseKeys {
     }
   }
 
-  /** Keys of a lease, in key order. */
-  of(lease: string): readonly ByteKey[] {
-    const keys = this.#keys.get(lease);
-    return keys === undefined ? [] : sortedKeys(keys);
+  /** Keys of a lease, in no particular order. Valid until the next write. */
+  of(lease: string): ReadonlySet<ByteKey> {
+    return this.#keys.get(lease) ?? NO_KEYS;
+  }
+
+  /** Detaches all keys from a lease, and returns them. */
+  take(lease: string): ReadonlySet<ByteKey> {
+    const keys = this.of(lease);
+    this.#keys.delete(lease);
+    return keys;
   }
 
   countOf(lease: string): number {
     return this.#keys.get(lease)?.size ?? 0;
   }
-}
-
-/** Each key once, in order of its bytes. */
-export function sortedKeys(keys: Iterable<ByteKey>): ByteKey[] {
-  // The default order, by character code, is that of the bytes.
-  return [...new Set(keys)].sort();
 }

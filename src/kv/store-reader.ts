@@ -4,18 +4,21 @@
  * Values share memory with the records of the view: do not write to them.
  */
 import { KvorumError, invariant } from '../errors.ts';
+import { CostEstimate } from './cost.ts';
 import { listFolders, type Folder, type FolderQuery } from './folders.ts';
-import { prefixEnd } from './keys.ts';
+import { compareKeys, prefixEnd } from './keys.ts';
 import { LeaseKeys } from './lease-keys.ts';
 import type { DraftSource } from './nested/draft.ts';
 import { evaluate, type Evaluation } from './nested/evaluation.ts';
 import type { NestedTxn } from './nested/types.ts';
 import { Page } from './page.ts';
+import { finish, Sorter, WorkMeter, type Sliced } from './slices.ts';
 import type {
   ByteKey,
   Change,
   KeyEntry,
   KeyMeta,
+  KeyRange,
   KvEntry,
   RangeQuery,
   RangeResult,
@@ -27,13 +30,20 @@ import { KeyIndex, VisibleKeys } from './versions/key-index.ts';
 import { type KeyVersion, versionAt } from './versions/key-version.ts';
 import { RevisionGaps } from './versions/revision-gaps.ts';
 
-export interface FolderResult extends Pick<RangeResult, 'entries' | 'count' | 'more'> {
+export interface FolderResult extends RangeResult {
   readonly folders: readonly Folder[];
   /** Last key or folder of the page; null if there is none. */
   readonly last: ByteKey | null;
 }
 
+/** Heap of a version, and of a key besides its bytes, as measured with a million keys. */
+const VERSION_HEAP_BYTES = 96;
+const KEY_HEAP_BYTES = 32;
+/** Work of counting a range, which walks the chunks of the index at both its ends. */
+const WORK_OF_COUNT = 128;
+
 export class StoreReader {
+  readonly meter: WorkMeter;
   protected readonly index = new KeyIndex();
   protected readonly history: History;
   protected readonly leaseKeys = new LeaseKeys();
@@ -43,10 +53,11 @@ export class StoreReader {
   readonly #hiddenKey: () => ByteKey | null;
 
   /** `hiddenKey`: see the getter. It must be the same on all replicas at the same position. */
-  constructor(view: RecordView, hiddenKey: () => ByteKey | null) {
+  constructor(view: RecordView, hiddenKey: () => ByteKey | null, stepWork?: number) {
+    this.meter = new WorkMeter(stepWork);
     this.#hiddenKey = hiddenKey;
     this.#visible = new VisibleKeys(this.index, hiddenKey);
-    this.history = new History(view, this.index);
+    this.history = new History(view, this.index, this.meter);
   }
 
   /** Key that ranges neither return nor delete; null for none. Only its own name reaches it. */
@@ -85,6 +96,17 @@ export class StoreReader {
   /** Size of all stored versions: key, value and 64 bytes each. */
   get bytes(): number {
     return this.history.bytes;
+  }
+
+  /** Approximate heap that the index of all keys and versions takes. */
+  get heapBytes(): number {
+    const { size, keyBytes } = this.index;
+    return (size + this.history.superseded) * VERSION_HEAP_BYTES + size * KEY_HEAP_BYTES + keyBytes;
+  }
+
+  /** Begins an estimate of a request in the present state. */
+  estimate(): CostEstimate {
+    return new CostEstimate(this.index);
   }
 
   /** Metadata of a key, without reading its value; null if the key does not exist. */
@@ -136,16 +158,20 @@ export class StoreReader {
    * `knownCount` for later pages.
    */
   range(query: RangeQuery, revision = this.lastRevision): RangeResult {
+    return finish(this.rangeInSteps(query, revision));
+  }
+
+  *rangeInSteps(query: RangeQuery, revision = this.lastRevision): Sliced<RangeResult> {
     this.checkRevision(revision);
     this.checkNotLost(revision);
     const { start, end, after } = query;
     const page = new Page(query);
     let count = query.knownCount ?? null;
-    if (revision === this.lastRevision) count ??= this.#visible.count(start, end);
+    if (revision === this.lastRevision) count ??= this.#count(query);
     let taking = !query.countOnly;
     if (count === null) {
       count = 0;
-      this.#visible.visit(start, false, end, (latest) => {
+      yield* this.#walk({ start, end }, (latest) => {
         const version = versionAt(latest, revision);
         if (version === null) return true;
         (count as number)++;
@@ -154,19 +180,40 @@ export class StoreReader {
       });
     } else if (taking) {
       const resumed = after !== null && after >= start;
-      this.#visible.visit(resumed ? after : start, resumed, end, (latest) => {
+      yield* this.#walk({ start: resumed ? `${after}\0` : start, end }, (latest) => {
         const version = versionAt(latest, revision);
         return version === null || page.take(version);
       });
     }
-    return this.#rangeResult(query, page, revision, count);
+    return { revision, entries: yield* this.#entriesOf(query, page), count, more: page.more };
   }
 
-  #rangeResult(query: RangeQuery, page: Page, revision: number, count: number): RangeResult {
+  /** Visits the newest version of each visible key of a range, while `visit` returns true. */
+  *#walk({ start, end }: KeyRange, visit: (latest: KeyVersion) => boolean): Sliced<void> {
+    for (let from: ByteKey | null = start; from !== null;) {
+      const first = from;
+      from = null;
+      this.#visible.visit(first, false, end, (latest) => {
+        if (!visit(latest)) return false;
+        if (this.meter.endsStep(1)) from = `${latest.key}\0`;
+        return from === null;
+      });
+      if (from !== null) yield;
+    }
+  }
+
+  #count({ start, end }: KeyRange): number {
+    this.meter.total += WORK_OF_COUNT;
+    return this.#visible.count(start, end);
+  }
+
+  *#entriesOf(query: Pick<RangeQuery, 'keysOnly' | 'sizes'>, page: Page): Sliced<(KvEntry | KeyEntry)[]> {
     const entries: (KvEntry | KeyEntry)[] = [];
-    for (const version of page.versions)
+    for (const version of page.versions) {
       entries.push(query.keysOnly ? keyEntry(version, query.sizes) : this.history.entry(version));
-    return { revision, entries, count, more: page.more };
+      if (this.meter.endsStep(1)) yield;
+    }
+    return entries;
   }
 
   /** Versions of the keys that ranges see. Valid until the next write. */
@@ -175,25 +222,27 @@ export class StoreReader {
       revision: this.lastRevision,
       checkRevision: (revision) => this.checkRevision(revision),
       visit: ({ start, end }, visit) => this.#visible.visit(start, false, end, visit),
-      count: ({ start, end }) => this.#visible.count(start, end),
+      walk: (range, visit) => this.#walk(range, visit),
+      meter: this.meter,
+      count: (range) => this.#count(range),
       entry: (version) => this.history.entry(version),
     };
   }
 
   /** Returns the result of a nested transaction without writes. */
-  readNested(txn: NestedTxn): Evaluation['result'] {
-    const { result, writes } = evaluate(txn, this.source, { leaseExists: () => false });
+  *readNested(txn: NestedTxn): Sliced<Evaluation['result']> {
+    const { result, writes } = yield* evaluate(txn, this.source, { leaseExists: () => false });
     invariant(writes.length === 0, 'a read has no writes');
     return result;
   }
 
   /** Returns the keys directly below a prefix, and the folders there, as they are now. */
-  folders(query: FolderQuery & Pick<RangeQuery, 'keysOnly' | 'sizes' | 'maxBytes'>): FolderResult {
+  *folders(query: FolderQuery & Pick<RangeQuery, 'keysOnly' | 'sizes' | 'maxBytes'>): Sliced<FolderResult> {
     const page = new Page({ ...query, start: '', end: null, countOnly: false });
     const { folders, last, more } = listFolders(this.#visible, query, (version) => page.take(version));
     const count = this.#visible.count(query.prefix, prefixEnd(query.prefix));
-    const { entries } = this.#rangeResult({ ...query, start: '', end: null, countOnly: false }, page, 0, 0);
-    return { entries, folders, count, last, more };
+    const entries = yield* this.#entriesOf(query, page);
+    return { revision: this.lastRevision, entries, folders, count, last, more };
   }
 
   /**
@@ -212,9 +261,9 @@ export class StoreReader {
     return { versions, more: version !== null };
   }
 
-  /** Keys attached to the lease, in order. */
-  keysOf(lease: string): readonly ByteKey[] {
-    return this.leaseKeys.of(lease);
+  /** Returns the first `limit` keys that are attached to the lease, in order. */
+  keysOf(lease: string, limit?: number): Sliced<readonly ByteKey[]> {
+    return new Sorter(this.meter, compareKeys, limit).sort(this.leaseKeys.of(lease));
   }
 
   keyCountOf(lease: string): number {

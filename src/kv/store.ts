@@ -10,6 +10,9 @@
  * (retention.ts, history.ts). When a version is dropped depends only on the commands, so replicas
  * stay equal byte for byte, restarts included.
  *
+ * Writes whose work grows with the store run in steps (slices.ts). Between two steps the store
+ * shows a part of the write, so only the history of earlier revisions may be read.
+ *
  * @example
  * const store = new KvStore(view);
  * const put = { key: 'a', value, contentType: null, lease: null, prev: false, condition: null };
@@ -17,16 +20,17 @@
  * store.get('a')?.modRevision; // 1
  */
 import { invariant } from '../errors.ts';
-import { isRegistryKey } from './keys.ts';
-import { sortedKeys } from './lease-keys.ts';
+import { compareKeys, isRegistryKey } from './keys.ts';
 import { evaluate, type Evaluation } from './nested/evaluation.ts';
 import type { NestedTxn } from './nested/types.ts';
 import { decodeSettings, encodeSettings, settingsKey, type StoreSettings } from './settings.ts';
+import { finish, Sorter, type Sliced } from './slices.ts';
 import { alive, compactedRevision, futureRevision, StoreReader } from './store-reader.ts';
 import { checkTxn, compareHolds, MAX_TXN_ANSWER_BYTES, MAX_TXN_RANGE_BYTES, resultBytes } from './txn.ts';
 import type {
   ByteKey,
   CommandRefusal,
+  Compare,
   Condition,
   DeleteOperation,
   DeleteResult,
@@ -66,6 +70,8 @@ const MAX_DROPS_BELOW_FLOOR = 64;
 const MAX_DROPS_PER_COMPACTION = 10_000;
 /** Maximum number of versions dropped early, with one command, to make room in the quota. */
 const MAX_DROPS_FOR_QUOTA = 256;
+/** Versions that are dropped between two looks at the meter. */
+const DROPS_AT_ONCE = 64;
 /** A transaction drops versions for each of its writes, up to this many writes. */
 const MAX_WRITES_COUNTED = 128;
 /**
@@ -98,11 +104,18 @@ export class KvStore extends StoreReader {
   #reservedRevision = 0;
   #author: string | null = null;
   readonly #authors = new Map<string, string>();
+  /** Deletions that `endLeases` has decided and `deleteEnded` has not written, oldest first. */
+  #ended: { readonly revision: number; readonly keys: readonly ReadonlySet<ByteKey>[] }[] = [];
   /** Records read so far while the index is rebuilt; null otherwise. */
   #restoring: Restoration | null = null;
 
-  constructor(view: RecordView, options: KvStoreOptions = {}, hiddenKey: () => ByteKey | null = () => null) {
-    super(view, hiddenKey);
+  constructor(
+    view: RecordView,
+    options: KvStoreOptions = {},
+    hiddenKey: () => ByteKey | null = () => null,
+    stepWork?: number,
+  ) {
+    super(view, hiddenKey, stepWork);
     this.#view = view;
     this.#retention = new Retention(options);
   }
@@ -154,7 +167,7 @@ export class KvStore extends StoreReader {
     const prev = operation.prev && latest !== null ? this.history.entry(latest) : null;
     const revision = ++this.lastRevision;
     this.#write(found, revision, 0, operation);
-    this.#dropSuperseded(1);
+    this.#dropAfterWrite(revision);
     const created = latest === null;
     return operation.prev ? { ok: true, revision, created, prev } : { ok: true, revision, created };
   }
@@ -169,7 +182,7 @@ export class KvStore extends StoreReader {
     if (latest !== null) {
       deleted = 1;
       this.#writeTombstone(latest, ++this.lastRevision, 0);
-      this.#dropSuperseded(1);
+      this.#dropAfterWrite(this.lastRevision);
     }
     const revision = this.lastRevision;
     return operation.prev ? { ok: true, revision, deleted, prev } : { ok: true, revision, deleted };
@@ -179,34 +192,45 @@ export class KvStore extends StoreReader {
    * Deletes every key in the range at one revision, each as a sub-operation, except for the hidden
    * key. Without a key, no revision is used.
    */
-  deleteRange(range: KeyRange): DeleteResult {
+  *deleteRange(range: KeyRange): Sliced<DeleteResult> {
     this.#assertReady();
     const revision = this.lastRevision + 1;
-    const deleted = this.#writeTombstones(range, revision, 0);
+    const deleted = yield* this.#writeTombstones(range, revision, 0);
     if (deleted > 0) {
       this.lastRevision = revision;
-      this.#dropSuperseded(1);
+      this.#dropAfterWrite(revision);
     }
     return { ok: true, revision: this.lastRevision, deleted };
   }
 
   /**
-   * Deletes the keys that exist, at one revision and in key order, whatever the given order.
-   * Returns their number; if it is 0, no revision is used.
+   * Decides the deletion of all keys of these leases, at one revision. Returns their number; if it
+   * is 0, no revision is used. Run `deleteEnded` before any other read or write: many commands can
+   * end a lease, and this way none of them has to work in steps.
    */
-  deleteKeys(keys: readonly ByteKey[]): number {
+  endLeases(ids: readonly string[]): number {
     this.#assertReady();
-    const revision = this.lastRevision + 1;
-    let deleted = 0;
-    for (const key of sortedKeys(keys)) {
-      const latest = alive(this.index.find(key));
-      if (latest !== null) this.#writeTombstone(latest, revision, deleted++);
+    const keys = ids.map((id) => this.leaseKeys.take(id));
+    const count = keys.reduce((sum, { size }) => sum + size, 0);
+    if (count > 0) this.#ended.push({ revision: ++this.lastRevision, keys });
+    return count;
+  }
+
+  get hasEnded(): boolean {
+    return this.#ended.length > 0;
+  }
+
+  /** Writes the deletions that `endLeases` has decided, each in key order. */
+  *deleteEnded(): Sliced<void> {
+    for (const { revision, keys } of this.#ended) {
+      let deleted = 0;
+      for (const key of yield* new Sorter(this.meter, compareKeys).sort(flattened(keys))) {
+        this.#writeTombstone(this.index.find(key)!, revision, deleted++);
+        if (this.meter.endsStep()) yield;
+      }
+      this.#dropAfterWrite(revision);
     }
-    if (deleted > 0) {
-      this.lastRevision = revision;
-      this.#dropSuperseded(1);
-    }
-    return deleted;
+    this.#ended = [];
   }
 
   /**
@@ -217,11 +241,12 @@ export class KvStore extends StoreReader {
    * bytes). The last three are checked for the chosen branch only. Versions that were dropped early
    * to make room stay dropped.
    */
-  txn(operation: TxnOperation, context: TxnContext, otherConditions = true): TxnResult | CommandRefusal {
+  *txn(operation: TxnOperation, context: TxnContext, otherConditions = true): Sliced<TxnResult | CommandRefusal> {
     this.#assertReady();
     const malformed = checkTxn(operation);
     if (malformed !== null) return this.#refuse('ERR_INVALID_ARGUMENT', malformed);
-    const succeeded = otherConditions && operation.compare.every((compare) => compareHolds(compare, this, context));
+    const isMet = (compare: Compare): boolean => compareHolds(compare, this, context);
+    const succeeded = otherConditions && (yield* this.meter.each(operation.compare, isMet));
     const steps = succeeded ? operation.then : operation.otherwise;
     let bytes = 0;
     for (const step of steps) {
@@ -245,14 +270,18 @@ export class KvStore extends StoreReader {
     const responses: TxnResponse[] = [];
     let writes = 0;
     for (const step of steps) {
-      const response = this.#step(step, before + 1, writes);
+      const isRange = step.type === 'deleteRange' || step.type === 'range';
+      const response = isRange
+        ? yield* this.#rangeStep(step, before + 1, writes)
+        : this.#step(step, before + 1, writes);
       responses.push(response);
       if (response.type === 'put') writes++;
       else if (response.type === 'delete') writes += response.deleted;
       // From the first write on, later steps read the new revision.
       if (writes > 0) this.lastRevision = before + 1;
+      if (this.meter.endsStep()) yield;
     }
-    if (writes > 0) this.#dropSuperseded(Math.min(writes, MAX_WRITES_COUNTED));
+    if (writes > 0) yield* this.#dropAfterWrites(writes);
     return { ok: true, type: 'txn', revision: this.lastRevision, succeeded, responses };
   }
 
@@ -260,9 +289,9 @@ export class KvStore extends StoreReader {
    * Applies a nested transaction, or refuses it without any effect: see `evaluate`. Also refused
    * with ERR_QUOTA, like `txn`.
    */
-  nestedTxn(txn: NestedTxn, context: Pick<TxnContext, 'leaseExists'>): Evaluation['result'] {
+  *nestedTxn(txn: NestedTxn, context: Pick<TxnContext, 'leaseExists'>): Sliced<Evaluation['result']> {
     this.#assertReady();
-    const { result, writes } = evaluate(txn, this.source, context);
+    const { result, writes } = yield* evaluate(txn, this.source, context);
     if (writes.length === 0) return result;
     let needed = 0;
     for (const write of writes) if (typeof write !== 'string') needed += costOf(write.key, write.value.length);
@@ -272,12 +301,13 @@ export class KvStore extends StoreReader {
     for (const [subOperation, write] of writes.entries()) {
       if (typeof write === 'string') this.#writeTombstone(this.index.find(write)!, result.revision, subOperation);
       else this.#write(this.index.find(write.key), result.revision, subOperation, write);
+      if (this.meter.endsStep()) yield;
     }
-    this.#dropSuperseded(Math.min(writes.length, MAX_WRITES_COUNTED));
+    yield* this.#dropAfterWrites(writes.length);
     return result;
   }
 
-  #step(step: TxnStep, revision: number, subOperation: number): TxnResponse {
+  #step(step: Exclude<TxnStep, KeyRange>, revision: number, subOperation: number): TxnResponse {
     switch (step.type) {
       case 'put': {
         const found = this.index.find(step.key);
@@ -294,25 +324,19 @@ export class KvStore extends StoreReader {
         const deleted = latest === null ? 0 : 1;
         return step.prev ? { type: 'delete', deleted, prev } : { type: 'delete', deleted };
       }
-      case 'deleteRange':
-        return { type: 'delete', deleted: this.#writeTombstones(step, revision, subOperation) };
       case 'get':
         return { type: 'get', entry: this.get(step.key) };
-      case 'range': {
-        const { start, end, limit, keysOnly } = step;
-        const { entries, count } = this.range({
-          start,
-          end,
-          limit,
-          keysOnly,
-          after: null,
-          countOnly: false,
-          maxBytes: MAX_TXN_RANGE_BYTES,
-          strict: true,
-        });
-        return { type: 'range', entries, count };
-      }
     }
+  }
+
+  *#rangeStep(step: Extract<TxnStep, KeyRange>, revision: number, subOperation: number): Sliced<TxnResponse> {
+    if (step.type === 'deleteRange') {
+      return { type: 'delete', deleted: yield* this.#writeTombstones(step, revision, subOperation) };
+    }
+    const { start, end, limit, keysOnly } = step;
+    const query = { start, end, limit, keysOnly, after: null, countOnly: false, maxBytes: MAX_TXN_RANGE_BYTES };
+    const { entries, count } = yield* this.rangeInSteps({ ...query, strict: true });
+    return { type: 'range', entries, count };
   }
 
   /** `found`: result of `find` for this key, called just before. */
@@ -354,17 +378,26 @@ export class KvStore extends StoreReader {
     this.leaseKeys.move(latest.key, latest.lease, null);
   }
 
-  #writeTombstones({ start, end }: KeyRange, revision: number, subOperation: number): number {
+  *#writeTombstones({ start, end }: KeyRange, revision: number, subOperation: number): Sliced<number> {
     const hidden = this.hiddenKey;
     let deleted = 0;
-    this.index.replaceRange(start, end, (latest) => {
-      if (latest.version === 0 || latest.key === hidden) return latest;
-      const version = tombstone(latest, revision, subOperation + deleted++, this.#author);
-      this.history.add(version, null, NO_VALUE);
-      this.#noteReserved(version.key, revision);
-      this.leaseKeys.move(latest.key, latest.lease, null);
-      return version;
-    });
+    for (let from: ByteKey | null = start; from !== null;) {
+      const first = from;
+      from = null;
+      this.index.replaceRange(first, end, (latest) => {
+        if (latest.key !== first && this.meter.endsStep(1)) {
+          from = latest.key;
+          return null;
+        }
+        if (latest.version === 0 || latest.key === hidden) return latest;
+        const version = tombstone(latest, revision, subOperation + deleted++, this.#author);
+        this.history.add(version, null, NO_VALUE);
+        this.#noteReserved(version.key, revision);
+        this.leaseKeys.move(latest.key, latest.lease, null);
+        return version;
+      });
+      if (from !== null) yield;
+    }
     return deleted;
   }
 
@@ -420,6 +453,10 @@ export class KvStore extends StoreReader {
    * compacted one, with ERR_COMPACTED (`details.compactRevision`).
    */
   compact(revision: number): Compacted | CommandRefusal {
+    return finish(this.compactInSteps(revision));
+  }
+
+  *compactInSteps(revision: number): Sliced<Compacted | CommandRefusal> {
     this.#assertReady();
     if (revision > this.lastRevision) {
       const [code, message, { details }] = futureRevision(revision, this.lastRevision);
@@ -437,7 +474,7 @@ export class KvStore extends StoreReader {
       this.#retention.raiseFloor(revision);
       this.#writeSettings();
     }
-    this.history.dropUntil(revision, MAX_DROPS_PER_COMPACTION);
+    yield* this.#dropUntil(revision, MAX_DROPS_PER_COMPACTION);
     return { ok: true, type: 'compacted', revision: this.lastRevision, compactedRevision: this.compactedRevision };
   }
 
@@ -479,7 +516,7 @@ export class KvStore extends StoreReader {
       const entry = this.history.entry(latest);
       this.author = latest.author;
       // The key gets a new createRevision too if it did not exist before.
-      if (latest.createRevision > revision) this.deleteKeys([latest.key]);
+      if (latest.createRevision > revision) this.delete({ key: latest.key, prev: false, condition: null });
       this.#write(this.index.find(latest.key), ++this.lastRevision, 0, entry);
     }
     this.author = null;
@@ -492,15 +529,37 @@ export class KvStore extends StoreReader {
     this.history.mixRecord(record);
   }
 
-  /** Drops versions that are due, oldest first. Called after each command that wrote. */
-  #dropSuperseded(writes: number): void {
-    const { floor, quotaBytes } = this.#retention;
-    const history = this.history;
-    const due = this.#retention.dueByCount(this.lastRevision);
-    const drops = history.isDue(floor) ? MAX_DROPS_BELOW_FLOOR : MAX_DROPS_PER_WRITE;
-    history.dropUntil(Math.max(due, floor), drops * writes);
-    if (quotaBytes > 0 && history.bytes > quotaBytes * HIGH_WATER) {
-      history.dropDownTo(quotaBytes * HIGH_WATER, MAX_DROPS_FOR_QUOTA);
+  /** Drops versions that are due, oldest first. Called after a command that counts as one write. */
+  #dropAfterWrite(revision: number): void {
+    this.history.dropUntil(this.#dueAt(revision), this.#dropsPerWrite);
+    this.#dropForQuota();
+  }
+
+  /** Does the same after a transaction. */
+  *#dropAfterWrites(writes: number): Sliced<void> {
+    yield* this.#dropUntil(this.#dueAt(this.lastRevision), this.#dropsPerWrite * Math.min(writes, MAX_WRITES_COUNTED));
+    this.#dropForQuota();
+  }
+
+  #dueAt(revision: number): number {
+    return Math.max(this.#retention.dueByCount(revision), this.#retention.floor);
+  }
+
+  get #dropsPerWrite(): number {
+    return this.history.isDue(this.#retention.floor) ? MAX_DROPS_BELOW_FLOOR : MAX_DROPS_PER_WRITE;
+  }
+
+  *#dropUntil(due: number, maxDrops: number): Sliced<void> {
+    for (let left = maxDrops; left > 0 && this.history.isDue(due); left -= DROPS_AT_ONCE) {
+      this.history.dropUntil(due, Math.min(left, DROPS_AT_ONCE));
+      if (this.meter.endsStep()) yield;
+    }
+  }
+
+  #dropForQuota(): void {
+    const { quotaBytes } = this.#retention;
+    if (quotaBytes > 0 && this.history.bytes > quotaBytes * HIGH_WATER) {
+      this.history.dropDownTo(quotaBytes * HIGH_WATER, MAX_DROPS_FOR_QUOTA);
     }
   }
 
@@ -564,6 +623,10 @@ export class KvStore extends StoreReader {
 const NO_VALUE = new Uint8Array(0);
 
 type Written = Pick<PutOperation, 'key' | 'value' | 'contentType' | 'lease'>;
+
+function* flattened<T>(lists: readonly Iterable<T>[]): Iterable<T> {
+  for (const list of lists) yield* list;
+}
 
 function holds(condition: Condition, latest: KeyVersion | null): boolean {
   switch (condition.type) {

@@ -77,6 +77,12 @@ export function encodeProposal(command: Command): Uint8Array {
  * or ERR_TOO_LARGE; null if they are valid.
  */
 export function faultOfCommand(bytes: Uint8Array, group: GroupId): KvorumError | null {
+  const command = checkedCommand(bytes, group);
+  return command instanceof KvorumError ? command : null;
+}
+
+/** Like `faultOfCommand`, but returns the command if it is valid. */
+export function checkedCommand(bytes: Uint8Array, group: GroupId): Command | KvorumError {
   if (bytes.length > MAX_COMMAND_BYTES) {
     return new KvorumError(
       'ERR_TOO_LARGE',
@@ -88,7 +94,7 @@ export function faultOfCommand(bytes: Uint8Array, group: GroupId): KvorumError |
   }
   try {
     const command = decodeCommand(bytes);
-    if (command.group === group) return null;
+    if (command.group === group) return command;
     return new KvorumError(
       'ERR_INVALID_ARGUMENT',
       `a command of group ${command.group} was proposed to group ${group}`,
@@ -99,12 +105,29 @@ export function faultOfCommand(bytes: Uint8Array, group: GroupId): KvorumError |
   }
 }
 
-const KEEP_ALIVES: ReadonlySet<number> = new Set([COMMAND_KINDS.leaseRenew.kind, COMMAND_KINDS.shardsSync.kind]);
+const URGENT_KINDS: ReadonlySet<number> = new Set(
+  (
+    [
+      'leaseRenew',
+      'shardsSync',
+      'leaseRevoke',
+      'leaseExpire',
+      'lockRelease',
+      'lockCancel',
+      'shardsLeave',
+      'delete',
+    ] as const
+  ).map((type) => COMMAND_KINDS[type].kind),
+);
 
-/** The command renews a lease: if it is refused, its owner loses all that hangs on the lease. */
-export function isKeepAlive(bytes: Uint8Array): boolean {
+/**
+ * The command keeps something alive, or frees it. If it waits behind other commands, its owner
+ * loses all that hangs on its lease, or others wait for a lock that nobody uses. The deletion of
+ * one key counts, since it releases a lock of etcd's API.
+ */
+export function isUrgent(bytes: Uint8Array): boolean {
   const kind = ((bytes[KIND_AT] as number) << 8) | (bytes[KIND_AT + 1] as number);
-  return KEEP_ALIVES.has(kind);
+  return URGENT_KINDS.has(kind);
 }
 
 /** Writes the leader's clock (milliseconds since the epoch) into an encoded command. */

@@ -7,6 +7,7 @@
 import type { KvorumError } from '../errors.ts';
 import { LeaseTable } from '../kv/leases.ts';
 import { DedupTable } from '../kv/dedup-table.ts';
+import { finish } from '../kv/slices.ts';
 import type { KvStore } from '../kv/store.ts';
 import type { CommandRefusal, RecordView } from '../kv/types.ts';
 import { CounterTable } from '../lock/counter-table.ts';
@@ -241,9 +242,7 @@ export class Coordinator {
 
   /** Ends leases and everything that belongs to them. Their keys are deleted at one revision. */
   #end(ids: readonly string[], involuntary: boolean, at: At): CommandResult {
-    const keys = new Set<string>();
-    for (const id of ids) for (const key of this.#kv.keysOf(id)) keys.add(key);
-    const deleted = keys.size === 0 ? 0 : this.#kv.deleteKeys([...keys].toSorted());
+    const deleted = this.#kv.endLeases(ids);
     for (const id of ids) {
       this.leases.end(id);
       this.once.sessionEnded(id);
@@ -259,6 +258,8 @@ export class Coordinator {
     const ids = [...this.leases.all()].map(({ id }) => id);
     this.#end(ids, true, at);
     this.settle(at);
+    finish(this.#kv.deleteEnded());
+    this.noticeRegistry();
     return ids.length;
   }
 
@@ -367,7 +368,6 @@ export class Coordinator {
    * it did not know the lease yet, so it could not renew it.
    */
   settle(at: At): void {
-    this.#noticeRegistry();
     const left = this.shards.table.takeFinished();
     if (left.length > 0) this.#end(left.map(String), false, at);
     for (let some = this.locks.takeEffects(); some.length > 0; some = this.locks.takeEffects()) {
@@ -380,11 +380,10 @@ export class Coordinator {
       }
     }
     for (const effect of this.shards.table.takeEffects()) this.#effects.push({ type: 'shards', effect });
-    // A lease that ended here may have taken instances with it.
-    this.#noticeRegistry();
   }
 
-  #noticeRegistry(): void {
+  /** Reports a change of service instances. Called when a command has written all its keys. */
+  noticeRegistry(): void {
     const revision = this.#kv.registryRevision;
     if (revision === this.#registryRevision) return;
     this.#registryRevision = revision;

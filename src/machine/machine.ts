@@ -24,6 +24,7 @@
 import { KvorumError, invariant } from '../errors.ts';
 import { xxh32 } from '../kv/checksum.ts';
 import { isHistoryKey } from '../kv/record.ts';
+import { finish, type Sliced } from '../kv/slices.ts';
 import { KvStore, isSettingsKey } from '../kv/store.ts';
 import type { CommandRefusal, RecordView, TxnContext } from '../kv/types.ts';
 import type { At } from '../lock/types.ts';
@@ -62,6 +63,9 @@ import type {
 /** Latest time of a `Date`, milliseconds since the epoch. */
 const MAX_TIME = 8.64e15;
 
+/** Approximate heap of a lease with its lock, or of a counter. */
+const RECORD_HEAP_BYTES = 512;
+
 const NO_DATA = new Uint8Array(0);
 
 export interface MachineOptions {
@@ -79,6 +83,8 @@ export interface MachineOptions {
   readonly keepMs?: number;
   /** Initial quota for keys, values and history. Default 2 GiB; 0: no limit. */
   readonly quotaBytes?: number;
+  /** Work of one step of `applyInSteps`. Tests set less than the default, to see more steps. */
+  readonly stepWork?: number | undefined;
 }
 
 /** A cluster that continues with the state of another one. */
@@ -108,6 +114,8 @@ export class Machine {
   readonly #group: GroupId | null;
   #restoredMeta: MetaRecord | null = null;
   #ready = false;
+  /** Revision before the entry that is being applied; null between two entries. */
+  #revisionBefore: number | null = null;
   #appliedIndex = 0;
   #appliedTerm = 0;
   #time = 0;
@@ -139,7 +147,8 @@ export class Machine {
       ...(quotaBytes === undefined ? {} : { quotaBytes }),
     };
     // Older replicas treat the access policy as any other key.
-    this.kv = new KvStore(view, settings, () => (this.#featureLevel >= ACCESS_FEATURE_LEVEL ? ACCESS_KEY : null));
+    const hiddenKey = (): string | null => (this.#featureLevel >= ACCESS_FEATURE_LEVEL ? ACCESS_KEY : null);
+    this.kv = new KvStore(view, settings, hiddenKey, options.stepWork);
     const coordinator = new Coordinator(view, this.kv);
     this.#coordinator = coordinator;
     this.#txnContext = {
@@ -172,9 +181,17 @@ export class Machine {
     return this.#appliedIndex + this.#numberOffset;
   }
 
-  /** Revision of the last write. Before the first it is 1, or 0 below feature level 5. */
+  /**
+   * Revision of the last write that is applied completely. Before the first it is 1, or 0 below
+   * feature level 5.
+   */
   get revision(): number {
-    return this.kv.revision;
+    return this.#revisionBefore ?? this.kv.revision;
+  }
+
+  /** An entry is applied in part. Of the keys, only the history up to `revision` may be read. */
+  get isApplying(): boolean {
+    return this.#revisionBefore !== null;
   }
 
   /**
@@ -212,6 +229,12 @@ export class Machine {
   /** Cluster id; null before the first configuration entry. */
   get clusterId(): string | null {
     return this.#memberMap.clusterId;
+  }
+
+  /** Approximate heap that the state takes. Values stay on disk. */
+  get heapBytes(): number {
+    const { once, leaseCount, counterCount } = this.#coordinator;
+    return this.kv.heapBytes + once.bytes + (leaseCount + counterCount) * RECORD_HEAP_BYTES;
   }
 
   /** Revision of the access policy; 0 without one. */
@@ -255,6 +278,11 @@ export class Machine {
 
   /** Applies the next committed entry. Returns null for entries without a result (noop, config). */
   apply(entry: AppliedEntry): CommandResult | null {
+    return finish(this.applyInSteps(entry));
+  }
+
+  /** Like `apply`. Yields only within an entry that has more work than one step. */
+  *applyInSteps(entry: AppliedEntry): Sliced<CommandResult | null> {
     invariant(this.#ready, 'the machine must be restored before it applies entries');
     invariant(
       entry.index === this.#appliedIndex + 1,
@@ -264,27 +292,21 @@ export class Machine {
       entry.term >= this.#appliedTerm,
       `entry ${entry.index} has term ${entry.term}, older than the previous term ${this.#appliedTerm}`,
     );
-    const result = this.#applyData(entry);
+    this.#revisionBefore = this.kv.revision;
+    this.kv.meter.beginStep();
+    const result = entry.kind === 'command' ? yield* this.#command(entry) : null;
+    if (entry.kind === 'config') {
+      // Copied, since `slice` of a Buffer would be a view of the whole frame.
+      this.#configure(new Uint8Array(entry.data));
+      this.#configurationIndex = entry.index;
+    }
+    this.#revisionBefore = null;
     this.#appliedIndex = entry.index;
     this.#appliedTerm = entry.term;
     return result;
   }
 
-  #applyData(entry: AppliedEntry): CommandResult | null {
-    switch (entry.kind) {
-      case 'noop':
-        return null;
-      case 'config':
-        // Copied, since `slice` of a Buffer would be a view of the whole frame.
-        this.#configure(new Uint8Array(entry.data));
-        this.#configurationIndex = entry.index;
-        return null;
-      case 'command':
-        return this.#command(entry);
-    }
-  }
-
-  #command({ index, term, data }: AppliedEntry): CommandResult {
+  *#command({ index, term, data }: AppliedEntry): Sliced<CommandResult> {
     const command = decodeCommand(data);
     const { group, time, once } = command;
     invariant(this.#group === null || group === this.#group, `a command of group ${group} is in another group's log`);
@@ -306,10 +328,13 @@ export class Machine {
     this.#coordinator.limited = principal !== null && this.access?.enforce === true ? principal : null;
     // Without a policy, versions take no space for an author.
     this.kv.author = this.accessRevision === 0 ? null : principal;
-    const result =
+    const begun =
       this.#refusalOf(command) ??
       (once === null ? this.#execute(command.operation, at, term) : this.#executeOnce(once, command, at, term));
+    const result = 'ok' in begun ? begun : yield* begun;
     this.#coordinator.settle(at);
+    if (this.kv.hasEnded) yield* this.kv.deleteEnded();
+    this.#coordinator.noticeRegistry();
     return result;
   }
 
@@ -318,7 +343,7 @@ export class Machine {
    * its first attempt. That is looked up before any check of the command itself. Only the access
    * policy is checked earlier, and its refusals are not stored.
    */
-  #executeOnce(given: Once, command: DecodedCommand, at: At, term: number): CommandResult {
+  *#executeOnce(given: Once, command: DecodedCommand, at: At, term: number): Sliced<CommandResult> {
     const { operation, body } = command;
     const { once, leases } = this.#coordinator;
     const fault = faultOfOnce(given);
@@ -344,7 +369,8 @@ export class Machine {
         return this.#refuse('ERR_OVERLOADED', 'no more results can be remembered: nothing was done');
       case 'new':
     }
-    const result = this.#execute(operation, at, term);
+    const begun = this.#execute(operation, at, term);
+    const result = 'ok' in begun ? begun : yield* begun;
     // The share of the caller may be free soon, so a retry gets another answer.
     if (this.#coordinator.limited !== null && !result.ok && result.code === 'ERR_OVERLOADED') return result;
     const lowestUnanswered = 'key' in given ? 0 : given.lowestUnanswered;
@@ -407,7 +433,7 @@ export class Machine {
     return reason === null ? null : this.#refuse('ERR_FORBIDDEN', reason);
   }
 
-  #execute(operation: Operation, at: At, term: number): CommandResult {
+  #execute(operation: Operation, at: At, term: number): CommandResult | Sliced<CommandResult> {
     const coordinator = this.#coordinator;
     const featureLevel = featureLevelOf(operation);
     if (featureLevel > this.#featureLevel) {
@@ -434,7 +460,7 @@ export class Machine {
       case 'leaseGrantAs':
         return coordinator.grantAs(operation, at, this.#appliedIndex + 1);
       case 'compact':
-        return this.kv.compact(operation.revision);
+        return this.kv.compactInSteps(operation.revision);
       case 'leaseGrant':
         return coordinator.grant(operation, at);
       case 'leaseRenew':
@@ -554,6 +580,7 @@ export class Machine {
    */
   writeMeta(): void {
     invariant(this.#ready, 'the machine must be restored before it writes');
+    invariant(!this.isApplying, 'the meta record is written between two entries');
     this.#coordinator.once.writeWindows();
     this.#view.put(metaKey(), this.#encodeMeta());
   }

@@ -439,6 +439,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       raft: raftOptions(timing, limits),
       limits,
       budget: this.budget,
+      slicing: this.#platform.slicing,
       send: (to, channel, parts) => transport.send(to, channel, parts),
       wake: () => this.#loop.wake(),
       beforeInput: () => this.#loop.catchUp(),

@@ -14,6 +14,8 @@ export interface EngineBatch {
   delete(key: Uint8Array): void;
   /** Writes the batch atomically. Calls `callback` exactly once, never before this returns. */
   write(sync: boolean, callback: (error: Error | null) => void): void;
+  /** Frees a batch that is never written. Absent if the collector frees it. */
+  discard?(): void;
 }
 
 export interface EngineRange extends KeyBounds {

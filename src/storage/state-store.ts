@@ -13,7 +13,7 @@ import { invariant } from '../errors.ts';
 import type { GroupId, SnapshotMeta } from '../raft/types.ts';
 import { byteString } from './bytes.ts';
 import { firstOf } from './engine.ts';
-import type { Engine } from './engine.ts';
+import type { Engine, EngineBatch } from './engine.ts';
 import { KIND, STATE_PREFIX_BYTES, groupEnd, groupKey, keyGeneration, stateKey, stateRange } from './keys.ts';
 import type { GroupRecords } from './log-store.ts';
 import { RecordQueue } from './record-queue.ts';
@@ -47,6 +47,9 @@ const OVERHEAD_BYTES = 64;
 
 /** Number of records that a scan fetches at once. */
 const SCAN_RECORDS = 10_000;
+
+/** A unit with more steps than this is copied into its batch in steps. */
+const MAX_STEPS_AT_ONCE = 4;
 
 const NO_VALUE = new Uint8Array(0);
 
@@ -107,6 +110,8 @@ export class GroupState implements StateStore, BatchWriter {
   #openBytes = 0;
   #openUnit = 1;
   #overlayBytes = 0;
+  /** Batch with the first appended records of the oldest unit. The queue gets it later. */
+  #prepared: { readonly batch: EngineBatch; bytes: number } | null = null;
   #joined = false;
   #receiver: Receiver | null = null;
   /** A snapshot whose reception was interrupted by a restart. */
@@ -210,8 +215,24 @@ export class GroupState implements StateStore, BatchWriter {
     this.#openBytes = 0;
   }
 
+  prepareFlush(stepBytes: number): boolean {
+    const [unit] = this.#units;
+    if (unit === undefined || unit.bytes <= MAX_STEPS_AT_ONCE * stepBytes) return false;
+    if (!this.isApart || this.isFlushing || this.#switches > 0 || this.#appendedStaged === unit.appendedEnd)
+      return false;
+    const prepared = (this.#prepared ??= { batch: this.#engine.batch(), bytes: 0 });
+    for (let bytes = 0; bytes < stepBytes && this.#appendedStaged < unit.appendedEnd;) {
+      const length = this.#stageAppended(prepared.batch);
+      prepared.bytes += length;
+      bytes += length + OVERHEAD_BYTES;
+    }
+    return this.#appendedStaged < unit.appendedEnd;
+  }
+
   stageFlush(maxBytes: number): number {
     if (this.#switches > 0) return 0;
+    if (this.#prepared !== null && !this.#queue.adopt(this.#prepared.batch, this.#prepared.bytes)) return 0;
+    this.#prepared = null;
     const from = this.#stagedUnits;
     let to = from;
     let bytes = 0;
@@ -407,14 +428,18 @@ export class GroupState implements StateStore, BatchWriter {
 
   /** Stages the appended records up to the end of a unit, and then the erasures. */
   #stageQueues({ appendedEnd, erasedEnd }: Unit): void {
-    for (; this.#appendedStaged < appendedEnd; this.#appendedStaged++) {
-      const full = this.#appended.key(this.#appendedStaged);
-      const record = this.#appended.record(this.#appendedStaged);
-      this.#queue.put(full, completeState(full.subarray(STATE_PREFIX_BYTES), record));
-    }
+    while (this.#appendedStaged < appendedEnd) this.#stageAppended(this.#queue);
     for (; this.#erasedStaged < erasedEnd; this.#erasedStaged++) {
       this.#queue.delete(this.#erased.key(this.#erasedStaged));
     }
+  }
+
+  /** Puts the next appended record into a batch, and returns its size. */
+  #stageAppended(batch: Pick<EngineBatch, 'put'>): number {
+    const full = this.#appended.key(this.#appendedStaged);
+    const record = this.#appended.record(this.#appendedStaged++);
+    batch.put(full, completeState(full.subarray(STATE_PREFIX_BYTES), record));
+    return full.length + record.length;
   }
 
   #stagePosition(position: AppliedPosition, generation = this.#generation): void {
@@ -433,6 +458,8 @@ export class GroupState implements StateStore, BatchWriter {
     this.#erasedStaged = this.#erased.end;
     this.#appended.dropBefore(this.#appendedStaged);
     this.#erased.dropBefore(this.#erasedStaged);
+    this.#prepared?.batch.discard?.();
+    this.#prepared = null;
     this.#overlay.clear();
     this.#units = [];
     this.#stagedUnits = 0;

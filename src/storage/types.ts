@@ -196,6 +196,12 @@ export interface StateStore extends StateView {
    * batch of that commit is written, the units leave the overlay and `flushed` advances.
    */
   stageFlush(maxBytes: number): number;
+  /**
+   * Copies about `stepBytes` of the oldest unit into the batch of its flush, if the unit is many
+   * times as large. Returns true while more is left. Nothing is written before `stageFlush`, so the
+   * unit stays atomic. Does nothing unless `isApart`, since the log would have to wait.
+   */
+  prepareFlush(stepBytes: number): boolean;
   /** True if the state has an engine of its own, so that a flush does not delay the log. */
   readonly isApart: boolean;
   /** True while staged units are not on disk. */

@@ -123,6 +123,17 @@ export class WriteQueue {
     this.#batchBytes += key.length;
   }
 
+  /**
+   * Continues a batch that was filled outside of the queue. Returns false while another batch is
+   * being staged.
+   */
+  adopt(batch: EngineBatch, bytes: number): boolean {
+    if (this.#batch !== null || this.#poisoned !== null) return false;
+    this.#begin(batch);
+    this.#batchBytes = bytes;
+    return true;
+  }
+
   /** Registers a participant of the current batch. Must be called once per batch. */
   join(participant: BatchWriter): void {
     this.#participants.push(participant);
@@ -172,8 +183,10 @@ export class WriteQueue {
   }
 
   #staging(): EngineBatch {
-    if (this.#batch !== null) return this.#batch;
-    const batch = this.#engine.batch();
+    return this.#batch ?? this.#begin(this.#engine.batch());
+  }
+
+  #begin(batch: EngineBatch): EngineBatch {
     const link = nextLink(this.#link, this.#engine.nonce);
     batch.put(CHAIN_KEY, link.bytes);
     this.#link = link;

@@ -36,7 +36,8 @@ export function checkComments(sources: ReadonlyMap<string, string>): CommentRepo
   for (const [file, source] of sources) {
     const lines = source.split('\n');
     for (const [at, text] of lines.entries()) {
-      if (text.length <= MAX_COLUMNS || !/^\s*(?:\/\/|\/?\*)/.test(text)) continue;
+      // A generator method begins with an asterisk too, but without a space.
+      if (text.length <= MAX_COLUMNS || !/^\s*(?:\/[/*]|\* )/.test(text)) continue;
       wide.push({ file, line: at + 1, message: `a comment line has ${text.length} columns, not ${MAX_COLUMNS}` });
     }
     for (const { line, text } of blocksOf(file, source)) {

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { finish } from '../../src/kv/slices.ts';
 import { historyKey } from '../../src/kv/record.ts';
 import { decodeSettings, encodeSettings, isSettingsKey, settingsKey } from '../../src/kv/settings.ts';
 import { DEFAULT_QUOTA_BYTES, KvStore } from '../../src/kv/store.ts';
@@ -217,7 +218,7 @@ describe('quota', () => {
     for (let i = 0; i < 100; i++) put(`k${i}`, value);
     store.configure({ quotaBytes: 1000 });
     expect(put('n', '')).toMatchObject({ code: 'ERR_QUOTA' });
-    expect(store.deleteRange({ start: '', end: null })).toMatchObject({ deleted: 100 });
+    expect(finish(store.deleteRange({ start: '', end: null }))).toMatchObject({ deleted: 100 });
     expect(store.bytes).toBeLessThanOrEqual(900);
     expect(put('n', '')).toMatchObject({ ok: true });
   });
@@ -250,7 +251,7 @@ describe('changes of a revision', () => {
     const context = { leaseExists: () => true, lockToken: () => 0 };
     for (let i = 0; i < 4200; i++) {
       // oxlint-disable-next-line unicorn/no-thenable
-      store.txn({ compare: [], then: [step(`a${i % 7}`), step('b'), step(`c${i}`)], otherwise: [] }, context);
+      finish(store.txn({ compare: [], then: [step(`a${i % 7}`), step('b'), step(`c${i}`)], otherwise: [] }, context));
     }
     for (const one of [store, restarted(store, view)]) {
       expect(one.compactedRevision).toBe(3700);
@@ -271,7 +272,7 @@ describe('changes of a revision', () => {
     put('a', '1');
     put('a', '2');
     put('b', '1', { lease: '7', contentType: 'text/plain' });
-    store.deleteRange({ start: '', end: null });
+    finish(store.deleteRange({ start: '', end: null }));
     expect(store.changes(3)).toMatchObject([{ type: 'put', entry: { lease: '7', contentType: 'text/plain' } }]);
     const [change] = store.changes(2);
     expect(store.prevOf(change!)).toMatchObject({ modRevision: 1 });

@@ -3,10 +3,10 @@ import { isSettingsKey } from '../../src/kv/settings.ts';
 import type { Condition, PutOperation } from '../../src/kv/types.ts';
 import { MemoryView, bytes } from './memory-view.ts';
 
-/** A store with short functions for writing. */
+/** A store with short functions for writing. Its steps are as short as they can be. */
 export function storeOf(options: KvStoreOptions = {}) {
   const view = new MemoryView();
-  const store = new KvStore(view, options);
+  const store = new KvStore(view, options, undefined, 1);
   const put = (key: string, value: string, more: Partial<PutOperation> = {}) =>
     store.put({ key, value: bytes(value), contentType: null, lease: null, prev: false, condition: null, ...more });
   const del = (key: string, condition: Condition | null = null) => store.delete({ key, prev: false, condition });

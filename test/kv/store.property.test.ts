@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { finish } from '../../src/kv/slices.ts';
 import { KvStore } from '../../src/kv/store.ts';
 import type { KvStoreOptions } from '../../src/kv/store.ts';
 import { isSettingsKey } from '../../src/kv/settings.ts';
@@ -15,7 +16,7 @@ class Driver {
   time = 0;
 
   constructor(options: KvStoreOptions = {}) {
-    this.store = new KvStore(this.view, options);
+    this.store = new KvStore(this.view, options, undefined, 1);
   }
 
   run(step: Step): object | null {
@@ -28,13 +29,13 @@ class Driver {
       case 'delete':
         return store.delete(step);
       case 'deleteRange':
-        return store.deleteRange(step);
+        return finish(store.deleteRange(step));
       case 'txn':
-        return store.txn(step, CONTEXT);
+        return finish(store.txn(step, CONTEXT));
       case 'endLease': {
-        const keys = step.leases.flatMap((lease) => store.keysOf(lease));
         const before = store.revision;
-        const deleted = store.deleteKeys(keys);
+        const deleted = store.endLeases(step.leases);
+        finish(store.deleteEnded());
         return store.revision === before ? { deleted } : { deleted, revision: store.revision };
       }
       case 'compact':
@@ -102,7 +103,7 @@ describe('KvStore against the obvious model', () => {
             const now = model.allAt(model.revision);
             expect(store.keyCount).toBe(now.length);
             for (const lease of LEASES) {
-              expect(store.keysOf(lease)).toEqual(model.keysOf(lease));
+              expect(finish(store.keysOf(lease))).toEqual(model.keysOf(lease));
               expect(store.keyCountOf(lease)).toBe(model.keysOf(lease).length);
             }
             if ('key' in step) {
@@ -207,7 +208,8 @@ describe('KvStore against the obvious model', () => {
             expect(restarted.store.settings).toEqual(steady.store.settings);
             expect(restarted.store.bytes).toBe(steady.store.bytes);
             expect(restarted.store.supersededVersions).toBe(steady.store.supersededVersions);
-            for (const lease of LEASES) expect(restarted.store.keysOf(lease)).toEqual(steady.store.keysOf(lease));
+            for (const lease of LEASES)
+              expect(finish(restarted.store.keysOf(lease))).toEqual(finish(steady.store.keysOf(lease)));
             if (draw === 1) expect(restarted.view.records()).toEqual(steady.view.records());
           }
           expect(restarted.view.records()).toEqual(steady.view.records());

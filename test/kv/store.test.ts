@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { finish } from '../../src/kv/slices.ts';
 import { historyKey } from '../../src/kv/record.ts';
 import { KvStore } from '../../src/kv/store.ts';
 import { bytes, text } from './memory-view.ts';
@@ -32,7 +33,7 @@ describe('KvStore', () => {
     put('a', '1');
     const records = view.records();
     expect(del('b')).toEqual({ ok: true, revision: 1, deleted: 0 });
-    expect(store.deleteRange({ start: 'b', end: null })).toEqual({ ok: true, revision: 1, deleted: 0 });
+    expect(finish(store.deleteRange({ start: 'b', end: null }))).toEqual({ ok: true, revision: 1, deleted: 0 });
     expect(put('b', '1', { condition: { type: 'exists' } })).toEqual({
       ok: false,
       code: 'ERR_CAS_FAILED',
@@ -62,7 +63,7 @@ describe('KvStore', () => {
   it('deletes a range at one revision', () => {
     const { store, put } = storeOf();
     for (const key of ['a', 'b/1', 'b/2', 'b/3', 'c']) put(key, 'x');
-    expect(store.deleteRange({ start: 'b/', end: 'b0' })).toEqual({ ok: true, revision: 6, deleted: 3 });
+    expect(finish(store.deleteRange({ start: 'b/', end: 'b0' }))).toEqual({ ok: true, revision: 6, deleted: 3 });
     expect(store.range(list).entries.map(({ key }) => key)).toEqual(['a', 'c']);
     expect(store.range(list, 5).count).toBe(5);
   });
@@ -101,7 +102,7 @@ describe('KvStore', () => {
     const { store, put, view } = storeOf({ keepRevisions: 0 });
     for (let i = 0; i < 1000; i++) put(`k${i}`, 'x');
     const before = view.map.size;
-    expect(store.deleteRange({ start: '', end: null }).revision).toBe(1001);
+    expect(finish(store.deleteRange({ start: '', end: null })).revision).toBe(1001);
     // One tombstone for each key. In eight of these cases the deleted version was already dropped.
     expect(view.map.size).toBe(before + 1000 - 2 * 8);
     let writes = 0;

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { finish } from '../../src/kv/slices.ts';
 import { checkTxn } from '../../src/kv/txn.ts';
 import type { Compare, CompareOperator, TxnContext, TxnOperation, TxnStep } from '../../src/kv/types.ts';
 import { bytes, text } from './memory-view.ts';
@@ -35,7 +36,7 @@ describe('checkTxn', () => {
     const { store, view, put: putNow } = storeOf();
     putNow('a', '1');
     const before = view.records();
-    expect(store.txn(txn([put('other')], [], steps), CONTEXT)).toMatchObject({
+    expect(finish(store.txn(txn([put('other')], [], steps), CONTEXT))).toMatchObject({
       ok: false,
       code: 'ERR_INVALID_ARGUMENT',
       revision: 1,
@@ -73,7 +74,7 @@ describe('comparisons', () => {
     const operators = ['=', '!=', '<', '>'] as const;
     return operators
       .filter((operator) => {
-        const result = store.txn(txn([], [compare(operator)]), CONTEXT);
+        const result = finish(store.txn(txn([], [compare(operator)]), CONTEXT));
         return result.ok && result.succeeded;
       })
       .join(' ');
@@ -144,7 +145,7 @@ describe('comparisons', () => {
       [[yes, no], false],
       [[no, yes], false],
     ] as const) {
-      expect(store.txn(txn([], compare), CONTEXT)).toMatchObject({ ok: true, succeeded, responses: [] });
+      expect(finish(store.txn(txn([], compare), CONTEXT))).toMatchObject({ ok: true, succeeded, responses: [] });
     }
   });
 });
@@ -156,19 +157,21 @@ describe('a transaction', () => {
     putNow('d/1', 'x');
     putNow('d/2', 'x');
     const all = { type: 'range', start: '', end: null, limit: 10, keysOnly: true } as const;
-    const result = store.txn(
-      txn([
-        { type: 'get', key: 'b' },
-        put('b', 'new'),
-        { type: 'get', key: 'b' },
-        put('a', 'newer', { prev: true }),
-        del('absent'),
-        delRange('d/', 'd0'),
-        { ...all, limit: 1 },
-        { type: 'delete', key: 'd/1', prev: true },
-        all,
-      ]),
-      CONTEXT,
+    const result = finish(
+      store.txn(
+        txn([
+          { type: 'get', key: 'b' },
+          put('b', 'new'),
+          { type: 'get', key: 'b' },
+          put('a', 'newer', { prev: true }),
+          del('absent'),
+          delRange('d/', 'd0'),
+          { ...all, limit: 1 },
+          { type: 'delete', key: 'd/1', prev: true },
+          all,
+        ]),
+        CONTEXT,
+      ),
     );
     expect(result).toMatchObject({
       ok: true,
@@ -200,7 +203,7 @@ describe('a transaction', () => {
     const { store, view, put: putNow } = storeOf();
     putNow('a', '1');
     const before = view.records();
-    const result = store.txn(txn([del('b'), delRange('c', null), { type: 'get', key: 'a' }]), CONTEXT);
+    const result = finish(store.txn(txn([del('b'), delRange('c', null), { type: 'get', key: 'a' }]), CONTEXT));
     expect(result).toMatchObject({ ok: true, revision: 1 });
     expect(view.records()).toEqual(before);
     expect(store.state).toMatchObject({ revision: 1 });
@@ -209,9 +212,11 @@ describe('a transaction', () => {
   it('is refused whole for a lease that is gone, in the branch that is taken only', () => {
     const { store, view } = storeOf();
     const refusal = { ok: false, code: 'ERR_LEASE_NOT_FOUND', revision: 0, details: { lease: '8' } };
-    expect(store.txn(txn([put('a'), put('b', 'x', { lease: '8' })]), CONTEXT)).toMatchObject(refusal);
+    expect(finish(store.txn(txn([put('a'), put('b', 'x', { lease: '8' })]), CONTEXT))).toMatchObject(refusal);
     expect(view.map.size).toBe(0);
-    expect(store.txn(txn([put('a')], [], [put('b', 'x', { lease: '8' })]), CONTEXT)).toMatchObject({ ok: true });
+    expect(finish(store.txn(txn([put('a')], [], [put('b', 'x', { lease: '8' })]), CONTEXT))).toMatchObject({
+      ok: true,
+    });
   });
 
   it('is refused whole when it does not fit into the quota', () => {
@@ -220,8 +225,8 @@ describe('a transaction', () => {
     putNow('a', 'x'.repeat(100));
     const steps = [put('b', 'x'.repeat(50)), put('c', 'x'.repeat(50))];
     const { bytes: taken } = store;
-    expect(store.txn(txn([...steps, del('a')]), CONTEXT)).toMatchObject({ ok: true });
-    expect(store.txn(txn([put('d', 'x'.repeat(100)), put('e', 'x'.repeat(100))]), CONTEXT)).toMatchObject({
+    expect(finish(store.txn(txn([...steps, del('a')]), CONTEXT))).toMatchObject({ ok: true });
+    expect(finish(store.txn(txn([put('d', 'x'.repeat(100)), put('e', 'x'.repeat(100))]), CONTEXT))).toMatchObject({
       ok: false,
       code: 'ERR_QUOTA',
       revision: 2,
@@ -234,7 +239,7 @@ describe('a transaction', () => {
   it('drops for each of its writes, so that overwriting many keys at once does not pile up', () => {
     const { store } = storeOf({ keepRevisions: 1 });
     for (let i = 0; i < 50; i++) {
-      store.txn(txn(Array.from({ length: 100 }, (_, k) => put(`k${k}`))), CONTEXT);
+      finish(store.txn(txn(Array.from({ length: 100 }, (_, k) => put(`k${k}`))), CONTEXT));
     }
     expect(store.supersededVersions).toBeLessThanOrEqual(200);
   });
@@ -245,28 +250,29 @@ describe('keys of a lease', () => {
     const { store, view, put: putNow, del: delNow } = storeOf();
     for (const key of ['c', 'a', 'b', 'd', 'e']) putNow(key, '1', { lease: '7' });
     putNow('x', '1', { lease: '30' });
-    expect(store.keysOf('7')).toEqual(['a', 'b', 'c', 'd', 'e']);
+    expect(finish(store.keysOf('7'))).toEqual(['a', 'b', 'c', 'd', 'e']);
     putNow('a', '2', { lease: '30' });
     putNow('b', '2');
     putNow('c', '2', { lease: '7' });
     delNow('d');
-    expect(store.keysOf('7')).toEqual(['c', 'e']);
-    store.txn(txn([put('c'), put('n', 'x', { lease: '7' })]), CONTEXT);
-    store.deleteRange({ start: 'e', end: 'f' });
-    expect(store.keysOf('7')).toEqual(['n']);
-    expect(store.keysOf('30')).toEqual(['a', 'x']);
+    expect(finish(store.keysOf('7'))).toEqual(['c', 'e']);
+    finish(store.txn(txn([put('c'), put('n', 'x', { lease: '7' })]), CONTEXT));
+    finish(store.deleteRange({ start: 'e', end: 'f' }));
+    expect(finish(store.keysOf('7'))).toEqual(['n']);
+    expect(finish(store.keysOf('30'))).toEqual(['a', 'x']);
     expect(store.keyCountOf('30')).toBe(2);
     const next = restarted(store, view);
-    expect(next.keysOf('7')).toEqual(['n']);
-    expect(next.keysOf('30')).toEqual(['a', 'x']);
-    expect(next.keysOf('8')).toEqual([]);
+    expect(finish(next.keysOf('7'))).toEqual(['n']);
+    expect(finish(next.keysOf('30'))).toEqual(['a', 'x']);
+    expect(finish(next.keysOf('8'))).toEqual([]);
     expect(next.keyCountOf('8')).toBe(0);
   });
 
-  it('are deleted at one revision, in key order, if they exist', () => {
+  it('are deleted at one revision, in key order, when their leases end', () => {
     const { store, view, put: putNow } = storeOf();
-    for (const key of ['b', 'a', 'c']) putNow(key, '1', { lease: '7' });
-    expect(store.deleteKeys(['c', 'absent', 'a', 'c'])).toBe(2);
+    for (const [key, lease] of Object.entries({ b: '7', c: '8', a: '9' })) putNow(key, '1', { lease });
+    expect(store.endLeases(['8', '10', '9', '8'])).toBe(2);
+    finish(store.deleteEnded());
     expect(store.revision).toBe(4);
     expect(store.changes(4)).toMatchObject([
       {
@@ -277,10 +283,11 @@ describe('keys of a lease', () => {
       { type: 'delete', subOperation: 1, entry: { key: 'c' } },
     ]);
     expect(store.changes(4).map((change) => text(store.prevOf(change)?.value))).toEqual(['1', '1']);
-    expect(store.keysOf('7')).toEqual(['b']);
+    expect(finish(store.keysOf('7'))).toEqual(['b']);
     const before = view.records();
-    expect(store.deleteKeys(['a'])).toBe(0);
-    expect(store.deleteKeys([])).toBe(0);
+    expect(store.endLeases(['9'])).toBe(0);
+    expect(store.endLeases([])).toBe(0);
+    finish(store.deleteEnded());
     expect(store.revision).toBe(4);
     expect(view.records()).toEqual(before);
   });

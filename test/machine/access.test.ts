@@ -1,5 +1,6 @@
 /** Tests the access policy, and its checks in the state machine. */
 import { describe, expect, test, vi } from 'vitest';
+import { finish } from '../../src/kv/slices.ts';
 import { prefixEnd, textToKey } from '../../src/kv/keys.ts';
 import { servicePrefix } from '../../src/client/services/instance.ts';
 import { needKey, needName, needRange, needsOf } from '../../src/machine/access/needs.ts';
@@ -343,7 +344,7 @@ describe('ranges leave out the policy', () => {
       expect([entries.map(({ key }) => key), count]).toEqual([expected, expected.length]);
     }
     const folders = (prefix: string): unknown => {
-      const page = kv.folders({ ...query, prefix, delimiter: '/' });
+      const page = finish(kv.folders({ ...query, prefix, delimiter: '/' }));
       return [page.entries.map(({ key }) => key), page.folders, page.count];
     };
     expect(folders('_kvorum/')).toEqual([['_kvorum/a', '_kvorum/z'], [], 2]);

@@ -1,5 +1,6 @@
 /** Limit on the number of old versions, which the leader enforces by compaction. */
 import { afterEach, describe, expect, it } from 'vitest';
+import { finish } from '../../src/kv/slices.ts';
 import { KvorumError } from '../../src/errors.ts';
 import type { KvorumNode } from '../../src/index.ts';
 import { KvStore } from '../../src/kv/store.ts';
@@ -54,8 +55,8 @@ class Leader {
       return { type: 'put', key, value: new Uint8Array(1), contentType: null, lease: null, prev: false } as const;
     });
     // oxlint-disable-next-line unicorn/no-thenable
-    this.kv.txn({ compare: [], then, otherwise: [] }, CONTEXT);
-    this.kv.deleteRange({ start: `e/${revision}/`, end: `e/${revision}0` });
+    finish(this.kv.txn({ compare: [], then, otherwise: [] }, CONTEXT));
+    finish(this.kv.deleteRange({ start: `e/${revision}/`, end: `e/${revision}0` }));
   }
 
   /** Advances time by one tick of the leader. */
@@ -123,9 +124,9 @@ describe('the compactor', () => {
         return { type: 'put', key, value: new Uint8Array(1), contentType: null, lease: null, prev: false } as const;
       });
       // oxlint-disable-next-line unicorn/no-thenable
-      leader.kv.txn({ compare: [], then, otherwise: [] }, CONTEXT);
+      finish(leader.kv.txn({ compare: [], then, otherwise: [] }, CONTEXT));
     }
-    leader.kv.deleteRange({ start: '', end: null });
+    finish(leader.kv.deleteRange({ start: '', end: null }));
     expect(leader.kv.supersededVersions).toBe(12_000);
     const { revision } = leader.kv;
     for (let i = 0; i < 30; i++) await leader.tick();

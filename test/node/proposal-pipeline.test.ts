@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 
 import { encodeProposal } from '../../src/machine/command.ts';
 import { realEnvironment } from '../../src/node/platform/env.ts';
+import { NO_COST } from '../../src/node/replica/pacing/command-cost.ts';
 import { ProposalPipeline, type ProposalPipelineOptions } from '../../src/node/replica/proposal-pipeline.ts';
 import type { Proposal } from '../../src/node/replica/proposals.ts';
 import { MemoryTracer } from '../memory-tracer.ts';
@@ -11,7 +12,7 @@ test('each traced command of a frame gets the span of its caller, and each trace
   const tracer = new MemoryTracer();
   const added: Proposal[] = [];
   const pipeline = new ProposalPipeline({
-    ...{ env: realEnvironment, group: 1, id: 'n1', bootEpoch: 1, tracer },
+    ...{ env: realEnvironment, group: 1, id: 'n1', bootEpoch: 1, tracer, costOf: () => NO_COST },
     proposals: { add: (proposal: Proposal) => added.push(proposal) },
   } as unknown as ProposalPipelineOptions);
   const operation = { type: 'compact', revision: 1 } as const;

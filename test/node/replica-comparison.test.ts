@@ -88,8 +88,8 @@ test('a flipped bit on one replica is reported within 4,096 log entries, and the
         platform.joined?.(parts);
         if (node.name !== 'n3') return;
         const { machine } = parts.replica;
-        const apply = machine.apply.bind(machine);
-        vi.spyOn(machine, 'apply').mockImplementation((entry) => {
+        const apply = machine.applyInSteps.bind(machine);
+        vi.spyOn(machine, 'applyInSteps').mockImplementation((entry) => {
           if (entry.index !== 100) return apply(entry);
           const data = Uint8Array.from(entry.data);
           data[Buffer.from(data).indexOf('value') + 1]! ^= 1;

@@ -4,11 +4,12 @@ import type { Proposal } from '../../src/node/replica/proposals.ts';
 import type { PendingRead } from '../../src/node/replica/reads.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
 import { VirtualTime } from '../../src/testing/virtual-time.ts';
+import { storeOf } from '../kv/store-of.ts';
 
 /** Replica of a cluster at level 1; transactions need a later level. */
 function replicaAt(levels: { own: number; cluster: number }) {
   const proposed: Proposal[] = [];
-  const machine = { featureLevel: levels.own };
+  const machine = { featureLevel: levels.own, kv: storeOf().store };
   const replica = {
     group: 1,
     machine,

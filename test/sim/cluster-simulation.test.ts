@@ -27,6 +27,7 @@ const REACHED = [
   'proposal refused: transferring',
   'a forwarded proposal is returned',
   'overlay twice full',
+  'an entry is applied in slices',
   'a follower needs compacted entries',
   'a later chunk of a snapshot',
   'reads wait across a snapshot',

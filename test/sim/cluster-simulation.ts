@@ -121,7 +121,8 @@ export class ClusterSimulation {
       clockRate: (name) => plan.clockRates[(Number(name.slice(1)) - 1) % plan.clockRates.length] ?? 1,
       platform: (node, platform) => {
         if (node.starts === 1) node.jumpClock(TO_2027_MS);
-        return this.#observer.platform(node, this.#upgrade.platform(node, platform, this.#cluster.now));
+        const sliced = { ...platform, slicing: plan.slicing };
+        return this.#observer.platform(node, this.#upgrade.platform(node, sliced, this.#cluster.now));
       },
       ended: (node) => {
         this.#observer.ended(node);

@@ -191,6 +191,7 @@ function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode)
       if (state.overlayBytes > maxOverlayBytes) marks.hit('overlay full');
       if (state.overlayBytes > 2 * maxOverlayBytes) marks.hit('overlay twice full');
     },
+    prepareFlush: (stepBytes) => state.prepareFlush(stepBytes),
     stageFlush(maxBytes) {
       const bytes = state.stageFlush(maxBytes);
       if (bytes > 0) marks.moment('flushing', simNode);

@@ -443,6 +443,7 @@ export class ObservedNode implements NodeView {
   #checkState(): void {
     const machine = this.#parts?.replica.machine;
     if (machine === undefined) return;
+    if (machine.isApplying) return this.#observer.marks.hit('an entry is applied in slices');
     this.#observer.guard(() => {
       this.#observer.stateReached(machine.appliedIndex, machine.digest());
       checkState(machine);
@@ -457,7 +458,7 @@ export class ObservedNode implements NodeView {
     if (this.#parts === null || this.#parts.replica.loading) return;
     const { replica, services } = this.#parts;
     const { machine } = replica;
-    if (machine.appliedIndex <= this.#servicesChecked) return;
+    if (machine.isApplying || machine.appliedIndex <= this.#servicesChecked) return;
     this.#servicesChecked = machine.appliedIndex;
     this.#observer.guard(() => checkServices(machine, services));
   }

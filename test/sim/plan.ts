@@ -5,6 +5,7 @@
  * in others. Every fault has a random generator of its own. So removing one does not change the
  * others, and a failing plan can be shrunk.
  */
+import type { Slicing } from '../../src/node/platform/platform.ts';
 import { Random } from '../../src/testing/random.ts';
 import { MEMBER_KINDS, type MemberKind } from './member-faults.ts';
 import { MOMENTS, SHARD_MOMENTS, type Moment } from './coverage-marks.ts';
@@ -122,6 +123,8 @@ export interface Plan {
     readonly maxUncommittedBytes: number;
     readonly maxPending: number;
   };
+  /** Slices so small that most transactions, lists and ends of leases take several turns. */
+  readonly slicing?: Slicing | undefined;
   readonly network: { readonly delayMs: number; readonly jitterMs: number; readonly loss: number };
   readonly disk: { readonly writeMs: number; readonly jitterMs: number };
   /** Rate of each node's clock. */
@@ -207,10 +210,15 @@ export function drawPlan(seed: number): Plan {
     largeValues: shape.chance(lagging ? 0.5 : 0.2),
     ballastBytes: shape.pick(lagging ? [2000, 100_000, 100_000] : [0, 0, 0, 0, 0, 100_000]),
     early,
+    slicing: drawSlicing(new Random(seed + 0.4375 * 2 ** 32)),
     upgradeAtMs: drawUpgrade(new Random(seed + 0.375 * 2 ** 32), faultPhaseMs, faults),
     coordination: drawCoordination(coordination, faultPhaseMs),
     faults,
   };
+}
+
+function drawSlicing(random: Random): Slicing | undefined {
+  return random.chance(0.4) ? { stepWork: random.pick([1, 4, 16]), sliceMs: random.pick([0.05, 0.2, 1]) } : undefined;
 }
 
 /** A member that is lost for good would block the upgrade for ever. */

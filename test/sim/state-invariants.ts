@@ -1,4 +1,5 @@
 /** Invariants of the state of every replica after every entry, under any fault. */
+import { finish } from '../../src/kv/slices.ts';
 import type { Machine } from '../../src/machine/machine.ts';
 import type { Space } from '../../src/shard/space.ts';
 import type { LockKind, LockRecord } from '../../src/lock/types.ts';
@@ -30,7 +31,7 @@ export function checkState({ kv, coordinator }: Machine): void {
   }
   for (const { id, remainingMs, ttlMs } of leases.all()) {
     demand(remainingMs > 0 && remainingMs <= ttlMs, `lease ${id} has ${remainingMs} of ${ttlMs} ms left`);
-    for (const key of kv.keysOf(id))
+    for (const key of finish(kv.keysOf(id)))
       demand(kv.meta(key)?.lease === id, `${key} hangs on lease ${id} and does not know`);
   }
   const { table } = coordinator.shards;

@@ -24,6 +24,7 @@ export type Step =
       readonly mergeBelowBytes: number;
     }
   | { readonly type: 'flush'; readonly maxBytes: number }
+  | { readonly type: 'prepare'; readonly stepBytes: number }
   | { readonly type: 'compact'; readonly at: number }
   | { readonly type: 'hardState' }
   | { readonly type: 'snapshot'; readonly ahead: number; readonly records: number }
@@ -111,6 +112,9 @@ export class Twin {
       }
       case 'flush':
         state.stageFlush(step.maxBytes);
+        break;
+      case 'prepare':
+        state.prepareFlush(step.stepBytes);
         break;
       case 'compact': {
         // Only flushed entries may be compacted.

@@ -31,6 +31,10 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
       weight: 3,
       arbitrary: fc.record({ type: fc.constant('flush' as const), maxBytes: fc.integer({ min: 1, max: 2000 }) }),
     },
+    {
+      weight: 3,
+      arbitrary: fc.record({ type: fc.constant('prepare' as const), stepBytes: fc.integer({ min: 1, max: 200 }) }),
+    },
     { weight: 2, arbitrary: fc.record({ type: fc.constant('compact' as const), at: share }) },
     { weight: 2, arbitrary: fc.constant<Step>({ type: 'hardState' }) },
     {

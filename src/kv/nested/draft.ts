@@ -3,13 +3,15 @@
  * The store does not change, so a transaction can be refused at any step.
  */
 import { KvorumError } from '../../errors.ts';
+import { compareKeys } from '../keys.ts';
+import { Sorter, type Sliced, type WorkMeter } from '../slices.ts';
 import { MAX_TXN_ANSWER_BYTES } from '../txn.ts';
 import type { ByteKey, KeyEntry, KeyRange, KvEntry } from '../types.ts';
 import { type KeyVersion, versionAt } from '../versions/key-version.ts';
 
 /** Size counted for each entry of an answer, besides its key, value and content type. */
 const ENTRY_BYTES = 64;
-/** Maximum work of a transaction, in visited keys. All replicas do nothing else meanwhile. */
+/** Maximum work of a transaction, in visited keys. No other entry is applied meanwhile. */
 export const MAX_WORK = 2_000_000;
 /** Work of reading a value to compare or sort it, and the bytes that count as one more key. */
 const WORK_OF_READ = 16;
@@ -22,6 +24,9 @@ export interface DraftSource {
   checkRevision(revision: number): void;
   /** Visits the newest version of each key, deletions included, while `visit` returns true. */
   visit(range: KeyRange, visit: (latest: KeyVersion) => boolean): void;
+  /** Like `visit`, in steps. */
+  walk(range: KeyRange, visit: (latest: KeyVersion) => boolean): Sliced<void>;
+  readonly meter: WorkMeter;
   count(range: KeyRange): number;
   entry(version: KeyVersion): KvEntry;
 }
@@ -31,6 +36,11 @@ export type DraftVersion = KeyVersion | KvEntry;
 
 /** Entry to put, or key to delete. */
 export type DraftWrite = KvEntry | ByteKey;
+
+interface Selection {
+  readonly versions: DraftVersion[];
+  readonly count: number;
+}
 
 export class Draft {
   /** Writes in the order of the steps. */
@@ -44,6 +54,10 @@ export class Draft {
 
   constructor(source: DraftSource) {
     this.#source = source;
+  }
+
+  get meter(): WorkMeter {
+    return this.#source.meter;
   }
 
   /** Revision that the store has after the writes so far. */
@@ -74,7 +88,7 @@ export class Draft {
    * Returns the first `limit` keys of a range in order, and the number of all its keys. `revision`:
    * a readable revision of the store, or 0 for the draft.
    */
-  select(range: KeyRange, revision = 0, limit = Number.POSITIVE_INFINITY): { versions: DraftVersion[]; count: number } {
+  *select(range: KeyRange, revision = 0, limit = Number.POSITIVE_INFINITY): Sliced<Selection> {
     const { start, end } = range;
     const at = revision === 0 ? this.#source.revision : revision;
     const hasWrites = revision === 0 && this.writes.length > 0;
@@ -83,10 +97,11 @@ export class Draft {
     const versions: DraftVersion[] = [];
     let count = 0;
     if (end !== null && end <= start) return { versions, count };
-    this.#source.visit(range, (latest) => {
+    yield* this.#source.walk(range, (latest) => {
       this.spend(1);
       for (let newer: KeyVersion | null = latest; newer !== null && newer.modRevision > at; newer = newer.older) {
         this.spend(1);
+        this.meter.total++;
       }
       const version = versionAt(latest, at);
       if (version === null || (hasWrites && this.#written.has(version.key))) return true;
@@ -97,8 +112,8 @@ export class Draft {
     if (!hasWrites) return { versions, count };
     const puts = this.#putsIn(range);
     if (puts.length === 0) return { versions, count };
-    const merged = [...versions, ...puts].sort((a, b) => (a.key < b.key ? -1 : 1));
-    return { versions: merged.slice(0, limit), count: count + puts.length };
+    const sorter = new Sorter<DraftVersion>(this.meter, (a, b) => compareKeys(a.key, b.key), limit);
+    return { versions: yield* sorter.sort(versions.concat(puts)), count: count + puts.length };
   }
 
   #putsIn({ start, end }: KeyRange): readonly KvEntry[] {
@@ -107,6 +122,7 @@ export class Draft {
       return entry === undefined ? [] : [entry];
     }
     this.spend(this.#puts.size);
+    this.meter.total += this.#puts.size;
     return [...this.#puts.values()].filter(({ key }) => key >= start && (end === null || key < end));
   }
 
@@ -128,6 +144,7 @@ export class Draft {
   /** Returns an entry without its value for the answer. */
   answerKey({ key, createRevision, modRevision, version, lease }: DraftVersion): KeyEntry {
     this.#addToAnswer(ENTRY_BYTES + key.length);
+    this.meter.total += WORK_OF_READ;
     return { key, createRevision, modRevision, version, lease };
   }
 

@@ -17,6 +17,7 @@ import { mix32, xxh32 } from '../checksum.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { KeyVersion } from './key-version.ts';
 import { RecordReader, RecordWriter, historyKey } from '../record.ts';
+import { workOfRecord, type WorkMeter } from '../slices.ts';
 import type { ByteKey, Change, KvEntry, RecordView } from '../types.ts';
 
 /**
@@ -36,6 +37,7 @@ export const EMPTY_REVISION = 1;
 export class History {
   readonly #view: RecordView;
   readonly #index: KeyIndex;
+  readonly #meter: WorkMeter;
   readonly #writer = new RecordWriter();
   readonly #reader = new RecordReader();
   #bytes = 0;
@@ -54,7 +56,8 @@ export class History {
   readonly #writesOf = new Map<number, number>();
   #pruneAt = PRUNE_FROM;
 
-  constructor(view: RecordView, index: KeyIndex) {
+  constructor(view: RecordView, index: KeyIndex, meter: WorkMeter) {
+    this.#meter = meter;
     this.#view = view;
     this.#index = index;
   }
@@ -96,6 +99,7 @@ export class History {
   /** Reads the entry of a version. Throws ERR_CORRUPT if its record is damaged or missing. */
   entry(version: KeyVersion): KvEntry {
     const { modRevision, subOperation } = version;
+    this.#meter.total += workOfRecord(version.size);
     const record = this.#view.get(historyKey(modRevision, subOperation));
     if (record === undefined) throw missing(modRevision, subOperation);
     const reader = this.#reader;
@@ -189,6 +193,7 @@ export class History {
       value,
     });
     this.#view.append(historyKey(modRevision, subOperation), record);
+    this.#meter.total += workOfRecord(record.length);
     this.#writer.reuseLast();
     this.#bytes += costOf(version.key, version.size);
     this.#mixDigest(this.#writer.checksum, modRevision);
@@ -240,6 +245,7 @@ export class History {
 
   #erase(version: KeyVersion): void {
     this.#view.erase(historyKey(version.modRevision, version.subOperation));
+    this.#meter.total += workOfRecord(0);
     this.#bytes -= costOf(version.key, version.size);
     this.#mixDigest(version.subOperation, ~version.modRevision);
   }

@@ -38,6 +38,7 @@ export class KeyIndex {
   #bounds: ByteKey[] = [];
   #size = 0;
   #live = 0;
+  #keyBytes = 0;
   // Position that the last `find` reached; valid until the index changes its shape.
   #chunkAt = 0;
   #entryAt = 0;
@@ -50,6 +51,11 @@ export class KeyIndex {
 
   get live(): number {
     return this.#live;
+  }
+
+  /** Length of all keys together. */
+  get keyBytes(): number {
+    return this.#keyBytes;
   }
 
   /** Newest version of a key, which may be a tombstone. */
@@ -79,6 +85,7 @@ export class KeyIndex {
       this.#chunks.push({ entries: [version], live: liveNow });
       this.#bounds.push(key);
       this.#size = 1;
+      this.#keyBytes = key.length;
       this.#live = liveNow;
       return;
     }
@@ -93,6 +100,7 @@ export class KeyIndex {
     }
     this.#foundKey = null;
     this.#size++;
+    this.#keyBytes += key.length;
     this.#live += liveNow;
     if (entries.length < MAX_CHUNK) {
       chunk.live += liveNow;
@@ -122,6 +130,7 @@ export class KeyIndex {
     this.#foundKey = null;
     chunk.entries.splice(this.#entryAt, 1);
     this.#size--;
+    this.#keyBytes -= key.length;
     if (found.version !== 0) {
       chunk.live--;
       this.#live--;
@@ -165,15 +174,16 @@ export class KeyIndex {
 
   /**
    * Replaces each newest version in [start, end) by the result of `replace`, which returns the same
-   * version for no change.
+   * version for no change, and null to stop.
    */
-  replaceRange(start: ByteKey, end: ByteKey | null, replace: (version: KeyVersion) => KeyVersion): void {
+  replaceRange(start: ByteKey, end: ByteKey | null, replace: (version: KeyVersion) => KeyVersion | null): void {
     for (let at = this.#chunkOf(start), first = true; at < this.#chunks.length; at++, first = false) {
       const chunk = this.#chunks[at] as Chunk;
       for (let i = first ? lowerBound(chunk.entries, start) : 0; i < chunk.entries.length; i++) {
         const before = chunk.entries[i] as KeyVersion;
         if (end !== null && before.key >= end) return;
         const after = replace(before);
+        if (after === null) return;
         const change = (after.version === 0 ? 0 : 1) - (before.version === 0 ? 0 : 1);
         chunk.entries[i] = after;
         chunk.live += change;
@@ -198,12 +208,23 @@ export class KeyIndex {
     return whole - this.#liveBelow(first, start) + (end === null ? 0 : this.#liveBelow(last, end));
   }
 
+  /** Upper bound of the keys in [start, end), tombstones included. Exact within one chunk. */
+  extent(start: ByteKey, end: ByteKey | null): number {
+    if (this.#chunks.length === 0 || (end !== null && end <= start)) return 0;
+    const first = this.#chunkOf(start);
+    const last = end === null ? this.#chunks.length - 1 : this.#chunkOf(end);
+    const { entries } = this.#chunks[last] as Chunk;
+    const inLast = end === null ? entries.length : lowerBound(entries, end);
+    return (last - first) * MAX_CHUNK + inLast - lowerBound((this.#chunks[first] as Chunk).entries, start);
+  }
+
   /** Replaces the whole content. `entries` are newest versions, sorted by key. */
   build(entries: readonly KeyVersion[]): void {
     this.#chunks = [];
     this.#bounds = [];
     this.#foundKey = null;
     this.#size = entries.length;
+    this.#keyBytes = entries.reduce((sum, { key }) => sum + key.length, 0);
     this.#live = 0;
     for (let at = 0; at < entries.length; at += BUILD_CHUNK) {
       const chunk = makeChunk(entries.slice(at, at + BUILD_CHUNK));

@@ -3,6 +3,7 @@
  * or confirms a read, and maps the result to an answer or a KvorumError.
  */
 import { DEFAULT_PAGE, MAX_PAGE } from '../../api/limits.ts';
+import { atOnce } from '../../kv/slices.ts';
 import type { KeyRange } from '../../kv/types.ts';
 import {
   checkLeaseId,
@@ -93,11 +94,16 @@ export class KvApi {
   async get(key: Key, options: ReadOptions = {}): Promise<GetAnswer> {
     const byteKey = this.#calls.key(key);
     checkRevision(options.revision);
-    await this.#calls.confirm(options);
-    const { machine } = this.#calls;
     const { revision } = options;
-    if (revision === undefined) return { revision: machine.revision, entry: machine.kv.get(byteKey) };
-    return { revision: machine.revision, entry: machine.kv.getAt(byteKey, revision) };
+    return await this.#calls.read(
+      options,
+      ({ kv }) => kv.estimate().get(byteKey, revision),
+      ({ kv }) =>
+        atOnce({
+          revision: kv.revision,
+          entry: revision === undefined ? kv.get(byteKey) : kv.getAt(byteKey, revision),
+        }),
+    );
   }
 
   async list(options: ListOptions = {}): Promise<ListAnswer> {
@@ -112,23 +118,22 @@ export class KvApi {
     }
     checkRevision(options.revision);
     if (options.delimiter !== undefined) return this.#folders(options, options.delimiter, limit, cursor);
-    await this.#calls.confirm(options);
-    const { machine } = this.#calls;
-    const revision = cursor?.revision ?? options.revision ?? machine.revision;
-    const result = machine.kv.range(
-      {
-        ...bounds,
-        limit,
-        after: cursor?.after ?? null,
-        keysOnly: options.keysOnly ?? false,
-        countOnly: options.countOnly ?? false,
-        maxBytes: MAX_LIST_BYTES,
-        knownCount: cursor?.count ?? null,
-        sizes: options.sizes ?? false,
-      },
-      revision,
+    const given = cursor?.revision ?? options.revision;
+    const query = {
+      ...bounds,
+      limit,
+      after: cursor?.after ?? null,
+      keysOnly: options.keysOnly ?? false,
+      countOnly: options.countOnly ?? false,
+      maxBytes: MAX_LIST_BYTES,
+      knownCount: cursor?.count ?? null,
+      sizes: options.sizes ?? false,
+    };
+    const { revision, entries, count, more } = await this.#calls.read(
+      options,
+      ({ kv }) => kv.estimate().page(query, given),
+      ({ kv }) => kv.rangeInSteps(query, given),
     );
-    const { entries, count, more } = result;
     const last = entries.at(-1);
     const nextCursor =
       more && last !== undefined ? encodeCursor({ ...bounds, revision, after: last.key, count }) : null;
@@ -146,10 +151,13 @@ export class KvApi {
     if (cursor !== null && !(cursor.after.startsWith(prefix) && cursor.end === prefixBounds(prefix).end)) {
       throw invalid('the cursor does not fit a list with a delimiter; pass nextCursor of the previous page');
     }
-    await this.#calls.confirm(options);
-    const { kv, revision } = this.#calls.machine;
     const query = { prefix, delimiter, limit, after: cursor?.after ?? null, keysOnly, sizes, maxBytes: MAX_LIST_BYTES };
-    const { entries, folders, count, last, more } = kv.folders(query);
+    const { revision, entries, folders, count, last, more } = await this.#calls.read(
+      options,
+      // A folder stands for any number of keys, so each key of the prefix may be the next entry.
+      ({ kv }) => kv.estimate().page({ ...query, ...prefixBounds(prefix), limit: Infinity, countOnly }),
+      ({ kv }) => kv.folders(query),
+    );
     const nextCursor =
       more && last !== null ? encodeCursor({ ...prefixBounds(prefix), revision, after: last, count }) : null;
     return { revision, entries, count, nextCursor, folders };

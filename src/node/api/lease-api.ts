@@ -2,7 +2,9 @@
 import { MAX_PAGE } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Lease } from '../../kv/leases.ts';
+import type { Sliced } from '../../kv/slices.ts';
 import type { Coordinator } from '../../machine/coordinator.ts';
+import type { Machine } from '../../machine/machine.ts';
 import { currentCaller } from '../platform/caller.ts';
 import {
   checkLeaseId,
@@ -61,33 +63,52 @@ export class LeaseApi implements Leases {
 
   async get(id: string, options: StateOptions = {}): Promise<LeaseInfo> {
     checkLeaseId(id);
-    await this.#calls.confirm(options);
-    this.#calls.checkLeaseOwner(id);
-    const lease = this.#calls.machine.coordinator.leases.get(id);
-    if (lease === null) throw gone(id);
-    return this.#info(lease);
+    return await this.#calls.read(
+      options,
+      ({ kv }) => kv.estimate().keys(kv.keyCountOf(id)),
+      (machine) => {
+        this.#calls.checkLeaseOwner(id);
+        const lease = machine.coordinator.leases.get(id);
+        if (lease === null) throw gone(id);
+        return this.#info(lease, machine);
+      },
+    );
   }
 
   async list(options: StateOptions & { readonly after?: string } = {}): Promise<readonly LeaseInfo[]> {
     const after = options.after === undefined ? null : checkLeaseId(options.after);
-    await this.#calls.confirm(options);
-    const { access, coordinator } = this.#calls.machine;
-    const visible = VisibleDetails.by(access);
-    return coordinator.leases.list(after, MAX_PAGE).map((lease) => {
-      const info = this.#info(lease);
-      return visible.hasOwnerOfLease(lease) ? info : { ...info, owner: null };
-    });
+    const page = ({ coordinator }: Machine): readonly Lease[] => coordinator.leases.list(after, MAX_PAGE);
+    return await this.#calls.read(
+      options,
+      (machine) =>
+        machine.kv.estimate().keys(page(machine).reduce((sum, { id }) => sum + 1 + machine.kv.keyCountOf(id), 0)),
+      (machine) => {
+        const visible = VisibleDetails.by(machine.access);
+        return this.#infos(
+          page(machine).map((lease) => [lease, visible.hasOwnerOfLease(lease)]),
+          machine,
+        );
+      },
+    );
   }
 
-  #info(lease: Lease): LeaseInfo {
+  *#infos(leases: readonly (readonly [Lease, showsOwner: boolean])[], machine: Machine): Sliced<readonly LeaseInfo[]> {
+    const infos: LeaseInfo[] = [];
+    for (const [lease, showsOwner] of leases) {
+      const info = yield* this.#info(lease, machine);
+      infos.push(showsOwner ? info : { ...info, owner: null });
+    }
+    return infos;
+  }
+
+  *#info(lease: Lease, { kv, coordinator }: Machine): Sliced<LeaseInfo> {
     const { id, ttlMs, remainingMs } = lease;
-    const { kv, coordinator } = this.#calls.machine;
     return {
       id,
       ttlMs,
       remainingMs: this.#lessor.remainingMs(id, this.#calls.env.now()) ?? remainingMs,
       owner: ownerOfLease(lease, coordinator),
-      keys: kv.keysOf(id).slice(0, MAX_PAGE),
+      keys: yield* kv.keysOf(id, MAX_PAGE),
       locks: coordinator.locks.namesOf(id),
     };
   }

@@ -13,7 +13,9 @@ import {
 } from '../../api/limits.ts';
 import type { Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
+import type { Cost } from '../../kv/cost.ts';
 import { bytesToKey, prefixEnd, textToKey } from '../../kv/keys.ts';
+import { finish, type Sliced } from '../../kv/slices.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import { needsOf, needsOfLease } from '../../machine/access/needs.ts';
 import { encodePrincipal, type Need } from '../../machine/access/policy.ts';
@@ -21,10 +23,11 @@ import { encodeProposal, featureLevelOf, featureNameOf } from '../../machine/com
 import { featureLevelMessage } from '../../machine/feature-level.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Command, CommandResult, Once, Operation } from '../../machine/types.ts';
-import { currentCaller } from '../platform/caller.ts';
+import { currentCaller, runAs } from '../platform/caller.ts';
 import { currentSpan } from '../platform/current-span.ts';
 import type { Environment } from '../platform/env.ts';
 import type { AccessGate } from './access/access-gate.ts';
+import { costOfCommand, isLight } from '../replica/pacing/command-cost.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { Caller } from '../../api/access.ts';
 import type { CallOptions, Key, Limits, ReadOptions, Value } from '../../api/kvorum-node.ts';
@@ -297,6 +300,7 @@ export class RequestHandler {
       const span = currentSpan();
       this.#replica.propose({
         data,
+        cost: costOfCommand(operation, this.machine.kv),
         deadline: startedAt + timeoutMs,
         span,
         done: (error, result) => {
@@ -312,23 +316,43 @@ export class RequestHandler {
     });
   }
 
-  /** Resolves when the local state may be read. */
+  /**
+   * Confirms a read whose work or answer can be large, and runs it. A light read runs at once, and
+   * any other waits for memory and for its turn. `begin` runs as the caller; its steps do not.
+   */
+  async read<T>(
+    options: ReadOptions,
+    costOf: (machine: Machine) => Cost,
+    begin: (machine: Machine) => Sliced<T>,
+  ): Promise<T> {
+    const startedAt = this.env.now();
+    await this.confirm(options);
+    const { machine } = this;
+    if (isLight(costOf(machine))) return finish(begin(machine));
+    const deadline = startedAt + checkTimeout(options.timeoutMs);
+    const caller = currentCaller();
+    return await new Promise((resolve, reject) => {
+      const asCaller = (latest: Machine): Sliced<T> => runAs(caller, () => begin(latest));
+      this.#replica.readLong({ deadline, signal: options.signal, begin: asCaller, resolve, reject });
+    });
+  }
+
+  /** Resolves when the local state may be read, until the caller awaits something else. */
   async confirm(options: ReadOptions): Promise<void> {
     const { consistency = 'linearizable' } = options;
     if (consistency !== 'linearizable' && consistency !== 'stale') {
       throw invalid(`consistency must be linearizable or stale, not ${String(consistency)}`);
     }
     const timeoutMs = checkTimeout(options.timeoutMs);
-    if (consistency === 'stale') {
-      this.#timer?.read(0);
-      if (!this.#replica.loading) return;
+    if (consistency === 'stale' && this.#replica.loading) {
       throw new KvorumError('ERR_OVERLOADED', 'this node is loading a snapshot; retry soon');
     }
-    this.checkStall();
+    if (consistency === 'linearizable') this.checkStall();
     const startedAt = this.env.now();
-    // A snapshot may have begun to replace the state since the confirmation. If so, wait again.
-    do await this.#barrier(startedAt + timeoutMs, options.signal);
-    while (this.#replica.loading);
+    if (consistency === 'linearizable') await this.#barrier(startedAt + timeoutMs, options.signal, false);
+    // A snapshot may have begun to replace the state, or an entry may be applied in part.
+    while (this.#replica.loading || this.machine.isApplying)
+      await this.#barrier(startedAt + timeoutMs, options.signal, true);
     this.#timer?.read(this.env.now() - startedAt);
   }
 
@@ -342,7 +366,7 @@ export class RequestHandler {
     if (this.#replica.stallError) throw this.#replica.stallError;
   }
 
-  #barrier(deadline: number, signal: AbortSignal | undefined): Promise<void> {
+  #barrier(deadline: number, signal: AbortSignal | undefined, isStale: boolean): Promise<void> {
     return new Promise((resolve, reject) => {
       if (signal?.aborted === true) {
         reject(signal.reason as Error);
@@ -351,15 +375,18 @@ export class RequestHandler {
       const onAbort = signal === undefined ? null : () => reject(signal.reason as Error);
       if (onAbort !== null) signal?.addEventListener('abort', onAbort, { once: true });
       const span = currentSpan();
-      this.#replica.read({
-        deadline,
-        done: (error) => {
-          if (error === null) span?.addEvent('kvorum.read_confirmed');
-          if (onAbort !== null) signal?.removeEventListener('abort', onAbort);
-          if (error === null) resolve();
-          else reject(error);
+      this.#replica.read(
+        {
+          deadline,
+          done: (error) => {
+            if (error === null) span?.addEvent('kvorum.read_confirmed');
+            if (onAbort !== null) signal?.removeEventListener('abort', onAbort);
+            if (error === null) resolve();
+            else reject(error);
+          },
         },
-      });
+        isStale,
+      );
     });
   }
 

@@ -17,6 +17,14 @@ export function processId({ env, pid }: Pick<Platform, 'env' | 'pid'>): string {
   return `${pid} ${env.wallTime()} ${env.now()}`;
 }
 
+/** Slices on virtual time, in which work takes no time by itself. */
+export interface Slicing {
+  /** Work of one step. A small value cuts even small entries. */
+  readonly stepWork: number;
+  /** Time after which the next slice begins. */
+  readonly sliceMs: number;
+}
+
 export interface Platform {
   readonly env: Environment;
   /** Process id, shown in /v1/cluster. */
@@ -46,4 +54,6 @@ export interface Platform {
   readonly openAuditLog?: (options: AuditLogOptions) => AuditTrail;
   /** Highest feature level that this node supports. Default: that of this version. */
   readonly featureLevel?: number;
+  /** Set by the simulator only. */
+  readonly slicing?: Slicing | undefined;
 }

@@ -3,8 +3,8 @@ import { isHistoryKey } from '../../kv/record.ts';
 import { Machine } from '../../machine/machine.ts';
 import type { GroupStore } from '../../storage/types.ts';
 
-export async function loadMachine(store: GroupStore): Promise<Machine> {
-  const machine = new Machine(store.state);
+export async function loadMachine(store: GroupStore, stepWork?: number): Promise<Machine> {
+  const machine = new Machine(store.state, { stepWork });
   await store.state.scan((record) => machine.restore(record), { hasOwnChecksum: isHistoryKey });
   machine.restored();
   return machine;

@@ -2,9 +2,11 @@
  * Moves proposals from the queue to a log. The leader appends them in batches, any other node
  * forwards them to the leader. Also answers the frames of nodes that forward proposals here.
  */
+import type { Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
-import { faultOfCommand, stampTime } from '../../machine/command.ts';
-import type { CommandResult, Effect } from '../../machine/types.ts';
+import type { Cost } from '../../kv/cost.ts';
+import { checkedCommand, stampTime } from '../../machine/command.ts';
+import type { CommandResult, Effect, Operation } from '../../machine/types.ts';
 import type { GroupId, NodeId, RaftCore, SoftState } from '../../raft/types.ts';
 import type { Channel } from '../../transport/types.ts';
 import {
@@ -16,9 +18,12 @@ import {
   type Tracer,
 } from '../../tracing.ts';
 import type { Environment } from '../platform/env.ts';
-import { BatchGate, type Waiters } from './batch-gate.ts';
-import { encodeAnswers, encodePropose, type Answer, type ProposeFrame, type ResultFrame } from './forwarding.ts';
-import { outcomeUnknown, type Proposal, type Proposals } from './proposals.ts';
+import { BatchGate } from './batch-gate.ts';
+import { encodePropose, type ProposeFrame, type ResultFrame } from './forwarding.ts';
+import type { Applier } from './pacing/applier.ts';
+import { ForwardedAnswers } from './pacing/forwarded-answers.ts';
+import { isLongCommand, ProposalWindow } from './pacing/proposal-window.ts';
+import { noLeader, type Proposal, type Proposals } from './proposals.ts';
 import type { StateClock } from './state-clock.ts';
 
 /** Limits of one append: proposals, and their bytes. */
@@ -42,10 +47,13 @@ export interface ProposalPipelineOptions {
   readonly tracer: Tracer | null;
   readonly send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]) => boolean;
   /**
-   * The disk is slower than the state machine: no new entries for now. Callers wait in a bounded
-   * queue.
+   * The disk is slower than the state machine: only urgent entries for now. Other callers wait in a
+   * bounded queue.
    */
   readonly congested: () => boolean;
+  readonly applier: Pick<Applier, 'isBehind' | 'takesUrgent'>;
+  readonly budget: Budget;
+  readonly costOf: (operation: Operation) => Cost;
   /** Asks the loop for a turn. */
   readonly wake: () => void;
 }
@@ -56,27 +64,45 @@ export class ProposalPipeline {
   /** Cancels the timer of the gate's wait; null if none is set. */
   #cancelWait: (() => void) | null = null;
   #pausedForwardTo: { leader: NodeId; until: number } | null = null;
+  /** Batches that this leader has appended and not applied, oldest first. */
+  #unapplied: { readonly lastIndex: number; readonly window: ProposalWindow }[] = [];
+  /** Queued proposals wait because of the load, and not for a leader or a quorum. */
+  #isHoldingBack = false;
+  /** Callers that the entries since the last `applied` have put into the queue of a lock. */
+  #queuedWaiters = 0;
+  /** Requests of other nodes of which some commands are answered, and others are not. */
+  readonly #partlyAnswered = new Set<ForwardedAnswers>();
 
   constructor(options: ProposalPipelineOptions) {
     this.#options = options;
   }
 
   submit(now: number, { role, leader }: SoftState): void {
+    this.#isHoldingBack = false;
     if (this.#options.proposals.queued === 0) return;
     if (role === 'leader') this.#append(now);
     else if (leader !== null) this.#forward(leader, now);
   }
 
   #append(now: number): void {
-    const { core, proposals, congested, clock } = this.#options;
-    if (congested()) return;
+    const { applier, core, proposals, congested, clock } = this.#options;
     const delayMs = this.#gate.delay(proposals.queued, proposals.queuedBytes, now);
-    if (delayMs > 0) {
+    // The gate waits until the last batch is applied. If that takes long, renewals go ahead: once a
+    // renewal is in the log, no later expiry can end its lease.
+    if (delayMs > 0 && !applier.isBehind) {
       if (delayMs !== Infinity) this.#startWait(delayMs);
       return;
     }
     this.#stopWait();
-    const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES);
+    const window = new ProposalWindow();
+    for (const batch of this.#unapplied) window.addAll(batch.window);
+    const takesOthers = delayMs === 0 && !window.hasLong && !congested();
+    const admits = window.admitter({ takesUrgent: applier.takesUrgent, takesOthers, hasRoom: this.#hasRoom });
+    const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES, admits);
+    this.#isHoldingBack = proposals.queued > 0;
+    if (taken.length === 0) return;
+    // The other callers of the batch need not wait for a long entry.
+    if (window.hasLong) taken.sort((a, b) => Number(isLongCommand(a)) - Number(isLongCommand(b)));
     const time = clock.now();
     const data: Uint8Array[] = [];
     for (const proposal of taken) {
@@ -87,21 +113,29 @@ export class ProposalPipeline {
     switch (result.status) {
       case 'accepted':
         proposals.appended(taken, result.firstIndex, result.term);
-        this.#gate.appended(result.firstIndex + taken.length - 1, taken.length, now);
+        this.#appended(taken, result.firstIndex + taken.length - 1, now);
         return;
       case 'notLeader':
         proposals.putBack(taken);
         return;
       case 'refused':
-        // During a transfer of leadership proposals wait for the next leader. Too many uncommitted
-        // bytes are reported at once.
-        if (result.reason === 'transferring') proposals.putBack(taken);
-        else {
-          const overloaded = new KvorumError('ERR_OVERLOADED', 'too many bytes are waiting to be committed');
-          for (const proposal of taken) proposal.done(overloaded, null);
-        }
+        // Proposals wait for the next leader during a transfer, else for fewer uncommitted bytes.
+        this.#isHoldingBack = result.reason !== 'transferring';
+        proposals.putBack(taken);
     }
   }
+
+  #appended(batch: readonly Proposal[], lastIndex: number, now: number): void {
+    const window = new ProposalWindow();
+    for (const proposal of batch) window.add(proposal);
+    this.#unapplied.push({ lastIndex, window });
+    this.#gate.appended(lastIndex, batch.length, now);
+  }
+
+  readonly #hasRoom = (): boolean => this.#options.budget.hasRoom;
+
+  /** Returns the error of a proposal whose deadline has passed in the queue. */
+  readonly unsent = (): KvorumError => (this.#isHoldingBack ? this.#options.budget.late() : noLeader());
 
   #startWait(delayMs: number): void {
     const { env, wake } = this.#options;
@@ -121,8 +155,13 @@ export class ProposalPipeline {
     const { bootEpoch, group, id, proposals, send, tracer } = this.#options;
     const paused = this.#pausedForwardTo;
     if (leader === id || (paused !== null && paused.leader === leader && paused.until > now)) return;
+    const admits = proposals
+      .forwardedWindow()
+      .admitter({ takesUrgent: true, takesOthers: true, hasRoom: this.#hasRoom });
     while (proposals.queued > 0) {
-      const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES);
+      const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES, admits);
+      this.#isHoldingBack = taken.length === 0;
+      if (this.#isHoldingBack) return;
       const latest = taken.reduce((max, proposal) => Math.max(max, proposal.deadline), now);
       const request = proposals.forward(leader, taken);
       const commands = taken.map((proposal) => proposal.data);
@@ -135,18 +174,34 @@ export class ProposalPipeline {
     }
   }
 
+  /** Takes the result of an entry that the leader has applied. */
+  entryApplied(result: CommandResult | null): void {
+    if (result !== null && 'waitId' in result && result.token === null) this.#queuedWaiters++;
+  }
+
   /** The leader has applied everything up to `index`, which makes room for the next batch. */
-  applied(index: number, results: readonly (CommandResult | null)[], effects: readonly Effect[], now: number): void {
+  applied(index: number, effects: readonly Effect[], now: number): void {
     const { core, proposals } = this.#options;
-    const waiters = waitersOf(results, effects);
+    let granted = 0;
+    for (const each of effects) if (each.type === 'lock' && each.effect.type === 'granted') granted++;
     // The waiter may be at a follower, which learns of the grant with the commit index.
-    if (waiters.granted > 0) core.announceCommit();
-    this.#gate.applied(index, proposals.queued, waiters, now);
+    if (granted > 0) core.announceCommit();
+    this.#gate.applied(index, proposals.queued, { queued: this.#queuedWaiters, granted }, now);
+    this.#queuedWaiters = 0;
+    while ((this.#unapplied[0]?.lastIndex ?? Infinity) <= index) this.#unapplied.shift();
+  }
+
+  /** Sends the answers that this turn has given to other nodes. A renewal waits for no other. */
+  sendAnswers(): void {
+    for (const answers of this.#partlyAnswered) answers.send();
+    this.#partlyAnswered.clear();
   }
 
   roleChanged({ role }: SoftState, leaderChanged: boolean): void {
     if (role !== 'leader') {
       this.#gate.reset();
+      this.#unapplied = [];
+      this.#queuedWaiters = 0;
       this.#stopWait();
     }
     if (leaderChanged) this.#pausedForwardTo = null;
@@ -154,44 +209,27 @@ export class ProposalPipeline {
 
   /** Takes proposals that another node forwards. `leads`: this node is the leader. */
   proposeFrame(from: NodeId, frame: ProposeFrame, leads: boolean): void {
-    const { env, proposals, send } = this.#options;
-    const { commands, group, bootEpoch, request } = frame;
-    const answers: (Answer | null)[] = commands.map(() => null);
-    let open = commands.length;
-    const answer = (position: number, given: Answer): void => {
-      answers[position] = given;
-      open--;
-      if (open > 0) return;
-      // If these answers are lost, the asking node learns that the link is closed.
-      for (const { first, count, parts } of encodeAnswers({
-        group,
-        bootEpoch,
-        request,
-        first: 0,
-        answers: answers as Answer[],
-      })) {
-        if (send(from, 'client', parts)) continue;
-        // The answer exceeds the queue of the link. So the asking node is told at once that the
-        // outcome is unknown.
-        const error = outcomeUnknown('the answer is too large for the link to the node that was asked');
-        const instead = Array.from({ length: count }, (): Answer => ({ error, result: null, retry: false }));
-        for (const small of encodeAnswers({ group, bootEpoch, request, first, answers: instead })) {
-          send(from, 'client', small.parts);
-        }
-      }
+    const { costOf, env, proposals, send } = this.#options;
+    const { commands } = frame;
+    const answers = new ForwardedAnswers(frame, (parts) => send(from, 'client', parts));
+    const answer: ForwardedAnswers['add'] = (position, given) => {
+      answers.add(position, given);
+      if (answers.isComplete) answers.send();
+      else this.#partlyAnswered.add(answers);
     };
     const deadline = env.now() + Math.min(frame.timeoutMs, MAX_FORWARD_WAIT_MS);
     const traces = new Map(frame.traces);
     commands.forEach((data, position) => {
+      if (!leads) return answer(position, { error: null, result: null, retry: true });
       // A command that cannot be applied would stop every replica, so it must never enter the log.
-      const refused = leads ? faultOfCommand(data, this.#options.group) : null;
-      if (!leads || refused !== null) return answer(position, { error: refused, result: null, retry: !leads });
+      const command = checkedCommand(data, this.#options.group);
+      if (command instanceof KvorumError) return answer(position, { error: command, result: null, retry: false });
       const span = this.#spanOf(traces.get(position));
       const done: Proposal['done'] = (error, result) => {
         if (span !== undefined) endCommit(span, error);
         answer(position, { error, result, retry: false });
       };
-      proposals.add({ data, deadline, span, done });
+      proposals.add({ data, cost: costOf(command.operation), deadline, span, done });
     });
   }
 
@@ -211,14 +249,6 @@ export class ProposalPipeline {
     }
     proposals.answered(from, frame.request, frame.first, frame.answers);
   }
-}
-
-function waitersOf(results: readonly (CommandResult | null)[], effects: readonly Effect[]): Waiters {
-  let queued = 0;
-  let granted = 0;
-  for (const result of results) if (result !== null && 'waitId' in result && result.token === null) queued++;
-  for (const each of effects) if (each.type === 'lock' && each.effect.type === 'granted') granted++;
-  return { queued, granted };
 }
 
 function tracesOf(proposals: readonly Proposal[], leader: NodeId): (readonly [number, string])[] {

@@ -5,12 +5,12 @@
  */
 import { KvorumError } from '../../errors.ts';
 import type { NodeId } from '../../raft/types.ts';
-import { isKeepAlive } from '../../machine/command.ts';
 import type { CommandResult } from '../../machine/types.ts';
 import type { Span } from '../../tracing.ts';
 import { TransientMap } from '../../transient-map.ts';
+import { isUrgentCommand, ProposalWindow, type CostedCommand } from './pacing/proposal-window.ts';
 
-export interface Proposal {
+export interface Proposal extends CostedCommand {
   /** Encoded command, without its time stamp. */
   readonly data: Uint8Array;
   /** By the environment's monotonic clock. */
@@ -84,15 +84,15 @@ export class Proposals {
   }
 
   /**
-   * Queues a proposal, or ends it at once with ERR_OVERLOADED. Renewals of leases have twice the
+   * Queues a proposal, or ends it at once with ERR_OVERLOADED. Urgent proposals have twice the
    * room: an overload must not end the locks and shards of clients that are alive, whose return
    * would add to it.
    */
   add(proposal: Proposal): void {
-    const maxPending = this.#limits.maxPending * (isKeepAlive(proposal.data) ? 2 : 1);
+    const factor = isUrgentCommand(proposal) ? 2 : 1;
     if (
-      this.pending >= maxPending ||
-      (this.#queue.length > 0 && this.#queuedBytes + proposal.data.length > this.#limits.maxQueuedBytes)
+      this.pending >= factor * this.#limits.maxPending ||
+      (this.#queue.length > 0 && this.#queuedBytes + proposal.data.length > factor * this.#limits.maxQueuedBytes)
     ) {
       proposal.done(new KvorumError('ERR_OVERLOADED', 'too many writes are waiting on this node'), null);
       return;
@@ -102,20 +102,25 @@ export class Proposals {
   }
 
   /**
-   * Takes up to `maxCount` proposals and about `maxBytes` from the queue, oldest first, and at
-   * least one.
+   * Takes up to `maxCount` proposals and about `maxBytes` from the queue, oldest first. Proposals
+   * that `admits` refuses stay in the queue.
    */
-  take(maxCount: number, maxBytes: number): Proposal[] {
+  take(maxCount: number, maxBytes: number, admits: (proposal: Proposal) => boolean = () => true): Proposal[] {
+    const taken: Proposal[] = [];
+    const left: Proposal[] = [];
     let bytes = 0;
-    let count = 0;
-    while (count < this.#queue.length && count < maxCount) {
-      bytes += (this.#queue[count] as Proposal).data.length;
-      if (count > 0 && bytes > maxBytes) break;
-      count++;
+    let isFull = false;
+    for (const proposal of this.#queue) {
+      const { length } = proposal.data;
+      isFull ||= taken.length === maxCount || (taken.length > 0 && bytes + length > maxBytes);
+      if (isFull || !admits(proposal)) left.push(proposal);
+      else {
+        taken.push(proposal);
+        bytes += length;
+      }
     }
-    const taken = count === this.#queue.length ? this.#queue : this.#queue.splice(0, count);
-    if (taken === this.#queue) this.#queue = [];
-    for (const proposal of taken) this.#queuedBytes -= proposal.data.length;
+    this.#queue = left;
+    this.#queuedBytes -= bytes;
     return taken;
   }
 
@@ -144,8 +149,8 @@ export class Proposals {
     return this.#waiting.size > 0;
   }
 
-  /** The entry at `index` was applied on this node. */
-  applied(index: number, term: number, result: CommandResult | null): void {
+  /** The entry at `index` was applied on this node. `result`: an error if it was dropped. */
+  applied(index: number, term: number, result: CommandResult | KvorumError | null): void {
     if (term > this.#appliedTerm) {
       this.#appliedTerm = term;
       this.#dropBefore(index, term);
@@ -155,8 +160,9 @@ export class Proposals {
     this.#waiting.delete(index);
     // The term can be older than that of the waiter: a later leader may bring back an entry that
     // this node never had (Raft, figure 8).
-    if (waiter.term === term) waiter.proposal.done(null, result);
-    else waiter.proposal.done(dropped(), null);
+    if (waiter.term !== term) waiter.proposal.done(dropped(), null);
+    else if (result instanceof KvorumError) waiter.proposal.done(result, null);
+    else waiter.proposal.done(null, result);
   }
 
   /**
@@ -193,6 +199,15 @@ export class Proposals {
     this.#forwarded.set(request, { to, proposals, open: proposals.map(() => true), openCount: proposals.length });
     this.#forwardedCount += proposals.length;
     return request;
+  }
+
+  /** Returns the forwarded proposals that have no answer yet. */
+  forwardedWindow(): ProposalWindow {
+    const window = new ProposalWindow();
+    for (const [, { proposals, open }] of this.#forwarded) {
+      for (let i = 0; i < proposals.length; i++) if (open[i]) window.add(proposals[i] as Proposal);
+    }
+    return window;
   }
 
   /** The frame of `request` was not sent: its proposals return to the queue. */
@@ -253,14 +268,14 @@ export class Proposals {
     this.#forwardedCount -= forwarded.openCount;
   }
 
-  /** Ends the proposals past their deadline. */
-  sweep(now: number): void {
+  /** Ends the proposals past their deadline. `unsent` returns the error for a queued one. */
+  sweep(now: number, unsent: () => KvorumError = noLeader): void {
     if (this.#queue.some((proposal) => proposal.deadline <= now)) {
       const late = this.#queue.filter((proposal) => proposal.deadline <= now);
       this.#queue = this.#queue.filter((proposal) => proposal.deadline > now);
       for (const proposal of late) {
         this.#queuedBytes -= proposal.data.length;
-        proposal.done(noLeader(), null);
+        proposal.done(unsent(), null);
       }
     }
     for (const [index, waiter] of this.#waiting) {

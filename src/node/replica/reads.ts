@@ -59,13 +59,16 @@ export class Reads {
     return this.#pending;
   }
 
-  add(read: PendingRead): void {
+  /** `isStale`: the read needs no confirmation, and waits only for the next call of `applied`. */
+  add(read: PendingRead, isStale = false): void {
     if (this.#pending >= this.#limits.maxPending) {
       read.done(new KvorumError('ERR_OVERLOADED', 'too many reads are waiting on this node'));
       return;
     }
     this.#pending++;
-    this.#queue.push(read);
+    if (!isStale) this.#queue.push(read);
+    else if (this.#confirmed[0]?.index === 0) this.#confirmed[0].reads.push(read);
+    else this.#confirmed.unshift({ index: 0, reads: [read] });
   }
 
   /**

@@ -6,7 +6,7 @@
  * A turn takes proposals and messages in, carries out the effects of the core, applies committed
  * entries, and answers. Messages that vouch for a write leave after it.
  */
-import type { Budget } from '../../budget.ts';
+import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
 import { invariant, KvorumError } from '../../errors.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { CommandResult, Effect } from '../../machine/types.ts';
@@ -29,13 +29,17 @@ import type { GroupStore, SnapshotReceiver } from '../../storage/types.ts';
 import type { Tracer } from '../../tracing.ts';
 import type { Channel } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
+import type { Slicing } from '../platform/platform.ts';
 import type { ProposeFrame, ResultFrame } from './forwarding.ts';
-import { Proposals, type Proposal } from './proposals.ts';
+import { Applier } from './pacing/applier.ts';
+import { answerBytesOf, costOfCommand } from './pacing/command-cost.ts';
+import { LongReads, type LongRead } from './pacing/long-reads.ts';
+import { outcomeUnknown, Proposals, type Proposal } from './proposals.ts';
 import { Reads, type PendingRead } from './reads.ts';
 import { LogCompactor } from './log-compactor.ts';
 import { Snapshots } from './snapshots.ts';
 import { StateClock } from './state-clock.ts';
-import { MERGE_BELOW_BYTES, StateFlusher } from './state-flusher.ts';
+import { StateFlusher } from './state-flusher.ts';
 import { loadMachine } from './load-machine.ts';
 import { COMPARE_EVERY } from './replica-comparison.ts';
 import { ProposalPipeline } from './proposal-pipeline.ts';
@@ -60,6 +64,7 @@ export interface ReplicaOptions {
   readonly raft: Omit<RaftOptions, 'group' | 'id' | 'bootEpoch' | 'random'>;
   readonly limits: ReplicaLimits;
   readonly budget: Budget;
+  readonly slicing?: Slicing | undefined;
   send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
   /** Asks the loop for a turn. */
   wake(): void;
@@ -125,16 +130,15 @@ export class Replica {
   readonly #proposals: Proposals;
   readonly #pipeline: ProposalPipeline;
   readonly #reads: Reads;
+  readonly #longReads: LongReads;
+  readonly #applier: Applier;
   readonly #snapshots: Snapshots;
   readonly #flusher: StateFlusher;
   readonly #compactor: LogCompactor;
   #machine: Machine;
   #soft: SoftState = { role: 'follower', leader: null };
-  /**
-   * Entries that are committed and not applied. They wait for the next turn, and while a snapshot
-   * is loaded or the overlay is full.
-   */
-  #toApply: Entry[] = [];
+  /** Configuration that `configurationChanged` has reported last as applied. */
+  #configuration: Machine['configuration'];
   /** A complete snapshot that waits for the decision of the core. */
   #received: { meta: SnapshotMeta; receiver: SnapshotReceiver } | null = null;
   #loading = false;
@@ -150,7 +154,7 @@ export class Replica {
    * Opens the group from its store. The log must have its first entries (see `stageFirstEntries`).
    */
   static async open(options: ReplicaOptions): Promise<Replica> {
-    return new Replica(options, await loadMachine(options.store));
+    return new Replica(options, await loadMachine(options.store, options.slicing?.stepWork));
   }
 
   private constructor(options: ReplicaOptions, machine: Machine) {
@@ -159,6 +163,7 @@ export class Replica {
     this.#env = options.env;
     this.#store = options.store;
     this.#machine = machine;
+    this.#configuration = machine.configuration;
     this.clock = new StateClock(options.env, options.wallTime, () => this.#machine.time);
     const { log, state } = options.store;
     const initial: InitialState = {
@@ -180,7 +185,17 @@ export class Replica {
     this.#term = initial.hardState.term;
     this.#encoder = new MessageEncoder(options.clusterId);
     this.#cluster = clusterIdBytes(options.clusterId);
-    const { maxPending, maxUncommittedBytes } = options.limits;
+    const { maxPending, maxUncommittedBytes, maxOverlayBytes } = options.limits;
+    this.#flusher = new StateFlusher(state, maxOverlayBytes);
+    this.#longReads = new LongReads(options.budget, maxPending);
+    this.#applier = new Applier({
+      ...{ env: options.env, state, flusher: this.#flusher, longReads: this.#longReads, maxOverlayBytes },
+      stepWork: options.slicing?.stepWork,
+      entryApplied: (entry, result) => this.#entryApplied(entry, result),
+      entriesApplied: (effects, now) => this.#entriesApplied(effects, now),
+    });
+    options.budget.count(() => state.overlayBytes + this.#proposals.queuedBytes);
+    options.budget.countStored(() => this.#machine.heapBytes);
     this.#proposals = new Proposals({ maxPending, maxQueuedBytes: maxUncommittedBytes });
     this.#pipeline = new ProposalPipeline({
       env: options.env,
@@ -192,7 +207,10 @@ export class Replica {
       tracer: options.tracer ?? null,
       clock: this.clock,
       send: (to, channel, parts) => options.send(to, channel, parts),
-      congested: () => state.overlayBytes > options.limits.maxOverlayBytes,
+      congested: () => state.overlayBytes > maxOverlayBytes,
+      applier: this.#applier,
+      budget: options.budget,
+      costOf: (operation) => costOfCommand(operation, this.#machine.kv),
       wake: () => options.wake(),
     });
     this.#reads = new Reads({ maxPending, retryAfterMs: READ_RETRY_MS });
@@ -215,7 +233,6 @@ export class Replica {
       },
       { stalledAfterMs: SNAPSHOT_STALLED_MS, keepMs: SNAPSHOT_KEPT_MS },
     );
-    this.#flusher = new StateFlusher(state, options.limits.maxOverlayBytes);
     this.#compactor = new LogCompactor(options.store, this.#core, this.#snapshots, options.limits.logKeepBytes);
     this.#hurryFirstElection();
   }
@@ -278,7 +295,7 @@ export class Replica {
   }
 
   get pendingReads(): number {
-    return this.#reads.pending;
+    return this.#reads.pending + this.#longReads.pending;
   }
 
   get activeSnapshots(): number {
@@ -287,7 +304,7 @@ export class Replica {
 
   /** No proposal or read is pending. */
   get idle(): boolean {
-    return this.#proposals.pending === 0 && this.#reads.pending === 0;
+    return this.#proposals.pending === 0 && this.pendingReads === 0;
   }
 
   // Callers.
@@ -301,13 +318,23 @@ export class Replica {
     this.#options.wake();
   }
 
-  /** Calls back once the local state may be read linearizably. */
-  read(read: PendingRead): void {
+  /**
+   * Calls back once the local state may be read linearizably. `isStale`: as soon as no entry is
+   * applied in part.
+   */
+  read(read: PendingRead, isStale = false): void {
     if (this.#closed) {
       read.done(new KvorumError('ERR_CLOSED', 'the node is closed'));
       return;
     }
-    this.#reads.add(read);
+    this.#reads.add(read, isStale);
+    this.#options.wake();
+  }
+
+  /** Runs a read of the local state when memory and time allow it. */
+  readLong<T>(read: LongRead<T>): void {
+    if (this.#closed) return read.reject(new KvorumError('ERR_CLOSED', 'the node is closed'));
+    this.#longReads.add(read);
     this.#options.wake();
   }
 
@@ -386,7 +413,7 @@ export class Replica {
 
   /** Number of ticks up to the first one that may have an effect: 1 while anything is pending. */
   ticksUntilDue(): number {
-    const isQuiet = this.idle && this.#caughtUp && this.#toApply.length === 0 && this.#flusher.isQuiet;
+    const isQuiet = this.idle && this.#caughtUp && this.#applier.pending === 0 && this.#flusher.isQuiet;
     return isQuiet ? this.#core.ticksUntilDue() : 1;
   }
 
@@ -397,7 +424,8 @@ export class Replica {
     this.#snapshots.tick();
     if (now - this.#lastSweep >= SWEEP_EVERY_MS) {
       this.#lastSweep = now;
-      this.#proposals.sweep(now);
+      this.#proposals.sweep(now, this.#pipeline.unsent);
+      this.#longReads.sweep(now);
       this.#reads.sweep(now, this.#soft.leader !== null);
       this.#probe(now);
     }
@@ -423,7 +451,7 @@ export class Replica {
   get needsTurn(): boolean {
     // If one engine has both log and state, the next flush may be due.
     if (!this.#store.state.isApart) return true;
-    return this.#toApply.length > 0 || this.#unreachable.size > 0 || this.#core.hasReady();
+    return this.#applier.pending > 0 || this.#unreachable.size > 0 || this.#core.hasReady();
   }
 
   /**
@@ -436,8 +464,7 @@ export class Replica {
     this.#core.clock(now);
     for (let round = 0; ; round++) {
       // Entries are applied while the disk works, so a write of this turn begins first.
-      if (!work.sync) this.#apply(now);
-      else if (this.#toApply.length > 0) this.#options.wake();
+      if (!work.sync && !this.#loading) this.#applier.apply(this.#machine, now);
       this.#pipeline.submit(now, this.#soft);
       const token = this.#reads.startRound(now);
       if (token !== null) this.#core.readIndex(token);
@@ -450,11 +477,23 @@ export class Replica {
     }
     for (const peer of this.#unreachable) this.#core.peerUnreachable(peer);
     this.#unreachable.clear();
-    if (!this.#loading) {
-      if (this.#received === null && this.#flusher.stage(now, work.sync)) work.staged = true;
-      if (this.#compactor.stage()) work.staged = true;
-    }
+    this.#pipeline.sendAnswers();
+    if (this.#loading) return work;
+    // Reads continue after this turn, so they are answered only if it ends between two entries.
+    if (!this.#machine.isApplying) this.#reads.applied(this.#machine.appliedIndex);
+    this.#applier.endTurn(this.#machine);
+    const flush = this.#received === null ? this.#flusher.stage(now, work.sync) : 'none';
+    if (flush === 'staged') work.staged = true;
+    if (this.#compactor.stage()) work.staged = true;
+    if (flush === 'preparing' || this.#applier.canRun) this.#continue();
     return work;
+  }
+
+  /** Asks for the turn of the next slice. */
+  #continue(): void {
+    const { slicing } = this.#options;
+    if (slicing === undefined) this.#options.wake();
+    else this.#env.after(slicing.sliceMs, () => this.#options.wake());
   }
 
   #handle(ready: Ready, work: TurnWork): void {
@@ -479,11 +518,8 @@ export class Replica {
       this.#core.persisted(seq);
       this.#sendAll(messagesAfterPersist);
     });
-    for (const entry of ready.committed) this.#toApply.push(entry);
-    if (ready.readStates.length > 0) {
-      for (const state of ready.readStates) this.#reads.confirmed(state);
-      if (!this.#loading) this.#reads.applied(this.#machine.appliedIndex);
-    }
+    this.#applier.add(ready.committed);
+    for (const state of ready.readStates) this.#reads.confirmed(state);
     for (const { to, term } of ready.snapshotRequests) this.#snapshots.start(to, term, log.firstIndex());
   }
 
@@ -506,38 +542,24 @@ export class Replica {
     }
   }
 
-  #apply(now: number): void {
-    if (this.#loading || this.#toApply.length === 0) return;
-    const { state } = this.#store;
-    this.#flusher.beforeApply();
-    // Twice the bound at which the leader stops accepting entries: a follower with a slower disk
-    // must not grow without end either.
-    if (state.overlayBytes > 2 * this.#options.limits.maxOverlayBytes) return;
-    const entries = this.#toApply;
-    this.#toApply = [];
-    const waiting = this.#proposals.hasWaiting;
-    const { configuration } = this.#machine;
-    const results: (CommandResult | null)[] = [];
-    for (const entry of entries) {
-      results.push(this.#machine.apply(entry));
-      if (entry.index % COMPARE_EVERY === 0) this.#options.digested?.(entry.index, this.#machine.digest());
-    }
-    this.#machine.writeMeta();
-    const last = entries[entries.length - 1] as Entry;
-    state.seal({ index: last.index, term: last.term }, MERGE_BELOW_BYTES);
-    this.#flusher.applied(now);
-    this.#core.applied(last.index);
-    const effects = this.#machine.takeEffects();
-    if (this.#soft.role === 'leader') this.#pipeline.applied(last.index, results, effects, now);
-    if (waiting) {
-      for (let i = 0; i < entries.length; i++) {
-        const entry = entries[i] as Entry;
-        this.#proposals.applied(entry.index, entry.term, results[i] ?? null);
-      }
-    }
-    this.#reads.applied(last.index);
+  #entryApplied({ index, term }: Entry, result: CommandResult | null): void {
+    if (index % COMPARE_EVERY === 0) this.#options.digested?.(index, this.#machine.digest());
+    if (this.#soft.role === 'leader') this.#pipeline.entryApplied(result);
+    if (!this.#proposals.hasWaiting) return;
+    // Proposals wait for room by an estimate. If the keys have grown since then, the estimate is
+    // too low, and the results that nobody reads must not add up.
+    const isDropped = result !== null && this.budget.isOverrun && answerBytesOf(result) > SMALL_ANSWER_BYTES;
+    this.#proposals.applied(index, term, isDropped ? outcomeUnknown('the node has no memory for the answer') : result);
+  }
+
+  #entriesApplied(effects: readonly Effect[], now: number): void {
+    const { appliedIndex, configuration } = this.#machine;
+    this.#core.applied(appliedIndex);
+    if (this.#soft.role === 'leader') this.#pipeline.applied(appliedIndex, effects, now);
     this.#options.applied(effects, now);
-    if (this.#machine.configuration !== configuration) this.#options.configurationChanged();
+    if (configuration === this.#configuration) return;
+    this.#configuration = configuration;
+    this.#options.configurationChanged();
   }
 
   // Snapshots.
@@ -581,22 +603,22 @@ export class Replica {
     this.#loading = true;
     this.#caughtUp = false;
     this.#flusher.reset();
-    this.#toApply = this.#toApply.filter((entry) => entry.index > snapshot.index);
+    this.#applier.skipTo(snapshot.index);
     work.staged = true;
     work.sync = true;
     work.persisted.push(() => this.#load(snapshot.index));
   }
 
   #load(index: number): void {
-    loadMachine(this.#store)
+    loadMachine(this.#store, this.#options.slicing?.stepWork)
       .then((machine) => {
         if (this.#closed) return;
         invariant(machine.appliedIndex === index, 'the state of a snapshot is not at its index');
         this.#machine = machine;
+        this.#configuration = machine.configuration;
         this.#loading = false;
         this.#core.applied(index);
         this.#proposals.snapshotInstalled(index, machine.appliedTerm);
-        this.#reads.applied(index);
         this.#options.stateReplaced();
         this.#options.configurationChanged();
         this.#options.wake();
@@ -626,6 +648,7 @@ export class Replica {
     this.#closed = true;
     this.#proposals.close(error);
     this.#reads.close(error);
+    this.#longReads.close(error);
     this.#snapshots.close();
   }
 }

@@ -52,10 +52,15 @@ export class StateFlusher {
   }
 
   /**
-   * Stages a flush if it is due. Returns true if something was staged. `isSyncing`: the log is
-   * written in this turn.
+   * Stages a flush if it is due. `preparing`: the flush is too large for one turn, and needs
+   * another one. `isSyncing`: the log is written in this turn.
    */
-  stage(now: number, isSyncing: boolean): boolean {
+  stage(now: number, isSyncing: boolean): 'staged' | 'preparing' | 'none' {
+    if (this.#state.prepareFlush(this.#flushBytes / 2)) return 'preparing';
+    return this.#stageIfDue(now, isSyncing) ? 'staged' : 'none';
+  }
+
+  #stageIfDue(now: number, isSyncing: boolean): boolean {
     const { overlayBytes, isApart, isFlushing } = this.#state;
     if (overlayBytes === 0) return false;
     const afterMs = isApart ? FLUSH_APART_AFTER_MS : FLUSH_AFTER_MS;

@@ -185,6 +185,11 @@ class LevelBatch implements EngineBatch {
     );
   }
 
+  discard(): void {
+    // Closing a batch cannot fail.
+    void this.#batch.close();
+  }
+
   async #write(): Promise<void> {
     // The native code does not check this.
     if (this.#database.status !== 'open') throw new Error('the database is not open');

@@ -1,6 +1,7 @@
 /** Nested transactions of the store: against the model, and at their limits. */
 import { describe, expect, test } from 'vitest';
 
+import { finish } from '../../../src/kv/slices.ts';
 import { faultOfNested, isReadOnly } from '../../../src/kv/nested/check.ts';
 import { MAX_WORK } from '../../../src/kv/nested/draft.ts';
 import type { NestedStep, NestedTxn } from '../../../src/kv/nested/types.ts';
@@ -18,7 +19,7 @@ const CONTEXT = { leaseExists: (id: string) => LEASES.includes(id) };
 const MIB = 1024 * 1024;
 
 function run(store: KvStore, ...steps: NestedStep[]) {
-  return store.nestedTxn(txn(steps), CONTEXT);
+  return finish(store.nestedTxn(txn(steps), CONTEXT));
 }
 
 test(`random transactions have the answers and the changes of the model, seed ${TEST_SEED}`, () => {
@@ -33,12 +34,14 @@ test(`random transactions have the answers and the changes of the model, seed ${
       if (faultOfNested(request) !== null) continue;
       const { compactedRevision, revision } = store;
       const expected = runNaively(request, { store: model, compactedRevision, hasLease: CONTEXT.leaseExists });
-      const result = isReadOnly(request) ? store.readNested(request) : store.nestedTxn(request, CONTEXT);
+      const result = isReadOnly(request)
+        ? finish(store.readNested(request))
+        : finish(store.nestedTxn(request, CONTEXT));
       expect(comparable(result)).toEqual(expected);
       expect(store.revision).toBe(model.revision);
       kinds.add(result.ok || result.code);
       if (random.chance(0.1)) store = restarted(store, made.view);
-      for (const lease of LEASES) expect(store.keysOf(lease)).toEqual(model.keysOf(lease));
+      for (const lease of LEASES) expect(finish(store.keysOf(lease))).toEqual(model.keysOf(lease));
       if (store.revision === revision) continue;
       const changes = store.changes(store.revision).map((change) => {
         const prev = store.prevOf(change);

@@ -82,8 +82,8 @@ export const machine = inArea('machine', [
     name: 'history-dropped-too-early',
     file: KV,
     about: 'Superseded versions are kept for keepRevisions revisions.',
-    find: 'const due = this.#retention.dueByCount(this.lastRevision);',
-    replace: 'const due = this.#retention.dueByCount(this.lastRevision) + 1;',
+    find: 'this.#retention.dueByCount(revision),',
+    replace: 'this.#retention.dueByCount(revision) + 1,',
   },
   {
     name: 'compacted-read-answered',

@@ -17,7 +17,7 @@ export const nested = inArea('machine', [
     name: 'nested-condition-needs-one-key',
     file: EVALUATION,
     about: 'A condition on a range holds only if every key meets it.',
-    find: 'versions.every(isMet)',
+    find: 'yield* draft.meter.each(versions, isMet)',
     replace: 'versions.some(isMet)',
   },
   {
@@ -45,8 +45,8 @@ export const nested = inArea('machine', [
     name: 'nested-read-is-stale',
     file: 'src/node/api/etcd/etcd-api.ts',
     about: 'A transaction without writes is linearizable.',
-    find: 'await this.#calls.confirm(options);\n    permission?.check();',
-    replace: "await this.#calls.confirm({ ...options, consistency: 'stale' });\n    permission?.check();",
+    find: 'options,\n      ({ kv }) => kv.estimate().nestedTxn(txn),',
+    replace: "{ ...options, consistency: 'stale' },\n      ({ kv }) => kv.estimate().nestedTxn(txn),",
   },
   {
     name: 'late-expiry-ends-reused-id',

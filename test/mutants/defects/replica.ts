@@ -6,6 +6,7 @@ import { inArea } from '../types.ts';
 
 const REPLICA = 'src/node/replica/replica.ts';
 const COMPACTOR = 'src/node/replica/log-compactor.ts';
+const APPLIER = 'src/node/replica/pacing/applier.ts';
 const PROPOSALS = 'src/node/replica/proposals.ts';
 const READS = 'src/node/replica/reads.ts';
 const SNAPSHOTS = 'src/node/replica/snapshots.ts';
@@ -56,10 +57,24 @@ export const replica = inArea('replica', [
   },
   {
     name: 'meta-record-not-written',
-    file: REPLICA,
+    file: APPLIER,
     about: 'The applied index is stored with the state, in the same unit.',
-    find: '    this.#machine.writeMeta();\n',
+    find: '    machine.writeMeta();\n',
     replace: '',
+  },
+  {
+    name: 'read-sees-part-of-an-entry',
+    file: 'src/machine/machine.ts',
+    about: 'No read begins while an entry is applied in part.',
+    find: 'return this.#revisionBefore !== null;',
+    replace: 'return false;',
+  },
+  {
+    name: 'entry-applied-within-a-read',
+    file: APPLIER,
+    about: 'No entry is applied between two steps of a read.',
+    find: 'if (!this.#canApply || longReads.isReading) return;',
+    replace: 'if (!this.#canApply) return;',
   },
   {
     name: 'log-kept-under-snapshot',
@@ -80,8 +95,8 @@ export const replica = inArea('replica', [
     file: PROPOSALS,
     about:
       'An entry answers the proposal at its index only if it is of the same term: another leader may have put another one there.',
-    find: 'if (waiter.term === term) waiter.proposal.done(null, result);',
-    replace: 'if (waiter.term > 0) waiter.proposal.done(null, result);',
+    find: 'if (waiter.term !== term) waiter.proposal.done(dropped(), null);',
+    replace: 'if (waiter.term === 0) waiter.proposal.done(dropped(), null);',
   },
   {
     name: 'outcome-none-told-of-an-appended-entry',
@@ -104,7 +119,7 @@ export const replica = inArea('replica', [
     name: 'proposals-without-bound',
     file: PROPOSALS,
     about: 'Every queue has a bound.',
-    find: 'this.pending >= maxPending ||',
+    find: 'this.pending >= factor * this.#limits.maxPending ||',
     replace: '',
   },
   {
@@ -125,8 +140,8 @@ export const replica = inArea('replica', [
     name: 'malformed-command-enters-the-log',
     file: SUBMISSION,
     about: 'A command that cannot be applied never enters the log: it would stop every replica.',
-    find: 'const refused = leads ? faultOfCommand(data, this.#options.group) : null;',
-    replace: 'const refused = leads && data.length === 0 ? faultOfCommand(data, this.#options.group) : null;',
+    find: 'if (command instanceof KvorumError) return answer(position, { error: command, result: null, retry: false });',
+    replace: 'if (command instanceof KvorumError) return proposals.add({ data, deadline, done: () => undefined });',
   },
   {
     name: 'read-before-its-index-is-applied',
@@ -139,8 +154,8 @@ export const replica = inArea('replica', [
     name: 'read-joins-the-round-under-way',
     file: READS,
     about: 'A read that comes while a round is under way joins the next one (thesis §6.4).',
-    find: 'this.#pending++;\n    this.#queue.push(read);',
-    replace: 'this.#pending++;\n    (this.#round?.reads ?? this.#queue).push(read);',
+    find: 'if (!isStale) this.#queue.push(read);',
+    replace: 'if (!isStale) (this.#round?.reads ?? this.#queue).push(read);',
   },
   {
     name: 'answer-of-an-earlier-round',

@@ -50,9 +50,14 @@ export class EtcdApi implements EtcdCalls {
 
   async #read(txn: NestedTxn, options: StateOptions): Promise<NestedTxnAnswer> {
     const permission = await admitToShared(this.#access, () => needsOf({ ...txn, type: 'nestedTxn' }));
-    await this.#calls.confirm(options);
-    permission?.check();
-    const result = this.#calls.machine.kv.readNested(txn);
+    const result = await this.#calls.read(
+      options,
+      ({ kv }) => kv.estimate().nestedTxn(txn),
+      ({ kv }) => {
+        permission?.check();
+        return kv.readNested(txn);
+      },
+    );
     if (!result.ok) throw new KvorumError(result.code, result.message, { details: result.details ?? {} });
     const { revision, succeeded, responses } = result;
     return { revision, succeeded, responses };
@@ -98,11 +103,15 @@ export class EtcdApi implements EtcdCalls {
 
   async leaseKeys(id: string, options: StateOptions = {}): Promise<readonly ByteKey[]> {
     checkLeaseId(id);
-    await this.#calls.confirm(options);
-    this.#calls.checkLeaseOwner(id);
-    const { coordinator, kv } = this.#calls.machine;
-    if (coordinator.leases.has(id)) return kv.keysOf(id);
-    throw new KvorumError('ERR_LEASE_NOT_FOUND', `there is no lease ${id} (any more)`);
+    return await this.#calls.read(
+      options,
+      ({ kv }) => kv.estimate().keys(kv.keyCountOf(id)),
+      ({ coordinator, kv }) => {
+        this.#calls.checkLeaseOwner(id);
+        if (coordinator.leases.has(id)) return kv.keysOf(id);
+        throw new KvorumError('ERR_LEASE_NOT_FOUND', `there is no lease ${id} (any more)`);
+      },
+    );
   }
 
   async hashHistory(revision: number, options: CallOptions = {}): Promise<HistoryHash> {
@@ -123,7 +132,7 @@ export class EtcdApi implements EtcdCalls {
     const revision = given === 0 ? this.#calls.machine.revision : given;
     const hasher = new HistoryHasher(revision);
     for (;;) {
-      await new Promise<void>((resolve) => this.#calls.env.endOfTurn(resolve));
+      await this.#calls.budget.turn();
       await this.#calls.confirm({ consistency: 'stale' });
       signal?.throwIfAborted();
       if (this.#closed.aborted) throw new KvorumError('ERR_CLOSED', 'the node is closed');

@@ -7,7 +7,7 @@ const MIB = 1024 * 1024;
 /** Smallest budget: a node at rest, and room for the largest request and its answer. */
 export const MIN_BUDGET_BYTES = 256 * MIB;
 
-/** Part of the memory of a container or machine. A peak of a quarter above the budget still fits. */
+/** Part of the memory of a container or machine. A peak a quarter above the budget still fits. */
 const SHARE = 0.75;
 
 export interface ProcessMemory {

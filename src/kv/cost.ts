@@ -1,0 +1,172 @@
+/**
+ * Estimates what a request will cost in the present state, without running it. A node uses the
+ * estimate to decide when a request begins. It is no replicated state, and may be wrong.
+ */
+import type { NestedRange, NestedStep, NestedTxn } from './nested/types.ts';
+import { workOfRecord } from './slices.ts';
+import { MAX_TXN_ANSWER_BYTES, MAX_TXN_RANGE_BYTES } from './txn.ts';
+import type { ByteKey, KeyRange, RangeQuery, TxnOperation, TxnStep } from './types.ts';
+import type { KeyIndex } from './versions/key-index.ts';
+import { versionAt } from './versions/key-version.ts';
+
+export interface Cost {
+  /** In the units of `WorkMeter`. */
+  readonly work: number;
+  /** Memory of the answer. */
+  readonly answerBytes: number;
+}
+
+/** A request with more work than this, a quarter of a millisecond, is heavy. */
+export const LIGHT_WORK = 4096;
+
+/** Memory of an entry of an answer besides its key and value: the objects for it. */
+export const ANSWER_ENTRY_BYTES = 256;
+
+/** Keys of a range that are looked at. The further keys count like the largest of these. */
+const SAMPLE_KEYS = 32;
+/** The estimate ends here, since a request with this much work runs alone anyway. */
+const ENOUGH_WORK = 2 ** 22;
+const WORK_OF_SORTING = 16;
+
+interface Sample {
+  /** Keys that a walk visits, deleted ones included. */
+  readonly visits: number;
+  readonly keys: number;
+  /** Averages if all keys were looked at, else the largest. */
+  readonly keyBytes: number;
+  readonly valueBytes: number;
+}
+
+/** CostEstimate adds up the parts of one request. Both branches of a transaction count. */
+export class CostEstimate implements Cost {
+  work = 0;
+  answerBytes = 0;
+  readonly #index: KeyIndex;
+
+  constructor(index: KeyIndex) {
+    this.#index = index;
+  }
+
+  /** Adds an entry that is returned. `revision`: the one that is read. */
+  get(key: ByteKey, revision = Number.POSITIVE_INFINITY): this {
+    const latest = this.#index.find(key);
+    const version = latest === undefined ? null : versionAt(latest, revision);
+    if (version !== null) this.#answer(1, key.length, version.size);
+    return this;
+  }
+
+  /** Adds keys that are sorted, and then returned or deleted. */
+  keys(count: number): this {
+    this.work += count * (WORK_OF_SORTING + workOfRecord(0));
+    return this;
+  }
+
+  deleteRange(range: KeyRange): this {
+    const { visits, keys, keyBytes } = this.#sample(range);
+    this.work += visits + keys * workOfRecord(keyBytes);
+    return this;
+  }
+
+  /** Adds a page of a list. `revision`: an older one, for which the keys may have to be counted. */
+  page(query: RangeQuery, revision?: number): this {
+    const { start, end, after, limit, keysOnly, countOnly, maxBytes = Number.POSITIVE_INFINITY } = query;
+    if (revision !== undefined && (query.knownCount ?? null) === null) this.work += this.#index.extent(start, end);
+    if (countOnly) return this;
+    const from = after !== null && after >= start ? after : start;
+    const { keys, keyBytes, valueBytes } = this.#sample({ start: from, end }, limit + 1, revision);
+    this.#answer(Math.min(keys, limit), keyBytes, keysOnly ? null : valueBytes, maxBytes);
+    return this;
+  }
+
+  txn({ compare, then, otherwise }: TxnOperation): this {
+    for (const each of compare) if (each.target === 'value') this.work += workOfRecord(this.#sizeOf(each.key));
+    for (const step of then) this.#step(step);
+    for (const step of otherwise) this.#step(step);
+    return this;
+  }
+
+  nestedTxn({ compare, then, otherwise }: NestedTxn): this {
+    for (const each of compare) {
+      if (this.work >= ENOUGH_WORK) break;
+      const { visits, keys, valueBytes } = this.#sample(each);
+      this.work += visits + (each.target === 'value' ? keys * workOfRecord(valueBytes) : 0);
+    }
+    for (const step of then) this.#nestedStep(step);
+    for (const step of otherwise) this.#nestedStep(step);
+    return this;
+  }
+
+  #step(step: TxnStep): void {
+    this.work += workOfRecord(0);
+    if (step.type === 'deleteRange') this.deleteRange(step);
+    else if (step.type === 'range')
+      this.page({ ...step, after: null, countOnly: false, maxBytes: MAX_TXN_RANGE_BYTES });
+    else if (step.type === 'get' || step.prev) this.get(step.key);
+  }
+
+  #nestedStep(step: NestedStep): void {
+    if (this.work >= ENOUGH_WORK) {
+      this.answerBytes = Math.max(this.answerBytes, MAX_TXN_ANSWER_BYTES);
+      return;
+    }
+    this.work += workOfRecord(0);
+    if (step.type === 'txn') this.nestedTxn(step);
+    else if (step.type === 'range') this.#nestedRange(step);
+    else if (step.type === 'put') {
+      if (step.prev) this.get(step.key);
+      // The kept value is read, and written again.
+      if (step.keepValue) this.work += 2 * workOfRecord(this.#sizeOf(step.key));
+    } else {
+      const { visits, keys, keyBytes, valueBytes } = this.#sample(step);
+      this.work += visits + keys * workOfRecord(keyBytes);
+      if (step.prev) this.#answer(keys, keyBytes, valueBytes, MAX_TXN_ANSWER_BYTES);
+    }
+  }
+
+  #nestedRange(step: NestedRange): void {
+    const { visits, keys, keyBytes, valueBytes } = this.#sample(step, undefined, step.revision || undefined);
+    this.work += visits;
+    if (step.countOnly) return;
+    if (step.sortTarget !== 'key') this.work += keys * WORK_OF_SORTING;
+    if (step.sortTarget === 'value') this.work += keys * workOfRecord(valueBytes);
+    // The limit may select just the largest values.
+    const count = step.limit === 0 ? keys : Math.min(keys, step.limit);
+    const bytes = count < keys && keys <= SAMPLE_KEYS ? (valueBytes * keys) / count : valueBytes;
+    this.#answer(count, keyBytes, step.keysOnly ? null : bytes, MAX_TXN_ANSWER_BYTES);
+  }
+
+  /** `valueBytes`: null if no record is read. `maxBytes`: limit on keys and values together. */
+  #answer(count: number, keyBytes: number, valueBytes: number | null, maxBytes = Number.POSITIVE_INFINITY): void {
+    const bytes = keyBytes + (valueBytes ?? 0);
+    const entries = Math.min(count, Math.ceil(maxBytes / Math.max(bytes, 1)));
+    this.answerBytes += entries * (bytes + ANSWER_ENTRY_BYTES);
+    this.work += entries * workOfRecord(bytes);
+  }
+
+  #sizeOf(key: ByteKey): number {
+    return this.#index.find(key)?.size ?? 0;
+  }
+
+  /** `wanted`: number of existing keys after which the request stops. */
+  #sample({ start, end }: KeyRange, wanted = Number.POSITIVE_INFINITY, revision = Number.POSITIVE_INFINITY): Sample {
+    let [visits, keys, keyBytes, valueBytes, largestKey, largestValue] = [0, 0, 0, 0, 0, 0];
+    this.#index.visit(start, false, end, (latest) => {
+      const version = versionAt(latest, revision);
+      largestKey = Math.max(largestKey, latest.key.length);
+      if (version !== null) {
+        keys++;
+        keyBytes += version.key.length;
+        valueBytes += version.size;
+        largestValue = Math.max(largestValue, version.size);
+      }
+      return ++visits <= SAMPLE_KEYS && keys < wanted;
+    });
+    if (visits <= SAMPLE_KEYS) {
+      return { visits, keys, keyBytes: keyBytes / Math.max(keys, 1), valueBytes: valueBytes / Math.max(keys, 1) };
+    }
+    // A request whose size is not known is never light.
+    this.work += LIGHT_WORK;
+    const extent = this.#index.extent(start, end);
+    return { visits: extent, keys: extent, keyBytes: largestKey, valueBytes: largestValue };
+  }
+}

@@ -1,0 +1,155 @@
+/**
+ * Applier applies committed entries in slices, so that a turn of the event loop is short however
+ * many entries wait, and however much work one of them has (ADR 0041). It shares the state machine
+ * with the long reads.
+ *
+ * An entry may end in a later turn than it began. Until then its writes are not sealed, and no read
+ * begins. So neither the disk nor a caller sees a part of an entry.
+ */
+import { workOfRecord, type Sliced } from '../../../kv/slices.ts';
+import { isUrgent } from '../../../machine/command.ts';
+import type { Machine } from '../../../machine/machine.ts';
+import type { CommandResult, Effect } from '../../../machine/types.ts';
+import type { Entry } from '../../../raft/types.ts';
+import type { StateStore } from '../../../storage/types.ts';
+import type { Environment } from '../../platform/env.ts';
+import { MERGE_BELOW_BYTES, type StateFlusher } from '../state-flusher.ts';
+import type { LongReads } from './long-reads.ts';
+import { Slice } from './slice.ts';
+
+/** Limits the slices that reads get back after a long entry, since renewals wait meanwhile. */
+const MAX_READ_CREDIT = 8;
+
+export interface ApplierOptions {
+  readonly env: Environment;
+  readonly state: StateStore;
+  readonly flusher: StateFlusher;
+  readonly longReads: LongReads;
+  readonly maxOverlayBytes: number;
+  readonly stepWork: number | undefined;
+  /** Takes the result of each entry at once. No result is kept, since each can have megabytes. */
+  entryApplied(entry: Entry, result: CommandResult | null): void;
+  /** Takes the effects of the entries that a slice has finished. */
+  entriesApplied(effects: readonly Effect[], now: number): void;
+}
+
+export class Applier {
+  readonly #options: ApplierOptions;
+  /** Entries that are committed and not applied completely. */
+  #entries: Entry[] = [];
+  /** Steps of the first entry, if it has begun. */
+  #steps: Sliced<CommandResult | null> | null = null;
+  /** Slice of the entries in this turn; null until they begin. */
+  #slice: Slice | null = null;
+  /** Slices of reads minus slices of entries, counted while the other side waited. */
+  #balance = 0;
+  #isBehind = false;
+  /** Size of the overlay up to which urgent entries are applied. */
+  #urgentOverlayBytes: number;
+
+  constructor(options: ApplierOptions) {
+    this.#options = options;
+    this.#urgentOverlayBytes = 3 * options.maxOverlayBytes;
+  }
+
+  get pending(): number {
+    return this.#entries.length;
+  }
+
+  /** The last turn has left committed entries for later. */
+  get isBehind(): boolean {
+    return this.#isBehind;
+  }
+
+  /** The overlay has room for renewals and releases, even if it has none for other entries. */
+  get takesUrgent(): boolean {
+    return this.#options.state.overlayBytes <= this.#urgentOverlayBytes;
+  }
+
+  /** The next turn has work that waits for nothing else. */
+  get canRun(): boolean {
+    return this.#canApply || this.#options.longReads.canRun;
+  }
+
+  get #canApply(): boolean {
+    const [first] = this.#entries;
+    return first !== undefined && (this.#steps !== null || this.#fits(first));
+  }
+
+  /**
+   * The bound is twice the one at which the leader stops appending: a follower with a slower disk
+   * must not grow without end either.
+   */
+  #fits({ kind, data }: Entry): boolean {
+    const { state, maxOverlayBytes } = this.#options;
+    return state.overlayBytes <= 2 * maxOverlayBytes || (kind === 'command' && isUrgent(data) && this.takesUrgent);
+  }
+
+  add(entries: readonly Entry[]): void {
+    for (const entry of entries) this.#entries.push(entry);
+  }
+
+  /** A snapshot replaces the state up to `index`, with all that is applied in part. */
+  skipTo(index: number): void {
+    this.#entries = this.#entries.filter((entry) => entry.index > index);
+    this.#steps = null;
+    this.#options.longReads.restart();
+  }
+
+  /** Applies entries until the slice of this turn is spent. A turn may call it repeatedly. */
+  apply(machine: Machine, now: number): void {
+    const { env, flusher, longReads, stepWork } = this.#options;
+    if (!this.#canApply || longReads.isReading) return;
+    if (this.#steps === null && this.#balance < 0 && longReads.canRun) return;
+    const slice = (this.#slice ??= new Slice(env, machine.kv.meter, stepWork));
+    flusher.beforeApply();
+    const effects: Effect[] = [];
+    let count = 0;
+    for (; count < this.#entries.length && !slice.isSpent; count++) {
+      if (!this.#applyOne(machine, this.#entries[count]!, slice)) break;
+      for (const effect of machine.takeEffects()) effects.push(effect);
+    }
+    if (count === 0) return;
+    this.#entries = this.#entries.slice(count);
+    if (this.#steps === null) this.#seal(machine, now);
+    this.#options.entriesApplied(effects, now);
+  }
+
+  /** Returns false if the entry is not finished. */
+  #applyOne(machine: Machine, entry: Entry, slice: Slice): boolean {
+    const { state, maxOverlayBytes } = this.#options;
+    const isResumed = this.#steps !== null;
+    if (!isResumed && !this.#fits(entry)) return false;
+    machine.kv.meter.total += workOfRecord(0);
+    const step = slice.run((this.#steps ??= machine.applyInSteps(entry)));
+    if (step.done !== true) return false;
+    this.#steps = null;
+    // Reads have waited for the end of this entry, and the next one might make them wait again.
+    if (isResumed) slice.end();
+    // One entry can exceed every bound. Renewals then do not wait until it is on disk.
+    if (isResumed || state.overlayBytes <= 2 * maxOverlayBytes) {
+      this.#urgentOverlayBytes = Math.max(state.overlayBytes, 2 * maxOverlayBytes) + maxOverlayBytes;
+    }
+    this.#options.entryApplied(entry, step.value);
+    return true;
+  }
+
+  #seal(machine: Machine, now: number): void {
+    machine.writeMeta();
+    this.#options.state.seal({ index: machine.appliedIndex, term: machine.appliedTerm }, MERGE_BELOW_BYTES);
+    this.#options.flusher.applied(now);
+  }
+
+  /** Ends a turn with a slice of long reads. If both sides have work, they get equal time. */
+  endTurn(machine: Machine): void {
+    const { env, longReads, stepWork } = this.#options;
+    const isContended = this.#canApply && longReads.canRun;
+    if (!isContended) this.#balance = 0;
+    else if (this.#slice !== null) this.#balance = Math.max(this.#balance - 1, -MAX_READ_CREDIT);
+    this.#slice = null;
+    this.#isBehind = this.#entries.length > 0;
+    if (this.#steps !== null || !longReads.canRun || (this.#balance > 0 && !longReads.isReading)) return;
+    longReads.run(machine, new Slice(env, machine.kv.meter, stepWork));
+    if (isContended) this.#balance++;
+  }
+}

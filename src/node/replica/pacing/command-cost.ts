@@ -1,0 +1,51 @@
+/** Estimates the cost of a command before it is proposed, and measures the size of its result. */
+import { SMALL_ANSWER_BYTES } from '../../../budget.ts';
+import { ANSWER_ENTRY_BYTES, LIGHT_WORK, type Cost } from '../../../kv/cost.ts';
+import type { NestedResponse } from '../../../kv/nested/types.ts';
+import type { KvStore } from '../../../kv/store.ts';
+import type { KeyEntry, KvEntry, TxnResponse } from '../../../kv/types.ts';
+import type { CommandResult, Operation } from '../../../machine/types.ts';
+
+export const NO_COST: Cost = { work: 0, answerBytes: 0 };
+
+/** Versions that one compaction drops at most. */
+const COMPACTED_VERSIONS = 10_000;
+
+export function isLight({ work, answerBytes }: Cost): boolean {
+  return work <= LIGHT_WORK && answerBytes <= SMALL_ANSWER_BYTES;
+}
+
+/** Returns the cost that the stored keys add to that of the command's own bytes. */
+export function costOfCommand(operation: Operation, kv: KvStore): Cost {
+  const { type } = operation;
+  if (type === 'put' || type === 'delete') {
+    // A condition that fails returns the entry too.
+    return operation.prev || operation.condition !== null ? kv.estimate().get(operation.key) : NO_COST;
+  }
+  if (type === 'txn' || type === 'shardsTxn') return kv.estimate().txn(operation);
+  if (type === 'nestedTxn') return kv.estimate().nestedTxn(operation);
+  if (type === 'deleteRange') return kv.estimate().deleteRange(operation);
+  if (type === 'leaseRevoke') return kv.estimate().keys(kv.keyCountOf(operation.lease));
+  if (type === 'compact') return kv.estimate().keys(Math.min(kv.supersededVersions, COMPACTED_VERSIONS));
+  return NO_COST;
+}
+
+export function answerBytesOf(result: CommandResult | TxnResponse | NestedResponse): number {
+  if ('responses' in result) {
+    const responses: readonly (TxnResponse | NestedResponse)[] = result.responses;
+    return responses.reduce((sum, response) => sum + answerBytesOf(response), 0);
+  }
+  if ('entries' in result) return bytesOf(result.entries);
+  if ('entry' in result) return bytesOf([result.entry]);
+  if ('current' in result) return bytesOf([result.current]);
+  return 'prev' in result ? bytesOf([result.prev].flat()) : 0;
+}
+
+function bytesOf(entries: readonly (KvEntry | KeyEntry | null | undefined)[]): number {
+  let bytes = 0;
+  for (const entry of entries) {
+    if (entry === null || entry === undefined) continue;
+    bytes += ANSWER_ENTRY_BYTES + entry.key.length + ('value' in entry ? entry.value.length : 0);
+  }
+  return bytes;
+}

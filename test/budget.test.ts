@@ -1,0 +1,120 @@
+import { expect, test } from 'vitest';
+
+import { Budget, SLICE_MS, type Hold } from '../src/budget.ts';
+import { KvorumError } from '../src/errors.ts';
+import { realEnvironment } from '../src/node/platform/env.ts';
+import { defaultBudgetBytes } from '../src/node/platform/machine/default-budget.ts';
+import { Random } from '../src/testing/random.ts';
+import { VirtualTime } from '../src/testing/virtual-time.ts';
+import { TEST_SEED } from './seed.ts';
+
+const MIB = 2 ** 20;
+const GIB = 2 ** 30;
+
+function budgetOn(time: VirtualTime): Budget {
+  return new Budget(
+    512 * MIB,
+    time.process(() => 0.5),
+  );
+}
+
+test('a turn of the event loop starts steps until they have used its time', async () => {
+  let [now, turns] = [0, 0];
+  const endOfTurn = (task: () => void): void => realEnvironment.endOfTurn(() => (turns++, task()));
+  const budget = new Budget(GIB, { ...realEnvironment, now: () => now, endOfTurn });
+  const step = async (): Promise<number> => {
+    await budget.turn();
+    // The time of a step counts also if the step takes several microtasks.
+    for (let hop = 0; hop < 5; hop++) await Promise.resolve();
+    now += SLICE_MS / 2;
+    return turns;
+  };
+  expect(await Promise.all(Array.from({ length: 5 }, step))).toEqual([1, 1, 2, 2, 3]);
+});
+
+test('a step waits while the memory is used up, and other steps pass it', async () => {
+  const time = new VirtualTime();
+  const budget = budgetOn(time);
+  let overlayBytes = budget.capacity;
+  budget.count(() => overlayBytes);
+  const done: string[] = [];
+  void budget.room(MIB).then(() => done.push('room'));
+  void budget.turn().then(() => done.push('turn'));
+  await time.pass(1000);
+  expect(done).toEqual(['turn']);
+  overlayBytes = 0;
+  await time.pass(2 * SLICE_MS);
+  expect(done).toEqual(['turn', 'room']);
+});
+
+test('a wait ends at its time-out, with its signal, and with the node', async () => {
+  const time = new VirtualTime();
+  const budget = budgetOn(time);
+  budget.hold(budget.capacity);
+  await expect(time.settle(budget.room(1, { timeoutMs: 500 }))).rejects.toMatchObject({ code: 'ERR_OVERLOADED' });
+  const caller = new AbortController();
+  const aborted = budget.reserve(1, { signal: caller.signal });
+  caller.abort(new Error('gone'));
+  await expect(aborted).rejects.toThrow('gone');
+  const waiting = budget.room(1);
+  budget.close(new KvorumError('ERR_CLOSED', 'closed'));
+  await expect(waiting).rejects.toMatchObject({ code: 'ERR_CLOSED' });
+  expect(budget.waiting).toBe(0);
+});
+
+test('only a reservation that can never fit is refused', async () => {
+  const time = new VirtualTime();
+  const budget = budgetOn(time);
+  await expect(budget.reserve(400 * MIB)).rejects.toMatchObject({ code: 'ERR_TOO_LARGE' });
+  await time.settle(budget.reserve(300 * MIB));
+  expect(budget.hasRoom).toBe(true);
+});
+
+test(`answers of any sizes all end, and stay within the capacity together, seed ${TEST_SEED}`, async () => {
+  const random = new Random(TEST_SEED);
+  const time = new VirtualTime();
+  const budget = budgetOn(time);
+  const largestPage = 8 * MIB;
+  const sleep = (): Promise<void> => new Promise((resolve) => time.schedule(random.between(0, 200), resolve));
+  let [bytes, mostBytes] = [0, 0];
+  const keep = async (hold: Hold, size: number, collect: () => Promise<void>): Promise<void> => {
+    mostBytes = Math.max(mostBytes, (bytes += size));
+    await collect();
+    bytes -= size;
+    hold.release();
+  };
+  const reader = async (): Promise<void> => {
+    await sleep();
+    if (random.chance(0.3)) {
+      const size = random.between(1, 100) * MIB;
+      // The owner of a reservation needs room for each of its pages.
+      return await keep(await budget.reserve(size), size, () => budget.room(largestPage).then(sleep));
+    }
+    const size = random.between(1, largestPage);
+    await budget.room(size);
+    await keep(budget.hold(size), size, sleep);
+  };
+  await time.settle(Promise.all(Array.from({ length: 500 }, reader)), 600_000);
+  expect(mostBytes).toBeGreaterThan(budget.capacity / 2);
+  expect(mostBytes).toBeLessThanOrEqual(budget.capacity + largestPage);
+  expect(budget.usedBytes).toBe(0);
+});
+
+test('stored keys lower the capacity, but never to nothing', () => {
+  const budget = budgetOn(new VirtualTime());
+  const free = budget.capacity;
+  budget.countStored(() => 100 * MIB);
+  expect([budget.capacity, budget.isOutgrown]).toEqual([free - 50 * MIB, false]);
+  budget.countStored(() => GIB);
+  expect([budget.capacity, budget.isOutgrown]).toEqual([64 * MIB, true]);
+});
+
+test.each([
+  ['a pod', { constrainedBytes: 2 * GIB, machineBytes: 64 * GIB, heapLimitBytes: 4 * GIB }, 1.5 * GIB],
+  ['a small heap', { constrainedBytes: 2 * GIB, machineBytes: 64 * GIB, heapLimitBytes: GIB }, GIB],
+  ['a small machine', { constrainedBytes: 2 ** 64, machineBytes: GIB, heapLimitBytes: 4 * GIB }, 0.75 * GIB],
+  ['no control group', { constrainedBytes: 0, machineBytes: 64 * GIB, heapLimitBytes: 4 * GIB }, 4 * GIB],
+  ['a tiny container', { constrainedBytes: 128 * MIB, machineBytes: GIB, heapLimitBytes: GIB }, 256 * MIB],
+])('the default budget follows from %s', (_, memory, expected) => {
+  expect(defaultBudgetBytes(memory)).toBe(expected);
+});

@@ -1,0 +1,161 @@
+/** Long entries, long reads and large answers on simulated members, whose slices take time. */
+import { afterEach, describe, expect, test } from 'vitest';
+
+import type { SimNode } from '../../src/testing/sim-node.ts';
+import { ALL, put, range, txn } from '../kv/nested/steps.ts';
+import { callsOf, watchedCluster, type WatchedCluster } from './watched-cluster.ts';
+
+const KEYS = 1280;
+/** A slice deletes about 20 keys, so the deletion of all keys takes many turns. */
+const SLICING = { stepWork: 64, sliceMs: 100 };
+const LONG = { timeoutMs: 60_000 };
+
+let world: WatchedCluster;
+afterEach(() => world.cluster.close());
+
+async function start(slicing = SLICING): Promise<WatchedCluster> {
+  // Each turn continues an entry, so the ticks must not be more frequent than the slices.
+  world = await watchedCluster(slicing, { timing: { tickMs: 100 }, limits: { maxOverlayBytes: 20_000 } });
+  const { node } = world.members[0];
+  for (let from = 0; from < KEYS; from += 128) {
+    const then = Array.from({ length: 128 }, (_, at) => ({ put: { key: `k/${from + at}`, value: 'v' } }));
+    await world.cluster.run(node.txn({ then }, LONG));
+  }
+  for (const member of world.members) await world.cluster.run(member.node.get('k/0', LONG));
+  return world;
+}
+
+function countAt(member: SimNode, consistency: 'stale' | 'linearizable' = 'linearizable'): Promise<number> {
+  return member.node.list({ prefix: 'k/', countOnly: true, consistency, ...LONG }).then(({ count }) => count);
+}
+
+function untilApplying(member: SimNode): Promise<void> {
+  return world.cluster.until(() => world.replicaOf(member).machine.isApplying, 'an entry is applied in part');
+}
+
+describe('an entry that takes longer than an election timeout', () => {
+  test('costs neither the leader nor a lease, even if its renewals time out', async () => {
+    const { cluster, members } = await start({ stepWork: 1, sliceMs: 100 });
+    const [leader, follower] = members;
+    const { term } = leader.node.head();
+    const lease = await cluster.run(follower.node.leases.grant({ ttlMs: 1000 }));
+    const startedAt = cluster.now;
+    let isDeleted = false;
+    const deletion = leader.node.deleteRange({ prefix: 'k/' }, LONG).finally(() => (isDeleted = true));
+    let timeouts = 0;
+    while (!isDeleted) {
+      follower.node.leases.renew(lease.id, { timeoutMs: 300 }).catch(() => timeouts++);
+      await cluster.advance(300);
+    }
+    expect((await deletion).deleted).toBe(KEYS);
+    // The longest election timeout, and twice the TTL.
+    expect(cluster.now - startedAt).toBeGreaterThan(2000);
+    expect(timeouts).toBeGreaterThan(3);
+    await cluster.run(follower.node.leases.renew(lease.id));
+    expect(leader.node.head().term).toBe(term);
+  });
+
+  test('is seen whole or not at all, also by stale reads and watches', async () => {
+    const { cluster, members } = await start();
+    const [leader] = members;
+    const { revision } = leader.node.head();
+    const deletion = leader.node.deleteRange({ prefix: 'k/' }, LONG);
+    await untilApplying(leader);
+    expect(leader.node.head().revision).toBe(revision);
+    const watch = await cluster.run(leader.node.watch({ prefix: 'k/', from: revision + 1 }));
+    const first = watch.next();
+    expect(await cluster.run(Promise.all([countAt(leader, 'stale'), countAt(leader)]))).toEqual([0, 0]);
+    expect((await cluster.run(first)).value.events).toHaveLength(KEYS);
+    await cluster.run(deletion);
+  });
+
+  test.each([
+    ['is applied', null],
+    ['is copied for its flush', 100],
+    ['is on disk', 10_000],
+  ])('survives a crash of all members while it %s', async (_, afterMs) => {
+    const { cluster, members } = await start();
+    const deletion = members[0].node.deleteRange({ prefix: 'k/' }, LONG).catch(() => null);
+    await untilApplying(members[0]);
+    if (afterMs !== null) {
+      await cluster.run(deletion);
+      await cluster.advance(afterMs);
+    }
+    for (const member of members) member.crash();
+    await cluster.run(Promise.all(members.map((member) => member.start())));
+    expect(await cluster.run(Promise.all(members.map((member) => countAt(member))))).toEqual([0, 0, 0]);
+    expect(new Set(members.map((member) => world.replicaOf(member).machine.kv.state.digest.join())).size).toBe(1);
+  });
+});
+
+describe.each([
+  ['the leader', 0],
+  ['a follower', 1],
+] as const)('at %s', (_, at) => {
+  const newest = range(ALL, { sortTarget: 'modRevision', sortOrder: 'descend', limit: 1 });
+
+  test.each([
+    ['writes', [put('own'), newest]],
+    ['reads', [newest]],
+  ])('a renewal and a small write overtake a backlog of heavy %s', async (__, steps) => {
+    const { cluster, members } = await start({ stepWork: 1024, sliceMs: 1 });
+    const calls = callsOf(members[at]);
+    const lease = await cluster.run(calls.leases.grant());
+    let finished = 0;
+    const heavy = Array.from({ length: 80 }, () => calls.nestedTxn(txn(steps), LONG).then(() => finished++));
+    await cluster.until(() => finished > 0, 'the backlog has begun');
+    await cluster.run(Promise.all([calls.leases.renew(lease.id), calls.put('small', 'v')]));
+    expect(finished).toBeLessThan(50);
+    await cluster.run(Promise.all(heavy));
+    expect(world.most.turnWork).toBeLessThan(4 * 16 * 1024);
+  });
+
+  test('large answers wait for memory until their deadline, and small calls pass', async () => {
+    const { cluster, members } = await start({ stepWork: 1024, sliceMs: 1 });
+    const { node } = members[at];
+    await cluster.run(node.put('large', 'x'.repeat(17_000)));
+    await cluster.run(node.get('large'));
+    const budget = world.budgetOf(members[at]);
+    const hold = budget.hold(budget.capacity);
+    const large = (timeoutMs: number): Promise<unknown>[] => [
+      node.get('large', { timeoutMs }),
+      node.list({ prefix: 'k/', timeoutMs }),
+      node.txn(
+        { then: [{ put: { key: 'tried', value: String(timeoutMs) } }, { get: { key: 'large' } }] },
+        { timeoutMs },
+      ),
+    ];
+    const refused = await cluster.run(Promise.allSettled(large(500)));
+    expect(refused).toMatchObject(refused.map(() => ({ reason: { code: 'ERR_OVERLOADED', outcome: 'none' } })));
+    let isAnswered = false;
+    const waiting = large(60_000).map((call) => call.then(() => (isAnswered = true)));
+    await cluster.run(node.put('small', 'v'));
+    expect((await cluster.run(node.get('tried'))).entry).toBeNull();
+    expect(isAnswered).toBe(false);
+    hold.release();
+    await cluster.run(Promise.all(waiting));
+  });
+});
+
+test('a long read sees one state while writes arrive', async () => {
+  const { cluster, members } = await start({ stepWork: 16, sliceMs: 1 });
+  const calls = callsOf(members[0]);
+  const both = txn([range(ALL, { keysOnly: true }), range(ALL, { keysOnly: true })]);
+  const reads = Array.from({ length: 4 }, () => calls.nestedTxn(both, LONG));
+  for (let at = 0; at < 10; at++) await cluster.run(calls.put(`k/new${at}`, 'v', LONG));
+  for (const { revision, responses } of await cluster.run(Promise.all(reads))) {
+    expect(responses[0]).toEqual(responses[1]);
+    expect(responses[0]).toMatchObject({ revision });
+  }
+});
+
+test('an answer that has outgrown its estimate is dropped while the memory is overrun', async () => {
+  const { cluster, members } = await start({ stepWork: 1024, sliceMs: 1 });
+  const { node } = members[0];
+  const budget = world.budgetOf(members[0]);
+  budget.hold(2 * budget.capacity);
+  const calls = [node.put('grows', 'x'.repeat(17_000)), node.put('grows', 'last', { prev: true })];
+  const [, second] = await cluster.run(Promise.allSettled(calls));
+  expect(second).toMatchObject({ reason: { code: 'ERR_TIMEOUT', outcome: 'unknown' } });
+  expect((await cluster.run(node.get('grows'))).entry?.value).toHaveLength(4);
+});
