@@ -74,9 +74,10 @@ export class Budget {
   readonly #env: BudgetEnvironment;
   /** Sets keep their order, and a waiter can leave from the middle. */
   readonly #forTurn = new Set<Waiter>();
+  readonly #forSharedTurn = new Set<Waiter>();
   readonly #forRoom = new Set<Waiter>();
   readonly #forReservation = new Set<Waiter>();
-  readonly #queues = [this.#forTurn, this.#forRoom, this.#forReservation];
+  readonly #queues = [this.#forTurn, this.#forSharedTurn, this.#forRoom, this.#forReservation];
   #nextQueue = 0;
   readonly #gauges: (() => number)[] = [];
   #storedBytes: () => number = () => 0;
@@ -151,6 +152,11 @@ export class Budget {
    */
   turn(bytes = 0, limits: WaitLimits = {}): Promise<void> {
     return this.#wait(this.#forTurn, bytes, limits, () => undefined);
+  }
+
+  /** Like `turn`, for a task that serves all callers. It does not wait behind their steps. */
+  sharedTurn(): Promise<void> {
+    return this.#wait(this.#forSharedTurn, 0, {}, () => undefined);
   }
 
   /** Like `turn`, and also waits while the capacity is used up. */
@@ -263,7 +269,8 @@ export class Budget {
       const queue = this.#queues[this.#nextQueue]!;
       const [first] = queue;
       if (first === undefined) continue;
-      if (queue === this.#forTurn || (queue === this.#forRoom ? this.hasRoom : this.#fits(first.bytes))) return first;
+      if (queue === this.#forReservation ? this.#fits(first.bytes) : queue !== this.#forRoom || this.hasRoom)
+        return first;
     }
     return undefined;
   }

@@ -41,6 +41,34 @@ export function decode<N extends MessageName>(name: N, bytes: Uint8Array, isRequ
   return readMessage(reader, layoutOf(name), 0) as Message<N>;
 }
 
+/** Returns the bytes of the items of a field. Fields in a row are a message. */
+export function encodeField(field: Field, items: readonly unknown[]): Uint8Array {
+  const writer = protobuf.Writer.create();
+  for (const item of items) writeValue(writer.uint32(tagOf(field)), field, item);
+  return writer.finish();
+}
+
+/** Returns the bytes that precede a message or bytes of this length in a field. */
+export function encodeFieldHead(field: Field, length: number): Uint8Array {
+  return protobuf.Writer.create().uint32(tagOf(field)).uint32(length).finish();
+}
+
+/** Reverses `encodeField`. */
+export function decodeField(field: Field, bytes: Uint8Array): unknown[] {
+  const reader = protobuf.Reader.create(bytes) as Reader;
+  reader.itemsLeft = bytes.length;
+  const items: unknown[] = [];
+  while (reader.pos < reader.len) {
+    reader.tag();
+    items.push(readValue(reader, field, 0));
+  }
+  return items;
+}
+
+function tagOf(field: Field): number {
+  return (field.number << 3) | wireTypeOf(field);
+}
+
 function wireTypeOf({ type }: Field): number {
   return type === 'bytes' || type === 'message' || type === 'string' ? DELIMITED : VARINT;
 }
@@ -49,7 +77,7 @@ function writeMessage(writer: protobuf.Writer, { fields }: Layout, message: Read
   for (const field of fields) {
     const value = message[field.name];
     if (isOmitted(field, value)) continue;
-    const tag = (field.number << 3) | wireTypeOf(field);
+    const tag = tagOf(field);
     if (!field.isRepeated) writeValue(writer.uint32(tag), field, value);
     else for (const item of value as readonly unknown[]) writeValue(writer.uint32(tag), field, item);
   }

@@ -2,7 +2,7 @@
 import type { Caller } from '../api/access.ts';
 import type { ApiGate } from '../api/api-gate.ts';
 import type { KvorumNode } from '../api/kvorum-node.ts';
-import type { LongRange } from './long-range.ts';
+import type { LongResponse } from './long-message.ts';
 import type { Message, MessageInit } from './messages.ts';
 import type { MethodName, METHODS } from './methods.ts';
 
@@ -29,11 +29,6 @@ export interface Call {
    */
   header(revision?: number): Message<'ResponseHeader'>;
   /**
-   * Sets the size of a long response that is being collected. It counts until the client has read
-   * the response, or is gone. Throws ERR_OVERLOADED if all such responses are too large together.
-   */
-  holdResponse(bytes: number): void;
-  /**
    * Declares that the call only waits from now on, so that it leaves its place to other requests.
    * Throws ERR_OVERLOADED or ERR_RATE_LIMITED if too many calls wait.
    */
@@ -47,6 +42,11 @@ export interface StreamCall<Response> extends Call {
    * `drained()` before reading more from the node. Does nothing after the end of the call.
    */
   send(response: Response): boolean;
+  /**
+   * Sends a `LongMessage` in steps, as fast as the client reads. Nothing else may be sent until it
+   * has settled. If a list fails, it rejects; if bytes were sent before, the call has ended then.
+   */
+  sendLong(message: object): Promise<void>;
   /** Resolves when the client has caught up, or the call has ended. Never rejects. */
   drained(): Promise<void>;
   /** Counts a watch of the stream: see `GatePass.holdWatch`. */
@@ -70,7 +70,7 @@ export type RequestOf<M extends MethodName> = Message<(typeof METHODS)[M]['reque
 export type ResponseOf<M extends MethodName> = MessageInit<(typeof METHODS)[M]['response']>;
 
 export type Handler<M extends MethodName> = {
-  unary: UnaryHandler<RequestOf<M>, ResponseOf<M> | (M extends 'Range' ? LongRange : never)>;
+  unary: UnaryHandler<RequestOf<M>, ResponseOf<M> | LongResponse>;
   serverStream: ServerStreamHandler<RequestOf<M>, ResponseOf<M>>;
   twoWay: TwoWayHandler<RequestOf<M>, ResponseOf<M>>;
 }[(typeof METHODS)[M]['kind']];

@@ -157,6 +157,7 @@ export class ServerContext {
       connections: () => connections.capacity - connections.size + 1,
     });
     this.streams = new EventStreams({
+      budget: budgetOf(node),
       heartbeatMs: options.streamHeartbeatMs ?? 10_000,
       stallMs: options.streamStallMs ?? 60_000,
       logger: this.logger,

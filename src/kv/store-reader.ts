@@ -16,6 +16,7 @@ import { finish, Sorter, WorkMeter, type Sliced } from './slices.ts';
 import type {
   ByteKey,
   Change,
+  ChangeVisitor,
   KeyEntry,
   KeyMeta,
   KeyRange,
@@ -283,6 +284,20 @@ export class StoreReader {
     return this.gaps.skip(revision) === revision ? this.history.changes(revision, limit) : [];
   }
 
+  /** Upper bound of the number of changes of a revision above compactedRevision. */
+  changeCount(revision: number): number {
+    return this.history.changeCount(revision);
+  }
+
+  /**
+   * Visits the changes of one revision from a position on; the first is at 0. Returns the position
+   * at which the visitor has stopped; null if it has not. Throws like `changes`.
+   */
+  visitChanges(revision: number, from: number, visit: ChangeVisitor): number | null {
+    this.#checkChanges(revision);
+    return this.gaps.skip(revision) === revision ? this.history.visitChanges(revision, from, visit) : null;
+  }
+
   /** Returns the next revision that can have changes. It passes over the gaps of an import. */
   revisionAfter(revision: number): number {
     return this.gaps.skip(revision + 1);
@@ -296,6 +311,11 @@ export class StoreReader {
     this.#checkChanges(change.entry.modRevision);
     const before = alive(this.history.before(change));
     return before === null ? null : this.history.entry(before);
+  }
+
+  /** Size of the value that `prevOf` would read; null if there is none. */
+  prevSizeOf(change: Change): number | null {
+    return alive(this.history.before(change))?.size ?? null;
   }
 
   #checkChanges(revision: number): void {

@@ -263,6 +263,12 @@ export interface Change {
   readonly subOperation: number;
 }
 
+/**
+ * Sees one change of a revision, and its position there. `read` is valid until the visitor returns.
+ * Returns false to stop at this change.
+ */
+export type ChangeVisitor = (type: Change['type'], key: ByteKey, position: number, read: () => Change) => boolean;
+
 export type PutResult =
   | { readonly ok: true; readonly revision: number; readonly created: boolean; readonly prev?: KvEntry | null }
   | {

@@ -187,6 +187,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       access: this.access,
       audit: runtime.audit,
       env: this.#runtime.env,
+      budget: this.budget,
       maxClients: Math.min(options.limits.maxClients, platform.maxClients ?? Infinity),
       maxRequests: options.limits.maxPending,
       tracer: options.tracer,

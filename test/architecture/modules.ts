@@ -19,6 +19,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/bytes.ts', layer: 0, pure: true },
   { path: 'src/budget.ts', layer: 1 },
   { path: 'src/duration.ts', layer: 0, pure: true },
+  { path: 'src/outflow.ts', layer: 2 },
   { path: 'src/errors.ts', layer: 0, pure: true },
   { path: 'src/hosts.ts', layer: 0, pure: true },
   { path: 'src/msgpack.ts', layer: 0, pure: true },

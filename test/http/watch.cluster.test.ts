@@ -385,8 +385,8 @@ test('a thousand watchers of the same: each gets everything in order, and it is 
   for (const stream of streams) {
     expect(stream.data.map(({ revision }) => revision)).toEqual(Array.from({ length: 20 }, (_, i) => i + 1));
   }
-  // Each stream reads the batch once, to see whether it is progress. The encoder reads it once for
-  // all streams.
-  expect(read).toBe(20 * 1000 + 20);
+  // Each stream reads the batch once, to see whether it is progress. It is weighed and converted
+  // once for all streams.
+  expect(read).toBe(20 * 1000 + 2 * 20);
   for (const stream of streams) stream.close();
 });

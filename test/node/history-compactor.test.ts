@@ -100,6 +100,18 @@ describe('the compactor', () => {
     }
   });
 
+  it('keeps a large revision longer, so that watches can read it', async () => {
+    const leader = new Leader(10, 0);
+    const put = { value: new Uint8Array(0), contentType: null, lease: null, prev: false, condition: null };
+    for (let i = 0; i < 70_000; i++) leader.kv.put({ ...put, key: `k${i}` });
+    leader.kv.deleteRange({ start: 'k', end: 'l' });
+    const { revision } = leader.kv;
+    for (let i = 0; i < 30; i++) await leader.tick();
+    expect(leader.kv.compactedRevision).toBeLessThan(revision);
+    for (let i = 0; i < 12; i++) await leader.tick();
+    expect(leader.kv.compactedRevision).toBe(revision);
+  });
+
   it('drops little more than it must, and needs one command for many writes', async () => {
     const leader = new Leader(2560, 0);
     for (let i = 0; i < 400; i++) {

@@ -11,7 +11,8 @@ import type {
 import { MAX_PAGE, MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import { ACCESS_KEY } from '../../machine/access/policy.ts';
 import { bytesOf, isSingleKey, spanOf, wireIdOf } from './key-values.ts';
-import { answerOfKey, hasFilters, isInKeyOrder } from './range-reader.ts';
+import { hasFilters, isInKeyOrder } from './range/selection.ts';
+import { answerOfKey } from './range-reader.ts';
 
 /**
  * Returns the request for `txn`; null if `txn` cannot express the transaction.

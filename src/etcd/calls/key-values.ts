@@ -85,7 +85,7 @@ export function optionalKeyValueOf(entry: Entry | null | undefined): MessageInit
 }
 
 /** Upper bound of the bytes that an entry takes in an answer besides its key and value. */
-const ENTRY_BYTES = 64;
+export const ENTRY_BYTES = 64;
 
 /** Returns an upper bound of the encoded size of an entry. */
 export function sizeOf(entry: Entry): number {

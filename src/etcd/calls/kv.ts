@@ -2,9 +2,10 @@
 import type { NestedPut, NestedResponse, NestedStep } from '../../api/etcd-calls.ts';
 import { KvorumError } from '../../errors.ts';
 import { runAs } from '../../node/platform/caller.ts';
+import { weightOf, weightOfEntries } from '../../outflow.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { Call, RequestOf, ResponseOf, Service } from '../handler.ts';
-import { LongRange, PART_KEYS, type RangePart } from '../long-range.ts';
+import { responseOf, type LongResponse } from '../long-message.ts';
 import {
   clamp,
   isSingleKey,
@@ -13,9 +14,8 @@ import {
   optionalLeaseIdOf,
   spanOf,
   writtenKey,
-  type Entry,
 } from './key-values.ts';
-import { readRange } from './range-reader.ts';
+import { answerRange } from './range-reader.ts';
 import { deleteStepOf, putStepOf, rangeStepOf } from './request-steps.ts';
 import { answerTxn, runTxn } from './txn.ts';
 
@@ -27,18 +27,8 @@ export const kvService: Service = () => ({
   Compact: compact,
 });
 
-async function range(request: RequestOf<'Range'>, call: Call): Promise<ResponseOf<'Range'> | LongRange> {
-  const consistency = request.serializable ? 'stale' : 'linearizable';
-  const { revision, entries, more, count } = await readRange(call, rangeStepOf(request), consistency);
-  const header = call.header(revision);
-  if (entries.length > PART_KEYS) return new LongRange({ header, more, count }, partsOf(entries, request.keysOnly));
-  return { header, kvs: entries.map((entry) => keyValueOf(entry, request.keysOnly)), more, count };
-}
-
-function* partsOf(entries: readonly Entry[], keysOnly: boolean): Iterable<RangePart> {
-  for (let from = 0; from < entries.length; from += PART_KEYS) {
-    yield entries.slice(from, from + PART_KEYS).map((entry) => keyValueOf(entry, keysOnly));
-  }
+function range(request: RequestOf<'Range'>, call: Call): Promise<ResponseOf<'Range'> | LongResponse> {
+  return answerRange(call, rangeStepOf(request), request.serializable ? 'stale' : 'linearizable');
 }
 
 async function put(request: RequestOf<'Put'>, call: Call): Promise<ResponseOf<'Put'>> {
@@ -65,7 +55,10 @@ async function putPart(call: Call, step: NestedPut): Promise<NestedResponse & { 
   }
 }
 
-async function deleteRange(request: RequestOf<'DeleteRange'>, call: Call): Promise<ResponseOf<'DeleteRange'>> {
+async function deleteRange(
+  request: RequestOf<'DeleteRange'>,
+  call: Call,
+): Promise<ResponseOf<'DeleteRange'> | LongResponse> {
   const step = deleteStepOf(request);
   if (request.rangeEnd.length === 0) {
     const options = { prev: step.prev, timeoutMs: call.timeoutMs };
@@ -74,7 +67,11 @@ async function deleteRange(request: RequestOf<'DeleteRange'>, call: Call): Promi
   }
   if (step.prev || isSingleKey(step)) {
     const { revision, deleted, prev } = await runStep(call, step);
-    return { header: call.header(revision), deleted, prevKvs: prev.map((entry) => keyValueOf(entry)) };
+    return responseOf<'DeleteRangeResponse'>(call.node, weightOfEntries(prev), (listOf) => ({
+      header: call.header(revision),
+      deleted,
+      prevKvs: listOf(prev, weightOf, keyValueOf),
+    }));
   }
   const { revision, deleted } = await call.node.deleteRange(spanOf(step), { timeoutMs: call.timeoutMs });
   return { header: call.header(revision), deleted };

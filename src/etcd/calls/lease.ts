@@ -3,8 +3,10 @@ import type { LeaseAnswer } from '../../api/coordination.ts';
 import { etcdCallsOf } from '../../api/etcd-calls.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
+import { ENTRY_WEIGHT } from '../../outflow.ts';
 import { etcdError } from '../errors.ts';
 import type { Call, RequestOf, ResponseOf, Service, StreamCall } from '../handler.ts';
+import { responseOf, type LongResponse } from '../long-message.ts';
 import { bytesOf, leaseIdOf, optionalLeaseIdOf, wireIdOf } from './key-values.ts';
 
 /** etcd with its default timing raises each shorter TTL to this value. */
@@ -12,6 +14,8 @@ const MIN_TTL_SECONDS = 2;
 const MAX_TTL_SECONDS = 9_000_000_000;
 /** Limit on the renewals of one stream that wait for their commit. */
 const MAX_PENDING_RENEWALS = 1024;
+/** Memory of an item of a list of keys or leases, besides its key. */
+const LISTED_BYTES = 64;
 
 export const leaseService: Service = () => ({
   LeaseGrant: grant,
@@ -66,7 +70,10 @@ async function keepAlive(
   await Promise.race([read(), failure.promise]);
 }
 
-async function timeToLive(request: RequestOf<'LeaseTimeToLive'>, call: Call): Promise<ResponseOf<'LeaseTimeToLive'>> {
+async function timeToLive(
+  request: RequestOf<'LeaseTimeToLive'>,
+  call: Call,
+): Promise<ResponseOf<'LeaseTimeToLive'> | LongResponse> {
   const { ID } = request;
   const id = leaseIdOf(ID);
   const lease = await unlessEnded(call.node.leases.get(id, { timeoutMs: call.timeoutMs }));
@@ -75,24 +82,34 @@ async function timeToLive(request: RequestOf<'LeaseTimeToLive'>, call: Call): Pr
     keys = await unlessEnded(etcdCallsOf(call.node).leaseKeys(id, { timeoutMs: call.timeoutMs }));
   }
   if (lease === null || keys === null) return { header: call.header(), ID, TTL: -1 };
-  return {
+  // The store has these keys in memory anyway, so only their encoding counts.
+  const bytes = keys.reduce((sum, key) => sum + LISTED_BYTES + key.length, 0);
+  return responseOf<'LeaseTimeToLiveResponse'>(call.node, bytes, (listOf) => ({
     header: call.header(),
     ID,
     // Some time has passed since the last renewal, even if it rounds to 0 ms.
     TTL: Math.floor(Math.min(lease.remainingMs, lease.ttlMs - 1) / 1000),
     grantedTTL: secondsOf(lease.ttlMs),
-    keys: keys.map(bytesOf),
-  };
+    keys: listOf(keys, (key) => ENTRY_WEIGHT + key.length, bytesOf),
+  }));
 }
 
-async function list(_: unknown, call: Call): Promise<ResponseOf<'LeaseLeases'>> {
+async function list(_: unknown, call: Call): Promise<ResponseOf<'LeaseLeases'> | LongResponse> {
   const leases: { ID: bigint }[] = [];
   for (let after: string | undefined; ;) {
     const page = await call.node.leases.list({ after, timeoutMs: call.timeoutMs });
     for (const { id } of page) leases.push({ ID: wireIdOf(id) });
-    if (page.length < MAX_PAGE) return { header: call.header(), leases };
+    if (page.length < MAX_PAGE) break;
     after = page.at(-1)!.id;
   }
+  return responseOf<'LeaseLeasesResponse'>(call.node, LISTED_BYTES * leases.length, (listOf) => ({
+    header: call.header(),
+    leases: listOf(
+      leases,
+      () => ENTRY_WEIGHT,
+      (lease) => lease,
+    ),
+  }));
 }
 
 /** Rounds down: a client must not count on more time than the lease has. */

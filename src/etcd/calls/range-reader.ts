@@ -1,23 +1,24 @@
-/** Reads a range of any size in pages of one revision, and filters and sorts it as etcd does. */
-import { setImmediate as nextTurn } from 'node:timers/promises';
-
+/**
+ * Reads a range of any size in pages of one revision, and filters and sorts it as etcd does.
+ *
+ * A range that outgrows one page drops what it has, learns its size from the keys alone, reserves
+ * that much memory, and begins again. So half-collected ranges never wait for each other.
+ */
 import type { NestedRange, NestedResponse } from '../../api/etcd-calls.ts';
-import type { ListOptions } from '../../api/kvorum-node.ts';
+import type { ListAnswer, ListOptions } from '../../api/kvorum-node.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
-import { compareBytes } from '../../bytes.ts';
+import { budgetOf, SMALL_ANSWER_BYTES, type Budget, type Hold } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KeyRange, KvEntry } from '../../kv/types.ts';
 import { ACCESS_KEY } from '../../machine/access/policy.ts';
+import { encodeCursor } from '../../node/api/cursor.ts';
+import { Pace, STEP_WEIGHT } from '../../outflow.ts';
 import { EtcdError } from '../errors.ts';
-import type { Call } from '../handler.ts';
-import { bytesOf, isSingleKey, sizeOf, type Entry } from './key-values.ts';
+import type { Call, ResponseOf } from '../handler.ts';
+import { longList, LongResponse } from '../long-message.ts';
+import { bytesOf, isSingleKey, keyValueOf } from './key-values.ts';
 import { readWith, type ReadLimits } from './own-writes.ts';
-
-/** Limit on one answer. The node holds the answer twice while it encodes it. */
-export const MAX_RANGE_BYTES = 512 * 1024 * 1024;
-
-/** Size above which an answer counts towards the limit of all answers together. */
-const LONG_RANGE_BYTES = 256 * 1024;
+import { passesFilters, readsValues, Selection, SizeEstimate, type PageTaker } from './range/selection.ts';
 
 /** Limit on the attempts to read the current revision while compactions overtake the pages. */
 const MAX_ATTEMPTS = 3;
@@ -36,29 +37,42 @@ export function rangeStep(range: KeyRange, options: Partial<NestedRange> = {}): 
   };
 }
 
-/** `revision` of the answer is that of the store, also if the step reads an older one. */
-export function readRange(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
-  // `list` hides the key of the access policy, and `get` does not.
-  const isGet = isSingleKey(step) && step.start !== ACCESS_KEY;
-  if (isGet) return readKey(call, step, consistency);
-  return step.revision === 0 ? readCurrentPages(call, step, consistency) : readPages(call, step, consistency);
+/**
+ * Returns the entries of a range, which count against no budget once it has resolved. `revision` of
+ * the answer is that of the store, also if the step reads an older one.
+ */
+export async function readRange(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
+  if (isGet(step)) return await readKey(call, step, consistency);
+  const read = new PagedRead(call, step, consistency, false);
+  const { selection, ...answer } = await read.run();
+  read.hold.release();
+  return { ...answer, entries: selection.entries };
 }
 
-/**
- * Begins again if the revision of the first page is lost: a compaction has passed it, or an agent
- * has changed to a lagging member. The client has named no revision, and expects no such error.
- */
-async function readCurrentPages(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await readPages(call, step, consistency);
-    } catch (error) {
-      if (!KvorumError.is(error, 'ERR_COMPACTED') && !KvorumError.is(error, 'ERR_FUTURE_REVISION')) throw error;
-      if (attempt < MAX_ATTEMPTS) continue;
-      const message = 'kvorum: the history was compacted while the range was read; retry, or read it in parts';
-      throw new EtcdError('UNAVAILABLE', message, { cause: error });
-    }
+/** Returns the response of the method Range. */
+export async function answerRange(
+  call: Call,
+  step: NestedRange,
+  consistency: Consistency,
+): Promise<ResponseOf<'Range'> | LongResponse> {
+  if (isGet(step)) return plainResponse(call, step, await readKey(call, step, consistency));
+  const read = new PagedRead(call, step, consistency, true);
+  const { selection, revision, count, more } = await read.run();
+  if (!selection.isPacked && selection.weight <= STEP_WEIGHT) {
+    read.hold.release();
+    return plainResponse(call, step, { revision, count, more, entries: selection.entries });
   }
+  return new LongResponse({ header: call.header(revision), kvs: longList(selection.parts), more, count }, read.hold);
+}
+
+function plainResponse(call: Call, step: NestedRange, answer: RangeAnswer): ResponseOf<'Range'> {
+  const { revision, entries, more, count } = answer;
+  return { header: call.header(revision), kvs: entries.map((entry) => keyValueOf(entry, step.keysOnly)), more, count };
+}
+
+/** `list` hides the key of the access policy, and `get` does not. */
+function isGet(step: NestedRange): boolean {
+  return isSingleKey(step) && step.start !== ACCESS_KEY;
 }
 
 async function readKey(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
@@ -74,103 +88,134 @@ export function answerOfKey(step: NestedRange, entry: KvEntry | null, revision: 
   return { revision, entries: isShown ? [entry] : [], count: entry === null ? 0 : 1, more: false };
 }
 
-async function readPages(call: Call, step: NestedRange, consistency: Consistency): Promise<RangeAnswer> {
-  const selection = new Selection(step, call);
-  const options: ListOptions = {
-    start: bytesOf(step.start),
-    end: step.end === null ? undefined : bytesOf(step.end),
-    revision: step.revision || undefined,
-    countOnly: step.countOnly,
-    keysOnly: step.keysOnly && step.sortTarget !== 'value',
-  };
-  const list = (limits: ReadLimits, cursor?: string) =>
-    call.node.list({ ...options, ...limits, cursor, limit: Math.min(selection.wanted, MAX_PAGE) });
-  let page = await readWith(call, consistency, list);
-  const { count } = page;
-  const revision = step.revision === 0 ? page.revision : Math.max(page.revision, call.node.head().revision);
-  for (selection.add(page.entries); page.nextCursor !== null && selection.wanted > 0; selection.add(page.entries)) {
-    // A stale read never waits, so a large range would delay the heartbeats.
-    await nextTurn();
-    call.signal.throwIfAborted();
-    page = await list({ consistency, timeoutMs: call.timeoutMs }, page.nextCursor);
-  }
-  return { revision, count, ...selection.finish() };
-}
+type PagedAnswer = Omit<RangeAnswer, 'entries'> & { readonly selection: Selection };
 
-export function hasFilters(step: NestedRange): boolean {
-  return step.minModRevision > 0 || step.maxModRevision > 0 || step.minCreateRevision > 0 || step.maxCreateRevision > 0;
-}
-
-export function isInKeyOrder({ sortTarget, sortOrder }: NestedRange): boolean {
-  return sortTarget === 'key' && sortOrder !== 'descend';
-}
-
-function passesFilters(step: NestedRange, { modRevision, createRevision }: Entry): boolean {
-  return (
-    modRevision >= step.minModRevision &&
-    createRevision >= step.minCreateRevision &&
-    (step.maxModRevision === 0 || modRevision <= step.maxModRevision) &&
-    (step.maxCreateRevision === 0 || createRevision <= step.maxCreateRevision)
-  );
-}
-
-/** Collects the entries of an answer. With a limit, its memory does not grow with the range. */
-class Selection {
-  readonly #step: NestedRange;
+class PagedRead {
+  /** Memory of the answer. The owner releases it, unless `run` rejects. */
+  hold: Hold;
   readonly #call: Call;
-  /** The limit, and one entry that shows whether there are more. */
-  readonly #kept: number;
-  readonly #entries: Entry[] = [];
-  #bytes = 0;
+  readonly #step: NestedRange;
+  readonly #consistency: Consistency;
+  readonly #mayPack: boolean;
+  readonly #budget: Budget;
+  /** Weight that the read may keep while it waits for a further page. */
+  #reserved = 0;
 
-  constructor(step: NestedRange, call: Call) {
+  /** `mayPack`: the caller needs the parts of a response, and not the entries. */
+  constructor(call: Call, step: NestedRange, consistency: Consistency, mayPack: boolean) {
     this.#call = call;
     this.#step = step;
-    this.#kept = step.limit === 0 ? Infinity : step.limit + 1;
+    this.#consistency = consistency;
+    this.#mayPack = mayPack;
+    this.#budget = budgetOf(call.node);
+    this.hold = this.#budget.hold(0);
   }
 
-  /** Number of further keys that can change the answer. */
-  get wanted(): number {
+  /**
+   * Begins again if the revision of the first page is lost: a compaction has passed it, or an agent
+   * has changed to a lagging member. A client that has named no revision expects no such error.
+   */
+  async run(): Promise<PagedAnswer> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#attempt();
+      } catch (error) {
+        const isLost = KvorumError.is(error, 'ERR_COMPACTED') || KvorumError.is(error, 'ERR_FUTURE_REVISION');
+        const mayRepeat = isLost && this.#step.revision === 0;
+        if (mayRepeat && attempt < MAX_ATTEMPTS) continue;
+        this.hold.release();
+        if (!mayRepeat) throw error;
+        const message = 'kvorum: the history was compacted while the range was read; retry, or read it in parts';
+        throw new EtcdError('UNAVAILABLE', message, { cause: error });
+      }
+    }
+  }
+
+  async #attempt(): Promise<PagedAnswer> {
     const step = this.#step;
-    const missing = this.#kept - this.#entries.length;
-    if (hasFilters(step)) return isInKeyOrder(step) && missing <= 0 ? 0 : Infinity;
-    // Without an order, etcd sorts only the first keys.
-    return isInKeyOrder(step) || step.sortOrder === 'none' ? missing : Infinity;
+    const { count, pinned, ...first } = await this.#readFirst();
+    const revision = step.revision === 0 ? pinned : Math.max(pinned, this.#call.node.head().revision);
+    let { selection } = first;
+    while (selection === null) {
+      // A cursor has the count, which is costly at an older revision. No key is empty.
+      const cursor = encodeCursor({ start: step.start, end: step.end, revision: pinned, after: '', count });
+      await this.#reserve(cursor);
+      selection = await this.#readFrom(this.#newSelection(), cursor);
+    }
+    const more = await selection.finish();
+    this.hold.resize(selection.weight);
+    return { revision, count, more, selection };
   }
 
-  add(entries: readonly Entry[]): void {
-    for (const entry of entries) {
-      if (!passesFilters(this.#step, entry)) continue;
-      this.#entries.push(entry);
-      this.#bytes += sizeOf(entry);
-    }
-    if (this.#entries.length > 2 * this.#kept) {
-      this.#sort();
-      for (const dropped of this.#entries.splice(this.#kept)) this.#bytes -= sizeOf(dropped);
-    }
-    if (this.#bytes > MAX_RANGE_BYTES) {
-      const message = `kvorum: the range has more than ${MAX_RANGE_BYTES} bytes; read it in parts, with a limit`;
-      throw new EtcdError('RESOURCE_EXHAUSTED', message);
-    }
-    if (this.#bytes > LONG_RANGE_BYTES) this.#call.holdResponse(this.#bytes);
+  /** A function of its own, so that the first page is garbage while the read waits for memory. */
+  async #readFirst(): Promise<{ count: number; pinned: number; selection: Selection | null }> {
+    const selection = this.#newSelection();
+    const page = await readWith(this.#call, this.#consistency, (limits) => this.#list(selection, limits));
+    const { count, revision: pinned, nextCursor } = page;
+    await this.#add(selection, page);
+    return { count, pinned, selection: await this.#readFrom(selection, nextCursor) };
   }
 
-  finish(): Pick<RangeAnswer, 'entries' | 'more'> {
-    this.#sort();
-    const more = this.#entries.length >= this.#kept;
-    if (more) this.#entries.length = this.#step.limit;
-    return { entries: this.#entries, more };
+  #newSelection(): Selection {
+    const call = this.#call;
+    // The signal is created on first use, and a short range does without it.
+    const pace = (): Pace => new Pace(this.#budget, call.signal);
+    return new Selection(this.#step, this.#mayPack && this.#reserved > 0, pace);
   }
 
-  /** The sort is stable, so equal entries stay in key order. */
-  #sort(): void {
-    if (isInKeyOrder(this.#step)) return;
-    const { sortTarget, sortOrder } = this.#step;
-    const sign = sortOrder === 'descend' ? -1 : 1;
-    this.#entries.sort((a, b) => {
-      if (sortTarget === 'key') return a.key < b.key ? -sign : sign;
-      if (sortTarget === 'value') return sign * compareBytes((a as KvEntry).value, (b as KvEntry).value);
-      return sign * (a[sortTarget] - b[sortTarget]);
+  /** Returns null if the selection needs more memory than is reserved. */
+  async #readFrom(selection: Selection, from: string | null): Promise<Selection | null> {
+    for (let cursor = from; cursor !== null && selection.wanted > 0;) {
+      if (selection.weight > Math.max(this.#reserved, SMALL_ANSWER_BYTES)) return null;
+      const page = await this.#nextPage(selection, cursor);
+      cursor = page.nextCursor;
+      await this.#add(selection, page);
+    }
+    return selection;
+  }
+
+  async #add(selection: Selection, { entries }: ListAnswer): Promise<void> {
+    selection.add(entries);
+    this.hold.resize(Math.max(this.#reserved, selection.weight));
+    await selection.condense();
+    this.hold.resize(Math.max(this.#reserved, selection.weight));
+  }
+
+  async #reserve(from: string): Promise<void> {
+    this.hold.release();
+    const estimate = new SizeEstimate(this.#step, this.#mayPack);
+    for (let cursor: string | null = from; cursor !== null && estimate.wanted > 0;) {
+      const page: ListAnswer = await this.#nextPage(estimate, cursor, { keysOnly: true, sizes: true });
+      estimate.add(page.entries);
+      cursor = page.nextCursor;
+    }
+    // If an estimate was too low, the next one at least doubles.
+    this.#reserved = Math.max(estimate.weight, 2 * this.#reserved, 2 * SMALL_ANSWER_BYTES);
+    try {
+      this.hold = await this.#budget.reserve(this.#reserved, { signal: this.#call.signal });
+    } catch (error) {
+      if (!KvorumError.is(error, 'ERR_TOO_LARGE')) throw error;
+      throw new EtcdError('RESOURCE_EXHAUSTED', `kvorum: ${error.message}, with a limit`, { cause: error });
+    }
+  }
+
+  async #nextPage(taker: PageTaker, cursor: string, options: ListOptions = {}): Promise<ListAnswer> {
+    const call = this.#call;
+    // A stale read never waits, so a large range would delay the heartbeats.
+    await this.#budget.turn(0, { signal: call.signal });
+    return await this.#list(taker, { consistency: this.#consistency, timeoutMs: call.timeoutMs, cursor, ...options });
+  }
+
+  #list({ wanted }: PageTaker, options: ListOptions): Promise<ListAnswer> {
+    const step = this.#step;
+    return this.#call.node.list({
+      start: bytesOf(step.start),
+      end: step.end === null ? undefined : bytesOf(step.end),
+      revision: step.revision || undefined,
+      countOnly: step.countOnly,
+      keysOnly: !readsValues(step),
+      limit: Math.min(wanted, MAX_PAGE),
+      ...options,
     });
   }
 }

@@ -1,42 +1,102 @@
-/** Packs the events of a watch into responses. */
+/** Packs the events of a watch into responses, and sends the large revisions part by part. */
 import type { WatchEvent } from '../../api/coordination.ts';
+import { budgetOf, type Budget, type Hold } from '../../budget.ts';
+import type { BatchPart, LongBatch } from '../../node/api/watch/long-batch.ts';
+import { STEP_WEIGHT } from '../../outflow.ts';
+import type { ResponseOf, StreamCall } from '../handler.ts';
+import { ListPart, longList, type LongList, type LongMessage } from '../long-message.ts';
 import type { MessageInit } from '../messages.ts';
-import { keyValueOf, optionalKeyValueOf, sizeOf } from './key-values.ts';
+import { keyValueOf, optionalKeyValueOf } from './key-values.ts';
 
-/** Size above which a response is split, if the watch has asked for fragments. As in etcd. */
+/**
+ * Weight above which a response is split, if the watch has asked for fragments. etcd has this limit
+ * on the encoded size, which is smaller.
+ */
 export const FRAGMENT_BYTES = 2 * 1024 * 1024;
 
-type Response = MessageInit<'WatchResponse'>;
+export type WatchCall = StreamCall<ResponseOf<'Watch'>>;
+type Event = MessageInit<'Event'>;
 
-export function sizeOfEvents(events: readonly WatchEvent[]): number {
-  let bytes = 0;
-  for (const event of events) bytes += sizeOfEvent(event);
-  return bytes;
-}
+/** Encodings of parts, for as long as the node keeps them: many watchers cost one encoding. */
+const listParts = new WeakMap<BatchPart, ListPart<Event>>();
 
-function sizeOfEvent({ entry, prev = null }: WatchEvent): number {
-  return sizeOf(entry) + (prev === null ? 0 : sizeOf(prev));
-}
-
-/** Returns one response, or its fragments. A fragment has at least one event. */
-export function responsesOf(base: Response, events: readonly WatchEvent[], mayFragment: boolean): Response[] {
-  if (!mayFragment) return [{ ...base, events: events.map(eventOf) }];
-  const responses: Response[] = [];
-  let part: MessageInit<'Event'>[] = [];
-  let bytes = 0;
-  for (const event of events) {
-    const size = sizeOfEvent(event);
-    if (part.length > 0 && bytes + size > FRAGMENT_BYTES) {
-      responses.push({ ...base, fragment: true, events: part });
-      part = [];
-      bytes = 0;
-    }
-    part.push(eventOf(event));
-    bytes += size;
-  }
-  return [...responses, { ...base, events: part }];
-}
-
-function eventOf({ type, entry, prev }: WatchEvent): MessageInit<'Event'> {
+export function eventOf({ type, entry, prev }: WatchEvent): Event {
   return { type: type === 'put' ? 'PUT' : 'DELETE', kv: keyValueOf(entry), prevKv: optionalKeyValueOf(prev) };
+}
+
+/**
+ * Sends one response, or its fragments. Each waits for room once, and holds its memory until the
+ * client has taken it. Resolves with false if the batch has no events.
+ */
+export async function sendLongBatch(
+  call: WatchCall,
+  base: ResponseOf<'Watch'>,
+  batch: LongBatch,
+  mayFragment: boolean,
+): Promise<boolean> {
+  const budget = budgetOf(call.node);
+  for (let position: number | null = 0; position !== null;) {
+    await budget.room(STEP_WEIGHT, { signal: call.signal });
+    const hold = budget.hold(0);
+    try {
+      const first = await batch.read(position);
+      if (first.events.length === 0) return false;
+      hold.resize(first.weight);
+      let message: LongMessage<'WatchResponse'>;
+      if (mayFragment || first.next === null) {
+        const parts = await fragmentFrom(first, batch, budget, hold);
+        position = parts.at(-1)!.next;
+        message = { ...base, fragment: position !== null, events: longList(parts.map(listPartOf)) };
+      } else {
+        position = null;
+        message = { ...base, events: allEvents(first, batch, hold) };
+      }
+      await call.sendLong(message);
+      await call.drained();
+    } finally {
+      hold.release();
+    }
+  }
+  return true;
+}
+
+async function fragmentFrom(first: BatchPart, batch: LongBatch, budget: Budget, hold: Hold): Promise<BatchPart[]> {
+  const parts = [first];
+  if (first.next !== null) hold.resize(Math.max(first.weight, FRAGMENT_BYTES));
+  for (let { next, weight } = first; next !== null && weight < FRAGMENT_BYTES;) {
+    await budget.turn(STEP_WEIGHT);
+    const part = await batch.read(next);
+    if ((weight += part.weight) > FRAGMENT_BYTES) break;
+    parts.push(part);
+    next = part.next;
+  }
+  return parts;
+}
+
+/** Returns a list that reads its parts from the history for each pass, and keeps only the first. */
+function allEvents(first: BatchPart, batch: LongBatch, hold: Hold): LongList<Event> {
+  hold.resize(2 * first.weight);
+  return {
+    async *parts(pace) {
+      await pace.spend(first.weight);
+      yield listPartOf(first);
+      for (let { next } = first; next !== null;) {
+        await pace.spend(STEP_WEIGHT);
+        const part = await batch.read(next);
+        hold.resize(first.weight + part.weight);
+        yield listPartOf(part);
+        next = part.next;
+      }
+    },
+  };
+}
+
+function listPartOf(part: BatchPart): ListPart<Event> {
+  let listPart = listParts.get(part);
+  if (listPart === undefined) {
+    const { weight, events } = part;
+    listPart = new ListPart(weight, () => events.map(eventOf), true);
+    listParts.set(part, listPart);
+  }
+  return listPart;
 }

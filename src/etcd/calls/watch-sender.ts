@@ -2,27 +2,29 @@
  * WatchSender sends the responses of all watches of one stream.
  *
  * It queues no events. A watch with changes waits in a set for its turn, and reads them only while
- * the client keeps up. So a slow client costs the memory of one response.
+ * the client keeps up. So a slow client costs the memory of one response, or of one part of it.
+ *
+ * A stream that was idle sends a few small events at once. All further work waits for the budget.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
-
 import type { ApiGate } from '../../api/api-gate.ts';
 import type { Watch, WatchEvent } from '../../api/coordination.ts';
+import { budgetOf, SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
-import type { ResponseOf, StreamCall } from '../handler.ts';
+import { inParts, isLong, pollLazily, weightOfEvents, type LongBatch } from '../../node/api/watch/long-batch.ts';
+import type { ResponseOf } from '../handler.ts';
 import type { Message } from '../messages.ts';
 import { answeredRevision } from './own-writes.ts';
 import { cancelReasonOf } from './refusals.ts';
 import { compactRevisionOf, type OpenedWatch } from './watch-opener.ts';
-import { responsesOf, sizeOfEvents } from './watch-responses.ts';
+import { eventOf, sendLongBatch, type WatchCall } from './watch-responses.ts';
 
 /** Id of a response that belongs to no watch. */
 export const NO_WATCH = -1n;
-/** Size up to which revisions share a response. Clients accept 4 MiB by default. */
-const RESPONSE_BYTES = 256 * 1024;
+/** Weight up to which revisions share a response. Clients accept 4 MiB by default. */
+const RESPONSE_WEIGHT = 256 * 1024;
 /** Limit on the revisions of one response, as in etcd. */
 const RESPONSE_REVISIONS = 1000;
-/** Longest time for which a stream occupies the event loop at once. */
+/** Longest step of a stream. Its weight does not cover the revisions that a watch passes over. */
 const SLICE_MS = 5;
 /** Interval of `progress_notify`, as in etcd. */
 const PROGRESS_MS = 10 * 60_000;
@@ -31,12 +33,12 @@ const PROGRESS_RETRY_MS = 20;
 /** Limit on unanswered progress requests. Further ones share their answers. */
 const MAX_PROGRESS_REQUESTS = 16;
 
-export type WatchCall = StreamCall<ResponseOf<'Watch'>>;
-
 interface Watcher {
   readonly id: bigint;
   /** Null once the watch has ended. The id stays in use until the client cancels it. */
   watch: Watch | null;
+  /** Batch that precedes the position of `watch`, and is not sent completely. */
+  long: LongBatch | null;
   readonly mayFragment: boolean;
   /** The filters leave out puts and deletions. */
   readonly isMuted: boolean;
@@ -53,6 +55,7 @@ interface Watcher {
 export class WatchSender {
   readonly #call: WatchCall;
   readonly #gate: ApiGate;
+  readonly #budget: Budget;
   readonly #watchers = new Map<bigint, Watcher>();
   /** Watchers that may have events, in the order of their turns. */
   readonly #ready = new Set<Watcher>();
@@ -62,12 +65,17 @@ export class WatchSender {
   #progressRequests = 0;
   /** Lower bound of the next progress. A lower revision would make a client repeat events. */
   #progressFloor = 0;
+  /** Tasks that wait while a long batch is sent, because nothing may lie between its bytes. */
+  #afterLong: (() => void)[] | null = null;
+  /** A new watch begins in the history, so the next step must not begin at once. */
+  #hasBacklog = false;
   #isCongested = false;
   #isClosed = false;
 
   constructor(call: WatchCall, gate: ApiGate) {
     this.#call = call;
     this.#gate = gate;
+    this.#budget = budgetOf(call.node);
   }
 
   has(id: bigint): boolean {
@@ -78,12 +86,15 @@ export class WatchSender {
   add(id: bigint, request: Message<'WatchCreateRequest'>, opened: OpenedWatch): void {
     const { watch, compactRevision, firstEvents, awaitedRevision = 0 } = opened;
     if (this.#isClosed) return watch?.close();
+    const isMuted = request.filters.includes('NOPUT') && request.filters.includes('NODELETE');
+    const hasFirst = watch !== null && firstEvents.length > 0 && !isMuted;
     const watcher: Watcher = {
       id,
       watch,
       release: this.#holdStream(watch),
+      long: hasFirst ? inParts({ revision: watch.position - 1, events: firstEvents }) : null,
       mayFragment: request.fragment,
-      isMuted: request.filters.includes('NOPUT') && request.filters.includes('NODELETE'),
+      isMuted,
       wantsProgress: request.progressNotify,
       awaitedRevision,
       isQuiet: true,
@@ -97,7 +108,7 @@ export class WatchSender {
     const revision = watch !== null && request.startRevision === 0 ? watch.position - 1 : undefined;
     this.send({ header: this.#call.header(revision), watchId: id, created: true });
     if (watch === null) return this.#sendCompacted(id, compactRevision);
-    this.#sendEvents(watcher, firstEvents, watch.position - 1);
+    if (watch.position <= this.#call.node.head().revision) this.#hasBacklog = true;
     if (watcher.wantsProgress) this.#progressTimer ??= setInterval(() => this.#notifyProgress(), PROGRESS_MS);
     watcher.markReady();
   }
@@ -113,6 +124,7 @@ export class WatchSender {
 
   /** An unknown id gets no answer. */
   cancel(id: bigint): void {
+    if (this.#afterLong !== null) return void this.#afterLong.push(() => this.cancel(id));
     const watcher = this.#watchers.get(id);
     if (watcher === undefined) return;
     this.#watchers.delete(id);
@@ -131,11 +143,13 @@ export class WatchSender {
   }
 
   send(response: ResponseOf<'Watch'>): void {
-    if (!this.#call.send(response)) this.#isCongested = true;
+    if (this.#afterLong !== null) this.#afterLong.push(() => this.send(response));
+    else if (!this.#call.send(response)) this.#isCongested = true;
   }
 
   /** Resolves when the client has caught up. */
   async room(): Promise<void> {
+    if (this.#afterLong !== null) await new Promise<void>((resolve) => this.#afterLong!.push(resolve));
     if (!this.#isCongested) return;
     await this.#call.drained();
     this.#isCongested = false;
@@ -145,21 +159,61 @@ export class WatchSender {
   async run(): Promise<void> {
     const { signal } = this.#call;
     signal.addEventListener('abort', () => this.close(), { once: true });
-    while (!this.#isClosed && !signal.aborted) {
-      const sliceEnd = performance.now() + SLICE_MS;
-      for (const watcher of this.#ready) {
-        if (this.#isCongested || performance.now() > sliceEnd) break;
-        this.#ready.delete(watcher);
-        this.#serve(watcher, sliceEnd);
+    try {
+      while (!this.#isClosed && !signal.aborted) {
+        let weight = SMALL_ANSWER_BYTES;
+        const wasIdle = this.#ready.size === 0;
+        if (wasIdle) {
+          await new Promise<void>((resolve) => (this.#wake = resolve));
+          this.#wake = null;
+        }
+        if (!wasIdle || this.#hasBacklog) {
+          await this.room();
+          await this.#budget.turn(0, { signal });
+          this.#hasBacklog = false;
+          if (this.#budget.hasRoom) weight = RESPONSE_WEIGHT;
+        }
+        const watcher = this.#step(weight);
+        if (watcher !== null) await this.#sendLong(watcher);
+        this.#answerProgress();
       }
-      this.#answerProgress();
-      if (this.#ready.size === 0) {
-        await new Promise<void>((resolve) => (this.#wake = resolve));
-        this.#wake = null;
-      } else {
-        await this.room();
-        await nextTurn();
-      }
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+  }
+
+  /** Sends events of about this weight. Returns a watcher whose next batch is long; else null. */
+  #step(maxWeight: number): Watcher | null {
+    const sliceEnd = performance.now() + SLICE_MS;
+    let left = maxWeight;
+    for (const watcher of this.#ready) {
+      if (this.#isCongested || left <= 0 || performance.now() > sliceEnd) break;
+      this.#ready.delete(watcher);
+      if (watcher.long === null) left -= this.#serve(watcher, maxWeight, left, sliceEnd);
+      if (watcher.long !== null) return watcher;
+    }
+    return null;
+  }
+
+  async #sendLong(watcher: Watcher): Promise<void> {
+    const long = watcher.long!;
+    const deferred: (() => void)[] = [];
+    let failure: { readonly thrown: unknown } | null = null;
+    this.#afterLong = deferred;
+    try {
+      const base = { header: this.#call.header(long.revision), watchId: watcher.id };
+      if (this.#isCongested) await this.#call.drained();
+      if (await sendLongBatch(this.#call, base, long, watcher.mayFragment)) this.#noteEvents(watcher, long.revision);
+    } catch (thrown) {
+      failure = { thrown };
+    }
+    this.#afterLong = null;
+    watcher.long = null;
+    try {
+      if (failure !== null && !this.#isClosed) this.#fail(watcher, failure.thrown);
+      else watcher.watch?.changed(watcher.markReady);
+    } finally {
+      for (const task of deferred) task();
     }
   }
 
@@ -175,47 +229,52 @@ export class WatchSender {
     this.#wake?.();
   }
 
-  /** Sends the next revisions of a watch. The events of one revision stay in one response. */
-  #serve(watcher: Watcher, sliceEnd: number): void {
+  /**
+   * Sends the next revisions of a watch in one response, up to a batch above `maxWeight`. Returns
+   * the weight of that work.
+   */
+  #serve(watcher: Watcher, maxWeight: number, weightLeft: number, sliceEnd: number): number {
     const watch = watcher.watch!;
-    let events: WatchEvent[] = [];
-    let bytes = 0;
+    const events: WatchEvent[] = [];
+    let weight = 0;
     // Invariant: `events` completes the delivery of all revisions <= reached.
     let reached = 0;
     try {
-      for (let revisions = 0; revisions < RESPONSE_REVISIONS && bytes < RESPONSE_BYTES; revisions++) {
-        const batch = watch.poll();
+      for (let revisions = 0; revisions < RESPONSE_REVISIONS && weight < weightLeft; revisions++) {
+        const batch = pollLazily(watch, maxWeight);
         if (batch === null) {
           reached = watch.position - 1;
           break;
         }
-        const size = sizeOfEvents(batch.events);
-        if (bytes + size > RESPONSE_BYTES) {
-          this.#sendEvents(watcher, events, reached);
-          events = [];
+        if (isLong(batch)) {
+          if (!watcher.isMuted) watcher.long = batch;
+          break;
         }
         for (const event of batch.events) events.push(event);
-        bytes += size;
+        weight += weightOfEvents(batch.events);
         reached = batch.revision;
-        // A batch without events is a long scan of the history.
-        if (size === 0 && performance.now() > sliceEnd) break;
+        if (revisions > 0 && performance.now() > sliceEnd) break;
       }
     } catch (error) {
       this.#sendEvents(watcher, events, reached);
-      return this.#fail(watcher, error);
+      this.#fail(watcher, error);
+      return weight;
     }
     this.#sendEvents(watcher, events, reached);
-    watch.changed(watcher.markReady);
+    if (watcher.long === null) watch.changed(watcher.markReady);
+    return weight;
   }
 
   /** Some clients resume after the revision of the header, so it must not be ahead of `events`. */
   #sendEvents(watcher: Watcher, events: readonly WatchEvent[], revision: number): void {
     if (events.length === 0 || watcher.isMuted) return;
+    this.#noteEvents(watcher, revision);
+    this.send({ header: this.#call.header(revision), watchId: watcher.id, events: events.map(eventOf) });
+  }
+
+  #noteEvents(watcher: Watcher, revision: number): void {
     watcher.isQuiet = false;
     this.#progressFloor = Math.max(this.#progressFloor, revision);
-    const base = { header: this.#call.header(revision), watchId: watcher.id };
-    // Clients join fragments only if no other response lies between them.
-    for (const response of responsesOf(base, events, watcher.mayFragment)) this.send(response);
   }
 
   #fail(watcher: Watcher, error: unknown): void {
@@ -239,11 +298,12 @@ export class WatchSender {
     // Closing a watch calls `markReady`.
     watcher.watch?.close();
     watcher.watch = null;
+    watcher.long = null;
     this.#ready.delete(watcher);
   }
 
   #answerProgress(): void {
-    if (this.#isClosed || this.#progressRequests === 0 || this.#ready.size > 0) return;
+    if (this.#isClosed || this.#progressRequests === 0 || this.#ready.size > 0 || this.#afterLong !== null) return;
     let revision = Math.max(this.#progressFloor, this.#call.node.head().revision);
     let floor = this.#progressFloor;
     for (const { watch, awaitedRevision } of this.#watchers.values()) {
@@ -268,7 +328,7 @@ export class WatchSender {
     for (const watcher of this.#watchers.values()) {
       const { id, watch, wantsProgress, isQuiet } = watcher;
       watcher.isQuiet = true;
-      if (watch === null || !wantsProgress || !isQuiet || this.#ready.has(watcher)) continue;
+      if (watch === null || !wantsProgress || !isQuiet || this.#ready.has(watcher) || watcher.long !== null) continue;
       // A watch that waits for a future revision has no progress.
       if (watch.position - 1 <= head) this.send({ header: this.#call.header(watch.position - 1), watchId: id });
     }

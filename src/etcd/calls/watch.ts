@@ -5,7 +5,8 @@ import type { Message } from '../messages.ts';
 import { rangeOf } from './key-values.ts';
 import { cancelReasonOf } from './refusals.ts';
 import { openWatch } from './watch-opener.ts';
-import { NO_WATCH, WatchSender, type WatchCall } from './watch-sender.ts';
+import type { WatchCall } from './watch-responses.ts';
+import { NO_WATCH, WatchSender } from './watch-sender.ts';
 
 const SMALLEST_KEY = Uint8Array.of(0);
 /** Errors that refuse one watch. Any other error ends the stream, and the client resumes. */

@@ -3,8 +3,9 @@ import { Buffer } from 'node:buffer';
 import { STATUS_CODES, type IncomingMessage, type ServerResponse } from 'node:http';
 
 import type { ApiGate } from '../../api/api-gate.ts';
+import { holdUntilSent, type Pace, type Sink } from '../../outflow.ts';
 import { STATUS, type EtcdError } from '../errors.ts';
-import type { LongRange } from '../long-range.ts';
+import { jsonOf } from '../long-message.ts';
 import type { MethodName } from '../methods.ts';
 import { parseTimeout } from '../grpc/metadata.ts';
 import { HTTP_STATUS, MalformedRequest } from '../serving/call-errors.ts';
@@ -43,7 +44,6 @@ export class GatewayCall extends ServerCall {
     this.#response = response;
     request.on('data', (chunk: Buffer) => (response.writableEnded ? this.#discard(chunk) : this.onData(chunk)));
     request.on('end', () => this.onInputEnd());
-    response.on('drain', () => this.onDrain());
     this.#watchClient();
   }
 
@@ -57,31 +57,35 @@ export class GatewayCall extends ServerCall {
     return super.metadata(`grpc-metadata-${name}`);
   }
 
-  protected async encodeLong(response: LongRange): Promise<Uint8Array> {
-    const parts = await response.mapParts(
-      (kvs) => Buffer.from(kvs.map((each) => `,${JSON.stringify(toJson('KeyValue', each))}`).join('')),
-      this.signal,
-    );
-    const open = `${JSON.stringify(toJson('RangeResponse', response.rest)).slice(0, -1)},"kvs":[`;
-    // The first key has no comma before it.
-    return Buffer.concat([Buffer.from(open), parts[0]!.subarray(1), ...parts.slice(1), Buffer.from(']}')]);
+  protected get sink(): Sink {
+    return this.#response;
   }
 
   protected writeOnly(response: object): void {
-    if (response instanceof Uint8Array) sendText(this.server.gate, this.#response, 200, 'application/json', response);
-    else this.#sendJson(200, toJson(this.endpoint.response, response));
+    this.#sendJson(200, toJson(this.endpoint.response, response));
+    this.#holdUntilSent();
   }
 
-  protected writeNext(response: object): boolean {
-    const line = JSON.stringify({ result: toJson(this.endpoint.response, response) });
+  protected encodeNext(response: object): string {
+    return `${JSON.stringify({ result: toJson(this.endpoint.response, response) })}\n`;
+  }
+
+  protected encodeLong(message: object, pace: Pace): AsyncIterable<readonly Uint8Array[]> {
+    const { kind, response } = this.endpoint;
+    return jsonOf(response, message, pace, kind === 'unary' ? ['', ''] : ['{"result":', '}\n']);
+  }
+
+  protected beginResponses(): boolean {
     this.#beginStream(200);
-    return this.#response.write(`${line}\n`);
+    return true;
   }
 
   protected writeEnd(error: EtcdError | null): void {
     const response = this.#response;
     this.#request.resume();
-    if (error === null) {
+    if (this.isMidMessage || (error !== null && this.endpoint.kind === 'unary' && response.headersSent)) {
+      this.reset();
+    } else if (error === null) {
       this.#beginStream(200);
       response.end();
     } else if (this.endpoint.kind === 'unary' || (error instanceof MalformedRequest && !response.headersSent)) {
@@ -94,6 +98,7 @@ export class GatewayCall extends ServerCall {
       this.#beginStream(status);
       response.end(JSON.stringify({ error: fields }));
     }
+    this.#holdUntilSent();
   }
 
   protected reset(): void {
@@ -126,6 +131,10 @@ export class GatewayCall extends ServerCall {
     this.#response.writeHead(status, headersOf(this.server.gate, this.#request, 'application/json'));
   }
 
+  #holdUntilSent(): void {
+    holdUntilSent(this.server.budget, this.#response, this.server.gate.timing.stallMs);
+  }
+
   #sendJson(status: number, json: object): void {
     sendText(this.server.gate, this.#response, status, 'application/json', JSON.stringify(json));
   }
@@ -137,13 +146,7 @@ export class GatewayCall extends ServerCall {
 }
 
 /** Sends a whole answer. */
-export function sendText(
-  gate: ApiGate,
-  response: ServerResponse,
-  status: number,
-  type: string,
-  text: string | Uint8Array,
-): void {
+export function sendText(gate: ApiGate, response: ServerResponse, status: number, type: string, text: string): void {
   const headers = headersOf(gate, response.req, type);
   response.writeHead(status, [...headers, 'Content-Length', String(Buffer.byteLength(text))]).end(text);
 }

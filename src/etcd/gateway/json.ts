@@ -58,13 +58,14 @@ function writeMessage({ fields }: Layout, message: Readonly<Fields>): Fields {
     const value = message[field.name];
     if (isOmitted(field, value)) continue;
     json[field.protoName] = field.isRepeated
-      ? (value as readonly unknown[]).map((item) => writeValue(field, item))
-      : writeValue(field, value);
+      ? (value as readonly unknown[]).map((item) => toJsonValue(field, item))
+      : toJsonValue(field, value);
   }
   return json;
 }
 
-function writeValue(field: Field, value: unknown): unknown {
+/** Like `toJson`, for the value of a field, or one of its items. */
+export function toJsonValue(field: Field, value: unknown): unknown {
   switch (field.type) {
     case 'bytes': {
       const { buffer, byteOffset, byteLength } = value as Uint8Array;

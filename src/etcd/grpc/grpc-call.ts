@@ -1,11 +1,11 @@
 /** Call on a stream of HTTP/2. */
-import { Buffer } from 'node:buffer';
 import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 
+import type { Pace, Sink } from '../../outflow.ts';
 import { encode } from '../codec.ts';
 import { EtcdError } from '../errors.ts';
-import type { LongRange } from '../long-range.ts';
+import { protobufOf } from '../long-message.ts';
 import { ServerCall } from '../serving/server-call.ts';
 import type { Endpoint, ServerState } from '../serving/server-state.ts';
 import { tokenOf } from '../serving/token.ts';
@@ -18,11 +18,14 @@ export interface CallConnection {
   readonly socket: Socket;
   /** Notes that the client has sent something. */
   touch(): void;
-  /** Counts the unread bytes of an ended call until its stream closes. False at the limit. */
-  holdUnread(stream: ServerHttp2Stream, bytes: number): boolean;
+  /** Counts the unread bytes of an ended call until its stream closes. */
+  holdUnread(stream: ServerHttp2Stream, bytes: number): void;
   /** Counts a stream, or a call that only waits, until it closes. */
   holdLasting(stream: ServerHttp2Stream): void;
 }
+
+/** Limit of protobuf. Only one revision of a watch without fragments can exceed it. */
+const MAX_MESSAGE_BYTES = 2 ** 31 - 1;
 
 const WITH_TRAILERS = { waitForTrailers: true, sendDate: false };
 const WITHOUT_BODY = { endStream: true, sendDate: false };
@@ -49,33 +52,39 @@ export class GrpcCall extends ServerCall {
     });
     stream.on('end', () => this.onInputEnd());
     stream.on('close', () => this.onGone());
-    if (endpoint.kind !== 'unary') stream.on('drain', () => this.onDrain());
   }
 
-  /** In protobuf, messages in a row are one message with all their fields. */
-  protected async encodeLong(response: LongRange): Promise<Uint8Array> {
-    const parts = await response.mapParts((kvs) => encode('RangeResponse', { kvs }), this.signal);
-    return withLength(Buffer.concat([encode('RangeResponse', response.rest, FRAME_HEAD_BYTES), ...parts]));
+  protected get sink(): Sink {
+    return this.#stream;
   }
 
   protected writeOnly(response: object): void {
     const stream = this.#stream;
     if (isClosed(stream)) return;
-    const frame = response instanceof Uint8Array ? response : this.#frame(response);
-    if (!this.#connection.holdUnread(stream, frame.length)) {
-      throw new EtcdError('RESOURCE_EXHAUSTED', 'kvorum: this connection has too many unread responses');
-    }
+    const frame = this.encodeNext(response);
+    this.#connection.holdUnread(stream, frame.length);
     stream.respond(RESPONSE_HEADERS, WITH_TRAILERS);
     stream.on('wantTrailers', sendSuccess);
     stream.end(frame);
   }
 
-  protected writeNext(response: object): boolean {
+  protected encodeNext(response: object): Uint8Array {
+    const frame = encode(this.endpoint.response, response, FRAME_HEAD_BYTES);
+    return withLength(frame, frame.length - FRAME_HEAD_BYTES);
+  }
+
+  protected encodeLong(message: object, pace: Pace): AsyncIterable<readonly Uint8Array[]> {
+    return protobufOf(this.endpoint.response, message, pace, (length) => {
+      if (length <= MAX_MESSAGE_BYTES) return withLength(new Uint8Array(FRAME_HEAD_BYTES), length);
+      throw new EtcdError('RESOURCE_EXHAUSTED', `kvorum: the response has ${length} bytes; watch with fragments`);
+    });
+  }
+
+  protected beginResponses(): boolean {
     const stream = this.#stream;
-    if (isClosed(stream)) return true;
-    const frame = this.#frame(response);
+    if (isClosed(stream)) return false;
     if (!stream.headersSent) stream.respond(RESPONSE_HEADERS, WITH_TRAILERS);
-    return stream.write(frame);
+    return true;
   }
 
   protected writeEnd(error: EtcdError | null): void {
@@ -83,9 +92,9 @@ export class GrpcCall extends ServerCall {
     if (isClosed(stream)) return;
     if (!stream.headersSent) {
       endWithoutResponse(stream, error);
-    } else if (stream.writableLength > 0 && !this.#connection.holdUnread(stream, stream.writableLength)) {
-      this.reset();
     } else {
+      // The outflow counts these bytes.
+      if (stream.writableLength > 0) this.#connection.holdUnread(stream, 0);
       stream.on('wantTrailers', () => sendTrailers(stream, error));
       stream.end();
     }
@@ -103,15 +112,10 @@ export class GrpcCall extends ServerCall {
     if (isPaused) this.#stream.pause();
     else this.#stream.resume();
   }
-
-  #frame(response: object): Uint8Array {
-    return withLength(encode(this.endpoint.response, response, FRAME_HEAD_BYTES));
-  }
 }
 
 /** Writes the length of its message into the head of a frame. */
-function withLength(frame: Uint8Array): Uint8Array {
-  const length = frame.length - FRAME_HEAD_BYTES;
+function withLength(frame: Uint8Array, length: number): Uint8Array {
   frame[1] = length >>> 24;
   frame[2] = length >>> 16;
   frame[3] = length >>> 8;

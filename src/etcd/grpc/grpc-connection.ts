@@ -4,6 +4,7 @@ import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream, Server
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 
+import { SMALL_ANSWER_BYTES, type Hold } from '../../budget.ts';
 import { EtcdError } from '../errors.ts';
 import { METHODS, type MethodName } from '../methods.ts';
 import type { Endpoint, ServerState, Supervised } from '../serving/server-state.ts';
@@ -12,12 +13,6 @@ import { isGrpcType, parseTimeout } from './metadata.ts';
 
 /** Limits the calls of a connection, beside its streams and the calls that only wait. */
 export const MAX_STREAMS = 1000;
-
-/** Limits the bytes of finished responses that a client has not read, plus one response. */
-const MAX_UNREAD_BYTES = 128 * 1024 * 1024;
-
-/** Size up to which a response is never refused. */
-const SMALL_RESPONSE_BYTES = 16 * 1024;
 
 /**
  * Limits the small responses that the clients of all connections have not read. A client needs no
@@ -32,8 +27,8 @@ const SESSION_OPTIONS: ServerOptions = {
   streamResetBurst: MAX_STREAMS,
   streamResetRate: 200,
   // In MB. It also counts unsent responses, and the default of 10 would refuse calls during one
-  // large range. `MAX_UNREAD_BYTES` is the limit that applies first.
-  maxSessionMemory: 512,
+  // large range. The budget of the node limits the responses.
+  maxSessionMemory: 1024 * 1024,
 };
 
 /** Flow control window of a connection. At the default, 64 KiB, a large put delays all calls. */
@@ -60,6 +55,7 @@ export class GrpcConnection implements CallConnection, Supervised {
   /** Streams of ended calls with unread bytes, and when their calls ended. */
   readonly #unread = new Map<ServerHttp2Stream, number>();
   #unreadBytes = 0;
+  readonly #hold: Hold;
   /** Streams of all connections with a small unread response, oldest first. */
   readonly #smallUnread: Set<ServerHttp2Stream>;
   /** Streams and calls that only wait. */
@@ -80,6 +76,7 @@ export class GrpcConnection implements CallConnection, Supervised {
     this.#smallUnread = smallUnread;
     this.server = server;
     this.socket = socket;
+    this.#hold = server.budget.hold(0);
     this.#endpoints = endpoints;
     const session = performServerHandshake(socket, SESSION_OPTIONS);
     this.#session = session;
@@ -95,18 +92,15 @@ export class GrpcConnection implements CallConnection, Supervised {
     this.#isTouched = true;
   }
 
-  holdUnread(stream: ServerHttp2Stream, bytes: number): boolean {
-    const isSmall = bytes <= SMALL_RESPONSE_BYTES;
-    if (isSmall) this.#addSmall(stream);
-    else if (this.#unreadBytes > MAX_UNREAD_BYTES) return false;
-    this.#unreadBytes += bytes;
+  holdUnread(stream: ServerHttp2Stream, bytes: number): void {
+    if (bytes <= SMALL_ANSWER_BYTES) this.#addSmall(stream);
+    this.#hold.resize((this.#unreadBytes += bytes));
     this.#unread.set(stream, performance.now());
     stream.once('close', () => {
-      this.#unreadBytes -= bytes;
+      this.#hold.resize((this.#unreadBytes -= bytes));
       this.#unread.delete(stream);
       this.#smallUnread.delete(stream);
     });
-    return true;
   }
 
   holdLasting(stream: ServerHttp2Stream): void {

@@ -8,9 +8,10 @@ import type { Caller } from '../../api/access.ts';
 import { PAUSED_BYTES, READ_BYTES, type Applicant, type GatePass, type GateRequest } from '../../api/api-gate.ts';
 import type { KvorumNode } from '../../api/kvorum-node.ts';
 import { KvorumError } from '../../errors.ts';
+import { Outflow, Pace, type Sink } from '../../outflow.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { StreamCall } from '../handler.ts';
-import { LongRange } from '../long-range.ts';
+import { LongResponse } from '../long-message.ts';
 import type { Message } from '../messages.ts';
 import { clientErrorOf, deadlineExceeded, metricStatusOf, STATUS_HUNG_UP, streamTokenEnded } from './call-errors.ts';
 import { RequestQueue } from './request-queue.ts';
@@ -32,15 +33,14 @@ type AnyHandler = (input: object, call: ServerCall) => object | undefined | Prom
 /** Default time limit of the node's calls. A later deadline does not extend it. */
 const NODE_TIMEOUT_MS = 4000;
 
-/** Default of `maxHeldBytes`. */
-const MAX_HELD_BYTES = 1024 * 1024 * 1024;
-
 /** Longest delay that a timer can have. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 export abstract class ServerCall implements StreamCall<object>, Supervised, Applicant {
   protected readonly server: ServerState;
   protected readonly endpoint: Endpoint;
+  /** A part of a long response is sent, and its rest is not. */
+  protected isMidMessage = false;
   readonly #request: GateRequest;
   readonly #reader: RequestReader;
   readonly #pass: GatePass;
@@ -51,6 +51,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   #readingSince: number | null;
   /** Begin of the wait for the client to read; null if it does not lag. */
   #laggingSince: number | null = null;
+  /** Earlier waits for the client to read the only response, which holds its memory meanwhile. */
+  #laggedMs = 0;
   #queue: RequestQueue<object> | null = null;
   /** Continues the call after its wait for a limit of the server; null if it does not wait. */
   #afterWait: (() => void) | null = null;
@@ -65,7 +67,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   #isEnded = false;
   /** Status for the metrics, once the call has ended. */
   #status = 200;
-  #heldBytes = 0;
+  #outflow: Outflow | null = null;
   #controller: AbortController | null = null;
   #deadlineTimer: NodeJS.Timeout | null = null;
   #drain: PromiseWithResolvers<void> | null = null;
@@ -83,12 +85,17 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     this.#pass = endpoint.route.enter(request);
   }
 
-  /** Returns the bytes of a long response, for `writeOnly`. */
-  protected abstract encodeLong(response: LongRange): Promise<Uint8Array>;
-  /** Sends the only response of a call, a message or its bytes, and ends the call. */
+  /** Stream or response to which the responses are written. */
+  protected abstract readonly sink: Sink;
+
+  /** Sends the only response of a call, and ends the call. */
   protected abstract writeOnly(response: object): void;
-  /** Sends a response of a stream. Returns false if the client lags; `onDrain` follows then. */
-  protected abstract writeNext(response: object): boolean;
+  /** Returns the bytes of a response of a stream. */
+  protected abstract encodeNext(response: object): Uint8Array | string;
+  /** Yields the chunks of a `LongMessage`. */
+  protected abstract encodeLong(message: object, pace: Pace): AsyncIterable<readonly Uint8Array[]>;
+  /** Sends the headers, unless they are sent. Returns false if the client is gone. */
+  protected abstract beginResponses(): boolean;
   /** Ends the call; null: with success. */
   protected abstract writeEnd(error: EtcdError | null): void;
   /** Drops the call with its unsent responses. */
@@ -154,23 +161,40 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     return this.server.header(revision);
   }
 
-  holdResponse(bytes: number): void {
-    // A stream sends what it has collected long before it ends.
-    if (this.#isEnded || this.endpoint.kind !== 'unary') return;
-    const { server } = this;
-    const total = server.heldBytes - this.#heldBytes + bytes;
-    if (total > (server.options.maxHeldBytes ?? MAX_HELD_BYTES)) {
-      this.#releaseResponse();
-      throw new KvorumError('ERR_OVERLOADED', 'too many long responses at the same time');
-    }
-    server.heldBytes = total;
-    this.#heldBytes = bytes;
+  send(response: object): boolean {
+    return this.#isEnded || this.#write(this.encodeNext(response));
   }
 
-  send(response: object): boolean {
-    if (this.#isEnded) return true;
+  async sendLong(message: object): Promise<void> {
+    const { signal } = this;
+    const pace = new Pace(this.server.budget, signal);
+    try {
+      for await (const chunks of this.encodeLong(message, pace)) {
+        if (this.#laggingSince !== null) {
+          await this.drained();
+          pace.endStep();
+        }
+        signal.throwIfAborted();
+        this.isMidMessage = true;
+        this.sink.cork();
+        for (const chunk of chunks) this.#write(chunk);
+        this.sink.uncork();
+      }
+      this.isMidMessage = false;
+    } catch (error) {
+      if (this.isMidMessage && KvorumError.is(error, 'ERR_COMPACTED')) {
+        // The client resumes its watches, and learns then which of them are compacted.
+        this.fail(new EtcdError('UNAVAILABLE', `kvorum: ${error.message}`, { cause: error }));
+      } else if (this.isMidMessage) this.fail(error);
+      throw error;
+    }
+  }
+
+  #write(chunk: Uint8Array | string): boolean {
+    if (!this.beginResponses()) return true;
     this.#hasSent = true;
-    if (this.writeNext(response)) return true;
+    this.#outflow ??= new Outflow(this.server.budget, this.sink, () => this.#onDrain());
+    if (this.#outflow.write(chunk)) return true;
     this.#laggingSince ??= performance.now();
     return false;
   }
@@ -205,7 +229,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
 
   checkLimits(now: number): void {
     const { requestTimeoutMs, stallMs, tokenCheckMs } = this.server.gate.timing;
-    if (now - (this.#laggingSince ?? now) > stallMs) {
+    if (this.#laggedMs + now - (this.#laggingSince ?? now) > stallMs) {
       this.onGone();
       this.reset();
     } else if (now >= this.#deadline) {
@@ -257,7 +281,10 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   }
 
   /** Called when a lagging client has caught up. */
-  protected onDrain(): void {
+  #onDrain(): void {
+    if (this.endpoint.kind === 'unary' && this.#laggingSince !== null) {
+      this.#laggedMs += performance.now() - this.#laggingSince;
+    }
     this.#laggingSince = null;
     this.#drain?.resolve();
     this.#drain = null;
@@ -265,7 +292,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
 
   /** Called when the client has cancelled the call, is gone, or has received the whole response. */
   protected onGone(): void {
-    this.#releaseResponse();
+    this.#outflow?.close();
     if (!this.#isEnded) this.#end(STATUS_HUNG_UP, null);
   }
 
@@ -288,11 +315,6 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
 
   get #needsLeader(): boolean {
     return this.metadata('hasleader') === 'true';
-  }
-
-  #releaseResponse(): void {
-    this.server.heldBytes -= this.#heldBytes;
-    this.#heldBytes = 0;
   }
 
   #admit(): void {
@@ -405,13 +427,22 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   #answerWith(result: Promise<object | undefined>): void {
     result.then(
       (response) => {
-        if (response instanceof LongRange) this.#answerWith(this.encodeLong(response));
+        if (response instanceof LongResponse) this.#answerWith(this.#sendOnlyLong(response));
         else if (this.#endHandler()) this.#succeed(response);
       },
       (error: unknown) => {
         if (this.#endHandler()) this.fail(error);
       },
     );
+  }
+
+  async #sendOnlyLong({ message, hold }: LongResponse): Promise<undefined> {
+    try {
+      await this.sendLong(message);
+      await this.drained();
+    } finally {
+      hold.release();
+    }
   }
 
   /** Returns false if the call has ended before its handler. */
@@ -423,7 +454,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
 
   #succeed(response: object | undefined): void {
     try {
-      if (this.endpoint.kind === 'unary') this.writeOnly(response!);
+      if (this.endpoint.kind === 'unary' && response !== undefined) this.writeOnly(response);
       else this.writeEnd(null);
       this.#end(200, null);
     } catch (thrown) {
@@ -447,6 +478,6 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     if (!this.#isRunning) this.#pass.finish(status, cause);
     this.#controller?.abort();
     this.#queue?.end();
-    this.onDrain();
+    this.#onDrain();
   }
 }

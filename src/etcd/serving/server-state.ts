@@ -3,6 +3,7 @@ import { performance } from 'node:perf_hooks';
 
 import type { ApiGate, GateRoute } from '../../api/api-gate.ts';
 import { replicaStatusOf } from '../../api/replica-status.ts';
+import { budgetOf, type Budget } from '../../budget.ts';
 import type { Handlers, Service } from '../handler.ts';
 import type { Message } from '../messages.ts';
 import type { MethodName, MethodSpec } from '../methods.ts';
@@ -14,8 +15,6 @@ export interface ServerOptions {
   readonly pingAfterMs?: number | undefined;
   /** Time for the answer to a PING. Default 20 s. */
   readonly pingTimeoutMs?: number | undefined;
-  /** Limits the bytes of all long responses together. Default 1 GiB: two of the largest. */
-  readonly maxHeldBytes?: number | undefined;
 }
 
 /** Method at one of its paths. */
@@ -57,12 +56,11 @@ const MAX_OPEN_REQUEST_BYTES = 16 * 1024;
 
 export class ServerState {
   readonly gate: ApiGate;
+  readonly budget: Budget;
   readonly options: ServerOptions;
   readonly handlers: Handlers;
   /** The node has known no leader for several election time-outs. */
   isLeaderLost = false;
-  /** Bytes of long responses that are being collected, or have not been read. */
-  heldBytes = 0;
   readonly #supervised = new Set<Supervised>();
   readonly #maxRequestBytes: number;
   readonly #memberId: bigint;
@@ -75,6 +73,7 @@ export class ServerState {
 
   constructor(gate: ApiGate, options: ServerOptions) {
     this.gate = gate;
+    this.budget = budgetOf(gate.node);
     this.options = options;
     this.handlers = Object.assign({}, ...options.services.map((service) => service(gate))) as Handlers;
     const { maxKeyBytes, maxValueBytes } = gate.node.limits;

@@ -1,7 +1,12 @@
 /** Sends a long answer in parts, each when the client has taken the previous ones. */
+import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+
+import type { Budget } from '../../budget.ts';
+import { KvorumError } from '../../errors.ts';
+import { holdUntilSent, Outflow, STEP_WEIGHT } from '../../outflow.ts';
 
 export interface Download {
   readonly revision: number;
@@ -45,5 +50,50 @@ export async function sendParts(
     // Any other error comes from a client that has disconnected.
     if (failure !== null) throw (failure as { readonly thrown: unknown }).thrown;
     return false;
+  }
+}
+
+/**
+ * Sends a text that is made piece by piece from `weight` bytes in memory, and ends the response.
+ * These bytes count meanwhile, so a client has `stallMs` in all to read.
+ * The socket must be open. Rejects for a fault of the node.
+ */
+export async function sendPieces(
+  response: ServerResponse,
+  pieces: Iterable<string>,
+  weight: number,
+  { budget, stallMs }: { readonly budget: Budget; readonly stallMs: number },
+): Promise<void> {
+  const { socket } = response.req;
+  const hold = budget.hold(weight);
+  let wake: (() => void) | undefined;
+  const onDrainOrGone = (): void => wake?.();
+  const outflow = new Outflow(budget, response, onDrainOrGone);
+  socket.setMaxListeners(0).on('close', onDrainOrGone);
+  let timeLeftMs = stallMs;
+  try {
+    let text = '';
+    for (const piece of pieces) {
+      if ((text += piece).length < STEP_WEIGHT) continue;
+      if (!outflow.write(Buffer.from(text))) {
+        const since = performance.now();
+        const timer = setTimeout(() => socket.destroy(), Math.max(0, timeLeftMs)).unref();
+        await new Promise<void>((resolve) => (wake = resolve));
+        clearTimeout(timer);
+        timeLeftMs -= performance.now() - since;
+      }
+      text = '';
+      await budget.turn(STEP_WEIGHT);
+      if (socket.destroyed) return;
+    }
+    response.end(Buffer.from(text));
+    holdUntilSent(budget, response, stallMs);
+  } catch (error) {
+    socket.destroy();
+    if (!KvorumError.is(error, 'ERR_CLOSED')) throw error;
+  } finally {
+    socket.off('close', onDrainOrGone);
+    outflow.close();
+    hold.release();
   }
 }

@@ -22,6 +22,11 @@ export function entryJson(entry: KvEntry | KeyEntry): string {
   return `{${keyJson(entry.key)},${valueJson(entry.value)},${numbers},"contentType":${contentType}}`;
 }
 
+/** Yields the JSON of entries, with commas between them. */
+export function* entriesJson(entries: readonly (KvEntry | KeyEntry)[]): Iterable<string> {
+  for (let at = 0; at < entries.length; at++) yield (at === 0 ? '' : ',') + entryJson(entries[at]!);
+}
+
 /** Returns a key in a list: text, or an object with its encoding. */
 export function keyValue(key: ByteKey): string | { readonly key: string; readonly keyEncoding: 'base64url' } {
   if (ASCII.test(key)) return key;

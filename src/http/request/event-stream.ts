@@ -8,12 +8,16 @@ import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
 import { performance } from 'node:perf_hooks';
 
+import type { Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
+import { Outflow } from '../../outflow.ts';
 import { problemOf, reportable } from '../problem.ts';
 
 /** Source of the events of a stream. */
 export interface EventSource {
+  /** `take` has returned a piece of an event, and nothing else may be sent before the rest. */
+  readonly isMidEvent?: boolean;
   /** Returns the next event, null if there is none now. An error ends the stream. */
   take(): Buffer | null;
   /** Calls `wake` once when there may be more events. Called after `take` has returned null. */
@@ -24,6 +28,7 @@ export interface EventSource {
 }
 
 export interface StreamLimits {
+  readonly budget: Budget;
   readonly heartbeatMs: number;
   readonly stallMs: number;
   readonly logger: Logger | null;
@@ -121,6 +126,7 @@ export class EventStreams {
 export class EventStream {
   readonly #streams: EventStreams;
   readonly #response: ServerResponse;
+  readonly #outflow: Outflow;
   readonly #source: EventSource;
   readonly #request: StreamRequest;
   readonly #wake = (): void => this.#enqueue();
@@ -136,7 +142,8 @@ export class EventStream {
     this.#response = response;
     this.#source = source;
     this.#request = request;
-    response.on('drain', () => this.#drained());
+    this.#outflow = new Outflow(streams.limits.budget, response, () => this.#drained());
+    response.req.socket.setMaxListeners(0).once('close', () => this.#outflow.close());
     response.on('close', () => this.#close());
     // The response of a pipelined request does not learn that its socket has closed.
     response.req.on('close', () => response.req.socket.destroyed && this.#close());
@@ -180,7 +187,7 @@ export class EventStream {
         throw new KvorumError('ERR_UNAUTHENTICATED', 'the token of this stream is not valid any more');
       }
       // A full stream needs no heartbeat: events are waiting, and it has a time-out.
-      if (this.#full) return;
+      if (this.#full || this.#source.isMidEvent === true) return;
       const event = this.#source.heartbeatEvent();
       this.#write(event === null ? HEARTBEAT : Buffer.concat([HEARTBEAT, event]));
     } catch (error) {
@@ -198,14 +205,16 @@ export class EventStream {
     }
     this.#close();
     const response = this.#response;
-    response.end(Buffer.from(`event: error\ndata: ${problemOf(error, requestId).json}\n\n`));
+    // A client drops an incomplete event, and learns of a lasting error when it continues.
+    if (this.#source.isMidEvent === true) response.end();
+    else response.end(Buffer.from(`event: error\ndata: ${problemOf(error, requestId).json}\n\n`));
     // Frees the connection of a client that neither reads nor closes.
     const { socket } = response;
     if (socket !== null) setTimeout(() => socket.destroy(), LINGER_MS).unref();
   }
 
   #write(event: Buffer): void {
-    if (this.#response.write(event)) return;
+    if (this.#outflow.write(event)) return;
     this.#full = true;
     this.#response.socket?.setTimeout(this.#streams.limits.stallMs);
   }

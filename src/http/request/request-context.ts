@@ -14,6 +14,7 @@ import { runAs, runFrom, type RequestOrigin } from '../../node/platform/caller.t
 import { runInSpan } from '../../node/platform/current-span.ts';
 import type { Caller } from '../../api/access.ts';
 import type { AnswerHead, Key } from '../../api/kvorum-node.ts';
+import { holdUntilSent, STEP_WEIGHT } from '../../outflow.ts';
 import type { Span } from '../../tracing.ts';
 import { PAUSED_BYTES, READ_BYTES, type Applicant } from '../../api/api-gate.ts';
 import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
@@ -22,7 +23,7 @@ import type { BodyParser } from './body.ts';
 import { enterShare, leaveShare } from './caller-share.ts';
 import { connectionOf } from '../connection.ts';
 import type { BodyReader, Connection } from '../connection.ts';
-import { sendParts, type Download } from './download.ts';
+import { sendParts, sendPieces, type Download } from './download.ts';
 import { EventStream } from './event-stream.ts';
 import type { EventSource } from './event-stream.ts';
 import { KEY_PREFIX, keyOfPath } from './key-path.ts';
@@ -416,6 +417,22 @@ export class RequestContext implements BodyReader, Applicant {
     this.send(status, headers, revision, Buffer.from(json, 'utf8'));
   }
 
+  /** Answers 200 with JSON of entries of this weight. Much of it is converted and sent in steps. */
+  sendEntries(json: Iterable<string>, weight: number, written: Written): void {
+    if (this.#done) return;
+    if (weight <= STEP_WEIGHT) return this.sendWritten(200, [...json].join(''), written);
+    if (this.request.socket.destroyed) return this.#finish(STATUS_HUNG_UP);
+    const { revision, replayed } = written;
+    const { logger, node, streams } = this.server;
+    const headers = ['Content-Type', 'application/json', 'X-Content-Type-Options', 'nosniff'];
+    if (replayed === true) headers.push(...REPLAYED);
+    this.#response.writeHead(200, this.#head(200, headers, node.head(), revision));
+    this.#done = true;
+    sendPieces(this.#response, json, weight, streams.limits)
+      .catch((error: unknown) => logger?.error({ err: error, requestId: this.requestId }, 'sending an answer failed'))
+      .finally(() => this.#finish(200));
+  }
+
   sendText(status: number, text: string, type: string, revision: number | null = null): void {
     const headers = ['Content-Type', type, 'X-Content-Type-Options', 'nosniff'];
     this.send(status, headers, revision, Buffer.from(text, 'utf8'));
@@ -563,6 +580,8 @@ export class RequestContext implements BodyReader, Applicant {
     }
     response.writeHead(status, headers);
     response.end(body, 'latin1');
+    const { budget, stallMs } = this.server.streams.limits;
+    holdUntilSent(budget, response, stallMs);
     this.#finish(status);
   }
 

@@ -3,6 +3,7 @@ import { Buffer } from 'node:buffer';
 
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
+import { weightOf, weightOfEntries } from '../../outflow.ts';
 import type { CompareOperator } from '../../kv/types.ts';
 import type {
   KeySpan,
@@ -14,7 +15,7 @@ import type {
 } from '../../api/coordination.ts';
 import type { Key, Value } from '../../api/kvorum-node.ts';
 import { invalidField, isId, join, objectOf, parseFields, textField } from './body.ts';
-import { entryJson } from './entry-json.ts';
+import { entriesJson, entryJson } from './entry-json.ts';
 import { keyOfOption } from './key-path.ts';
 import type { KeyEncoding } from './key-path.ts';
 import { checkName } from './name-path.ts';
@@ -238,19 +239,38 @@ function valueOf(given: string, encoding: 'utf8' | 'base64' | undefined, path: s
 
 // --- answers -------------------------------------------------------------------------------------
 
-export function txnAnswerJson({ succeeded, revision, responses }: TxnAnswer): string {
-  return `{"succeeded":${succeeded},"revision":${revision},"responses":[${responses.map(responseJson).join(',')}]}`;
+export function weightOfTxnAnswer({ responses }: TxnAnswer): number {
+  let weight = 0;
+  for (const response of responses) {
+    if ('range' in response) weight += weightOfEntries(response.range.entries);
+    else {
+      const entry = 'get' in response ? response.get : ('put' in response ? response.put : response.delete).prev;
+      if (entry) weight += weightOf(entry);
+    }
+  }
+  return weight;
 }
 
-function responseJson(response: TxnAnswerStep): string {
+export function* txnAnswerJson({ succeeded, revision, responses }: TxnAnswer): Iterable<string> {
+  yield `{"succeeded":${succeeded},"revision":${revision},"responses":[`;
+  for (const [at, response] of responses.entries()) {
+    if (at > 0) yield ',';
+    if ('range' in response) {
+      yield '{"range":{"entries":[';
+      yield* entriesJson(response.range.entries);
+      yield `],"count":${response.range.count}}}`;
+    } else yield responseJson(response);
+  }
+  yield ']}';
+}
+
+function responseJson(response: Exclude<TxnAnswerStep, { range: unknown }>): string {
   if ('put' in response) return `{"put":{${prevJson(response.put.prev)}}}`;
   if ('delete' in response) {
     const { deleted, prev } = response.delete;
     return `{"delete":{"deleted":${deleted}${prev === undefined ? '' : `,${prevJson(prev)}`}}}`;
   }
-  if ('get' in response) return `{"get":${response.get === null ? 'null' : entryJson(response.get)}}`;
-  const { entries, count } = response.range;
-  return `{"range":{"entries":[${entries.map(entryJson).join(',')}],"count":${count}}}`;
+  return `{"get":${response.get === null ? 'null' : entryJson(response.get)}}`;
 }
 
 function prevJson(prev: Parameters<typeof entryJson>[0] | null | undefined): string {

@@ -9,6 +9,7 @@ import {
 } from '../../api/limits.ts';
 import { withErrorOutcome } from '../../client/calls/retry.ts';
 import { KvorumError } from '../../errors.ts';
+import { weightOfEntries } from '../../outflow.ts';
 import type { KvEntry } from '../../kv/types.ts';
 import type {
   DeleteAnswer,
@@ -27,7 +28,7 @@ import { isId } from '../request/body.ts';
 import { callOptions, mutationOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
 import { conditionOf, etagOf, hasRepresentation, satisfiesMatch } from '../request/conditions.ts';
-import { asBuffer, DEFAULT_CONTENT_TYPE, entryJson, keyJson } from '../request/entry-json.ts';
+import { asBuffer, DEFAULT_CONTENT_TYPE, entriesJson, entryJson, keyJson } from '../request/entry-json.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { keyOfOption } from '../request/key-path.ts';
 import { ONCE_ANSWER_HEADERS, ONCE_ERRORS, ONCE_HEADERS, onceOf, REPLAYED } from '../request/idempotency.ts';
@@ -318,12 +319,14 @@ function listKeys(context: RequestContext): void {
 }
 
 function answerList(context: RequestContext, answer: ListAnswer): void {
-  const { revision: at, entries, count, nextCursor, folders } = answer;
-  const list = entries.map(entryJson).join(',');
+  context.sendEntries(listJson(answer), weightOfEntries(answer.entries), { revision: answer.revision });
+}
+
+function* listJson({ revision: at, entries, count, nextCursor, folders }: ListAnswer): Iterable<string> {
+  yield `{"revision":${at},"entries":[`;
+  yield* entriesJson(entries);
   const grouped = folders === undefined ? '' : `,"folders":[${folders.map(folderJson).join(',')}]`;
-  const next = JSON.stringify(nextCursor);
-  const json = `{"revision":${at},"entries":[${list}],"count":${count},"nextCursor":${next}${grouped}}`;
-  context.sendJson(200, json, at);
+  yield `],"count":${count},"nextCursor":${JSON.stringify(nextCursor)}${grouped}}`;
 }
 
 function folderJson({ prefix, count }: Folder): string {

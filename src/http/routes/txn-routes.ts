@@ -8,7 +8,7 @@ import { maxTxnBytes } from '../options.ts';
 import { COMPACT } from '../openapi/requests.ts';
 import { JSON_BODY_ERRORS, jsonBody, TIMEOUT_QUERY, WRITES, writtenAnswer } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
-import { parseTxn, txnAnswerJson } from '../request/txn-json.ts';
+import { parseTxn, txnAnswerJson, weightOfTxnAnswer } from '../request/txn-json.ts';
 
 const parseCompact = bodyParser(COMPACT);
 
@@ -20,7 +20,7 @@ function txn(context: RequestContext): void {
 }
 
 function answerTxn(context: RequestContext, answer: TxnAnswer): void {
-  context.sendWritten(200, txnAnswerJson(answer), answer);
+  context.sendEntries(txnAnswerJson(answer), weightOfTxnAnswer(answer), answer);
 }
 
 function compact(context: RequestContext): void {

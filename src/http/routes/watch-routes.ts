@@ -1,7 +1,16 @@
 /** Route of watches, which are server-sent events: /v1/watch. */
 import { Buffer } from 'node:buffer';
 
+import { budgetOf, type Budget, type Hold } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
+import {
+  isLong,
+  pollLazily,
+  WHOLE_BATCH_WEIGHT,
+  type BatchPart,
+  type LongBatch,
+} from '../../node/api/watch/long-batch.ts';
+import { STEP_WEIGHT } from '../../outflow.ts';
 import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../api/coordination.ts';
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
@@ -39,7 +48,9 @@ function watchKeys(context: RequestContext): void {
   const { group } = context.server.node.head();
   const last = context.request.headers['last-event-id'];
   if (typeof last === 'string' && last !== '') options.from = revisionOf(last, group) + 1;
-  context.settle(context.server.node.watch(options), (self, watch) => self.stream(new WatchSource(watch, group)));
+  context.settle(context.server.node.watch(options), (self, watch) =>
+    self.stream(new WatchSource(watch, group, budgetOf(self.server.node))),
+  );
 }
 
 // --- positions -----------------------------------------------------------------------------------
@@ -66,38 +77,23 @@ function revisionOf(position: string, group: number): number {
 
 // --- events --------------------------------------------------------------------------------------
 
-const MAX_CACHED_BYTES = 8 * 1024 * 1024;
-const MAX_CACHED_BATCHES = 4096;
-
 /**
- * Caches the JSON of batches. The node gives the same batch object to all its watchers, so a
- * revision is converted only once for a thousand of them. The oldest batches are removed first:
- * they are read in order, so old ones are rarely needed again.
+ * JSON of batches and their parts, for as long as the node keeps them. The node gives the same
+ * object to all its watchers, so a revision is converted only once for a thousand of them.
  */
-class FrameCache {
-  readonly #frames = new Map<WatchBatch, Buffer>();
-  #bytes = 0;
+const frames = new WeakMap<WatchBatch, Buffer>();
 
-  frameOf(batch: WatchBatch, group: number): Buffer {
-    const known = this.#frames.get(batch);
-    if (known !== undefined) return known;
+/** Returns the event of a batch, or the piece of it that one part of the batch has. */
+function frameOf(batch: WatchBatch, group: number, isFirst = true, isLast = true): Buffer {
+  let frame = frames.get(batch);
+  if (frame === undefined) {
     const { revision, events } = batch;
-    const frame = Buffer.from(
-      `id: ${positionOf(group, revision)}\ndata: {"revision":${revision},"events":[${events.map(eventJson).join(',')}]}\n\n`,
-    );
-    this.#frames.set(batch, frame);
-    this.#bytes += frame.length;
-    for (const [oldest, { length }] of this.#frames) {
-      const fits = this.#bytes <= MAX_CACHED_BYTES && this.#frames.size <= MAX_CACHED_BATCHES;
-      if (fits || oldest === batch) break;
-      this.#frames.delete(oldest);
-      this.#bytes -= length;
-    }
-    return frame;
+    const head = isFirst ? `id: ${positionOf(group, revision)}\ndata: {"revision":${revision},"events":[` : ',';
+    frame = Buffer.from(`${head}${events.map(eventJson).join(',')}${isLast ? ']}\n\n' : ''}`);
+    frames.set(batch, frame);
   }
+  return frame;
 }
-
-const frames = new FrameCache();
 
 function eventJson({ type, entry, prev }: WatchEvent): string {
   const before = prev === undefined ? '' : `,"prev":${prev === null ? 'null' : entryJson(prev)}`;
@@ -108,29 +104,92 @@ function progressFrame(revision: number, group: number): Buffer {
   return Buffer.from(`event: progress\nid: ${positionOf(group, revision)}\ndata: {"revision":${revision}}\n\n`);
 }
 
+/** Batch that is sent in parts. */
+interface Sending {
+  readonly long: LongBatch;
+  /** Position of the next part to send. */
+  position: number;
+  /** That part, once it is read. Throws if the read has failed. */
+  outcome: (() => BatchPart) | null;
+  isReading: boolean;
+  readonly hold: Hold;
+  readonly abort: AbortController;
+}
+
 class WatchSource implements EventSource {
   readonly #watch: Watch;
   readonly #group: number;
+  readonly #budget: Budget;
   /** Last revision that was sent, -1 before the start of the stream. */
   #lastRevision = -1;
+  #sending: Sending | null = null;
+  /** The last poll has scanned the history, so the other streams have their turns first. */
+  #hasScanned = false;
 
-  constructor(watch: Watch, group: number) {
+  constructor(watch: Watch, group: number, budget: Budget) {
     this.#watch = watch;
     this.#group = group;
+    this.#budget = budget;
+  }
+
+  get isMidEvent(): boolean {
+    return this.#sending !== null && this.#sending.position > 0;
   }
 
   take(): Buffer | null {
     // Gives the client a position at once, so that it can continue there even without any event.
     if (this.#lastRevision === -1) return this.#progress(this.#watch.position - 1);
-    const batch = this.#watch.poll();
+    if (this.#sending !== null) return this.#takePart(this.#sending);
+    const batch = this.#hasScanned ? null : pollLazily(this.#watch, WHOLE_BATCH_WEIGHT);
     if (batch === null) return null;
-    if (batch.events.length === 0) return this.#progress(batch.revision);
+    if (isLong(batch)) {
+      const hold = this.#budget.hold(0);
+      this.#sending = { long: batch, position: 0, outcome: null, isReading: false, hold, abort: new AbortController() };
+      return null;
+    }
+    this.#hasScanned = batch.events.length === 0;
+    if (this.#hasScanned) return this.#progress(batch.revision);
     this.#lastRevision = batch.revision;
-    return frames.frameOf(batch, this.#group);
+    return frameOf(batch, this.#group);
+  }
+
+  #takePart(sending: Sending): Buffer | null {
+    const part = sending.outcome?.();
+    if (part === undefined) return null;
+    const isFirst = sending.position === 0;
+    sending.outcome = null;
+    sending.hold.resize(0);
+    if (part.next === null) {
+      this.#sending = null;
+      this.#lastRevision = part.revision;
+    } else {
+      sending.position = part.next;
+    }
+    if (part.events.length === 0) return this.#progress(part.revision);
+    return frameOf(part, this.#group, isFirst, part.next === null);
   }
 
   onMore(wake: () => void): void {
-    this.#watch.changed(wake);
+    this.#hasScanned = false;
+    if (this.#sending === null) this.#watch.changed(wake);
+    else void this.#readPart(this.#sending, wake);
+  }
+
+  async #readPart(sending: Sending, wake: () => void): Promise<void> {
+    if (sending.isReading) return;
+    sending.isReading = true;
+    try {
+      await this.#budget.room(STEP_WEIGHT, { signal: sending.abort.signal });
+      const part = await sending.long.read(sending.position);
+      sending.hold.resize(part.weight);
+      sending.outcome = () => part;
+    } catch (error) {
+      sending.outcome = () => {
+        throw error;
+      };
+    }
+    sending.isReading = false;
+    wake();
   }
 
   /**
@@ -138,11 +197,13 @@ class WatchSource implements EventSource {
    * at some time, and it could not continue there.
    */
   heartbeatEvent(): Buffer | null {
-    const revision = this.#watch.position - 1;
+    const revision = (this.#sending?.long.revision ?? this.#watch.position) - 1;
     return revision > this.#lastRevision ? this.#progress(revision) : null;
   }
 
   close(): void {
+    this.#sending?.abort.abort();
+    this.#sending?.hold.release();
     this.#watch.close();
   }
 

@@ -18,7 +18,7 @@ import type { KeyIndex } from './key-index.ts';
 import type { KeyVersion } from './key-version.ts';
 import { RecordReader, RecordWriter, historyKey } from '../record.ts';
 import { workOfRecord, type WorkMeter } from '../slices.ts';
-import type { ByteKey, Change, KvEntry, RecordView } from '../types.ts';
+import type { ByteKey, Change, ChangeVisitor, KvEntry, RecordView } from '../types.ts';
 
 /**
  * Size counted for each version besides key and value: the head of its record, and its object in
@@ -27,6 +27,7 @@ import type { ByteKey, Change, KvEntry, RecordView } from '../types.ts';
 const VERSION_BYTES = 64;
 /** Minimum size of `#writesOf` at which it is pruned. */
 const PRUNE_FROM = 1024;
+const NO_VALUE = new Uint8Array(0);
 
 /**
  * Revision of a store without a write, as in etcd. It has no changes. A store that was written
@@ -123,31 +124,86 @@ export class History {
    */
   changes(revision: number, limit = Number.POSITIVE_INFINITY): Change[] {
     const changes: Change[] = [];
-    const reader = this.#reader;
-    const writes = Math.min(limit, this.#writesOf.get(revision) ?? 1);
-    for (let subOperation = 0; subOperation < writes; subOperation++) {
-      const record = this.#view.get(historyKey(revision, subOperation));
-      if (record === undefined && revision === EMPTY_REVISION && subOperation === 0) break;
-      if (record === undefined) throw missing(revision, subOperation);
-      reader.read(revision, subOperation, record);
-      const { version } = reader;
-      const deleted = version === 0;
-      changes.push({
-        type: deleted ? 'delete' : 'put',
-        entry: {
-          key: reader.key,
-          value: reader.value,
-          createRevision: deleted ? 0 : reader.createRevision,
-          modRevision: revision,
-          version,
-          lease: reader.lease,
-          contentType: reader.contentType,
-        },
-        subOperation,
-      });
-      reader.release();
+    for (let at = 0; at < Math.min(limit, this.changeCount(revision)); at++) {
+      const change = this.#readChange(revision, at);
+      if (change !== null) changes.push(change);
     }
     return changes;
+  }
+
+  /** Upper bound of the number of changes of a revision above compactedRevision. */
+  changeCount(revision: number): number {
+    return this.#writesOf.get(revision) ?? 1;
+  }
+
+  /**
+   * Visits the changes of a revision above compactedRevision, from a position on. Returns the
+   * position at which the visitor has stopped; null if it has not. The queue knows the keys of all
+   * changes but the creations, so a visit of a large deletion reads no record.
+   */
+  visitChanges(revision: number, from: number, visit: ChangeVisitor): number | null {
+    const count = this.changeCount(revision);
+    const queue = this.#superseding;
+    let queued = count === 1 ? queue.length : this.#search(revision, from);
+    let current: KeyVersion | Change;
+    const read = (): Change => ('entry' in current ? current : this.#changeOf(current));
+    for (let at = from; at < count; at++) {
+      const version = queue[queued];
+      if (version?.modRevision === revision && version.subOperation === at) {
+        queued++;
+        current = version;
+        if (!visit(version.version === 0 ? 'delete' : 'put', version.key, at, read)) return at;
+      } else {
+        const change = this.#readChange(revision, at);
+        if (change === null) break;
+        current = change;
+        if (!visit(change.type, change.entry.key, at, read)) return at;
+      }
+    }
+    return null;
+  }
+
+  #changeOf(version: KeyVersion): Change {
+    const { key, modRevision, subOperation } = version;
+    if (version.version > 0) return { type: 'put', entry: this.entry(version), subOperation };
+    const entry = { key, value: NO_VALUE, createRevision: 0, modRevision, version: 0, lease: null, contentType: null };
+    return { type: 'delete', entry, subOperation };
+  }
+
+  /** Returns null for the revision of an empty store. */
+  #readChange(revision: number, subOperation: number): Change | null {
+    const record = this.#view.get(historyKey(revision, subOperation));
+    if (record === undefined && revision === EMPTY_REVISION && subOperation === 0) return null;
+    if (record === undefined) throw missing(revision, subOperation);
+    const reader = this.#reader;
+    reader.read(revision, subOperation, record);
+    const { version } = reader;
+    const deleted = version === 0;
+    const entry: KvEntry = {
+      key: reader.key,
+      value: reader.value,
+      createRevision: deleted ? 0 : reader.createRevision,
+      modRevision: revision,
+      version,
+      lease: reader.lease,
+      contentType: reader.contentType,
+    };
+    reader.release();
+    return { type: deleted ? 'delete' : 'put', entry, subOperation };
+  }
+
+  /** Returns the first place in the queue that is not before this change. */
+  #search(revision: number, subOperation: number): number {
+    const queue = this.#superseding;
+    let low = this.#head;
+    let high = queue.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const { modRevision, subOperation: at } = queue[middle] as KeyVersion;
+      if (modRevision < revision || (modRevision === revision && at < subOperation)) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 
   /**
@@ -155,16 +211,7 @@ export class History {
    * the queue, since the chain of the key may be long.
    */
   before({ entry, subOperation }: Change): KeyVersion | null {
-    const queue = this.#superseding;
-    let low = this.#head;
-    let high = queue.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const { modRevision, subOperation: at } = queue[middle] as KeyVersion;
-      if (modRevision < entry.modRevision || (modRevision === entry.modRevision && at < subOperation)) low = middle + 1;
-      else high = middle;
-    }
-    const found = queue[low];
+    const found = this.#superseding[this.#search(entry.modRevision, subOperation)];
     if (found === undefined || found.modRevision !== entry.modRevision || found.subOperation !== subOperation) {
       return null;
     }

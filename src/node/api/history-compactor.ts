@@ -21,6 +21,10 @@ const MAX_DROPS = 4000;
 const SLACK = 1 / 256;
 /** Minimum age of a revision that is compacted. Watches read its changes in this time. */
 const MIN_AGE_MS = 1000;
+/** A large revision is kept longer, because watches read it in steps: 30 s for a million keys. */
+const AGE_MS_OF_CHANGE = 0.03;
+/** Limit on that age, in units of MIN_AGE_MS. */
+const MAX_MARKS = 60;
 const TIMEOUT_MS = 4000;
 
 export class HistoryCompactor {
@@ -28,10 +32,8 @@ export class HistoryCompactor {
   readonly #keepVersions: number;
   readonly #failed: (error: unknown) => void;
   #proposing = false;
-  /** Revision that is at least MIN_AGE_MS old. */
-  #agedRevision = 0;
-  /** Revision that was current at `#markedAt`. */
-  #markedRevision = 0;
+  /** Revisions that were current at `#markedAt` and every MIN_AGE_MS before it, newest first. */
+  readonly #marks: number[] = [];
   #markedAt: number;
 
   constructor(calls: RequestHandler, keepVersions: number | undefined, failed: (error: unknown) => void) {
@@ -46,15 +48,17 @@ export class HistoryCompactor {
     const { kv } = this.#calls.machine;
     const now = this.#calls.env.now();
     if (now - this.#markedAt >= MIN_AGE_MS) {
-      this.#agedRevision = this.#markedRevision;
-      this.#markedRevision = kv.revision;
+      if (this.#marks.unshift(kv.revision) > MAX_MARKS + 1) this.#marks.pop();
       this.#markedAt = now;
     }
     if (leaderTerm === null || this.#proposing) return;
     const excess = kv.supersededVersions - this.#keepVersions;
     if (excess <= 0) return;
     const drops = Math.min(excess + Math.floor(this.#keepVersions * SLACK), MAX_DROPS);
-    const revision = Math.min(kv.supersededAt(drops), this.#agedRevision);
+    let revision = Math.min(kv.supersededAt(drops), this.#marks[1] ?? 0);
+    // A revision that needs more time has more than MAX_DROPS changes, so it is the last one.
+    const age = Math.min(MAX_MARKS, Math.ceil((AGE_MS_OF_CHANGE * kv.changeCount(revision)) / MIN_AGE_MS));
+    if (revision > Math.max(kv.compactedRevision, this.#marks[age] ?? 0)) revision--;
     if (revision < kv.supersededAt(1)) return;
     this.#proposing = true;
     this.#calls

@@ -9,20 +9,30 @@
  * form a group. A tree finds the groups of a changed key, so the cost of a change does not grow
  * with the number of watches that it does not concern. The watches of a group share one batch
  * object, so it can be encoded once for all.
+ *
+ * A small change is matched, and wakes its first watches, in the turn that applies it. A large
+ * revision is matched and read in steps, and further watches are woken in steps.
  */
+import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import { prefixEnd } from '../../kv/keys.ts';
 import { RangeIndex } from '../../kv/range-index.ts';
-import type { ByteKey, Change, KeyRange } from '../../kv/types.ts';
+import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import type { Machine } from '../../machine/machine.ts';
+import { STEP_WEIGHT } from '../../outflow.ts';
 import { checkCount, invalid, type RequestHandler } from './request-handler.ts';
+import { BatchReader, KEY_WEIGHT } from './watch/batch-reader.ts';
+import { isLong, WHOLE_BATCH_WEIGHT, type BatchPart, type LazyWatch, type LongBatch } from './watch/long-batch.ts';
+import { WatchGroup, wholeSpan, type ChangeSpan } from './watch/watch-group.ts';
 import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../api/coordination.ts';
 
-/** Limit on cached revisions. Many watches read the same revision at about the same time. */
-const RECENT_REVISIONS = 1024;
-const RECENT_BYTES = 16 * 1024 * 1024;
-/** Limit on the revisions that one `poll` reads before it returns a progress mark. */
+/** Limits on the revisions that one `poll` reads before it returns a progress mark. */
 const MAX_SCAN = 1000;
+const MAX_SCAN_WEIGHT = 2 * STEP_WEIGHT;
+/** Watches that one step wakes. Each may encode and write a small batch in that step. */
+const WAKES_A_STEP = 64;
+/** Interval at which the reader of a large revision checks whether a snapshot is loaded. */
+const LOADING_POLL_MS = 20;
 const MAX_WATCHES = 100_000;
 
 export interface WatchHubOptions {
@@ -31,7 +41,16 @@ export interface WatchHubOptions {
   readonly loading: () => boolean;
 }
 
+/** Progress of matching a large revision. */
+interface Matching {
+  readonly revision: number;
+  /** Position of the next change. */
+  position: number;
+  readonly spans: Map<Group, ChangeSpan>;
+}
+
 export class WatchHub {
+  readonly batches: BatchReader;
   readonly #options: WatchHubOptions;
   readonly #groups = new Map<string, Group>();
   /** Groups that watch a single key, by key. `#ranges` has all others. */
@@ -41,8 +60,12 @@ export class WatchHub {
   #synced = 0;
   /** Watches whose next revision is not applied on this node yet. */
   readonly #ahead = new Set<HubWatch>();
-  readonly #recent = new Map<number, Recent>();
-  #recentBytes = 0;
+  /** Watches to wake, in order. */
+  readonly #waking = new Set<Iterator<HubWatch>>();
+  #matching: Matching | null = null;
+  /** The budget continues the matching, so new entries do not. */
+  #isMatchingInSteps = false;
+  #hasStep = false;
   /** Newest revision that was matched against the groups. */
   #head: number;
   #count = 0;
@@ -51,6 +74,7 @@ export class WatchHub {
   constructor(options: WatchHubOptions) {
     this.#options = options;
     this.#head = options.calls.machine.revision;
+    this.batches = new BatchReader(options.calls);
   }
 
   get count(): number {
@@ -71,6 +95,10 @@ export class WatchHub {
 
   get machine(): Machine {
     return this.#options.calls.machine;
+  }
+
+  get budget(): Budget {
+    return this.#options.calls.budget;
   }
 
   get loading(): boolean {
@@ -128,6 +156,7 @@ export class WatchHub {
     if (group === undefined) {
       group = new Group(id, range, prev, filter);
       this.#groups.set(id, group);
+      this.#matching?.spans.set(group, wholeSpan(this.#matching.revision));
       const key = group.onlyKey;
       if (key === null) this.#ranges.add(range, group);
       else {
@@ -142,9 +171,9 @@ export class WatchHub {
 
   /** Removes a closed watch from its group. */
   remove(watch: HubWatch, group: Group): void {
-    this.#count--;
+    if (--this.#count === 0) this.batches.clear();
     this.#ahead.delete(watch);
-    if (group.synced.delete(watch)) this.#synced--;
+    if (group.synced.watches.delete(watch)) this.#synced--;
     if (--group.members > 0) return;
     this.#groups.delete(group.id);
     const key = group.onlyKey;
@@ -162,99 +191,184 @@ export class WatchHub {
   }
 
   /** Called by a watch that has read everything up to the head. */
-  addSynced(watch: HubWatch, group: Group): void {
-    group.synced.add(watch);
+  addSynced(watch: HubWatch, group: Group): Cohort {
+    group.synced.watches.add(watch);
     this.#synced++;
+    return group.synced;
   }
 
   /** Wakes the watches that newly applied entries concern. */
   catchUp(): void {
-    if (this.#options.loading()) return;
-    const { revision } = this.machine;
-    if (revision <= this.#head) return;
-    const first = this.#head + 1;
-    this.#head = revision;
-    if (this.#count === 0) return;
-    // A woken watch may read on at once, and must not be woken again for what it has read. So all
-    // revisions are matched before the first watch is woken.
-    const woken: HubWatch[] = [];
-    for (const watch of this.#ahead) {
-      if (watch.position > revision) continue;
-      this.#ahead.delete(watch);
-      woken.push(watch);
-    }
-    this.#matchFrom(first, woken);
-    for (const watch of woken) watch.wake();
-  }
-
-  #matchFrom(first: number, woken: HubWatch[]): void {
-    if (this.#synced > 0 && first <= this.machine.kv.compactedRevision) {
-      // Several entries were applied together, and the last one is a compaction. The changes that
-      // it dropped cannot be matched, so each watch checks for itself.
-      for (const group of this.#groups.values()) this.#behind(group, first, woken);
-      return;
-    }
-    const { kv } = this.machine;
-    for (let at = first; this.#synced > 0 && at <= this.#head; at = kv.revisionAfter(at)) this.#match(at, woken);
-  }
-
-  #match(revision: number, woken: HubWatch[]): void {
-    for (const { entry } of this.changes(revision)) {
-      const { key } = entry;
-      for (const group of this.#byKey.get(key) ?? []) this.#behind(group, revision, woken);
-      this.#ranges.find(key, (group) => this.#behind(group, revision, woken));
-    }
-  }
-
-  /**
-   * Moves the synced watches of a group back to `revision`, which has changes for them, and adds
-   * them to `woken`.
-   */
-  #behind(group: Group, revision: number, woken: HubWatch[]): void {
-    this.#synced -= group.synced.size;
-    for (const watch of group.synced) {
-      watch.fallBehind(revision);
-      woken.push(watch);
-    }
-    group.synced.clear();
-  }
-
-  changes(revision: number): readonly Change[] {
-    return this.#read(revision).changes;
-  }
-
-  /** Batch of a revision for a group, the same object for all its watches. Throws ERR_COMPACTED. */
-  batchAt(revision: number, group: Group): WatchBatch {
-    const { changes, batches } = this.#read(revision);
-    const cached = batches.get(group);
-    if (cached !== undefined) return cached;
-    const batch: WatchBatch = { revision, events: group.eventsOf(changes, this.machine) };
-    if (batch.events.length > 0) batches.set(group, batch);
-    return batch;
-  }
-
-  #read(revision: number): Recent {
-    const cached = this.#recent.get(revision);
-    if (cached !== undefined) return cached;
-    const changes = this.machine.kv.changes(revision);
-    const bytes = changes.reduce((sum, { entry }) => sum + entry.key.length + entry.value.length, 0);
-    const recent: Recent = { changes, bytes, batches: new Map() };
-    this.#recent.set(revision, recent);
-    this.#recentBytes += bytes;
-    for (const [oldest, { bytes: freed }] of this.#recent) {
-      if (this.#recent.size <= RECENT_REVISIONS && this.#recentBytes <= RECENT_BYTES) break;
-      this.#recent.delete(oldest);
-      this.#recentBytes -= freed;
-    }
-    return recent;
+    // The work of small revisions is in proportion to the slice that has applied them.
+    if (!this.#isMatchingInSteps) this.#advance(Infinity);
+    this.#wake();
   }
 
   /** Wakes all watches after a snapshot has replaced the state. They continue in its history. */
   stateReplaced(): void {
+    this.#allBehind();
+    this.#advance(Infinity);
+    this.#waking.add([...this.#ahead].values());
+    this.#wake();
+  }
+
+  /**
+   * Moves the head. A woken watch may read on at once, and must not be woken again for what it has
+   * read. So this only notes the watches to wake.
+   */
+  #advance(maxWeight: number): void {
+    this.#isMatchingInSteps = false;
+    if (this.#options.loading()) return;
+    const { revision, kv } = this.machine;
+    const before = this.#head;
+    for (let weight = 0; this.#head < revision && !this.#isMatchingInSteps;) {
+      // The changes that a compaction has dropped cannot be matched: each watch checks for itself.
+      if (this.#synced > 0 && this.#head < kv.compactedRevision) this.#allBehind();
+      if (this.#synced === 0) {
+        this.#matching = null;
+        this.#head = revision;
+        break;
+      }
+      weight += this.#match(Math.min(revision, kv.revisionAfter(this.#head)));
+      this.#isMatchingInSteps = this.#matching !== null || weight >= maxWeight;
+    }
+    if (this.#head === before || this.#ahead.size === 0) return;
+    const reached = [...this.#ahead].filter(({ position }) => position <= this.#head);
+    for (const watch of reached) this.#ahead.delete(watch);
+    if (reached.length > 0) this.#waking.add(reached.values());
+  }
+
+  /** Matches a revision, or one step of it. Returns the weight of that work. */
+  #match(revision: number): number {
+    const read = this.batches.at(revision);
+    if (read.changes === null) return this.#matchStep(revision);
+    const fallBehind = (group: Group): void => this.#behind(group, revision);
+    for (const { entry } of read.changes) this.#findGroups(entry.key, fallBehind);
+    this.#head = revision;
+    return read.weight;
+  }
+
+  #matchStep(revision: number): number {
+    const matching = (this.#matching ??= { revision, position: 0, spans: new Map<Group, ChangeSpan>() });
+    const { spans } = matching;
+    let weight = 0;
+    const next = this.machine.kv.visitChanges(revision, matching.position, (_, key, at) => {
+      if (weight >= STEP_WEIGHT) return false;
+      weight += KEY_WEIGHT;
+      this.#findGroups(key, (group) => {
+        weight += KEY_WEIGHT;
+        const span = spans.get(group);
+        if (span === undefined) spans.set(group, { revision, first: at, last: at });
+        else span.last = Math.max(span.last, at);
+      });
+      return true;
+    });
+    if (next !== null) {
+      matching.position = next;
+      return weight;
+    }
+    for (const [group, span] of spans) {
+      group.span = span;
+      this.#behind(group, revision);
+    }
+    this.#matching = null;
+    this.#head = revision;
+    return weight;
+  }
+
+  #findGroups(key: ByteKey, found: (group: Group) => void): void {
+    const same = this.#byKey.get(key);
+    if (same !== undefined) for (const group of same) found(group);
+    this.#ranges.find(key, found);
+  }
+
+  /** Moves the synced watches of a group back to `revision`, which has changes for them. */
+  #behind(group: Group, revision: number): void {
+    const cohort = group.synced;
+    if (cohort.watches.size === 0) return;
+    this.#synced -= cohort.watches.size;
+    cohort.position = revision;
+    group.synced = new Cohort();
+    this.#waking.add(cohort.watches.values());
+  }
+
+  #allBehind(): void {
+    this.#matching = null;
+    for (const group of this.#groups.values()) this.#behind(group, this.#head + 1);
+  }
+
+  /** Wakes the next watches, unless a step for that is due, and leaves the rest to such steps. */
+  #wake(): void {
+    if (this.#hasStep) return;
     const woken: HubWatch[] = [];
-    for (const group of this.#groups.values()) this.#behind(group, this.#head + 1, woken);
-    this.catchUp();
-    for (const watch of [...woken, ...this.#ahead]) watch.wake();
+    for (const watches of this.#waking) {
+      while (woken.length < WAKES_A_STEP) {
+        const next = watches.next();
+        if (next.done === true) break;
+        woken.push(next.value);
+      }
+      if (woken.length === WAKES_A_STEP) break;
+      this.#waking.delete(watches);
+    }
+    if (this.#isMatchingInSteps || this.#waking.size > 0) {
+      this.#hasStep = true;
+      // The budget rejects when the node closes.
+      void this.budget.sharedTurn().then(
+        () => this.#step(),
+        () => this.close(),
+      );
+    }
+    for (const watch of woken) watch.wake();
+  }
+
+  #step(): void {
+    this.#hasStep = false;
+    if (this.#closed) return;
+    try {
+      if (this.#isMatchingInSteps) this.#advance(STEP_WEIGHT);
+    } catch {
+      // A record is damaged. Each watch reads it again, and ends with the error.
+      this.#allBehind();
+      this.#advance(STEP_WEIGHT);
+    }
+    this.#wake();
+  }
+
+  /** Reads a part of a large batch: see `LongBatch.read`. */
+  async readPart(revision: number, group: Group, position: number): Promise<BatchPart> {
+    const { budget, env } = this.#options.calls;
+    const steps = this.batches.partOf(revision, group, position);
+    const hold = budget.hold(0);
+    try {
+      for (;;) {
+        while (this.loading && !this.#closed) await new Promise<void>((resolve) => env.after(LOADING_POLL_MS, resolve));
+        if (this.#closed) throw closed();
+        const step = steps.next();
+        if (step.done === true) return step.value;
+        hold.resize(step.value);
+        await budget.turn();
+      }
+    } finally {
+      hold.release();
+    }
+  }
+
+  /** Reads all parts of a large batch. The watches of a group that ask meanwhile share the work. */
+  collect(long: LongBatch, group: Group): Promise<WatchBatch> {
+    const { revision } = long;
+    const read = async (): Promise<WatchBatch> => {
+      const events: WatchEvent[] = [];
+      for (let position: number | null = 0; position !== null && group.members > 0;) {
+        await this.budget.turn(STEP_WEIGHT);
+        const part: BatchPart = await long.read(position);
+        events.push(...part.events);
+        position = part.next;
+      }
+      return { revision, events };
+    };
+    const batch = group.collecting.get(revision) ?? read().finally(() => group.collecting.delete(revision));
+    group.collecting.set(revision, batch);
+    return batch;
   }
 
   close(): void {
@@ -263,61 +377,38 @@ export class WatchHub {
   }
 
   wakeAll(): void {
-    const waiting = [...this.#groups.values()].flatMap(({ synced }) => [...synced]);
+    const waiting = [...this.#groups.values()].flatMap(({ synced }) => [...synced.watches]);
+    for (const watches of this.#waking) {
+      for (let next = watches.next(); next.done !== true; next = watches.next()) waiting.push(next.value);
+    }
     for (const watch of [...waiting, ...this.#ahead]) watch.wake();
   }
 }
 
-interface Recent {
-  readonly changes: readonly Change[];
-  readonly bytes: number;
-  /** Batches made from this revision, by group. */
-  readonly batches: Map<Group, WatchBatch>;
+/** Watches of a group that have read everything up to the head. They fall behind all at once. */
+class Cohort {
+  readonly watches = new Set<HubWatch>();
+  /** Next revision of these watches; null until a change concerns them. */
+  position: number | null = null;
 }
 
-/** Watchers of the same keys with the same options. */
-class Group {
-  readonly id: string;
-  readonly range: KeyRange;
-  readonly prev: boolean;
-  readonly filter: 'put' | 'delete' | null;
-  readonly onlyKey: ByteKey | null;
-  /** Watches that have read everything up to the head. */
-  readonly synced = new Set<HubWatch>();
+class Group extends WatchGroup {
+  synced = new Cohort();
   members = 0;
-
-  constructor(id: string, range: KeyRange, prev: boolean, filter: 'put' | 'delete' | null) {
-    this.id = id;
-    this.range = range;
-    this.prev = prev;
-    this.filter = filter;
-    this.onlyKey = range.end === `${range.start}\0` ? range.start : null;
-  }
-
-  covers(key: ByteKey): boolean {
-    return key >= this.range.start && (this.range.end === null || key < this.range.end);
-  }
-
-  eventsOf(changes: readonly Change[], machine: Machine): readonly WatchEvent[] {
-    const events: WatchEvent[] = [];
-    const { hiddenKey } = machine.kv;
-    for (const change of changes) {
-      const { type, entry } = change;
-      if (!this.covers(entry.key) || entry.key === hiddenKey || (this.filter !== null && type !== this.filter))
-        continue;
-      events.push(this.prev ? { type, entry, prev: machine.kv.prevOf(change) } : { type, entry });
-    }
-    return events;
-  }
+  /** Large batches that `collect` is reading, by revision. */
+  readonly collecting = new Map<number, Promise<WatchBatch>>();
 }
 
-class HubWatch implements Watch {
+class HubWatch implements LazyWatch {
   readonly #hub: WatchHub;
   readonly #group: Group;
   readonly #signal: AbortSignal | undefined;
   readonly #onAbort = (): void => this.close();
-  /** Next revision to read; null if the watch has read everything up to the head. */
-  #position: number | null;
+  /** Next revision to read, unless the watch is in a cohort. */
+  #position: number;
+  #cohort: Cohort | null = null;
+  /** Large batch that `poll` returns next. `outcome` is null while its parts are read. */
+  #collected: { readonly revision: number; outcome: (() => WatchBatch) | null } | null = null;
   #callback: (() => void) | null = null;
   #closed = false;
 
@@ -334,57 +425,95 @@ class HubWatch implements Watch {
   }
 
   get position(): number {
-    return this.#position ?? this.#hub.head + 1;
+    if (this.#collected !== null) return this.#collected.revision;
+    return this.#cohort === null ? this.#position : (this.#cohort.position ?? this.#hub.head + 1);
   }
 
   poll(): WatchBatch | null {
+    return this.#orClose(() => {
+      const collected = this.#collected;
+      if (collected === null) {
+        const batch = this.#poll((weight) => weight <= WHOLE_BATCH_WEIGHT);
+        if (batch === null || !isLong(batch)) return batch;
+        this.#collect(batch);
+      }
+      const whole = collected?.outcome?.() ?? null;
+      if (whole !== null) this.#collected = null;
+      return whole;
+    });
+  }
+
+  pollLazily(maxWeight: number): WatchBatch | LongBatch | null {
+    return this.#orClose(() =>
+      this.#poll((weight) => weight <= SMALL_ANSWER_BYTES || (weight <= maxWeight && this.#hub.budget.hasRoom)),
+    );
+  }
+
+  #orClose<T>(poll: () => T): T | null {
     if (this.#closed) return null;
     try {
-      return this.#poll();
+      if (this.#hub.closed) throw closed();
+      if (this.#hub.stallError !== null) throw this.#hub.stallError;
+      return poll();
     } catch (error) {
       this.close();
       throw error;
     }
   }
 
-  #poll(): WatchBatch | null {
+  #collect(long: LongBatch): void {
+    const { revision } = long;
+    this.#collected = { revision, outcome: null };
+    const end = (outcome: () => WatchBatch): void => {
+      if (!this.#closed) this.#collected = { revision, outcome };
+      this.wake();
+    };
+    this.#hub.collect(long, this.#group).then(
+      (batch) => end(() => batch),
+      (error: unknown) =>
+        end(() => {
+          throw error;
+        }),
+    );
+  }
+
+  #poll(accepts: (weight: number) => boolean): WatchBatch | LongBatch | null {
     const hub = this.#hub;
-    if (hub.closed) throw closed();
-    if (hub.stallError !== null) throw hub.stallError;
-    if (this.#position === null || hub.loading) {
-      if (this.#position !== null) hub.waitsFor(this);
+    const group = this.#group;
+    if (this.#isSynced()) return null;
+    if (hub.loading) {
+      hub.waitsFor(this);
       return null;
     }
-    let position = this.#position;
-    for (let scanned = 0; position <= hub.head; scanned++) {
-      if (scanned === MAX_SCAN) {
-        this.#position = position;
-        return { revision: position - 1, events: [] };
-      }
-      const batch = hub.batchAt(position, this.#group);
-      position = hub.machine.kv.revisionAfter(position);
-      if (batch.events.length === 0) continue;
-      this.#position = position;
-      return batch;
+    for (let scanned = 0, weight = 0; this.#position <= hub.head; scanned++) {
+      const revision = this.#position;
+      if (scanned === MAX_SCAN || weight >= MAX_SCAN_WEIGHT) return { revision: revision - 1, events: [] };
+      const read = hub.batches.at(revision);
+      const batch = hub.batches.batchOf(read, group, accepts);
+      this.#position = hub.machine.kv.revisionAfter(revision);
+      if (batch === null) return { revision, read: (position) => hub.readPart(revision, group, position) };
+      if (batch.events.length > 0) return batch;
+      weight += read.weight;
     }
-    this.#position = position;
     this.#waitForChanges();
     return null;
   }
 
-  /** Registers the watch to be woken, because it has nothing more to read. */
-  #waitForChanges(): void {
-    if (this.#position === this.#hub.head + 1) {
-      this.#position = null;
-      this.#hub.addSynced(this, this.#group);
-    } else {
-      this.#hub.waitsFor(this);
-    }
+  /** Takes over the position of the cohort if it has fallen behind. */
+  #isSynced(): boolean {
+    const cohort = this.#cohort;
+    if (cohort === null) return false;
+    if (cohort.position === null) return true;
+    this.#position = cohort.position;
+    this.#cohort = null;
+    cohort.watches.delete(this);
+    return false;
   }
 
-  /** Called by the hub, which removes the watch from the synced ones of its group. */
-  fallBehind(revision: number): void {
-    this.#position = revision;
+  /** Registers the watch to be woken, because it has nothing more to read. */
+  #waitForChanges(): void {
+    if (this.#position === this.#hub.head + 1) this.#cohort = this.#hub.addSynced(this, this.#group);
+    else this.#hub.waitsFor(this);
   }
 
   wake(): void {
@@ -396,7 +525,8 @@ class HubWatch implements Watch {
   changed(callback: () => void): void {
     this.#callback = callback;
     if (this.#closed || this.#hub.closed || this.#hub.stallError !== null) return this.wake();
-    if (this.#position === null) return;
+    if (this.#collected !== null) return this.#collected.outcome === null ? undefined : this.wake();
+    if (this.#isSynced()) return;
     if (this.#position <= this.#hub.head && !this.#hub.loading) this.wake();
     else this.#waitForChanges();
   }
@@ -420,7 +550,9 @@ class HubWatch implements Watch {
     if (this.#closed) return;
     this.#closed = true;
     // Fixes the position at the end: a watch that continues from it misses and repeats nothing.
-    this.#position ??= this.#hub.head + 1;
+    this.#position = this.position;
+    this.#cohort = null;
+    this.#collected = null;
     this.#signal?.removeEventListener('abort', this.#onAbort);
     this.#hub.remove(this, this.#group);
     this.wake();

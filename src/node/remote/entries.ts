@@ -53,42 +53,18 @@ export function decodePrev(field: unknown, frameBytes: number): KvEntry | null |
 }
 
 /**
- * A batch is split above about this size: one transaction or one range deletion can change more
- * than a frame holds.
- */
-const PART_BYTES = 1024 * 1024;
-
-/**
  * Encoded batches, for as long as the node keeps the batch: a thousand watchers cost one encoding.
  */
-const encoded = new WeakMap<WatchBatch, readonly Uint8Array[]>();
+const encoded = new WeakMap<WatchBatch, Uint8Array>();
 
-/** Encodes msgpack [revision, more to come?, event, …], in as many parts as needed. */
-export function encodeBatch(batch: WatchBatch): readonly Uint8Array[] {
-  let parts = encoded.get(batch);
-  if (parts === undefined) {
-    parts = batchParts(batch);
-    encoded.set(batch, parts);
+/** Encodes msgpack [revision, more to come?, event, …]: a batch, or one of its parts. */
+export function encodeBatch(batch: WatchBatch, more: boolean): Uint8Array {
+  let bytes = encoded.get(batch);
+  if (bytes === undefined) {
+    bytes = pack([batch.revision, more, ...batch.events.map(encodeEvent)]);
+    encoded.set(batch, bytes);
   }
-  return parts;
-}
-
-function batchParts({ revision, events }: WatchBatch): Uint8Array[] {
-  const parts: Uint8Array[] = [];
-  let part: unknown[] = [revision, false];
-  let bytes = 0;
-  for (const event of events) {
-    if (bytes >= PART_BYTES) {
-      part[1] = true;
-      parts.push(pack(part));
-      part = [revision, false];
-      bytes = 0;
-    }
-    part.push(encodeEvent(event));
-    bytes += event.entry.value.length + (event.prev?.value.length ?? 0) + 2 * event.entry.key.length + 64;
-  }
-  parts.push(pack(part));
-  return parts;
+  return bytes;
 }
 
 function encodeEvent({ type, entry, prev }: WatchEvent): unknown[] {

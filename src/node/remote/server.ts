@@ -3,6 +3,7 @@
  * the transport. Their Hello says `client`, and their frames are requests only. The server forgets
  * a caller when it disconnects.
  */
+import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Tracer } from '../../tracing.ts';
 import type { Channel, Hello, Peer, PeerCredential, AdmissionResult } from '../../transport/types.ts';
@@ -21,6 +22,7 @@ export interface RemoteServerOptions {
   /** Default: there is no audit log. */
   readonly audit?: AuditTrail | null;
   readonly env: Environment;
+  readonly budget: Budget;
   /** Most callers at the same time. */
   readonly maxClients: number;
   /** Requests in progress that all callers share under an access policy. */
@@ -38,6 +40,10 @@ export interface RemoteServerOptions {
 const MAX_STREAM_QUEUE_BYTES = 1024 * 1024;
 /** Interval of progress messages to idle streams. */
 const BEAT_MS = 10_000;
+/** Number of these intervals after which a caller that takes none of its answers is dropped. */
+const STALL_BEATS = 6;
+
+const NOT_READING = 'this client does not take its answers';
 
 /** Principal of all agents in the access policy. */
 const AGENTS: Caller = { name: 'agents', tokenId: null };
@@ -60,6 +66,8 @@ export class RemoteServer {
   readonly #shareOf = new Map<string, CallerShare>();
   /** Requests in progress of all callers. */
   #requests = 0;
+  /** Callers that may have unsent answers, with the progress of their links at the last beat. */
+  readonly #unsent = new Map<string, { sentBytes: number; takenBytes: number; stalledBeats: number }>();
   readonly #turns: Turns;
   /** Stops the interval; null while there are no callers. */
   #stop: (() => void) | null = null;
@@ -67,6 +75,7 @@ export class RemoteServer {
   constructor(options: RemoteServerOptions) {
     this.#options = options;
     this.#turns = new Turns(options.env);
+    options.budget.count(() => this.#unsentBytes());
     this.#shares = new CallerShares(() => options.access.limits, {
       requests: () => options.maxRequests - this.#requests,
       connections: () => options.maxClients - this.#clients.size,
@@ -118,14 +127,21 @@ export class RemoteServer {
     this.#stop ??= options.env.every(BEAT_MS, () => {
       for (const session of this.#sessions.values()) session.beat();
       this.#dropEnded();
+      this.#dropStalled();
     });
     this.#sessions.set(
       id,
       new Session({
         node: options.node,
-        send: (parts) => options.send(id, parts),
-        room: () => options.queuedBytes(id) < MAX_STREAM_QUEUE_BYTES,
-        overflow: () => options.drop(id, 'ERR_OVERLOADED', 'this client does not take its answers'),
+        send: (parts) => this.#send(id, parts),
+        room: () => {
+          const bytes = options.queuedBytes(id);
+          return bytes < SMALL_ANSWER_BYTES || (bytes < MAX_STREAM_QUEUE_BYTES && options.budget.hasRoom);
+        },
+        answering: () => {
+          if (!this.#unsent.has(id)) this.#unsent.set(id, { sentBytes: 0, takenBytes: -Infinity, stalledBeats: 0 });
+        },
+        overflow: () => options.drop(id, 'ERR_OVERLOADED', NOT_READING),
         later: (task) => this.#turns.later(task),
         soon: (task) => options.env.soon(task),
         tracer: options.tracer,
@@ -137,6 +153,36 @@ export class RemoteServer {
         },
       }),
     );
+  }
+
+  #send(id: string, parts: readonly Uint8Array[]): boolean {
+    if (!this.#options.send(id, parts)) return false;
+    const progress = this.#unsent.get(id);
+    if (progress !== undefined) for (const { length } of parts) progress.sentBytes += length;
+    return true;
+  }
+
+  /** Returns the bytes of all unsent answers, and forgets the callers that have none. */
+  #unsentBytes(): number {
+    let total = 0;
+    for (const id of this.#unsent.keys()) {
+      const bytes = this.#sessions.get(id)!.unsentBytes + this.#options.queuedBytes(id);
+      if (bytes === 0) this.#unsent.delete(id);
+      total += bytes;
+    }
+    return total;
+  }
+
+  /** Unsent answers count against the budget, so they must not stay for ever. */
+  #dropStalled(): void {
+    const options = this.#options;
+    for (const [id, progress] of this.#unsent) {
+      const queued = options.queuedBytes(id);
+      const takenBytes = progress.sentBytes - queued;
+      progress.stalledBeats = queued === 0 || takenBytes > progress.takenBytes ? 0 : progress.stalledBeats + 1;
+      progress.takenBytes = takenBytes;
+      if (progress.stalledBeats >= STALL_BEATS) options.drop(id, 'ERR_OVERLOADED', NOT_READING);
+    }
   }
 
   /**
@@ -159,6 +205,7 @@ export class RemoteServer {
     if (session === undefined) return;
     session.close();
     this.#sessions.delete(id);
+    this.#unsent.delete(id);
     const share = this.#shareOf.get(id)!;
     share.connections--;
     this.#shares.release(share);

@@ -2,6 +2,7 @@
  * Node's end of one connection: takes requests, makes the calls, and sends the answers of a turn
  * together.
  */
+import { budgetOf, type Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
 import type { Tracer } from '../../tracing.ts';
@@ -39,6 +40,8 @@ export interface SessionOptions {
   send(parts: readonly Uint8Array[]): boolean;
   /** There is room for items of streams, which can wait. */
   room(): boolean;
+  /** Called when an answer begins a new frame. */
+  answering?(): void;
   /** Answers could not be sent, so the connection is useless. */
   overflow(): void;
   /** Runs `task` soon, when it is its turn among all streams. */
@@ -353,6 +356,15 @@ export class Session implements Outlet {
 
   // Answers.
 
+  get budget(): Budget {
+    return budgetOf(this.#node);
+  }
+
+  /** Bytes of the answers that the connection has not taken. */
+  get unsentBytes(): number {
+    return this.#outBytes + this.#backlogBytes;
+  }
+
   get room(): boolean {
     return this.#backlog.length === 0 && this.#options.room();
   }
@@ -377,6 +389,7 @@ export class Session implements Outlet {
     this.#outBytes += bytes;
     if (!this.#scheduled) {
       this.#scheduled = true;
+      this.#options.answering?.();
       // process.nextTick runs after all microtasks, so the answers that one batch of entries
       // settles share a frame.
       if (this.#options.soon === undefined) process.nextTick(this.#flush);

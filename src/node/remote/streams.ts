@@ -3,11 +3,15 @@
  * to send it.
  */
 import type { Watch, WatchBatch } from '../../api/coordination.ts';
+import type { Budget } from '../../budget.ts';
+import { STEP_WEIGHT } from '../../outflow.ts';
+import { isLong, pollLazily, WHOLE_BATCH_WEIGHT, type BatchPart, type LongBatch } from '../api/watch/long-batch.ts';
 import { encodeBatch } from './entries.ts';
 import { ANSWER } from './protocol.ts';
 
 /** Connection to which streams write. */
 export interface Outlet {
+  readonly budget: Budget;
   /** There is room for another item. */
   readonly room: boolean;
   /** Number of frames sent. */
@@ -49,11 +53,8 @@ export class WatchStream implements ServedStream {
   readonly #outlet: Outlet;
   #batches = 0;
   #bytes = 0;
-  /**
-   * Remaining parts of a batch that exceeds a frame. The client needs all of them, so they take
-   * room and no credit.
-   */
-  #parts: readonly Uint8Array[] = [];
+  /** Ends the sending of a long batch; null if there is none. */
+  #sendingLong: AbortController | null = null;
   /** Last revision that the reader knows. */
   #told: number;
   /** The stream waits for its turn, or for the watch. */
@@ -85,38 +86,73 @@ export class WatchStream implements ServedStream {
 
   beat(): void {
     const revision = this.#watch.position - 1;
-    if (revision > this.#told && this.#batches > 0 && this.#parts.length === 0) this.#tell({ revision, events: [] });
+    if (revision > this.#told && this.#batches > 0 && this.#sendingLong === null) this.#tell({ revision, events: [] });
   }
 
   close(): void {
     this.#closed = true;
+    this.#sendingLong?.abort();
     this.#watch.close();
   }
 
   #send(): void {
     if (this.#closed) return;
     try {
-      for (let sent = 0; this.#parts.length > 0 || (this.#batches > 0 && this.#bytes > 0); sent++) {
+      for (let sent = 0; this.#batches > 0 && this.#bytes > 0; sent++) {
         if (sent === MAX_BATCHES_A_TURN || !this.#outlet.room) return this.#again();
-        const [part, ...rest] = this.#parts;
-        if (part !== undefined) {
-          this.#parts = rest;
-          this.#push([this.#id], part);
-          continue;
-        }
-        const batch = this.#watch.poll();
+        const batch = pollLazily(this.#watch, WHOLE_BATCH_WEIGHT);
         if (batch === null) {
           this.#waiting = true;
           this.#watch.changed(this.#changed);
           return;
         }
+        if (isLong(batch)) return void this.#sendLong(batch);
         this.#tell(batch);
+        // A batch without events is a long scan of the history.
+        if (batch.events.length === 0) return this.#again();
       }
     } catch (error) {
-      this.#closed = true;
-      this.#watch.close();
-      this.#outlet.streamFailed(this.#id, error);
+      this.#fail(error);
     }
+  }
+
+  /** The client needs all parts before it grants more, so they take room and no credit. */
+  async #sendLong(long: LongBatch): Promise<void> {
+    const outlet = this.#outlet;
+    const { signal } = (this.#sendingLong = new AbortController());
+    this.#waiting = true;
+    this.#batches--;
+    try {
+      for (let position: number | null = 0; position !== null;) {
+        await outlet.budget.room(STEP_WEIGHT, { signal });
+        if (!outlet.room) {
+          await new Promise<void>((resolve) => this.#whenRoom(resolve));
+          continue;
+        }
+        const part: BatchPart = await long.read(position);
+        signal.throwIfAborted();
+        const bytes = encodeBatch(part, part.next !== null);
+        this.#bytes -= bytes.length;
+        this.#push([this.#id], bytes);
+        position = part.next;
+      }
+      this.#told = long.revision;
+      this.#sendingLong = null;
+      this.#again();
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  #whenRoom(task: () => void): void {
+    if (this.#closed || this.#outlet.room) task();
+    else this.#outlet.later(() => this.#whenRoom(task));
+  }
+
+  #fail(error: unknown): void {
+    if (this.#closed) return;
+    this.close();
+    this.#outlet.streamFailed(this.#id, error);
   }
 
   #again(): void {
@@ -127,14 +163,12 @@ export class WatchStream implements ServedStream {
   #tell(batch: WatchBatch): void {
     this.#told = batch.revision;
     this.#batches--;
-    const parts = encodeBatch(batch);
-    for (const { length } of parts) this.#bytes -= length;
-    const [part, ...rest] = parts;
-    if (rest.length === 0 && this.#join(batch)) return;
+    const bytes = encodeBatch(batch, false);
+    this.#bytes -= bytes.length;
+    if (this.#join(batch)) return;
     const ids = [this.#id];
-    this.#push(ids, part!);
-    this.#parts = rest;
-    if (rest.length === 0) sharedOf(this.#outlet).set(batch, { flush: this.#flush, place: this.#place, ids });
+    this.#push(ids, bytes);
+    sharedOf(this.#outlet).set(batch, { flush: this.#flush, place: this.#place, ids });
   }
 
   #push(ids: readonly number[], part: Uint8Array): void {

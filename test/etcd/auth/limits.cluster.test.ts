@@ -1,14 +1,10 @@
 /** Tests that one caller of etcd's API, with or without a token, leaves room for the others. */
-import { once } from 'node:events';
 import { expect, test } from 'vitest';
 
 import { accessOf } from '../../../src/api/access.ts';
-import type { ApiGate } from '../../../src/api/api-gate.ts';
-import { MAX_PAGE } from '../../../src/api/limits.ts';
-import { kvService } from '../../../src/etcd/calls/kv.ts';
 import { eventually } from '../../http/wire.ts';
 import { frame, frameHead } from '../wire/frames.ts';
-import { connect, guestOf, RawCall, serveEtcd } from '../wire/served.ts';
+import { connect, RawCall, serveEtcd } from '../wire/served.ts';
 import { must, SECRET, serveNode } from './served-node.ts';
 
 const RESOURCE_EXHAUSTED = 8;
@@ -61,25 +57,6 @@ test('a small response that its client leaves unread is dropped after the time l
   stream.end(frame('AuthenticateRequest'));
   await eventually(() => stream.closed);
   expect(stream.rstCode).toBe(8);
-});
-
-test('long ranges share a limit on memory until their clients have read them', async () => {
-  const guest = guestOf(kvService({} as ApiGate), { maxHeldBytes: 500_000 });
-  const { server, node, call, open } = await serveEtcd({}, { guest });
-  for (let index = 0; index <= MAX_PAGE; index++) await node.put(`k${index}`, 'x'.repeat(250));
-  const all = frame('RangeRequest', { key: Buffer.from('k'), rangeEnd: Buffer.from('l') });
-  const unread = open('Range');
-  unread.stream.pause().end(all);
-  await once(unread.stream, 'response');
-  expect((await call('Range', all)).status).toBe(RESOURCE_EXHAUSTED);
-  expect((await call('Range', frame('RangeRequest', { key: Buffer.from('k1') }))).status).toBe(0);
-  unread.stream.resume();
-  expect((await unread.outcome).status).toBe(0);
-  const body = JSON.stringify({ key: btoa('k'), range_end: btoa('l') });
-  for (let round = 0; round < 2; round++) {
-    const response = await fetch(`${server.url}/v3/kv/range`, { method: 'POST', body });
-    expect(await response.json()).toMatchObject({ count: String(MAX_PAGE + 1) });
-  }
 });
 
 test('the gateway refuses JSON that would occupy the event loop for seconds', async () => {

@@ -6,6 +6,7 @@ import { onTestFinished } from 'vitest';
 import { accessOf, type Caller } from '../../../src/api/access.ts';
 import type { ApiGate } from '../../../src/api/api-gate.ts';
 import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
+import { budgetOf } from '../../../src/budget.ts';
 import { KvorumError } from '../../../src/errors.ts';
 import { electionService } from '../../../src/etcd/calls/election.ts';
 import { kvService } from '../../../src/etcd/calls/kv.ts';
@@ -15,11 +16,12 @@ import { watchService } from '../../../src/etcd/calls/watch.ts';
 import { decode, encode } from '../../../src/etcd/codec.ts';
 import { toEtcdError } from '../../../src/etcd/errors.ts';
 import type { Call, Handlers, StreamCall } from '../../../src/etcd/handler.ts';
-import { LongRange } from '../../../src/etcd/long-range.ts';
+import { LongResponse, protobufOf } from '../../../src/etcd/long-message.ts';
 import type { Message, MessageInit, MessageName } from '../../../src/etcd/messages.ts';
 import { METHODS, type MethodName } from '../../../src/etcd/methods.ts';
 import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
 import { runAs } from '../../../src/node/platform/caller.ts';
+import { Pace } from '../../../src/outflow.ts';
 import { SimCluster, type SimClusterOptions } from '../../../src/testing/index.ts';
 
 type Request<M extends MethodName> = MessageInit<(typeof METHODS)[M]['request']>;
@@ -94,11 +96,20 @@ export class HandlerClient {
     signal = new AbortController().signal,
   ): Promise<Response<M>> {
     const answer = await this.#run(method, recode(METHODS[method].request, request), this.#callOf(signal));
-    const whole =
-      answer instanceof LongRange
-        ? { ...answer.rest, kvs: (await answer.mapParts((part) => part, signal)).flat() }
-        : answer;
-    return recode(METHODS[method].response, whole) as Response<M>;
+    const { response } = METHODS[method];
+    if (!(answer instanceof LongResponse)) return recode(response, answer) as Response<M>;
+    try {
+      return (await this.#recodeLong(response, answer.message, signal)) as Response<M>;
+    } finally {
+      answer.hold.release();
+    }
+  }
+
+  async #recodeLong(name: MessageName, message: object, signal: AbortSignal): Promise<unknown> {
+    const pace = new Pace(budgetOf(this.node), signal);
+    const all: Uint8Array[] = [];
+    for await (const chunks of protobufOf(name, message, pace, () => new Uint8Array(0))) all.push(...chunks);
+    return decode(name, Buffer.concat(all));
   }
 
   async put(key: string, value = '', lease = 0n): Promise<number> {
@@ -140,6 +151,9 @@ export class HandlerClient {
         if (!abort.signal.aborted) stream.responses.push(recode(spec.response, response) as Response<M>);
         return drain === null;
       },
+      sendLong: async (message) => {
+        stream.responses.push((await this.#recodeLong(spec.response, message, abort.signal)) as Response<M>);
+      },
       drained: async () => await drain?.promise,
       holdStream: () => {
         if (this.freeStreams === 0) throw new KvorumError('ERR_OVERLOADED', 'too many streams');
@@ -175,7 +189,6 @@ export class HandlerClient {
       caller: this.#caller,
       timeoutMs: undefined,
       metadata: () => undefined,
-      holdResponse: () => undefined,
       becomeWaiter: () => undefined,
       header: (revision) => {
         this.#answered = Math.max(this.#answered, revision ?? node.head().revision);

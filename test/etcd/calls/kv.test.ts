@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest';
 
 import { accessOf } from '../../../src/api/access.ts';
+import { budgetOf } from '../../../src/budget.ts';
 import type { MessageInit } from '../../../src/etcd/messages.ts';
 import { ADMINS, ALL, bytes, HandlerClient, restrictedClient, settle, startCluster, textOf } from './handler-client.ts';
 
@@ -22,9 +23,13 @@ describe('a range of several pages', () => {
     const client = new HandlerClient(cluster);
     await putNumbers(client, 4100);
     const before = client.node.head().revision;
+    // The read waits for memory after its first page.
+    const budget = budgetOf(client.node);
+    const reserved = await settle(cluster, budget.reserve(budget.capacity));
     const read = client.begin('Range', ALL);
     const deletion = client.begin('DeleteRange', ALL);
     const first = await settle(cluster, Promise.race([read.then(() => 'read'), deletion.then(() => 'deletion')]));
+    reserved.release();
     const { header, kvs, count, more } = await settle(cluster, read);
     expect(first).toBe('deletion');
     expect([header!.revision, kvs.length, count, more]).toEqual([before, 4100, 4100, false]);

@@ -1,6 +1,7 @@
 /** Principals of remote callers, for the access policy. */
 import { expect, test } from 'vitest';
 
+import { Budget } from '../../../src/budget.ts';
 import { KvorumError } from '../../../src/errors.ts';
 import { CallerLimiter } from '../../../src/node/api/access/caller-limiter.ts';
 import { currentCaller } from '../../../src/node/platform/caller.ts';
@@ -28,6 +29,7 @@ test.each([
     },
   };
   const server: RemoteServer = new RemoteServer({
+    budget: new Budget(1024 ** 3, realEnvironment),
     node: node as unknown as RemoteTarget,
     access: { authenticate: () => null, ended: () => null, limits: null },
     env: realEnvironment,
@@ -60,6 +62,7 @@ test('a connection counts as use of its token, and is closed when the token or i
   let deleted = '';
   let beat = (): void => undefined;
   const server = new RemoteServer({
+    budget: new Budget(1024 ** 3, realEnvironment),
     node: {} as RemoteTarget,
     access: {
       authenticate: (token) => {
@@ -108,6 +111,7 @@ test('a principal gets half of the connections, and another one is admitted', ()
   const policy = { enforce: true, principals: {} };
   const limits = new CallerLimiter({ now: () => 0, policy: () => policy, refused: () => undefined });
   const server = new RemoteServer({
+    budget: new Budget(1024 ** 3, realEnvironment),
     node: {} as RemoteTarget,
     access: { authenticate: (name) => ({ name, tokenId: '1' }), ended: () => null, limits },
     env: realEnvironment,
@@ -152,6 +156,7 @@ test('requests after an overflow in the same frame leave the shared request coun
   };
   const dropped: string[] = [];
   const server = new RemoteServer({
+    budget: new Budget(1024 ** 3, realEnvironment),
     node: node as unknown as RemoteTarget,
     access: { authenticate: () => null, ended: () => null, limits: limits as unknown as CallerLimits },
     env: realEnvironment,

@@ -1,6 +1,7 @@
 /** A caller that floods a node over its peer port, beside another caller, on virtual time. */
 import { afterEach, expect, test } from 'vitest';
 
+import { budgetOf } from '../../../src/budget.ts';
 import type { KvorumError } from '../../../src/errors.ts';
 import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
 import { RemoteNode } from '../../../src/node/remote/remote-node.ts';
@@ -26,6 +27,7 @@ function serve(node: KvorumNode): { server: RemoteServer; connect: (id: string) 
     return true;
   };
   const server: RemoteServer = new RemoteServer({
+    budget: budgetOf(node),
     node: guardNode(node),
     access: accessOf(node)!,
     env,

@@ -21,6 +21,7 @@ import {
 import type { Key, KvorumNode, ListOptions } from '../../../api/kvorum-node.ts';
 import { currentCaller } from '../../platform/caller.ts';
 import { decodeCursor } from '../cursor.ts';
+import type { LazyWatch } from '../watch/long-batch.ts';
 import { ACCESS_AUDIT, DIRECT_AUDIT, groupAudit } from './audit-rules.ts';
 import { audited } from './audited-call.ts';
 import { Permission } from './permission.ts';
@@ -232,7 +233,7 @@ function checked(result: unknown, permission: Permission): unknown {
   }
   if (typeof result !== 'object' || result === null || !(Symbol.asyncIterator in result)) return result;
   const stream = result as Watch;
-  const { next, poll } = stream as Partial<Watch>;
+  const { next, poll, pollLazily } = stream as Partial<LazyWatch>;
   const verify = <T>(item: T): T => {
     try {
       permission.check();
@@ -243,13 +244,10 @@ function checked(result: unknown, permission: Permission): unknown {
     return item;
   };
   Object.assign(stream, { next: async () => verify(await next!.call(stream)) });
-  if (poll !== undefined) {
-    Object.assign(stream, {
-      poll: () => {
-        const batch = poll.call(stream);
-        return batch === null ? null : verify(batch);
-      },
-    });
+  const verifyAny = <T>(batch: T | null): T | null => (batch === null ? null : verify(batch));
+  if (poll !== undefined) Object.assign(stream, { poll: () => verifyAny(poll.call(stream)) });
+  if (pollLazily !== undefined) {
+    Object.assign(stream, { pollLazily: (maxWeight: number) => verifyAny(pollLazily.call(stream, maxWeight)) });
   }
   return stream;
 }

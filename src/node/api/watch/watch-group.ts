@@ -1,0 +1,54 @@
+/** WatchGroup is the watchers of the same keys with the same options. They share their batches. */
+import type { WatchEvent } from '../../../api/coordination.ts';
+import type { StoreReader } from '../../../kv/store-reader.ts';
+import type { ByteKey, Change, KeyRange } from '../../../kv/types.ts';
+import { ENTRY_WEIGHT, weightOf } from '../../../outflow.ts';
+
+/** Positions of the first and the last change of a revision that can concern a group. */
+export interface ChangeSpan {
+  readonly revision: number;
+  readonly first: number;
+  last: number;
+}
+
+export class WatchGroup {
+  readonly id: string;
+  readonly range: KeyRange;
+  readonly onlyKey: ByteKey | null;
+  readonly #prev: boolean;
+  readonly #filter: 'put' | 'delete' | null;
+  /** Span in the last large revision that concerned the group. It saves a scan of the others. */
+  span: ChangeSpan | null = null;
+
+  constructor(id: string, range: KeyRange, prev: boolean, filter: 'put' | 'delete' | null) {
+    this.id = id;
+    this.range = range;
+    this.#prev = prev;
+    this.#filter = filter;
+    this.onlyKey = range.end === `${range.start}\0` ? range.start : null;
+  }
+
+  spanAt(revision: number): ChangeSpan {
+    return this.span?.revision === revision ? this.span : wholeSpan(revision);
+  }
+
+  wants(type: Change['type'], key: ByteKey, hiddenKey: ByteKey | null): boolean {
+    const { start, end } = this.range;
+    return key >= start && (end === null || key < end) && key !== hiddenKey && (this.#filter ?? type) === type;
+  }
+
+  /** Returns the weight of `eventOf`, without reading the previous value. */
+  weightOf(change: Change, kv: StoreReader): number {
+    const size = this.#prev ? kv.prevSizeOf(change) : null;
+    return weightOf(change.entry) + (size === null ? 0 : ENTRY_WEIGHT + change.entry.key.length + size);
+  }
+
+  eventOf(change: Change, kv: StoreReader): WatchEvent {
+    const { type, entry } = change;
+    return this.#prev ? { type, entry, prev: kv.prevOf(change) } : { type, entry };
+  }
+}
+
+export function wholeSpan(revision: number): ChangeSpan {
+  return { revision, first: 0, last: Infinity };
+}

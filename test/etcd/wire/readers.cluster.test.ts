@@ -1,0 +1,166 @@
+/** Large answers of a real node with the smallest budget, on the doors of its HTTP port. */
+import { once } from 'node:events';
+import { get, type IncomingMessage } from 'node:http';
+import type { ClientHttp2Session } from 'node:http2';
+import { expect, onTestFinished, test } from 'vitest';
+
+import { budgetOf } from '../../../src/budget.ts';
+import { decode } from '../../../src/etcd/codec.ts';
+import type { Message } from '../../../src/etcd/messages.ts';
+import type { ServeOptions } from '../../../src/http/options.ts';
+import { eventually } from '../../http/wire.ts';
+import { serveNode } from '../auth/served-node.ts';
+import { frame } from './frames.ts';
+import { connect, RawCall } from './served.ts';
+
+const MIB = 1024 * 1024;
+const ALL = { key: Buffer.from('k'), rangeEnd: Buffer.from('l') };
+const ALL_JSON = { key: btoa('k'), range_end: btoa('l') };
+
+async function start(count: number, size: number, http: ServeOptions = {}) {
+  const { node, url } = await serveNode({ limits: { memoryBudgetBytes: 256 * MIB }, http });
+  const perTxn = Math.min(100, Math.ceil(MIB / 2 / size));
+  for (let from = 0; from < count; from += perTxn) {
+    const then = Array.from({ length: Math.min(perTxn, count - from) }, (_, at) => ({
+      put: { key: `k${10_000 + from + at}`, value: Buffer.alloc(size, 97 + ((from + at) % 26)) },
+    }));
+    await node.txn({ then });
+  }
+  const budget = budgetOf(node);
+  // Until then the overlay counts.
+  await eventually(() => budget.usedBytes < MIB);
+  return { node, url, budget };
+}
+
+/** Returns the messages of a stream, as they arrive. */
+function messagesOf<N extends 'WatchResponse' | 'RangeResponse'>(name: N, { stream }: RawCall): Message<N>[] {
+  const messages: Message<N>[] = [];
+  let chunks: Buffer[] = [];
+  let [length, needed] = [0, 5];
+  stream.on('data', (chunk: Buffer) => {
+    chunks.push(chunk);
+    for (length += chunk.length; length >= needed;) {
+      const bytes = Buffer.concat(chunks);
+      needed = 5 + bytes.readUInt32BE(1);
+      if (length < needed) break;
+      messages.push(decode(name, bytes.subarray(5, needed)));
+      [chunks, length, needed] = [[bytes.subarray(needed)], length - needed, 5];
+    }
+  });
+  return messages;
+}
+
+async function watchAll(session: ClientHttp2Session, fragment: boolean) {
+  const call = new RawCall(session, 'Watch');
+  const messages = messagesOf('WatchResponse', call);
+  call.stream.write(frame('WatchRequest', { createRequest: { ...ALL, prevKv: true, fragment } }));
+  await eventually(() => messages.length === 1);
+  call.stream.pause();
+  return { call, messages };
+}
+
+async function post(url: string, path: string, body: object): Promise<Response> {
+  return await fetch(`${url}/v3/${path}`, { method: 'POST', body: JSON.stringify(body) });
+}
+
+test('long ranges that nobody reads wait for each other, and small calls pass them', async () => {
+  const { url, budget } = await start(1400, 10_000);
+  const calls = Array.from({ length: 3 }, () => new RawCall(connect(url), 'Range'));
+  const answers = calls.map((call) => messagesOf('RangeResponse', call));
+  for (const { stream } of calls) stream.pause().end(frame('RangeRequest', ALL));
+  await Promise.race(calls.map(({ stream }) => once(stream, 'response')));
+  await eventually(() => budget.waiting === 2);
+  expect(budget.usedBytes).toBeGreaterThan(14e6);
+  expect(budget.usedBytes).toBeLessThan(17e6);
+  expect((await post(url, 'kv/range', { key: btoa('k10000') })).status).toBe(200);
+  for (const { stream } of calls) stream.resume();
+  for (const { outcome } of calls) expect((await outcome).status).toBe(0);
+  await eventually(() => answers.every(({ length }) => length === 1));
+  expect(answers.map(([answer]) => [answer!.kvs.length, answer!.kvs[1399]!.value.length])).toEqual(
+    calls.map(() => [1400, 10_000]),
+  );
+  await eventually(() => budget.usedBytes < MIB);
+});
+
+test('a range waits for memory until its deadline, and an unread one is dropped', async () => {
+  const { url, budget } = await start(1100, 1000, { streamStallMs: 50, timeoutCheckMs: 10 });
+  const session = connect(url);
+  const reserved = await budget.reserve(budget.capacity);
+  const late = new RawCall(session, 'Range', { 'grpc-timeout': '200m' });
+  expect((await late.end(frame('RangeRequest', ALL))).status).toBe(4);
+  reserved.release();
+  const unread = new RawCall(session, 'Range');
+  unread.stream.pause().end(frame('RangeRequest', ALL));
+  await eventually(() => unread.stream.closed);
+  await eventually(() => budget.usedBytes < 100_000 && budget.waiting === 0);
+});
+
+test('the gateway and the HTTP API send long answers whole', async () => {
+  const { url, budget } = await start(3000, 300);
+  const keysOf = (kvs: { key: string }[]): string => kvs.map(({ key }) => atob(key)).join();
+  const keys = Array.from({ length: 3000 }, (_, at) => `k${10_000 + at}`);
+  type Range = { kvs: { key: string; value: string }[] };
+  const range = (await (await post(url, 'kv/range', ALL_JSON)).json()) as Range;
+  expect([keysOf(range.kvs), atob(range.kvs[2999]!.value)]).toEqual([keys.join(), 'j'.repeat(300)]);
+  const byValue = { ...ALL_JSON, sort_target: 'VALUE', sort_order: 'DESCEND', limit: 1200, keys_only: true };
+  const sorted = (await (await post(url, 'kv/range', byValue)).json()) as Range;
+  const letterOf = (key: string): number => (Number(key.slice(1)) - 10_000) % 26;
+  expect(keysOf(sorted.kvs)).toBe(
+    keys
+      .toSorted((a, b) => letterOf(b) - letterOf(a))
+      .slice(0, 1200)
+      .join(),
+  );
+  const list = await fetch(`${url}/v1/kv?prefix=k&limit=1000`);
+  const { entries } = (await list.json()) as { entries: { key: string }[] };
+  expect([list.headers.get('content-length'), entries.map(({ key }) => key)]).toEqual([null, keys.slice(0, 1000)]);
+  const txn = await post(url, 'kv/txn', { success: [{ request_delete_range: { ...ALL_JSON, prev_kv: true } }] });
+  const { responses } = (await txn.json()) as { responses: { response_delete_range: { prev_kvs: Range['kvs'] } }[] };
+  expect(keysOf(responses[0]!.response_delete_range.prev_kvs)).toBe(keys.join());
+  await eventually(() => budget.usedBytes < 100_000);
+});
+
+test('watchers that do not read hold a part of a large deletion each, and get all of it later', async () => {
+  const { node, url, budget } = await start(40, 300_000);
+  const watchers = await Promise.all([true, true, false, false].map((fragment) => watchAll(connect(url), fragment)));
+  const [events] = (await once(get(`${url}/v1/watch?prefix=k&prev=true`), 'response')) as [IncomingMessage];
+  onTestFinished(() => void events.destroy());
+  const gateway = await post(url, 'watch', { create_request: { ...ALL_JSON, prev_kv: true } });
+  await node.deleteRange({ prefix: 'k' });
+  await eventually(() => watchers.every(({ call }) => call.stream.readableLength > 0));
+  // The cache has 4 MiB, and a fragment has 2 MiB.
+  expect(budget.usedBytes).toBeLessThan(14 * MIB);
+  for (const { call } of watchers) {
+    call.stream.write(frame('WatchRequest', { cancelRequest: { watchId: 0n } }));
+    call.stream.resume();
+  }
+  await eventually(() => watchers.every(({ messages }) => messages.at(-1)!.canceled));
+  const fragments = [0, 6, 6, 6, 6, 6, 6, 4, 0];
+  const shapes = watchers.map(({ messages }) => messages.map((message) => message.events.length));
+  expect(shapes).toEqual([fragments, fragments, [0, 40, 0], [0, 40, 0]]);
+  const lineOf = async (body: AsyncIterable<Uint8Array>, index: number): Promise<string> => {
+    const lines = [''];
+    for await (const chunk of body) {
+      const [rest, ...further] = Buffer.from(chunk).toString().split('\n');
+      lines.push(lines.pop()! + rest!, ...further);
+      if (lines.length > index + 1) break;
+    }
+    return lines[index]!;
+  };
+  const batch = JSON.parse((await lineOf(events, 5)).slice('data: '.length)) as { events: unknown[] };
+  const line = JSON.parse(await lineOf(gateway.body!, 1)) as { result: { events: unknown[] } };
+  expect([batch.events.length, line.result.events.length]).toEqual([40, 40]);
+  await eventually(() => budget.usedBytes < 100_000);
+});
+
+test('a compaction within a large revision cancels a watch with fragments, and ends another stream', async () => {
+  const { node, url } = await start(40, 300_000);
+  const [fragmented, whole] = await Promise.all([watchAll(connect(url), true), watchAll(connect(url), false)]);
+  const { revision } = await node.deleteRange({ prefix: 'k' });
+  await eventually(() => [fragmented, whole].every(({ call }) => call.stream.readableLength > 0));
+  await node.compact(revision);
+  for (const { call } of [fragmented, whole]) call.stream.resume();
+  expect(await whole.call.outcome).toMatchObject({ status: 14 });
+  await eventually(() => fragmented.messages.at(-1)!.canceled);
+  expect(fragmented.messages.at(-1)).toMatchObject({ compactRevision: revision });
+});
