@@ -59,8 +59,9 @@ export class StallMonitor {
     this.#writeMs = Math.min(store.stats().pendingWriteMs, this.#writeMs + tickMs);
     this.#logWrite();
     const cause = this.#causeOfLag();
-    const { appliedIndex } = replica.machine;
-    this.#behindMs = cause === null || appliedIndex !== this.#appliedIndex ? 0 : this.#behindMs + tickMs;
+    const { appliedIndex, isApplying } = replica.machine;
+    const hasProgress = isApplying || appliedIndex !== this.#appliedIndex;
+    this.#behindMs = cause === null || hasProgress ? 0 : this.#behindMs + tickMs;
     this.#appliedIndex = appliedIndex;
     if (this.#options.isWrong()) this.#set('diverged');
     else if (this.#writeMs >= HUNG_WRITE_MS) this.#set('disk');

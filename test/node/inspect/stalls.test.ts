@@ -17,7 +17,10 @@ async function start(options: SimClusterOptions = {}): Promise<{ leader: SimNode
   const warn = (_: unknown, message: string): void => void warnings.push(message);
   cluster = await simCluster({
     ...options,
-    platform: (node, platform) => ({ ...platform, joined: ({ replica }) => void replicas.set(node.name, replica) }),
+    platform: (node, platform) => ({
+      ...(options.platform?.(node, platform) ?? platform),
+      joined: ({ replica }) => void replicas.set(node.name, replica),
+    }),
   });
   for (const node of cluster.nodes) {
     node.crash({ keepUnsynced: Infinity });
@@ -199,6 +202,30 @@ test('a member whose process pauses during a write blames neither disk nor clock
   await cluster.advance('70s');
   expect(stream).toMatchObject({ items: [{}], error: null });
   expect(warnings.filter((line) => /disk|clock|stalled/.test(line))).toEqual([]);
+});
+
+test('a member that applies one entry for 9 s is not stalled, even beside a slow write', async () => {
+  const slicing = { stepWork: 1, sliceMs: 1000 };
+  const { leader, follower } = await start({
+    timing: { tickMs: 100 },
+    platform: (_, platform) => ({ ...platform, slicing }),
+  });
+  const long = { timeoutMs: 60_000 };
+  for (let from = 0; from < 2560; from += 128) {
+    const then = Array.from({ length: 128 }, (_, at) => ({ put: { key: `k/${from + at}`, value: 'v' } }));
+    await cluster.run(leader.node.txn({ then }, long));
+  }
+  const stream = consume(await cluster.run(follower.node.watch(long)));
+  const { machine } = replicas.get(follower.name)!;
+  leader.node.deleteRange({ prefix: 'k/' }, long).catch(() => undefined);
+  await cluster.until(() => machine.isApplying, 'the deletion begins');
+  const beganAt = cluster.now;
+  follower.disk.hold();
+  write(leader);
+  await cluster.until(() => !machine.isApplying, 'the deletion ends');
+  // A member that waits for its disk is stalled after 7 s.
+  expect(cluster.now - beganAt).toBeGreaterThan(8000);
+  expect(stream.error).toBeNull();
 });
 
 test('a member whose clock is wrong says so', async () => {
