@@ -2,6 +2,7 @@
 import type { Watch, WatchEvent, WatchOptions } from '../../api/coordination.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KeyRange, KvEntry } from '../../kv/types.ts';
+import { lazily } from '../../node/api/watch/long-batch.ts';
 import { runAs } from '../../node/platform/caller.ts';
 import { EtcdError } from '../errors.ts';
 import type { Call } from '../handler.ts';
@@ -26,11 +27,11 @@ export async function openWatch(
   request: Message<'WatchCreateRequest'>,
 ): Promise<OpenedWatch> {
   const { filters, startRevision } = request;
-  const options: WatchOptions = {
+  const options = lazily({
     ...(isSingleKey(range) ? { key: bytesOf(range.start) } : spanOf(range)),
     prev: request.prevKv,
     filter: filters.includes('NOPUT') ? 'delete' : filters.includes('NODELETE') ? 'put' : undefined,
-  };
+  });
   try {
     if (startRevision === 0) return { watch: await openNow(call, options), compactRevision: 0, firstEvents: [] };
     const from = Math.max(1, clamp(startRevision));

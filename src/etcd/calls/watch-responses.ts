@@ -37,7 +37,7 @@ export async function sendLongBatch(
   const budget = budgetOf(call.node);
   for (let position: number | null = 0; position !== null;) {
     await budget.room(STEP_WEIGHT, { signal: call.signal });
-    const hold = budget.hold(0);
+    const hold = budget.hold(STEP_WEIGHT);
     try {
       const first = await batch.read(position);
       if (first.events.length === 0) return false;

@@ -5,6 +5,7 @@ import { budgetOf, type Budget, type Hold } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import {
   isLong,
+  lazily,
   pollLazily,
   WHOLE_BATCH_WEIGHT,
   type BatchPart,
@@ -48,7 +49,7 @@ function watchKeys(context: RequestContext): void {
   const { group } = context.server.node.head();
   const last = context.request.headers['last-event-id'];
   if (typeof last === 'string' && last !== '') options.from = revisionOf(last, group) + 1;
-  context.settle(context.server.node.watch(options), (self, watch) =>
+  context.settle(context.server.node.watch(lazily(options)), (self, watch) =>
     self.stream(new WatchSource(watch, group, budgetOf(self.server.node))),
   );
 }
@@ -180,6 +181,7 @@ class WatchSource implements EventSource {
     sending.isReading = true;
     try {
       await this.#budget.room(STEP_WEIGHT, { signal: sending.abort.signal });
+      sending.hold.resize(STEP_WEIGHT);
       const part = await sending.long.read(sending.position);
       sending.hold.resize(part.weight);
       sending.outcome = () => part;

@@ -17,11 +17,14 @@ import type {
 } from '../../api/coordination.ts';
 import type { StateOptions } from '../../api/calls.ts';
 import type { EtcdCalls, HistoryHash, LeaseRequest, NestedTxn, NestedTxnAnswer } from '../../api/etcd-calls.ts';
+import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
+import { isReadOnly } from '../../kv/nested/check.ts';
 import type { ByteKey } from '../../kv/types.ts';
 import { checkMs, checkTimeout } from '../api/request-handler.ts';
 import { pendingGroups, type Patience } from '../api/pending-api.ts';
 import type { Inspection } from '../../api/inspect.ts';
 import type { Members } from '../../api/members.ts';
+import { answerBytesOf } from '../replica/pacing/command-cost.ts';
 import type { RemoteNode } from '../remote/remote-node.ts';
 import type { Shards } from '../../api/shards.ts';
 import type {
@@ -41,6 +44,7 @@ import type {
 } from '../../api/kvorum-node.ts';
 
 export abstract class MemberCalls implements EtcdCalls {
+  abstract readonly budget: Budget;
   readonly leases: Leases;
   readonly locks: Locks;
   readonly elections: Elections;
@@ -81,7 +85,7 @@ export abstract class MemberCalls implements EtcdCalls {
   }
 
   get(key: Key, options?: ReadOptions): Promise<GetAnswer> {
-    return this.#timed(options, (node) => node.get(key, options));
+    return this.#read(options, (node) => node.get(key, options), answerBytesOf);
   }
 
   delete(key: Key, options?: WriteOptions): Promise<DeleteAnswer> {
@@ -96,7 +100,7 @@ export abstract class MemberCalls implements EtcdCalls {
   }
 
   list(options?: ListOptions): Promise<ListAnswer> {
-    return this.#timed(options, (node) => node.list(options));
+    return this.#read(options, (node) => node.list(options), answerBytesOf);
   }
 
   txn(request: TxnRequest, options?: MutationOptions): Promise<TxnAnswer> {
@@ -104,7 +108,8 @@ export abstract class MemberCalls implements EtcdCalls {
   }
 
   nestedTxn(txn: NestedTxn, options?: MutationOptions & StateOptions): Promise<NestedTxnAnswer> {
-    return this.#timed(options, (node) => node.nestedTxn(txn, options));
+    const action = (node: RemoteNode): Promise<NestedTxnAnswer> => node.nestedTxn(txn, options);
+    return isReadOnly(txn) ? this.#read(options, action, answerBytesOf) : this.#timed(options, action);
   }
 
   leaseGrantAs(request: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer> {
@@ -133,6 +138,30 @@ export abstract class MemberCalls implements EtcdCalls {
 
   transferLeadership(to?: string, options?: CallOptions): Promise<{ leader: string | null }> {
     return this.#timed(options, (node) => node.transferLeadership(to, options));
+  }
+
+  /**
+   * An agent learns the size of an answer only when it has arrived. If the budget has no room for
+   * it then, the agent drops the answer, waits for room, and reads again.
+   */
+  async #read<T>(
+    options: CallOptions | undefined,
+    action: (node: RemoteNode) => Promise<T>,
+    bytesOf: (answer: T) => number,
+  ): Promise<T> {
+    const { budget } = this;
+    const first = await this.#timed(options, action).then((answer) => {
+      const bytes = bytesOf(answer);
+      return bytes <= SMALL_ANSWER_BYTES || budget.hasRoom ? { answer } : { bytes };
+    });
+    if (first.bytes === undefined) return first.answer;
+    await budget.room(first.bytes, { timeoutMs: checkTimeout(options?.timeoutMs), signal: options?.signal });
+    const hold = budget.hold(first.bytes);
+    try {
+      return await this.#timed(options, action);
+    } finally {
+      hold.release();
+    }
   }
 
   async #timed<T>(

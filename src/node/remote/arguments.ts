@@ -196,6 +196,7 @@ export const OPTIONS = {
     from: number,
     prev: boolean,
     filter: oneOf('put', 'delete'),
+    lazily: boolean,
   },
   grant: { ...MUTATION, ...decodersOf(OPTION_FIELDS.grant) },
   state: STATE,

@@ -67,19 +67,25 @@ export function encodeBatch(batch: WatchBatch, more: boolean): Uint8Array {
   return bytes;
 }
 
+/** Encodes [revision, null]: the reader asks for the parts of this batch with `watchPart`. */
+export function encodeAnnouncement(revision: number): Uint8Array {
+  return pack([revision, null]);
+}
+
 function encodeEvent({ type, entry, prev }: WatchEvent): unknown[] {
   const fields: unknown[] = [type === 'put' ? 0 : 1, encodeEntry(entry)];
   if (prev !== undefined) fields.push(encodePrev(prev));
   return fields;
 }
 
-export interface BatchPart {
+export interface DecodedBatch {
   readonly revision: number;
-  readonly more: boolean;
+  /** Null for an announcement. */
+  readonly more: boolean | null;
   readonly events: WatchEvent[];
 }
 
-export function decodeBatchPart(bytes: unknown): BatchPart {
+export function decodeBatchPart(bytes: unknown): DecodedBatch {
   if (!(bytes instanceof Uint8Array)) throw malformed('batch');
   const fields: unknown = unpack(bytes);
   if (!Array.isArray(fields) || typeof fields[0] !== 'number') throw malformed('batch');
@@ -92,7 +98,7 @@ export function decodeBatchPart(bytes: unknown): BatchPart {
     const prev = decodePrev(event[2], Infinity);
     events.push(prev === undefined ? { type, entry } : { type, entry, prev });
   }
-  return { revision: fields[0], more: fields[1] === true, events };
+  return { revision: fields[0], more: fields[1] === null ? null : fields[1] === true, events };
 }
 
 /** [code, message, outcome, details] */

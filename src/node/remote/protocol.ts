@@ -47,6 +47,8 @@ export const METHOD = {
   leaseGrantAs: 27,
   hashHistory: 28,
   leaseKeys: 29,
+  /** Part of a batch that a watch with the option `lazily` has only announced. */
+  watchPart: 30,
 
   // Only for the thread that owns the node. 224 is used up.
   metrics: 225,

@@ -49,6 +49,7 @@ import { decodeResult } from '../../machine/result.ts';
 import { encodeArgument, encodeCondition, encodeOnce, encodeOptions } from './arguments.ts';
 import { decodeEntry, decodePrev } from './entries.ts';
 import { malformed, METHOD } from './protocol.ts';
+import { LAZILY } from '../api/watch/long-batch.ts';
 import { RemoteObservation, RemoteWatch } from './remote-streams.ts';
 import type { Requester } from './requester.ts';
 import { decodeShardMap, decodeShardUpdate } from './shard-updates.ts';
@@ -195,7 +196,8 @@ export class RemoteNode implements CallGroups, EtcdCalls {
   }
 
   async watch(options: WatchOptions = {}): Promise<Watch> {
-    return new RemoteWatch(this.#requester).open(encodeOptions(options), options.signal);
+    const fields = encodeOptions(LAZILY in options ? { ...options, lazily: true } : options);
+    return new RemoteWatch(this.#requester).open(fields, options.signal);
   }
 
   compact(revision: number, options?: MutationOptions): Promise<Written & { readonly compactedRevision: number }> {

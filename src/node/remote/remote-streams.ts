@@ -4,9 +4,16 @@
  */
 import { KvorumError } from '../../errors.ts';
 import type { Watch, WatchBatch, WatchEvent } from '../../api/coordination.ts';
-import { decodeBatchPart, type BatchPart } from './entries.ts';
+import { weightOfEvents, type BatchPart, type LongBatch } from '../api/watch/long-batch.ts';
+import { decodeBatchPart, type DecodedBatch } from './entries.ts';
 import { malformed, METHOD, STREAM_BATCHES, STREAM_BYTES } from './protocol.ts';
 import type { Requester, StreamSink } from './requester.ts';
+
+/** Parts that one connection asks for at once. Their answers fit into its queue at the node. */
+const MAX_PART_CALLS = 4;
+
+/** Last calls for parts of each connection. A new call follows the oldest. */
+const partCalls = new WeakMap<Requester, Promise<unknown>[]>();
 
 /** Queue of received items, in order. */
 abstract class Inbox<T> implements StreamSink {
@@ -39,6 +46,11 @@ abstract class Inbox<T> implements StreamSink {
   /** Reason of the abort; null if the signal was not aborted. */
   protected get reason(): Error | null {
     return this.#signal?.aborted === true ? (this.#signal.reason as Error) : null;
+  }
+
+  /** Error that has ended the stream, which `poll` throws after the last item. */
+  protected get failure(): KvorumError | null {
+    return this.#over === 'ended' ? null : this.#over;
   }
 
   get closed(): boolean {
@@ -174,7 +186,10 @@ export class RemoteWatch extends Inbox<WatchBatch> implements Watch {
     const part = partOf(answer);
     const { revision, more, events } = part;
     const bytes = answer[3] as number;
-    if (more || this.#events.length > 0) {
+    if (more === null) {
+      const long: WatchBatch & LongBatch = { revision, events, read: (at) => this.#readPart(revision, at) };
+      this.take(long, bytes);
+    } else if (more || this.#events.length > 0) {
       // The whole revision is one batch, whatever its size.
       for (const event of events) this.#events.push(event);
       this.#bytes += bytes;
@@ -185,6 +200,24 @@ export class RemoteWatch extends Inbox<WatchBatch> implements Watch {
     } else this.take(part, bytes);
   }
 
+  async #readPart(revision: number, position: number): Promise<BatchPart> {
+    const { requester } = this;
+    const calls = partCalls.get(requester) ?? [];
+    partCalls.set(requester, calls);
+    const before = calls.length === MAX_PART_CALLS ? calls.shift() : undefined;
+    const ended = Promise.withResolvers<void>();
+    calls.push(ended.promise);
+    try {
+      await before;
+      return await requester.call([0, METHOD.watchPart, this.id, revision, position], decodePart);
+    } catch (error) {
+      // The node forgets a stream that has failed, and with it the announced batches.
+      throw this.failure ?? error;
+    } finally {
+      ended.resolve();
+    }
+  }
+
   override poll(): WatchBatch | null {
     const batch = super.poll();
     if (batch !== null) this.#position = batch.revision + 1;
@@ -192,10 +225,17 @@ export class RemoteWatch extends Inbox<WatchBatch> implements Watch {
   }
 }
 
+function decodePart([, , result]: readonly unknown[]): BatchPart {
+  const [bytes, next] = Array.isArray(result) ? (result as unknown[]) : [];
+  if (next !== null && typeof next !== 'number') throw malformed('part');
+  const { revision, events } = decodeBatchPart(bytes);
+  return { revision, events, weight: weightOfEvents(events), next };
+}
+
 /** Decodes a part once for all streams that get it, and keeps its size beside it. */
-function partOf(answer: unknown[]): BatchPart {
+function partOf(answer: unknown[]): DecodedBatch {
   const bytes = answer[2];
-  if (!(bytes instanceof Uint8Array)) return answer[2] as BatchPart;
+  if (!(bytes instanceof Uint8Array)) return answer[2] as DecodedBatch;
   const part = decodeBatchPart(bytes);
   answer[2] = part;
   answer[3] = bytes.length;

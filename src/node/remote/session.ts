@@ -7,7 +7,7 @@ import { KvorumError } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
 import type { Tracer } from '../../tracing.ts';
 import { TransientMap } from '../../transient-map.ts';
-import { invalid } from '../api/request-handler.ts';
+import { checkCount, invalid } from '../api/request-handler.ts';
 import { runInSpan } from '../platform/current-span.ts';
 import type { PutOptions, ReadOptions, WriteOptions } from '../../api/kvorum-node.ts';
 import * as args from './arguments.ts';
@@ -30,7 +30,7 @@ import {
 } from './protocol.ts';
 import { CallClasses, classOf } from './call-classes.ts';
 import { CallSpans } from './call-spans.ts';
-import { ObservationStream, WatchStream, type Outlet, type ServedStream } from './streams.ts';
+import { ObservationStream, partGone, WatchStream, type Outlet, type ServedStream } from './streams.ts';
 
 export interface SessionOptions {
   readonly node: RemoteTarget;
@@ -204,6 +204,8 @@ export class Session implements Outlet {
         return this.#delete(id, a);
       case METHOD.watch:
         return this.#watch(id, a);
+      case METHOD.watchPart:
+        return this.#watchPart(id, a);
       default:
     }
     const known = METHODS.get(method);
@@ -320,7 +322,7 @@ export class Session implements Outlet {
     this.#checkStreams();
     const batches = args.number(a[2], 'batches');
     const bytes = args.number(a[3], 'bytes');
-    const options = args.options(a[4], args.OPTIONS.watch);
+    const { lazily = false, ...options } = args.options(a[4], args.OPTIONS.watch);
     const controller = new AbortController();
     this.#begin(id, controller);
     this.#node.watch({ ...options, signal: controller.signal }).then(
@@ -329,12 +331,19 @@ export class Session implements Outlet {
           watch.close();
           return;
         }
-        const stream = new WatchStream(id, watch, this);
+        const stream = new WatchStream(id, watch, this, lazily);
         this.#streams.set(id, stream);
         stream.grant(batches, bytes);
       },
       (error: unknown) => this.#failed(id, error),
     );
+  }
+
+  #watchPart(id: number, [, , streamId, revision, position]: readonly unknown[]): void {
+    const stream = this.#streams.get(args.number(streamId, 'stream'));
+    if (!(stream instanceof WatchStream)) throw partGone();
+    const at = checkCount('position', args.number(position, 'position'));
+    this.#answer(id, stream.readPart(args.number(revision, 'revision'), at));
   }
 
   #observe(id: number, { call, encode }: Method, a: readonly unknown[]): void {

@@ -4,10 +4,11 @@
  */
 import type { Watch, WatchBatch } from '../../api/coordination.ts';
 import type { Budget } from '../../budget.ts';
+import { KvorumError } from '../../errors.ts';
 import { STEP_WEIGHT } from '../../outflow.ts';
 import { isLong, pollLazily, WHOLE_BATCH_WEIGHT, type BatchPart, type LongBatch } from '../api/watch/long-batch.ts';
-import { encodeBatch } from './entries.ts';
-import { ANSWER } from './protocol.ts';
+import { encodeAnnouncement, encodeBatch } from './entries.ts';
+import { ANSWER, STREAM_BATCHES } from './protocol.ts';
 
 /** Connection to which streams write. */
 export interface Outlet {
@@ -35,6 +36,8 @@ const MAX_BATCHES_A_TURN = 64;
 /** Upper limit of credit. */
 const MAX_CREDIT = 2 ** 40;
 const ITEM_BYTES = 16;
+/** Weight above which a lazy reader gets an announcement, so that its queue stays small. */
+const ANNOUNCED_WEIGHT = 64 * 1024;
 
 /**
  * Last batch in the next frame, and its receivers. Another watcher of the same batch is added to
@@ -53,8 +56,11 @@ export class WatchStream implements ServedStream {
   readonly #outlet: Outlet;
   #batches = 0;
   #bytes = 0;
-  /** Ends the sending of a long batch; null if there is none. */
-  #sendingLong: AbortController | null = null;
+  /** Batches that a lazy reader may still ask for, by revision; null for another reader. */
+  readonly #announced: Map<number, LongBatch> | null;
+  #isSendingLong = false;
+  /** Ends the waits for the budget. It is created on first use. */
+  #abort: AbortController | null = null;
   /** Last revision that the reader knows. */
   #told: number;
   /** The stream waits for its turn, or for the watch. */
@@ -69,9 +75,10 @@ export class WatchStream implements ServedStream {
   };
   readonly #changed = (): void => this.#outlet.later(this.#pump);
 
-  constructor(id: number, watch: Watch, outlet: Outlet) {
+  constructor(id: number, watch: Watch, outlet: Outlet, isLazy: boolean) {
     this.#id = id;
     this.#watch = watch;
+    this.#announced = isLazy ? new Map() : null;
     this.#outlet = outlet;
     this.#place = outlet.push([id, ANSWER.opened, watch.position], ITEM_BYTES);
     this.#flush = outlet.flushes;
@@ -86,13 +93,22 @@ export class WatchStream implements ServedStream {
 
   beat(): void {
     const revision = this.#watch.position - 1;
-    if (revision > this.#told && this.#batches > 0 && this.#sendingLong === null) this.#tell({ revision, events: [] });
+    if (revision > this.#told && this.#batches > 0 && !this.#isSendingLong) this.#tell({ revision, events: [] });
   }
 
   close(): void {
     this.#closed = true;
-    this.#sendingLong?.abort();
+    this.#abort?.abort(partGone());
     this.#watch.close();
+  }
+
+  /** Returns the answer to `watchPart`: the bytes of the part, and the position of the next. */
+  async readPart(revision: number, position: number): Promise<[Uint8Array, number | null]> {
+    const long = this.#announced?.get(revision);
+    if (long === undefined) throw partGone();
+    await this.#outlet.budget.room(STEP_WEIGHT, { signal: (this.#abort ??= new AbortController()).signal });
+    const part = await long.read(position);
+    return [encodeBatch(part, part.next !== null), part.next];
   }
 
   #send(): void {
@@ -100,13 +116,17 @@ export class WatchStream implements ServedStream {
     try {
       for (let sent = 0; this.#batches > 0 && this.#bytes > 0; sent++) {
         if (sent === MAX_BATCHES_A_TURN || !this.#outlet.room) return this.#again();
-        const batch = pollLazily(this.#watch, WHOLE_BATCH_WEIGHT);
+        const batch = pollLazily(this.#watch, this.#announced === null ? WHOLE_BATCH_WEIGHT : ANNOUNCED_WEIGHT);
         if (batch === null) {
           this.#waiting = true;
           this.#watch.changed(this.#changed);
           return;
         }
-        if (isLong(batch)) return void this.#sendLong(batch);
+        if (isLong(batch)) {
+          if (this.#announced === null) return void this.#sendLong(batch);
+          this.#announce(batch, this.#announced);
+          continue;
+        }
         this.#tell(batch);
         // A batch without events is a long scan of the history.
         if (batch.events.length === 0) return this.#again();
@@ -116,10 +136,23 @@ export class WatchStream implements ServedStream {
     }
   }
 
+  /** A reader takes no further batch while it reads one, so its credit bounds the open ones. */
+  #announce(long: LongBatch, announced: Map<number, LongBatch>): void {
+    announced.set(long.revision, long);
+    const [oldest] = announced.keys();
+    if (announced.size > STREAM_BATCHES + 1) announced.delete(oldest!);
+    const bytes = encodeAnnouncement(long.revision);
+    this.#told = long.revision;
+    this.#batches--;
+    this.#bytes -= bytes.length;
+    this.#push([this.#id], bytes);
+  }
+
   /** The client needs all parts before it grants more, so they take room and no credit. */
   async #sendLong(long: LongBatch): Promise<void> {
     const outlet = this.#outlet;
-    const { signal } = (this.#sendingLong = new AbortController());
+    const { signal } = (this.#abort ??= new AbortController());
+    this.#isSendingLong = true;
     this.#waiting = true;
     this.#batches--;
     try {
@@ -137,7 +170,7 @@ export class WatchStream implements ServedStream {
         position = part.next;
       }
       this.#told = long.revision;
-      this.#sendingLong = null;
+      this.#isSendingLong = false;
       this.#again();
     } catch (error) {
       this.#fail(error);
@@ -187,6 +220,10 @@ export class WatchStream implements ServedStream {
     this.#place = known.place;
     return true;
   }
+}
+
+export function partGone(): KvorumError {
+  return new KvorumError('ERR_CLOSED', 'the watch has ended, or has not announced this revision');
 }
 
 /** Batches in the next frame. */

@@ -1,9 +1,11 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import { accessOf } from '../../../src/api/access.ts';
+import { budgetOf } from '../../../src/budget.ts';
 import { FRAGMENT_BYTES } from '../../../src/etcd/calls/watch-responses.ts';
 import { encode } from '../../../src/etcd/codec.ts';
 import type { MessageInit } from '../../../src/etcd/messages.ts';
+import { WatchStream } from '../../../src/node/remote/streams.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 import {
   ADMINS,
@@ -11,7 +13,9 @@ import {
   bytes,
   HandlerClient,
   restrictedClient,
+  settle,
   startCluster,
+  textOf,
   until,
   type HandlerStream,
 } from './handler-client.ts';
@@ -179,6 +183,51 @@ test('an agent serves watches and their progress', async () => {
   await until(cluster, () => stream.responses.length === 2, 'the event and the progress');
   expect(revisionsOf(stream)).toEqual([first]);
   expect(stream.responses[1]).toMatchObject({ watchId: -1n, header: { revision: last } });
+});
+
+test('an agent leaves a large revision at its member, and reads it as its clients do', async () => {
+  const cluster = await startCluster();
+  cluster.add('agent', { role: 'agent' });
+  await cluster.start();
+  const client = new HandlerClient(cluster, 'agent');
+  for (const key of 'abcdefgh') await client.put(key, key.repeat(800 * KIB));
+  const stream = await watch(cluster, client, { ...ALL, prevKv: true, fragment: true }, { ...ALL, prevKv: true });
+  const embedded = await cluster.run(client.node.watch({ prev: true }));
+  const parts = vi.spyOn(WatchStream.prototype, 'readPart');
+  onTestFinished(() => parts.mockRestore());
+  stream.pause();
+  await client.call('DeleteRange', ALL);
+  const last = await client.put('z');
+  await until(cluster, () => stream.responses.length === 1, 'the first fragment');
+  await cluster.advance(100);
+  // The third part has not fitted into the fragment.
+  expect(parts.mock.calls.map(([, position]) => position)).toEqual([0, 1, 2]);
+  stream.resume();
+  await until(cluster, () => [0n, 1n].every((id) => revisionsOf(stream, id).includes(last)), 'all events');
+  const shapesOf = (id: bigint): string[] =>
+    stream.responses
+      .filter(({ watchId }) => watchId === id)
+      .map(({ events }) => events.map(({ prevKv }) => (prevKv ? textOf(prevKv.value).at(-1) : '-')).join(''));
+  expect([shapesOf(0n), shapesOf(1n)]).toEqual([
+    ['ab', 'cd', 'ef', 'gh', '-'],
+    ['abcdefgh', '-'],
+  ]);
+  expect(await cluster.run(embedded.next())).toMatchObject({ value: { events: { length: 8 } } });
+});
+
+test('an agent without room answers small reads, and large ones when it has room again', async () => {
+  const cluster = await startCluster();
+  cluster.add('agent', { role: 'agent' });
+  await cluster.start();
+  const client = new HandlerClient(cluster, 'agent');
+  await client.put('large', 'v'.repeat(20 * KIB));
+  const budget = budgetOf(client.node);
+  const full = budget.hold(budget.capacity);
+  const large = client.begin('Range', { key: bytes('large') });
+  expect((await client.call('Range', { ...ALL, keysOnly: true })).count).toBe(1);
+  await until(cluster, () => budget.waiting === 1, 'the wait');
+  full.release();
+  expect((await settle(cluster, large)).kvs[0]!.value).toHaveLength(20 * KIB);
 });
 
 test('the stream ends with "server stopped" when its node closes', async () => {

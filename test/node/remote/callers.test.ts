@@ -181,3 +181,43 @@ test('requests after an overflow in the same frame leave the shared request coun
   expect(free).toEqual([8]);
   server.close();
 });
+
+test('unsent answers count against the budget, and a caller that takes none for a minute is dropped', async () => {
+  let beat = (): void => undefined;
+  const queued = new Map([
+    ['stuck', 0],
+    ['slow', 0],
+  ]);
+  const dropped: string[] = [];
+  const budget = new Budget(1024 ** 3, realEnvironment);
+  const entry = { key: 'a', value: new Uint8Array(100_000) };
+  const node = { head: () => ({ revision: 1, term: 1 }), get: () => Promise.resolve({ entry, revision: 1 }) };
+  const server = new RemoteServer({
+    budget,
+    node: node as unknown as RemoteTarget,
+    access: { authenticate: () => null, ended: () => null, limits: null },
+    env: { ...realEnvironment, every: (_, task) => ((beat = task), () => undefined) },
+    maxClients: 2,
+    maxRequests: 2,
+    tracer: null,
+    send: (to, parts) => Boolean(queued.set(to, queued.get(to)! + Buffer.concat(parts).length)),
+    queuedBytes: (to) => queued.get(to)!,
+    drop: (id) => {
+      dropped.push(id);
+      server.down(id);
+    },
+  });
+  for (const id of queued.keys()) {
+    server.up({ id, credential: { type: 'secret' } } as unknown as Peer, 'client');
+    server.frame(id, 'client', Buffer.concat(encodeFrame(REQUESTS, [[1, METHOD.get, 'a']])));
+  }
+  await expect.poll(() => queued.get('slow')).toBeGreaterThan(0);
+  expect(budget.usedBytes).toBe(queued.get('stuck')! + queued.get('slow')!);
+  for (let beats = 0; beats < 7; beats++) {
+    expect(dropped).toEqual([]);
+    queued.set('slow', queued.get('slow')! - 1000);
+    beat();
+  }
+  expect([dropped, budget.usedBytes]).toEqual([['stuck'], queued.get('slow')]);
+  server.close();
+});

@@ -2,7 +2,7 @@
  * Reads the large revisions of a watch in parts. One revision can delete a million keys, and a
  * server must not hold all of them for each of its watchers.
  */
-import type { Watch, WatchBatch, WatchEvent } from '../../../api/coordination.ts';
+import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../../api/coordination.ts';
 import { STEP_WEIGHT, weightOf } from '../../../outflow.ts';
 
 /** Events of up to `STEP_WEIGHT`, or one larger event. Only the part of an empty batch is empty. */
@@ -23,6 +23,16 @@ export interface LongBatch {
   read(position: number): Promise<BatchPart>;
 }
 
+/**
+ * Option of a caller that reads its watch only with `pollLazily`. An agent then leaves large
+ * batches at its member. It is a symbol, because it is no part of the public options.
+ */
+export const LAZILY = Symbol('lazily');
+
+export function lazily(options: WatchOptions): WatchOptions {
+  return Object.assign({ [LAZILY]: true }, options);
+}
+
 /** Watch that can leave the events of a batch unread. */
 export interface LazyWatch extends Watch {
   pollLazily(maxWeight: number): WatchBatch | LongBatch | null;
@@ -40,8 +50,8 @@ export const WHOLE_BATCH_WEIGHT = 5 * STEP_WEIGHT;
  */
 export function pollLazily(watch: Watch, maxWeight: number): WatchBatch | LongBatch | null {
   if ('pollLazily' in watch) return (watch as LazyWatch).pollLazily(maxWeight);
-  const batch = watch.poll();
-  return batch === null || weightOfBatch(batch) <= maxWeight ? batch : inParts(batch);
+  const batch: WatchBatch | LongBatch | null = watch.poll();
+  return batch === null || isLong(batch) || weightOfBatch(batch) <= maxWeight ? batch : inParts(batch);
 }
 
 export function isLong(batch: WatchBatch | LongBatch): batch is LongBatch {

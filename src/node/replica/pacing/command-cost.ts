@@ -1,4 +1,6 @@
 /** Estimates the cost of a command before it is proposed, and measures the size of its result. */
+import type { NestedTxnAnswer } from '../../../api/etcd-calls.ts';
+import type { GetAnswer, ListAnswer } from '../../../api/kvorum-node.ts';
 import { SMALL_ANSWER_BYTES } from '../../../budget.ts';
 import { ANSWER_ENTRY_BYTES, LIGHT_WORK, type Cost } from '../../../kv/cost.ts';
 import type { NestedResponse } from '../../../kv/nested/types.ts';
@@ -30,7 +32,9 @@ export function costOfCommand(operation: Operation, kv: KvStore): Cost {
   return NO_COST;
 }
 
-export function answerBytesOf(result: CommandResult | TxnResponse | NestedResponse): number {
+type ReadAnswer = GetAnswer | ListAnswer | NestedTxnAnswer;
+
+export function answerBytesOf(result: CommandResult | TxnResponse | NestedResponse | ReadAnswer): number {
   if ('responses' in result) {
     const responses: readonly (TxnResponse | NestedResponse)[] = result.responses;
     return responses.reduce((sum, response) => sum + answerBytesOf(response), 0);
