@@ -1,10 +1,9 @@
 /** Measures the longest pause of the event loop under growing load, and at huge entries. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { until } from '../integration/until.ts';
 import { Driver } from './driver.ts';
-import { LOCK_TTL_MS, longest, ObservedCluster, PATIENCE_MS, type Pause } from './observed-cluster.ts';
-import { APIS, partOf, type Action, type ApiName, type Keys, type Kind } from './steps.ts';
+import { LOCK_TTL_MS, longest, ObservedCluster, type Pause } from './observed-cluster.ts';
+import { APIS, partOf, type Action, type ApiName, type Keys, type Kind, type Round } from './steps.ts';
 import { mebibytes, milliseconds, printTable, seconds } from './table.ts';
 
 /** A pause stays the same if it grows by at most half, or stays within two turns of 50 ms. */
@@ -12,6 +11,8 @@ const MAX_GROWTH = 1.5;
 const SHORT_PAUSE_MS = 100;
 /** The median of this many runs counts, since a collection of garbage may lengthen one pause. */
 const REPETITIONS = 3;
+/** The held locks of etcd's API are keys too. */
+const ALMOST_NONE = 10;
 
 const keysOf = (count: number, valueBytes: number): Keys => ({ prefix: 'keys/', first: 0, count, valueBytes });
 
@@ -160,11 +161,15 @@ async function measureHuge(
   rows: string[][],
 ): Promise<void> {
   const { members } = cluster;
-  await driver.run([{ kind, api: 'http', member: 0, actions: [action] }]);
-  const fromMs = driver.times.at(-1)!.lastFillMs;
-  for (const { api, name } of members) {
-    // The held locks of etcd's API are keys.
-    await until(async () => (await api.metric(metric)) < 10, { what: `${metric} of ${name}`, timeoutMs: PATIENCE_MS });
+  const round: Round = [{ kind, api: 'http', member: 0, actions: [action] }];
+  await driver.run(round);
+  const fromMs = driver.times[0]!.lastFillMs;
+  // One compaction drops a limited number of versions, and leaves the others to later entries.
+  for (let before = Infinity; ; await driver.run(round)) {
+    const left = Math.max(...(await Promise.all(members.map(({ api }) => api.metric(metric)))));
+    if (left < ALMOST_NONE) break;
+    if (action.type !== 'compact' || left >= before) throw new Error(`${metric} stays at ${left}`);
+    before = left;
   }
   const tookMs = Date.now() - fromMs;
   // A lock that the entry has cost ends within its TTL.
@@ -175,7 +180,7 @@ async function measureHuge(
     const times = [longest(pauses, 'cpuMs').cpuMs, longest(pauses, 'wallMs').wallMs].map(milliseconds);
     rows.push([at === 0 ? `${member.name} (leader)` : member.name, ...times]);
   }
-  console.log(`done on all members after ${seconds(tookMs)}`);
+  console.log(`done on all members after ${seconds(tookMs)}; calls: ${driver.times.length}`);
 }
 
 function median(numbers: readonly number[]): number {
