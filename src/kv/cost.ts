@@ -7,7 +7,7 @@ import { workOfRecord } from './slices.ts';
 import { MAX_TXN_ANSWER_BYTES, MAX_TXN_RANGE_BYTES } from './txn.ts';
 import type { ByteKey, KeyRange, RangeQuery, TxnOperation, TxnStep } from './types.ts';
 import type { KeyIndex } from './versions/key-index.ts';
-import { versionAt } from './versions/key-version.ts';
+import type { KeyVersion } from './versions/key-version.ts';
 
 export interface Cost {
   /** In the units of `WorkMeter`. */
@@ -26,6 +26,9 @@ export const ANSWER_ENTRY_BYTES = 256;
 const SAMPLE_KEYS = 32;
 /** The estimate ends here, since a request with this much work runs alone anyway. */
 const ENOUGH_WORK = 2 ** 22;
+/** Versions of a key that are looked at. An older one counts as a value of the default limit. */
+const SAMPLE_VERSIONS = 8;
+const UNKNOWN_VALUE_BYTES = 1024 * 1024;
 const WORK_OF_SORTING = 16;
 
 interface Sample {
@@ -50,8 +53,8 @@ export class CostEstimate implements Cost {
   /** Adds an entry that is returned. `revision`: the one that is read. */
   get(key: ByteKey, revision = Number.POSITIVE_INFINITY): this {
     const latest = this.#index.find(key);
-    const version = latest === undefined ? null : versionAt(latest, revision);
-    if (version !== null) this.#answer(1, key.length, version.size);
+    const size = latest === undefined ? null : this.#sizeAt(latest, revision);
+    if (size !== null) this.#answer(1, key.length, size);
     return this;
   }
 
@@ -147,17 +150,26 @@ export class CostEstimate implements Cost {
     return this.#index.find(key)?.size ?? 0;
   }
 
+  /** Returns the size of the value at a revision; null if the key did not exist then. */
+  #sizeAt(latest: KeyVersion, revision: number): number | null {
+    let version: KeyVersion | null = latest;
+    for (let seen = 0; version !== null && version.modRevision > revision; version = version.older) {
+      if (++seen > SAMPLE_VERSIONS) return UNKNOWN_VALUE_BYTES;
+    }
+    return version === null || version.version === 0 ? null : version.size;
+  }
+
   /** `wanted`: number of existing keys after which the request stops. */
   #sample({ start, end }: KeyRange, wanted = Number.POSITIVE_INFINITY, revision = Number.POSITIVE_INFINITY): Sample {
     let [visits, keys, keyBytes, valueBytes, largestKey, largestValue] = [0, 0, 0, 0, 0, 0];
     this.#index.visit(start, false, end, (latest) => {
-      const version = versionAt(latest, revision);
+      const size = this.#sizeAt(latest, revision);
       largestKey = Math.max(largestKey, latest.key.length);
-      if (version !== null) {
+      if (size !== null) {
         keys++;
-        keyBytes += version.key.length;
-        valueBytes += version.size;
-        largestValue = Math.max(largestValue, version.size);
+        keyBytes += latest.key.length;
+        valueBytes += size;
+        largestValue = Math.max(largestValue, size);
       }
       return ++visits <= SAMPLE_KEYS && keys < wanted;
     });

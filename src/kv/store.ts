@@ -220,8 +220,8 @@ export class KvStore extends StoreReader {
     return this.#ended.length > 0;
   }
 
-  /** Writes the deletions that `endLeases` has decided, each in key order. */
-  *deleteEnded(): Sliced<void> {
+  /** Writes the deletions that `endLeases` has decided, each in key order, and reports each. */
+  *deleteEnded(written?: () => void): Sliced<void> {
     for (const { revision, keys } of this.#ended) {
       let deleted = 0;
       for (const key of yield* new Sorter(this.meter, compareKeys).sort(flattened(keys))) {
@@ -229,6 +229,7 @@ export class KvStore extends StoreReader {
         if (this.meter.endsStep()) yield;
       }
       this.#dropAfterWrite(revision);
+      written?.();
     }
     this.#ended = [];
   }

@@ -105,29 +105,28 @@ export function checkedCommand(bytes: Uint8Array, group: GroupId): Command | Kvo
   }
 }
 
-const URGENT_KINDS: ReadonlySet<number> = new Set(
-  (
-    [
-      'leaseRenew',
-      'shardsSync',
-      'leaseRevoke',
-      'leaseExpire',
-      'lockRelease',
-      'lockCancel',
-      'shardsLeave',
-      'delete',
-    ] as const
-  ).map((type) => COMMAND_KINDS[type].kind),
-);
+const KEEP_ALIVES = kindsOf('leaseRenew', 'shardsSync');
+const RELEASES = kindsOf('leaseRevoke', 'leaseExpire', 'lockRelease', 'lockCancel', 'shardsLeave', 'delete');
+
+function kindsOf(...types: (keyof typeof COMMAND_KINDS)[]): ReadonlySet<number> {
+  return new Set(types.map((type) => COMMAND_KINDS[type].kind));
+}
+
+function kindOf(bytes: Uint8Array): number {
+  return ((bytes[KIND_AT] as number) << 8) | (bytes[KIND_AT + 1] as number);
+}
+
+/** The command renews a lease: if it is refused, its owner loses all that hangs on the lease. */
+export function isKeepAlive(bytes: Uint8Array): boolean {
+  return KEEP_ALIVES.has(kindOf(bytes));
+}
 
 /**
- * The command keeps something alive, or frees it. If it waits behind other commands, its owner
- * loses all that hangs on its lease, or others wait for a lock that nobody uses. The deletion of
- * one key counts, since it releases a lock of etcd's API.
+ * The command keeps something alive, or frees it, so it must not wait behind other commands. The
+ * deletion of one key counts, since it releases a lock of etcd's API.
  */
-export function isUrgent(bytes: Uint8Array): boolean {
-  const kind = ((bytes[KIND_AT] as number) << 8) | (bytes[KIND_AT + 1] as number);
-  return URGENT_KINDS.has(kind);
+export function isFreeing(bytes: Uint8Array): boolean {
+  return isKeepAlive(bytes) || RELEASES.has(kindOf(bytes));
 }
 
 /** Writes the leader's clock (milliseconds since the epoch) into an encoded command. */

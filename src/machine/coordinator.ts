@@ -7,7 +7,7 @@
 import type { KvorumError } from '../errors.ts';
 import { LeaseTable } from '../kv/leases.ts';
 import { DedupTable } from '../kv/dedup-table.ts';
-import { finish } from '../kv/slices.ts';
+import { finish, type Sliced } from '../kv/slices.ts';
 import type { KvStore } from '../kv/store.ts';
 import type { CommandRefusal, RecordView } from '../kv/types.ts';
 import { CounterTable } from '../lock/counter-table.ts';
@@ -258,8 +258,7 @@ export class Coordinator {
     const ids = [...this.leases.all()].map(({ id }) => id);
     this.#end(ids, true, at);
     this.settle(at);
-    finish(this.#kv.deleteEnded());
-    this.noticeRegistry();
+    finish(this.deleteEnded());
     return ids.length;
   }
 
@@ -368,6 +367,7 @@ export class Coordinator {
    * it did not know the lease yet, so it could not renew it.
    */
   settle(at: At): void {
+    this.#noticeRegistry();
     const left = this.shards.table.takeFinished();
     if (left.length > 0) this.#end(left.map(String), false, at);
     for (let some = this.locks.takeEffects(); some.length > 0; some = this.locks.takeEffects()) {
@@ -382,8 +382,13 @@ export class Coordinator {
     for (const effect of this.shards.table.takeEffects()) this.#effects.push({ type: 'shards', effect });
   }
 
-  /** Reports a change of service instances. Called when a command has written all its keys. */
-  noticeRegistry(): void {
+  /** Deletes the keys of the leases that a command has ended. Called after `settle`. */
+  deleteEnded(): Sliced<void> {
+    // A lease may take service instances with it.
+    return this.#kv.deleteEnded(() => this.#noticeRegistry());
+  }
+
+  #noticeRegistry(): void {
     const revision = this.#kv.registryRevision;
     if (revision === this.#registryRevision) return;
     this.#registryRevision = revision;

@@ -333,8 +333,7 @@ export class Machine {
       (once === null ? this.#execute(command.operation, at, term) : this.#executeOnce(once, command, at, term));
     const result = 'ok' in begun ? begun : yield* begun;
     this.#coordinator.settle(at);
-    if (this.kv.hasEnded) yield* this.kv.deleteEnded();
-    this.#coordinator.noticeRegistry();
+    if (this.kv.hasEnded) yield* this.#coordinator.deleteEnded();
     return result;
   }
 

@@ -117,6 +117,9 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
     },
   });
   gauge('kvorum_client_streams', 'Watches and observations of these clients.', () => remote.streams);
+  const { budget } = replica;
+  gauge('kvorum_budget_capacity_bytes', 'Part of the memory budget that callers can occupy.', () => budget.capacity);
+  gauge('kvorum_budget_used_bytes', 'Bytes of that part in use.', () => budget.usedBytes);
   gauge('kvorum_log_bytes', 'Bytes of log entries kept.', () => store.group(replica.group).log.bytes);
   gauge(
     'kvorum_overlay_bytes',

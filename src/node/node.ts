@@ -121,6 +121,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   readonly #remote: RemoteServer;
   #joined: JoinedNode | null = null;
   #failure: KvorumError | null = null;
+  #hasWarnedOfBudget = false;
   /** Aborted when the node closes. */
   readonly #leaving = new AbortController();
   #fail!: (error: Error) => void;
@@ -483,6 +484,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       stalls.tick();
       this.#tickClock(replica);
       this.#checkClock(replica);
+      this.#checkBudget();
       this.#secrets.tick(env.now());
       this.#secrets.hangUpFormer(env.now(), (id) => replica.machine.members.some((member) => member.id === id));
       const { store } = this.#runtime;
@@ -524,6 +526,13 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     // The time of the state alone would blame the clock for entries that are applied late.
     const warning = this.#clockWatch.check(env.now(), env.wallTime(), Math.max(clock.now(), machine.time));
     if (warning !== null) this.#options.logger.warn({ node: this.#options.name }, warning);
+  }
+
+  #checkBudget(): void {
+    if (this.#hasWarnedOfBudget || !this.budget.isOutgrown) return;
+    this.#hasWarnedOfBudget = true;
+    const message = 'the stored keys have outgrown the memory budget: raise it with --memory-budget, or delete keys';
+    this.#options.logger.warn({ node: this.name, budgetBytes: this.budget.bytes }, message);
   }
 
   #softStateChanged({ role, leader }: SoftState): void {

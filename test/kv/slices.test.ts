@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 
 import { finish, Sorter, STEP_WORK, WorkMeter, type Sliced } from '../../src/kv/slices.ts';
 import { KvStore } from '../../src/kv/store.ts';
-import { answerBytesOf, costOfCommand } from '../../src/node/replica/pacing/command-cost.ts';
+import { answerBytesOf, costOfCommand, isLight } from '../../src/node/replica/pacing/command-cost.ts';
 import { Random } from '../../src/testing/random.ts';
 import * as fc from '../property.ts';
 import { TEST_SEED } from '../seed.ts';
@@ -97,4 +97,14 @@ test(`the estimate of a transaction covers the stored entries of its answer, see
     expect(answerBytesOf(result)).toBeLessThanOrEqual(Math.ceil(answerBytes) + 8);
   }
   expect(answers).toBeGreaterThan(20);
+});
+
+test('the estimate of a read at an old revision does not follow a long history', () => {
+  const store = filled(1);
+  const write = { key: 'k0', value: bytes('v'), contentType: null, lease: null, prev: false, condition: null };
+  for (let version = 0; version < 100; version++) store.put(write);
+  // Only a walk to the first version could tell that its value is small.
+  expect(isLight(store.estimate().get('k0', 1))).toBe(false);
+  expect(isLight(store.estimate().nestedTxn(txn([range(ALL, { revision: 1 })])))).toBe(false);
+  expect(isLight(store.estimate().get('k0', store.revision - 1))).toBe(true);
 });

@@ -1,6 +1,7 @@
 /** Long entries, long reads and large answers on simulated members, whose slices take time. */
 import { afterEach, describe, expect, test } from 'vitest';
 
+import type { KvorumError } from '../../src/errors.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
 import { ALL, put, range, txn } from '../kv/nested/steps.ts';
 import { callsOf, watchedCluster, type WatchedCluster } from './watched-cluster.ts';
@@ -158,4 +159,60 @@ test('an answer that has outgrown its estimate is dropped while the memory is ov
   const [, second] = await cluster.run(Promise.allSettled(calls));
   expect(second).toMatchObject({ reason: { code: 'ERR_TIMEOUT', outcome: 'unknown' } });
   expect((await cluster.run(node.get('grows'))).entry?.value).toHaveLength(4);
+});
+
+test('a member warns once if its keys outgrow its budget', async () => {
+  const { cluster, members } = await start({ stepWork: 1024, sliceMs: 1 });
+  const [member] = members;
+  const warnings: string[] = [];
+  const logger = {
+    debug() {},
+    info() {},
+    error() {},
+    warn: (_: object, message: string) => void warnings.push(message),
+  };
+  member.options = { ...member.options, logger };
+  member.crash();
+  await cluster.run(member.start());
+  const budget = world.budgetOf(member);
+  budget.countStored(() => budget.bytes);
+  await cluster.advance(2000);
+  expect(warnings.filter((message) => message.includes('outgrown the memory budget'))).toHaveLength(1);
+});
+
+test('writes with large answers do not wait for the memory that they take themselves', async () => {
+  const { cluster, members } = await start({ stepWork: 1024, sliceMs: 1 });
+  const { node } = members[0];
+  const value = 'x'.repeat(17_000);
+  await cluster.run(node.put('large', value));
+  const budget = world.budgetOf(members[0]);
+  budget.hold(budget.capacity - 100_000);
+  const answers = await cluster.run(
+    Promise.all(Array.from({ length: 10 }, () => node.put('large', value, { prev: true }))),
+  );
+  expect(answers.map(({ prev }) => prev?.value.length)).toEqual(answers.map(() => value.length));
+});
+
+test.each([
+  ['all disks pause', [0, 1, 2]],
+  ['the disks of both followers pause', [1, 2]],
+])('a short lease whose holder renews it lasts while %s', async (_, paused) => {
+  const slow = new Set<string>();
+  world = await watchedCluster(SLICING, { writeMs: (name) => (slow.has(name) ? 6000 : 0.3) });
+  const { cluster, members } = world;
+  const { node } = members[0];
+  const { id } = await cluster.run(node.leases.grant({ ttlMs: 1000 }));
+  await cluster.advance(300);
+  for (const at of paused) slow.add(members[at]!.name);
+  const write = node.put('waits', 'v', LONG);
+  await cluster.advance(30);
+  slow.clear();
+  const codes = new Set<unknown>();
+  for (let round = 0; round < 25; round++) {
+    node.leases.renew(id, { timeoutMs: 200 }).catch((error: KvorumError) => codes.add(error.code));
+    await cluster.advance(300);
+  }
+  await cluster.run(write);
+  expect([...codes]).toEqual(['ERR_NO_LEADER']);
+  expect(await cluster.run(node.leases.renew(id))).toMatchObject({ id });
 });

@@ -89,7 +89,7 @@ export class GroupApi implements Coordination {
       calls: background,
       clock: replica.clock,
       leaderTerm,
-      isDiskStalled: () => replica.core.status().isDiskStalled,
+      isLogBlocked: () => replica.isLogBlocked,
       failed: (error) => warn(error, 'proposing lease expiry failed, retrying'),
     });
     const renewals = new Renewals(background);

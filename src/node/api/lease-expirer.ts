@@ -13,7 +13,10 @@ import type { StateClock } from '../replica/state-clock.ts';
 
 export const KEEPER_EVERY_MS = 100;
 const CHECKPOINT_EVERY_MS = 5000;
-/** Delay of a tick that shows that this process was suspended: renewals may still be unread. */
+/**
+ * Time after which a late tick or a blocked log is a stall. Leases do not run during a stall, since
+ * their renewals may be unread, or time out in the queue.
+ */
 const STALLED_MS = 500;
 const PROPOSAL_TIMEOUT_MS = 4000;
 
@@ -23,8 +26,8 @@ export interface LeaseExpirerOptions {
   readonly clock: StateClock;
   /** Term in which this node leads, once it has applied an entry of that term; null otherwise. */
   readonly leaderTerm: () => number | null;
-  /** True while this node's disk finishes no write, so that renewals wait. */
-  readonly isDiskStalled: () => boolean;
+  /** True while renewals wait outside of the log, for the disk of this node or for a quorum. */
+  readonly isLogBlocked: () => boolean;
   /** Logs the error of a failed proposal, which is repeated. */
   readonly failed: (error: unknown) => void;
 }
@@ -36,6 +39,8 @@ export class LeaseExpirer {
   #endingUntil = 0;
   #leaderTerm: number | null = null;
   #lastTick: number;
+  /** Last tick at which the log was not blocked, and the end of the time that leases got back. */
+  #moved = { appliedIndex: -1, at: 0, creditedUntil: 0 };
   #lastCheckpoint = 0;
   #checkpointing = false;
 
@@ -92,8 +97,8 @@ export class LeaseExpirer {
     const late = now - this.#lastTick - KEEPER_EVERY_MS;
     this.#lastTick = now;
     const term = this.#options.leaderTerm();
-    if (term !== null && this.#options.isDiskStalled()) this.lessor.extend(late + KEEPER_EVERY_MS);
-    else if (late > STALLED_MS) this.lessor.extend(late);
+    const lostMs = Math.max(late > STALLED_MS ? late : 0, this.#blockedMs(term !== null, now));
+    if (lostMs > 0) this.lessor.extend(lostMs);
     if (term !== this.#leaderTerm) {
       this.#leaderTerm = term;
       // A new leader counts every lease anew. The previous leader may have acknowledged a renewal
@@ -104,6 +109,18 @@ export class LeaseExpirer {
     this.#expire(term, now);
     this.#endLockDelays(now);
     if (now - this.#lastCheckpoint >= CHECKPOINT_EVERY_MS && !this.#checkpointing) this.#checkpoint(term, now);
+  }
+
+  /** Returns the time for which the log has stood still, without the part that was returned. */
+  #blockedMs(leads: boolean, now: number): number {
+    const { appliedIndex } = this.#options.calls.machine;
+    if (!leads || appliedIndex !== this.#moved.appliedIndex || !this.#options.isLogBlocked()) {
+      this.#moved = { appliedIndex, at: now, creditedUntil: now };
+    }
+    const { at, creditedUntil } = this.#moved;
+    if (now - at <= STALLED_MS) return 0;
+    this.#moved.creditedUntil = now;
+    return now - creditedUntil;
   }
 
   #expire(term: number, now: number): void {

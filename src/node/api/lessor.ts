@@ -64,7 +64,7 @@ export class Lessor {
   }
 
   /**
-   * Extends all leases by the time for which this process was suspended, or its disk has stalled,
+   * Extends all leases by the time for which this process was suspended, or its log was blocked,
    * because renewals may still wait.
    */
   extend(byMs: number): void {

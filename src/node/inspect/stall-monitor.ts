@@ -76,7 +76,7 @@ export class StallMonitor {
     const hasEntries = commit > replica.machine.appliedIndex;
     // Without its disk, a member can neither campaign nor answer in a new term. It gets no entries.
     const isMute = leader === null || persistedTerm < term;
-    const isReceiving = replica.loading || replica.activeSnapshots > 0;
+    const isReceiving = replica.loading || replica.awaitsSnapshot;
     const isWaiting = isReceiving || (leader !== null && !replica.caughtUp && !hasEntries);
     if (this.#writeMs >= SLOW_WRITE_MS) return hasEntries || isMute || isWaiting ? 'disk' : null;
     return isWaiting ? 'snapshot' : null;

@@ -47,11 +47,11 @@ export interface ProposalPipelineOptions {
   readonly tracer: Tracer | null;
   readonly send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]) => boolean;
   /**
-   * The disk is slower than the state machine: only urgent entries for now. Other callers wait in a
-   * bounded queue.
+   * The disk is slower than the state machine: only freeing entries for now. Other callers wait in
+   * a bounded queue.
    */
   readonly congested: () => boolean;
-  readonly applier: Pick<Applier, 'isBehind' | 'takesUrgent'>;
+  readonly applier: Pick<Applier, 'isBehind' | 'takesFreeing'>;
   readonly budget: Budget;
   readonly costOf: (operation: Operation) => Cost;
   /** Asks the loop for a turn. */
@@ -97,7 +97,7 @@ export class ProposalPipeline {
     const window = new ProposalWindow();
     for (const batch of this.#unapplied) window.addAll(batch.window);
     const takesOthers = delayMs === 0 && !window.hasLong && !congested();
-    const admits = window.admitter({ takesUrgent: applier.takesUrgent, takesOthers, hasRoom: this.#hasRoom });
+    const admits = window.admitter({ takesFreeing: applier.takesFreeing, takesOthers, hasRoom: this.#hasRoom });
     const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES, admits);
     this.#isHoldingBack = proposals.queued > 0;
     if (taken.length === 0) return;
@@ -132,7 +132,11 @@ export class ProposalPipeline {
     this.#gate.appended(lastIndex, batch.length, now);
   }
 
-  readonly #hasRoom = (): boolean => this.#options.budget.hasRoom;
+  /** Queued proposals must not wait for the memory that they take themselves. */
+  readonly #hasRoom = (): boolean => {
+    const { budget, proposals } = this.#options;
+    return budget.usedBytes - proposals.queuedBytes < budget.capacity;
+  };
 
   /** Returns the error of a proposal whose deadline has passed in the queue. */
   readonly unsent = (): KvorumError => (this.#isHoldingBack ? this.#options.budget.late() : noLeader());
@@ -157,7 +161,7 @@ export class ProposalPipeline {
     if (leader === id || (paused !== null && paused.leader === leader && paused.until > now)) return;
     const admits = proposals
       .forwardedWindow()
-      .admitter({ takesUrgent: true, takesOthers: true, hasRoom: this.#hasRoom });
+      .admitter({ takesFreeing: true, takesOthers: true, hasRoom: this.#hasRoom });
     while (proposals.queued > 0) {
       const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES, admits);
       this.#isHoldingBack = taken.length === 0;

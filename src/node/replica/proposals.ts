@@ -5,10 +5,11 @@
  */
 import { KvorumError } from '../../errors.ts';
 import type { NodeId } from '../../raft/types.ts';
+import { isKeepAlive } from '../../machine/command.ts';
 import type { CommandResult } from '../../machine/types.ts';
 import type { Span } from '../../tracing.ts';
 import { TransientMap } from '../../transient-map.ts';
-import { isUrgentCommand, ProposalWindow, type CostedCommand } from './pacing/proposal-window.ts';
+import { isFreeingCommand, ProposalWindow, type CostedCommand } from './pacing/proposal-window.ts';
 
 export interface Proposal extends CostedCommand {
   /** Encoded command, without its time stamp. */
@@ -84,12 +85,12 @@ export class Proposals {
   }
 
   /**
-   * Queues a proposal, or ends it at once with ERR_OVERLOADED. Urgent proposals have twice the
+   * Queues a proposal, or ends it at once with ERR_OVERLOADED. Renewals of leases have twice the
    * room: an overload must not end the locks and shards of clients that are alive, whose return
-   * would add to it.
+   * would add to it. Other freeing commands have half of that reserve, so they cannot use it up.
    */
   add(proposal: Proposal): void {
-    const factor = isUrgentCommand(proposal) ? 2 : 1;
+    const factor = isKeepAlive(proposal.data) ? 2 : isFreeingCommand(proposal) ? 1.5 : 1;
     if (
       this.pending >= factor * this.#limits.maxPending ||
       (this.#queue.length > 0 && this.#queuedBytes + proposal.data.length > factor * this.#limits.maxQueuedBytes)

@@ -302,6 +302,17 @@ export class Replica {
     return this.#snapshots.active;
   }
 
+  /** A snapshot is arriving that has entries which this node lacks. */
+  get awaitsSnapshot(): boolean {
+    return this.#snapshots.incomingIndex > this.#core.status().commit;
+  }
+
+  /** Entries wait for a disk or a quorum, and the next renewal cannot be appended before them. */
+  get isLogBlocked(): boolean {
+    const takesRenewals = this.#applier.isBehind && this.#applier.takesFreeing;
+    return this.#store.log.lastIndex() > this.#machine.appliedIndex && !takesRenewals;
+  }
+
   /** No proposal or read is pending. */
   get idle(): boolean {
     return this.#proposals.pending === 0 && this.pendingReads === 0;

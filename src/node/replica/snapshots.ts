@@ -148,6 +148,11 @@ export class Snapshots {
     return this.#outgoing.size + (this.#incoming === null ? 0 : 1);
   }
 
+  /** Index of the snapshot that is being received, or kept to be resumed; 0 for none. */
+  get incomingIndex(): number {
+    return this.#incoming?.meta.index ?? 0;
+  }
+
   /** The core asks for a snapshot for `to` that reaches at least `firstIndex` - 1. */
   start(to: NodeId, term: number, firstIndex: number): void {
     if (this.#closed || this.#outgoing.has(to)) return;

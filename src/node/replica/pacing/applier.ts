@@ -7,7 +7,7 @@
  * begins. So neither the disk nor a caller sees a part of an entry.
  */
 import { workOfRecord, type Sliced } from '../../../kv/slices.ts';
-import { isUrgent } from '../../../machine/command.ts';
+import { isFreeing } from '../../../machine/command.ts';
 import type { Machine } from '../../../machine/machine.ts';
 import type { CommandResult, Effect } from '../../../machine/types.ts';
 import type { Entry } from '../../../raft/types.ts';
@@ -44,12 +44,14 @@ export class Applier {
   /** Slices of reads minus slices of entries, counted while the other side waited. */
   #balance = 0;
   #isBehind = false;
-  /** Size of the overlay up to which urgent entries are applied. */
-  #urgentOverlayBytes: number;
+  /** The overlay had room for any entry when the last entry began. */
+  #beganWithRoom = true;
+  /** Size of the overlay up to which freeing entries are applied. */
+  #freeingOverlayBytes: number;
 
   constructor(options: ApplierOptions) {
     this.#options = options;
-    this.#urgentOverlayBytes = 3 * options.maxOverlayBytes;
+    this.#freeingOverlayBytes = 3 * options.maxOverlayBytes;
   }
 
   get pending(): number {
@@ -62,8 +64,8 @@ export class Applier {
   }
 
   /** The overlay has room for renewals and releases, even if it has none for other entries. */
-  get takesUrgent(): boolean {
-    return this.#options.state.overlayBytes <= this.#urgentOverlayBytes;
+  get takesFreeing(): boolean {
+    return this.#options.state.overlayBytes <= this.#freeingOverlayBytes;
   }
 
   /** The next turn has work that waits for nothing else. */
@@ -82,7 +84,7 @@ export class Applier {
    */
   #fits({ kind, data }: Entry): boolean {
     const { state, maxOverlayBytes } = this.#options;
-    return state.overlayBytes <= 2 * maxOverlayBytes || (kind === 'command' && isUrgent(data) && this.takesUrgent);
+    return state.overlayBytes <= 2 * maxOverlayBytes || (kind === 'command' && isFreeing(data) && this.takesFreeing);
   }
 
   add(entries: readonly Entry[]): void {
@@ -120,6 +122,7 @@ export class Applier {
     const { state, maxOverlayBytes } = this.#options;
     const isResumed = this.#steps !== null;
     if (!isResumed && !this.#fits(entry)) return false;
+    if (!isResumed) this.#beganWithRoom = state.overlayBytes <= 2 * maxOverlayBytes;
     machine.kv.meter.total += workOfRecord(0);
     const step = slice.run((this.#steps ??= machine.applyInSteps(entry)));
     if (step.done !== true) return false;
@@ -127,8 +130,8 @@ export class Applier {
     // Reads have waited for the end of this entry, and the next one might make them wait again.
     if (isResumed) slice.end();
     // One entry can exceed every bound. Renewals then do not wait until it is on disk.
-    if (isResumed || state.overlayBytes <= 2 * maxOverlayBytes) {
-      this.#urgentOverlayBytes = Math.max(state.overlayBytes, 2 * maxOverlayBytes) + maxOverlayBytes;
+    if (this.#beganWithRoom) {
+      this.#freeingOverlayBytes = Math.max(state.overlayBytes, 2 * maxOverlayBytes) + maxOverlayBytes;
     }
     this.#options.entryApplied(entry, step.value);
     return true;

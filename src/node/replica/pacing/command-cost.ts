@@ -28,6 +28,9 @@ export function costOfCommand(operation: Operation, kv: KvStore): Cost {
   if (type === 'nestedTxn') return kv.estimate().nestedTxn(operation);
   if (type === 'deleteRange') return kv.estimate().deleteRange(operation);
   if (type === 'leaseRevoke') return kv.estimate().keys(kv.keyCountOf(operation.lease));
+  if (type === 'leaseExpire') {
+    return kv.estimate().keys(operation.leases.reduce((sum, { lease }) => sum + kv.keyCountOf(lease), 0));
+  }
   if (type === 'compact') return kv.estimate().keys(Math.min(kv.supersededVersions, COMPACTED_VERSIONS));
   return NO_COST;
 }

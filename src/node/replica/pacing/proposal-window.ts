@@ -3,13 +3,13 @@
  * applied in order, so a renewal can only overtake proposals that still wait in the queue. The
  * window keeps them there: at most some tens of milliseconds of work, or one long entry, are ahead.
  *
- * Light and heavy proposals have a window each, so neither kind starves the other. Urgent
+ * Light and heavy proposals have a window each, so neither kind starves the other. Freeing
  * proposals pass both.
  */
 import { SMALL_ANSWER_BYTES } from '../../../budget.ts';
 import { LIGHT_WORK, type Cost } from '../../../kv/cost.ts';
 import { STEP_WORK, workOfRecord } from '../../../kv/slices.ts';
-import { isUrgent } from '../../../machine/command.ts';
+import { isFreeing } from '../../../machine/command.ts';
 
 /** About 10,000 small writes, or 16 MiB of values. */
 const WINDOW_WORK = 32 * STEP_WORK;
@@ -23,7 +23,7 @@ export interface CostedCommand {
 }
 
 export interface WindowConditions {
-  readonly takesUrgent: boolean;
+  readonly takesFreeing: boolean;
   readonly takesOthers: boolean;
   /** The memory budget has room for large answers. */
   readonly hasRoom: () => boolean;
@@ -38,8 +38,8 @@ function hasLargeAnswer({ cost }: CostedCommand): boolean {
 }
 
 /** The command frees something or keeps it alive, and takes no memory for its answer. */
-export function isUrgentCommand(command: CostedCommand): boolean {
-  return isUrgent(command.data) && !hasLargeAnswer(command);
+export function isFreeingCommand(command: CostedCommand): boolean {
+  return isFreeing(command.data) && !hasLargeAnswer(command);
 }
 
 /** The command fills a window by itself. */
@@ -78,10 +78,11 @@ export class ProposalWindow {
    * Returns a function that is asked about the queued commands in order, and adds each command that
    * may go now. Commands of one kind never overtake each other.
    */
-  admitter({ takesUrgent, takesOthers, hasRoom }: WindowConditions): (command: CostedCommand) => boolean {
+  admitter({ takesFreeing, takesOthers, hasRoom }: WindowConditions): (command: CostedCommand) => boolean {
     let takesLarge: boolean | null = null;
     const mayGo = (command: CostedCommand): boolean => {
-      if (isUrgentCommand(command)) return takesUrgent;
+      // Even the ends of large leases go one at a time, so that renewals can pass them.
+      if (isFreeingCommand(command)) return takesFreeing && !(this.#hasLong && isLongCommand(command));
       if (!takesOthers) return false;
       if (!hasLargeAnswer(command)) {
         return (workOf(command) > LIGHT_WORK ? this.#heavyWork : this.#lightWork) < WINDOW_WORK;
