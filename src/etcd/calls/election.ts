@@ -47,8 +47,23 @@ async function proclaim(request: RequestOf<'Proclaim'>, call: Call): Promise<Res
 
 async function resign(request: RequestOf<'Resign'>, call: Call): Promise<ResponseOf<'Resign'>> {
   const own = requiredLeader(request.leader);
-  const { revision } = await ifCandidate(call, own, { delete: { key: own.key } });
+  const { revision } = (await deleteIfKnown(call, own)) ?? (await ifCandidate(call, own, { delete: { key: own.key } }));
   return { header: call.header(revision) };
+}
+
+/**
+ * Deletes the key of a candidate as this node knows it. The deletion of one key passes the writes
+ * that wait at a member, and a transaction does not. Resolves with null if the key is not as known.
+ */
+async function deleteIfKnown({ node, timeoutMs }: Call, { key, rev }: LeaderKey): Promise<{ revision: number } | null> {
+  const { entry } = await node.get(key, { consistency: 'stale', timeoutMs });
+  if (entry === null || entry.createRevision !== clamp(rev)) return null;
+  try {
+    return await node.delete(key, { condition: { type: 'modRevision', revision: entry.modRevision }, timeoutMs });
+  } catch (error) {
+    if (KvorumError.is(error, 'ERR_CAS_FAILED')) return null;
+    throw error;
+  }
 }
 
 /** Runs a step if the key of the candidate is still that of its campaign. */

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
 import type { SimCluster } from '../../../src/testing/index.ts';
 import { bytes, HandlerClient, startCluster, textOf, until } from './handler-client.ts';
@@ -64,4 +64,27 @@ test('an observer that lags behind a compaction continues with the present leade
   observer.resume();
   await until(cluster, () => observer.responses.length === 2, 'the second leader');
   expect(observer.responses.map(({ kv }) => textOf(kv!.value))).toEqual(['first', 'second']);
+});
+
+test('Resign needs no transaction, and deletes only the key of its own campaign', async () => {
+  const cluster = await startCluster();
+  const client = await holding(cluster);
+  const { leader } = await client.call('Campaign', { name, lease: 1n, value: bytes('first') });
+  await client.call('Resign', { leader: { ...leader!, rev: leader!.rev + 1 } });
+  expect(await client.keys()).toEqual(['x/1']);
+  const txn = vi.spyOn(cluster.node('n1').node, 'txn');
+  await client.call('Resign', { leader });
+  expect([await client.keys(), txn.mock.calls.length]).toEqual([[], 0]);
+});
+
+test('Resign deletes a key that has changed since this member has read it', async () => {
+  const cluster = await startCluster();
+  const client = await holding(cluster);
+  const { leader } = await client.call('Campaign', { name, lease: 1n, value: bytes('first') });
+  const { node } = cluster.node('n1');
+  const before = await cluster.run(node.get('x/1'));
+  await client.call('Proclaim', { leader, value: bytes('second') });
+  const get = vi.spyOn(node, 'get').mockResolvedValueOnce(before);
+  await client.call('Resign', { leader });
+  expect([get.mock.calls.length, await client.keys()]).toEqual([1, []]);
 });
