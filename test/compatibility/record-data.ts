@@ -23,7 +23,7 @@ const released = releasedVersion(commit);
 if (released === null) throw new Error(`the history has no commit ${JSON.stringify(commit)}`);
 const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-record-'));
 try {
-  const entry = path.join(path.dirname(released.entry), '../src/index.ts');
+  const entry = path.join(released.root, 'src/index.ts');
   const { startNode } = (await import(pathToFileURL(entry).href)) as typeof index;
   const dataDir = path.join(home, 'stopped');
   const node = await startNode({ dataDir, store: STORE, http: { port: 0 } });

@@ -1,7 +1,7 @@
 /**
- * Rolling upgrade from the last release to the built program, and back, under load through Kvorum's
- * API and etcd's. Each version leads each mixed cluster, and every member has clients. The seed is
- * printed, and can be set with `KVORUM_TEST_SEED`.
+ * Rolling upgrade from the last release to this version, and back, under load through Kvorum's API
+ * and etcd's. Both versions run as their packages have them. Each leads each mixed cluster, and
+ * every member has clients. The seed is printed, and can be set with `KVORUM_TEST_SEED`.
  */
 import path from 'node:path';
 import { inspect } from 'node:util';
@@ -36,14 +36,15 @@ test('a cluster of the last release is upgraded and goes back under load, and lo
     return context.skip(`the history has no commit ${LAST_RELEASE.commit}`);
   }
   onTestFinished(() => released.remove());
-  const built = await builtCommand();
+  const older = await builtCommand(released.root);
+  const newer = await builtCommand();
   const seed = TEST_SEED;
   const lab = await startLab({ nodes: 3, seed, network: 'proxy' });
   onTestFinished(async ({ task }) => {
     if (task.result?.state === 'fail') report(lab.logTails());
     await lab.dispose();
   });
-  for (const node of lab.nodes) node.entry = released.entry;
+  for (const node of lab.nodes) node.entry = older;
   await lab.startAll();
 
   const revisionLog = new RevisionLog();
@@ -79,8 +80,8 @@ test('a cluster of the last release is upgraded and goes back under load, and lo
 
   await workUnder(await lab.agreedLeader());
   for (const { entry, version } of [
-    { entry: built, version: VERSION },
-    { entry: released.entry, version: LAST_RELEASE.version },
+    { entry: newer, version: VERSION },
+    { entry: older, version: LAST_RELEASE.version },
   ]) {
     for (const [at, node] of lab.nodes.entries()) {
       await node.kill('SIGTERM');

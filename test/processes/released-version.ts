@@ -10,6 +10,8 @@ import path from 'node:path';
 const ROOT = path.join(import.meta.dirname, '../..');
 
 export interface ReleasedVersion {
+  /** Folder of its sources. */
+  readonly root: string;
   /** Path of its `cmd/kvorum.ts`. */
   readonly entry: string;
   remove(): void;
@@ -34,10 +36,11 @@ export function releasedVersion(commit: string): ReleasedVersion | null {
   if (!hasCommit(commit)) return null;
   const directory = mkdtempSync(path.join(os.tmpdir(), `kvorum-${commit}-`));
   const archive = path.join(directory, 'sources.tar');
-  git('archive', `--output=${archive}`, commit, 'cmd', 'src', 'package.json');
+  git('archive', `--output=${archive}`, commit, 'cmd', 'scripts', 'src', 'package.json');
   execFileSync('tar', ['-xf', archive, '-C', directory]);
   symlinkSync(path.join(ROOT, 'node_modules'), path.join(directory, 'node_modules'));
   return {
+    root: directory,
     entry: path.join(directory, 'cmd/kvorum.ts'),
     remove: () => rmSync(directory, { recursive: true, force: true }),
   };
