@@ -14,6 +14,9 @@ const LARGE_ENOUGH_BYTES = 12 * 2 ** 20;
 /**
  * Limits the young generation by its growth factor, which V8 reads before each growth. V8 reads the
  * flag for the size only at the start of the process. Does nothing if the user has set a size.
+ *
+ * The factor cannot be set once: V8 shrinks the generation at rest, and it must grow to the limit
+ * again. With 2 MiB, writes take a third more of the CPU.
  */
 export function limitYoungGeneration(): void {
   const flags = `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`;
