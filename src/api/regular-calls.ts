@@ -2,12 +2,13 @@
  * Regular calls: the rows of the call table that have a route. A transport of the client makes all
  * of them with one method, with the arguments that they have on a node.
  */
+import type { ArgumentKind, CallGroups, CallSpec } from './call-table/call-spec.ts';
+import { ROUTED_GROUPS } from './call-table/routed-groups.ts';
 import type { MutationOptions, Written } from './calls.ts';
-import { GROUP_CALLS, type ArgumentKind, type CallGroups, type CallSpec } from './group-calls.ts';
 
-type Table = typeof GROUP_CALLS;
+type Table = typeof ROUTED_GROUPS;
 
-export type Group = keyof CallGroups;
+export type Group = keyof Table;
 
 /** Methods of a group that are regular calls. */
 export type RegularMethod<G extends Group> = keyof CallGroups[G] &
@@ -30,7 +31,7 @@ export type AnswerOf<F> = F extends (...args: never[]) => Promise<infer A> ? Omi
 export type RegularSpec = CallSpec & Required<Pick<CallSpec, 'http' | 'returns'>>;
 
 export function regularSpec<G extends Group>(group: G, method: RegularMethod<G>): RegularSpec {
-  return (GROUP_CALLS[group] as Readonly<Record<string, CallSpec>>)[method] as RegularSpec;
+  return (ROUTED_GROUPS[group] as Readonly<Record<string, CallSpec>>)[method] as RegularSpec;
 }
 
 /** Arguments that consist of fields, as options do. */

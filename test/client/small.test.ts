@@ -21,7 +21,8 @@ const MAX_COMPRESSED_BYTES = 48_000;
 
 /**
  * Files that are loaded on first use: `kvorum://` endpoints, registrations of instances, health
- * checks by TCP, instances of shard spaces, tracing, cells, and the addresses of a name.
+ * checks by TCP, instances and requests of shard spaces, tracing, cells, and the addresses of a
+ * name.
  */
 const LAZY = new Set([
   "src/client/cells/connect-cells.ts './open-cells.ts'",
@@ -30,6 +31,7 @@ const LAZY = new Set([
   "src/client/shards/runtime-loader.ts './runtime.ts'",
   "src/client/connect.ts './transport/traced-fetch.ts'",
   "src/client/connect.ts './transport/name-endpoints.ts'",
+  "src/client/transport/fetch-transport.ts '../shards/shard-requests.ts'",
 ]);
 
 /** Files that a file loads when it runs: imports and re-exports of values. */
@@ -70,7 +72,7 @@ test('outside of src/client only the call table, limits and five small modules a
     .filter((file) => !file.startsWith('src/client/'));
   // Not src/api/fields.ts, which has the texts of the OpenAPI document.
   expect(outside.toSorted()).toEqual([
-    'src/api/group-calls.ts',
+    'src/api/call-table/routed-groups.ts',
     'src/api/limits.ts',
     'src/api/regular-calls.ts',
     'src/duration.ts',

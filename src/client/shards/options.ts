@@ -1,10 +1,9 @@
 /** Options of shard spaces, and their validation. */
 import type { KvorumError } from '../../errors.ts';
 import { invalidOption } from '../invalid-option.ts';
-import { durationMs } from '../duration.ts';
 import type { Duration } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClockReading, ShardSpaceSettings } from './messages.ts';
+import type { ClockReading } from './messages.ts';
 import type { EndOfShard, ReportError, Shard } from './shard.ts';
 
 interface JoinSettings extends Omit<CallOptions, 'once'> {
@@ -75,44 +74,4 @@ export function checkText(option: string, text: unknown): string {
   if (typeof text !== 'string' || /^\.{0,2}$/u.test(text))
     throw invalid(option, 'a string other than "", "." and ".."');
   return text;
-}
-
-export function checkShards(shards: unknown): number {
-  const isPower = typeof shards === 'number' && Number.isInteger(shards) && (shards & (shards - 1)) === 0;
-  if (!isPower || shards < 16 || shards > 16_384) throw invalid('shards', 'a power of two from 16 to 16384');
-  return shards;
-}
-
-/** Validates a shard number. The cluster refuses numbers beyond the size of the space. */
-export function checkShard(shard: unknown): number {
-  if (typeof shard === 'number' && Number.isInteger(shard) && shard >= 0) return shard;
-  throw invalid('shard', 'the number of a shard');
-}
-
-/**
- * Returns an object with the validated option, or an empty one if it is absent: absent options are
- * not sent.
- */
-export function given<K extends string, V, R>(
-  name: K,
-  value: V | undefined,
-  check: (value: V) => R,
-): { readonly [N in K]?: R } {
-  return value === undefined ? {} : ({ [name]: check(value) } as { readonly [N in K]: R });
-}
-
-export function settingsOf(
-  options: ShardSpaceOptions & { readonly shards?: number | undefined },
-): Partial<ShardSpaceSettings> & {
-  readonly shards?: number | undefined;
-} {
-  return {
-    ...given('shards', options.shards, checkShards),
-    ...given('drainTimeoutMs', options.drainTimeout, (value) => durationMs('drainTimeout', value)),
-    ...given('stabilizationMs', options.stabilizationTime, (value) => durationMs('stabilizationTime', value)),
-    ...given('maxMovingRatio', options.maxMovingRatio, (ratio) => {
-      if (typeof ratio === 'number' && ratio > 0 && ratio <= 1) return ratio;
-      throw invalid('maxMovingRatio', 'above 0 and up to 1');
-    }),
-  };
 }

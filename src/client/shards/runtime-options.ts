@@ -1,10 +1,10 @@
-/** Validation of the arguments of instances and routing. Loaded with them, on first use. */
+/** Validation of the arguments of shard spaces, instances and routing. Loaded on first use. */
 import { MAX_TTL_MS, MAX_WEIGHT, MIN_TTL_MS } from '../../api/limits.ts';
 import { durationMs } from '../duration.ts';
 import type { ClientEnvironment } from '../environment.ts';
 import { randomId } from '../random-id.ts';
-import type { ShardsJoinRequest } from './messages.ts';
-import { checkShards, checkText, given, invalid, type ShardJoinOptions } from './options.ts';
+import type { ShardsJoinRequest, ShardSpaceSettings } from './messages.ts';
+import { checkText, invalid, type ShardJoinOptions, type ShardSpaceOptions } from './options.ts';
 
 export function checkKey(key: unknown): string {
   if (typeof key !== 'string') throw invalid('key', `a string, not ${key === null ? 'null' : `a ${typeof key}`}`);
@@ -35,5 +35,45 @@ export function joinRequest(
       throw invalid('weight', `a whole number from 1 to ${MAX_WEIGHT}`);
     }),
     ...given('drainTimeoutMs', options.drainTimeout, (value) => durationMs('drainTimeout', value)),
+  };
+}
+
+function checkShards(shards: unknown): number {
+  const isPower = typeof shards === 'number' && Number.isInteger(shards) && (shards & (shards - 1)) === 0;
+  if (!isPower || shards < 16 || shards > 16_384) throw invalid('shards', 'a power of two from 16 to 16384');
+  return shards;
+}
+
+/** Validates a shard number. The cluster refuses numbers beyond the size of the space. */
+export function checkShard(shard: unknown): number {
+  if (typeof shard === 'number' && Number.isInteger(shard) && shard >= 0) return shard;
+  throw invalid('shard', 'the number of a shard');
+}
+
+/**
+ * Returns an object with the validated option, or an empty one if it is absent: absent options are
+ * not sent.
+ */
+function given<K extends string, V, R>(
+  name: K,
+  value: V | undefined,
+  check: (value: V) => R,
+): { readonly [N in K]?: R } {
+  return value === undefined ? {} : ({ [name]: check(value) } as { readonly [N in K]: R });
+}
+
+export function settingsOf(
+  options: ShardSpaceOptions & { readonly shards?: number | undefined },
+): Partial<ShardSpaceSettings> & {
+  readonly shards?: number | undefined;
+} {
+  return {
+    ...given('shards', options.shards, checkShards),
+    ...given('drainTimeoutMs', options.drainTimeout, (value) => durationMs('drainTimeout', value)),
+    ...given('stabilizationMs', options.stabilizationTime, (value) => durationMs('stabilizationTime', value)),
+    ...given('maxMovingRatio', options.maxMovingRatio, (ratio) => {
+      if (typeof ratio === 'number' && ratio > 0 && ratio <= 1) return ratio;
+      throw invalid('maxMovingRatio', 'above 0 and up to 1');
+    }),
   };
 }

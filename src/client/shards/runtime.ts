@@ -11,6 +11,7 @@ import type { ShardJoinOptions } from './options.ts';
 import { joinRequest } from './runtime-options.ts';
 
 export { findOwner, findShard, routeCall } from './routing.ts';
+export { checkShard, settingsOf } from './runtime-options.ts';
 
 /** Implements `ShardSpace.join`. */
 export async function joinSpace(

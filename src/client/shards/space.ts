@@ -7,7 +7,7 @@ import type { CallOptions } from '../options.ts';
 import { Subscription } from '../calls/subscription.ts';
 import type { ShardInstance } from './instance.ts';
 import type { ShardMap, ShardSpaceInfo, ShardSpaceSettings } from './messages.ts';
-import { checkShard, checkText, settingsOf } from './options.ts';
+import { checkText } from './options.ts';
 import type { ShardJoinOptions, ShardSpaceOptions } from './options.ts';
 import type { LookupOptions, RouteTarget, ShardOwner } from './routing.ts';
 import { shardRuntime } from './runtime-loader.ts';
@@ -132,6 +132,7 @@ export class ShardSpace {
   async create(
     options: ShardSpaceOptions & CallOptions & { readonly shards?: number | undefined } = {},
   ): Promise<boolean> {
+    const { settingsOf } = await shardRuntime();
     const { shards, ...settings } = settingsOf(options);
     const request = { space: this.name, ...(shards !== undefined && { shards }), ...settings };
     const { created } = await this.#write(options, (transport, attempt) => transport.shardsCreate(request, attempt));
@@ -141,6 +142,7 @@ export class ShardSpace {
 
   /** Changes settings. Rejects with ERR_NOT_FOUND. */
   async configure(options: ShardSpaceOptions & CallOptions): Promise<void> {
+    const { settingsOf } = await shardRuntime();
     await this.#configure(settingsOf(options), options);
   }
 
@@ -158,6 +160,7 @@ export class ShardSpace {
    * or the shard is moved again. Rejects with ERR_NOT_FOUND.
    */
   async move(shard: number, to: string, options: CallOptions = {}): Promise<void> {
+    const { checkShard } = await shardRuntime();
     const request = { space: this.name, shard: checkShard(shard), to: checkText('to', to) };
     await this.#write(options, (transport, attempt) => transport.shardsMove(request, attempt));
   }

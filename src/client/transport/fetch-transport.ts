@@ -1,5 +1,5 @@
 /** Transport that uses the HTTP API through `fetch`, in any runtime that has it. */
-import { type CallGroups, GROUP_CALLS } from '../../api/group-calls.ts';
+import type { CallGroups } from '../../api/group-calls.ts';
 import {
   type AnswerOf,
   type ArgumentsOf,
@@ -35,39 +35,17 @@ import type {
   WatchRequest,
 } from './api.ts';
 import { base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, checkedKey, tidyKey } from '../bytes.ts';
-import { EventStream } from './event-stream.ts';
 import { HttpLink } from './http-link.ts';
 import type { HttpLinkOptions, HttpRequest } from './http-link.ts';
 import { KvorumError } from '../../errors.ts';
-import type {
-  ShardsLeaveRequest,
-  ShardMap,
-  ShardsConfigureRequest,
-  ShardsCreateRequest,
-  ShardsJoinAnswer,
-  ShardsJoinRequest,
-  ShardsMoveRequest,
-  ShardSpaceInfo,
-  ShardSyncAnswer,
-  ShardsSyncRequest,
-  ShardUpdate,
-} from '../shards/messages.ts';
-import {
-  joinAnswer,
-  joinJson,
-  settingsJson,
-  shardMap,
-  shardUpdate,
-  spaceInfo,
-  syncAnswer,
-} from '../shards/shard-json.ts';
-import type { ServerSentEvent } from './sse.ts';
+import type { ShardRequests } from '../shards/shard-requests.ts';
 import {
   array,
   batchOfJson,
   boolean,
   bytesOf,
   entryOfJson,
+  jsonOf,
   keyJson,
   listed,
   malformed,
@@ -86,6 +64,16 @@ const ENTRY_TYPE = 'application/vnd.kvorum.entry+json';
 
 export class FetchTransport implements ClientTransport {
   readonly #link: HttpLink;
+  readonly shardsCreate = this.#shards('shardsCreate');
+  readonly shardsConfigure = this.#shards('shardsConfigure');
+  readonly shardsDelete = this.#shards('shardsDelete');
+  readonly shardsList = this.#shards('shardsList');
+  readonly shardsGet = this.#shards('shardsGet');
+  readonly shardsWatch = this.#shards('shardsWatch');
+  readonly shardsJoin = this.#shards('shardsJoin');
+  readonly shardsSync = this.#shards('shardsSync');
+  readonly shardsLeave = this.#shards('shardsLeave');
+  readonly shardsMove = this.#shards('shardsMove');
 
   /** `base`: see `baseUrlOf`. */
   constructor(base: string, options: HttpLinkOptions) {
@@ -194,7 +182,7 @@ export class FetchTransport implements ClientTransport {
     const keys =
       'key' in span ? keyJson('key', span.key) : 'prefix' in span ? spanJson(span) : boundsJson(span.start, span.end);
     const query = { ...keys, from, prev: prev || undefined, filter };
-    return this.#stream(`/v1/watch${queryOf(query)}`, after, idleMs, attempt, ({ event, data, id }) => {
+    return this.#link.stream(`/v1/watch${queryOf(query)}`, after, idleMs, attempt, ({ event, data, id }) => {
       const json = jsonOf(data);
       const position = id === '' ? null : id;
       return event === 'progress'
@@ -225,66 +213,9 @@ export class FetchTransport implements ClientTransport {
     { name, idleMs }: { readonly name: string; readonly idleMs: number },
     attempt: Attempt,
   ): Promise<Stream<ElectionInfo>> {
-    return this.#stream(`${electionPath(name)}/observe`, null, idleMs, attempt, ({ data }) =>
+    return this.#link.stream(`${electionPath(name)}/observe`, null, idleMs, attempt, ({ data }) =>
       electionInfo(jsonOf(data)),
     );
-  }
-
-  async shardsCreate(
-    { space, shards, ...settings }: ShardsCreateRequest,
-    attempt: Attempt,
-  ): Promise<{ readonly created: boolean }> {
-    const json = { shards, ...settingsJson(settings) };
-    const answer = await this.#link.call({ method: 'PUT', path: spacePath(space), json }, attempt);
-    return { created: boolean(answer, 'created') };
-  }
-
-  async shardsConfigure({ space, ...settings }: ShardsConfigureRequest, attempt: Attempt): Promise<void> {
-    const path = `${spacePath(space)}?create=false`;
-    await this.#link.call({ method: 'PUT', path, json: settingsJson(settings) }, attempt);
-  }
-
-  async shardsDelete(space: string, attempt: Attempt): Promise<{ readonly deleted: boolean }> {
-    const answer = await this.#delete(spacePath(space), attempt);
-    return { deleted: boolean(answer, 'deleted') };
-  }
-
-  async shardsList(attempt: Attempt): Promise<readonly ShardSpaceInfo[]> {
-    return array(await this.#get('/v1/shards', attempt), 'spaces').map((space) => spaceInfo(object(space, 'a space')));
-  }
-
-  async shardsGet(space: string, attempt: Attempt): Promise<ShardMap> {
-    return shardMap(await this.#get(spacePath(space), attempt));
-  }
-
-  shardsWatch(
-    { space, idleMs }: { readonly space: string; readonly idleMs: number },
-    attempt: Attempt,
-  ): Promise<Stream<ShardUpdate>> {
-    return this.#stream(spacePath(space), null, idleMs, attempt, ({ data }) => shardUpdate(jsonOf(data)));
-  }
-
-  async shardsJoin({ space, ...request }: ShardsJoinRequest, attempt: Attempt): Promise<ShardsJoinAnswer> {
-    return joinAnswer(await this.#post(`${spacePath(space)}/instances`, joinJson(request), attempt));
-  }
-
-  async shardsSync(request: ShardsSyncRequest, attempt: Attempt): Promise<ShardSyncAnswer> {
-    const { space, name, ...sync } = request;
-    const path = `${spacePath(space)}/instances/${segment(name)}/sync`;
-    return syncAnswer(await this.#post(path, sync, attempt));
-  }
-
-  async shardsLeave(
-    { space, name, lease, abandon }: ShardsLeaveRequest,
-    attempt: Attempt,
-  ): Promise<{ readonly left: boolean }> {
-    const query = queryOf({ lease, ...(abandon && { abandon }) });
-    const path = `${spacePath(space)}/instances/${segment(name)}${query}`;
-    return { left: boolean(await this.#delete(path, attempt), 'left') };
-  }
-
-  async shardsMove({ space, shard, to }: ShardsMoveRequest, attempt: Attempt): Promise<void> {
-    await this.#post(`${spacePath(space)}/move`, { shard, to }, attempt);
   }
 
   async cluster(attempt: Attempt): Promise<ClusterInfo> {
@@ -304,11 +235,19 @@ export class FetchTransport implements ClientTransport {
   }
 
   membersWatch({ idleMs }: { readonly idleMs: number }, attempt: Attempt): Promise<Stream<readonly MemberInfo[]>> {
-    return this.#stream('/v1/cluster/watch', null, idleMs, attempt, ({ data }) => memberList(jsonOf(data)));
+    return this.#link.stream('/v1/cluster/watch', null, idleMs, attempt, ({ data }) => memberList(jsonOf(data)));
   }
 
   /** `fetch` owns the connections. */
   async close(): Promise<void> {}
+
+  /** Returns a call of shard spaces. Their code is loaded with the first of these calls. */
+  #shards<N extends keyof ShardRequests>(name: N): ShardRequests[N] {
+    return (async (...args: readonly unknown[]) => {
+      const { ShardRequests } = await import('../shards/shard-requests.ts');
+      return (new ShardRequests(this.#link)[name] as (...given: readonly unknown[]) => unknown)(...args);
+    }) as ShardRequests[N];
+  }
 
   #get(path: string, attempt: Attempt): Promise<Json> {
     return this.#link.call({ method: 'GET', path }, attempt);
@@ -320,28 +259,6 @@ export class FetchTransport implements ClientTransport {
 
   #post(path: string, json: Json, attempt: Attempt): Promise<Json> {
     return this.#link.call({ method: 'POST', path, json }, attempt);
-  }
-
-  async #stream<T>(
-    path: string,
-    after: string | null,
-    idleMs: number,
-    attempt: Attempt,
-    parse: (event: ServerSentEvent) => T,
-  ): Promise<Stream<T>> {
-    // The request lives as long as the stream. The attempt ends when the stream is open.
-    const request = new AbortController();
-    const abort = (): void => request.abort();
-    attempt.signal.addEventListener('abort', abort, { once: true });
-    try {
-      const headers = { accept: 'text/event-stream', ...(after !== null && { 'last-event-id': after }) };
-      const { body } = await this.#link.send({ method: 'GET', path, headers }, attempt, request.signal);
-      if (body === null) throw malformed('a stream without a body');
-      const { environment } = this.#link;
-      return new EventStream<T>(body, { endpoint: this.endpoint, environment, idleMs, abort, parse });
-    } finally {
-      attempt.signal.removeEventListener('abort', abort);
-    }
   }
 }
 
@@ -367,7 +284,6 @@ function boundsJson(start: Key | undefined, end: Key | null | undefined): Query 
 
 const leasePath = (id: string): string => `/v1/leases/${segment(id)}`;
 const electionPath = (name: string): string => `/v1/elections/${segment(name)}`;
-const spacePath = (name: string): string => `/v1/shards/${segment(name)}`;
 
 function conditionHeaders(condition: Condition | undefined): Readonly<Record<string, string>> {
   if (condition === undefined) return {};
@@ -376,17 +292,6 @@ function conditionHeaders(condition: Condition | undefined): Readonly<Record<str
 }
 
 // --- answers -----------------------------------------------------------------
-
-function jsonOf(data: string): Json {
-  let value: unknown;
-  try {
-    value = JSON.parse(data);
-  } catch {
-    // SyntaxError, as for any other answer.
-    throw malformed('an event that is not JSON');
-  }
-  return object(value, 'an event');
-}
 
 function deleteAnswer(answer: Json): DeleteAnswer {
   return { revision: number(answer, 'revision'), deleted: number(answer, 'deleted'), ...prevOf(answer) };
@@ -406,7 +311,7 @@ function leaseInfo(json: Json): LeaseInfo {
 }
 
 function lockInfo(json: Json): LockInfo {
-  return answerOf(GROUP_CALLS.locks.get.returns, json) as LockInfo;
+  return answerOf(regularSpec('locks', 'get').returns, json) as LockInfo;
 }
 
 function memberList(json: Json): readonly MemberInfo[] {
@@ -419,5 +324,5 @@ function memberList(json: Json): readonly MemberInfo[] {
 }
 
 function electionInfo(json: Json): ElectionInfo {
-  return answerOf(GROUP_CALLS.elections.get.returns, json) as ElectionInfo;
+  return answerOf(regularSpec('elections', 'get').returns, json) as ElectionInfo;
 }

@@ -1,8 +1,10 @@
 /** Sends HTTP requests to one node with common headers, and turns failures into errors. */
 import { KvorumError } from '../../errors.ts';
-import type { Attempt } from './api.ts';
+import type { Attempt, Stream } from './api.ts';
 import type { ClientEnvironment } from '../environment.ts';
+import { EventStream } from './event-stream.ts';
 import { networkError, problemOfResponse } from './problem.ts';
+import type { ServerSentEvent } from './sse.ts';
 import { malformed, object } from './wire-json.ts';
 import type { Json } from './wire-json.ts';
 
@@ -92,6 +94,30 @@ export class HttpLink {
       throw malformed('it is not JSON');
     }
     return object(value, 'the answer');
+  }
+
+  /** Opens a stream of server-sent events. `after`: id of the last event that was read. */
+  async stream<T>(
+    path: string,
+    after: string | null,
+    idleMs: number,
+    attempt: Attempt,
+    parse: (event: ServerSentEvent) => T,
+  ): Promise<Stream<T>> {
+    // The request lives as long as the stream. The attempt ends when the stream is open.
+    const request = new AbortController();
+    const abort = (): void => request.abort();
+    attempt.signal.addEventListener('abort', abort, { once: true });
+    if (attempt.signal.aborted) abort();
+    try {
+      const headers = { accept: 'text/event-stream', ...(after !== null && { 'last-event-id': after }) };
+      const { body } = await this.send({ method: 'GET', path, headers }, attempt, request.signal);
+      if (body === null) throw malformed('a stream without a body');
+      const { environment } = this;
+      return new EventStream<T>(body, { endpoint: this.base, environment, idleMs, abort, parse });
+    } finally {
+      attempt.signal.removeEventListener('abort', abort);
+    }
   }
 }
 

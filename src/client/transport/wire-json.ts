@@ -29,6 +29,18 @@ export function object(value: unknown, what: string): Json {
   throw malformed(`${what} is not an object`);
 }
 
+/** Returns the object in the data of an event. */
+export function jsonOf(data: string): Json {
+  let value: unknown;
+  try {
+    value = JSON.parse(data);
+  } catch {
+    // SyntaxError, as for any other answer.
+    throw malformed('an event that is not JSON');
+  }
+  return object(value, 'an event');
+}
+
 export function number(json: Json, name: string): number {
   const value = json[name];
   if (typeof value === 'number' && Number.isFinite(value)) return value;
