@@ -69,6 +69,7 @@ export default defineConfig(({ mode }) => {
   return {
     test: {
       globalSetup: 'test/global-setup.ts',
+      setupFiles: 'test/own-options.ts',
       restoreMocks: true,
       unstubEnvs: true,
       unstubGlobals: true,

@@ -15,12 +15,14 @@
  * }
  */
 import './node-version.ts';
+import { checkedNode } from './checked-node.ts';
 import { createClient, createContext, type Client } from './client/client.ts';
 import { text } from './client/codec.ts';
 import { EmbeddedTransport } from './client/transport/embedded-transport.ts';
 import { HostHealth } from './client/transport/host-health.ts';
-import type { ConnectOptions } from './client/options.ts';
+import { CLIENT_OPTIONS, type ConnectOptions } from './client/options.ts';
 import { DhtAnnouncer } from './client/services/dht-announcer.ts';
+import { checkNames } from './client/calls/unknown-options.ts';
 import { KvorumError } from './errors.ts';
 import { isEtcdPath } from './etcd/gateway/paths.ts';
 import { startIsolated } from './isolate/isolated-node.ts';
@@ -170,7 +172,7 @@ export interface EmbeddedNode extends KvorumNode {
  */
 export async function startNode({ isolate = false, ...options }: NodeOptions = {}): Promise<EmbeddedNode> {
   if (typeof isolate !== 'boolean') throw new KvorumError('ERR_CONFIG', 'isolate must be true or false');
-  return withClients(isolate ? await startIsolated(options) : await startHere(options));
+  return checkedNode(withClients(isolate ? await startIsolated(options) : await startHere(options)));
 }
 
 async function startHere(options: Options): Promise<KvorumNode> {
@@ -236,7 +238,9 @@ function withClients(node: KvorumNode): EmbeddedNode {
     await closeNode(given);
   };
   return Object.assign(node, {
-    client: ({ as: principal, ...options }: EmbeddedClientOptions = {}): Client => {
+    client: (given: EmbeddedClientOptions = {}): Client => {
+      checkNames('node.client', given, { ...CLIENT_OPTIONS, as: 1 });
+      const { as: principal, ...options } = given;
       if (closing !== null) throw new KvorumError('ERR_CLOSED', 'the node is closed');
       const called = principal === undefined ? node : restrictNode(node, principal);
       const transport = new EmbeddedTransport(called, () => clients.delete(client));

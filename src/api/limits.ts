@@ -3,6 +3,7 @@
  * line all use these values, so they accept the same arguments. Limits on the replicated state are
  * in machine/limits.ts.
  */
+export * from './call-table/client-limits.ts';
 
 const HOUR_MS = 3_600_000;
 
@@ -10,8 +11,6 @@ const HOUR_MS = 3_600_000;
 
 export const DEFAULT_TIMEOUT_MS = 4000;
 export const MAX_TIMEOUT_MS = 60_000;
-/** Name of a lock, an election, a barrier, a counter, a service or an instance. */
-export const MAX_NAME_BYTES = 512;
 /** Items of one page: keys, versions, leases, locks, counters, services or events. */
 export const MAX_PAGE = 1000;
 /** Items of one page of keys, versions or summaries, unless the caller sets `limit`. */
@@ -25,13 +24,6 @@ export const MAX_TXN_OPERATIONS = 128;
 
 // Leases, locks, elections and barriers.
 
-/** Shortest lifetime of a lease, a join token or a DHT record. */
-export const MIN_TTL_MS = 1000;
-/** Longest TTL of a lease, and so of a key. */
-export const MAX_TTL_MS = 24 * HOUR_MS;
-export const DEFAULT_TTL_MS = 15_000;
-/** Longest wait in a queue in one call. The client waits longer with several calls. */
-export const MAX_WAIT_MS = 60_000;
 /** Longest lock delay, which bounds the time for which a lost holder blocks its lock. */
 export const MAX_LOCK_DELAY_MS = HOUR_MS;
 export const MAX_PERMITS = 10_000;
@@ -41,8 +33,6 @@ export const MAX_TEXT_BYTES = 4096;
 
 // Services and shard spaces.
 
-/** Weight of an instance of a service or of a shard space. */
-export const MAX_WEIGHT = 1000;
 export const MAX_SPACE_BYTES = 128;
 /** Name, address and version of an instance of a shard space together. */
 export const MAX_INSTANCE_BYTES = 1024;

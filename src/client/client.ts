@@ -54,6 +54,7 @@ import type { ShardSpaceInfo } from './shards/messages.ts';
 import { listSpaces, ShardSpace } from './shards/space.ts';
 import { txnRequest, txnResult } from './txn.ts';
 import type { Operation, Transaction, TransactionResult } from './txn.ts';
+import { ACQUIRE, CALL, checkCalls, OBSERVE } from './calls/unknown-options.ts';
 import { openWatch } from './watch.ts';
 import type { ResyncBatch, Watch, WatchBatch, WatchOptions } from './watch.ts';
 
@@ -523,6 +524,34 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     }
   }
 }
+
+const SPAN = { prefix: 1, start: 1, end: 1 } as const;
+const READ = { ...CALL, consistency: 1, revision: 1 } as const;
+const LIST = { ...READ, ...SPAN, limit: 1, cursor: 1 } as const;
+const WRITE = { ...CALL, condition: 1, prev: 1 } as const;
+
+// `withLock` and `withElection` pass their options to calls that check them.
+checkCalls(Client.prototype, {
+  get: [1, READ],
+  put: [2, { ...WRITE, lease: 1, ttl: 1, contentType: 1 }],
+  delete: [1, WRITE],
+  deleteRange: [1, CALL],
+  list: [0, LIST],
+  keys: [0, LIST],
+  count: [0, { ...READ, ...SPAN }],
+  entries: [0, { ...READ, ...SPAN, limit: 1 }],
+  txn: [1, CALL],
+  watch: [0, { ...OBSERVE, ...SPAN, key: 1, from: 1, initial: 1, prev: 1, filter: 1, resync: 1, progress: 1 }],
+  lease: [0, { ...CALL, ttl: 1, owner: 1 }],
+  leaseInfo: [1, CALL],
+  leases: [0, { ...CALL, after: 1 }],
+  revoke: [1, CALL],
+  lock: [1, { ...ACQUIRE, delay: 1, mode: 1 }],
+  semaphore: [2, { ...ACQUIRE, delay: 1 }],
+  shardSpaces: [0, CALL],
+  cluster: [0, CALL],
+  compact: [1, CALL],
+});
 
 /**
  * @internal Creates a client from existing transports, one for each endpoint.

@@ -13,8 +13,9 @@ import { FetchTransport } from './transport/fetch-transport.ts';
 import { fromEnvironment } from './from-environment.ts';
 import { baseUrlOf } from './transport/http-link.ts';
 import type { Fetch } from './transport/http-link.ts';
-import type { ConnectOptions } from './options.ts';
+import { CONNECT_OPTIONS, type ConnectOptions } from './options.ts';
 import { isStreamEndpoint, peerAddressOf, StreamEndpoints, streamEndpoint } from './transport/stream-endpoints.ts';
+import { checkNames } from './calls/unknown-options.ts';
 
 /**
  * Creates a client of the cluster at `endpoints`: the base URLs of one or more nodes, in any order.
@@ -44,6 +45,7 @@ import { isStreamEndpoint, peerAddressOf, StreamEndpoints, streamEndpoint } from
  * }
  */
 export function connect(endpoints?: string | readonly string[], given: ConnectOptions = {}): Client {
+  checkNames('connect', given, CONNECT_OPTIONS);
   const { endpoints: named, options } =
     endpoints === undefined ? fromEnvironment(given) : { endpoints, options: given };
   const texts = [named].flat().map((endpoint: unknown) => {

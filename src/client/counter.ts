@@ -1,6 +1,7 @@
 /** Counters. */
 import type { ClientContext } from './client-context.ts';
 import type { CallOptions } from './options.ts';
+import { CALL, checkCalls } from './calls/unknown-options.ts';
 
 /** A counter: an integer that all clients can add to. A retried addition counts once. */
 export class Counter {
@@ -39,3 +40,5 @@ export class Counter {
     return deleted;
   }
 }
+
+checkCalls(Counter.prototype, { add: [1, CALL], get: [0, CALL], delete: [0, CALL] });

@@ -4,6 +4,7 @@ import type { ClientContext } from './client-context.ts';
 import type { CallOptions } from './options.ts';
 import { observe } from './calls/subscription.ts';
 import type { ObserveOptions, Subscription } from './calls/subscription.ts';
+import { CALL, checkCalls, OBSERVE } from './calls/unknown-options.ts';
 
 export class Members {
   readonly #context: ClientContext;
@@ -46,3 +47,5 @@ export class Members {
     );
   }
 }
+
+checkCalls(Members.prototype, { list: [0, CALL], upgrade: [0, CALL], watch: [0, OBSERVE] });

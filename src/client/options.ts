@@ -5,6 +5,7 @@ import type { BackoffOptions } from './calls/backoff.ts';
 import type { Duration } from './duration.ts';
 import type { ClientEnvironment } from './environment.ts';
 import type { Fetch } from './transport/http-link.ts';
+import type { OptionNames } from './calls/unknown-options.ts';
 
 /** Options of `connect`. */
 export interface ConnectOptions {
@@ -72,6 +73,31 @@ export interface ConnectOptions {
   /** Clock, timers and random numbers, for tests. Default: the real ones. */
   readonly environment?: ClientEnvironment | undefined;
 }
+
+const BACKOFF: OptionNames<BackoffOptions> = { baseMs: 1, maxMs: 1 };
+
+/** Options of every client, also of one in the process of its node. */
+export const CLIENT_OPTIONS = {
+  timeout: 1,
+  attemptTimeout: 1,
+  closeTimeout: 1,
+  sessionTtl: 1,
+  sessionWindow: 1,
+  owner: 1,
+  backoff: BACKOFF,
+  environment: 1,
+} as const;
+
+export const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
+  ...CLIENT_OPTIONS,
+  token: 1,
+  secret: 1,
+  name: 1,
+  preferLeader: 1,
+  discover: 1,
+  tracer: 1,
+  fetch: 1,
+};
 
 /** Options of every call. */
 export interface CallOptions {

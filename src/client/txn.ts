@@ -26,6 +26,7 @@ import { entriesOf, entryOrNull, keyEntryOf } from './entry.ts';
 import type { Entry, KeyEntry } from './entry.ts';
 import { KvorumError } from '../errors.ts';
 import { invalidOption } from './invalid-option.ts';
+import { checkNames } from './calls/unknown-options.ts';
 
 // --- conditions ----------------------------------------------------------------------------------
 
@@ -176,10 +177,12 @@ export function put<I>(
   written: I,
   options: Pick<PutOperation, 'lease' | 'prev' | 'contentType'> = {},
 ): PutOperation<I> {
+  checkNames('txn.put', options, { lease: 1, prev: 1, contentType: 1 });
   return { type: 'put', key, value: written, ...options };
 }
 
 export function del(key: Key, options: Pick<DeleteOperation, 'prev'> = {}): DeleteOperation {
+  checkNames('txn.del', options, { prev: 1 });
   return { type: 'delete', key, ...options };
 }
 
@@ -211,6 +214,7 @@ export function range(
 export function range(
   span: KeySpan & { readonly limit?: number | undefined; readonly keysOnly?: boolean | undefined },
 ): RangeOperation {
+  checkNames('txn.range', span, { prefix: 1, start: 1, end: 1, limit: 1, keysOnly: 1 });
   const { limit, keysOnly = false, ...keys } = span;
   return { type: 'range', span: keys, limit, keysOnly };
 }

@@ -48,6 +48,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/isolate/', layer: 5 },
   { path: 'src/testing/', layer: 5 },
   { path: 'src/kit/', layer: 5 },
+  { path: 'src/checked-node.ts', layer: 5 },
   { path: 'src/index.ts', layer: 5 },
   { path: 'cmd/', layer: 6 },
   { path: 'bench/', layer: 6 },
@@ -119,6 +120,11 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
     from: 'src/client/stream/',
     to: 'src/node/remote/',
     reason: 'both ends of the protocol between a node and its callers are one module',
+  },
+  {
+    from: 'src/index.ts',
+    to: 'src/checked-node.ts',
+    reason: 'entry point: the node that startNode() returns warns of unknown options',
   },
   {
     from: 'src/index.ts',

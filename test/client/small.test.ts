@@ -72,8 +72,8 @@ test('outside of src/client only the call table, limits and five small modules a
     .filter((file) => !file.startsWith('src/client/'));
   // Not src/api/fields.ts, which has the texts of the OpenAPI document.
   expect(outside.toSorted()).toEqual([
+    'src/api/call-table/client-limits.ts',
     'src/api/call-table/routed-groups.ts',
-    'src/api/limits.ts',
     'src/api/regular-calls.ts',
     'src/duration.ts',
     'src/errors.ts',

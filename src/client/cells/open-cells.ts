@@ -8,8 +8,9 @@ import { text } from '../codec.ts';
 import { durationMs } from '../duration.ts';
 import { sleep } from '../environment.ts';
 import { fromEnvironment } from '../from-environment.ts';
-import type { ConnectOptions } from '../options.ts';
+import { CONNECT_OPTIONS, type ConnectOptions } from '../options.ts';
 import type { Discovery } from '../transport/endpoints.ts';
+import { checkNames } from '../calls/unknown-options.ts';
 import { checkComplete, checkDistinct, checkIsCell, checkOneCluster, checkOneSet } from './cell-checks.ts';
 import { CellDirectory } from './cell-directory.ts';
 import type { CellGroup } from './cell-directory.ts';
@@ -23,6 +24,7 @@ import { Cells } from './cells.ts';
 
 /** Implements `connectCells`. */
 export function connectCells(given: CellEndpoints | undefined, chosen: ConnectOptions): Promise<Cells> {
+  checkNames('connectCells', chosen, CONNECT_OPTIONS);
   const cells = given === undefined ? parseCells(cellsVariable()) : listOf(given);
   const options = given === undefined ? fromEnvironment(chosen, cells.flat()).options : chosen;
   return openCells(openersOf(cells, options), options);

@@ -2,7 +2,7 @@
  * Acquisition of locks, semaphores, elections and barriers: a client waits in a queue, and holds
  * the grant by a lease. Each grant has a fencing token.
  */
-import { DEFAULT_TTL_MS, MAX_WAIT_MS } from '../../api/limits.ts';
+import { DEFAULT_TTL_MS, MAX_WAIT_MS } from '../../api/call-table/client-limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Attempt, ClientTransport, Grant, GrantRequest } from '../transport/api.ts';
 import { Backoff } from '../calls/backoff.ts';

@@ -3,6 +3,7 @@ import { invalidOption } from '../invalid-option.ts';
 import type { BarrierInfo } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
+import { ACQUIRE, CALL, checkCalls } from '../calls/unknown-options.ts';
 import { passBarrier } from './acquire.ts';
 import type { AcquireOptions } from './acquire.ts';
 
@@ -46,3 +47,5 @@ export class Barrier {
     );
   }
 }
+
+checkCalls(Barrier.prototype, { enter: [0, ACQUIRE], look: [0, CALL] });

@@ -3,6 +3,7 @@ import type { ElectionInfo } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { Duration } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
+import { ACQUIRE, CALL, checkCalls, OBSERVE } from '../calls/unknown-options.ts';
 import { acquire, HoldHandle } from './acquire.ts';
 import type { AcquireOptions, Hold, HoldCalls } from './acquire.ts';
 import { observe } from '../calls/subscription.ts';
@@ -42,6 +43,8 @@ class TermHandle extends HoldHandle implements Term {
     return this.close();
   }
 }
+
+checkCalls(TermHandle.prototype, { proclaim: [1, CALL] });
 
 export class Election {
   readonly name: string;
@@ -99,3 +102,5 @@ export class Election {
     );
   }
 }
+
+checkCalls(Election.prototype, { campaign: [0, { ...ACQUIRE, value: 1 }], leader: [0, CALL], observe: [0, OBSERVE] });

@@ -2,7 +2,7 @@
  * Leases for keys with a TTL (`put` with `ttl`). The client does not renew them for its own sake,
  * and they outlive it.
  */
-import { MAX_TTL_MS, MIN_TTL_MS } from '../../api/limits.ts';
+import { MAX_TTL_MS, MIN_TTL_MS } from '../../api/call-table/client-limits.ts';
 import type { Calls, RunOptions } from '../calls/caller.ts';
 import { leaseNow } from '../environment.ts';
 import { invalidOption } from '../invalid-option.ts';

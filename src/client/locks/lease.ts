@@ -1,5 +1,5 @@
 /** Leases that renew themselves. */
-import { DEFAULT_TTL_MS } from '../../api/limits.ts';
+import { DEFAULT_TTL_MS } from '../../api/call-table/client-limits.ts';
 import { KvorumError } from '../../errors.ts';
 import type { LeaseAnswer } from '../transport/api.ts';
 import type { RunOptions, Send } from '../calls/caller.ts';

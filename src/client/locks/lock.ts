@@ -4,6 +4,7 @@ import type { ClientContext } from '../client-context.ts';
 import { durationMs } from '../duration.ts';
 import type { Duration } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
+import { CALL, checkCalls } from '../calls/unknown-options.ts';
 import { acquire, HoldHandle } from './acquire.ts';
 import type { AcquireOptions, Hold, HoldCalls } from './acquire.ts';
 
@@ -101,3 +102,9 @@ export class Locks {
     return broken;
   }
 }
+
+checkCalls(Locks.prototype, {
+  get: [1, CALL],
+  list: [0, { ...CALL, prefix: 1, after: 1 }],
+  break: [1, { ...CALL, token: 1 }],
+});

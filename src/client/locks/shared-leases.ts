@@ -5,7 +5,7 @@
  * A put takes any lease that ends in that last eighth. So the ends of the leases keep a distance,
  * and there are few hundred at most, however many puts and different TTLs there are.
  */
-import { MAX_TTL_MS } from '../../api/limits.ts';
+import { MAX_TTL_MS } from '../../api/call-table/client-limits.ts';
 import { KvorumError } from '../../errors.ts';
 
 export interface LeaseCalls {

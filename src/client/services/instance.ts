@@ -3,7 +3,7 @@
  * value and a lease. So instances have all properties of keys: they can be watched, are written
  * once, and disappear with their lease.
  */
-import { MAX_NAME_BYTES, MAX_WEIGHT } from '../../api/limits.ts';
+import { MAX_NAME_BYTES, MAX_WEIGHT } from '../../api/call-table/client-limits.ts';
 import { invalidOption } from '../invalid-option.ts';
 import { textOf, utf8 } from '../bytes.ts';
 

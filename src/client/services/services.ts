@@ -5,11 +5,13 @@ import type { Duration } from '../duration.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { CallOptions } from '../options.ts';
 import { Subscription } from '../calls/subscription.ts';
+import { CALL, checkCalls, OBSERVE, type OptionNames } from '../calls/unknown-options.ts';
+import type { HealthCheck } from './check.ts';
 import type { ServiceSummary } from './service-catalog.ts';
 import { checkName, instanceKey } from './instance.ts';
 import type { ServiceView } from './instance.ts';
 import { Picker } from './picker.ts';
-import type { PickOptions } from './picker.ts';
+import type { EjectionOptions, PickOptions } from './picker.ts';
 import { loadRegistrations } from './registration-loader.ts';
 import type { Registration, RegisterOptions } from './registration.ts';
 import { listServices, listInstances, watchInstances } from './instance-list.ts';
@@ -125,3 +127,36 @@ export class Services {
     return new Picker(this.#context, name, options);
   }
 }
+
+const CHECK: OptionNames<HealthCheck> = { http: 1, tcp: 1, run: 1, ttl: 1, interval: 1, timeout: 1, failures: 1 };
+const EJECTION: OptionNames<EjectionOptions> = {
+  consecutiveFailures: 1,
+  failureRatio: 1,
+  minRequests: 1,
+  time: 1,
+  maxTime: 1,
+};
+
+checkCalls(Services.prototype, {
+  register: [
+    1,
+    {
+      ...CALL,
+      address: 1,
+      instance: 1,
+      version: 1,
+      weight: 1,
+      metadata: 1,
+      node: 1,
+      ttl: 1,
+      lease: 1,
+      check: CHECK,
+      checker: 1,
+    },
+  ],
+  list: [1, { ...CALL, consistency: 1, passing: 1 }],
+  names: [0, { ...CALL, consistency: 1 }],
+  watch: [1, { ...OBSERVE, passing: 1 }],
+  deregister: [2, CALL],
+  pick: [1, { signal: 1, decay: 1, failureCost: 1, ejection: EJECTION, healthOf: 1 }],
+});

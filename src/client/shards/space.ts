@@ -5,6 +5,7 @@ import type { ClientContext } from '../client-context.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { CallOptions } from '../options.ts';
 import { Subscription } from '../calls/subscription.ts';
+import { CALL, checkCalls } from '../calls/unknown-options.ts';
 import type { ShardInstance } from './instance.ts';
 import type { ShardMap, ShardSpaceInfo, ShardSpaceSettings } from './messages.ts';
 import { checkText } from './options.ts';
@@ -184,6 +185,39 @@ export class ShardSpace {
     return this.#context.caller.run('write', runOptions(options), send);
   }
 }
+
+const SETTINGS = { ...CALL, drainTimeout: 1, stabilizationTime: 1, maxMovingRatio: 1 } as const;
+
+checkCalls(ShardSpace.prototype, {
+  join: [
+    0,
+    {
+      ...CALL,
+      address: 1,
+      instance: 1,
+      version: 1,
+      weight: 1,
+      ttl: 1,
+      drainTimeout: 1,
+      shards: 1,
+      onAcquire: 1,
+      worker: 1,
+      onError: 1,
+      onClock: 1,
+    },
+  ],
+  route: [2, CALL],
+  owner: [1, CALL],
+  shardOf: [1, CALL],
+  watch: [0, { signal: 1 }],
+  get: [0, CALL],
+  create: [0, { ...SETTINGS, shards: 1 }],
+  configure: [0, SETTINGS],
+  delete: [0, CALL],
+  move: [2, CALL],
+  pause: [0, CALL],
+  resume: [0, CALL],
+});
 
 /** Lists the shard spaces, ordered by name. */
 export function listSpaces(context: ClientContext, options: LookupOptions): Promise<readonly ShardSpaceInfo[]> {
