@@ -107,7 +107,8 @@ const CHECKS: Readonly<Record<string, Check>> = {
 
   answers: ({ nodes, members, clearText }) => {
     const missing = members.filter(({ name }) => nodes.every(({ cluster }) => cluster.name !== name));
-    if (missing.length === 0) return `${nodes.length} nodes`;
+    const unmeasured = nodes.flatMap(({ cluster, metrics }) => (metrics === null ? [cluster] : []));
+    if (missing.length + unmeasured.length === 0) return `${nodes.length} nodes`;
     const skipped = missing.filter(({ name }) => clearText.includes(name));
     const silent = missing.filter((member) => !skipped.includes(member));
     const problems: Problem[] = [];
@@ -116,6 +117,10 @@ const CHECKS: Readonly<Record<string, Check>> = {
     if (skipped.length > 0) {
       const message = `${names(skipped)}: not checked, the token would cross the network in clear text`;
       problems.push(warn(message, `advertise an https:// address: ${TLS}`));
+    }
+    if (unmeasured.length > 0) {
+      const message = `${names(unmeasured)}: sent no metrics, so progress and disk are not checked`;
+      problems.push(warn(message, 'check that `GET /metrics` answers with this token'));
     }
     return problems;
   },

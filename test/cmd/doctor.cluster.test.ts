@@ -56,6 +56,13 @@ test('the term of a stalled member does not hide the leader of the others', () =
   expect(examine(nodes, NOW).find(({ check }) => check === 'leader')).toMatchObject({ level: 'ok' });
 });
 
+test('a node without metrics does not pass for healthy', () => {
+  const findings = examine([...healthy.slice(0, 2), { ...node('n3'), metrics: null }], NOW);
+  expect(findings.filter(({ level }) => level !== 'ok')).toMatchObject([
+    { check: 'answers', message: 'n3: sent no metrics, so progress and disk are not checked' },
+  ]);
+});
+
 test('nodes of different clusters are a failure that names the clusters', () => {
   const other = node('n4');
   const nodes = [...healthy, { ...other, cluster: { ...other.cluster, clusterId: '8' } }];
