@@ -215,7 +215,7 @@ class Raft implements RaftCore {
 
   status(): RaftStatus {
     const { id, options, term, vote, role, leader, commit, log, applying, leadership, ticks } = this.#state;
-    const { configuration, configurations, configurationCommitted, diskStalled, writes } = this.#state;
+    const { configuration, configurations, configurationCommitted, writes } = this.#state;
     return {
       id,
       group: options.group,
@@ -229,7 +229,6 @@ class Raft implements RaftCore {
       lastIndex: log.lastIndex,
       persistedIndex: log.persisted,
       persistedTerm: writes.term,
-      isDiskStalled: diskStalled,
       uncommittedBytes: leadership?.uncommitted.total ?? 0,
       configuration,
       configurationIndex: configurations.currentIndex,

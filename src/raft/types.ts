@@ -457,8 +457,6 @@ export interface RaftStatus {
   readonly persistedIndex: number;
   /** Term on disk. While it is behind `term`, this node sends nothing. */
   readonly persistedTerm: number;
-  /** The disk has not finished a write of the log for an election time-out. */
-  readonly isDiskStalled: boolean;
   readonly uncommittedBytes: number;
   /** Newest configuration in the log. It is in force whether or not it is committed. */
   readonly configuration: Configuration;

@@ -57,7 +57,6 @@ function fake({ id = '1', status = {}, log = [], durable = log, term = 1, vote =
       lastIndex,
       persistedIndex: lastIndex,
       persistedTerm: 0,
-      isDiskStalled: false,
       uncommittedBytes: 0,
       configuration: THREE,
       configurationIndex: 0,
