@@ -107,8 +107,18 @@ const GROUPS: Readonly<Record<keyof CallGroups, Calls>> = {
   }),
 };
 
+/** View → its node. */
+const nodes = new WeakMap<KvorumNode, KvorumNode>();
+
 export function checkedNode<N extends KvorumNode>(node: N): N {
-  return viewOf(node, 'node', DIRECT, GROUPS);
+  const view = viewOf(node, 'node', DIRECT, GROUPS);
+  nodes.set(view, node);
+  return view;
+}
+
+/** Returns the node behind a view, for a server whose callers have checked their options. */
+export function uncheckedNode(view: KvorumNode): KvorumNode {
+  return nodes.get(view) ?? view;
 }
 
 /** Returns a proxy, since the node has private fields and its owner may replace its methods. */

@@ -1,5 +1,6 @@
 /** Worker thread of a node, started by `startNode({ isolate: true })`. */
 import { parentPort, workerData, type MessagePort } from 'node:worker_threads';
+import { uncheckedNode } from '../checked-node.ts';
 import { startNode } from '../index.ts';
 import { realEnvironment } from '../node/platform/env.ts';
 import { ANSWER, METHOD, STATE_ID } from '../node/remote/protocol.ts';
@@ -48,7 +49,7 @@ async function run(port: MessagePort, { options, log }: WorkerData): Promise<voi
     port.unref();
     return;
   }
-  session = serve(port, node);
+  session = serve(port, uncheckedNode(node));
   const { name, id, clusterId, address, url, limits } = node;
   const metrics = node.registry as Metrics;
   post({

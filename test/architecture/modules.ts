@@ -158,6 +158,11 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
   },
   {
     from: 'src/isolate/',
+    to: 'src/checked-node.ts',
+    reason: 'options are checked in the thread of the caller, and not again in that of the node',
+  },
+  {
+    from: 'src/isolate/',
     to: 'src/index.ts',
     reason: 'the thread uses the same entry point, and no module imports the file that the thread runs',
   },
