@@ -13,8 +13,8 @@ export const STEP_WEIGHT = 512 * 1024;
 /** Weight of an entry without its key and value: its objects in memory. */
 export const ENTRY_WEIGHT = 320;
 
-/** Unsent bytes that a stream may have while the budget is used up, before its last write. */
-const MIN_UNSENT_BYTES = 4 * 1024;
+/** Unsent bytes of a stream that do not count, so that a small event needs no bookkeeping. */
+const FREE_UNSENT_BYTES = 4 * 1024;
 
 /** Returns the memory of an entry in bytes. It also measures the work of encoding the entry. */
 export function weightOf(entry: KvEntry | KeyEntry): number {
@@ -55,7 +55,7 @@ export class Pace {
 
 export interface Sink {
   readonly writableLength: number;
-  write(chunk: Uint8Array | string, callback: () => void): boolean;
+  write(chunk: Uint8Array | string, callback?: () => void): boolean;
   cork(): void;
   uncork(): void;
 }
@@ -85,11 +85,15 @@ export class Outflow {
 
   /** Returns false if the writer must wait for `onDrain`. */
   write(chunk: Uint8Array | string): boolean {
+    if (this.#sink.writableLength + chunk.length <= FREE_UNSENT_BYTES) {
+      this.#sink.write(chunk);
+      return !this.#isLagging;
+    }
     this.#pendingWrites++;
     const hasSpace = this.#sink.write(chunk, this.#onWritten);
     const unsent = this.#sink.writableLength;
     this.#hold.resize(unsent);
-    if (!hasSpace || (unsent > MIN_UNSENT_BYTES && !this.#budget.hasRoom)) this.#isLagging = true;
+    if (!hasSpace || (unsent > FREE_UNSENT_BYTES && !this.#budget.hasRoom)) this.#isLagging = true;
     return !this.#isLagging;
   }
 

@@ -285,20 +285,23 @@ export async function* jsonOf(
   [before, after]: readonly [string, string],
 ): AsyncIterable<readonly Uint8Array[]> {
   let text = before;
+  // A part waits for what follows it, so that a message with one part is one chunk of HTTP.
+  let chunks: Uint8Array[] = [];
   for (const piece of jsonPieces(layoutOf(name), message as Fields)) {
     if (typeof piece !== 'string') {
       for await (const part of piece.list.parts(pace)) {
-        yield [Buffer.from(text), part.json(piece.field)];
-        text = ',';
+        const next = [Buffer.from(text), part.json(piece.field)];
+        if (chunks.length > 0) yield chunks;
+        [chunks, text] = [next, ','];
       }
       text = '';
     } else if ((text += piece).length >= STEP_WEIGHT) {
-      yield [Buffer.from(text)];
-      text = '';
+      yield [...chunks, Buffer.from(text)];
+      [chunks, text] = [[], ''];
       await pace.spend(STEP_WEIGHT);
     }
   }
-  yield [Buffer.from(text + after)];
+  yield [...chunks, Buffer.from(text + after)];
 }
 
 function* jsonPieces({ fields }: Layout, message: Readonly<Fields>): Iterable<string | ListPiece> {

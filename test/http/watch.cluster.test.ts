@@ -5,6 +5,7 @@ import { KvorumError } from '../../src/errors.ts';
 import type { KvEntry } from '../../src/kv/types.ts';
 import type { NodeAccess } from '../../src/api/access.ts';
 import type { WatchBatch, WatchOptions } from '../../src/api/coordination.ts';
+import { LAZILY } from '../../src/node/api/watch/long-batch.ts';
 import { FakeWatch } from './fake-coordination.ts';
 import { FakeNode } from './fake-node.ts';
 import { eventually, serve, Wire } from './wire.ts';
@@ -27,7 +28,9 @@ const put = (key: string, revision: number, value?: string | Uint8Array): WatchB
 const id = (revision: number): string => Buffer.from(`1.${revision}`).toString('base64url');
 
 function optionsOf(node: FakeNode): WatchOptions {
-  const { signal, ...options } = node.calls.at(-1)!.options as WatchOptions;
+  const given = node.calls.at(-1)!.options as WatchOptions & { [LAZILY]: unknown };
+  const { signal, [LAZILY]: isLazy, ...options } = given;
+  expect(isLazy).toBe(true);
   expect(signal).toBeInstanceOf(AbortSignal);
   return options;
 }

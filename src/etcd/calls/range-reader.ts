@@ -182,7 +182,11 @@ class PagedRead {
   }
 
   async #reserve(from: string): Promise<void> {
+    const before = this.#reserved;
     this.hold.release();
+    // The next attempt needs a hold, if a compaction ends this one.
+    this.hold = this.#budget.hold(0);
+    this.#reserved = 0;
     const estimate = new SizeEstimate(this.#step, this.#mayPack);
     for (let cursor: string | null = from; cursor !== null && estimate.wanted > 0;) {
       const page: ListAnswer = await this.#nextPage(estimate, cursor, { keysOnly: true, sizes: true });
@@ -190,9 +194,10 @@ class PagedRead {
       cursor = page.nextCursor;
     }
     // If an estimate was too low, the next one at least doubles.
-    this.#reserved = Math.max(estimate.weight, 2 * this.#reserved, 2 * SMALL_ANSWER_BYTES);
+    const bytes = Math.max(estimate.weight, 2 * before, 2 * SMALL_ANSWER_BYTES);
     try {
-      this.hold = await this.#budget.reserve(this.#reserved, { signal: this.#call.signal });
+      this.hold = await this.#budget.reserve(bytes, { signal: this.#call.signal });
+      this.#reserved = bytes;
     } catch (error) {
       if (!KvorumError.is(error, 'ERR_TOO_LARGE')) throw error;
       throw new EtcdError('RESOURCE_EXHAUSTED', `kvorum: ${error.message}, with a limit`, { cause: error });

@@ -71,6 +71,13 @@ test.each([5000, 50_000])('one step converts the same number of %i keys', async 
   expect(steps.reduce((sum, each) => sum + each)).toBe(2 * count);
 });
 
+test('JSON with one part is written at once, for clients that parse each chunk of HTTP', async () => {
+  const kvs = asLong([20_000], () => 1, keyValueOf);
+  const writes: unknown[] = [];
+  for await (const chunks of jsonOf('RangeResponse', { kvs, count: 1 }, newPace(), ['', '\n'])) writes.push(chunks);
+  expect(writes).toHaveLength(1);
+});
+
 test('a large value is sent from its own memory', async () => {
   const item = keyValueOf(20_000);
   const kvs = asLong(
