@@ -24,6 +24,9 @@ const folder = process.argv[2] ?? join(root, 'dist', 'cmd');
 const START = join(root, 'cmd', 'commands', 'start.ts');
 const LIBRARY = '../../src/index.ts';
 
+/** Small modules that every command with a client loads. */
+const CLIENT_BASE = /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|name-addresses)\.ts$/u;
+
 const common = {
   platform: 'node',
   external: NATIVE,
@@ -62,7 +65,7 @@ async function bundleCommands(): Promise<RolldownOutput['output']> {
       // Otherwise each small module that several parts share gets a file of its own.
       codeSplitting: {
         groups: [
-          { name: 'client-base', test: /src[\\/]client[\\/][\w-]+\.ts$/u, minShareCount: 2, maxModuleSize: 4096 },
+          { name: 'client-base', test: CLIENT_BASE, minShareCount: 2, maxModuleSize: 4096 },
           { name: 'feature-level', test: /src[\\/]machine[\\/]feature-level\.ts$/u },
           { name: 'state-machine', test: /[\\/]src[\\/](?:kv|machine)[\\/].+\.ts$/u, minShareCount: 2 },
         ],
