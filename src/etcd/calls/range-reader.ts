@@ -62,7 +62,13 @@ export async function answerRange(
     read.hold.release();
     return plainResponse(call, step, { revision, count, more, entries: selection.entries });
   }
-  return new LongResponse({ header: call.header(revision), kvs: longList(selection.parts), more, count }, read.hold);
+  try {
+    const kvs = longList(await selection.parts());
+    return new LongResponse({ header: call.header(revision), kvs, more, count }, read.hold);
+  } catch (error) {
+    read.hold.release();
+    throw error;
+  }
 }
 
 function plainResponse(call: Call, step: NestedRange, answer: RangeAnswer): ResponseOf<'Range'> {

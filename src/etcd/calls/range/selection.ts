@@ -14,8 +14,11 @@ import { ENTRY_BYTES, keyValueOf, sizeOf, type Entry } from '../key-values.ts';
 const MAX_RANGE_BYTES = 512 * 1024 * 1024;
 
 /** Weight of a comparison, and the bytes of values that weigh one more. */
-const COMPARISON_WEIGHT = 16;
+const COMPARISON_WEIGHT = 64;
 const COMPARED_BYTES = 16;
+
+/** Parts that one step cuts from the entries. */
+const CUTS_A_STEP = 8;
 
 const KVS = layoutOf('RangeResponse').fields.find(({ name }) => name === 'kvs')!;
 
@@ -88,8 +91,16 @@ export class Selection extends PageTaker {
     this.#newPace = newPace;
   }
 
-  get parts(): Iterable<RangePart> {
-    return this.isPacked ? this.#packed : this.#partsOfEntries();
+  /** Cuts in steps, because sorted entries lie all over the memory. */
+  async parts(): Promise<RangePart[]> {
+    if (this.isPacked) return this.#packed;
+    const parts: RangePart[] = [];
+    const pace = this.#newPace();
+    for (const part of this.#partsOfEntries()) {
+      parts.push(part);
+      await pace.spend(part.weight / CUTS_A_STEP);
+    }
+    return parts;
   }
 
   protected take(entry: Entry): void {
