@@ -237,7 +237,8 @@ export class Budget {
   /** Returns the error of a call that has waited for the budget until its deadline. */
   late(): KvorumError {
     const cause = this.hasRoom && this.#reservedBytes === 0 ? 'other large requests' : 'memory that other answers take';
-    return new KvorumError('ERR_OVERLOADED', `the call has waited for ${cause} until its time-out; retry later`);
+    const message = `the call has waited for ${cause} until its time-out; retry later`;
+    return new KvorumError('ERR_OVERLOADED', message, { details: { hasWaited: true } });
   }
 
   #schedule(): void {

@@ -118,3 +118,11 @@ test.each([
 ])('the default budget follows from %s', (_, memory, expected) => {
   expect(defaultBudgetBytes(memory)).toBe(expected);
 });
+
+test('a task that serves all callers does not wait behind their steps', async () => {
+  const time = new VirtualTime();
+  const budget = budgetOn(time);
+  let steps = 0;
+  for (let caller = 0; caller < 100; caller++) void budget.turn().then(() => steps++);
+  expect(await time.settle(budget.sharedTurn().then(() => steps))).toBeLessThanOrEqual(1);
+});

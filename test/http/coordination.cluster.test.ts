@@ -215,7 +215,7 @@ const ACQUIRE_FAULTS: readonly [string, object][] = [
   ['ttl', { ttl: 0 }],
   ['ttl', { ttl: '25h' }],
   ['ttl', { ttl: 'soon' }],
-  ['ttl', { ttl: 1500.5 }],
+  ['ttl', { ttl: '1,5s' }],
   ['ttl', { lease: '41', ttl: '15s' }],
   ['wait', { wait: '61s' }],
   ['wait', { wait: -1 }],

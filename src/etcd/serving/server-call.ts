@@ -33,6 +33,9 @@ type AnyHandler = (input: object, call: ServerCall) => object | undefined | Prom
 /** Default time limit of the node's calls. A later deadline does not extend it. */
 const NODE_TIMEOUT_MS = 4000;
 
+/** Methods that make at most one write. They wait for the budget until their own deadline. */
+const PATIENT: ReadonlySet<string> = new Set(['Range', 'Put', 'DeleteRange', 'Txn']);
+
 /** Longest delay that a timer can have. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
@@ -419,9 +422,27 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     const handler = this.server.handlers[name] as AnyHandler | undefined;
     if (handler === undefined) throw new EtcdError('UNIMPLEMENTED', `unknown method ${name} for service ${service}`);
     this.#isStarted = true;
-    const result = Promise.resolve(this.#pass.run(() => handler(input, this)));
+    const run = (): Promise<object | undefined> => Promise.resolve(this.#pass.run(() => handler(input, this)));
+    const result = PATIENT.has(name) ? this.#runPatiently(run) : run();
     this.#isRunning = true;
     this.#answerWith(result);
+  }
+
+  /**
+   * Repeats a call that has waited for the node's budget in vain, and so had no effect. A longer
+   * time-out of the node would also delay the error of a member without a leader.
+   */
+  async #runPatiently(run: () => Promise<object | undefined>): Promise<object | undefined> {
+    const until =
+      this.#deadline === Infinity ? performance.now() + this.server.gate.timing.requestTimeoutMs : this.#deadline;
+    for (;;) {
+      try {
+        return await run();
+      } catch (error) {
+        const hasWaited = KvorumError.is(error, 'ERR_OVERLOADED') && error.details['hasWaited'] === true;
+        if (!hasWaited || this.#isEnded || performance.now() >= until) throw error;
+      }
+    }
   }
 
   #answerWith(result: Promise<object | undefined>): void {
