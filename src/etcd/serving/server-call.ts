@@ -423,9 +423,13 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     if (handler === undefined) throw new EtcdError('UNIMPLEMENTED', `unknown method ${name} for service ${service}`);
     this.#isStarted = true;
     const run = (): Promise<object | undefined> => Promise.resolve(this.#pass.run(() => handler(input, this)));
-    const result = PATIENT.has(name) ? this.#runPatiently(run) : run();
+    // The call can end before `run` returns, if a malformed request has arrived while it waited.
     this.#isRunning = true;
-    this.#answerWith(result);
+    try {
+      this.#answerWith(PATIENT.has(name) ? this.#runPatiently(run) : run());
+    } catch (error) {
+      if (this.#endHandler()) this.fail(error);
+    }
   }
 
   /**

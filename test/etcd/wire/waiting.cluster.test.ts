@@ -40,6 +40,26 @@ test('calls and streams wait for a place until their deadline, and renewals pass
   await untilIdle();
 });
 
+test('a stream whose malformed request has waited gives up its place once', async () => {
+  const { call, send, node, untilMetric, untilIdle } = await serveEtcd(
+    {
+      async Watch(requests, self) {
+        for await (const _ of requests) self.send({});
+      },
+    },
+    { maxInflightRequests: 1 },
+  );
+  const release = node.hold();
+  const held = call('Put', put('a', 1));
+  await eventually(() => node.calls.length === 1);
+  const malformed = call('Watch', Buffer.of(0, 0, 0, 0, 1, 0xff));
+  await untilMetric('kvorum_http_queued_requests 1');
+  release();
+  expect([await held, (await malformed).status]).toEqual([OK, 13]);
+  expect((await send('/metrics')).text).toContain('kvorum_http_streams 0\n');
+  await untilIdle();
+});
+
 test('requests that exceed the memory for bodies together all arrive, also on streams', async () => {
   let keyBytes = 0;
   const { call, send, untilIdle } = await serveEtcd(
