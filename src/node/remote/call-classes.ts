@@ -7,11 +7,15 @@ import { GROUP_CALLS, type CallSpec } from '../../api/group-calls.ts';
 import { isUnlimited } from '../api/access/caller-shares.ts';
 import { METHOD } from './protocol.ts';
 
-/** `stream`: the call opens a stream, and the limit of streams holds for it. */
-export type CallClass = 'ordinary' | 'freeing' | 'waiting' | 'stream';
+/**
+ * `stream`: the call opens a stream, and the limit of streams holds for it. `part`: it reads events
+ * of a stream that was admitted, and a refusal would end that stream.
+ */
+export type CallClass = 'ordinary' | 'freeing' | 'waiting' | 'stream' | 'part';
 
 const CLASSES: ReadonlyMap<unknown, CallClass> = new Map([
   [METHOD.watch, 'stream'],
+  [METHOD.watchPart, 'part'],
   ...Object.values(GROUP_CALLS)
     .flatMap((calls) => Object.values(calls) as CallSpec[])
     .map((spec): [number, CallClass] => [spec.number, classOfSpec(spec)]),
@@ -30,7 +34,7 @@ export function classOf(method: unknown): CallClass {
 export class CallClasses {
   /** Most calls are ordinary, and are not listed. */
   readonly #classes = new Map<number, Exclude<CallClass, 'ordinary'>>();
-  readonly #counts = { freeing: 0, waiting: 0, stream: 0 };
+  readonly #counts = { freeing: 0, waiting: 0, stream: 0, part: 0 };
 
   /** Returns the number of open calls of a class. `total`: those of all classes. */
   count(callClass: CallClass, total: number): number {

@@ -81,6 +81,8 @@ export const MAX_ID = 2 ** 31 - 1;
 
 /** Unanswered calls of one connection, in each class of call-classes.ts. */
 export const MAX_INFLIGHT = 4096;
+/** Parts that one connection asks for at once. Their answers fit into its queue at the node. */
+export const MAX_PART_CALLS = 4;
 /** Watches and observations of one connection. */
 export const MAX_STREAMS = 10_000;
 /**

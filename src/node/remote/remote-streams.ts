@@ -6,11 +6,8 @@ import { KvorumError } from '../../errors.ts';
 import type { Watch, WatchBatch, WatchEvent } from '../../api/coordination.ts';
 import { weightOfEvents, type BatchPart, type LongBatch } from '../api/watch/long-batch.ts';
 import { decodeBatchPart, type DecodedBatch } from './entries.ts';
-import { malformed, METHOD, STREAM_BATCHES, STREAM_BYTES } from './protocol.ts';
+import { malformed, MAX_PART_CALLS, METHOD, STREAM_BATCHES, STREAM_BYTES } from './protocol.ts';
 import type { Requester, StreamSink } from './requester.ts';
-
-/** Parts that one connection asks for at once. Their answers fit into its queue at the node. */
-const MAX_PART_CALLS = 4;
 
 /** Last calls for parts of each connection. A new call follows the oldest. */
 const partCalls = new WeakMap<Requester, Promise<unknown>[]>();

@@ -23,6 +23,7 @@ import {
   malformed,
   MAX_FRAME_BYTES,
   MAX_INFLIGHT,
+  MAX_PART_CALLS,
   MAX_STREAMS,
   METHOD,
   REQUESTS,
@@ -159,12 +160,12 @@ export class Session implements Outlet {
     if (method === METHOD.credit) return this.#credit(id, request);
     if (method === METHOD.trace) return this.#spans?.announce(request);
     if (this.#calls.has(id) || this.#streams.has(id)) throw malformed('an id that is in use');
-    const { maxInflight = MAX_INFLIGHT } = this.#options;
     const callClass = classOf(method);
+    const maxInflight = callClass === 'part' ? MAX_PART_CALLS : (this.#options.maxInflight ?? MAX_INFLIGHT);
     if (callClass !== 'stream' && this.#classes.count(callClass, this.#calls.size) >= maxInflight) {
       return this.#fail(id, new KvorumError('ERR_OVERLOADED', `${maxInflight} calls of this connection are open`));
     }
-    const refused = this.#options.refusal?.(method) ?? null;
+    const refused = callClass === 'part' ? null : (this.#options.refusal?.(method) ?? null);
     if (refused !== null) return this.#fail(id, refused);
     const span = this.#spans?.start(id, method) ?? null;
     try {

@@ -1,18 +1,19 @@
-/** A renewal passes a connection whose queues other calls have filled. */
+/** Renewals and the events of watches pass a connection whose queues other calls have filled. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
 import { expect, test } from 'vitest';
 
-import type { KvorumError } from '../../../src/errors.ts';
+import { KvorumError } from '../../../src/errors.ts';
+import { lazily, pollLazily, type LongBatch } from '../../../src/node/api/watch/long-batch.ts';
 import type { RemoteTarget } from '../../../src/node/remote/methods.ts';
 import { RemoteNode } from '../../../src/node/remote/remote-node.ts';
 import { Requester } from '../../../src/node/remote/requester.ts';
-import { Session } from '../../../src/node/remote/session.ts';
+import { Session, type SessionOptions } from '../../../src/node/remote/session.ts';
 
 const LEASE = { id: '1', ttlMs: 1000 };
 
 /** `room`: largest frame that each direction takes. The answer to a list has almost 1 MiB. */
-function connect(room: { requests: number; answers: number }): RemoteNode {
+function connect(room: { requests: number; answers: number }, options: Partial<SessionOptions> = {}): RemoteNode {
   const node = {
     head: () => ({ revision: 1, term: 1 }),
     leases: { renew: () => Promise.resolve(LEASE), list: () => Promise.resolve(['x'.repeat(1024 * 1024 - 64)]) },
@@ -30,6 +31,7 @@ function connect(room: { requests: number; answers: number }): RemoteNode {
     room: () => true,
     overflow: () => expect.unreachable(),
     later: (task) => void setImmediate(task),
+    ...options,
   });
   return new RemoteNode(requester);
 }
@@ -57,4 +59,24 @@ test('the answer to a renewal is kept although other answers exceed the backlog'
   room.answers = Infinity;
   expect(await Promise.all(lists)).toContain('ERR_OVERLOADED');
   expect(await renewal).toEqual(LEASE);
+});
+
+test('a watch reads the parts of a revision although its caller has reached its limits', async () => {
+  const entry = { key: 'a', value: new Uint8Array(100_000), createRevision: 1, modRevision: 1, version: 1 };
+  const batches = [{ revision: 1, events: [{ type: 'put', entry: { ...entry, lease: null, contentType: null } }] }];
+  const node = {
+    budget: { room: () => Promise.resolve() },
+    head: () => ({ revision: 1, term: 1 }),
+    watch: () => Promise.resolve({ position: 1, poll: () => batches.pop() ?? null, changed: () => undefined }),
+    leases: { list: () => new Promise(() => undefined) },
+  } as unknown as RemoteTarget;
+  let refusal: KvorumError | null = null;
+  const remote = connect({ requests: Infinity, answers: Infinity }, { node, maxInflight: 1, refusal: () => refusal });
+  void remote.leases.list();
+  const watch = await remote.watch(lazily({}));
+  await new Promise<void>((resolve) => watch.changed(resolve));
+  refusal = new KvorumError('ERR_RATE_LIMITED', 'too many requests');
+  const long = pollLazily(watch, 0) as LongBatch;
+  const parts = await Promise.all(Array.from({ length: 10 }, () => long.read(0)));
+  expect(parts.map(({ events }) => events[0]!.entry.value.length)).toEqual(parts.map(() => 100_000));
 });
