@@ -84,13 +84,18 @@ function revisionOf(position: string, group: number): number {
  */
 const frames = new WeakMap<WatchBatch, Buffer>();
 
-/** Returns the event of a batch, or the piece of it that one part of the batch has. */
+/**
+ * Returns the event of a batch, or the piece of it that one part of the batch has. The id is in the
+ * last piece: some clients continue after an id that they have read, even if its event was cut off.
+ */
 function frameOf(batch: WatchBatch, group: number, isFirst = true, isLast = true): Buffer {
   let frame = frames.get(batch);
   if (frame === undefined) {
     const { revision, events } = batch;
-    const head = isFirst ? `id: ${positionOf(group, revision)}\ndata: {"revision":${revision},"events":[` : ',';
-    frame = Buffer.from(`${head}${events.map(eventJson).join(',')}${isLast ? ']}\n\n' : ''}`);
+    const id = isLast ? `id: ${positionOf(group, revision)}\n` : '';
+    const head = isFirst ? `${id}data: {"revision":${revision},"events":[` : ',';
+    const tail = isLast ? `]}\n${isFirst ? '' : id}\n` : '';
+    frame = Buffer.from(`${head}${events.map(eventJson).join(',')}${tail}`);
     frames.set(batch, frame);
   }
   return frame;

@@ -138,17 +138,20 @@ test('watchers that do not read hold a part of a large deletion each, and get al
   const fragments = [0, 6, 6, 6, 6, 6, 6, 4, 0];
   const shapes = watchers.map(({ messages }) => messages.map((message) => message.events.length));
   expect(shapes).toEqual([fragments, fragments, [0, 40, 0], [0, 40, 0]]);
-  const lineOf = async (body: AsyncIterable<Uint8Array>, index: number): Promise<string> => {
+  const linesOf = async (body: AsyncIterable<Uint8Array>, count: number): Promise<string[]> => {
     const lines = [''];
     for await (const chunk of body) {
       const [rest, ...further] = Buffer.from(chunk).toString().split('\n');
       lines.push(lines.pop()! + rest!, ...further);
-      if (lines.length > index + 1) break;
+      if (lines.length > count) break;
     }
-    return lines[index]!;
+    return lines;
   };
-  const batch = JSON.parse((await lineOf(events, 5)).slice('data: '.length)) as { events: unknown[] };
-  const line = JSON.parse(await lineOf(gateway.body!, 1)) as { result: { events: unknown[] } };
+  // The id follows the data, so that no client continues after an event that was cut off.
+  const [data, id, end] = (await linesOf(events, 7)).slice(4);
+  expect([id, end]).toEqual([expect.stringMatching(/^id: \S+$/u), '']);
+  const batch = JSON.parse(data!.slice('data: '.length)) as { events: unknown[] };
+  const line = JSON.parse((await linesOf(gateway.body!, 2))[1]!) as { result: { events: unknown[] } };
   expect([batch.events.length, line.result.events.length]).toEqual([40, 40]);
   await eventually(() => budget.usedBytes < 100_000);
 });
