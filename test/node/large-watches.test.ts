@@ -2,6 +2,8 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { budgetOf } from '../../src/budget.ts';
+import { servicePrefix } from '../../src/client/services/instance.ts';
+import { openServiceSource } from '../../src/http/routes/service-feed.ts';
 import type { KvorumNode, Watch, WatchEvent, WatchOptions } from '../../src/index.ts';
 import { StoreReader } from '../../src/kv/store-reader.ts';
 import { isLong, pollLazily, type BatchPart, type LongBatch } from '../../src/node/api/watch/long-batch.ts';
@@ -142,4 +144,34 @@ test.each([500, 5000])('one step wakes the same number of %i watches', async (co
   const { revision } = await cluster.run(node.put('k', 'v'));
   expect(new Set(await cluster.run(Promise.all(woken)))).toEqual(new Set([revision]));
   expect([steps[0], Math.max(...steps)]).toEqual([64, 64]);
+});
+
+test('a callback is called although its watch is polled before its step', async () => {
+  const { cluster, node } = await start();
+  const watches: Watch[] = [];
+  for (let count = 0; count < 1000; count++) watches.push(await synced(cluster, node, { key: 'a' }));
+  const [first, last] = [watches[0]!, watches.at(-1)!];
+  const callback = vi.fn<() => void>();
+  const polled = Promise.withResolvers<unknown>();
+  last.changed(callback);
+  first.changed(() => polled.resolve([last.poll()?.events.length, last.poll()]));
+  await cluster.run(node.put('a', ''));
+  expect(await cluster.run(polled.promise)).toEqual([1, null]);
+  await cluster.advance(10);
+  expect(callback).toHaveBeenCalledOnce();
+});
+
+test('the first event of a service includes a write whose revision is still being matched', async () => {
+  const { cluster, node } = await start();
+  await fill(cluster, node, 2000, () => 0);
+  const open = () => cluster.run(openServiceSource(node, 'web', false, {}));
+  expect(String((await open()).take())).toContain('"instances":[]');
+  const steps = vi.spyOn(budgetOf(node), 'sharedTurn').mockReturnValue(new Promise(() => undefined));
+  const deletion = { delete: { prefix: 'k/' } };
+  // With these groups, the matching takes further steps, which never come.
+  for (let at = 0; at < 20; at++) await synced(cluster, node, { start: keyOf(at), end: 'l' });
+  const instance = { put: { key: `${servicePrefix('web')}one`, value: '{"address":"10.0.0.1","status":"passing"}' } };
+  await cluster.run(node.txn({ then: [deletion, instance] }));
+  expect(steps).toHaveBeenCalled();
+  expect(String((await open()).take())).toContain('10.0.0.1');
 });

@@ -112,6 +112,15 @@ class Feed {
     return event;
   }
 
+  /**
+   * True while this member has applied `revision`, and still matches or reads it in steps. The
+   * position of an agent's watch does not tell that, because it moves only with messages.
+   */
+  lacks(revision: number): boolean {
+    this.#catchUp();
+    return 'pollLazily' in this.#watch && this.#watch.position <= revision;
+  }
+
   /** Calls `wake` once when there may be another event. */
   onMore(wake: () => void): void {
     this.#waiting.add(wake);
@@ -181,11 +190,11 @@ class Feeds {
     const known = this.#open.get(name);
     if (known !== undefined) {
       // This node may lag. A linearizable read waits until it has caught up.
-      const [feed] = await Promise.all([
+      const [feed, { revision }] = await Promise.all([
         known.catch(() => null),
         this.#node.list({ ...options, prefix: servicePrefix(name), countOnly: true }),
       ]);
-      if (feed !== null && !feed.hasEnded && this.#open.get(name) === known) {
+      if (feed !== null && !feed.lacks(revision) && !feed.hasEnded && this.#open.get(name) === known) {
         feed.users++;
         return feed;
       }

@@ -506,7 +506,8 @@ class HubWatch implements LazyWatch {
     if (cohort.position === null) return true;
     this.#position = cohort.position;
     this.#cohort = null;
-    cohort.watches.delete(this);
+    // A callback that waits is still due: it may stand for other consumers than the one that polls.
+    if (this.#callback === null) cohort.watches.delete(this);
     return false;
   }
 
@@ -523,10 +524,11 @@ class HubWatch implements LazyWatch {
   }
 
   changed(callback: () => void): void {
+    const isSynced = this.#isSynced();
     this.#callback = callback;
     if (this.#closed || this.#hub.closed || this.#hub.stallError !== null) return this.wake();
     if (this.#collected !== null) return this.#collected.outcome === null ? undefined : this.wake();
-    if (this.#isSynced()) return;
+    if (isSynced) return;
     if (this.#position <= this.#hub.head && !this.#hub.loading) this.wake();
     else this.#waitForChanges();
   }
