@@ -3,10 +3,12 @@
  * been applied. So the routes and the pages above them work with real sizes, without a cluster.
  */
 import { encodeRecord, instanceKey } from '../../src/client/services/instance.ts';
+import { finish } from '../../src/kv/slices.ts';
 import { KvApi } from '../../src/node/api/kv-api.ts';
 import { RequestHandler } from '../../src/node/api/request-handler.ts';
 import { EntryTimes } from '../../src/node/inspect/entry-times.ts';
 import { InspectApi } from '../../src/node/inspect/inspect-api.ts';
+import type { LongRead } from '../../src/node/replica/pacing/long-reads.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
 import type { ListOptions, ReadOptions } from '../../src/api/kvorum-node.ts';
 import { FakeNode } from '../http/fake-node.ts';
@@ -59,7 +61,8 @@ export function largeNode({ keys, locks, instances }: Sizes): FakeNode {
 function withState({ machine }: Driver): FakeNode {
   const node = new FakeNode();
   const env = { now: () => performance.now(), wallTime: () => Date.now() };
-  const replica = { machine, loading: false } as unknown as Replica;
+  const readLong = (read: LongRead): void => read.resolve(finish(read.begin(machine)));
+  const replica = { machine, loading: false, readLong } as unknown as Replica;
   const calls = new RequestHandler(replica, env as never, node.limits);
   const kv = new KvApi(calls);
   const lessor = (): unknown => ({ remainingMs: () => null });

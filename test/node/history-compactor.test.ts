@@ -104,7 +104,7 @@ describe('the compactor', () => {
     const leader = new Leader(10, 0);
     const put = { value: new Uint8Array(0), contentType: null, lease: null, prev: false, condition: null };
     for (let i = 0; i < 70_000; i++) leader.kv.put({ ...put, key: `k${i}` });
-    leader.kv.deleteRange({ start: 'k', end: 'l' });
+    finish(leader.kv.deleteRange({ start: 'k', end: 'l' }));
     const { revision } = leader.kv;
     for (let i = 0; i < 30; i++) await leader.tick();
     expect(leader.kv.compactedRevision).toBeLessThan(revision);

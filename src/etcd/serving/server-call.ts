@@ -7,6 +7,7 @@ import { performance } from 'node:perf_hooks';
 import type { Caller } from '../../api/access.ts';
 import { PAUSED_BYTES, READ_BYTES, type Applicant, type GatePass, type GateRequest } from '../../api/api-gate.ts';
 import type { KvorumNode } from '../../api/kvorum-node.ts';
+import { MAX_TIMEOUT_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import { Outflow, Pace, type Sink } from '../../outflow.ts';
 import { EtcdError, etcdError } from '../errors.ts';
@@ -50,6 +51,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   /** Times by the monotonic clock. */
   readonly #deadline: number;
   #tokenCheckedAt: number;
+  /** End of the wait for the budget; null until the call has waited in vain once. */
+  #patientUntil: number | null = null;
   /** Begin of the wait for the rest of a request; null if none is awaited. */
   #readingSince: number | null;
   /** Begin of the wait for the client to read; null if it does not lag. */
@@ -127,6 +130,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   }
 
   get timeoutMs(): number | undefined {
+    if (this.#patientUntil !== null)
+      return Math.min(MAX_TIMEOUT_MS, Math.max(0, Math.ceil(this.#patientUntil - performance.now())));
     if (this.#deadline === Infinity) return undefined;
     const leftMs = Math.ceil(this.#deadline - performance.now());
     return leftMs < NODE_TIMEOUT_MS ? Math.max(0, leftMs) : undefined;
@@ -433,8 +438,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   }
 
   /**
-   * Repeats a call that has waited for the node's budget in vain, and so had no effect. A longer
-   * time-out of the node would also delay the error of a member without a leader.
+   * Repeats a call that has waited for the node's budget in vain, and so had no effect. The first attempt
+   * has the node's short time-out, so that a member without a leader says so soon.
    */
   async #runPatiently(run: () => Promise<object | undefined>): Promise<object | undefined> {
     const until =
@@ -445,6 +450,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
       } catch (error) {
         const hasWaited = KvorumError.is(error, 'ERR_OVERLOADED') && error.details['hasWaited'] === true;
         if (!hasWaited || this.#isEnded || performance.now() >= until) throw error;
+        this.#patientUntil = until;
       }
     }
   }

@@ -78,10 +78,9 @@ export class ProposalPipeline {
   }
 
   submit(now: number, { role, leader }: SoftState): void {
-    this.#isHoldingBack = false;
-    if (this.#options.proposals.queued === 0) return;
-    if (role === 'leader') this.#append(now);
-    else if (leader !== null) this.#forward(leader, now);
+    if (this.#options.proposals.queued === 0 || leader === null) this.#isHoldingBack = false;
+    else if (role === 'leader') this.#append(now);
+    else this.#forward(leader, now);
   }
 
   #append(now: number): void {

@@ -11,8 +11,10 @@ import { LIGHT_WORK, type Cost } from '../../../kv/cost.ts';
 import { STEP_WORK, workOfRecord } from '../../../kv/slices.ts';
 import { isFreeing } from '../../../machine/command.ts';
 
-/** About 10,000 small writes, or 16 MiB of values. */
+/** About 7,000 small writes, or the 4 MiB of entries that are in flight to a follower. */
 const WINDOW_WORK = 32 * STEP_WORK;
+/** The bytes of a command are written to the log, sent to two followers, and applied. */
+const PASSES = 4;
 /** Half the queue of a link, through which the leader answers a follower. */
 const WINDOW_ANSWER_BYTES = 8 * 1024 * 1024;
 
@@ -30,7 +32,7 @@ export interface WindowConditions {
 }
 
 function workOf({ data, cost }: CostedCommand): number {
-  return workOfRecord(data.length) + (cost?.work ?? 0);
+  return workOfRecord(PASSES * data.length) + (cost?.work ?? 0);
 }
 
 function hasLargeAnswer({ cost }: CostedCommand): boolean {
