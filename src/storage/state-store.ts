@@ -111,7 +111,7 @@ export class GroupState implements StateStore, BatchWriter {
   #openUnit = 1;
   #overlayBytes = 0;
   /** Batch with the first appended records of the oldest unit. The queue gets it later. */
-  #prepared: { readonly batch: EngineBatch; bytes: number } | null = null;
+  #prepared: { readonly batch: EngineBatch; readonly first: number; bytes: number } | null = null;
   #joined = false;
   #receiver: Receiver | null = null;
   /** A snapshot whose reception was interrupted by a restart. */
@@ -220,7 +220,7 @@ export class GroupState implements StateStore, BatchWriter {
     if (unit === undefined || unit.bytes <= MAX_STEPS_AT_ONCE * stepBytes) return false;
     if (!this.isApart || this.isFlushing || this.#switches > 0 || this.#appendedStaged === unit.appendedEnd)
       return false;
-    const prepared = (this.#prepared ??= { batch: this.#engine.batch(), bytes: 0 });
+    const prepared = (this.#prepared ??= { batch: this.#queue.prepare(), first: this.#appendedStaged, bytes: 0 });
     for (let bytes = 0; bytes < stepBytes && this.#appendedStaged < unit.appendedEnd;) {
       const length = this.#stageAppended(prepared.batch);
       prepared.bytes += length;
@@ -231,7 +231,9 @@ export class GroupState implements StateStore, BatchWriter {
 
   stageFlush(maxBytes: number): number {
     if (this.#switches > 0) return 0;
-    if (this.#prepared !== null && !this.#queue.adopt(this.#prepared.batch, this.#prepared.bytes)) return 0;
+    // If another batch came between, as for a snapshot that arrives, the unit is staged at once.
+    if (this.#prepared !== null && !this.#queue.adopt(this.#prepared.bytes))
+      this.#appendedStaged = this.#prepared.first;
     this.#prepared = null;
     const from = this.#stagedUnits;
     let to = from;
@@ -458,7 +460,7 @@ export class GroupState implements StateStore, BatchWriter {
     this.#erasedStaged = this.#erased.end;
     this.#appended.dropBefore(this.#appendedStaged);
     this.#erased.dropBefore(this.#erasedStaged);
-    this.#prepared?.batch.discard?.();
+    if (this.#prepared !== null) this.#queue.dropPrepared();
     this.#prepared = null;
     this.#overlay.clear();
     this.#units = [];

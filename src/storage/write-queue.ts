@@ -43,6 +43,8 @@ export class WriteQueue {
   readonly #syncsAll: boolean;
   #link: ChainLink | null;
   #batch: EngineBatch | null = null;
+  /** Batch from `prepare`, with its link and the link that must precede it. */
+  #prepared: { readonly batch: EngineBatch; readonly link: ChainLink; readonly after: ChainLink | null } | null = null;
   #batchBytes = 0;
   #batchOperations = 0;
   #participants: BatchWriter[] = [];
@@ -124,14 +126,35 @@ export class WriteQueue {
   }
 
   /**
-   * Continues a batch that was filled outside of the queue. Returns false while another batch is
-   * being staged.
+   * Begins a batch that is filled outside of the queue, over several turns. Like every batch it
+   * begins with its link of the chain, so it must be the next one. Background work waits for it.
    */
-  adopt(batch: EngineBatch, bytes: number): boolean {
-    if (this.#batch !== null || this.#poisoned !== null) return false;
-    this.#begin(batch);
-    this.#batchBytes = bytes;
+  prepare(): EngineBatch {
+    const batch = this.#engine.batch();
+    const link = nextLink(this.#link, this.#engine.nonce);
+    batch.put(CHAIN_KEY, link.bytes);
+    this.#prepared = { batch, link, after: this.#link };
+    return batch;
+  }
+
+  /**
+   * Continues the prepared batch, which has `bytes` so far. If another batch has taken its place,
+   * drops the prepared batch and returns false.
+   */
+  adopt(bytes: number): boolean {
+    const prepared = this.#prepared;
+    if (prepared === null || prepared.after !== this.#link || this.#batch !== null || this.#poisoned !== null) {
+      this.dropPrepared();
+      return false;
+    }
+    this.#prepared = null;
+    this.#begin(prepared.batch, prepared.link, bytes);
     return true;
+  }
+
+  dropPrepared(): void {
+    this.#prepared?.batch.discard?.();
+    this.#prepared = null;
   }
 
   /** Registers a participant of the current batch. Must be called once per batch. */
@@ -183,17 +206,19 @@ export class WriteQueue {
   }
 
   #staging(): EngineBatch {
-    return this.#batch ?? this.#begin(this.#engine.batch());
-  }
-
-  #begin(batch: EngineBatch): EngineBatch {
+    if (this.#batch !== null) return this.#batch;
+    const batch = this.#engine.batch();
     const link = nextLink(this.#link, this.#engine.nonce);
     batch.put(CHAIN_KEY, link.bytes);
+    this.#begin(batch, link, 0);
+    return batch;
+  }
+
+  #begin(batch: EngineBatch, link: ChainLink, bytes: number): void {
     this.#link = link;
     this.#batch = batch;
-    this.#batchBytes = 0;
+    this.#batchBytes = bytes;
     this.#batchOperations = 0;
-    return batch;
   }
 
   #requestBatch(sync: boolean): void {
@@ -250,7 +275,7 @@ export class WriteQueue {
    * batch of operations that are staged but not committed.
    */
   #stageBackground(): void {
-    if (this.#batch !== null && !this.#isBatchRequested) return;
+    if (this.#prepared !== null || (this.#batch !== null && !this.#isBatchRequested)) return;
     const operations = this.#batch === null ? 0 : this.#batchOperations;
     if (this.#background?.stageSome(operations) === true) this.#requestBatch(false);
   }

@@ -216,3 +216,17 @@ test.each([
   expect([...codes]).toEqual(['ERR_NO_LEADER']);
   expect(await cluster.run(node.leases.renew(id))).toMatchObject({ id });
 });
+
+test('the renewal of a lock enters the log while a long entry is applied', async () => {
+  const { cluster, members } = await start({ stepWork: 1, sliceMs: 100 });
+  const [leader] = members;
+  const { token } = await cluster.run(leader.node.locks.acquire('held'));
+  const deletion = leader.node.deleteRange({ prefix: 'k/' }, LONG);
+  await untilApplying(leader);
+  const { core, machine } = world.replicaOf(leader);
+  const { lastIndex } = core.status();
+  const renewal = leader.node.locks.renew('held', { token }, LONG);
+  await cluster.advance(10);
+  expect([core.status().lastIndex, machine.isApplying]).toEqual([lastIndex + 1, true]);
+  await cluster.run(Promise.all([deletion, renewal]));
+});

@@ -61,6 +61,23 @@ export function stateStoreConformance(makeHarness: () => Harness): void {
       store.group(1).log.reset(index, term);
     };
 
+    it.each([
+      ['directly', false],
+      ['after another batch has come between', true],
+    ])('writes a unit that was copied in steps %s, and opens it again', async (_, isOvertaken) => {
+      const keys = Array.from({ length: 100 }, (_unused, at) => `r${100 + at}`);
+      for (const key of keys) state.append(bytes(key), bytes(key));
+      state.seal({ index: 1, term: 1 });
+      let steps = 0;
+      while (state.prepareFlush(500)) steps++;
+      expect(steps > 5).toBe(state.isApart);
+      if (isOvertaken) await state.receiveSnapshot({ source: '2', index: 9, term: 1 });
+      expect(state.flushed.index).toBe(0);
+      await flush();
+      await reopen();
+      expect([state.flushed.index, ...keys.map(get)]).toEqual([1, ...keys]);
+    });
+
     it('is empty at first', async () => {
       expect(state.get(bytes('a'))).toBeUndefined();
       expect(state.flushed).toEqual({ index: 0, term: 0 });

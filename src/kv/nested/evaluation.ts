@@ -98,13 +98,20 @@ function leavesOf({ steps }: Path, leaves: Leaf[] = []): readonly Leaf[] {
 
 function* holds(compare: RangeCompare, draft: Draft): Sliced<boolean> {
   const { versions } = yield* draft.select(compare);
+  // Parsing a lease is slow, and neighbouring keys mostly have the same one.
+  let last: { readonly lease: string | null; readonly order: number } | null = null;
   const isMet = (version: DraftVersion | null): boolean => {
     switch (compare.target) {
       case 'value':
         return version !== null && satisfies(compareBytes(draft.read(version).value, compare.value), compare.operator);
-      case 'lease':
-        draft.meter.total += WORK_OF_LEASES;
-        return satisfies(compareLeases(version?.lease ?? null, compare.value), compare.operator);
+      case 'lease': {
+        const lease = version?.lease ?? null;
+        if (last === null || last.lease !== lease) {
+          draft.meter.total += WORK_OF_LEASES;
+          last = { lease, order: compareLeases(lease, compare.value) };
+        }
+        return satisfies(last.order, compare.operator);
+      }
       default:
         return satisfies((version?.[compare.target] ?? 0) - compare.value, compare.operator);
     }

@@ -62,12 +62,22 @@ export class LockApi implements Locks {
     const name = checkName(given);
     const wanted = checkHolder(holder);
     const timeoutMs = checkTimeout(options.timeoutMs);
+    const renew = async (lease: string): Promise<number | null> => {
+      this.#calls.checkLeaseOwner(lease);
+      return await this.#renewals.renew(lease, timeoutMs);
+    };
+    // The renewal does not wait for the read below, which waits for all entries before it. If an
+    // outdated policy refuses it, it is repeated in the confirmed state.
+    const known = this.#calls.machine.coordinator.locks.holder(name, wanted)?.lease;
+    const early = known === undefined ? null : renew(known).catch((error: unknown) => error as Error);
     // A lease may outlive its hold on this lock, and this node may lag.
     await this.#calls.confirm(options);
     const found = this.#calls.machine.coordinator.locks.holder(name, wanted);
     if (found === undefined) throw lost(name);
     this.#calls.checkLeaseOwner(found.lease);
-    const ttlMs = await this.#renewals.renew(found.lease, timeoutMs);
+    const outcome = found.lease === known ? await early : undefined;
+    if (outcome instanceof Error && !KvorumError.is(outcome, 'ERR_FORBIDDEN')) throw outcome;
+    const ttlMs = outcome === undefined || outcome instanceof Error ? await renew(found.lease) : outcome;
     if (ttlMs === null) throw lost(name);
     return { ttlMs };
   }
