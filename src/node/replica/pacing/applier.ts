@@ -19,6 +19,8 @@ import { Slice } from './slice.ts';
 
 /** Limits the slices that reads get back after a long entry, since renewals wait meanwhile. */
 const MAX_READ_CREDIT = 8;
+/** Slices of entries for each slice of reads. A follower with many readers must keep up too. */
+const ENTRY_SHARE = 4;
 
 export interface ApplierOptions {
   readonly env: Environment;
@@ -41,7 +43,7 @@ export class Applier {
   #steps: Sliced<CommandResult | null> | null = null;
   /** Slice of the entries in this turn; null until they begin. */
   #slice: Slice | null = null;
-  /** Slices of reads minus slices of entries, counted while the other side waited. */
+  /** Slices that the entries are owed; negative if the reads are. Counted while both sides wait. */
   #balance = 0;
   #isBehind = false;
   /** The overlay had room for any entry when the last entry began. */
@@ -143,7 +145,7 @@ export class Applier {
     this.#options.flusher.applied(now);
   }
 
-  /** Ends a turn with a slice of long reads. If both sides have work, they get equal time. */
+  /** Ends a turn with a slice of long reads. If entries wait too, they get most of the time. */
   endTurn(machine: Machine): void {
     const { env, longReads, stepWork } = this.#options;
     const isContended = this.#canApply && longReads.canRun;
@@ -153,6 +155,6 @@ export class Applier {
     this.#isBehind = this.#entries.length > 0;
     if (this.#steps !== null || !longReads.canRun || (this.#balance > 0 && !longReads.isReading)) return;
     longReads.run(machine, new Slice(env, machine.kv.meter, stepWork));
-    if (isContended) this.#balance++;
+    if (isContended) this.#balance += ENTRY_SHARE;
   }
 }
