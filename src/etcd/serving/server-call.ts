@@ -438,8 +438,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   }
 
   /**
-   * Repeats a call that has waited for the node's budget in vain, and so had no effect. The first attempt
-   * has the node's short time-out, so that a member without a leader says so soon.
+   * Repeats a call that has waited for the node's budget in vain, and so had no effect. The first
+   * attempt has the node's short time-out, so that a member without a leader says so soon.
    */
   async #runPatiently(run: () => Promise<object | undefined>): Promise<object | undefined> {
     const until =
