@@ -1,4 +1,4 @@
-/** What clients of etcd notice when a limit of the server is reached. */
+/** Answers to clients of etcd when a limit of the server is reached. */
 import { once } from 'node:events';
 
 import { expect, test } from 'vitest';

@@ -1,4 +1,4 @@
-/** What callers of the HTTP API notice when a limit of the server is reached. */
+/** Answers to callers of the HTTP API when a limit of the server is reached. */
 import { expect, test } from 'vitest';
 
 import { eventually, serve, Wire, type Served } from '../wire.ts';
