@@ -94,7 +94,7 @@ export class ConnectionTable {
   }
 
   /**
-   * Returns a connection without a call. One that had a call since it was examined last gets a
+   * Returns a connection without a call. A connection that had a call since the last search gets a
    * second chance, which approximates the least recently used without work for each request.
    */
   #findIdle(): Socket | null {
