@@ -119,6 +119,13 @@ const OPTIONS = {
     parse: filePath,
     fallback: undefined,
   }),
+  tlsClientCa: option({
+    flags: '--tls-client-ca <file>',
+    description: 'authorities (PEM) whose certificate each client of --https needs; its common name is the principal',
+    parse: filePath,
+    fallback: undefined,
+    shown: 'no certificate is required',
+  }),
   httpAdvertise: option({
     flags: '--http-advertise <url>',
     description: 'URL under which clients reach the HTTP API, if it differs from --http',
@@ -509,13 +516,14 @@ function changing<T>(
   return file === undefined ? read(undefined) : readChanging(file, () => read(file) as T, everyMs);
 }
 
-function tlsOptions({ https, tlsCert, tlsKey }: StartValues): HttpOptions['tls'] {
+function tlsOptions({ https, tlsCert, tlsKey, tlsClientCa }: StartValues): HttpOptions['tls'] {
   if (https === undefined) {
+    if (tlsClientCa !== undefined) throw new UsageError('--tls-client-ca needs --https, which is missing');
     if (tlsCert === undefined && tlsKey === undefined) return undefined;
     throw new UsageError('--tls-cert and --tls-key need --https, which is missing');
   }
   if (tlsCert === undefined || tlsKey === undefined) throw new UsageError('--https needs --tls-cert and --tls-key');
-  return { host: https.host, port: https.port, certFile: tlsCert, keyFile: tlsKey };
+  return { host: https.host, port: https.port, certFile: tlsCert, keyFile: tlsKey, clientCaFile: tlsClientCa };
 }
 
 function httpOptions(values: StartValues, tls: HttpOptions['tls'], token: HttpOptions['token']): HttpOptions {

@@ -1,5 +1,6 @@
 /** Limits of each caller under an access policy. */
 import type { KvorumError } from '../errors.ts';
+import { isIdentified } from '../machine/access/needs.ts';
 import type { Principal } from '../machine/access/policy.ts';
 
 export const LIMIT_REASONS = ['rate', 'requests', 'connections', 'streams'] as const;
@@ -36,5 +37,5 @@ export interface CallerLimits {
 /** Callers with the same key share their limits. `from`: address or connection. */
 export function callerKey(caller: Principal | null, from: string): string {
   if (caller === null) return `@${from}`;
-  return caller.tokenId === null ? `${caller.name}@${from}` : caller.name;
+  return isIdentified(caller) ? caller.name : `${caller.name}@${from}`;
 }

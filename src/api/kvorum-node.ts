@@ -83,6 +83,11 @@ export interface TlsOptions {
   readonly certFile: string;
   /** Private key in PEM format. */
   readonly keyFile: string;
+  /**
+   * Certificates of authorities in PEM format. Each client of HTTPS then needs a certificate from
+   * one of them, whose common name is its principal. Default: clients need no certificate.
+   */
+  readonly clientCaFile?: string | undefined;
 }
 
 /** Options of the HTTP server. */

@@ -66,6 +66,8 @@ export class Connection {
   /** Caller with that token, until a time of the monotonic clock. */
   caller: Caller | null = null;
   callerUntil = -Infinity;
+  /** Principal that the client certificate names; null if there is none. */
+  certified: Caller | null = null;
   #controller: AbortController | null = null;
   #probing: NodeJS.Timeout | null = null;
 

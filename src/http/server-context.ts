@@ -7,7 +7,7 @@ import { Registry } from 'prom-client';
 
 import { budgetOf } from '../budget.ts';
 import { KvorumError } from '../errors.ts';
-import type { Role } from '../machine/access/policy.ts';
+import { rulesOf, type Role } from '../machine/access/policy.ts';
 import { CallerShares } from '../node/api/access/caller-shares.ts';
 import { guardNode } from '../node/api/access/guarded-node.ts';
 import { accessOf, type Caller, type NodeAccess } from '../api/access.ts';
@@ -209,6 +209,8 @@ export class ServerContext {
     const { access } = this;
     if (this.httpTokens === null && access === null) return 'everyone';
     const connection = connectionOf(socket);
+    // A token always decides, even a wrong one: a proxy must not lend its certificate to it.
+    if (token === undefined && this.#isAccepted(connection.certified)) return connection.certified;
     if (now < connection.callerUntil) return connection.caller;
     // The HTTP token has the role admin.
     if (token !== undefined && this.httpTokens?.has(token) === true) return 'everyone';
@@ -222,6 +224,13 @@ export class ServerContext {
     if (this.httpTokens === null && access?.revision === 0) return ANONYMOUS;
     this.#refusals?.record(socket.remoteAddress);
     return null;
+  }
+
+  /** A certificate stands in for the HTTP token only if the policy has its principal. */
+  #isAccepted(certified: Caller | null): boolean {
+    if (certified === null || this.httpTokens === null) return certified !== null;
+    const policy = this.access?.policy() ?? null;
+    return policy !== null && rulesOf(policy, certified.name) !== null;
   }
 
   /** Throws ERR_FORBIDDEN if the access policy denies this role to the current caller. */

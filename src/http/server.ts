@@ -76,6 +76,11 @@ export async function startHttp(node: KvorumNode, options: ServeOptions = {}): P
     const message = `HTTP API is listening on a non-loopback address without TLS ${guarded}`;
     logger?.warn({ host, url }, message);
   }
+  if (serverContext.listeners.get('https') === true && options.token === undefined && tls?.clientCaFile === undefined) {
+    const risk = 'unless an access policy is enforced, anyone who can reach it can read and write';
+    const message = `HTTPS API is listening on a non-loopback address without a token or client certificates: ${risk}`;
+    logger?.warn({ host: tls?.host, url: secureUrl }, message);
+  }
   warnOfSettings(options);
   let closing: Promise<void> | null = null;
   return {

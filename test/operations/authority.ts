@@ -1,4 +1,4 @@
-/** Certificate authority of a run, made with openssl. This process trusts it from then on. */
+/** Certificate authority of a run, made with openssl. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -9,18 +9,28 @@ const NEW_KEY = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes
 export interface Issued {
   readonly certificate: string;
   readonly key: string;
+  readonly certFile: string;
+  readonly keyFile: string;
 }
 
 export class Authority {
+  readonly certFile: string;
+  readonly certificate: string;
   readonly #directory: string;
   #issued = 0;
 
-  constructor(directory: string) {
+  constructor(directory: string, name = 'authority of a test') {
     this.#directory = directory;
-    const authority = ['-subj', '/CN=authority of the operations run', '-addext', 'basicConstraints=critical,CA:TRUE'];
+    const authority = ['-subj', `/CN=${name}`, '-addext', 'basicConstraints=critical,CA:TRUE'];
     this.#request([...authority, '-keyout', this.#file('ca.key'), '-out', this.#file('ca.crt')]);
-    const certificate = readFileSync(this.#file('ca.crt'), 'utf8');
-    tls.setDefaultCACertificates([...tls.getCACertificates('default'), certificate]);
+    this.certFile = this.#file('ca.crt');
+    this.certificate = readFileSync(this.certFile, 'utf8');
+  }
+
+  /** Makes this process trust the authority from now on. */
+  trust(): this {
+    tls.setDefaultCACertificates([...tls.getCACertificates('default'), this.certificate]);
+    return this;
   }
 
   /** Reason why there can be none here; null if there can. */
@@ -28,18 +38,16 @@ export class Authority {
     return spawnSync('openssl', ['version']).status === 0 ? null : 'there is no openssl, which makes the certificates';
   }
 
-  /** Certificate for a node on 127.0.0.1, with a serial number of its own. */
-  issue(name: string): Issued {
+  /** Certificate for a node on 127.0.0.1 or for a client, with a serial number of its own. */
+  issue(name: string, subject = `/CN=${name}`): Issued {
     const file = `issued-${++this.#issued}`;
     this.#request([
-      ...['-CA', this.#file('ca.crt'), '-CAkey', this.#file('ca.key'), '-subj', `/CN=${name}`],
+      ...['-CA', this.#file('ca.crt'), '-CAkey', this.#file('ca.key'), '-subj', subject],
       ...['-addext', 'subjectAltName=IP:127.0.0.1', '-addext', 'basicConstraints=critical,CA:FALSE'],
       ...['-keyout', this.#file(`${file}.key`), '-out', this.#file(`${file}.crt`)],
     ]);
-    return {
-      certificate: readFileSync(this.#file(`${file}.crt`), 'utf8'),
-      key: readFileSync(this.#file(`${file}.key`), 'utf8'),
-    };
+    const [certFile, keyFile] = [this.#file(`${file}.crt`), this.#file(`${file}.key`)];
+    return { certificate: readFileSync(certFile, 'utf8'), key: readFileSync(keyFile, 'utf8'), certFile, keyFile };
   }
 
   #request(args: readonly string[]): void {

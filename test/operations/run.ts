@@ -63,7 +63,7 @@ function needsRelease(steps: readonly Step[]): boolean {
 
 export async function runSteps(options: RunOptions): Promise<RunResult> {
   const released = needsRelease(options.steps) ? releasedVersion(FIRST_RELEASE) : null;
-  const site = new Site(options.directory, new Authority(options.directory));
+  const site = new Site(options.directory, new Authority(options.directory).trust());
   const atExit = (): void => released?.remove();
   process.on('exit', atExit);
   try {

@@ -1,6 +1,7 @@
 /** Chooses the error that the client of a failed call gets, and the HTTP status of an error. */
 import type { Caller, NodeAccess } from '../../api/access.ts';
 import { KvorumError } from '../../errors.ts';
+import { isIdentified } from '../../machine/access/needs.ts';
 import { EtcdError, etcdError, toEtcdError, type StatusName } from '../errors.ts';
 
 /** HTTP status of each gRPC status, as etcd's gateway sends it. */
@@ -62,7 +63,7 @@ export function clientErrorOf(thrown: unknown, { access, caller, hasToken, isStr
   // No token helps a foreign web page.
   if ('header' in thrown.details) return new EtcdError('PERMISSION_DENIED', `kvorum: ${thrown.message}`, options);
   if (caller === null || access === null || access.ended(caller) === null) {
-    return toEtcdError(thrown, hasToken || caller === null);
+    return toEtcdError(thrown, hasToken || caller === null || isIdentified(caller));
   }
   return hasSent ? streamTokenEnded() : etcdError('invalidAuthToken', options);
 }

@@ -2,8 +2,8 @@
  * Listens for HTTPS beside the plain HTTP server, and passes the connections on to it. So both have
  * the same application, limits and time-outs.
  *
- * The certificate is read again regularly. The files are not watched, because Kubernetes replaces
- * links. A valid certificate is replaced only by a valid one.
+ * The certificate and the authorities of clients are read again regularly. The files are not
+ * watched, because Kubernetes replaces links. A valid certificate is replaced only by a valid one.
  */
 import type { Server as HttpServer } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
@@ -14,6 +14,7 @@ import type { Logger, TlsOptions } from '../../api/kvorum-node.ts';
 import type { ConnectionTable } from '../admission/connection-table.ts';
 import { closeServer } from '../further-addresses.ts';
 import { checkPair, readPair, whyInvalid, type CertificatePair, type Validity } from './certificate.ts';
+import { ClientCertificates } from './client-certificates.ts';
 
 const DAY_MS = 86_400_000;
 const READ_EVERY_MS = 10_000;
@@ -26,7 +27,7 @@ const PROTOCOLS = ['http/1.1', 'h2'];
 export interface TlsListenerOptions extends TlsOptions {
   readonly logger: Logger | null;
   readonly connections: ConnectionTable;
-  /** Called after the certificate was replaced. */
+  /** Called after the certificate or the authorities were replaced. */
   readonly reloaded?: () => void;
   /** Interval at which the files are read. Default 10,000 ms. */
   readonly readEveryMs?: number | undefined;
@@ -35,14 +36,19 @@ export interface TlsListenerOptions extends TlsOptions {
 export class TlsListener {
   readonly #options: TlsListenerOptions;
   readonly #server: Server;
+  /** Null if clients need no certificate. */
+  readonly #clients: ClientCertificates | null;
+  /** A socket takes a file before its handshake, when the HTTP server does not know it yet. */
+  readonly #handshaking = new Map<string, Socket>();
   #pair: CertificatePair;
   #validity: Validity;
   /** Why the files cannot be used now; reported once. */
   #problem: string | null = null;
+  #authorityProblem: string | null = null;
   #warnedAtMs = 0;
   readonly #timer: NodeJS.Timeout;
 
-  /** Throws ERR_CONFIG if the certificate cannot be used. */
+  /** Throws ERR_CONFIG if the certificate or the authorities cannot be used. */
   constructor(http: HttpServer, options: TlsListenerOptions) {
     this.#options = options;
     try {
@@ -52,13 +58,22 @@ export class TlsListener {
       const message = `TLS certificate ${options.certFile} with key ${options.keyFile}: ${(cause as Error).message}`;
       throw new KvorumError('ERR_CONFIG', message, { cause });
     }
-    // A socket takes a file before its handshake, when the HTTP server does not know it yet.
-    const handshaking = new Map<string, Socket>();
+    const clients = (this.#clients = clientCertificatesOf(options));
+    const handshaking = this.#handshaking;
+    const verification = { requestCert: clients !== null, rejectUnauthorized: true, ...clients?.contextOptions };
     this.#server = createServer(
-      { ...this.#pair, ALPNProtocols: PROTOCOLS, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, noDelay: true },
+      {
+        ...this.#pair,
+        ...verification,
+        ALPNProtocols: PROTOCOLS,
+        handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
+        noDelay: true,
+      },
       (socket) => {
         const plain = handshaking.get(endsOf(socket));
         if (plain !== undefined) options.connections.forget(plain);
+        handshaking.delete(endsOf(socket));
+        clients?.accept(socket);
         http.emit('connection', socket);
       },
     );
@@ -68,7 +83,7 @@ export class TlsListener {
       handshaking.set(ends, socket);
       socket.once('close', () => handshaking.get(ends) === socket && handshaking.delete(ends));
     });
-    // Clients that speak plain HTTP, or do not trust the certificate.
+    // Clients that speak plain HTTP, do not trust the certificate, or lack their own.
     this.#server.on('tlsClientError', (error, socket) => {
       options.logger?.debug({ address: socket.remoteAddress, error: error.message }, 'TLS handshake failed');
     });
@@ -81,9 +96,9 @@ export class TlsListener {
     return this.#validity.notAfterMs;
   }
 
-  /** The files have another certificate or key, which cannot be used. */
+  /** The files have another certificate, key or authority, which cannot be used. */
   get isReplacementRefused(): boolean {
-    return this.#problem !== null;
+    return this.#problem !== null || this.#authorityProblem !== null;
   }
 
   get address(): AddressInfo {
@@ -117,6 +132,31 @@ export class TlsListener {
       this.#problem = problem;
     }
     this.#warnOfValidity();
+    if (this.#clients !== null) this.#checkClients(this.#clients);
+  }
+
+  #checkClients(clients: ClientCertificates): void {
+    const { logger, clientCaFile, reloaded } = this.#options;
+    clients.closeExpired(Date.now());
+    try {
+      const change = clients.readAgain();
+      this.#authorityProblem = null;
+      if (change === null) return;
+      this.#server.setSecureContext({ ...this.#pair, ...clients.contextOptions });
+      if (change === 'removed') {
+        clients.closeAll();
+        // A handshake goes on with the authorities of its beginning.
+        for (const socket of this.#handshaking.values()) socket.destroy();
+      }
+      logger?.info({ clientCaFile, change }, 'TLS client authorities replaced');
+      reloaded?.();
+    } catch (error) {
+      const problem = (error as Error).message;
+      if (problem !== this.#authorityProblem) {
+        logger?.error({ clientCaFile, problem }, 'new TLS client authorities cannot be used, the former ones stay');
+      }
+      this.#authorityProblem = problem;
+    }
   }
 
   /** Throws if the pair cannot be used, or only the former certificate is valid now. */
@@ -125,7 +165,7 @@ export class TlsListener {
     const now = Date.now();
     const problem = whyInvalid(validity, now);
     if (problem !== null && whyInvalid(this.#validity, now) === null) throw new Error(problem);
-    this.#server.setSecureContext({ ...pair });
+    this.#server.setSecureContext({ ...pair, ...this.#clients?.contextOptions });
     this.#pair = pair;
     this.#validity = validity;
     this.#warnedAtMs = 0;
@@ -145,6 +185,15 @@ export class TlsListener {
     const fields = { certFile, notAfter: new Date(notAfterMs) };
     if (problem === null) logger?.warn(fields, 'TLS certificate expires in less than 21 days');
     else logger?.error({ ...fields, problem }, 'TLS certificate is not valid now: clients refuse it');
+  }
+}
+
+function clientCertificatesOf({ clientCaFile }: TlsOptions): ClientCertificates | null {
+  try {
+    return clientCaFile === undefined ? null : new ClientCertificates(clientCaFile);
+  } catch (cause) {
+    const message = `TLS client authorities ${clientCaFile}: ${(cause as Error).message}`;
+    throw new KvorumError('ERR_CONFIG', message, { cause });
   }
 }
 

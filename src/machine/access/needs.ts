@@ -7,7 +7,7 @@ import type { ByteKey, Compare, TxnStep } from '../../kv/types.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import type { HolderRef } from '../../lock/types.ts';
 import type { Operation } from '../types.ts';
-import { ACCESS_KEY, type Need, type Role } from './policy.ts';
+import { ACCESS_KEY, type Need, type Principal, type Role } from './policy.ts';
 
 const NOTHING: readonly Need[] = [];
 const NO_USES: readonly LeaseUse[] = [];
@@ -18,6 +18,11 @@ export function needRole(role: Role): readonly Need[] {
 
 /** Principals of callers without an access token. */
 export const WITHOUT_TOKEN: readonly string[] = ['anonymous', 'agents'];
+
+/** True if a token or a client certificate has proved the name of a caller. */
+export function isIdentified({ name, tokenId }: Principal): boolean {
+  return tokenId !== null || !WITHOUT_TOKEN.includes(name);
+}
 
 /**
  * Only the principal that created a lease may use it. For all others it takes a role. A lease from

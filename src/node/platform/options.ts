@@ -214,6 +214,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if (http?.cells !== undefined && !(Array.isArray(http.cells) && http.cells.every(isStringList))) {
     throw bad('http.cells must be a list with the URLs of each cell');
   }
+  if (http?.tls?.clientCaFile !== undefined) checkClientCertificates(http, options);
   const httpAdvertise = http?.advertise === undefined ? {} : { advertise: resolveUrl(http.advertise) };
   return {
     name,
@@ -239,6 +240,13 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     metadata: encodeMetadata(options.metadata ?? {}),
     gossip: resolveGossip(options.gossip),
   };
+}
+
+/** Refuses settings under which another caller would get the permissions of a certificate. */
+function checkClientCertificates({ corsOrigin }: HttpOptions, { role }: NodeOptions): void {
+  if (role === 'agent') throw bad('an agent cannot check client certificates: let their holders call members');
+  if (corsOrigin !== '*') return;
+  throw bad('with the CORS origin *, any web page could use the client certificate of a browser: name one origin');
 }
 
 function resolveAudit({ auditLog, audit, logger }: NodeOptions): ResolvedOptions['auditLog'] {
