@@ -3,9 +3,9 @@ import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError } from '../exit.ts';
 import { checkFlowName, KIT_OPTIONS, printList, withKit } from '../kit-client.ts';
 import { option, type Option, type Options } from '../options.ts';
-import { showRuns } from '../output/kit-output.ts';
+import { showRuns, showVersions } from '../output/kit-output.ts';
 import { printAnswer, write } from '../output/output.ts';
-import { integer, text, texts } from '../parse.ts';
+import { flag, integer, text, texts } from '../parse.ts';
 import { localUser } from './kit-repair.ts';
 
 const SERVICE: readonly [string, string] = ['<SERVICE>', 'name of the service'];
@@ -25,6 +25,13 @@ const RUNS_OPTIONS = {
     fallback: 100,
     callOnly: true,
   }),
+  versions: option({
+    flags: '--versions',
+    description: 'count all unfinished runs by the version of their flow',
+    parse: flag,
+    fallback: false,
+    callOnly: true,
+  }),
   ...KIT_OPTIONS,
 } satisfies Options;
 
@@ -41,9 +48,19 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
   examples: [
     ['kvorum kit runs orders', ''],
     ['kvorum kit runs orders --flow checkout', ''],
+    ['kvorum kit runs orders --versions', ''],
   ],
   run: async ({ args: [service = ''], values, given }) => {
-    const { listRuns, mostUrgentFirst } = await import('../../src/kit/flow/inspection.ts');
+    const { countVersions, listRuns, mostUrgentFirst } = await import('../../src/kit/flow/inspection.ts');
+    if (values.versions) {
+      // Needs all cells: a missing count would let a function go that runs still need.
+      return await withKit({ values, given }, { service }, async (cells) => {
+        const versions = await countVersions(cells.all, service, values.flow);
+        if (versions.length === 0) await checkFlowName(cells, service, values.flow);
+        await printAnswer(values, { versions }, showVersions(versions));
+        return EXIT.ok;
+      });
+    }
     return await withKit({ values, given }, { service, isList: true }, async (cells) => {
       const now = Date.now();
       const { flow, limit } = values;
@@ -66,9 +83,9 @@ function nameOption(flags: string, description: string): Option<readonly string[
 
 const CONTINUE_OPTIONS = {
   step: nameOption('--step <new=old>', 'the step NEW of the code is the step OLD of the run, and keeps its key'),
-  run: nameOption('--run <step>', 'the step is new, and the run executes it now'),
-  skip: nameOption('--skip <step>', 'the step is new, and the run leaves it out'),
-  removed: nameOption('--removed <step>', 'the code no longer has this step of the run'),
+  run: nameOption('--run <step>', 'the step or wait is new, and the run executes it now'),
+  skip: nameOption('--skip <step>', 'the step or wait is new, and the run leaves it out'),
+  removed: nameOption('--removed <step>', 'the code no longer has this step or wait of the run'),
   ...KIT_OPTIONS,
 } satisfies Options;
 

@@ -1,5 +1,5 @@
 /** Topics, subscribers, parked events and runs as text. */
-import type { RunInfo } from '../../src/kit/flow/inspection.ts';
+import type { RunInfo, VersionCount } from '../../src/kit/flow/inspection.ts';
 import type { ParkedInfo, SubscriberInfo } from '../../src/kit/topic/inspection.ts';
 import { printable, table } from './output.ts';
 
@@ -58,6 +58,13 @@ export function showRuns(runs: readonly RunInfo[], now: number): string {
       ...[run.placeSince, run.startedAt].map((time) => (time === null ? '-' : ageOf(now - time))),
       ...[run.due === null ? '-' : new Date(run.due).toISOString(), printable(run.reason ?? '-')],
     ]),
+  );
+}
+
+export function showVersions(counts: readonly VersionCount[]): string {
+  return table(
+    ['FLOW', 'VERSION', 'RUNS'],
+    counts.map(({ flow, version, runs }) => [printable(flow), String(version), String(runs)]),
   );
 }
 

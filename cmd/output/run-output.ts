@@ -46,6 +46,7 @@ function factsOf(run: RunDescription): readonly Fact[] {
     ['undone', run.undoneSteps.join(', ')],
     ['unused', run.unusedSteps.join(', ')],
     ['version', run.version],
+    ['flow version', run.flowVersion?.toString() ?? null],
     ['trace', run.trace],
   ];
 }
@@ -66,7 +67,10 @@ function undoRows(steps: readonly StepDescription[]): readonly (readonly string[
   return steps.toReversed().flatMap(({ name, undo }) => {
     if (undo === null) return [];
     const { state, attempts, error } = undo;
-    return [[`undo of ${name}`, state, ...timeCells(undo), String(attempts), error === null ? '-' : errorText(error)]];
+    const what = undo.isRepeatingStep === true ? 'repetition' : 'undo';
+    return [
+      [`${what} of ${name}`, state, ...timeCells(undo), String(attempts), error === null ? '-' : errorText(error)],
+    ];
   });
 }
 

@@ -28,7 +28,9 @@ interface StepRecord {
   readonly error?: Failure;
   /** Begin, ms since the epoch. Older services store no times. */
   readonly at?: number;
-  /** Last error of an undo that fails at present. */
+  /** `unknown`: the step is repeated before its undo. */
+  readonly undo?: string;
+  /** Last error of an undo or repetition that fails at present. */
   readonly undoError?: Failure;
 }
 
@@ -156,8 +158,9 @@ function runOf({ flow, id, shard, steps }: RunSteps, { at, failure, stuck }: Run
 
 /** A step or undo stores its error when it has failed for some seconds. */
 function failingStep(steps: readonly Step[]): string | null {
-  for (const { name, order, error, undoError } of steps) {
-    if (undoError !== undefined) return `Undo of ${decodeText(name)}: ${undoError.message}`;
+  for (const { name, order, error, undo, undoError } of steps) {
+    if (undoError !== undefined)
+      return `${undo === 'unknown' ? 'Repetition' : 'Undo'} of ${decodeText(name)}: ${undoError.message}`;
     if (order === undefined && error !== undefined) return `${decodeText(name)}: ${error.message}`;
   }
   return null;

@@ -94,8 +94,8 @@ function RepairDialog({ service, run: present, action, onChange, onClose }: Dial
       {action === 'settle' && (
         <>
           <p>
-            {run.error === null ? 'The step' : 'The undo of the step'} counts as done, and is not tried again. Do its
-            work by hand first. {name} then continues.
+            {run.error === null ? 'The step' : 'The undo of the step'} counts as done, and is not tried again. {name}{' '}
+            then continues. Settle first, and then do the work by hand: an attempt that is under way may still succeed.
           </p>
           {field('step', 'Step', true)}
           <datalist id={listId}>
@@ -104,7 +104,7 @@ function RepairDialog({ service, run: present, action, onChange, onClose }: Dial
             ))}
           </datalist>
           {run.error === null && field('json', 'Result as JSON (optional)')}
-          {field('note', 'Note: what was done', true)}
+          {field('note', 'Note: what you do in its place', true)}
         </>
       )}
       {action === 'restart' && (

@@ -99,7 +99,9 @@ function Outcome({ step }: { readonly step: StepDescription }): JSX.Element {
       </small>
       {undo !== null && (
         <small>
-          <span class="chip warn">{undo.state === 'finished' ? 'Undone' : 'Undo'}</span>
+          <span class="chip warn">
+            {undo.state === 'finished' ? 'Undone' : undo.isRepeatingStep === true ? 'Repeated before its undo' : 'Undo'}
+          </span>
           {undo.attempts > 1 && <span>{counted(undo.attempts, 'attempt')}</span>}
           {undo.error !== null && <Failure lines={errorLines(undo.error)} />}
         </small>

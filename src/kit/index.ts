@@ -26,10 +26,13 @@ export type {
   FlowOptions,
   Run,
   RunArguments,
+  SleepOptions,
   StepAttempt,
   StepChanges,
+  StepContext,
   StepOptions,
   TxStepOptions,
+  UndoAttempt,
   WaitOptions,
 } from './flow/types.ts';
 export type {

@@ -31,6 +31,7 @@ import { Catalogue } from './topic/catalogue.ts';
 import { ClusterPublisher } from './topic/publisher/cluster-outbox.ts';
 import { Isolation } from './topic/subscriber/isolation.ts';
 import { Subscriptions } from './topic/subscriptions.ts';
+import type { HandledEvents } from './topic/versions/handled-events.ts';
 import { OUTBOX_RETENTION_MS } from './tx/cleaner.ts';
 import { TransactionPart } from './tx/transaction-part.ts';
 import { Transactions } from './tx/transactions.ts';
@@ -66,6 +67,8 @@ export class ServiceParts {
   readonly #clock: ServiceClock;
   readonly #metrics = new KitMetrics();
   readonly #isolation = new Isolation();
+  /** Of each cell that has answered. */
+  readonly #handledEvents = new Set<HandledEvents>();
 
   constructor(service: string, options: ServiceOptions, connection: ServiceConnection) {
     this.#service = service;
@@ -161,17 +164,19 @@ export class ServiceParts {
     const outbox = new TransactionPart(
       context,
       {
-        perform: (item, id) => performFlowItem(context, item, id),
-        write: (item, id) => flowItemWrite(context, item, id),
+        perform: (...item) => performFlowItem(context, ...item),
+        write: (...item) => flowItemWrite(context, ...item),
       },
       capacity,
       durationMs('outboxRetention', outboxRetention),
     );
     const keepMs = durationMs('keepRuns', keepRuns);
     const history = database === null || keepMs === 0 ? null : new RunHistory(context, database, keepMs);
-    const flows = new Flows(context, database === null ? null : run, MAX_JOURNAL_BYTES / count, capacity, history);
+    const flows = new Flows(context, database === null ? null : run, MAX_JOURNAL_BYTES / count, capacity, history, () =>
+      subscriptions.caughtUp(),
+    );
     const caches = new Caches(context);
-    const subscriptions = new Subscriptions(context, run, this.#isolation);
+    const subscriptions = new Subscriptions(context, run, this.#isolation, this.#handledEvents);
     const catalogue = new Catalogue(context, publishes);
     const all = [...first, caches, catalogue, outbox, ...(history === null ? [] : [history]), flows, subscriptions];
     const shards = new ShardHost(context, all, {

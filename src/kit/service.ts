@@ -33,7 +33,14 @@ import type { HandlerOptions } from './topic/handler-options.ts';
 import { outgoingEvent } from './topic/topic.ts';
 import type { EventType } from './topic/topic.ts';
 
-const FLOW_OPTIONS: OptionNames<FlowOptions> = { cron: true, timeZone: true, removed: true };
+const FLOW_OPTIONS: OptionNames<FlowOptions> = {
+  cron: true,
+  timeZone: true,
+  removed: true,
+  version: true,
+  earlier: true,
+  onBug: true,
+};
 const HANDLER_OPTIONS: OptionNames<HandlerOptions> = { attempts: true, maxPause: true };
 
 /**

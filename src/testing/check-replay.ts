@@ -19,15 +19,17 @@ const LIMIT_MS = 3 * 3_600_000;
 
 /**
  * Replays the runs of `kvorum kit export` against the flows that `main` declares, and returns the
- * runs that would be held or stuck. `main` runs on a simulated cluster, as with `startProcess`. No
- * step, undo or schedule is executed; the code between the steps is.
+ * runs that would be held or stuck, or whose sleep has another duration.
+ *
+ * `main` runs on a simulated cluster, as with `startProcess`. No step, undo or schedule is
+ * executed; the code between the steps is.
  *
  * @example
  * assert.deepEqual(await checkReplay(startOrders, 'runs.json'), []);
  */
 export async function checkReplay(main: SimProcessMain<unknown>, file: string | URL): Promise<readonly HeldRun[]> {
   const { service, runs } = parseExport(await readFile(file), String(file));
-  const { DryRun } = await import('../kit/flow/run/replay/dry-run.ts');
+  const { DryRuns } = await import('../kit/flow/run/replay/dry-run.ts');
   const flows = new Map<string, DeclaredFlow>();
   const services = new Set<string>();
   const takeFlow = (owner: string, taken: object): void => {
@@ -50,16 +52,18 @@ export async function checkReplay(main: SimProcessMain<unknown>, file: string | 
       const message = `${String(file)} is an export of ${service}, but the code has the flows of ${[...services].join(', ')}`;
       throw new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'file' } });
     }
-    const replayed = app.call((environment) =>
-      Promise.all(
+    const replayed = app.call((environment) => {
+      // The code between the steps reads the real clock.
+      const dryRuns = new DryRuns(service, { ...environment, wallNow: () => Date.now() });
+      return Promise.all(
         runs.map(async (run) => {
           const flow = flows.get(run.flow);
           const unknown = `the code does not declare the flow ${run.flow} of ${service}`;
-          const reason = flow === undefined ? unknown : await new DryRun(flow, run, environment).verdict();
+          const reason = flow === undefined ? unknown : await dryRuns.verdict(flow, run);
           return reason === null ? [] : [{ flow: run.flow, id: run.id, reason }];
         }),
-      ),
-    );
+      );
+    });
     return (await cluster.run(replayed, LIMIT_MS)).flat();
   } finally {
     cluster.close();

@@ -74,6 +74,7 @@ const runsWith = (ids: readonly string[]): object[] => ids.map((id) => ({ id }))
 describe('with all cells', () => {
   test('lists have the runs and events of both cells, and each topic once', async () => {
     expect(await answer('kit runs orders')).toMatchObject({ runs: runsWith(IDS), hasMore: false });
+    expect(await answer('kit runs orders --versions')).toMatchObject({ versions: [{ version: 1, runs: IDS.length }] });
     expect(await answer('kit runs orders --limit 1')).toMatchObject({ runs: [{}], hasMore: true });
     expect(await answer('kit export orders')).toMatchObject({ runs: runsWith(IDS) });
     expect(await answer('kit parked orders')).toMatchObject({ parked: IDS.map((key) => ({ key })) });

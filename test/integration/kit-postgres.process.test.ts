@@ -6,13 +6,13 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import type { Client } from '../../src/client/index.ts';
 import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
 import { describeFinishedRun } from '../../src/kit/flow/record/describe-run.ts';
-import { deleteRuns, insertRuns, refusalOf, selectRun } from '../../src/kit/flow/record/runs-table.ts';
+import { deleteRuns, insertRuns, refusalOf, selectRows, selectRun } from '../../src/kit/flow/record/runs-table.ts';
 import type { RunRow } from '../../src/kit/flow/record/runs-table.ts';
 import { KitMetrics } from '../../src/kit/health/metrics.ts';
 import { kitTableStatements, postgres } from '../../src/kit/index.ts';
 import type { Database, Sql } from '../../src/kit/index.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
-import { noteDeletion, Outbox } from '../../src/kit/tx/outbox.ts';
+import { noteDeletion, Outbox, unpublishedMessages } from '../../src/kit/tx/outbox.ts';
 import { Transactions } from '../../src/kit/tx/transactions.ts';
 import { simCluster } from '../../src/testing/index.ts';
 import { kitEnvironment, runWithSockets, simService } from '../kit/sim.ts';
@@ -101,6 +101,16 @@ describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
     expect(await outbox.deletedPosition()).toBe(0);
     for (const before of [3, 4, 2]) await noteDeletion(database, 'shop', before);
     expect(await outbox.deletedPosition()).toBe(3);
+  });
+
+  test('the outbox knows the messages that the cluster lacks', async () => {
+    const database = open();
+    await database.createTables();
+    await database.query(`insert into kit_outbox (service, position, topic, shard, body, at)
+      select 'mail', n, null, n + 1, '{"type":"message","id":"1"}', 0 from generate_series(-1, 2) as n`);
+    const shards = await unpublishedMessages(database, 'mail', 1);
+    expect(new Set(shards.keys())).toEqual(new Set([1, 3]));
+    expect(await unpublishedMessages(database, 'mail', 2 ** 52)).toEqual(new Map([[1, shards.get(1)]]));
   });
 
   test('transactions that conflict are repeated', async () => {
@@ -197,6 +207,7 @@ describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
     });
     for (const newest of [row('1', 8), row('a\0b', 5)]) {
       expect(await selectRun(database, 'shop', newest)).toEqual(describeFinishedRun(newest, newest.record));
+      expect(await selectRows(database, 'shop', newest, 10)).toMatchObject([{ revision: 2 ** 50 }]);
     }
     expect(await deleteRuns(database, 'shop', 1_700_000_000_006, 10)).toBe(1);
     expect((await database.query(`select id from kit_runs where service = 'shop'`)).rows).toEqual([{ id: '1' }]);

@@ -94,7 +94,8 @@ describe.each(['a kill', 'an orderly deploy'])('after %s', (end) => {
   });
 
   test.each(Object.keys(CASES))('the runs with %s book each step once, or are held', (name) => {
-    const { books, halts, hasGap } = CASES[name]!;
+    const { books, hasGap, haltsOnlyAfterKill } = CASES[name]!;
+    const halts = haltsOnlyAfterKill === true && end !== 'a kill' ? undefined : CASES[name]!.halts;
     const halted = open.filter(({ flow }) => flow === name);
     const faults = idsOf(name).flatMap((id) =>
       faultsOf(bank.bookingsOf(id), books, !halted.some((run) => run.id === id)),

@@ -1,5 +1,6 @@
 /** ObservedAttempt is the argument of a step's function. It notes which fields are read. */
-import type { StepAttempt } from '../flow/types.ts';
+import type { StepAttempt, StepContext } from '../flow/types.ts';
+import type { StepScope } from './step-scope.ts';
 
 /** Fields that were read. */
 export interface AttemptReads {
@@ -7,7 +8,7 @@ export interface AttemptReads {
   isSignalRead: boolean;
 }
 
-export class ObservedAttempt implements StepAttempt {
+export class ObservedAttempt implements StepContext {
   /**
    * Own properties, so that a spread copies them. All attempts share the getters: the getters of an
    * object literal are made anew for each step, and add to the work of the garbage collector.
@@ -35,10 +36,16 @@ export class ObservedAttempt implements StepAttempt {
   declare readonly key: string;
   readonly #given: StepAttempt;
   readonly #reads: AttemptReads;
+  readonly #step: Pick<StepScope, 'cancelSignal'>;
 
-  constructor(given: StepAttempt, reads: AttemptReads) {
+  constructor(given: StepAttempt, reads: AttemptReads, step: Pick<StepScope, 'cancelSignal'>) {
+    this.#step = step;
     this.#given = given;
     this.#reads = reads;
     Object.defineProperties(this, ObservedAttempt.#properties);
+  }
+
+  get cancelSignal(): AbortSignal {
+    return this.#step.cancelSignal;
   }
 }

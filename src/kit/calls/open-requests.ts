@@ -7,6 +7,7 @@ import { pause, within } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { NonRetryableError } from '../flow/non-retryable-error.ts';
 import type { KitEnvironment } from '../types.ts';
+import type { StepScope } from './step-scope.ts';
 
 /** Default time limit of a call. */
 const END_MS = 10_000;
@@ -14,6 +15,7 @@ const END_MS = 10_000;
 const storage = new AsyncLocalStorage<OpenRequests>();
 
 export class OpenRequests {
+  readonly step: StepScope | null;
   /**
    * By request. `conflict`: the last response had status 409, which some receivers send while an
    * earlier request with the same idempotency key is in progress.
@@ -26,7 +28,8 @@ export class OpenRequests {
   readonly #isRepetition: boolean;
   #wasAborted = false;
 
-  constructor(isRepetition: boolean) {
+  constructor(isRepetition: boolean, step: StepScope | null = null) {
+    this.step = step;
     this.#isRepetition = isRepetition;
   }
 
@@ -98,6 +101,11 @@ export class OpenRequests {
 export function sendTracked<T>(request: string | symbol | null, call: () => Promise<T>): Promise<T> {
   const requests = storage.getStore();
   return requests === undefined ? call() : requests.send(request, call);
+}
+
+/** Returns null unless the function of a step or undo is the caller. */
+export function currentStep(): StepScope | null {
+  return storage.getStore()?.step ?? null;
 }
 
 /** Status of the response that a NonRetryableError stands for. */

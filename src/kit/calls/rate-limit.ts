@@ -6,6 +6,7 @@ import { durationMs } from '../../client/duration.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
 import type { KitContext } from '../types.ts';
+import { currentStep } from './open-requests.ts';
 import { RateWindow } from './rate-window.ts';
 import type { StoredWindow } from './rate-window.ts';
 
@@ -87,10 +88,13 @@ export class RateLimit {
   /**
    * Waits for a permit. The callers of an instance get theirs in order. Rejects with
    * ERR_RATE_LIMITED after the timeout, or with the error of the cluster if it cannot be reached.
+   * In a step, a cancel of the run ends the wait.
    */
   async acquire(options: AcquireOptions = {}): Promise<void> {
     checkOptions('acquire', options, { timeout: true, signal: true });
-    const { timeout = '10s', signal } = options;
+    const { timeout = '10s', signal: given } = options;
+    const cancelled = currentStep()?.cancelSignal;
+    const signal = given && cancelled ? AbortSignal.any([given, cancelled]) : (given ?? cancelled);
     const timeoutMs = durationMs('timeout', timeout);
     signal?.throwIfAborted();
     await this.#wait(true, timeoutMs, signal);

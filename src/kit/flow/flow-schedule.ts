@@ -73,7 +73,7 @@ async function followSchedule(
     if (due !== null) {
       // A second start of the same id has no effect.
       const id = runIdOf(flow.name, due);
-      const start = { flow: flow.name, id, input: new Date(due).toISOString() };
+      const start = { flow: flow.name, id, input: new Date(due).toISOString(), mayRepeat: true };
       // The run may belong to another cell. Its outage must not delay the handoff of this shard.
       if (context.cell === undefined) await startRun(context, start, scheduledRunId(id));
       else await startRun(context.cell.contextOf(id), { ...start, signal: stop }, scheduledRunId(id));

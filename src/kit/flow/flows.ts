@@ -8,6 +8,7 @@ import { checkPart, shardOf } from '../keys.ts';
 import { checkOptions } from '../options.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
+import { checkFlow } from './flow-options.ts';
 import { runSchedule } from './flow-schedule.ts';
 import type { ScheduledFlow } from './flow-schedule.ts';
 import type { DeclaredFlow } from './run/run-types.ts';
@@ -17,6 +18,7 @@ import type { RunDescription } from './record/run-description.ts';
 import type { RunHistory } from './record/run-history.ts';
 import { findRun, sendMessage, startRun } from './requests.ts';
 import type { FoundRun, RunStart } from './requests.ts';
+import { followCancel } from './repair/child-cancel.ts';
 import { ResultLease } from './result-lease.ts';
 import { ResultWaits } from './result-waits.ts';
 import { storeCaller } from './run/run-caller.ts';
@@ -25,6 +27,7 @@ import { FailingSteps } from './run/failing-steps.ts';
 import { KeptAttempts } from './run/kept-attempts.ts';
 import { registerRunGauges } from './run/run-gauges.ts';
 import { StallWatch } from './run/stall-watch.ts';
+import { Deliveries } from './run/waits/deliveries.ts';
 import { parseSchedule } from './schedule.ts';
 import { ShardRuns } from './shard-runs.ts';
 import { restoredError } from './stored-error.ts';
@@ -64,6 +67,7 @@ export class Flows implements ServicePart {
   readonly #kept: KeptAttempts;
   readonly #capacity: RunCapacity;
   readonly #history: RunHistory | null;
+  readonly #deliveries: Deliveries;
   #version: string | undefined;
 
   /** `transaction` runs the transactions of `run.tx`. Null for a service without a database. */
@@ -73,7 +77,9 @@ export class Flows implements ServicePart {
     maxJournalBytes?: number,
     capacity: RunCapacity = new RunCapacity(context),
     history: RunHistory | null = null,
+    topicsCaughtUp = (): Promise<void> => Promise.resolve(),
   ) {
+    this.#deliveries = new Deliveries(context, topicsCaughtUp);
     this.#history = history;
     this.#context = context;
     this.#transaction = transaction;
@@ -92,19 +98,11 @@ export class Flows implements ServicePart {
   declare<Input, Output>(
     name: string,
     work: FlowFunction<Input, Output>,
-    { cron, timeZone = 'UTC', removed = [] }: FlowOptions = {},
+    options: FlowOptions = {},
   ): Flow<Input, Output> {
-    checkPart('name of a flow', name);
-    if (typeof work !== 'function') {
-      throw new KvorumError('ERR_INVALID_ARGUMENT', `the flow ${name} needs a function`, {
-        details: { option: 'work' },
-      });
-    }
+    const { cron, timeZone = 'UTC' } = options;
+    const flow = checkFlow(name, work, options);
     if (this.#flows.has(name)) throw new KvorumError('ERR_INVALID_ARGUMENT', `the flow ${name} was declared before`);
-    const flow: DeclaredFlow = {
-      ...{ name, work: work as FlowFunction<unknown, unknown> },
-      ...{ removed: checkRemoved(name, removed), reportedSteps: new Set() },
-    };
     const { service, environment } = this.#context;
     if (environment.takeFlow !== undefined) {
       environment.takeFlow(service, flow);
@@ -157,10 +155,13 @@ export class Flows implements ServicePart {
       isSent = true;
       const found = await this.#start({ ...run, input, isAwaited: true });
       if (!found.isNew && found.result === null) await storeCaller(this.#context, run, true);
+      if (found.result === null) child?.started();
       return found;
     };
-    const { signal } = options;
-    const wait = this.#results.wait(run, start, signal);
+    const child = followCancel(this.#context, run, options.signal);
+    const signal = child?.signal ?? options.signal;
+    const waiting = this.#results.wait(run, start, signal);
+    const wait = child === null ? waiting : waiting.finally(child.end);
     const {
       error,
       result,
@@ -227,6 +228,7 @@ export class Flows implements ServicePart {
     const runs = new ShardRuns({
       ...{ context: this.#context, shard, flows: this.#flows },
       ...{ transaction: this.#transaction, resultLease: this.#resultLease },
+      deliveries: this.#deliveries,
       ...{ writes: this.#writes, loads: this.#loads, memory: this.#memory },
       ...{ stalls: this.#stalls, kept: this.#kept, history: this.#history, version: this.#version },
       ...{ failingSteps: this.#failingSteps, isAwaited: (key) => this.#results.isAwaited(key) },
@@ -251,13 +253,7 @@ export class Flows implements ServicePart {
 
   async stop(): Promise<void> {
     this.#kept.clear();
+    this.#deliveries.stop();
     await Promise.all([this.#timers.stop(), this.#results.stop()]);
   }
-}
-
-function checkRemoved(flow: string, removed: unknown): readonly string[] {
-  if (Array.isArray(removed) && removed.every((name) => typeof name === 'string')) return [...removed];
-  throw new KvorumError('ERR_INVALID_ARGUMENT', `removed of the flow ${flow} must be an array of names`, {
-    details: { option: 'removed' },
-  });
 }

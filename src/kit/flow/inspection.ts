@@ -85,6 +85,38 @@ export function mostUrgentFirst(runs: readonly RunInfo[]): RunInfo[] {
   return runs.toSorted((a, b) => rankOf(a) - rankOf(b));
 }
 
+export interface VersionCount {
+  readonly flow: string;
+  /** Option `version` of the flow. A run that has not begun counts as version 1. */
+  readonly version: number;
+  readonly runs: number;
+}
+
+/**
+ * Counts the unfinished runs of each flow by version. `clients`: of the cluster, or of each cell.
+ */
+export async function countVersions(
+  clients: readonly Client[],
+  service: string,
+  only?: string,
+): Promise<VersionCount[]> {
+  const counts = new Map<string, VersionCount>();
+  for (const client of clients) {
+    const names = new Map<string, RunName>();
+    await addRuns(client, new ServiceKeys(checkPart('service', service)), only, Infinity, names);
+    await inParallel([...names], async ([key, { flow }]) => {
+      const entry = await client.get(key);
+      if (entry === null) return;
+      const { flowVersion: version = 1 } = JSON.parse(entry.value) as RunRecord;
+      const name = `${version} ${flow}`;
+      counts.set(name, { flow, version, runs: (counts.get(name)?.runs ?? 0) + 1 });
+    });
+  }
+  return [...counts.values()].toSorted((a, b) =>
+    a.flow === b.flow ? a.version - b.version : a.flow < b.flow ? -1 : 1,
+  );
+}
+
 /**
  * Reads the journals of all unfinished runs, as the parts of the JSON text of a `RunsExport`.
  * `clients`: of the cluster, or of each cell.

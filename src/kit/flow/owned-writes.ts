@@ -23,12 +23,14 @@ export async function writeOwned(
   make: () => readonly Operation[] | Promise<readonly Operation[]>,
   { onError, once }: OwnedWriteOptions = {},
 ): Promise<boolean> {
-  const { client, environment } = context;
+  const { environment } = context;
   const guards = [ownedShard(shard)];
   const options = { signal: shard.signal };
   const backoff = new Backoff(environment);
   while (!shard.signal.aborted) {
     try {
+      // A closed service has no client.
+      const { client } = context;
       const then = await make();
       const { succeeded } = await client.txn({ if: once === undefined ? guards : [...guards, once], then }, options);
       if (succeeded || once === undefined) return succeeded;

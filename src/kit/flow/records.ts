@@ -10,8 +10,18 @@ import type { StepChanges } from './run/replay/step-changes.ts';
 export interface RunRecord {
   /** Distinguishes runs of the same id. Part of the idempotency keys. */
   readonly run: string;
+  /** `run` of the first round, if the run has continued as new. */
+  readonly origin?: string;
+  /**
+   * The cluster may have had this start before a restore, so kit_runs may have the end of the run.
+   */
+  readonly mayRepeat?: true;
+  /** With `mayRepeat`: time at which the relay first sent the start. */
+  readonly firstSentAt?: number;
   /** See `RUN_FORMAT`. Absent if an older version has started the run. */
   readonly format?: number;
+  /** Option `version` of the flow whose function has begun the run. Absent for 1. */
+  readonly flowVersion?: number;
   readonly input?: unknown;
   /** Time of the start, in milliseconds since 1970. */
   readonly at?: number;
@@ -69,6 +79,21 @@ export interface JournalEntry {
   readonly attempts?: number;
   /** Time at which a wait ends, in milliseconds since 1970. */
   readonly due?: number;
+  /**
+   * Order of the newest result when a wait or sleep began. Absent if an older version has stored
+   * it: it is then a position only if it has taken a message.
+   */
+  readonly after?: number;
+  /** Duration of a sleep, as the code has given it. */
+  readonly duration?: string | number;
+  /** Step whose function has called the wait or sleep. */
+  readonly inStep?: string;
+  /** The run has left out this added wait or sleep. */
+  readonly isSkipped?: true;
+  /** A cancel has set `undo` while the code lacked the step. Code that has the step decides. */
+  readonly isUndoAssumed?: true;
+  /** Result of the repetition that precedes the undo. Only the undo gets it. */
+  readonly late?: StoredValue;
   /** Id of the message that ended the wait. */
   readonly message?: string;
   /**
@@ -105,7 +130,7 @@ export interface StoredMessage {
 /** Record of a finished run. Older versions store only `run`, `at`, and the result or error. */
 export interface FinishedRun extends StoredValue {
   readonly run: string;
-  /** Steps and waits of the journal that the function did not ask for. */
+  /** Steps and waits that the run had begun, and that the code no longer has. */
   readonly unused?: readonly string[];
   readonly error?: StoredError;
   readonly isCancelled?: true;

@@ -3,6 +3,7 @@ import { exists, get, missing } from '../../client/index.ts';
 import { randomId } from '../../client/random-id.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
+import { currentStep } from '../calls/open-requests.ts';
 import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
 import type { KitContext } from '../types.ts';
@@ -19,6 +20,12 @@ export interface RunStart {
   readonly isAwaited?: boolean | undefined;
   /** W3C trace context. Default: that of the caller. */
   readonly trace?: string | undefined;
+  /**
+   * See `RunRecord`. Default: true in a handler, and in a step of a run that may have been
+   * restored.
+   */
+  readonly mayRepeat?: boolean | undefined;
+  readonly firstSentAt?: number | undefined;
   /** Ends the wait for the commit. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -50,7 +57,8 @@ export const NOW = 0;
 
 /** Starts a run if its id does not exist. */
 function startWrite({ keys, environment, instance }: KitContext, start: RunStart, given?: string): FlowItemWrite {
-  const { flow, id, input, isAwaited = false, trace = currentContext().trace } = start;
+  const { flow, id, input, isAwaited = false, trace = currentContext().trace, firstSentAt } = start;
+  const { mayRepeat = currentContext().idempotencyKey !== undefined && currentStep()?.mayBeRestored !== false } = start;
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
   const run = given ?? newRunId(environment, key);
   const at = Math.floor(environment.wallNow());
@@ -58,6 +66,8 @@ function startWrite({ keys, environment, instance }: KitContext, start: RunStart
     ...{ run, format: RUN_FORMAT, input: asJson('input', input), at },
     ...(isAwaited && { awaited: instance?.name ?? '' }),
     ...(trace !== undefined && { trace }),
+    ...(mayRepeat && { mayRepeat }),
+    ...(firstSentAt !== undefined && { firstSentAt }),
   };
   return {
     if: [missing(key), missing(keys.finished(flow, id))],
@@ -135,15 +145,31 @@ export async function sendMessage(
 }
 
 /** Returns the usual effect of an item, for a commit that it shares with others. */
-export function flowItemWrite(context: KitContext, item: FlowItem, itemId: string): FlowItemWrite {
-  return item.type === 'start' ? startWrite(context, item, itemId) : messageWrite(context, item, itemId);
+export function flowItemWrite(
+  context: KitContext,
+  item: FlowItem,
+  itemId: string,
+  firstSentAt?: number,
+): FlowItemWrite {
+  return item.type === 'start'
+    ? startWrite(context, startOf(item, firstSentAt), itemId)
+    : messageWrite(context, item, itemId);
+}
+
+function startOf(item: RunStart, firstSentAt: number | undefined): RunStart {
+  return { ...item, mayRepeat: firstSentAt !== undefined, firstSentAt };
 }
 
 /**
  * Performs an item of the outbox. `itemId` is unique for the item and the same in a repetition,
  * which has no further effect.
  */
-export async function performFlowItem(context: KitContext, item: FlowItem, itemId: string): Promise<void> {
-  if (item.type === 'start') await startRun(context, item, itemId);
+export async function performFlowItem(
+  context: KitContext,
+  item: FlowItem,
+  itemId: string,
+  firstSentAt?: number,
+): Promise<void> {
+  if (item.type === 'start') await startRun(context, startOf(item, firstSentAt), itemId);
   else await sendMessage(context, item, itemId);
 }

@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto';
 import { randomId } from '../../client/random-id.ts';
 import { currentContext } from '../calls/call-context.ts';
 import type { KitEnvironment } from '../types.ts';
+import type { RunRecord } from './records.ts';
 
 /**
  * Returns the id for a run that is started now. Inside of a step, it follows from the key of the
@@ -30,6 +31,11 @@ export function runIdAfter(run: string, messageIds: readonly string[]): string {
  */
 export function nextRunId(run: string, state: unknown): string {
   return digest(JSON.stringify([run, { state }]));
+}
+
+/** Returns the id with which a run was started, also after it has continued as new. */
+export function originOf({ origin, run }: RunRecord): string {
+  return origin ?? run;
 }
 
 /** Returns the id for a scheduled run. Its `id` contains its time, so it should run only once. */

@@ -8,12 +8,13 @@ import { SHARDS, sortable } from '../keys.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import type { JournalMemory } from './journal-memory.ts';
+import type { Deliveries } from './run/waits/deliveries.ts';
 import { removeTimers } from './run/waits/early-messages.ts';
 import type { FailingSteps } from './run/failing-steps.ts';
 import type { Journal } from './run/journal.ts';
 import type { KeptAttempts } from './run/kept-attempts.ts';
 import { LiveRun } from './run/live-run.ts';
-import type { DeclaredFlow, EndExtras, OwnedRun, RunOwner } from './run/run-types.ts';
+import type { DeclaredFlow, EndExtras, OwnedRun, ReadJournal, RunOwner } from './run/run-types.ts';
 import type { RunHistory } from './record/run-history.ts';
 import type { FinishedRun } from './records.ts';
 import { RepairInbox } from './repair/repair-inbox.ts';
@@ -35,6 +36,7 @@ export interface ShardRunsOptions {
   readonly version: string | undefined;
   readonly resultLease: ResultLease;
   readonly writes: WriteBatcher;
+  readonly deliveries: Deliveries;
   /** Limits the runs that this instance reads at the same time. */
   readonly loads: Bulkhead;
   /** Limits the journals of this instance. */
@@ -88,8 +90,8 @@ export class ShardRuns implements RunOwner, ShardWork {
   readonly #interrupted = new Set<string>();
   /** Keys of runs that have continued as new at this owner. */
   readonly #restarted = new Set<string>();
-  /** Runs that are stuck and have left the memory, by key. */
-  readonly #stuck = new Map<string, ActiveRun>();
+  /** Runs that are held or stuck and have left the memory, by key. See `LiveRun.holds`. */
+  readonly #stuck = new Map<string, ActiveRun & { readonly holds: number }>();
   readonly #unknownFlows: UnknownFlows;
   /** Revision of the first read. This owner had the shard already, so later runs had no other. */
   #firstRevision = Infinity;
@@ -181,13 +183,13 @@ export class ShardRuns implements RunOwner, ShardWork {
     return this.#options.isAwaited(this.context.keys.finished(flow.name, id));
   }
 
-  isFirst({ flow, id, journal }: OwnedRun & { readonly journal: Journal }): boolean {
+  isFirst({ flow, id, journal }: Pick<OwnedRun, 'flow' | 'id'> & { readonly journal: Journal }): boolean {
     const key = this.context.keys.run(flow.name, id);
     const isNew = journal.createRevision > this.#firstRevision || this.#restarted.has(key);
     return isNew && !this.#interrupted.has(key);
   }
 
-  load<T extends { readonly journal: Journal | null }>({ left }: OwnedRun, read: () => Promise<T>): Promise<T> {
+  load({ left }: OwnedRun, read: () => Promise<ReadJournal>): Promise<ReadJournal> {
     const { loads, memory } = this.#options;
     return loads.run(this.stopping, () => {
       if (memory.isFull) for (const run of this.#idle) this.#evict(run);
@@ -313,6 +315,10 @@ export class ShardRuns implements RunOwner, ShardWork {
     });
   }
 
+  afterDeliveries(task: () => void): void {
+    this.#options.deliveries.wait(this.shard.number, this.stopping, task);
+  }
+
   wakeAt(due: number, run: OwnedRun): void {
     const alarm = this.#alarms.get(run);
     if (alarm?.due === due || this.stopping.aborted) return;
@@ -358,7 +364,7 @@ export class ShardRuns implements RunOwner, ShardWork {
     const key = this.context.keys.run(flow, id);
     const run = this.#runs.get(key);
     if (run === undefined) {
-      this.#begin(key, new LiveRun(this, declared, id, timer === null ? [] : [timer]));
+      this.#begin(key, new LiveRun(this, declared, id, timer === null ? [] : [timer], this.#stuck.get(key)?.holds));
     } else if (run.hasLeft) {
       void run.left.then(() => this.#wake(flow, id, timer, messageRevision));
     } else {
@@ -372,8 +378,9 @@ export class ShardRuns implements RunOwner, ShardWork {
     this.#stuck.delete(key);
     void run.left.then(() => {
       this.#runs.delete(key);
-      if (run.isStuck) this.#stuck.set(key, { flow: run.flow.name, progressAt: run.progressAt, isStuck: true });
-      if (run.hasOpenStep) this.#interrupted.add(key);
+      if (run.isStuck)
+        this.#stuck.set(key, { flow: run.flow.name, progressAt: run.progressAt, isStuck: true, holds: run.holds + 1 });
+      if (run.wasAbandoned) this.#interrupted.add(key);
       this.#idle.delete(run);
       this.#alarms.get(run)?.cancel();
       this.#alarms.delete(run);

@@ -21,10 +21,24 @@ export interface FlowOptions {
   /** Time zone of `cron`, for example `Europe/Berlin`. Default `UTC`. */
   readonly timeZone?: string | undefined;
   /**
-   * Steps that the code no longer has. Runs that have begun them continue. A wait that has taken a
-   * message has a name such as `wait/packed/1`.
+   * Steps that the code no longer has. Runs that have begun them continue. A wait or sleep has a
+   * name such as `wait/packed/1` or `sleep/2`. The functions in `earlier` are not concerned.
    */
   readonly removed?: readonly string[] | undefined;
+  /** Version of the function, default 1. Each run stays with the version that has begun it. */
+  readonly version?: number | undefined;
+  /**
+   * Functions of other versions, as long as they have open runs.
+   *
+   * @example
+   * orders.flow('checkout', checkout, { version: 2, earlier: { 1: checkoutV1 } });
+   */
+  readonly earlier?: Readonly<Record<number, FlowFunction<never, unknown>>> | undefined;
+  /**
+   * `hold`: a TypeError, ReferenceError, RangeError or SyntaxError of the function itself holds the
+   * run until a deploy corrects it. Default `fail`: the run is undone, as after any other error.
+   */
+  readonly onBug?: 'fail' | 'hold' | undefined;
 }
 
 /** Function of a flow. It runs again from its start after a crash. */
@@ -51,25 +65,51 @@ export interface StepAttempt {
   readonly signal: AbortSignal;
 }
 
-export interface StepOptions extends StepChanges {
+/** Argument of the function of a step. */
+export interface StepContext extends StepAttempt {
+  /**
+   * Aborts when the run is cancelled. Give it to a call that only waits, such as that for a lock,
+   * and never to a call with an effect. `execute` and rate limits use it by themselves.
+   */
+  readonly cancelSignal: AbortSignal;
+}
+
+/** Argument of an undo. */
+export interface UndoAttempt<T = unknown> extends StepAttempt {
+  /**
+   * Result of the step, also if it came after the run had failed. Undefined if no attempt of the
+   * step has succeeded, and none can succeed any more.
+   */
+  readonly result: T | undefined;
+}
+
+export interface StepOptions<T = unknown> extends StepChanges {
   /**
    * Reverses the step if the run fails, also if the step has failed. It is repeated until it
    * succeeds, so it must succeed even if the step had no effect.
    */
-  readonly undo?: ((attempt: StepAttempt) => unknown) | undefined;
+  readonly undo?: ((attempt: UndoAttempt<T>) => unknown) | undefined;
   /** Largest number of attempts. Default 10. */
   readonly attempts?: number | undefined;
 }
 
-export interface TxStepOptions extends StepChanges {
+export interface TxStepOptions<T = unknown> extends StepChanges {
   /**
    * Reverses the transaction if the run fails. It is a transaction, too, and takes effect exactly
-   * once. It is not called if the transaction was rolled back.
+   * once. It is not called if the transaction was rolled back, or if the database has lost it.
    */
-  readonly undo?: ((tx: Transaction) => unknown) | undefined;
+  readonly undo?: ((tx: Transaction, step: { readonly result: T }) => unknown) | undefined;
 }
 
-export interface WaitOptions {
+export interface SleepOptions extends StepChanges {
+  /**
+   * Identifies the sleep or wait in the journal, in place of a number: `sleep/NAME`, or
+   * `wait/MESSAGE/NAME`. A name is used once in a run. A sleep with `added` needs a name.
+   */
+  readonly name?: string | undefined;
+}
+
+export interface WaitOptions extends SleepOptions {
   /** Time after which the wait returns null. Default: none. */
   readonly timeout?: Duration | undefined;
 }
@@ -80,7 +120,7 @@ export interface WaitOptions {
  *
  * After a crash or a handoff, the function of the flow runs again from its start, and gets the
  * stored results. So the code between the steps must decide the same again: clock, random numbers,
- * settings and queries belong in steps. A run whose code does not fit its stored steps is held.
+ * settings and queries belong in steps. A run whose code does not fit its journal is held.
  */
 export interface Run<Input = unknown> {
   readonly id: string;
@@ -101,10 +141,10 @@ export interface Run<Input = unknown> {
    */
   step<T>(
     name: string,
-    work: (attempt: StepAttempt) => T | Promise<T>,
-    options: StepOptions & { readonly added: 'skip' },
+    work: (attempt: StepContext) => T | Promise<T>,
+    options: StepOptions<T> & { readonly added: 'skip' },
   ): Promise<T | undefined>;
-  step<T>(name: string, work: (attempt: StepAttempt) => T | Promise<T>, options?: StepOptions): Promise<T>;
+  step<T>(name: string, work: (attempt: StepContext) => T | Promise<T>, options?: StepOptions<T>): Promise<T>;
   /**
    * Runs a transaction of the service's database as a step. It takes effect exactly once, because
    * its result is committed in the same transaction.
@@ -112,9 +152,9 @@ export interface Run<Input = unknown> {
   tx<T>(
     name: string,
     work: (tx: Transaction) => T | Promise<T>,
-    options: TxStepOptions & { readonly added: 'skip' },
+    options: TxStepOptions<T> & { readonly added: 'skip' },
   ): Promise<T | undefined>;
-  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options?: TxStepOptions): Promise<T>;
+  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options?: TxStepOptions<T>): Promise<T>;
   /**
    * Waits for a message of `service.send`. Returns null after `timeout`. Messages are kept until
    * the run asks for them, and each is returned once. In a `Promise.race`, pass steps and waits
@@ -130,11 +170,22 @@ export interface Run<Input = unknown> {
    */
   waitFor<S extends StandardSchema>(
     message: string,
+    options: WaitOptions & { readonly schema: S; readonly added: 'skip' },
+  ): Promise<{ readonly data: SchemaOutput<S> } | null | undefined>;
+  waitFor(
+    message: string,
+    options: WaitOptions & { readonly added: 'skip' },
+  ): Promise<{ readonly data: unknown } | null | undefined>;
+  waitFor<S extends StandardSchema>(
+    message: string,
     options: WaitOptions & { readonly schema: S },
   ): Promise<{ readonly data: SchemaOutput<S> } | null>;
   waitFor(message: string, options?: WaitOptions): Promise<{ readonly data: unknown } | null>;
-  /** Waits for a time that may be months. The run needs no process meanwhile. */
-  sleep(duration: Duration): Promise<void>;
+  /**
+   * Waits for a time that may be months. The run needs no process meanwhile. A negative duration is
+   * 0. A run keeps the deadline that it has stored, also if the duration changes.
+   */
+  sleep(duration: Duration, options?: SleepOptions): Promise<void>;
   /**
    * Ends this run, and starts a new one of the same id with `state` as input and an empty journal.
    * Messages that were not returned stay. The steps so far cannot be undone any more.

@@ -27,6 +27,7 @@ import { StoredProgress } from './subscriber/stored-progress.ts';
 import { TopicFeed } from './subscriber/topic-feed.ts';
 import { EventType } from './topic.ts';
 import type { TopicDefinition } from './topic.ts';
+import { TopicBacklog } from './topic-backlog.ts';
 import { Delegation } from './versions/delegation.ts';
 import { HandledEvents } from './versions/handled-events.ts';
 import { UnhandledEvents } from './versions/unhandled-events.ts';
@@ -63,14 +64,25 @@ export class Subscriptions implements ServicePart {
   readonly #subscriptions = new Map<string, Subscription>();
   readonly #subscribers = new Set<ShardSubscriber>();
   readonly #end = new AbortController();
+  readonly #backlog: TopicBacklog;
+  readonly #handledInCells: Set<HandledEvents>;
   /** Null before the start, and without subscriptions. */
   #versions: Versions | null = null;
   #isStarted = false;
   #isChecking = false;
   #reporting: Promise<void> = Promise.resolve();
 
-  /** The cells of a service share their `isolation`, since they share the process. */
-  constructor(context: KitContext, run: RunTransaction, isolation = new Isolation()) {
+  /**
+   * The cells of a service share `isolation` and `handledInCells`, since they share the process.
+   */
+  constructor(
+    context: KitContext,
+    run: RunTransaction,
+    isolation = new Isolation(),
+    handledInCells = new Set<HandledEvents>(),
+  ) {
+    this.#backlog = new TopicBacklog(context, this.#subscriptions, this.#end.signal);
+    this.#handledInCells = handledInCells;
     this.#isolation = isolation;
     this.#context = context;
     this.#run = run;
@@ -116,10 +128,17 @@ export class Subscriptions implements ServicePart {
     await this.#versions?.handled.joined();
   }
 
+  /** Resolves when the service has handled the events from before the end of its last outage. */
+  caughtUp(): Promise<void> {
+    return this.#backlog.caughtUp();
+  }
+
   acquire(shard: Shard): Promise<ShardWork> {
+    this.#backlog.acquired(shard);
     const works = [...this.#subscriptions.values()].map((subscription) => this.#open(subscription, shard));
     return Promise.resolve({
       stop: async () => {
+        this.#backlog.released(shard);
         await Promise.all(works.map((work) => work.stop()));
       },
     });
@@ -158,7 +177,8 @@ export class Subscriptions implements ServicePart {
       attempt: (shard, topic, event) => this.#attemptFor(shard, topic, event),
       hasLease: (lease) => handled.hasLease(lease),
     });
-    return { handled, delegation, unhandled: new UnhandledEvents(context, handled, delegation) };
+    this.#handledInCells.add(handled);
+    return { handled, delegation, unhandled: new UnhandledEvents(context, handled, this.#handledInCells, delegation) };
   }
 
   /** Makes an attempt for the instance that owns the shard. */

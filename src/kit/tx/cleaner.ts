@@ -12,7 +12,7 @@ const DAY_MS = 86_400_000;
 /** Default of `ServiceOptions.outboxRetention`. */
 export const OUTBOX_RETENTION_MS = 2 * DAY_MS;
 /** Time within which a repeated transaction gets the stored result. */
-const DONE_RETENTION_MS = 30 * DAY_MS;
+export const DONE_RETENTION_MS = 30 * DAY_MS;
 /** Interval at which old rows are deleted. */
 export const CLEANING_MS = 60_000;
 /** Takes SQLite a few milliseconds, during which the event loop stands still. */

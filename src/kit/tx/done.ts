@@ -51,11 +51,16 @@ export async function insertDone(
   return { result: text === null ? undefined : (JSON.parse(text) as unknown) };
 }
 
-/** Whether a transaction with this key was committed. Unlike a select, waits for an open one. */
+/** Returns the row of a committed transaction, or null. Unlike a select, waits for an open one. */
+export async function findDone(sql: Sql, done: DoneKey): Promise<{ readonly result: unknown } | null> {
+  const row = await insertDone(sql, done, UNDATED);
+  if (row === null) await sql.query('delete from kit_done where service = $1 and key = $2', [done.service, done.key]);
+  return row;
+}
+
+/** Whether a transaction with this key was committed. See `findDone`. */
 export async function isDone(sql: Sql, done: DoneKey): Promise<boolean> {
-  if ((await insertDone(sql, done, UNDATED)) !== null) return true;
-  await sql.query('delete from kit_done where service = $1 and key = $2', [done.service, done.key]);
-  return false;
+  return (await findDone(sql, done)) !== null;
 }
 
 /** Stores the result, as JSON, in the transaction that has inserted the row. */

@@ -183,6 +183,29 @@ export async function lastPosition(sql: Sql, service: string, limit = Number.MAX
   return Number(rows[0]?.position ?? 0);
 }
 
+/** Lowest and highest id of some rows. */
+export interface MessageIds {
+  readonly first: number;
+  readonly last: number;
+}
+
+/** Returns the messages to runs that a cluster with the position `published` lacks, by shard. */
+export async function unpublishedMessages(
+  sql: Sql,
+  service: string,
+  published: number,
+): Promise<Map<number, MessageIds>> {
+  const messages = `select shard, id from kit_outbox where service = $1 and topic is null and body like '{"type":"message"%'`;
+  const { rows } = await sql.query<{ readonly shard: number; readonly first_id: unknown; readonly last_id: unknown }>(
+    `select shard, min(id) as first_id, max(id) as last_id from (
+  ${messages} and position = 0 union all ${messages} and position > $2) as messages group by shard`,
+    [service, published],
+  );
+  return new Map(
+    rows.map(({ shard, first_id, last_id }) => [shard, { first: Number(first_id), last: Number(last_id) }]),
+  );
+}
+
 /** Positions are times in microseconds. */
 export function timeOf(position: number): string {
   return new Date(position / 1000).toISOString();

@@ -20,6 +20,8 @@ const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 export interface PlacedItem {
   readonly position: number;
   readonly item: FlowItem | InvalidationItem;
+  /** See `PerformFlowItem`. */
+  readonly firstSentAt?: number | undefined;
 }
 
 interface Delivery {
@@ -42,12 +44,12 @@ export function writesOf(items: readonly PlacedItem[], { write }: FlowItems): re
   const writes: FlowItemWrite[] = [];
   const runs = new Set<string>();
   try {
-    for (const { item, position } of items) {
+    for (const { item, position, firstSentAt } of items) {
       if (item.type === 'invalidation') continue;
       const run = JSON.stringify([item.flow, item.id]);
       if (write === undefined || runs.has(run)) return null;
       runs.add(run);
-      writes.push(write(item, position.toString(36)));
+      writes.push(write(item, position.toString(36), firstSentAt));
     }
   } catch (error) {
     if (isRefusal(error)) return null;
@@ -58,26 +60,29 @@ export function writesOf(items: readonly PlacedItem[], { write }: FlowItems): re
 
 /** Starts runs and delivers messages. Items of one run keep their order. */
 export async function performItems(items: readonly PlacedItem[], delivery: Delivery): Promise<void> {
-  const runs = new Map<string, [FlowItem, string][]>();
-  for (const { item, position } of items) {
+  const runs = new Map<string, Parameters<PerformFlowItem>[]>();
+  for (const { item, position, firstSentAt } of items) {
     if (item.type === 'invalidation') continue;
     const run = JSON.stringify([item.flow, item.id]);
     const itemsOfRun = runs.get(run) ?? [];
-    itemsOfRun.push([item, position.toString(36)]);
+    itemsOfRun.push([item, position.toString(36), firstSentAt]);
     runs.set(run, itemsOfRun);
   }
   await Promise.all(
     Array.from(runs.values(), async (itemsOfRun) => {
-      for (const [item, id] of itemsOfRun) await performItem(item, id, delivery);
+      for (const each of itemsOfRun) await performItem(each, delivery);
     }),
   );
 }
 
-async function performItem(item: FlowItem, id: string, { context, shard, perform }: Delivery): Promise<void> {
+async function performItem(
+  [item, id, firstSentAt]: Parameters<PerformFlowItem>,
+  { context, shard, perform }: Delivery,
+): Promise<void> {
   // After a pause of this process, another relay may have performed the item long ago.
   shard.guard();
   try {
-    await perform(item, id);
+    await perform(item, id, firstSentAt);
   } catch (error) {
     if (!isRefusal(error) || shard.signal.aborted) throw error;
     context.report(error, { part: `relay: ${item.type} for flow ${item.flow}`, key: item.id });

@@ -475,7 +475,11 @@ export class Relay implements ShardWork {
   async #publishTogether(rows: readonly OutboxRow[]): Promise<void> {
     const items = rows
       .filter(({ topic }) => topic === null)
-      .map(({ body, position }) => ({ position, item: JSON.parse(body) as FlowItem | InvalidationItem }));
+      .map(({ body, position }) => ({
+        position,
+        item: JSON.parse(body) as FlowItem | InvalidationItem,
+        firstSentAt: this.#mayHaveRepetitions ? Math.floor(position / 1000) : undefined,
+      }));
     const last = rows.at(-1)!.position;
     const invalidated = invalidations(
       this.#context.keys,

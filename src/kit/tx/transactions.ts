@@ -11,8 +11,8 @@ import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { KitContext } from '../types.ts';
-import { doneKey, insertDone, isDone, storeResult, UNDATED } from './done.ts';
-import type { DoneKey, DoneKind } from './done.ts';
+import { doneKey, insertDone, storeResult, UNDATED } from './done.ts';
+import type { DoneKey } from './done.ts';
 import { EventBatches } from './event-batches.ts';
 import { OutgoingTransaction } from './outgoing.ts';
 import type { OnOutgoing, OutgoingRow } from './outgoing.ts';
@@ -72,14 +72,9 @@ export class Transactions {
   }
 
   /** Implements `RunTransaction`. */
-  async run<T>(work: (tx: Transaction) => T | Promise<T>, { shard, key, after }: RunTransactionOptions): Promise<T> {
+  async run<T>(work: (tx: Transaction) => T | Promise<T>, { shard, key }: RunTransactionOptions): Promise<T> {
     if (key === undefined) return await this.#attempt(work, shard, null);
-    const { service } = this.#context;
-    const guarded = async (tx: Transaction): Promise<T> => {
-      const hasRow = (kind: DoneKind): Promise<boolean> => isDone(tx, doneKey(service, kind, after!));
-      return (await hasRow('run')) && !(await hasRow('settled')) ? await work(tx) : (undefined as T);
-    };
-    return await this.#once(after === undefined ? work : guarded, shard, doneKey(service, 'run', key));
+    return await this.#once(work, shard, doneKey(this.#context.service, 'run', key));
   }
 
   /**

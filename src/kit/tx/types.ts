@@ -51,8 +51,6 @@ export interface RunTransactionOptions {
    * which is JSON, and does not call the function.
    */
   readonly key?: string | undefined;
-  /** With `key`: the function is called only if the transaction with this key was committed. */
-  readonly after?: string | undefined;
 }
 
 /** Runs transactions for the parts of a service: steps of flows, and event handlers. */
@@ -78,9 +76,10 @@ export interface StartCapacity {
  * Starts a run or delivers a message from the outbox. `id` is unique for the item and the same in a
  * repetition, which has no further effect. If the cluster refuses the item itself, for example
  * because the run has finished, the error is reported and the item is dropped. After any other
- * error, the item is repeated.
+ * error, the item is repeated. `firstSentAt`: present if the cluster may have had the item before,
+ * since this time in milliseconds since 1970.
  */
-export type PerformFlowItem = (item: FlowItem, id: string) => Promise<void>;
+export type PerformFlowItem = (item: FlowItem, id: string, firstSentAt?: number) => Promise<void>;
 
 /**
  * Effect of a start or message if its run is in the usual state, which `if` checks. Otherwise the
@@ -94,5 +93,5 @@ export interface FlowItemWrite {
 export interface FlowItems {
   readonly perform: PerformFlowItem;
   /** Absent: each item takes a commit of its own. */
-  readonly write?: (item: FlowItem, id: string) => FlowItemWrite;
+  readonly write?: (item: FlowItem, id: string, firstSentAt?: number) => FlowItemWrite;
 }

@@ -1,9 +1,11 @@
 /** Services on two cells while one cell is away, or after its restore. */
 import { describe, expect, test } from 'vitest';
+import { z } from 'zod';
 
 import { bytes } from '../../../src/client/index.ts';
 import { Readiness } from '../../../src/kit/health/readiness.ts';
 import { KitMetrics } from '../../../src/kit/health/metrics.ts';
+import { service, topic } from '../../../src/kit/index.ts';
 import type { KitContext } from '../../../src/kit/types.ts';
 import type { SimProcess } from '../../../src/testing/index.ts';
 import { keyIn, Shop } from './shop.ts';
@@ -171,4 +173,36 @@ test('after the restore of one cell, its outbox is published again, and only its
   expect(shop.charged).toEqual([keyIn(0)]);
   expect(await app.run(({ orders, checkout }) => orders.run(checkout, committed))).toMatchObject({ state: 'waiting' });
   expect(await app.run(({ orders, checkout }) => orders.run(checkout, direct))).toBeNull();
+});
+
+test('an old instance leaves the events of an absent cell to a handler that was deployed meanwhile', async () => {
+  const shop = await Shop.open();
+  const { cluster } = shop;
+  const schema = z.object({ order: z.string() });
+  const returns = topic('returns', { announced: schema, refunded: schema }, { key: 'order' });
+  const startBilling = (hasRefunds: boolean): Promise<SimProcess<void>> =>
+    cluster.startProcess(
+      async (options) => {
+        const billing = service('billing', options);
+        billing.on(returns.announced, () => undefined);
+        if (hasRefunds) billing.on(returns.refunded, ({ data }) => void shop.billed.push(data.order));
+        await billing.start();
+      },
+      { db: shop.billingDb },
+    );
+  await startBilling(false);
+  const app = await shop.startOrders({ options: () => ({ publishes: [returns] }) });
+  await cluster.advance('5s');
+  cluster.cell(1).crash();
+  await cluster.advance('10s');
+  const next = await startBilling(true);
+  await app.run(({ orders }) => orders.publish(returns.refunded, { order: keyIn(1) }));
+  await cluster.advance('20s');
+  // The old instance is first in the cell.
+  next.pause();
+  await cluster.cell(1).start();
+  await cluster.advance('3s');
+  next.resume();
+  await cluster.advance('20s');
+  expect(shop.billed).toEqual([keyIn(1)]);
 });

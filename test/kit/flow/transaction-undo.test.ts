@@ -79,10 +79,14 @@ describe('a transaction with an undo', () => {
     };
     const work = async (run: Run): Promise<void> => {
       await run.tx('reserve', book('reserve'), { undo });
+      await run.sleep('31d');
       db.exec('delete from kit_done');
       throw new Error('not packed');
     };
-    await cluster.run(outcomeOf(await startFlow(cluster, work, { db }), '1'));
+    const outcome = outcomeOf(await startFlow(cluster, work, { db }), '1');
+    await cluster.advance('5s');
+    await cluster.skip('31d');
+    await cluster.run(outcome);
     expect(booked()).toEqual(['reserve', 'release']);
   });
 

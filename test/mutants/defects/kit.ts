@@ -49,8 +49,8 @@ export const kit = inArea('kit', [
     name: 'flow-changes-stored-input',
     file: 'src/kit/flow/run/live-run.ts',
     about: 'A flow gets a copy of its input: a failure stores the record again.',
-    find: 'ownCopy(record.input)',
-    replace: 'record.input',
+    find: 'ownCopy(input)',
+    replace: 'input',
   },
   {
     name: 'flow-changes-stored-result',
@@ -84,8 +84,8 @@ export const kit = inArea('kit', [
     name: 'changed-code-is-not-held',
     file: 'src/kit/flow/run/run-calls.ts',
     about: 'A replay begins no new step before the code has asked for all steps of the journal.',
-    find: 'if (!this.#replay.isComplete && !isInner) {',
-    replace: 'if (!this.#replay.isComplete && !isInner && added !== undefined) {',
+    find: 'this.#replay.admit(call, this.#isAborting) ?? (await this.#defer(call));',
+    replace: "this.#replay.admit(call, this.#isAborting) ?? (added === undefined ? 'begin' : await this.#defer(call));",
   },
   {
     name: 'message-changes-key-of-open-step',

@@ -26,7 +26,7 @@ export function lossesText(losses: number): string {
 }
 
 export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescription {
-  const { input = null, failure = null, at = null, trace = null, repairs = [] } = run.record;
+  const { input = null, failure = null, at = null, trace = null, repairs = [], flowVersion } = run.record;
   const steps = inOrder([...run.entries, ...announcedSteps(run.entries)]).map((entry) =>
     describeEntry(entry, failure !== null),
   );
@@ -34,6 +34,7 @@ export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescrip
     ...{ flow, id, state: stateOf(run), reason: reasonOf(run) },
     ...{ input, isInputShortened: false, result: null, error: failure, startedAt: at, endedAt: null },
     ...{ steps, omittedSteps: 0, undoneSteps: undoneOf(steps), unusedSteps: [], version: null, trace, repairs },
+    ...(flowVersion !== undefined && { flowVersion }),
   };
 }
 
@@ -61,7 +62,15 @@ export function stateOf({ record, entries }: OpenRun): Exclude<RunState, 'finish
 
 export function reasonOf({ record: { stuck, failure }, entries, losses }: OpenRun): string | null {
   if (stuck !== undefined) return stuck.startsWith(HELD) ? stuck.slice(HELD.length) : stuck;
-  return losses >= MAX_LOSSES ? lossesText(losses) : (failingStep(entries) ?? failure?.message ?? null);
+  if (losses >= MAX_LOSSES) return lossesText(losses);
+  return failingStep(entries) ?? (failure === undefined ? null : failure.message + awaitedStep(entries));
+}
+
+/** Names the step that a cancel has met, until the first undo begins. */
+function awaitedStep(entries: readonly NamedEntry[]): string {
+  const [name] = entries.find(([, { order, started }]) => order === undefined && started !== undefined) ?? [];
+  if (name === undefined || entries.some(([, { undoAt }]) => undoAt !== undefined)) return '';
+  return `; it waits for the outcome of its step ${decodeURIComponent(name)}`;
 }
 
 export function isOpenWait({ type, order }: JournalEntry): boolean {
@@ -96,6 +105,7 @@ function describeEntry([name, entry]: NamedEntry, hasFailed: boolean): StepDescr
   const undo = {
     ...({ state: isUndone ? 'finished' : 'open', startedAt: undoAt, endedAt: entry.undoEnd ?? null } as const),
     ...{ attempts: undoAttempts + (isUndone ? 1 : 0), error: entry.undoError ?? null },
+    ...(entry.undo === 'unknown' && ({ isRepeatingStep: true } as const)),
   };
   return {
     ...{ name: decodeURIComponent(name), type, state, startedAt: at, endedAt: end },
@@ -137,10 +147,11 @@ function undoneOf(steps: readonly StepDescription[]): readonly string[] {
 
 /** Describes the step or undo that fails at present, the oldest one. */
 function failingStep(entries: readonly NamedEntry[]): string | null {
-  const failing = entries.flatMap(([name, { order, at, attempts, error, undoAt, undoAttempts, undoError }]) => {
+  const failing = entries.flatMap(([name, { order, at, attempts, error, undo, undoAt, undoAttempts, undoError }]) => {
     const step = decodeURIComponent(name);
     if (undoError !== undefined) {
-      return { what: `the undo of ${step}`, since: undoAt!, attempts: undoAttempts, error: undoError };
+      const what = undo === 'unknown' ? `the outcome of ${step} is unknown, and its repetition` : `the undo of ${step}`;
+      return { what, since: undoAt!, attempts: undoAttempts, error: undoError };
     }
     return order === undefined && error !== undefined ? { what: step, since: at!, attempts, error } : [];
   });

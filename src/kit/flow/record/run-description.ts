@@ -37,10 +37,12 @@ export interface RunDescription<Output = unknown> {
   readonly omittedSteps: number;
   /** Names of the steps that were undone. */
   readonly undoneSteps: readonly string[];
-  /** Steps that the run had begun, and that its function did not ask for before its end. */
+  /** Steps and waits that the run had begun, and that the code no longer had at its end. */
   readonly unusedSteps: readonly string[];
   /** Option `version` of the instance that has ended the run. */
   readonly version: string | null;
+  /** Option `version` of the flow, for an open run that another version than 1 has begun. */
+  readonly flowVersion?: number;
   /** W3C trace context of the caller that has started the run. */
   readonly trace: string | null;
   /** The oldest first. */
@@ -79,6 +81,8 @@ export interface UndoDescription {
   readonly startedAt: number | null;
   readonly endedAt: number | null;
   readonly attempts: number;
+  /** The undo has not begun: the step is repeated first, until its outcome is known. */
+  readonly isRepeatingStep?: true;
   /** Error of the last attempt of an open undo. */
   readonly error: RunError | null;
 }

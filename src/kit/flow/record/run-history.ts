@@ -15,11 +15,14 @@ import type { Database } from '../../database/types.ts';
 import { joined, sortable } from '../../keys.ts';
 import { CLEANING_MS, inBatches } from '../../tx/cleaner.ts';
 import type { KitContext, ServicePart, ShardWork } from '../../types.ts';
+import type { FinishedRun } from '../records.ts';
 import { messageOf } from '../stored-error.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import type { RunName } from './describe-run.ts';
+import { recordedEnd } from './recorded-end.ts';
+import type { StoredRun } from './recorded-end.ts';
 import type { RunDescription } from './run-description.ts';
-import { deleteRuns, insertRuns, refusalOf, selectRun } from './runs-table.ts';
+import { deleteRuns, insertRuns, refusalOf, selectRows, selectRun } from './runs-table.ts';
 import type { RunRow } from './runs-table.ts';
 
 interface WaitingRow {
@@ -114,6 +117,20 @@ export class RunHistory implements ServicePart {
       return deferred === undefined || (stored !== null && stored.endedAt! > deferred.endedAt!) ? stored : deferred;
     } catch (error) {
       if (deferred !== undefined) return deferred;
+      if (refusalOf(error) !== 'table') throw error;
+      this.#tableRefused(error);
+      return null;
+    }
+  }
+
+  /**
+   * Resolves with the recorded end of a run that the cluster has as open, or with null. Rejects
+   * while the database does not answer: to go on would be a guess.
+   */
+  async endOf(name: RunName, run: StoredRun): Promise<FinishedRun | null> {
+    try {
+      return recordedEnd(await selectRows(this.#database, this.#context.service, name, MAX_ROWS), run);
+    } catch (error) {
       if (refusalOf(error) !== 'table') throw error;
       this.#tableRefused(error);
       return null;

@@ -8,13 +8,30 @@ import type { RunDescription, RunState, StepDescription } from './run-descriptio
 export interface RunRow extends RunName {
   /** Revision at which the run was started. An id that runs again gets another row. */
   readonly revision: number;
-  /** Fencing token of the owner. The next owner may end the run again, with another outcome. */
+  /** Fencing token of the owner. See `ON_CONFLICT`. */
   readonly token: number;
   readonly record: FinishedRun;
+  /** See `originOf`. Absent in the deferred rows of older versions. */
+  readonly origin?: string | undefined;
+}
+
+/** Fields of a run's record that its description lacks. */
+interface RecordDetails extends Pick<FinishedRun, 'run' | 'lost'> {
+  readonly origin?: string | undefined;
+  /** The result is null, and not undefined. */
+  readonly isResultNull?: true;
+}
+
+export interface EndedRow {
+  readonly revision: number;
+  readonly description: RunDescription;
+  /** Absent if an older version has stored the row. */
+  readonly record: RecordDetails | undefined;
 }
 
 /** PostgreSQL's drivers give a bigint as text. */
 interface StoredRow {
+  readonly revision: number | string;
   readonly state: RunState;
   readonly started_at: number | string | null;
   readonly ended_at: number | string;
@@ -29,14 +46,17 @@ interface StoredRow {
 
 type RowDetails = Partial<
   Pick<RunDescription, 'isInputShortened' | 'omittedSteps' | 'undoneSteps' | 'unusedSteps' | 'repairs'>
->;
+> & { readonly record?: RecordDetails };
 
 const KEY = ['service', 'flow', 'id', 'revision'];
 const VALUES = [
   ...['token', 'state', 'started_at', 'ended_at', 'input', 'result', 'error', 'steps', 'version', 'trace', 'details'],
 ];
 const COLUMNS = [...KEY, ...VALUES];
-/** A late statement of an earlier owner must not replace the row. */
+/**
+ * A late statement of an earlier owner must not replace the row. A later owner stores a row only if
+ * it has found none: see recorded-end.ts.
+ */
 const ON_CONFLICT = `on conflict (${KEY.join(', ')})
   do update set ${VALUES.map((column) => `${column} = excluded.${column}`).join(', ')}
   where (kit_runs.token, kit_runs.ended_at) <= (excluded.token, excluded.ended_at)`;
@@ -77,23 +97,37 @@ export async function insertRuns(
 }
 
 /** Returns the run of this id that has ended last. Null if there is none. */
-export async function selectRun(sql: Sql, service: string, { flow, id }: RunName): Promise<RunDescription | null> {
+export async function selectRun(sql: Sql, service: string, name: RunName): Promise<RunDescription | null> {
+  return (await selectRows(sql, service, name, 1))[0]?.description ?? null;
+}
+
+/** Returns the rows of an id, the run that has ended last first. */
+export async function selectRows(
+  sql: Sql,
+  service: string,
+  { flow, id }: RunName,
+  limit: number,
+): Promise<readonly EndedRow[]> {
   const { rows } = await sql.query<StoredRow>(
-    `select ${VALUES.join(', ')} from kit_runs where service = $1 and flow = $2 and id = $3
-  order by ended_at desc, revision desc limit 1`,
+    `select revision, ${VALUES.join(', ')} from kit_runs where service = $1 and flow = $2 and id = $3
+  order by ended_at desc, revision desc limit ${limit}`,
     [service, flow, id].map(withoutNul),
   );
-  const [row] = rows;
-  if (row === undefined) return null;
+  return rows.map((row) => endedRow({ flow, id }, row));
+}
+
+function endedRow({ flow, id }: RunName, row: StoredRow): EndedRow {
+  const { record, ...details } = JSON.parse(row.details) as RowDetails;
   const { state, version, trace } = row;
   const [input, result, error] = [row.input, row.result, row.error].map((text): unknown => JSON.parse(text ?? 'null'));
   const steps = (JSON.parse(row.steps) as StepDescription[]).map((step) => ({ ...EMPTY_STEP, ...step }));
-  return {
+  const description = {
     ...describeFinishedRun({ flow, id }, { run: '', at: Number(row.ended_at) }),
     ...{ state, input, result, error: error as RunDescription['error'], steps, version, trace },
     startedAt: row.started_at === null ? null : Number(row.started_at),
-    ...(JSON.parse(row.details) as RowDetails),
+    ...details,
   };
+  return { revision: Number(row.revision), description, record };
 }
 
 /** Deletes up to `limit` rows of runs that have ended before a time. Returns their number. */
@@ -129,7 +163,14 @@ function insertText(count: number): string {
 function valuesOf(service: string, row: RunRow): readonly unknown[] {
   const run = describeFinishedRun(row, row.record);
   const { isInputShortened, omittedSteps, undoneSteps, unusedSteps, repairs } = run;
-  const details: RowDetails = { isInputShortened, omittedSteps, undoneSteps, unusedSteps, repairs };
+  const { lost, result } = row.record;
+  const record: RecordDetails = {
+    run: row.record.run,
+    origin: row.origin,
+    ...(lost && { lost }),
+    ...(result === null && { isResultNull: true }),
+  };
+  const details: RowDetails = { isInputShortened, omittedSteps, undoneSteps, unusedSteps, repairs, record };
   const steps = run.steps.map((step) =>
     Object.fromEntries(Object.entries(step).filter(([field, value]) => value !== Reflect.get(EMPTY_STEP, field))),
   );

@@ -1,4 +1,5 @@
 /** AttemptControl lets a repair hasten or end the attempts of one step or undo. */
+import type { StepScope } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
 import type { AttemptResult } from '../run/attempts.ts';
 import type { RunAttemptOptions } from '../run/run-types.ts';
@@ -10,10 +11,20 @@ import type { ReceivedRequest } from './repair-inbox.ts';
  */
 const PATIENCE_MS = 30_000;
 
-export class AttemptControl {
+/** Time after which an attempt counts as long. A retry cannot hasten it. */
+const LONG_ATTEMPT_MS = 2000;
+
+export interface ControlledRun {
+  readonly mayBeRestored: boolean;
+  /** Makes an open step a position of the journal. */
+  traceStep(name: string): void;
+}
+
+export class AttemptControl implements StepScope {
   readonly name: string;
   readonly purpose: RunAttemptOptions['purpose'];
   readonly isTransaction: boolean;
+  readonly mayBeRestored: boolean;
   /** Idempotency key of the attempts. Null before the first attempt. */
   key: string | null = null;
   /** No further attempt begins. */
@@ -23,22 +34,56 @@ export class AttemptControl {
   /** Request that takes effect unless the attempt that is under way succeeds. */
   settle: ReceivedRequest | null = null;
   readonly #environment: KitEnvironment;
+  readonly #run: ControlledRun;
+  /** Made when it is needed, since few steps wait for anything. */
+  #cancel: AbortController | null = null;
+  /** Start of the attempt that is under way. Null during a pause. */
+  #attemptAt: number | null = null;
   #skipsPause = false;
   #wake: (() => void) | null = null;
   #abandon: (() => void) | null = null;
   #cancelTimer: (() => void) | null = null;
 
-  constructor(environment: KitEnvironment, name: string, { purpose, fields }: RunAttemptOptions) {
+  constructor(environment: KitEnvironment, name: string, { purpose, fields }: RunAttemptOptions, run: ControlledRun) {
+    this.#run = run;
+    this.mayBeRestored = run.mayBeRestored;
     this.#environment = environment;
     this.name = name;
     this.purpose = purpose;
     this.isTransaction = fields.type === 'tx';
   }
 
+  /** The step may now wait for days, and a deploy may come meanwhile. */
+  get childSignal(): AbortSignal {
+    this.#run.traceStep(this.name);
+    return (this.#cancel ??= new AbortController()).signal;
+  }
+
+  /** A repetition has to learn what its step has done, so it waits for its lock or permit. */
+  get cancelSignal(): AbortSignal {
+    return (this.purpose === 'step' ? (this.#cancel ??= new AbortController()) : new AbortController()).signal;
+  }
+
+  /** The run is cancelled. Ends what the step only waits for. An undo waits on. */
+  endWaits(error: Error): void {
+    if (this.purpose !== 'undo') (this.#cancel ??= new AbortController()).abort(error);
+  }
+
+  attemptBegins(): void {
+    this.#attemptAt = this.#environment.now();
+  }
+
+  /** Duration of the attempt that is under way, if it is long. Otherwise null. */
+  get longAttemptMs(): number | null {
+    const ms = this.#attemptAt === null ? 0 : this.#environment.now() - this.#attemptAt;
+    return ms < LONG_ATTEMPT_MS ? null : ms;
+  }
+
   /** Resolves after `delayMs`, when `stop` aborts, or with a repair. */
   pause(delayMs: number, stop: AbortSignal): Promise<void> {
     const isSkipped = this.#skipsPause || this.isEnded || stop.aborted;
     this.#skipsPause = false;
+    this.#attemptAt = null;
     if (isSkipped) return Promise.resolve();
     return new Promise((resolve) => {
       const wake = (): void => {

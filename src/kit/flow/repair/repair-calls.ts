@@ -192,6 +192,7 @@ async function restartCommit(
   const { input } = found;
   const record: RunRecord = {
     ...{ run: restartedRunId(finished.run, input), format: RUN_FORMAT, input, at: Math.floor(given.at) },
+    mayRepeat: true,
     ...(finished.trace !== undefined && { trace: finished.trace }),
   };
   return {

@@ -17,35 +17,34 @@ import type { FinishedRun } from '../records.ts';
 import type { StepOutcome } from '../run/attempts.ts';
 import type { Journal } from '../run/journal.ts';
 import { REPLAY_MS } from '../run/replay/replay.ts';
+import type { RunMachine } from '../run/run-machine.ts';
 import type { OwnedRun, RunAttemptOptions, RunOwner } from '../run/run-types.ts';
 import { undoneSteps } from '../run/end/undo.ts';
 import { AttemptControl } from './attempt-control.ts';
+import type { ControlledRun } from './attempt-control.ts';
 import { CancelledError } from './cancelled-error.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
 import type { RepairRefusal } from './repair-request.ts';
+import { restoredError } from '../stored-error.ts';
 import { conflict, HAS_FAILED, IS_UNDONE } from './repair-rules.ts';
 
-interface RepairedRun extends OwnedRun {
+interface RepairedRun extends OwnedRun, ControlledRun {
   readonly journal: Journal;
   readonly hasLeft: boolean;
   /** The function has asked for every step that an earlier owner may have begun. */
   readonly isAtRest: boolean;
-  /** The run has decided how it ends. */
-  readonly isEnding: boolean;
+  /** The replay can still come further by itself. */
+  readonly isReplaying: boolean;
+  readonly machine: Pick<RunMachine, 'isDecided'>;
   /** Steps that have begun at this owner, and have no outcome in the journal yet. */
   readonly openSteps: readonly string[];
   now(): number;
   save(): Promise<boolean>;
   report(error: unknown): void;
-}
-
-interface RepairEvents {
   /** The run may have something to do. */
   check(): void;
-  /** Puts the failure into the journal. `isStill`: the function asks for no further step. */
-  cancel(error: CancelledError, isStill: boolean): void;
-  /** An undo is no longer needed, so the run may have all the others. */
-  tryUndo(): void;
+  /** Puts the failure into the journal. */
+  cancel(error: CancelledError): void;
 }
 
 /** Number of repairs that the record of a run keeps. Retries leave first. */
@@ -59,7 +58,6 @@ export class RunRepairs {
   readonly #owner: RunOwner;
   readonly #run: RepairedRun;
   readonly #key: string;
-  readonly #events: RepairEvents;
   /** Keys of the requests that were read. */
   readonly #read = new Set<string>();
   readonly #unanswered = new Set<ReceivedRequest>();
@@ -75,11 +73,10 @@ export class RunRepairs {
    */
   #begunUndo: string | null = null;
 
-  constructor(owner: RunOwner, run: RepairedRun, key: string, events: RepairEvents) {
+  constructor(owner: RunOwner, run: RepairedRun, key: string) {
     this.#owner = owner;
     this.#run = run;
     this.#key = key;
-    this.#events = events;
   }
 
   get hasRequests(): boolean {
@@ -93,7 +90,17 @@ export class RunRepairs {
 
   /** Whether a step or undo with this idempotency key is being tried. */
   isAttempting(key: string | undefined): boolean {
-    return [...this.#controls.values()].some((control) => control.key === key);
+    return this.attemptWith(key) !== undefined;
+  }
+
+  /** Returns the name of the step that is being tried or undone with this idempotency key. */
+  attemptWith(key: string | undefined): string | undefined {
+    return key === undefined ? undefined : [...this.#controls.values()].find((each) => each.key === key)?.name;
+  }
+
+  /** The cancel is stored. Ends what the steps under way only wait for. */
+  endWaits(error: Error): void {
+    for (const control of this.#controls.values()) control.endWaits(error);
   }
 
   /**
@@ -136,18 +143,18 @@ export class RunRepairs {
     if (this.#waiting.length === 0 || this.#run.hasLeft || this.#owner.stopping.aborted) return;
     const { environment } = this.#owner.context;
     const leftMs = this.#movedAt + REPLAY_MS - environment.now();
-    const isStill = leftMs <= 0;
+    const isStill = leftMs <= 0 && !this.#run.isReplaying;
     for (const request of this.#waiting) {
-      if (this.#waiting.includes(request)) this.#perform(request, isStill || this.#run.isAtRest, isStill);
+      if (this.#waiting.includes(request)) this.#perform(request, isStill || this.#run.isAtRest);
     }
     this.#cancelTimer?.();
-    if (this.#waiting.length > 0 && !isStill) this.#cancelTimer = environment.after(leftMs, () => this.#events.check());
+    if (this.#waiting.length > 0 && leftMs > 0) this.#cancelTimer = environment.after(leftMs, () => this.#run.check());
   }
 
   /** The function has ended. A cancel that has come before still counts. */
   beforeEnd(): void {
     const cancel = this.#waiting.find(({ action }) => action === 'cancel');
-    if (cancel !== undefined) this.#perform(cancel, true, true);
+    if (cancel !== undefined) this.#perform(cancel, true);
   }
 
   /** The code lacks an undo, so no attempt follows for which `settle` could wait. */
@@ -167,18 +174,20 @@ export class RunRepairs {
 
   /** Called before the first attempt of a step or undo. `release` follows. */
   control(name: string, options: RunAttemptOptions): AttemptControl {
-    const control = new AttemptControl(this.#owner.context.environment, name, options);
+    const control = new AttemptControl(this.#owner.context.environment, name, options, this.#run);
     this.#controls.set(name, control);
     if (name === this.#begunUndo) this.#begunUndo = null;
-    if (options.purpose === 'step' && this.#run.journal.record.isCancelled === true) control.end();
-    for (const request of this.#waiting) if (request.action !== 'cancel') this.#perform(request, false, false);
+    const { isCancelled, failure } = this.#run.journal.record;
+    if (isCancelled === true && options.purpose === 'step') control.end();
+    if (isCancelled === true && options.purpose === 'repetition') control.endWaits(restoredError(failure!));
+    for (const request of this.#waiting) if (request.action !== 'cancel') this.#perform(request, false);
     return control;
   }
 
   release(control: AttemptControl): void {
     control.close();
     this.#controls.delete(control.name);
-    if (this.#waiting.length > 0) this.#events.check();
+    if (this.#waiting.length > 0) this.#run.check();
   }
 
   /**
@@ -211,10 +220,10 @@ export class RunRepairs {
     this.#run.report(new KvorumError('ERR_CAS_FAILED', message));
   }
 
-  #perform(request: ReceivedRequest, isAtRest: boolean, isStill: boolean): void {
+  #perform(request: ReceivedRequest, isAtRest: boolean): void {
     switch (request.action) {
       case 'cancel':
-        if (isAtRest || this.#run.journal.record.failure !== undefined) this.#cancel(request, isStill);
+        if (isAtRest || this.#run.journal.record.failure !== undefined) this.#cancel(request);
         return;
       case 'retry':
         return this.#retry(request, isAtRest);
@@ -227,23 +236,32 @@ export class RunRepairs {
     }
   }
 
-  #cancel(request: ReceivedRequest, isStill: boolean): void {
+  #cancel(request: ReceivedRequest): void {
     const { isCancelled, failure } = this.#run.journal.record;
     if (isCancelled === true) this.#acknowledge(request);
     else if (failure !== undefined) this.#refuse(request, conflict(IS_UNDONE));
-    else if (!this.#run.isEnding) {
+    else if (!this.#run.machine.isDecided) {
       const reason = request.note === undefined ? '' : `: ${request.note}`;
-      this.#events.cancel(new CancelledError(`the run was cancelled${reason}`), isStill);
+      this.#run.cancel(new CancelledError(`the run was cancelled${reason}`));
       for (const control of this.#controls.values()) control.end();
       this.#apply(request);
     }
   }
 
   #retry(request: ReceivedRequest, isAtRest: boolean): void {
-    if (this.#controls.size > 0) {
-      for (const control of this.#controls.values()) control.retry();
+    const controls = [...this.#controls.values()];
+    const [first] = controls;
+    if (first !== undefined && controls.every(({ longAttemptMs }) => longAttemptMs !== null)) {
+      const what = `${first.purpose === 'undo' ? 'the undo of' : 'its step'} ${decodeURIComponent(first.name)}`;
+      const seconds = Math.round(first.longAttemptMs! / 1000);
+      this.#refuse(
+        request,
+        conflict(`an attempt of ${what} has been under way for ${seconds} s. Wait for it, or settle it`),
+      );
+    } else if (first !== undefined) {
+      for (const control of controls) control.retry();
       this.#apply(request);
-    } else if (isAtRest && this.#run.openSteps.length === 0 && !this.#run.isEnding) {
+    } else if (isAtRest && this.#run.openSteps.length === 0 && !this.#run.machine.isDecided) {
       this.#refuse(request, conflict('none of its steps is being tried'));
     }
   }
@@ -291,7 +309,6 @@ export class RunRepairs {
     if (entry.undo !== undefined)
       journal.set(name, { ...entry, undo: 'done', undoAt: entry.undoAt ?? now, undoEnd: now });
     this.#apply(request);
-    this.#events.tryUndo();
   }
 
   /**
@@ -353,7 +370,7 @@ export class RunRepairs {
     this.#run.journal.consume(request.key);
     this.#owner.busy(this.#run);
     this.#owner.repairs.answer(this.#key, request, this.#run.save());
-    this.#events.check();
+    this.#run.check();
   }
 
   #refuse(request: ReceivedRequest, refusal: RepairRefusal): void {

@@ -7,10 +7,12 @@ import { retryAfterMs } from '../../calls/http-exchange.ts';
 import { ObservedAttempt } from '../../calls/observed-attempt.ts';
 import { OpenRequests } from '../../calls/open-requests.ts';
 import { isRefusal } from '../../calls/refusals.ts';
+import type { StepScope } from '../../calls/step-scope.ts';
 import type { KitContext } from '../../types.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import type { StoredValue } from '../records.ts';
-import type { StepAttempt } from '../types.ts';
+import { CancelledError } from '../repair/cancelled-error.ts';
+import type { StepAttempt, StepContext } from '../types.ts';
 
 /**
  * Back-off between attempts. Ten attempts take 50 s on average: long enough for the restart of
@@ -62,7 +64,11 @@ export interface AttemptOptions {
   /** Makes the first attempt also after `stop`. */
   readonly beginsAfterStop?: boolean | undefined;
   /** Makes the pauses. A repair may end the attempts, which then count as failed. */
-  readonly control: { readonly isEnded: boolean; pause(delayMs: number, stop: AbortSignal): Promise<void> };
+  readonly control: StepScope & {
+    readonly isEnded: boolean;
+    attemptBegins(): void;
+    pause(delayMs: number, stop: AbortSignal): Promise<void>;
+  };
   readonly shard: Shard;
   /** Whether the function may have the signal from elsewhere than its argument. */
   readonly isSignalUsed: () => boolean;
@@ -81,6 +87,8 @@ export type AttemptResult = ({ readonly result: unknown } | { readonly error: un
 /** Like `AttemptResult`, with the result as the journal stores it. */
 export type StepOutcome = ({ readonly value: StoredValue } | { readonly error: unknown }) & {
   readonly isSettled: boolean;
+  /** The step has succeeded, and `error` says why its result cannot be stored. */
+  readonly unstored?: { readonly result: unknown };
   /** Called when the journal has the outcome, before its next commit. */
   readonly onRecorded?: () => void;
 };
@@ -89,7 +97,7 @@ export type StepOutcome = ({ readonly value: StoredValue } | { readonly error: u
  * Calls `work` until it succeeds or may not be repeated. Resolves with null if `stop` aborts first.
  */
 export async function attempt(
-  work: (attempt: StepAttempt) => unknown,
+  work: (attempt: StepContext) => unknown,
   options: AttemptOptions,
 ): Promise<AttemptResult | null> {
   const { context, shard, stop, trace, onFailure, isRepetition, control } = options;
@@ -97,7 +105,7 @@ export async function attempt(
   const { key, signal } = options.attempt;
   const backoff = new Backoff(context.environment, BACKOFF);
   const wait = new Backoff(context.environment, WAIT);
-  const requests = new OpenRequests(isRepetition);
+  const requests = new OpenRequests(isRepetition, control);
   /** An attempt may take effect later in a way that `requests` does not show. */
   let isUncertain = isRepetition;
   const reads = { isKeyRead: false, isSignalRead: false };
@@ -105,7 +113,7 @@ export async function attempt(
   const isCertain = (): boolean => !isUncertain && !reads.isKeyRead;
   const isAborted = (): boolean =>
     signal.aborted && (reads.isSignalRead || options.isSignalUsed() || requests.hasUnanswered);
-  const given = new ObservedAttempt(options.attempt, reads);
+  const given = new ObservedAttempt(options.attempt, reads, control);
   const callWork = async (): Promise<unknown> => work(given);
   let lastError: unknown;
   let refusals = 0;
@@ -118,6 +126,9 @@ export async function attempt(
       return { error, isSettled: isCertain() && !requests.hasOpen(), isAborted: isAborted() };
     }
     let pauseMs: number;
+    // Earlier attempts cannot take effect any more.
+    const wasCertain = isCertain();
+    control.attemptBegins();
     try {
       const result = await requests.run(() => runInContext({ idempotencyKey: key, trace, signal }, callWork));
       // The function may have caught the error of a request, or not have waited for its end.
@@ -145,7 +156,9 @@ export async function attempt(
       const isOpen = requests.isConflict(error) || (untilSettled && requests.hasOpen());
       const isEnd = isLast || (isRefused && !isOpen);
       onFailure?.({ error, attempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
-      const isSettled = (isRefused || isCertain()) && !requests.hasOpen(isLast);
+      // A wait that a cancel has ended says nothing about earlier attempts, unlike a refusal.
+      const isCutShort = control.isEnded && CancelledError.is(error);
+      const isSettled = (isCutShort ? wasCertain : isRefused || isCertain()) && !requests.hasOpen(isLast);
       if (isEnd) return { error, isSettled, isAborted: isAborted() };
     }
     await control.pause(pauseMs, stop);

@@ -6,7 +6,7 @@ import { del, delPrefix, put } from '../../../client/index.ts';
 import type { Client, Entry, Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { bytesOf, MAX_RUN_BYTES, parseEntry, textWithNext } from '../records.ts';
-import type { JournalEntry, RunDecisions, RunRecord, StoredMessage } from '../records.ts';
+import type { ExportedRun, JournalEntry, RunDecisions, RunRecord, StoredMessage } from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
 
 interface Message extends StoredMessage {
@@ -67,7 +67,7 @@ export class Journal {
   /** The newest result, and its JSON text without `next`. */
   #newest: { readonly name: string; readonly text: string } | null = null;
 
-  private constructor({ key, value, createRevision }: Entry) {
+  private constructor({ key, value, createRevision }: Pick<Entry, 'key' | 'value' | 'createRevision'>) {
     this.key = key;
     this.createRevision = createRevision;
     this.#record = JSON.parse(value) as RunRecord;
@@ -92,6 +92,15 @@ export class Journal {
     if (decided !== undefined) journal.decisions = JSON.parse(decided.value) as RunDecisions;
     journal.#takeMessages(entries);
     return { journal, revision };
+  }
+
+  /** Makes the journal of an exported run, without the reason why it is held or stuck. */
+  static of(key: string, { record: exported, entries, decisions }: ExportedRun): Journal {
+    const { stuck: _, ...record } = exported;
+    const journal = new Journal({ key, value: JSON.stringify(record), createRevision: 0 });
+    for (const [name, entry] of Object.entries(entries)) journal.#load(name, { value: JSON.stringify(entry) });
+    journal.decisions = decisions;
+    return journal;
   }
 
   get record(): RunRecord {
@@ -167,6 +176,11 @@ export class Journal {
     return last === undefined ? null : decodeURIComponent(last[0]);
   }
 
+  /** Order of the newest result; 0 without a result. */
+  get lastOrder(): number {
+    return this.#lastOrder;
+  }
+
   nextOrder(): number {
     return ++this.#lastOrder;
   }
@@ -181,7 +195,10 @@ export class Journal {
     const bytes = bytesOf(value) - (this.#sizes.get(name) ?? 0);
     // Entries without a result are small, and an error must always have room. An undo stores its
     // step again, with the same result.
-    const isNewResult = entry.result !== undefined && this.entries.get(name)?.result === undefined;
+    const before = this.entries.get(name);
+    const isNewResult =
+      (entry.result !== undefined && before?.result === undefined) ||
+      (entry.late !== undefined && before?.late === undefined);
     if (isNewResult && this.#bytes + bytes > MAX_RUN_BYTES) {
       throw new KvorumError(
         'ERR_TOO_LARGE',
@@ -279,7 +296,7 @@ export class Journal {
     ];
   }
 
-  #load(name: string, { value }: Entry): void {
+  #load(name: string, { value }: Pick<Entry, 'value'>): void {
     const entry = parseEntry(value);
     this.entries.set(name, entry);
     this.#notice(entry);

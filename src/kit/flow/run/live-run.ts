@@ -3,6 +3,8 @@
  * results that the journal has. A new result is in the journal before the next step begins, because
  * a replay must take the same path.
  *
+ * LiveRun is the driver of a RunMachine: it has the timers and promises, and performs the effects.
+ *
  * Invariant: as long as a run does more than wait, one of its timers in the cluster is due. So the
  * next owner of the shard continues the run, and need not read the runs that wait.
  */
@@ -12,108 +14,119 @@ import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
+import { HELD } from '../records.ts';
+import type { FinishedRun } from '../records.ts';
+import { RunRepairs } from '../repair/run-repairs.ts';
+import { messageOf, restoredError, storedError } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
-import { RunConclusion } from './end/run-conclusion.ts';
+import { outcomeOfRun, RunEnd } from './end/run-end.ts';
+import { missingUndo, undoneSteps, undoSteps } from './end/undo.ts';
 import { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
-import { RunRepairs } from '../repair/run-repairs.ts';
-import { Replay } from './replay/replay.ts';
+import { codeOf, isBug, missingVersion } from './replay/flow-code.ts';
+import { Replay, REPLAY_MS } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
-import { RunHold } from './replay/run-hold.ts';
 import { RunAttempts } from './run-attempts.ts';
 import { RunCalls } from './run-calls.ts';
-import { RunDriver } from './run-driver.ts';
 import { RunHandle } from './run-handle.ts';
+import { RunMachine } from './run-machine.ts';
+import type { RunEffect, RunFacts } from './run-machine.ts';
 import type { DeclaredFlow, DeclaredStep, FailedRun, OwnedRun, RunAttemptOptions, RunOwner } from './run-types.ts';
 import { RunWaits } from './waits/run-waits.ts';
 
-export class LiveRun implements OwnedRun, FailedRun {
+type Outcome = { readonly result: unknown } | { readonly error: unknown };
+
+interface FoundRun {
+  readonly journal: Journal;
+  /** See `RunOwner.isFirst`. */
+  readonly isFirst: boolean;
+  /** End that the database has recorded for the run. */
+  readonly recorded: FinishedRun | null;
+}
+
+/** Pause after an error, for example of a read of messages. */
+const RETRY_MS = 1000;
+/** Time after which a held run is replayed. The cause may pass, like the failure of a cache. */
+const HELD_MS = 300_000;
+/** Longest such time. It grows while the function has not ended: it may await a slow promise. */
+const MAX_HELD_MS = 3_600_000;
+
+export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   readonly flow: DeclaredFlow;
   readonly id: string;
   readonly shard: Shard;
   /** Resolves when the run has left the memory, and no step of it runs any more. */
   readonly left: Promise<void>;
   readonly repairs: RunRepairs;
+  readonly machine = new RunMachine();
+  /** Number of replays in a row after which this owner has held the run. */
+  readonly holds: number;
+  /** The run is older than this owner, or its start may be a repetition. */
+  mayBeRestored = false;
+  /** The run has left the memory during a step. */
+  wasAbandoned = false;
   readonly #setLeft: () => void;
   readonly #owner: RunOwner;
   readonly #createdAt: number;
   readonly #key: string;
-  #journal: Journal | null = null;
   readonly #waits: RunWaits;
   readonly #writer: JournalWriter;
   readonly #calls: RunCalls;
   readonly #attempts: RunAttempts;
-  readonly #hold: RunHold;
-  readonly #driver: RunDriver;
-  readonly #conclusion: RunConclusion;
-  #startedReplay: Replay | null = null;
-  /** Revision at which the journal was read. */
-  readAt = 0;
-  /** Revision of the last decision of an operator. */
+  readonly #end: RunEnd;
+  /** Null until the journal is read. */
+  #loaded: { readonly journal: Journal; readonly replay: Replay } | null = null;
+  /** Null until the function has returned or thrown. */
+  #returned: { readonly outcome: Outcome; readonly handle: RunHandle } | null = null;
+  /** Error with which the run has failed. Null if an earlier owner had it. */
+  #error: unknown = null;
+  /** Revisions at which the journal was read, and of the last decision of an operator. */
+  #readAt = 0;
   #decidedAt = 0;
-  /** The run has left the memory during a step. */
-  hasOpenStep = false;
-  #hasLeft = false;
+  /** `due`: something has happened during the work of a check. */
+  #work: 'none' | 'busy' | 'due' = 'none';
+  #cancelCheck: (() => void) | null = null;
+  #cancelStill: (() => void) | null = null;
+  #cancelReplay: (() => void) | null = null;
 
-  constructor(owner: RunOwner, flow: DeclaredFlow, id: string, timers: Iterable<string>) {
+  constructor(owner: RunOwner, flow: DeclaredFlow, id: string, timers: Iterable<string>, holds = 0) {
     this.#owner = owner;
     this.#createdAt = owner.context.environment.wallNow();
     this.flow = flow;
     this.id = id;
+    this.holds = holds;
     this.shard = owner.shard;
     this.#key = owner.context.keys.run(flow.name, id);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.left = promise;
     this.#setLeft = resolve;
-    const isEnding = (): boolean => this.hasOutcome || this.#journal?.record.failure !== undefined;
+    const isEnding = (): boolean => this.machine.hasOutcome || this.failure !== null;
     this.#writer = new JournalWriter(owner, isEnding, () => this.leave());
     this.#waits = new RunWaits(owner, this, timers, this.#writer);
-    this.#calls = new RunCalls(owner, this, this.#waits, {
-      check: () => this.#driver.check(),
-      stepBegins: () => this.#driver.stepBegins(),
-      moved: () => this.#moved(),
-      tryUndo: () => this.#conclusion.beginUndo(false),
-      halt: (reason) => this.#conclusion.halt(reason),
-    });
-    this.repairs = new RunRepairs(owner, this, this.#key, {
-      check: () => this.#driver.check(),
-      cancel: (error, isStill) => this.#conclusion.cancel(error, isStill),
-      tryUndo: () => this.#conclusion.beginUndo(false),
-    });
-    this.#hold = new RunHold(owner, this);
-    this.#driver = new RunDriver(owner, this, { calls: this.#calls, waits: this.#waits, hold: this.#hold });
-    this.#conclusion = new RunConclusion(owner, this, {
-      calls: this.#calls,
-      waits: this.#waits,
-      hold: this.#hold,
-      writer: this.#writer,
-      onEarlyReturn: () => this.#driver.check(),
-    });
+    this.#calls = new RunCalls(owner, this, this.#waits);
+    this.repairs = new RunRepairs(owner, this, this.#key);
+    this.#end = new RunEnd(owner, this, this.#waits, this.#writer);
     this.#attempts = new RunAttempts(owner, this, () => {
-      if (this.#hasLeft) this.#setLeft();
+      if (this.hasLeft) this.#setLeft();
     });
+  }
+
+  get isLoaded(): boolean {
+    return this.#loaded !== null;
   }
 
   get journal(): Journal {
-    if (this.#journal === null) throw new KvorumError('ERR_INVARIANT', 'the run has no journal yet');
-    return this.#journal;
+    if (this.#loaded === null) throw new KvorumError('ERR_INVARIANT', 'the run has no journal yet');
+    return this.#loaded.journal;
   }
 
   get replay(): Replay {
-    if (this.#startedReplay === null) throw new KvorumError('ERR_INVARIANT', 'the run has no journal yet');
-    return this.#startedReplay;
+    if (this.#loaded === null) throw new KvorumError('ERR_INVARIANT', 'the run has no journal yet');
+    return this.#loaded.replay;
   }
 
   get order(): ResultOrder {
     return this.replay.order;
-  }
-
-  get unused(): readonly string[] {
-    return this.replay.unused;
-  }
-
-  get hasNewDecision(): boolean {
-    return this.#decidedAt > this.readAt;
   }
 
   get steps(): ReadonlyMap<string, DeclaredStep> {
@@ -124,97 +137,151 @@ export class LiveRun implements OwnedRun, FailedRun {
     return this.#calls.openSteps;
   }
 
-  /** The function has asked for every step that an earlier owner may have begun. */
-  get isAtRest(): boolean {
-    if (!this.replay.isComplete || !this.order.isComplete) return false;
-    // Without a due timer, the earlier owner has only waited.
-    return !this.isTakenOver || (!this.#waits.isEmpty && !this.#waits.hasDueTimer);
+  get timers(): ReadonlySet<string> {
+    return this.#waits.timers;
+  }
+
+  get failure(): RunFacts['failure'] {
+    const record = this.#loaded?.journal.record;
+    return record?.failure === undefined ? null : record.isCancelled === true ? 'cancel' : 'error';
+  }
+
+  get undos(): RunFacts['undos'] {
+    const { entries } = this.journal;
+    if (undoneSteps(entries).length === 0) return 'none';
+    return missingUndo(entries, this.steps) === null ? 'declared' : 'missing';
+  }
+
+  get hasOpenStep(): boolean {
+    return this.#calls.hasOpenStep;
+  }
+
+  get hasOpenWait(): boolean {
+    return this.failure === null && !this.#waits.isEmpty;
+  }
+
+  get isInterrupted(): boolean {
+    return this.#calls.isInterrupted;
+  }
+
+  get isCancelDue(): boolean {
+    return this.repairs.isCancelDue;
+  }
+
+  get isStopping(): boolean {
+    return this.#owner.stopping.aborted;
   }
 
   get isSignalUsed(): boolean {
     return this.#calls.isSignalUsed;
   }
 
-  get isLoaded(): boolean {
-    return this.#journal !== null;
-  }
-
-  get runsForward(): boolean {
-    return this.#conclusion.runsForward;
-  }
-
-  get hasReturned(): boolean {
-    return this.#conclusion.hasReturned;
-  }
-
-  get hasOutcome(): boolean {
-    return this.#conclusion.hasOutcome;
-  }
-
-  get isEnding(): boolean {
-    return this.#conclusion.isEnding;
-  }
-
   get hasLeft(): boolean {
-    return this.#hasLeft;
+    return this.machine.phase === 'left';
   }
 
   get isStuck(): boolean {
-    return this.#journal?.record.stuck !== undefined;
+    return this.#loaded?.journal.record.stuck !== undefined;
+  }
+
+  /** An earlier owner may have begun the same step or undo. */
+  get isTakenOver(): boolean {
+    return !this.#calls.hasNewResult && !this.#owner.isFirst(this);
+  }
+
+  /** The function has asked for every step that an earlier owner may have begun. */
+  get isAtRest(): boolean {
+    if (!this.replay.isFree) return false;
+    // Without a due timer, the earlier owner has only waited.
+    return !this.isTakenOver || (!this.#waits.isEmpty && !this.#waits.hasDueTimer);
+  }
+
+  /** The replay can still come further by itself, for example past an added step. */
+  get isReplaying(): boolean {
+    return !this.replay.isComplete && this.replay.mismatch === null && !this.hasOpenStep && !this.hasOpenWait;
   }
 
   /** Time of the last result, also of earlier owners, in milliseconds since 1970. */
   get progressAt(): number {
-    return this.#journal?.progressAt ?? this.#createdAt;
-  }
-
-  get timers(): ReadonlySet<string> {
-    return this.#waits.timers;
+    return this.#loaded?.journal.progressAt ?? this.#createdAt;
   }
 
   /** Reads the journal and calls the function of the flow. Never rejects. */
   async begin(): Promise<void> {
-    const { context, transaction, stopping } = this.#owner;
-    const journal = await this.#read();
-    if (journal === null || stopping.aborted) {
-      this.leave();
-      return;
-    }
-    this.#journal = journal;
+    const found = await this.#read();
+    if (found === null || this.isStopping) return this.leave();
+    const { journal, isFirst, recorded } = found;
+    const { version, work, removed } = codeOf(this.flow, journal, isFirst);
+    this.#loaded = { journal, replay: new Replay(journal, removed) };
     this.#writer.journal = journal;
     this.#waits.loaded();
-    const { record } = this.journal;
-    const { stuck, ...unstuck } = record;
-    if (stuck !== undefined) this.journal.record = unstuck;
-    const { environment } = context;
-    this.#startedReplay = new Replay(journal, {
-      removed: this.flow.removed,
-      environment,
-      onStill: () => this.#driver.check(),
-    });
-    this.repairs.begin(stuck !== undefined);
-    if (record.failure !== undefined) {
-      this.#conclusion.limitReplay();
-      this.#conclusion.beginUndo(false);
+    if (recorded !== null) {
+      this.machine.loadedAsEnded();
+      return this.#contain(() => this.#end.finishAsRecorded(recorded));
     }
-    const handle = new RunHandle(
-      this.#calls,
-      transaction && ((work, keys) => transaction(work, { ...keys, shard: this.shard })),
-    );
+    const { stuck, flowVersion = 1, trace, input } = journal.record;
+    if (stuck?.startsWith(HELD) === true) this.machine.loadedAsHeld();
+    else if (stuck !== undefined) this.#clearReason();
+    // Part of the commit before the first step.
+    if (version !== flowVersion) journal.record = { ...journal.record, flowVersion: version };
+    this.repairs.begin(stuck !== undefined);
+    const { transaction } = this.#owner;
+    const handle = new RunHandle(this.#calls, transaction && { owner: this.#owner, run: this });
     const call = async (): Promise<unknown> => {
       this.#calls.start();
-      return this.flow.work(handle, ownCopy(record.input));
+      if (work !== null) return work(handle, ownCopy(input));
+      return this.replay.refuse(missingVersion(version));
     };
-    void runInContext({ trace: record.trace, signal: this.shard.signal }, call).then(
-      (result) => this.#conclusion.returned({ result }, handle),
-      (error: unknown) => this.#conclusion.returned({ error }, handle),
+    void runInContext({ trace, signal: this.shard.signal }, call).then(
+      (result) => this.#onReturn({ result }, handle),
+      (error: unknown) => this.#onReturn({ error }, handle),
     );
-    this.#driver.check();
+    this.check();
   }
+
+  /** Resolves with null if the run does not exist, or the owner has to stop. */
+  async #read(): Promise<FoundRun | null> {
+    const { context, stopping } = this.#owner;
+    const backoff = new Backoff(context.environment);
+    while (!stopping.aborted) {
+      try {
+        const { wakes } = this.#waits;
+        const { journal, revision } = await this.#owner.load(this, () => Journal.read(context.client, this.#key));
+        this.#waits.read(revision);
+        this.#readAt = revision;
+        if (this.repairs.hasRequests) await this.repairs.read(journal, revision);
+        if (journal !== null) return await this.#lookUp(journal);
+        const isRemoved = await this.#owner.removeTimers(this);
+        if (isRemoved && wakes === this.#waits.wakes) {
+          this.leave();
+          return null;
+        }
+        // A run of this id has started meanwhile.
+        await pause(context.environment, backoff.next(), stopping);
+      } catch (error) {
+        // Other parts of the service report an outage of the database.
+        if (!stopping.aborted && context.database?.isUnavailable(error) !== true) this.report(error);
+        await pause(context.environment, backoff.next(), stopping);
+      }
+    }
+    return null;
+  }
+
+  async #lookUp(journal: Journal): Promise<FoundRun> {
+    const { flow, id } = this;
+    const { history } = this.#owner;
+    const isFirst = this.#owner.isFirst({ flow, id, journal });
+    this.mayBeRestored = !isFirst || journal.record.mayRepeat === true;
+    const recorded =
+      this.mayBeRestored && history !== null ? await history.endOf({ flow: flow.name, id }, journal) : null;
+    return { journal, isFirst, recorded };
+  }
+
+  // Inputs
 
   wake(timer: string | null, messageRevision: number): void {
     this.#waits.wake(timer, messageRevision);
-    this.#driver.check();
+    this.check();
   }
 
   /** An operator has decided something for the run at this revision. `wake` follows. */
@@ -224,20 +291,252 @@ export class LiveRun implements OwnedRun, FailedRun {
 
   /** Begins nothing new. See `left`. */
   stop(): void {
-    if (this.#journal === null) return;
-    this.#journal.handedOver();
+    if (this.#loaded === null) return;
+    this.journal.handedOver();
     void this.save();
-    this.#driver.check();
+    this.check();
   }
 
   leave(): void {
-    this.#hasLeft = true;
-    if (this.#calls.hasOpenStep) this.hasOpenStep = true;
-    this.#driver.stop();
-    this.#startedReplay?.stop();
+    this.machine.left();
+    if (this.hasOpenStep) this.wasAbandoned = true;
+    for (const cancel of [this.#cancelCheck, this.#cancelStill, this.#cancelReplay]) cancel?.();
     this.repairs.stop();
     if (!this.#attempts.isRunning) this.#setLeft();
   }
+
+  /** The function has asked for something, or has got a result. */
+  moved(): void {
+    this.#cancelStill?.();
+    this.#cancelStill = null;
+    this.repairs.moved();
+    if (this.machine.phase === 'held') this.#owner.busy(this);
+  }
+
+  /** Resolves when the function may get the result of a step or wait. */
+  async turn(name: string): Promise<void> {
+    const turn = new Promise<void>((resolve) => this.order.turn(name, resolve));
+    this.check();
+    await turn;
+    this.replay.given(name, this.now());
+    this.moved();
+  }
+
+  /** A step begins, and stores the journal first. */
+  stepBegins(): void {
+    this.#input(() => this.machine.resumed());
+    if (!this.replay.isFree || this.order.hasAvailable || this.#waits.hasAny || this.repairs.hasRequests) return;
+    // The check would do nothing else, and its timer would wake the process during each commit.
+    this.#cancelCheck?.();
+    this.#cancelCheck = null;
+  }
+
+  /**
+   * Makes the cancel the failure of the run, so that a replay begins no further step. The function
+   * stops where it is, as in a handoff: a rejection in a branch that nothing awaits would end the
+   * process.
+   */
+  cancel(error: Error): void {
+    this.#contain(async () => {
+      this.#calls.cancel(error);
+      this.#input(() => this.machine.resumed());
+      this.#error = error;
+      this.journal.record = { ...this.journal.record, failure: storedError(error), isCancelled: true };
+      if (!(await this.saveActive())) return;
+      // Not before: a step that has been cut short must not look like a step that has failed.
+      this.#waits.cancel(error, (key) => this.repairs.isAttempting(key), !this.replay.isComplete);
+      this.repairs.endWaits(error);
+      this.check();
+    });
+  }
+
+  #onReturn(outcome: Outcome, handle: RunHandle): void {
+    if (this.hasLeft) return this.#owner.resume(this);
+    this.#returned = { outcome, handle };
+    const thrown = 'error' in outcome && this.#calls.next === null ? outcome : null;
+    const isHeld = this.flow.holdsBugs && isBug(thrown?.error);
+    const { name, message } = storedError(thrown?.error ?? '');
+    this.machine.returned(isHeld ? `the code has a bug: ${name}: ${message}. Deploy a correction` : null);
+    const wasComplete = this.replay.isFree;
+    this.replay.ended(thrown === null ? {} : { error: message }, this.failure !== null);
+    this.moved();
+    // The failure of a step without `await` may arrive in this turn of the event loop.
+    const isClear = wasComplete && this.replay.isComplete && !isHeld && handle.ignored.length === 0;
+    if (isClear && !this.hasOpenStep) this.#contain(() => this.#perform(this.#decide()));
+    else this.check();
+  }
+
+  /** Looks for something to do when the function has reacted to its last result. */
+  check(): void {
+    if (this.hasLeft || this.#cancelCheck !== null) return;
+    this.#cancelCheck = this.#owner.context.environment.after(0, () => {
+      this.#cancelCheck = null;
+      if (this.hasLeft || this.#loaded === null) return;
+      if (this.replay.quiet(this.now(), this.hasOpenStep || this.hasOpenWait)) {
+        this.moved();
+        this.check();
+        return;
+      }
+      this.#watchStill();
+      if (this.#work === 'none') void this.#onQuiet();
+      else this.#work = 'due';
+    });
+  }
+
+  #watchStill(): void {
+    if (this.replay.isStill || this.machine.isDecided || (this.replay.isFree && this.failure === null)) return;
+    this.#cancelStill ??= this.#owner.context.environment.after(REPLAY_MS, () => {
+      this.replay.stoodStill();
+      this.check();
+    });
+  }
+
+  async #onQuiet(): Promise<void> {
+    this.#work = 'busy';
+    try {
+      if (this.repairs.hasRequests && !this.isStopping) {
+        await this.repairs.read(this.journal, this.#readAt);
+        this.repairs.advance();
+        // The function may have moved meanwhile, and is then not quiet.
+        if (!(await this.save()) || this.#cancelCheck !== null) return;
+      }
+      await this.#perform(this.#decide());
+    } catch (error) {
+      this.report(error);
+      this.#owner.wakeAt(this.#owner.context.environment.wallNow() + RETRY_MS, this);
+    } finally {
+      if ((this.#work as string) === 'due') this.check();
+      this.#work = 'none';
+    }
+  }
+
+  #decide(): RunEffect | null {
+    if (this.machine.isDecided) return null;
+    if (this.failure !== null && !this.hasOpenStep) {
+      this.#calls.adoptUndos();
+      if (!this.isReplaying && this.undos === 'missing') this.repairs.beforeMissingUndo();
+    }
+    return this.#input(() => this.machine.decide(this));
+  }
+
+  /** Gives the machine an input. If that ends a hold, the next commit removes the reason. */
+  #input<T>(give: () => T): T {
+    const wasHeld = this.machine.phase === 'held';
+    const effect = give();
+    if (wasHeld && this.machine.phase !== 'held') {
+      this.#cancelReplay?.();
+      this.#cancelReplay = null;
+      this.#clearReason();
+      this.#owner.busy(this);
+    }
+    return effect;
+  }
+
+  // Effects
+
+  /** Waits only for short effects: requests of operators must be answered during the undos. */
+  async #perform(effect: RunEffect | null): Promise<void> {
+    switch (effect?.type) {
+      case undefined:
+        return;
+      case 'advance':
+        return await this.#advance();
+      case 'advanceAdded':
+        return await this.#advanceAdded();
+      case 'hold':
+        return await this.#hold(effect.reason);
+      case 'cancel':
+        return this.repairs.beforeEnd();
+      case 'conclude':
+        return this.#contain(() => this.#conclude());
+      case 'undo':
+        return this.#contain(() => this.#undo());
+      case 'stick':
+        return await this.halt(missingUndo(this.journal.entries, this.steps)!);
+      case 'handOver':
+        return await this.#handOver();
+    }
+  }
+
+  async #advance(): Promise<void> {
+    this.#calls.storePassed();
+    if (await this.#waits.advance(this.hasOpenStep)) return this.check();
+    if (this.hasOpenStep || this.#waits.isEmpty) return void (await this.save());
+    this.journal.survived();
+    if (await this.#waits.save()) this.check();
+  }
+
+  async #advanceAdded(): Promise<void> {
+    if (await this.#waits.advance(this.hasOpenStep)) return this.check();
+    this.#waits.store();
+    if ((await this.saveActive()) && !this.hasOpenStep && this.#cancelCheck === null) this.#owner.idle(this);
+  }
+
+  /** The run stays in memory like a run that waits, and continues if its function still fits. */
+  async #hold(reason: string): Promise<void> {
+    if (this.#decidedAt > this.#readAt) return this.#owner.reload(this);
+    const delayMs = this.machine.hasReturned ? HELD_MS : Math.min(MAX_HELD_MS, HELD_MS * 2 ** this.holds);
+    this.#cancelReplay ??= this.#owner.context.environment.after(delayMs, () => this.#owner.reload(this), true);
+    if (this.journal.record.stuck !== HELD + reason) {
+      this.journal.record = { ...this.journal.record, stuck: HELD + reason };
+      this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}`));
+    }
+    if ((await this.saveActive()) && this.machine.phase === 'held') this.#owner.idle(this);
+  }
+
+  async #conclude(): Promise<void> {
+    const { outcome, handle } = this.#returned!;
+    const { next } = this.#calls;
+    this.#calls.storePassed();
+    // The failure of a step without `await` would be lost.
+    const mayIgnore = next !== null || 'result' in outcome;
+    const ignored = mayIgnore ? (handle.ignored.find(({ failure }) => failure !== null)?.failure ?? null) : null;
+    if (ignored === null && next !== null) return await this.#end.continueAsNew(next.state);
+    const end = ignored ?? ('error' in outcome ? outcome : outcomeOfRun(outcome.result));
+    if ('error' in end) this.#calls.adoptUndos();
+    if (!('error' in end) || this.undos === 'none') return await this.#end.finish(end);
+    if (this.isStopping) return await this.#handOver();
+    this.#error = end.error;
+    this.journal.record = { ...this.journal.record, failure: storedError(end.error) };
+    if (!(await this.saveActive())) return;
+    this.machine.failed();
+    await this.#perform(this.#decide());
+  }
+
+  async #undo(): Promise<void> {
+    // The cancel may not be stored yet.
+    if (!(await this.save())) return;
+    if (!(await undoSteps(this))) return await this.#handOver();
+    await this.#end.finish({ error: restoredError(this.journal.record.failure!, this.#error) });
+  }
+
+  async #handOver(): Promise<void> {
+    // The next owner keeps their deadlines, and other code sees how far the run has come.
+    this.#waits.store();
+    if (await this.save()) this.leave();
+  }
+
+  /** The run is stuck. It waits for another version of the code, or for an operator. */
+  async halt(reason: string, cause?: unknown): Promise<void> {
+    this.#input(() => this.machine.resumed());
+    this.journal.record = { ...this.journal.record, stuck: reason };
+    this.repairs.refuseAll(reason);
+    this.report(new KvorumError('ERR_RUN_STUCK', `the run is stuck: ${reason}`, { cause }));
+    await this.save();
+    this.leave();
+  }
+
+  /** An unexpected error of `work` halts only this run. */
+  #contain(work: () => Promise<void>): void {
+    work().catch((error: unknown) => this.halt(`unexpected error: ${messageOf(error)}`, error));
+  }
+
+  #clearReason(): void {
+    const { stuck: _, ...record } = this.journal.record;
+    this.journal.record = record;
+  }
+
+  // Services for the parts of the run
 
   now(): number {
     return Math.floor(this.#owner.context.environment.wallNow());
@@ -252,7 +551,7 @@ export class LiveRun implements OwnedRun, FailedRun {
   }
 
   async save(): Promise<boolean> {
-    return (await this.#writer.save()) && !this.#hasLeft;
+    return (await this.#writer.save()) && !this.hasLeft;
   }
 
   /** Like `save`, before the run does more than wait. */
@@ -261,52 +560,11 @@ export class LiveRun implements OwnedRun, FailedRun {
     return (operations.length === 0 || (await this.#writer.write(operations))) && (await this.save());
   }
 
-  /** Resolves with null if the run does not exist, or the owner has to stop. */
-  async #read(): Promise<Journal | null> {
-    const { context, stopping } = this.#owner;
-    const backoff = new Backoff(context.environment);
-    while (!stopping.aborted) {
-      try {
-        const { wakes } = this.#waits;
-        const { journal, revision } = await this.#owner.load(this, () => Journal.read(context.client, this.#key));
-        this.#waits.read(revision);
-        this.readAt = revision;
-        if (this.repairs.hasRequests) await this.repairs.read(journal, revision);
-        if (journal !== null) return journal;
-        const isRemoved = await this.#owner.removeTimers(this);
-        if (isRemoved && wakes === this.#waits.wakes) {
-          this.leave();
-          return null;
-        }
-        // A run of this id has started meanwhile.
-        await pause(context.environment, backoff.next(), stopping);
-      } catch (error) {
-        if (!stopping.aborted) this.report(error);
-        await pause(context.environment, backoff.next(), stopping);
-      }
-    }
-    return null;
-  }
-
-  /** An earlier owner may have begun the same step or undo. */
-  get isTakenOver(): boolean {
-    return !this.#calls.hasNewResult && !this.#owner.isFirst(this);
-  }
-
-  #moved(): void {
-    this.replay.moved();
-    this.repairs.moved();
-    this.#hold.release();
+  traceStep(name: string): void {
+    if (!this.hasLeft && this.#calls.trace(name)) void this.save();
   }
 
   beforeMessage(): void {
     this.#calls.beforeMessage();
-  }
-
-  async turn(name: string): Promise<void> {
-    const turn = this.order.turn(name);
-    this.#driver.check();
-    await turn;
-    this.#moved();
   }
 }

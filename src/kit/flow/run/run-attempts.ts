@@ -108,7 +108,7 @@ export class RunAttempts {
     });
     const result = await control.watch(attempts, () => run.repairs.reportLateSuccess(control));
     observed.end();
-    let outcome = result === null ? null : outcomeOf(result, purpose === 'step' ? name : null);
+    let outcome = result === null ? null : outcomeOf(result, purpose === 'undo' ? null : name);
     const stall = stallOf();
     if (stall !== null) {
       // The database knows the outcome of a transaction, also of one that another owner has made.
@@ -144,7 +144,7 @@ function outcomeOf(result: AttemptResult, step: string | null): StepOutcome {
   try {
     return { value: step === null ? {} : storedValue(resultName(step), result.result), isSettled };
   } catch (error) {
-    return { error, isSettled };
+    return { error, isSettled, unstored: { result: result.result } };
   }
 }
 

@@ -1,6 +1,7 @@
 /** RunCalls answers the steps and waits of a flow's function, from the journal or with new work. */
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
+import { NonRetryableError } from '../non-retryable-error.ts';
 import { MAX_STEPS } from '../records.ts';
 import type { JournalEntry } from '../records.ts';
 import type { RunRepairs } from '../repair/run-repairs.ts';
@@ -9,44 +10,40 @@ import type { StepOutcome } from './attempts.ts';
 import { forever, otherType, valueOf } from './call-results.ts';
 import type { Journal } from './journal.ts';
 import { MessageCounts } from './message-counts.ts';
-import type { Replay } from './replay/replay.ts';
+import type { Admission, IdentifiedCall, Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
-import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitRequest } from './run-types.ts';
+import type { RunMachine } from './run-machine.ts';
+import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitCall, WaitRequest } from './run-types.ts';
 import { keyFields } from './step-key.ts';
 import type { KeyFields } from './step-key.ts';
 import { undoField } from './end/undo.ts';
-import type { RunWaits } from './waits/run-waits.ts';
+import type { RunWaits, WaitFields } from './waits/run-waits.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
 
-interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'attempt'> {
+interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'attempt' | 'report'> {
   readonly replay: Replay;
   readonly order: ResultOrder;
   readonly repairs: RunRepairs;
   readonly hasLeft: boolean;
-  /** The function has returned or thrown. */
-  readonly hasReturned: boolean;
-  /** The function and its replay have ended. */
-  readonly hasOutcome: boolean;
+  readonly machine: Pick<RunMachine, 'hasReturned' | 'hasOutcome'>;
   /** An earlier owner may have begun the same step. */
   readonly isTakenOver: boolean;
   /** Resolves when the function may get the result. */
   turn(name: string): Promise<void>;
   /** Writes the journal, and keeps a timer of the run due. */
   saveActive(): Promise<boolean>;
-}
-
-interface CallEvents {
   /** The run may have something to do. */
   check(): void;
   /** A step begins, and stores the journal first. */
   stepBegins(): void;
   /** The replay has moved. */
   moved(): void;
-  /** The function of a failed run has asked for a step, which may have the last missing undo. */
-  tryUndo(): void;
   /** The run is stuck. */
   halt(reason: string): Promise<void>;
 }
+
+/** Number of changed durations that a flow reports. A setting may have many values. */
+const MAX_REPORTS = 100;
 
 export class RunCalls implements CalledRun {
   readonly id: string;
@@ -63,26 +60,25 @@ export class RunCalls implements CalledRun {
   readonly #owner: RunOwner;
   readonly #run: CallingRun;
   readonly #waits: RunWaits;
-  readonly #events: CallEvents;
   readonly #names = new Set<string>();
   /** Steps whose result is not in the journal yet, with the fields of their entries. */
   readonly #open = new Map<string, JournalEntry>();
   /** Steps that wait for the replay or for a cancel, and that an earlier owner may have begun. */
   readonly #uncertain = new Map<string, JournalEntry>();
-  #stepsEnded: PromiseWithResolvers<void> | null = null;
+  /** Added calls that the run has left out. A replay that ends in a hold must not store them. */
+  readonly #skipped = new Map<string, JournalEntry>();
   /** Null unless the run is cancelled. */
   #cancelError: Error | null = null;
   /** Both are set by `start`. */
   #messages!: MessageCounts;
   #context: object | null = null;
 
-  constructor(owner: RunOwner, run: CallingRun, waits: RunWaits, events: CallEvents) {
+  constructor(owner: RunOwner, run: CallingRun, waits: RunWaits) {
     this.id = run.id;
     this.signal = owner.shard.signal;
     this.#owner = owner;
     this.#run = run;
     this.#waits = waits;
-    this.#events = events;
   }
 
   get hasOpenStep(): boolean {
@@ -109,11 +105,6 @@ export class RunCalls implements CalledRun {
     if (isCancelled === true) this.#cancelError ??= restoredError(failure!);
   }
 
-  /** Resolves when the last open step ends. */
-  stepsEnded(): Promise<void> {
-    return (this.#stepsEnded ??= Promise.withResolvers()).promise;
-  }
-
   /**
    * Gives each step that may have begun an entry with an undo, so that the next owner undoes it,
    * too. A step that the code does not have may need an undo: the run is stuck with it.
@@ -121,7 +112,7 @@ export class RunCalls implements CalledRun {
   cancel(error: Error): void {
     this.#cancelError = error;
     const { entries } = this.#journal;
-    const unasked = this.#replay.unasked.map(
+    const unasked = this.#replay.unaskedSteps.map(
       (name) => [name, this.#fieldsOf(name, 'step', entries.get(name))] as const,
     );
     for (const [name, fields] of [...unasked, ...this.#uncertain, ...this.#open]) {
@@ -131,16 +122,58 @@ export class RunCalls implements CalledRun {
       const step = this.steps.get(name);
       // The database knows the outcome of a transaction.
       const undo = step !== undefined && step.undo === undefined ? null : entry.type === 'tx' ? 'open' : 'unknown';
-      this.#journal.set(name, { ...entry, started: this.#journal.nextStarted(), ...(undo !== null && { undo }) });
+      const isUndoAssumed = step === undefined && stored?.undo === undefined;
+      this.#journal.set(name, {
+        ...entry,
+        started: this.#journal.nextStarted(),
+        ...(undo !== null && { undo }),
+        ...(isUndoAssumed && { isUndoAssumed }),
+      });
     }
   }
 
+  /** The run has failed. The code may have undos that it lacked when the steps ended. */
+  adoptUndos(): void {
+    for (const [name, { undo }] of this.steps) {
+      const entry = this.#journal.entries.get(name);
+      if (entry?.isUndoAssumed === true) {
+        const { isUndoAssumed: _, undo: assumed, ...known } = entry;
+        const isKept = undo !== undefined || assumed === 'done';
+        this.#journal.set(name, { ...known, ...(isKept && assumed !== undefined && { undo: assumed }) });
+      }
+      // A skipped step has not started.
+      if (undo === undefined || entry?.started === undefined || entry.undo !== undefined) continue;
+      const hasSucceeded = entry.order !== undefined && entry.error === undefined;
+      // A transaction that has failed was rolled back.
+      if (entry.type === 'tx' && entry.error !== undefined && entry.error.fields?.['outcome'] !== 'unknown') continue;
+      this.#journal.set(name, { ...entry, undo: hasSucceeded || entry.type === 'tx' ? 'open' : 'unknown' });
+    }
+  }
+
+  /** If the replay is complete, stores what it has passed. Each later replay then does the same. */
+  storePassed(): void {
+    const { passedSleeps } = this.#replay;
+    if ((passedSleeps.size === 0 && this.#skipped.size === 0) || !this.#replay.isComplete) return;
+    const journal = this.#journal;
+    const end = this.#run.now();
+    for (const name of passedSleeps) {
+      const { due: _, ...entry } = journal.entries.get(name)!;
+      if (!this.#names.has(name)) journal.set(name, { ...entry, isOptional: true, order: journal.nextOrder(), end });
+    }
+    for (const [name, fields] of this.#skipped)
+      journal.set(name, { ...fields, order: journal.nextOrder(), at: end, end });
+    passedSleeps.clear();
+    this.#skipped.clear();
+  }
+
   async perform(given: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown> {
+    const { machine, repairs } = this.#run;
     // The function has ended, and a branch of it goes on. Nothing would undo its steps.
-    if (this.#run.hasOutcome) return forever();
-    const [name, added] = this.#replay.identify(given, step);
+    if (machine.hasOutcome) return this.#refuseCall();
+    const call = this.#replay.identifyStep(given, step);
+    const { name, added } = call;
     if (!this.#replay.claim(name, given)) {
-      this.#events.check();
+      this.#run.check();
       return forever();
     }
     this.#beginCall(name);
@@ -148,41 +181,41 @@ export class RunCalls implements CalledRun {
     const stored = this.#journal.entries.get(name);
     if (stored?.order !== undefined && stored.type !== type) {
       this.steps.delete(name);
-      if (this.#run.repairs.isCancelDue || this.#journal.record.isCancelled === true) return forever();
-      return this.#events.halt(otherType(name, type, stored.type)).then(forever);
-    }
-    const hasFailed = this.#journal.record.failure !== undefined;
-    if (type === 'tx' && stored?.undo === 'unknown') this.#correctType(name, stored);
-    if (hasFailed) this.#events.tryUndo();
+      // A cancelled run begins nothing, and its other undos need the result.
+      const isCancelled = repairs.isCancelDue || this.#journal.record.isCancelled === true;
+      if (!isCancelled) return this.#run.halt(otherType(name, type, stored.type)).then(forever);
+    } else if (type === 'tx' && stored?.undo === 'unknown') this.#correctType(name, stored);
     if (stored?.order !== undefined) {
       await this.#run.turn(name);
       this.#waits.races.ended(name);
-      return stored.isWithheld === true ? forever() : valueOf(name, stored);
+      return stored.isWithheld === true ? this.#withhold(call) : valueOf(name, stored);
     }
-    this.#endCancelledStep();
-    // A failed run passes an added step on the way to its undos.
-    if (hasFailed && added !== undefined && !this.#replay.isComplete) return undefined;
-    if (hasFailed || (this.#run.hasReturned && !this.#replay.hasBegun(name))) return forever();
+    this.#endFailedStep();
+    if (machine.hasReturned && !this.#replay.hasBegun(name)) return forever();
     const isInner = this.#isInStep;
     // As when the function asks, not when the step begins: the fields decide the idempotency key.
     const fields = { ...this.#fieldsOf(name, type, stored), isOptional: isInner || added !== undefined };
-    if (!this.#mayBegin) return this.#postpone(name, fields);
-    if (!this.#replay.isComplete && !isInner) {
-      if (this.#replay.hasBegun(name)) this.#uncertain.set(name, fields);
-      const isSkipped = await this.#replay.beforeStep(name, added);
-      if (!this.#mayBegin || this.#run.hasOutcome) return forever();
-      if (isSkipped) return this.#skip(name, fields);
+    if (!this.#hasFailed && !this.#mayBegin) return this.#postpone(name, fields);
+    if (!isInner) {
+      // No entry shows an added step that a lost owner has begun, but that owner has left a due
+      // timer.
+      const mayBeLost = added === 'run' && this.#run.isTakenOver && this.#waits.hasDueTimer;
+      if (this.#replay.hasBegun(name) || (mayBeLost && repairs.isCancelDue)) this.#uncertain.set(name, fields);
+      const admission = this.#replay.admit(call, this.#isAborting) ?? (await this.#defer(call));
+      if (admission === 'skip') return this.#skip(name, fields);
     }
-    if (this.#run.repairs.isCancelDue && !isInner) {
+    if (!this.#mayBegin || machine.hasOutcome) return forever();
+    if (repairs.isCancelDue && !isInner) {
       if (this.#run.isTakenOver) this.#uncertain.set(name, fields);
       return forever();
     }
+    this.storePassed();
     this.#open.set(name, { ...fields, at: this.#run.now() });
     this.#messages.keep(name, this.#open.get(name)!);
     if (stored === undefined && !fields.isOptional) this.#journal.begins(name);
     // An earlier owner stored all results before it began a step.
     const isRepetition = this.#run.isTakenOver;
-    this.#events.stepBegins();
+    this.#run.stepBegins();
     // The step may use all results before it, and a replay must not give it others.
     const isReady = await this.#run.saveActive();
     const started = this.#journal.nextStarted();
@@ -213,7 +246,7 @@ export class RunCalls implements CalledRun {
     if (fields.isOptional) this.#run.order.insert(name);
     await this.#run.turn(name);
     this.#waits.races.ended(name);
-    this.hasNewResult = true;
+    this.#gotNewResult(fields);
     const isWithheld = this.#cancelError !== null && !isInner;
     const { entry, cause } = this.#record(name, outcome, {
       ...fields,
@@ -228,13 +261,32 @@ export class RunCalls implements CalledRun {
     });
     outcome.onRecorded?.();
     this.#stepEnded(name);
-    return isWithheld ? forever() : valueOf(name, entry, cause);
+    return isWithheld ? this.#withhold(call) : valueOf(name, entry, cause);
   }
 
-  /** Throws if a step of a cancelled run makes the call, since the run waits for that step. */
-  #endCancelledStep(): void {
-    if (this.#cancelError === null) return;
-    if (this.#run.repairs.isAttempting(currentContext().idempotencyKey)) throw this.#cancelError;
+  /** The function stops at a step that a cancel has met, unless the replay has to come past it. */
+  #withhold({ added }: IdentifiedCall): Promise<never> | undefined {
+    return added === undefined || this.#replay.isComplete ? forever() : undefined;
+  }
+
+  #defer(call: IdentifiedCall): Promise<Admission> {
+    return new Promise((resolve) => this.#replay.defer(call, resolve));
+  }
+
+  #gotNewResult({ isOptional }: Pick<JournalEntry, 'isOptional'>): void {
+    this.hasNewResult = true;
+    if (isOptional !== true) this.#replay.progressed();
+  }
+
+  #refuseCall(): Promise<never> {
+    this.#endFailedStep();
+    return forever();
+  }
+
+  /** Throws if a step of a failed or cancelled run makes the call: the run waits for that step. */
+  #endFailedStep(): void {
+    if (!this.#hasFailed || !this.#run.repairs.isAttempting(currentContext().idempotencyKey)) return;
+    throw this.#cancelError ?? new NonRetryableError('the run has failed, so it begins no further step or wait');
   }
 
   /** A cancel has taken a transaction for a step, because the journal had only its name. */
@@ -260,33 +312,104 @@ export class RunCalls implements CalledRun {
     return forever();
   }
 
-  /** The run is past an added step. The entry makes each replay leave the step out, too. */
+  /**
+   * The run is past an added call. A run that is being undone only passes it, to reach its undos.
+   */
   #skip(name: string, fields: JournalEntry): undefined {
-    const at = this.#run.now();
-    this.#journal.set(name, { ...fields, order: this.#journal.nextOrder(), begun: this.#run.order.begun, at, end: at });
-    this.#events.moved();
-    this.#events.check();
+    if (!this.#isAborting) this.#skipped.set(name, fields);
+    this.#waits.races.ended(name);
     return undefined;
   }
 
-  async wait(name: string, request: WaitRequest): Promise<unknown> {
-    if (this.#run.hasOutcome) return forever();
-    this.#beginCall(name);
-    this.#waits.races.begin(name, request.message);
-    const stored = this.#journal.entries.get(name);
-    if (stored?.order !== undefined) {
-      await this.#run.turn(name);
-      this.#waits.races.ended(name);
-      if (stored.message !== undefined) this.#messages.replayed(name);
-      return valueOf(name, stored) ?? null;
+  async wait(call: WaitCall): Promise<unknown> {
+    const { machine, repairs } = this.#run;
+    if (machine.hasOutcome) return this.#refuseCall();
+    const { request } = call;
+    const inStep = repairs.attemptWith(currentContext().idempotencyKey);
+    const isInner = this.#isInStep;
+    let identified = this.#replay.identifyWait(request, inStep, this.#run.now());
+    call.name = identified.name;
+    this.#beginCall(call.name);
+    this.#waits.races.begin(call.name, request.message);
+    const isOptional = isInner || identified.added !== undefined;
+    while (this.#journal.entries.get(call.name)?.order === undefined) {
+      this.#endFailedStep();
+      const admission = isInner
+        ? 'begin'
+        : (this.#replay.admit(identified, this.#isAborting) ?? (await this.#defer(identified)));
+      if (typeof admission === 'object') {
+        identified = this.#rename(call, admission.storedAs);
+        continue;
+      }
+      const stored = this.#journal.entries.get(call.name);
+      const fields = this.#waitFields(request, stored, isOptional, inStep);
+      if (admission === 'skip') return this.#skip(call.name, { ...fields, isSkipped: true });
+      if (this.#hasFailed || this.#run.hasLeft || machine.hasOutcome) return forever();
+      // An owner that stops stores the wait, and does not end it.
+      const ended = this.#waits.add(call.name, request, stored, fields);
+      this.#run.check();
+      try {
+        return await ended;
+      } finally {
+        this.#gotNewResult(fields);
+      }
     }
-    this.#endCancelledStep();
-    if (!this.#mayBegin) return forever();
-    try {
-      return await this.#waits.add(name, request, stored, this.#isInStep);
-    } finally {
-      this.hasNewResult = true;
+    const { name } = call;
+    const stored = this.#journal.entries.get(name)!;
+    await this.#run.turn(name);
+    this.#waits.races.ended(name);
+    if (stored.message !== undefined) this.#messages.replayed(name);
+    return stored.isSkipped === true ? undefined : (valueOf(name, stored) ?? null);
+  }
+
+  /** A wait that an older version has stored stays in the form of that version. */
+  #waitFields(
+    request: WaitRequest,
+    stored: JournalEntry | undefined,
+    isOptional: boolean,
+    inStep: string | undefined,
+  ): WaitFields {
+    const { type } = request;
+    if (stored !== undefined && stored.after === undefined) return { type, isOptional };
+    const { after = this.#journal.lastOrder, duration = request.duration } = stored ?? {};
+    return {
+      type,
+      isOptional,
+      after,
+      ...(duration !== undefined && { duration }),
+      ...(inStep !== undefined && { inStep }),
+    };
+  }
+
+  /**
+   * A sleep has taken a stored sleep with another duration. A sleep that was added looks the same.
+   */
+  #rename(call: WaitCall, name: string): IdentifiedCall {
+    this.#waits.races.rename(call.name, name);
+    this.#names.delete(call.name);
+    this.#names.add(name);
+    call.name = name;
+    const [stored, asked] = [this.#journal.entries.get(name)!.duration, call.request.duration];
+    const { reportedSleeps } = this.#run.flow;
+    const change = `${stored} ${asked}`;
+    // A number may come from the clock, or be random.
+    if (typeof asked === 'string' && !reportedSleeps.has(change) && reportedSleeps.size < MAX_REPORTS) {
+      reportedSleeps.add(change);
+      const message =
+        `the run has begun ${name} with the duration ${stored}, and the code now sleeps for ${asked} there: the stored ` +
+        'deadline stays. If this is another sleep, give it the options name and added. Further runs are not reported';
+      this.#run.report(new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { sleep: name } }));
     }
+    return { name, added: undefined, isDecided: false };
+  }
+
+  /** Gives an open step an entry, unless the journal names it already. Returns whether it did. */
+  trace(name: string): boolean {
+    const fields = this.#open.get(name);
+    const entries = [...this.#journal.entries];
+    if (fields === undefined || entries.some(([each, { next }]) => each === name || next?.includes(name))) return false;
+    this.#journal.set(name, fields);
+    return true;
   }
 
   beforeMessage(): void {
@@ -297,20 +420,28 @@ export class RunCalls implements CalledRun {
     this.#waits.races.used(name, promise);
     // The wait may take a message that it has left alone so far.
     if (this.#run.hasLeft && this.#journal.messages.length > 0) this.#owner.resume(this.#run);
-    this.#events.check();
+    this.#run.check();
   }
 
   continueWith(state: unknown): void {
     this.next = { state };
   }
 
+  get #hasFailed(): boolean {
+    return this.#journal.record.failure !== undefined;
+  }
+
+  get #isAborting(): boolean {
+    return this.#hasFailed || this.#run.repairs.isCancelDue;
+  }
+
   get #mayBegin(): boolean {
-    return !this.#owner.stopping.aborted && !this.#run.hasLeft && this.#journal.record.failure === undefined;
+    return !this.#owner.stopping.aborted && !this.#run.hasLeft && !this.#hasFailed;
   }
 
   #beginCall(name: string): void {
     if (this.#names.has(name)) {
-      this.#endCancelledStep();
+      this.#endFailedStep();
       throw new KvorumError(
         'ERR_INVALID_ARGUMENT',
         `the run has used the name ${decodeURIComponent(name)} before: in a loop, add the id of the item`,
@@ -325,9 +456,9 @@ export class RunCalls implements CalledRun {
     }
     this.#names.add(name);
     if (this.#run.hasLeft) this.#owner.resume(this.#run);
-    this.#replay.begin(name);
-    this.#events.moved();
-    this.#events.check();
+    this.#replay.asked(name);
+    this.#run.moved();
+    this.#run.check();
   }
 
   /** Puts the outcome of a step into the journal, or the reason why it cannot be stored. */
@@ -352,17 +483,20 @@ export class RunCalls implements CalledRun {
     const error = storedError(cause);
     // The database knows the outcome of a transaction.
     const isKnown = fields.type === 'tx' || outcome.isSettled;
-    const entry = { ...fields, error: isKnown ? error : withUnknownOutcome(error) };
+    // The undo needs a result for which the journal has no room.
+    const needsRepetition = 'value' in outcome && fields.type === 'step' && fields.undo !== undefined;
+    const entry: JournalEntry = {
+      ...fields,
+      error: isKnown ? error : withUnknownOutcome(error),
+      ...(needsRepetition && { undo: 'unknown' }),
+    };
     this.#journal.set(name, entry);
     return { entry, cause };
   }
 
   #stepEnded(name: string): void {
     this.#open.delete(name);
-    this.#events.check();
-    if (this.#open.size > 0) return;
-    this.#stepsEnded?.resolve();
-    this.#stepsEnded = null;
+    this.#run.check();
   }
 
   /**

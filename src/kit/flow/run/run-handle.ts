@@ -2,34 +2,44 @@
 import { durationMs } from '../../../client/duration.ts';
 import type { Duration, StandardSchema } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
-import { checkPart, joined } from '../../keys.ts';
+import { checkPart } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
 import type { Transaction } from '../../tx/types.ts';
-import type { CalledRun, StepTransaction, WaitRequest } from './run-types.ts';
+import type { CalledRun, WaitCall, WaitRequest } from './run-types.ts';
 import { transactionStep } from './transaction-step.ts';
+import type { TransactionScope } from './transaction-step.ts';
 import { CallPromise } from './waits/call-promise.ts';
 import { asJson } from '../records.ts';
 import { isStandard } from '../../topic/event-schema.ts';
-import type { Run, StepAttempt, StepChanges, StepOptions, TxStepOptions, WaitOptions } from '../types.ts';
+import type {
+  Run,
+  SleepOptions,
+  StepChanges,
+  StepContext,
+  StepOptions,
+  TxStepOptions,
+  UndoAttempt,
+  WaitOptions,
+} from '../types.ts';
 
 type WaitForOptions = WaitOptions & { readonly schema?: StandardSchema | undefined };
 
 const DEFAULT_ATTEMPTS = 10;
 const TX_OPTIONS: OptionNames<TxStepOptions> = { was: true, added: true, undo: true };
 const STEP_OPTIONS: OptionNames<StepOptions> = { ...TX_OPTIONS, attempts: true };
-const WAIT_OPTIONS: OptionNames<WaitForOptions> = { timeout: true, schema: true };
+const SLEEP_OPTIONS: OptionNames<SleepOptions> = { name: true, was: true, added: true };
+const WAIT_OPTIONS: OptionNames<WaitForOptions> = { ...SLEEP_OPTIONS, timeout: true, schema: true };
 
 export class RunHandle implements Run {
   readonly id: string;
   readonly #live: CalledRun;
-  readonly #transaction: StepTransaction | null;
+  /** Null without a database. */
+  readonly #transaction: TransactionScope | null;
   /** Steps and waits. */
   readonly #promises: CallPromise<unknown>[] = [];
-  /** Number of waits for each message, and of sleeps. They are identified by it. */
-  readonly #waits = new Map<string, number>();
 
-  constructor(live: CalledRun, transaction: StepTransaction | null) {
+  constructor(live: CalledRun, transaction: TransactionScope | null) {
     this.id = live.id;
     this.#live = live;
     this.#transaction = transaction;
@@ -45,7 +55,7 @@ export class RunHandle implements Run {
     return this.#promises.filter(({ isObserved }) => !isObserved);
   }
 
-  step<T>(name: string, work: (attempt: StepAttempt) => T | Promise<T>, options: StepOptions = {}): Promise<T> {
+  step<T>(name: string, work: (attempt: StepContext) => T | Promise<T>, options: StepOptions<T> = {}): Promise<T> {
     return this.#observed(() => {
       checkOptions('step', options, STEP_OPTIONS);
       const { undo, attempts = DEFAULT_ATTEMPTS } = options;
@@ -53,11 +63,16 @@ export class RunHandle implements Run {
       if (typeof work !== 'function') throw invalid('work', `the step ${name} needs a function`);
       if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
       if (!(attempts >= 1)) throw invalid('attempts', `attempts of the step ${name} must be at least 1`);
-      return this.#live.perform(name, 'step', { ...changesOf(name, options), work, undo, attempts });
+      return this.#live.perform(name, 'step', {
+        ...changesOf(name, options),
+        work,
+        undo: undo && ((attempt) => undo(attempt as UndoAttempt<T>)),
+        attempts,
+      });
     });
   }
 
-  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options: TxStepOptions = {}): Promise<T> {
+  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options: TxStepOptions<T> = {}): Promise<T> {
     return this.#observed(() => {
       checkOptions('run.tx', options, TX_OPTIONS);
       checkPart('name of a step', name);
@@ -68,7 +83,7 @@ export class RunHandle implements Run {
       if (transaction === null) throw invalid('db', 'run.tx needs a service with a database: set the option db');
       return this.#live.perform(name, 'tx', {
         ...changesOf(name, options),
-        ...transactionStep(transaction, work, undo),
+        ...transactionStep(transaction, work, undo as TxStepOptions['undo']),
         attempts: DEFAULT_ATTEMPTS,
       });
     });
@@ -81,26 +96,45 @@ export class RunHandle implements Run {
       if (schema !== undefined && !isStandard(schema)) {
         throw invalid('schema', `schema of the message ${message} must be a Standard Schema, such as z.object({ … })`);
       }
-      const name = this.#nextWait(`wait/${joined(checkPart('message', message))}`);
-      const timeoutMs = timeout === undefined ? null : durationMs('timeout', timeout);
-      return [name, { type: 'message', message, timeoutMs, schema: schema ?? null }];
+      checkPart('message', message);
+      const timeoutMs = timeout === undefined ? null : durationMs('timeout', notNegative(timeout));
+      return {
+        ...identityOf('wait', options),
+        type: 'message',
+        message,
+        timeoutMs,
+        schema: schema ?? null,
+        duration: undefined,
+      };
     });
   }
 
-  sleep(duration: Duration): Promise<void> {
+  sleep(given: Duration, options: SleepOptions = {}): Promise<void> {
     return this.#wait(() => {
-      const timeoutMs = durationMs('duration', duration);
-      return [this.#nextWait('sleep'), { type: 'sleep', message: null, timeoutMs, schema: null }];
+      checkOptions('sleep', options, SLEEP_OPTIONS);
+      const identity = identityOf('sleep', options);
+      if (identity.added !== undefined && identity.name === undefined) {
+        throw invalid('name', 'a sleep with the option added needs the option name');
+      }
+      const duration = notNegative(given);
+      return {
+        ...identity,
+        type: 'sleep',
+        message: null,
+        timeoutMs: durationMs('duration', duration),
+        schema: null,
+        duration,
+      };
     });
   }
 
-  /** `validate` returns the name and the request of the wait, or throws. */
-  #wait<T>(validate: () => readonly [name: string, request: WaitRequest]): Promise<T> {
+  /** `validate` returns the request of the wait, or throws. */
+  #wait<T>(validate: () => WaitRequest): Promise<T> {
     let onUse: (() => void) | null = null;
     const promise: CallPromise<T> = this.#observed<T>(() => {
-      const [name, request] = validate();
-      onUse = () => this.#live.used(name, promise);
-      return this.#live.wait(name, request);
+      const call: WaitCall = { request: validate(), name: '' };
+      onUse = () => this.#live.used(call.name, promise);
+      return this.#live.wait(call);
     });
     promise.onUse = onUse;
     return promise;
@@ -130,12 +164,24 @@ export class RunHandle implements Run {
     // Ends the function. If the function catches the error, the run continues as new all the same.
     throw new Error('the run continues as new');
   }
+}
 
-  #nextWait(what: string): string {
-    const number = (this.#waits.get(what) ?? 0) + 1;
-    this.#waits.set(what, number);
-    return `${what}/${number}`;
+/** `due - Date.now()` is negative in each replay after that time. */
+function notNegative(duration: Duration): Duration {
+  return typeof duration === 'number' && duration < 0 && Number.isFinite(duration) ? 0 : duration;
+}
+
+function identityOf(type: 'wait' | 'sleep', { name, was, added }: SleepOptions): Pick<WaitRequest, keyof SleepOptions> {
+  if (name !== undefined && /^\d+$|\//u.test(checkPart('name', name))) {
+    throw invalid('name', `the name of a ${type} must be no number, and have no slash, unlike ${JSON.stringify(name)}`);
   }
+  const [form, example] = type === 'wait' ? [/^wait\/.+\/[^/]+$/su, 'wait/packed/1'] : [/^sleep\/[^/]+$/u, 'sleep/1'];
+  if (was !== undefined && (typeof was !== 'string' || !form.test(was))) {
+    throw invalid('was', `was of a ${type} must be its earlier name in the journal, such as ${example}`);
+  }
+  for (const part of was?.split('/') ?? []) if (part !== '') checkPart('was', part);
+  if (![undefined, 'run', 'skip'].includes(added)) throw invalid('added', `added of a ${type} must be 'run' or 'skip'`);
+  return { name, was, added };
 }
 
 function changesOf(name: string, { was, added }: StepChanges): StepChanges {

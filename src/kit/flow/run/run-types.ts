@@ -1,6 +1,6 @@
 /** Interfaces between a run, its owner, and the parts of the run. */
-import type { Operation, Shard, StandardSchema } from '../../../client/index.ts';
-import type { RunTransaction, RunTransactionOptions, Transaction } from '../../tx/types.ts';
+import type { Duration, Operation, Shard, StandardSchema } from '../../../client/index.ts';
+import type { RunTransaction } from '../../tx/types.ts';
 import type { KitContext } from '../../types.ts';
 import type { AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal } from './journal.ts';
@@ -13,15 +13,19 @@ import type { KeptAttempts } from './kept-attempts.ts';
 import type { StallWatch } from './stall-watch.ts';
 import type { KeyFields } from './step-key.ts';
 import type { WaitPromise } from './waits/wait-races.ts';
-import type { FlowFunction, StepAttempt, StepChanges, StepOptions } from '../types.ts';
+import type { FlowFunction, StepChanges, StepContext, UndoAttempt } from '../types.ts';
 
 export interface DeclaredFlow {
   readonly name: string;
   readonly work: FlowFunction<unknown, unknown>;
   /** Steps that the code no longer has. */
   readonly removed: readonly string[];
-  /** Steps whose unused results were reported. */
-  readonly reportedSteps: Set<string>;
+  readonly version: number;
+  readonly earlier: ReadonlyMap<number, FlowFunction<unknown, unknown>>;
+  /** See `FlowOptions.onBug`. */
+  readonly holdsBugs: boolean;
+  /** Changes of durations that were reported. */
+  readonly reportedSleeps: Set<string>;
 }
 
 /** Services of the shard's owner that a run needs. */
@@ -43,9 +47,9 @@ export interface RunOwner {
   /** Whether a caller in this process waits for the result of the run. */
   isAwaited(run: OwnedRun): boolean;
   /** Whether no step of the run can have begun before the run was read. */
-  isFirst(run: OwnedRun & { readonly journal: Journal }): boolean;
+  isFirst(run: Pick<OwnedRun, 'flow' | 'id'> & { readonly journal: Journal }): boolean;
   /** Calls a function that reads the journal of a run. Limits the reads and the memory. */
-  load<T extends { readonly journal: Journal | null }>(run: OwnedRun, read: () => Promise<T>): Promise<T>;
+  load(run: OwnedRun, read: () => Promise<ReadJournal>): Promise<ReadJournal>;
   /**
    * Writes to the cluster. Resolves with false if the shard was lost. `isEnding`: whether the run
    * will end, so that the write must succeed in a full store, too. Called for each repetition.
@@ -62,6 +66,8 @@ export interface RunOwner {
   removeTimers(run: OwnedRun): Promise<boolean>;
   /** Begins a run that has continued as new. */
   restart(run: OwnedRun): void;
+  /** Calls `task` when the messages that were committed until now are in the cluster. */
+  afterDeliveries(task: () => void): void;
   /** Calls `wake` of the run at this time. */
   wakeAt(due: number, run: OwnedRun): void;
   /** The function of a run that has left the memory goes on: runs it again if it only waited. */
@@ -81,29 +87,38 @@ export interface EndExtras {
   readonly deferredRow: readonly Operation[];
 }
 
-/** Runs a function of `run.tx` under the idempotency key of its step or undo. */
-export type StepTransaction = (
-  work: (tx: Transaction) => unknown,
-  keys: Pick<RunTransactionOptions, 'key' | 'after'>,
-) => Promise<unknown>;
+/** `journal`: null if the run does not exist at this revision. */
+export interface ReadJournal {
+  readonly journal: Journal | null;
+  readonly revision: number;
+}
 
 /** A step as the code declares it. */
 export interface DeclaredStep extends StepChanges {
-  readonly work: (attempt: StepAttempt) => unknown;
-  readonly undo: StepOptions['undo'];
+  readonly work: (attempt: StepContext) => unknown;
+  /** `name`: of the step in the journal. */
+  readonly undo: ((attempt: UndoAttempt, name: string) => unknown) | undefined;
   /** For a transaction: whether it is certain that the last attempt has not been committed. */
   readonly isRolledBack?: () => boolean;
-  /** For a transaction: takes the place of `undo` if the step has failed. */
-  readonly undoIfCommitted?: StepOptions['undo'];
   readonly attempts: number;
 }
 
-export interface WaitRequest {
+export interface WaitRequest extends StepChanges {
+  /** Option `name`. */
+  readonly name: string | undefined;
+  /** See `JournalEntry`. */
+  readonly duration: Duration | undefined;
   readonly type: 'message' | 'sleep';
   readonly message: string | null;
   readonly timeoutMs: number | null;
   /** Validates the data of the message. */
   readonly schema: StandardSchema | null;
+}
+
+/** A call of `waitFor` or `sleep`. The run sets its name in the journal, and may change it. */
+export interface WaitCall {
+  readonly request: WaitRequest;
+  name: string;
 }
 
 /** A run as its owner knows it. */
@@ -127,7 +142,7 @@ export interface CalledRun {
   isSignalUsed: boolean;
   /** `name`: as the code has it. */
   perform(name: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown>;
-  wait(name: string, request: WaitRequest): Promise<unknown>;
+  wait(call: WaitCall): Promise<unknown>;
   /** The function uses the wait of this name, for the first time or again. */
   used(name: string, promise: WaitPromise): void;
   continueWith(state: unknown): void;

@@ -132,6 +132,12 @@ export class HandledEvents {
     return this.isLive(topic, event) || this.#wanted.some(wants) || this.#forgotten.some(wants);
   }
 
+  /** Whether a version wants an event, and the history of another cell lacks that version. */
+  hasNewerHandler(other: HandledEvents, topic: string, event: string): boolean {
+    const isUnknown = ({ id }: Version): boolean => !other.#history.versions.some((version) => version.id === id);
+    return this.#wanted.some((version) => handles(version.topics, topic, event) && isUnknown(version));
+  }
+
   /** Whether a live instance handles an event. */
   isLive(topic: string, event: string): boolean {
     for (const { topics } of this.#instances.values()) if (handles(topics, topic, event)) return true;

@@ -26,25 +26,43 @@ export interface RemoteHandler {
 export class UnhandledEvents {
   readonly #context: KitContext;
   readonly #handled: HandledEvents;
+  readonly #handledInCells: ReadonlySet<HandledEvents>;
   readonly #delegation: Delegation;
   /** Full names of the events whose skips were reported. */
   readonly #skipped = new Set<string>();
   /** Time at which each present problem is reported, by its message. Infinity: it was reported. */
   #due = new Map<string, number>();
 
-  constructor(context: KitContext, handled: HandledEvents, delegation: Delegation) {
+  /** `handledInCells`: `handled`, and the same of the other cells. */
+  constructor(
+    context: KitContext,
+    handled: HandledEvents,
+    handledInCells: ReadonlySet<HandledEvents>,
+    delegation: Delegation,
+  ) {
+    this.#handledInCells = handledInCells;
     this.#context = context;
     this.#handled = handled;
     this.#delegation = delegation;
   }
 
   isWanted(topic: string, event: string): boolean {
-    return this.#handled.isWanted(topic, event);
+    return this.#handled.isWanted(topic, event) || this.#isWantedElsewhere(topic, event);
+  }
+
+  /**
+   * A version that has started while this cell was away is known only in the other cells. If this
+   * cell knows that version too, its own history decides: the other cell may be away now.
+   */
+  #isWantedElsewhere(topic: string, event: string): boolean {
+    return [...this.#handledInCells].some(
+      (other) => other !== this.#handled && other.hasNewerHandler(this.#handled, topic, event),
+    );
   }
 
   /** See `ParkedEvent.isOutdated`. */
   isOutdated(topic: string, event: string): boolean {
-    return this.#handled.isOutdated(topic, event);
+    return this.#handled.isOutdated(topic, event) && !this.#isWantedElsewhere(topic, event);
   }
 
   /** Returns null if no live instance runs the handler for others. */

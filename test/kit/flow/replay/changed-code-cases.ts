@@ -113,7 +113,7 @@ export const CHANGED_CODE: Readonly<Record<string, ReplayCase>> = {
   ),
   'a removed step': change(CHARGE, ABC, ['a', 'charge?', 'b', 'c'], HELD),
   'a step in removed': change(CHARGE, { work: ABC, removed: ['charge'] }, ['a', 'charge?', 'b', 'c']),
-  'a removed last step': change(ABC, inRow('a', 'b'), ['a', 'b', 'c?']),
+  'a removed last step': change(ABC, inRow('a', 'b'), ['a', 'b', 'c?'], { ...HELD, haltsOnlyAfterKill: true }),
   'a step with an undo in removed, in a run that fails': change(
     failing(UNDONE),
     { work: failing(ABC), removed: ['charge'] },
@@ -134,7 +134,7 @@ export const CHANGED_CODE: Readonly<Record<string, ReplayCase>> = {
     'b',
     'c',
   ]),
-  'an added sleep': change(ABC, SLEEP, ['a', 'b', 'c']),
+  'an added sleep': change(ABC, SLEEP, ['a', 'b', 'c'], HELD),
   'a removed sleep': change(SLEEP, ABC, ['a', 'b', 'c']),
   'a removed wait': change(WAIT, ABC, ['a', 'b', 'c'], { ...HELD, ...GO }),
   'a wait in removed': change(WAIT, { work: ABC, removed: ['wait/go/1'] }, ['a', 'b', 'c'], GO),

@@ -43,7 +43,7 @@ test('a renamed step of an older version is named, although it holds no run', as
 });
 
 test('code that throws before the point that the run has reached is named', async () => {
-  const expected = [expect.stringContaining('would fail')];
+  const expected = [expect.stringContaining('the code throws (no total) before it asks for')];
   const failure = (): Promise<never> => Promise.reject(new TypeError('no total'));
   expect(await reasonsOf(exportOf(CHARGED), { work: failure })).toEqual(expected);
   const waiting = exportOf({ ...CHARGED, 'wait/packed/1': { type: 'message' } });

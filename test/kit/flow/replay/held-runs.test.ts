@@ -169,14 +169,15 @@ test.each([{}, { other: { work: inRow('a') } }])(
   },
 );
 
-test('runs end without a step that they have finished, and that is reported once', async () => {
+test('a run does not end without a step that it has finished, unless that is removed', async () => {
   await deploy(checkout(inRow('charge', 'greet')));
-  await start('1', '2');
+  await start('2');
   await deploy({ checkout: { work: inRow('charge') } });
-  await pack('1', '2');
-  expect(app!.errors).toMatchObject([{ message: expect.stringContaining('without asking for greet') }]);
+  await pack('2');
+  expect(app!.errors).toMatchObject([{ message: expect.stringContaining('returns before it asks for greet') }]);
+  await deploy({ checkout: { work: inRow('charge'), removed: ['greet', 'wait/packed/1'] } });
   const result = await cluster.run(cluster.client().get(KEYS.finished('checkout', '2')));
-  expect(JSON.parse(result!.value)).toMatchObject({ unused: ['greet'] });
+  expect(JSON.parse(result!.value)).toMatchObject({ unused: ['greet', 'wait/packed/1'] });
 });
 
 test('a step of an older version holds no run, since another step may have called it', async () => {
@@ -208,15 +209,19 @@ test('checkReplay judges each kind of change, and executes no step and no schedu
     (await checkReplay((options) => startOrders(options, code), file))[0]?.reason;
   const after = (first: Work): Record<string, FlowCode> =>
     checkout((tools) => first(tools).then(() => inRow('charge', 'invoice')(tools)));
-  expect(await reasonOf(checkout(inRow('invoice', 'charge', 'new')))).toBeUndefined();
-  expect(await reasonOf(after(({ run }) => run.sleep('1d')))).toBeUndefined();
+  expect(await reasonOf(checkout(inRow('invoice', 'charge')))).toBeUndefined();
+  expect(await reasonOf(checkout(inRow('charge', 'invoice', 'new')))).toContain('new, and not for wait/packed/1');
+  expect(await reasonOf(after(({ run }) => run.sleep('1d')))).toContain('sleep/1, and not for charge');
+  expect(await reasonOf(after(({ run }) => run.sleep('1d', { name: 'new', added: 'skip' })))).toBeUndefined();
   expect(await reasonOf(after(({ step }) => step('new', { added: 'run' })))).toBeUndefined();
   expect(
     await reasonOf(after(({ step }) => step('new', { added: 'run' }).then((result) => (result as string).length))),
   ).toContain('without the result of new');
-  expect(await reasonOf(checkout(inRow('charge')))).toContain('has not asked for invoice');
+  expect(await reasonOf(checkout(inRow('charge')))).toContain('before it asks for invoice');
   expect(await reasonOf(checkout(({ run }) => run.tx('charge', () => 1)))).toContain('uses it as a tx');
-  expect(await reasonOf(checkout(() => Promise.reject(new Error('closed'))))).toContain('no undo for its step charge');
+  expect(await reasonOf(checkout(() => Promise.reject(new Error('closed'))))).toContain(
+    'throws (closed) before it asks for charge',
+  );
   expect(await reasonOf({})).toContain('does not declare the flow checkout');
 
   let effects = 0;

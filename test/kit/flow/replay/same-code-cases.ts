@@ -14,6 +14,8 @@ export interface ReplayCase extends FlowCode {
   readonly halts?: 'held' | 'stuck';
   /** The first step is renamed. If the process is killed in it, no journal names the step. */
   readonly hasGap?: true;
+  /** An orderly deploy lets the last step end, and the run with it. */
+  readonly haltsOnlyAfterKill?: true;
 }
 
 /** Calls the functions one after the other. */

@@ -1,13 +1,13 @@
 /** The last commit of a run: its result, or the record with which it continues as new. */
 import { del, delPrefix } from '../../../../client/index.ts';
-import { KvorumError } from '../../../../errors.ts';
 import { finishedRecord } from '../../record/finished-record.ts';
-import { RUN_FORMAT } from '../../records.ts';
-import type { StoredValue } from '../../records.ts';
-import { nextRunId, runIdAfter } from '../../run-id.ts';
-import { storedError } from '../../stored-error.ts';
+import { RUN_FORMAT, storedValue } from '../../records.ts';
+import type { FinishedRun, StoredValue } from '../../records.ts';
+import { nextRunId, originOf, runIdAfter } from '../../run-id.ts';
+import { restoredError, storedError } from '../../stored-error.ts';
 import type { JournalWriter } from '../journal-writer.ts';
 import type { Journal } from '../journal.ts';
+import type { Replay } from '../replay/replay.ts';
 import { hasCaller } from '../run-caller.ts';
 import type { OwnedRun, RunOwner } from '../run-types.ts';
 import type { RunWaits } from '../waits/run-waits.ts';
@@ -17,16 +17,21 @@ export type RunOutcome = StoredValue | { readonly error: unknown };
 export interface EndingRun extends OwnedRun {
   readonly journal: Journal;
   readonly hasLeft: boolean;
-  /** Steps and waits of the journal that the function has not asked for. */
-  readonly unused: readonly string[];
+  readonly replay: Pick<Replay, 'unused'>;
   now(): number;
-  report(error: unknown): void;
 }
 
 /** Number of unused steps that the record of a run names. */
 const MAX_UNUSED = 10;
-/** Number of unused steps that a flow reports. Names in loops may contain ids. */
-const MAX_REPORTS = 100;
+
+/** Returns the result of the function as the record stores it, or the reason why it cannot. */
+export function outcomeOfRun(result: unknown): RunOutcome {
+  try {
+    return storedValue('the result of the run', result);
+  } catch (error) {
+    return { error };
+  }
+}
 
 export class RunEnd {
   readonly #owner: RunOwner;
@@ -41,32 +46,43 @@ export class RunEnd {
     this.#writer = writer;
   }
 
-  async finish(outcome: RunOutcome): Promise<void> {
+  /** Ends the run as kit_runs has recorded it. */
+  finishAsRecorded(recorded: FinishedRun): Promise<void> {
+    return this.finish(recorded.error === undefined ? {} : { error: restoredError(recorded.error) }, recorded);
+  }
+
+  async finish(outcome: RunOutcome, recorded?: FinishedRun): Promise<void> {
     const { context, history, shard, version } = this.#owner;
     const run = this.#run;
     const { record, key } = run.journal;
     const name = { flow: run.flow.name, id: run.id };
     const isAwaited = this.#owner.isAwaited(run) || ('error' in outcome && (await hasCaller(context, name, record)));
     const value = 'error' in outcome ? { error: storedError(outcome.error) } : outcome;
-    // The replay of a failed run ends when it has found all undos.
-    const unused = record.failure === undefined ? run.unused.slice(0, MAX_UNUSED) : [];
+    const unused = run.replay.unused.slice(0, MAX_UNUSED);
     await this.#writer.close();
     if (run.hasLeft) return;
     const { journal } = run;
-    const finished = finishedRecord({
-      ...{ record: journal.record, entries: [...journal.entries] },
-      ...{ outcome: value, at: run.now(), unused, version },
-    });
-    const row = { ...name, revision: journal.createRevision, token: shard.token, record: finished };
-    const deferredRow = history === null ? [] : await history.store(row);
+    const finished =
+      recorded ??
+      finishedRecord({
+        ...{ record: journal.record, entries: [...journal.entries] },
+        ...{ outcome: value, at: run.now(), unused, version },
+      });
+    const row = {
+      ...name,
+      revision: journal.createRevision,
+      token: shard.token,
+      record: finished,
+      origin: originOf(record),
+    };
+    const deferredRow = history === null || recorded !== undefined ? [] : await history.store(row);
     if (this.#run.hasLeft) return this.#owner.resume(run);
     const mayRestart = 'error' in outcome && finished.isInputShortened === true;
     const wholeInput = mayRestart ? { run: record.run, input: record.input } : null;
     const operations = [delPrefix(key), ...this.#waits.oldTimers(null).map((timer) => del(timer))];
     if (await this.#owner.finish(run, finished, operations, { wholeInput, deferredRow })) {
-      const result = record.isCancelled === true ? 'cancelled' : 'error' in outcome ? 'failed' : 'completed';
+      const result = finished.isCancelled === true ? 'cancelled' : 'error' in outcome ? 'failed' : 'completed';
       context.metrics.runs.inc({ flow: name.flow, result });
-      this.#reportUnused(unused);
       if ('error' in outcome && result === 'failed' && !isAwaited) this.#reportFailure(outcome.error);
     }
     run.leave();
@@ -80,6 +96,7 @@ export class RunEnd {
     const { trace, awaited, repairs } = journal.record;
     const record = {
       run: nextRunId(runIdAfter(journal.record.run, journal.messageIds), state),
+      origin: originOf(journal.record),
       format: RUN_FORMAT,
       input: state,
       at: run.now(),
@@ -92,7 +109,6 @@ export class RunEnd {
     const isWritten = await this.#owner.write(operations, () => true);
     run.leave();
     if (!isWritten) return;
-    this.#reportUnused(run.unused);
     this.#owner.restart(run);
   }
 
@@ -101,18 +117,5 @@ export class RunEnd {
     const { journal, flow, id } = this.#run;
     const step = journal.failedStep(storedError(error));
     this.#owner.context.report(error, { part: `flow ${flow.name}${step === null ? '' : `, step ${step}`}`, key: id });
-  }
-
-  /** Reports each step of a flow once in a process: a deploy concerns many runs alike. */
-  #reportUnused(names: readonly string[]): void {
-    const { reportedSteps } = this.#run.flow;
-    for (const name of names) {
-      if (reportedSteps.has(name) || reportedSteps.size >= MAX_REPORTS) continue;
-      reportedSteps.add(name);
-      const message =
-        `the run has ended without asking for ${name}, which it had begun. If the code no longer has it, ` +
-        `declare removed: ['${name}']. Further runs are not reported`;
-      this.#run.report(new KvorumError('ERR_INVALID_ARGUMENT', message));
-    }
   }
 }

@@ -1,7 +1,10 @@
 /** Undoes the steps of a failed run, in reverse order. */
+import { KvorumError } from '../../../../errors.ts';
 import type { FailedAttempt, StepOutcome } from '../attempts.ts';
-import type { JournalEntry } from '../../records.ts';
+import type { JournalEntry, StoredValue } from '../../records.ts';
 import { messageOf } from '../../stored-error.ts';
+import type { StepAttempt, UndoAttempt } from '../../types.ts';
+import { valueOf } from '../call-results.ts';
 import type { DeclaredStep, FailedRun, StepFailure } from '../run-types.ts';
 
 type Entries = ReadonlyMap<string, JournalEntry>;
@@ -15,8 +18,9 @@ export const NO_UNDO = 'the run has failed, and the code has no undo for its ste
 /** Returns the field `undo` for the entry of a step that has ended. */
 export function undoField(type: 'step' | 'tx', step: DeclaredStep, outcome: StepOutcome): Pick<JournalEntry, 'undo'> {
   if (step.undo === undefined || ('error' in outcome && step.isRolledBack?.() === true)) return {};
-  // The database knows the outcome of a transaction.
-  return { undo: outcome.isSettled || type === 'tx' ? 'open' : 'unknown' };
+  // The database knows the outcome of a transaction. A repetition brings a result that was not
+  // stored.
+  return { undo: type === 'tx' || (outcome.isSettled && outcome.unstored === undefined) ? 'open' : 'unknown' };
 }
 
 /** Steps whose undo has not succeeded, the last one first. */
@@ -41,52 +45,89 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
   const { journal } = run;
   const steps = undoneSteps(journal.entries);
   const common = { attempts: Infinity, beginsAfterStop: true };
-  for (const [i, [name, { undoAttempts: earlier = 0, undoError: _undoError, ...entry }]] of steps.entries()) {
+  for (const [i, [name]] of steps.entries()) {
     const isSettledByHand = (): boolean => journal.entries.get(name)!.undo === 'done';
     if (isSettledByHand()) continue;
-    const step = run.steps.get(name)!;
-    const { work } = step;
-    const hasSucceeded = entry.error === undefined && entry.order !== undefined;
-    const undo = (hasSucceeded ? undefined : step.undoIfCommitted) ?? step.undo;
-    const undoAt = entry.undoAt ?? run.now();
+    const { undoAttempts: earlier = 0, undoError: _undoError, ...first } = journal.entries.get(name)!;
+    const { work, undo } = run.steps.get(name)!;
+    const undoAt = first.undoAt ?? run.now();
     const storeFailure = ({ attempts, error }: StepFailure): void => {
       const before = journal.entries.get(name)!;
       journal.set(name, { ...before, undoAt, undoAttempts: earlier + attempts, undoError: error });
     };
     const title = decodeURIComponent(name);
+    let entry: JournalEntry = { ...first, undoAt };
+    let result = (): unknown => valueOf(name, { type: entry.type, ...(entry.late ?? resultOf(entry)) });
     if (entry.undo === 'unknown') {
       // An earlier attempt may still take effect. After the undo, nothing would reverse it.
       const onFailure = stuckAfter(run, `the outcome of ${title} is unknown`);
       const options = { ...common, untilSettled: true, fields: entry, onFailure, storeFailure };
       const outcome = await run.attempt(name, work, { ...options, purpose: 'repetition' });
       if (outcome === null) return false;
-      if (!isSettledByHand()) journal.set(name, { ...entry, undo: 'open' });
+      if (!isSettledByHand()) {
+        const unstored = storeLate(run, name, entry, outcome);
+        if (unstored !== undefined) result = () => unstored.result;
+        entry = journal.entries.get(name)!;
+      }
       clearStuck(run);
       if (!(await run.save())) return false;
       if (isSettledByHand()) continue;
     }
-    const undoing: JournalEntry = { ...entry, undo: 'open', undoAt };
     // Part of the next commit.
-    journal.set(name, undoing);
+    journal.set(name, entry);
     const markStuck = stuckAfter(run, `the undo of ${title} fails`);
     let failures = earlier;
     const onFailure = (failure: FailedAttempt): void => {
       failures = earlier + failure.attempts;
       markStuck(failure);
     };
+    const reverse = (attempt: StepAttempt): unknown => undo!(undoAttempt(attempt, result()), name);
     const options = { ...common, untilSuccess: true, fields: entry, onFailure, storeFailure };
-    if ((await run.attempt(name, undo!, { ...options, purpose: 'undo' })) === null) return false;
-    journal.set(name, {
-      ...undoing,
-      undo: 'done',
-      undoEnd: run.now(),
-      ...(failures > 0 && { undoAttempts: failures }),
-    });
+    if ((await run.attempt(name, reverse, { ...options, purpose: 'undo' })) === null) return false;
+    journal.set(name, { ...entry, undo: 'done', undoEnd: run.now(), ...(failures > 0 && { undoAttempts: failures }) });
     clearStuck(run);
     // The end of the run contains the last one.
     if (i < steps.length - 1 && !(await run.save())) return false;
   }
   return true;
+}
+
+function resultOf({ result, lost }: JournalEntry): StoredValue {
+  return lost === undefined ? { result } : { result, lost };
+}
+
+/**
+ * Stores the outcome of a repetition. Returns a result for which the journal has no room: the
+ * outcome then stays unknown, so that the next owner repeats the step and gets the result, too.
+ */
+function storeLate(
+  { journal }: FailedRun,
+  name: string,
+  entry: JournalEntry,
+  outcome: StepOutcome,
+): StepOutcome['unstored'] {
+  const late = 'value' in outcome && outcome.value.result !== undefined ? outcome.value : undefined;
+  try {
+    journal.set(name, outcome.unstored === undefined ? { ...entry, undo: 'open', ...(late && { late }) } : entry);
+    return outcome.unstored;
+  } catch (error) {
+    if (!KvorumError.is(error, 'ERR_TOO_LARGE')) throw error;
+    journal.set(name, entry);
+    return { result: late?.result };
+  }
+}
+
+/** Has getters, since the attempts note whether the undo reads its key and its signal. */
+function undoAttempt(attempt: StepAttempt, result: unknown): UndoAttempt {
+  return {
+    get key() {
+      return attempt.key;
+    },
+    get signal() {
+      return attempt.signal;
+    },
+    result,
+  };
 }
 
 function clearStuck({ journal }: FailedRun): void {

@@ -14,6 +14,10 @@ import { decisionsKey, Journal } from '../journal.ts';
 import { NO_UNDO } from '../end/undo.ts';
 import { putText } from '../waits/early-messages.ts';
 
+function typeOf(name: string): string {
+  return /^(wait|sleep)\//u.exec(name)?.[1] ?? 'step';
+}
+
 export interface DecidedRun {
   readonly service: string;
   readonly flow: string;
@@ -49,6 +53,13 @@ export async function continueRun(
   for (const name of [...steps.flatMap(({ was }) => was ?? []), ...removed]) {
     if (begun.has(name)) continue;
     throw new KvorumError('ERR_INVALID_ARGUMENT', `${what} has not begun ${name}. It has: ${[...begun].join(', ')}`);
+  }
+  for (const { name, was } of steps) {
+    if (was === undefined || typeOf(name) === typeOf(was)) continue;
+    throw new KvorumError(
+      'ERR_INVALID_ARGUMENT',
+      `${name} cannot stand for ${was}: both must be steps, waits or sleeps`,
+    );
   }
   const names = new Set(steps.map(({ name }) => checkPart('name of a step', name)));
   if (names.size < steps.length) throw new KvorumError('ERR_INVALID_ARGUMENT', 'a step has two decisions: give one');

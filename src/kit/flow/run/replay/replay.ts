@@ -1,124 +1,191 @@
 /**
- * Replay compares the calls of a flow's function with the journal of its run. Nothing new begins
- * until the function has asked for every step and message of the journal: a step without a result
- * may have one under its earlier name, and would take effect twice.
+ * Replay compares the calls of a flow's function with the journal of its run. Each step, wait and
+ * sleep of the journal is a position. Nothing new happens until the function has asked for all
+ * positions and has got their results: a step without a result may have one under another name, and
+ * would take effect twice. Only `was`, `added` and `removed` let a replay pass.
  *
- * The function may await promises of its own, for example of a cache. So the code has changed only
- * if the replay has not moved for `REPLAY_MS`.
+ * A call beyond the positions is deferred, since parallel branches ask for new things before their
+ * neighbours have replayed. The function may also await promises of its own, for example of a
+ * cache. So the code does not fit only if the replay stands still for `REPLAY_MS`.
+ *
+ * Replay is pure: LiveRun tells it the time, and when the function stands still.
  */
-import type { KitEnvironment } from '../../../types.ts';
+import type { Duration } from '../../../../client/index.ts';
+import { isOpenWait } from '../../record/describe-run.ts';
 import type { JournalEntry, RunDecisions } from '../../records.ts';
-import type { StepChanges } from '../../types.ts';
+import type { ReplayFacts } from '../run-machine.ts';
+import { doubtReason, mismatchReason } from './mismatch-reason.ts';
+import type { Mismatch } from './mismatch-reason.ts';
 import { ResultOrder } from './result-order.ts';
+import type { StepChanges } from './step-changes.ts';
+import { encodedWait, isElapsed, isWaitName, kindOf, WaitNames } from './wait-names.ts';
+import type { WaitIdentity } from './wait-names.ts';
 
 export interface ReplayedJournal {
   readonly entries: ReadonlyMap<string, JournalEntry>;
   readonly decisions: RunDecisions;
 }
 
-export interface ReplayOptions {
-  /** Steps and waits that the code no longer has. */
-  readonly removed: readonly string[];
-  readonly environment: KitEnvironment;
-  /** Called when the replay has not moved for `REPLAY_MS`. */
-  readonly onStill: () => void;
+/** A step or wait of the code, with its name in the journal. */
+export interface IdentifiedCall {
+  readonly name: string;
+  readonly added: StepChanges['added'];
+  /** An operator has chosen `added` for this run. */
+  readonly isDecided: boolean;
+  /** Duration of a sleep that no stored sleep has matched. It may be one with another duration. */
+  readonly unmatched?: Duration | undefined;
 }
 
-/** A step without a result that the function has asked for. */
-interface NewCall {
-  readonly maySkip: boolean;
-  readonly resolve: (isSkipped: boolean) => void;
-}
+/** `skip`: the run is past the call. `storedAs`: the call is this sleep of the journal. */
+export type Admission = 'begin' | 'skip' | { readonly storedAs: string };
 
-/** `free`: waits may end. `busy`: the replay continues. `held`: the code does not fit. */
-export type ReplayState = 'free' | 'busy' | { readonly held: string };
+interface DeferredCall extends IdentifiedCall {
+  /** `Replay.#reached` when the function asked. */
+  readonly reached: number;
+  readonly admit: (admission: Admission) => void;
+}
 
 /** Time after which a replay that does not move has ended. Covers a cold cache after a deploy. */
 export const REPLAY_MS = 10_000;
 
-export class Replay {
+export class Replay implements ReplayFacts {
   readonly order: ResultOrder;
   /** Waits for messages that the run has taken, and that the code no longer has. */
-  readonly removedMessages: ReadonlySet<string>;
-  readonly #options: ReplayOptions;
+  readonly removedMessages = new Set<string>();
+  /** Open sleeps whose time is over, and that the function has passed. */
+  readonly passedSleeps = new Set<string>();
+  isStill = false;
+  mismatch: string | null = null;
+  readonly #entries: ReadonlyMap<string, JournalEntry>;
   readonly #decisions: RunDecisions;
+  readonly #waitNames: WaitNames;
   /** Steps and waits that earlier owners have begun. */
   readonly #begun = new Set<string>();
-  /** Begun steps and taken messages that the function has not asked for. */
-  readonly #unused = new Set<string>();
-  /** Like `#unused`, for the entries of older versions, which hold no run. */
-  readonly #olderUnused = new Set<string>();
-  readonly #calls = new Map<string, NewCall>();
+  /** Positions that the function has not asked for. */
+  readonly #unasked = new Set<string>();
+  /** Positions whose result the function has not got → order of the result. In that order. */
+  readonly #owed = new Map<string, number>();
+  /** Like `#unasked`, for the steps and messages of the first release, which are no positions. */
+  readonly #olderUnasked = new Set<string>();
+  /** Waits in which an older version has left the run, until the function asks for them. */
+  readonly #olderWaits = new Set<string>();
+  /**
+   * Removed steps and waits that the function has not asked for → their place among the results.
+   */
+  readonly #removed = new Map<string, number>();
+  readonly #deferred = new Map<string, DeferredCall>();
   /** Name of a step in the journal → its name in the code. */
   readonly #claims = new Map<string, string>();
-  /** Reason for a hold if two steps of the code have one name in the journal. */
+  /** Order of the last result that the function has got. Infinity after a new result. */
+  #reached = 0;
+  /** Reason for a hold that no further call can remove. */
   #conflict: string | null = null;
-  /** Lets the function end. Null until it has returned. */
-  #end: (() => void) | null = null;
-  #isStill = false;
-  #cancelTimer: (() => void) | null = null;
+  #outcome: Mismatch['outcome'] = null;
+  #hasStoodStill = false;
 
-  constructor({ entries, decisions }: ReplayedJournal, options: ReplayOptions) {
-    this.#options = options;
+  /** `declaredRemoved`: steps and waits that the code no longer has. */
+  constructor({ entries, decisions }: ReplayedJournal, declaredRemoved: readonly string[]) {
+    this.#entries = entries;
     this.#decisions = decisions;
-    const removed = [...options.removed, ...(decisions.removed ?? [])];
-    const isKept = (name: string): boolean => !removed.includes(decodeURIComponent(name));
+    const removed = new Set([...declaredRemoved, ...(decisions.removed ?? [])]);
+    const isRemoved = (name: string): boolean => removed.size > 0 && removed.has(decodeURIComponent(name));
     const all = [...entries].toSorted(([, a], [, b]) => (a.order ?? Infinity) - (b.order ?? Infinity) || 0);
+    const [, last] = all.findLast(([, { order }]) => order !== undefined) ?? [];
     for (const [name, entry] of all) {
       this.#begun.add(name);
-      if (hasEffect(entry) && entry.isOptional === false && isKept(name)) this.#unused.add(name);
-      if (hasEffect(entry) && entry.isOptional === undefined && isKept(name)) this.#olderUnused.add(name);
+      if (!isRemoved(name)) this.#expect(name, entry, last?.end ?? 0);
+      else {
+        // An open step or wait lies behind the result that it follows.
+        if (!this.#removed.has(name) || entry.order !== undefined) {
+          this.#removed.set(name, entry.order ?? (entry.after ?? last?.order ?? 0) + 0.5);
+        }
+        if (entry.message !== undefined) this.removedMessages.add(name);
+      }
       for (const next of entry.next ?? []) {
         this.#begun.add(next);
-        if (!entries.has(next) && isKept(next)) this.#unused.add(next);
+        if (isRemoved(next)) this.#removed.set(next, entry.order! + 0.5);
+        else if (!entries.has(next)) this.#unasked.add(next);
       }
     }
-    this.order = new ResultOrder(all.filter(([name]) => isKept(name)));
-    this.removedMessages = new Set(
-      all.filter(([name, { message }]) => message !== undefined && !isKept(name)).map(([name]) => name),
+    this.order = new ResultOrder(
+      all.map(([name, entry]) => [name, isRemoved(name) ? { ...entry, isOptional: true } : entry]),
     );
+    this.#waitNames = new WaitNames(entries, isRemoved);
   }
 
-  /** The function has asked for every step and message of the journal. */
+  /** `lastEnd`: time of the newest result. */
+  #expect(name: string, entry: JournalEntry, lastEnd: number): void {
+    const { type, isOptional, order, after, message, at = Infinity } = entry;
+    const hasEffect = type === 'step' || type === 'tx' || message !== undefined;
+    // Sleeps and timeouts of older versions are no positions: an upgrade must hold no run.
+    if (isOptional === false && (hasEffect || after !== undefined)) {
+      this.#unasked.add(name);
+      if (order !== undefined) this.#owed.set(name, order);
+    } else if (isOptional === undefined && hasEffect) this.#olderUnasked.add(name);
+    else if (isOptional !== true && isOpenWait(entry) && at >= lastEnd) this.#olderWaits.add(name);
+  }
+
   get isComplete(): boolean {
-    return this.#unused.size === 0;
+    return this.#unasked.size === 0 && this.#owed.size === 0 && this.#conflict === null;
   }
 
-  /** Steps and waits of the journal that the function has not asked for, as the code names them. */
-  get unused(): readonly string[] {
-    return [...this.#unused].map(decodeURIComponent);
-  }
-
-  /** Like `unused` and `olderUnused` together, as the journal names them. */
-  get unasked(): readonly string[] {
-    return [...this.#unused, ...this.#olderUnused];
-  }
-
-  get olderUnused(): readonly string[] {
-    return [...this.#olderUnused].map(decodeURIComponent);
-  }
-
-  /** The function has got all results, and its steps fit the journal. */
+  /** The function has also got the stored results that are no positions. */
   get isFree(): boolean {
-    return this.#conflict === null && this.isComplete && this.order.isComplete;
+    return this.isComplete && this.order.isComplete;
   }
 
-  get isStill(): boolean {
-    return this.#isStill;
+  get takesNewResults(): boolean {
+    return this.order.isComplete || this.order.isChanged;
+  }
+
+  get owesResults(): boolean {
+    return this.#owed.size > 0;
+  }
+
+  /** Steps of the journal that the function has not asked for. */
+  get unaskedSteps(): readonly string[] {
+    return [...this.#unasked, ...this.#olderUnasked].filter((name) => !isWaitName(name));
+  }
+
+  /** Steps and messages of the first release that the function has not asked for. */
+  get olderUnasked(): readonly string[] {
+    return [...this.#olderUnasked].map(decodeURIComponent);
+  }
+
+  /** Removed steps and waits that the run had begun, as the code names them. */
+  get unused(): readonly string[] {
+    return [...this.#removed.keys()].map(decodeURIComponent);
   }
 
   hasBegun(name: string): boolean {
     return this.#begun.has(name);
   }
 
-  /** Returns the name of a step in the journal, and how a run that is past the step treats it. */
-  identify(given: string, { was, added }: StepChanges): readonly [name: string, added: StepChanges['added']] {
+  identifyStep(given: string, { was, added }: StepChanges): IdentifiedCall {
     const own = encodeURIComponent(given);
     const decided = this.#decisions.steps?.find(({ name }) => name === given);
     const before = decided?.was ?? was;
     const earlier = before === undefined ? own : encodeURIComponent(before);
     // A version without `was` may have begun the step under its new name.
-    return [this.#begun.has(own) && !this.#begun.has(earlier) ? own : earlier, decided?.added ?? added];
+    const name = this.#begun.has(own) && !this.#begun.has(earlier) ? own : earlier;
+    return { name, added: decided?.added ?? added, isDecided: decided?.added !== undefined };
+  }
+
+  /** `inStep`: the step whose function makes the call. A replay does not call that again. */
+  identifyWait(call: WaitIdentity & StepChanges, inStep: string | undefined, now: number): IdentifiedCall {
+    const own = this.#waitNames.find(call, inStep, { reached: this.#reached, isComplete: this.isComplete, now });
+    const decided = this.#decisions.steps?.find(({ name }) => name === decodeURIComponent(own));
+    const before = decided?.was ?? call.was;
+    const earlier = before === undefined ? own : encodedWait(before);
+    // As with steps, new runs keep the earlier name, unless it is that of another message.
+    const isKept = earlier.startsWith(kindOf(call.message)) && !(call.name !== undefined && this.#begun.has(own));
+    const name = isKept || this.#begun.has(earlier) ? earlier : own;
+    this.#waitNames.take(name);
+    if (decided !== undefined) this.#waitNames.take(own);
+    const added = decided?.added ?? call.added;
+    const isPlain = call.name === undefined && before === undefined && added === undefined;
+    const unmatched = isPlain && !this.#begun.has(name) ? call.duration : undefined;
+    return { name, added, isDecided: decided?.added !== undefined, unmatched };
   }
 
   /** Returns false, and holds the run, if another step of the code has this name in the journal. */
@@ -126,92 +193,184 @@ export class Replay {
     const first = this.#claims.get(name) ?? given;
     this.#claims.set(name, first);
     if (first === given) return true;
-    this.#conflict ??=
+    this.refuse(
       `the steps ${first} and ${given} both stand for ${decodeURIComponent(name)}. ` +
-      'Correct the option was, or the decision of kvorum kit continue';
+        'Correct the option was, or the decision of kvorum kit continue',
+    );
     return false;
   }
 
+  /** The code does not fit, whatever else it asks for. */
+  refuse(reason: string): void {
+    this.#conflict ??= reason;
+    this.mismatch = this.#conflict;
+  }
+
   /** The function has called a step or a wait. */
-  begin(name: string): void {
+  asked(name: string): void {
     this.order.begin();
-    this.moved();
-    this.#olderUnused.delete(name);
-    if (!this.#unused.delete(name) || !this.isComplete) return;
-    for (const { resolve } of this.#calls.values()) resolve(false);
-    this.#calls.clear();
-    // After the steps: no step begins after the end.
-    this.#end?.();
+    this.#found(name);
   }
 
-  moved(): void {
-    this.#isStill = false;
-    this.stop();
+  #found(name: string): void {
+    this.#moved();
+    this.#olderUnasked.delete(name);
+    this.#olderWaits.delete(name);
+    this.#removed.delete(name);
+    if (this.#unasked.delete(name)) this.#release();
   }
 
-  stop(): void {
-    this.#cancelTimer?.();
-    this.#cancelTimer = null;
+  /** The function gets the result of a step or wait, from the journal or a new one. */
+  given(name: string, now: number): void {
+    this.#moved();
+    const { order, isOptional } = this.#entries.get(name) ?? {};
+    if (order === undefined || isOptional === true) return;
+    this.#reached = Math.max(this.#reached, order);
+    if (!this.#owed.delete(name)) return;
+    // A result comes before an earlier result only after the function has stood still.
+    for (const [earlier, earlierOrder] of this.#owed) {
+      if (earlierOrder > order) break;
+      if (this.#isPassable(earlier, now)) this.#pass(earlier);
+    }
+    this.#release();
+  }
+
+  /** The run has a new result that is a position. So it is beyond all that it had begun before. */
+  progressed(): void {
+    this.#reached = Infinity;
+    this.#olderWaits.clear();
+  }
+
+  /** The function has returned, or thrown an error with this message. */
+  ended(outcome: NonNullable<Mismatch['outcome']>, hasFailed: boolean): void {
+    this.#outcome = outcome;
+    this.#moved();
+    // A throw must not fail a run that an older version has left in a later wait.
+    if (outcome.error !== undefined && !hasFailed) for (const name of this.#olderWaits) this.#unasked.add(name);
   }
 
   /**
-   * Called for a step without a result while the replay is not complete. Resolves with false when
-   * the step may begin, and with true if the run is past the step and leaves it out.
+   * Decides about a call without a result. Returns null if the call has to wait: see `defer`.
+   * `isAborting`: the run has failed or is being cancelled, so an added call only has to be passed.
    */
-  beforeStep(name: string, added: StepChanges['added']): Promise<boolean> {
-    const { promise, resolve } = Promise.withResolvers<boolean>();
-    if (added === 'run' || (added === 'skip' && this.#begun.has(name))) resolve(false);
-    else this.#calls.set(name, { maySkip: added === 'skip', resolve });
-    return promise;
+  admit(call: IdentifiedCall, isAborting: boolean): 'begin' | 'skip' | null {
+    const { name, added } = call;
+    if (added === undefined || (isAborting && !this.isComplete)) return this.isComplete ? 'begin' : null;
+    if (added === 'run') return 'begin';
+    // Code without the wait may have taken the run past it, in a rollback. A step may have an
+    // effect.
+    if (this.#begun.has(name)) return this.isComplete || !isWaitName(name) ? 'begin' : null;
+    // A removed step or wait is no position, but shows how far the run has come.
+    const ahead = [...this.#removed].flatMap(([each, place]) => (place > this.#reached ? each : []));
+    const open = ahead.find((each) => !isWaitName(each) && this.#entries.get(each)?.order === undefined);
+    const isPast = this.#olderWaits.size > 0 || ahead.length > 0;
+    if (isPast && (open === undefined || call.isDecided || isAborting)) return 'skip';
+    // The call may take the place of the open step. To skip it would be a guess, and to run it too.
+    if (open !== undefined && this.isComplete) this.refuse(doubtReason(name, open));
+    return this.isComplete ? 'begin' : null;
   }
 
-  /** Like `beforeStep`, for the end of the function. A branch may still ask for its results. */
-  beforeEnd(): Promise<void> {
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.#end = resolve;
-    return promise;
+  /** Calls `admit` when the call may go on, which may be never. */
+  defer(call: IdentifiedCall, admit: (admission: Admission) => void): void {
+    this.#deferred.set(call.name, { ...call, reached: this.#reached, admit });
   }
 
-  /** Called when the function does nothing. After an open step, it may ask for more. */
-  advance(hasOpenStep: boolean): ReplayState {
-    if (this.#conflict !== null) return hasOpenStep ? 'busy' : { held: this.#conflict };
-    if (this.isFree) return 'free';
-    const isAsked = this.#calls.size > 0 || this.#end !== null;
-    if (!this.#isStill) this.#setTimer();
-    if (!isAsked) return this.order.isChanged ? 'free' : 'busy';
-    if (!this.#isStill || hasOpenStep) return 'busy';
-    const [name, skipped] = [...this.#calls].find(([, { maySkip }]) => maySkip) ?? [];
-    if (name !== undefined) {
-      this.#calls.delete(name);
-      skipped!.resolve(true);
-    } else if (this.#calls.size > 0) return { held: this.#reason() };
-    else this.#end!();
-    return 'busy';
+  /** The function has not moved for `REPLAY_MS`. */
+  stoodStill(): void {
+    this.isStill = true;
+    this.#hasStoodStill = true;
   }
 
-  #setTimer(): void {
-    this.#cancelTimer ??= this.#options.environment.after(REPLAY_MS, () => {
-      this.#isStill = true;
-      this.order.isChanged = true;
-      this.#options.onStill();
-    });
+  /**
+   * The event loop has run all microtasks. Returns whether the function can go on. Otherwise an
+   * incomplete replay that stands still has its `mismatch`. `isBusy`: a step or wait is open, and
+   * the function may ask for more after it.
+   */
+  quiet(now: number, isBusy: boolean): boolean {
+    // Before any result leaves its turn: the sleep may have won a race.
+    if (this.#hasStoodStill && this.#bindSleep(now)) return true;
+    if (this.isStill) this.order.isChanged = true;
+    if (this.order.quiet()) return true;
+    if (this.isComplete || !this.isStill || isBusy || this.#conflict !== null) return false;
+    if (this.#skipAdded() || this.#passElapsed(now)) return true;
+    const [missing = ''] = [...this.#unasked, ...this.#owed.keys()];
+    const added = [...this.#deferred.keys()].find((name) => !this.#begun.has(name));
+    this.mismatch = mismatchReason({ missing, added, outcome: this.#outcome });
+    return false;
   }
 
-  #reason(): string {
-    const names = [...this.#calls.keys()];
-    const added = names.find((name) => !this.#begun.has(name));
-    const asked = decodeURIComponent(added ?? names[0]!);
-    const unused = this.unused[0]!;
-    const ways = [
-      ...(added === undefined || unused.startsWith('wait/') ? [] : [`was: '${unused}' if the step was renamed`]),
-      ...(added === undefined ? [] : [`added: 'run' or 'skip' if ${asked} is new`]),
-      `removed: ['${unused}'] if the code no longer has ${unused}`,
-    ];
-    return `the code asks for the step ${asked}, and not for ${unused}, which the run has begun. Declare ${ways.join('; ')}`;
+  #moved(): void {
+    this.isStill = false;
+    this.mismatch = this.#conflict;
   }
-}
 
-/** A sleep and a timeout have no effect. */
-function hasEffect({ type, message }: JournalEntry): boolean {
-  return type === 'step' || type === 'tx' || message !== undefined;
+  #release(): void {
+    if (!this.isComplete) return;
+    for (const call of this.#deferred.values()) {
+      const admission = this.admit(call, false);
+      if (admission === null) return;
+      this.#admit(call, admission);
+    }
+  }
+
+  #admit({ name, admit }: DeferredCall, admission: Admission): void {
+    this.#deferred.delete(name);
+    admit(admission);
+  }
+
+  /**
+   * The function stands still at an added call, and positions are left: the run is past the call.
+   */
+  #skipAdded(): boolean {
+    const call = [...this.#deferred.values()].find(({ added }) => added !== undefined);
+    if (call === undefined) return false;
+    this.#moved();
+    this.#admit(call, 'skip');
+    return true;
+  }
+
+  /**
+   * A duration may come from a setting or from a random number. So a sleep with another duration
+   * takes a stored sleep that no other call wants, if the replay has come as far as that sleep.
+   */
+  #bindSleep(now: number): boolean {
+    const [nextOrder = Infinity] = this.#owed.values();
+    for (const call of this.#deferred.values()) {
+      if (call.unmatched === undefined) continue;
+      for (const [name, entry] of this.#waitNames.freeSleeps) {
+        if (entry.after! >= nextOrder || !(this.#unasked.has(name) || entry.isOptional === true)) continue;
+        // The function may have passed an elapsed sleep. Its deadline must not end a later sleep.
+        const isSamePlace = typeof call.unmatched === 'number' && call.reached <= entry.after!;
+        if ((isElapsed(entry, now) || entry.isOptional === true) && !isSamePlace) continue;
+        this.#waitNames.exchange(call.name, name);
+        this.#admit(call, { storedAs: name });
+        this.#found(name);
+        return true;
+      }
+    }
+    return false;
+  }
+
+  /** The function has gone on without sleeps whose time is over. A throw is no way past them. */
+  #passElapsed(now: number): boolean {
+    const hasGoneOn = this.#outcome === null ? this.#deferred.size > 0 : this.#outcome.error === undefined;
+    const unasked = [...this.#unasked];
+    if (!hasGoneOn || unasked.length === 0 || !unasked.every((name) => this.#isPassable(name, now))) return false;
+    for (const name of unasked) this.#pass(name);
+    this.#moved();
+    this.#release();
+    return true;
+  }
+
+  #isPassable(name: string, now: number): boolean {
+    const entry = this.#entries.get(name);
+    return this.#unasked.has(name) && entry !== undefined && isElapsed(entry, now);
+  }
+
+  #pass(name: string): void {
+    if (!this.#owed.delete(name)) this.passedSleeps.add(name);
+    this.#unasked.delete(name);
+    this.#waitNames.pass(name);
+    this.order.pass(name);
+  }
 }

@@ -60,12 +60,16 @@ export class ResultOrder {
     this.#isQuiet = false;
   }
 
-  /** Resolves when the function may get the result of `name`. */
-  turn(name: string): Promise<void> {
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.#available.set(name, resolve);
+  /** Calls `give` when the function may get the result of `name`. */
+  turn(name: string, give: () => void): void {
+    this.#available.set(name, give);
     this.#advance();
-    return promise;
+  }
+
+  /** The function has gone on without this result, so no other result waits for it. */
+  pass(name: string): void {
+    const index = this.#stored.findIndex((stored) => stored.name === name);
+    if (index !== -1) this.#stored[index] = { ...this.#stored[index]!, isOptional: true };
   }
 
   /** The event loop has run all microtasks. Returns whether the function got a result. */
@@ -79,9 +83,9 @@ export class ResultOrder {
     if (next === null) return false;
     this.#isQuiet = false;
     this.#begunBefore = this.#begun;
-    const resolve = this.#available.get(next)!;
+    const give = this.#available.get(next)!;
     this.#available.delete(next);
-    resolve();
+    give();
     return true;
   }
 

@@ -16,11 +16,14 @@ import { restoredError, storedError } from '../../stored-error.ts';
 import type { OwnedRun, RunOwner, WaitRequest } from '../run-types.ts';
 import { WaitRaces } from './wait-races.ts';
 
+/** Fields of a wait's entry that tell a replay which call it belongs to. */
+export type WaitFields = Pick<JournalEntry, 'type' | 'isOptional' | 'after' | 'duration' | 'inStep'>;
+
 interface Wait extends WaitRequest {
+  readonly fields: WaitFields;
   /** Start of the wait. Undefined if an older version has stored the wait. */
   readonly at: number | undefined;
   readonly due: number | null;
-  readonly isOptional: boolean;
   /** Idempotency key of the step that has called the wait. */
   readonly callerKey: string | undefined;
   isStored: boolean;
@@ -31,6 +34,7 @@ interface Wait extends WaitRequest {
 interface WaitingRun extends OwnedRun {
   readonly journal: Journal;
   readonly order: ResultOrder;
+  readonly hasLeft: boolean;
   /** Resolves when the function may get the result. */
   turn(name: string): Promise<void>;
   /** The next entry of the journal takes a message. */
@@ -64,6 +68,12 @@ export class RunWaits {
   #readRevision = 0;
   /** Revision of the last message. */
   #messageRevision = 0;
+  /** The run has read all messages that were committed before this time. */
+  #deliveredUntil = -Infinity;
+  /** Ids of the messages that it had then. They come before the sleeps that were due. */
+  #delivered: ReadonlySet<string> = new Set();
+  /** Time for which the run has asked for its deliveries, and whether they are in the cluster. */
+  #delivery: { readonly until: number; isComplete: boolean } | null = null;
 
   constructor(owner: RunOwner, run: WaitingRun, timers: Iterable<string>, writer: JournalWriter) {
     this.#owner = owner;
@@ -97,16 +107,19 @@ export class RunWaits {
   /** The run has its journal. Its early messages do not expire any more. */
   loaded(): void {
     const { flow, id, journal } = this.#run;
+    // The function may not ask for these waits again.
+    for (const { due, order } of journal.entries.values()) {
+      if (due === undefined || order !== undefined) continue;
+      this.#earlier.add(this.#owner.context.keys.timer(due, flow.name, id, WAIT_CAUSE));
+    }
     for (const { id: messageId, expires } of journal.messages) {
       if (expires === undefined) continue;
       this.#earlier.add(expiryTimer(this.#owner.context, { flow: flow.name, id }, messageId, expires));
     }
   }
 
-  add(name: string, request: WaitRequest, stored: JournalEntry | undefined, isOptional: boolean): Promise<unknown> {
-    const { environment, keys } = this.#owner.context;
-    const { flow, id } = this.#run;
-    if (stored?.due !== undefined) this.#earlier.add(keys.timer(stored.due, flow.name, id, WAIT_CAUSE));
+  add(name: string, request: WaitRequest, stored: JournalEntry | undefined, fields: WaitFields): Promise<unknown> {
+    const { environment } = this.#owner.context;
     if (request.message !== null && this.#unnoticed.delete(request.message)) this.#reportUnnoticed(request.message);
     const now = environment.wallNow();
     const due = stored?.due ?? (request.timeoutMs === null ? null : Math.ceil(now + request.timeoutMs));
@@ -115,7 +128,7 @@ export class RunWaits {
       ...request,
       at: stored === undefined ? Math.floor(now) : stored.at,
       due,
-      isOptional,
+      fields,
       callerKey: currentContext().idempotencyKey,
       isStored: stored !== undefined && (stored.due ?? null) === due,
       resolve,
@@ -131,8 +144,14 @@ export class RunWaits {
     if (this.#lastOutrun?.begun === order.begun) this.#unnoticed.add(this.#lastOutrun.message);
     this.#lastOutrun = null;
     const waits = [...this.#waits];
-    if (this.#messageRevision > this.#readRevision && waits.some(([, { type }]) => type === 'message')) {
+    const delivery = this.#delivery?.isComplete === true ? this.#delivery : null;
+    const hasNews = this.#messageRevision > this.#readRevision && waits.some(([, { type }]) => type === 'message');
+    if (hasNews || delivery !== null) {
       this.#readRevision = await journal.readMessages(context.client);
+      if (delivery === null) return true;
+      this.#delivery = null;
+      this.#deliveredUntil = delivery.until;
+      this.#delivered = new Set(journal.messages.map(({ id }) => id));
       return true;
     }
     const ended = this.#nextEnd(hasOpenStep);
@@ -141,8 +160,28 @@ export class RunWaits {
       return true;
     }
     const due = this.#nextDue();
-    if (due !== null) this.#owner.wakeAt(due, this.#run);
+    if (due === null) return false;
+    if (due <= context.environment.wallNow() && due > this.#deliveredUntil && this.#awaitsMessage)
+      this.#askForDeliveries();
+    else this.#owner.wakeAt(due, this.#run);
     return false;
+  }
+
+  get #awaitsMessage(): boolean {
+    return [...this.#waits].some(([name, { type }]) => type === 'message' && !this.races.isAbandoned(name));
+  }
+
+  /** A time must not decide against a message that was committed before it. */
+  #askForDeliveries(): void {
+    if (this.#delivery !== null) return;
+    const delivery = { until: this.#owner.context.environment.wallNow(), isComplete: false };
+    this.#delivery = delivery;
+    this.#owner.afterDeliveries(() => {
+      delivery.isComplete = true;
+      if (this.#run.hasLeft) return this.#owner.resume(this.#run);
+      this.#owner.busy(this.#run);
+      this.#run.wake(null, 0);
+    });
   }
 
   /**
@@ -152,13 +191,7 @@ export class RunWaits {
   async save(): Promise<boolean> {
     const { context } = this.#owner;
     const { flow, id, journal } = this.#run;
-    for (const [name, wait] of this.#waits) {
-      if (wait.isStored) continue;
-      // Operators see a wait without a time, too.
-      const { type, at, due } = wait;
-      journal.set(name, { type, ...(at !== undefined && { at }), ...(due !== null && { due }) });
-      wait.isStored = true;
-    }
+    this.store();
     const due = this.#nextDue();
     const timer = due === null ? null : context.keys.timer(due, flow.name, id, WAIT_CAUSE);
     const isNew = timer !== null && !this.timers.has(timer);
@@ -176,6 +209,17 @@ export class RunWaits {
     }
     if (isNew) this.timers.add(timer);
     return await this.#writer.write(operations);
+  }
+
+  /** Puts the open waits into the journal. They are positions from then on. */
+  store(): void {
+    for (const [name, wait] of this.#waits) {
+      if (wait.isStored) continue;
+      // Operators see a wait without a time, too.
+      const { fields, at, due } = wait;
+      this.#run.journal.set(name, { ...fields, ...(at !== undefined && { at }), ...(due !== null && { due }) });
+      wait.isStored = true;
+    }
   }
 
   /** Timers that the next commit can delete, except the given one. */
@@ -201,19 +245,30 @@ export class RunWaits {
     return [...this.timers].some((key) => key < future);
   }
 
-  /** Ends the waits of the steps that are under way: a cancelled run waits for these steps. */
-  cancel(error: Error, isAttempting: (key: string | undefined) => boolean): void {
-    for (const { callerKey, reject } of this.#waits.values()) if (isAttempting(callerKey)) reject(error);
+  /**
+   * Ends the waits of the steps that are under way: a cancelled run waits for these steps.
+   * `passesAdded`: the replay has to come past the added waits, to reach all undos.
+   */
+  cancel(error: Error, isAttempting: (key: string | undefined) => boolean, passesAdded: boolean): void {
+    for (const { callerKey, reject, resolve } of this.#waits.values()) {
+      if (isAttempting(callerKey)) reject(error);
+      else if (passesAdded && callerKey === undefined) resolve(undefined);
+    }
   }
 
   /** Returns the name of the wait that ends next. Messages come in the order of their arrival. */
   #nextEnd(hasOpenStep: boolean): string | null {
+    const { journal } = this.#run;
     const now = this.#owner.context.environment.wallNow();
-    const messages = new Set(this.#run.journal.messages.map(({ message }) => message));
+    const until = this.#awaitsMessage ? Math.min(now, this.#deliveredUntil) : now;
+    const messages = new Set(journal.messages.map(({ message }) => message));
     const receivers = [...messages].flatMap((message) => this.races.receiver(message, hasOpenStep) ?? []);
+    const first = receivers.find((receiver) => this.#waits.has(receiver));
+    if (first !== undefined && this.#delivered.has(journal.nextMessage(this.#waits.get(first)!.message!)!.id))
+      return first;
     for (const [name, wait] of this.#waits) {
-      if (receivers.includes(name)) return receivers.find((receiver) => this.#waits.has(receiver))!;
-      if (wait.due !== null && wait.due <= now && !this.#hasMessage(wait)) return name;
+      if (receivers.includes(name)) return first!;
+      if (wait.due !== null && wait.due <= until && !this.#hasMessage(wait)) return name;
     }
     return null;
   }
@@ -236,7 +291,7 @@ export class RunWaits {
   }
 
   async #end(name: string, wait: Wait): Promise<void> {
-    const { type, at, isOptional, message, schema, resolve, reject } = wait;
+    const { fields, at, message, schema, resolve, reject } = wait;
     const { journal, order } = this.#run;
     const end = Math.floor(this.#owner.context.environment.wallNow());
     this.#waits.delete(name);
@@ -245,6 +300,7 @@ export class RunWaits {
     const checked = next === null || schema === null ? next : await checkMessage(schema, next);
     const isOutrun = this.races.isOutrun(name);
     const mayHaveLost = isOutrun && !this.races.isGathered(name);
+    if (fields.isOptional === true) order.insert(name);
     await this.#run.turn(name);
     if (next !== null && this.races.isAbandoned(name)) {
       // A step has won the race meanwhile.
@@ -258,7 +314,11 @@ export class RunWaits {
     const taken = message === null ? null : journal.takeMessage(message);
     if (taken !== null) this.#run.beforeMessage();
     const entry: JournalEntry = {
-      ...{ type, isOptional, order: journal.nextOrder(), begun: order.begun, ...(at !== undefined && { at }), end },
+      ...fields,
+      order: journal.nextOrder(),
+      begun: order.begun,
+      ...(at !== undefined && { at }),
+      end,
       ...(taken !== null && { message: taken.id }),
     };
     try {

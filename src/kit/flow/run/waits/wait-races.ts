@@ -41,6 +41,12 @@ export class WaitRaces {
     this.#waits.set(name, { message, promise: null, round: this.#round, outrunBy: null });
   }
 
+  /** A sleep has turned out to be another sleep of the journal. */
+  rename(name: string, stored: string): void {
+    this.#waits.set(stored, this.#waits.get(name)!);
+    this.#waits.delete(name);
+  }
+
   /** The function uses a wait, for the first time or again. */
   used(name: string, promise: WaitPromise): void {
     const wait = this.#waits.get(name);

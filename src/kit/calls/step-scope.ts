@@ -1,0 +1,12 @@
+/**
+ * StepScope tells the calls that a step makes about the run of that step, also inside of another
+ * `runInContext`. `execute` and rate limits end their waits when the run is cancelled.
+ */
+export interface StepScope {
+  /** Aborts with a CancelledError when the run is cancelled while this step is under way. */
+  readonly cancelSignal: AbortSignal;
+  /** Aborts like `cancelSignal`, and also in the repetition that precedes the undo of the step. */
+  readonly childSignal: AbortSignal;
+  /** A restore may have brought the run back, so the runs that the step starts may have ended. */
+  readonly mayBeRestored: boolean;
+}

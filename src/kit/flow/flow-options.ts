@@ -1,0 +1,41 @@
+/** Validates the declaration of a flow. */
+import { KvorumError } from '../../errors.ts';
+import { checkPart } from '../keys.ts';
+import type { DeclaredFlow } from './run/run-types.ts';
+import type { FlowFunction, FlowOptions } from './types.ts';
+
+export function checkFlow(name: string, work: unknown, options: FlowOptions): DeclaredFlow {
+  const { removed = [], version = 1, earlier = {}, onBug = 'fail' } = options;
+  checkPart('name of a flow', name);
+  const invalid = (option: string, problem: string): KvorumError =>
+    new KvorumError('ERR_INVALID_ARGUMENT', `${option} of the flow ${name} ${problem}`, { details: { option } });
+  if (typeof work !== 'function') {
+    throw new KvorumError('ERR_INVALID_ARGUMENT', `the flow ${name} needs a function`, { details: { option: 'work' } });
+  }
+  if (!Array.isArray(removed) || !removed.every((each) => typeof each === 'string')) {
+    throw invalid('removed', 'must be an array of names');
+  }
+  if (!isVersion(version)) throw invalid('version', 'must be a whole number from 1 on');
+  if (onBug !== 'fail' && onBug !== 'hold') throw invalid('onBug', "must be 'fail' or 'hold'");
+  const isObject = Object.prototype.toString.call(earlier) === '[object Object]';
+  const functions = Object.entries(isObject ? earlier : {}).map(([key, each]) => [Number(key), each] as const);
+  if (!isObject || !functions.every(([key, each]) => isVersion(key) && key !== version && typeof each === 'function')) {
+    throw invalid(
+      'earlier',
+      `must have functions by their versions, such as { 1: checkoutV1 }, except version ${version}`,
+    );
+  }
+  return {
+    name,
+    work: work as FlowFunction<unknown, unknown>,
+    removed: [...removed],
+    version,
+    earlier: new Map(functions.map(([key, each]) => [key, each as DeclaredFlow['work']])),
+    holdsBugs: onBug === 'hold',
+    reportedSleeps: new Set(),
+  };
+}
+
+function isVersion(version: number): boolean {
+  return Number.isSafeInteger(version) && version >= 1;
+}

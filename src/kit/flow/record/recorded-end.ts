@@ -1,0 +1,87 @@
+/**
+ * A run is decided once. A restore of the cluster brings back runs that have ended since the
+ * snapshot, and repeats their starts. So does the loss of an owner between the row of a run and its
+ * last commit. Such a run ends as kit_runs has recorded it, and its function is not called.
+ */
+import type { FinishedRun, JournalEntry, RecordedStep, RecordedStepFields, RunRecord } from '../records.ts';
+import { originOf } from '../run-id.ts';
+import type { StepDescription } from './run-description.ts';
+import type { EndedRow } from './runs-table.ts';
+
+export interface StoredRun {
+  readonly record: RunRecord;
+  readonly entries: ReadonlyMap<string, JournalEntry>;
+  readonly createRevision: number;
+}
+
+/** `rows`: of the id, the newest first. Returns null if the run has not ended. */
+export function recordedEnd(rows: readonly EndedRow[], run: StoredRun): FinishedRun | null {
+  // An operator may have restarted the run after that end, so the newest row counts.
+  return rows.some((row) => isEndOf(row, run)) ? finishedRunOf(rows[0]!, run.record) : null;
+}
+
+function isEndOf(row: EndedRow, run: StoredRun): boolean {
+  const { record, createRevision } = run;
+  const { startedAt, endedAt } = row.description;
+  // When the start first reached the cluster, it has begun that run, or has found that it existed.
+  if (record.firstSentAt !== undefined && endedAt! >= record.firstSentAt) return true;
+  // Older versions store no origin. A new cluster gives the same revisions again.
+  const isSame =
+    row.record?.origin === undefined
+      ? row.revision === createRevision && (startedAt ?? 0) >= (record.at ?? 0)
+      : row.record.origin === originOf(record);
+  return isSame && !isOvertaken(row, run);
+}
+
+/** A paused owner may store its row when the next owner has long taken the run further. */
+function isOvertaken({ description, record: stored }: EndedRow, { record, entries }: StoredRun): boolean {
+  if (record.failure !== undefined && description.error === null) return true;
+  if (description.omittedSteps > 0 || (stored !== undefined && stored.run !== record.run)) return false;
+  const ended = new Set(description.steps.flatMap(({ name, state }) => (state === 'abandoned' ? [] : name)));
+  return (
+    stored !== undefined &&
+    [...entries].some(([name, { order }]) => order !== undefined && !ended.has(decodeURIComponent(name)))
+  );
+}
+
+function finishedRunOf({ description: run, record: stored }: EndedRow, record: RunRecord): FinishedRun {
+  const { result, error, input, startedAt, version, trace, repairs } = run;
+  const at = run.endedAt!;
+  return {
+    run: stored?.run ?? record.run,
+    at,
+    steps: run.steps.map((step) => recordedStep(step, startedAt ?? at)),
+    ...((result !== null || stored?.isResultNull === true) && { result }),
+    ...(stored?.lost !== undefined && { lost: stored.lost }),
+    ...(error !== null && { error }),
+    ...(run.state === 'cancelled' && { isCancelled: true }),
+    ...(startedAt !== null && { started: startedAt }),
+    ...((input !== null || record.input === null) && { input }),
+    ...(run.isInputShortened && { isInputShortened: true }),
+    ...(run.omittedSteps > 0 && { omitted: run.omittedSteps }),
+    ...(run.unusedSteps.length > 0 && { unused: run.unusedSteps }),
+    ...(version !== null && { version }),
+    ...(trace !== null && { trace }),
+    ...(repairs.length > 0 && { repairs }),
+  };
+}
+
+/** Reverses `describeRecordedStep`. */
+function recordedStep(step: StepDescription, base: number): RecordedStep {
+  const { name, type, state, attempts, result, error, undo } = step;
+  const timesOf = ({ startedAt, endedAt }: Pick<StepDescription, 'startedAt' | 'endedAt'>) =>
+    [
+      startedAt === null ? null : startedAt - base,
+      startedAt === null || endedAt === null ? null : endedAt - startedAt,
+    ] as const;
+  const failures = state === 'finished' ? attempts - 1 : attempts;
+  const more: RecordedStepFields = {
+    ...(type !== 'step' && { type }),
+    ...(state === 'abandoned' && { isOpen: true }),
+    ...(step.isResultShortened && { isShortened: true }),
+    ...(failures > 0 && { failures }),
+    ...(error !== null && { error }),
+    ...(undo !== null && { undo: [...timesOf(undo), undo.attempts - 1] }),
+  };
+  return [name, ...timesOf(step), result, more];
+}

@@ -1,0 +1,62 @@
+/**
+ * A step that waits in `execute` must not keep its cancelled run open for days. If the step has
+ * started the other run, the cancel reaches that run, and the step gets its outcome: were the step
+ * only to stop waiting, the other run could take money after the undo. If another caller has
+ * started the run, the step stops waiting.
+ */
+import { Backoff } from '../../../client/calls/backoff.ts';
+import { pause } from '../../../client/environment.ts';
+import { KvorumError } from '../../../errors.ts';
+import { currentContext } from '../../calls/call-context.ts';
+import { currentStep } from '../../calls/open-requests.ts';
+import type { KitContext } from '../../types.ts';
+import type { RunName } from '../record/describe-run.ts';
+import type { RunRecord } from '../records.ts';
+import { newRunId, originOf } from '../run-id.ts';
+import { repairRun } from './repair-calls.ts';
+
+export interface AwaitedChild {
+  /** Ends the wait for the result. */
+  readonly signal: AbortSignal;
+  /** The run exists. Before that, a cancel would not find it. */
+  readonly started: () => void;
+  /** The step does not wait any more. */
+  readonly end: () => void;
+}
+
+/** Returns null outside of a step. `signal`: the option of `execute`. */
+export function followCancel(context: KitContext, run: RunName, signal: AbortSignal | undefined): AwaitedChild | null {
+  const cancelled = currentStep()?.childSignal;
+  if (cancelled === undefined) return null;
+  const { environment, keys, service } = context;
+  const key = keys.run(run.flow, run.id);
+  const ownId = currentContext().idempotencyKey === undefined ? null : newRunId(environment, key);
+  const wait = new AbortController();
+  const ended = new AbortController();
+  const cancel = async (): Promise<void> => {
+    const backoff = new Backoff(environment);
+    while (!ended.signal.aborted) {
+      try {
+        const entry = await context.client.get(key);
+        if (entry === null) return;
+        if (originOf(JSON.parse(entry.value) as RunRecord) !== ownId) return wait.abort(cancelled.reason);
+        const repair = { action: 'cancel', reason: 'the run that has started it was cancelled' } as const;
+        await repairRun(context.client, { service, ...run }, repair, { author: service, environment, waitMs: 0 });
+        return;
+      } catch (error) {
+        // The run has ended or is being undone, so its outcome follows.
+        if (KvorumError.is(error, 'ERR_RUN_FINISHED') || KvorumError.is(error, 'ERR_CAS_FAILED')) return;
+        if (!ended.signal.aborted) context.report(error, { part: `flow ${run.flow}`, key: run.id });
+      }
+      await pause(environment, backoff.next(), ended.signal);
+    }
+  };
+  return {
+    signal: signal === undefined ? wait.signal : AbortSignal.any([signal, wait.signal]),
+    started: () => {
+      if (cancelled.aborted) void cancel();
+      else cancelled.addEventListener('abort', () => void cancel(), { once: true, signal: ended.signal });
+    },
+    end: () => ended.abort(),
+  };
+}

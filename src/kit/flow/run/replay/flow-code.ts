@@ -1,0 +1,33 @@
+/** Selects the function of a flow for a run. A run stays with the version that has begun it. */
+import type { FlowFunction } from '../../types.ts';
+import type { Journal } from '../journal.ts';
+import type { DeclaredFlow } from '../run-types.ts';
+
+export interface FlowCode {
+  readonly version: number;
+  /** Null if the code lacks the version. */
+  readonly work: FlowFunction<unknown, unknown> | null;
+  readonly removed: readonly string[];
+}
+
+/**
+ * `isFirst`: no earlier owner can have begun a step. Version 1 stores no number, and may have begun
+ * its first step before it has stored anything. Each other version stores its number first.
+ */
+export function codeOf(flow: DeclaredFlow, { record, entries }: Journal, isFirst: boolean): FlowCode {
+  const mayHaveBegun = entries.size > 0 || record.failure !== undefined || (!isFirst && flow.earlier.has(1));
+  const version = record.flowVersion ?? (mayHaveBegun ? 1 : flow.version);
+  if (version === flow.version) return flow;
+  return { version, work: flow.earlier.get(version) ?? null, removed: [] };
+}
+
+export function missingVersion(version: number): string {
+  return `version ${version} of the flow has begun the run, and the code lacks it. Declare earlier: { ${version}: FUNCTION }`;
+}
+
+/**
+ * Whether JavaScript itself throws such errors. The stored error of a step has none of these types.
+ */
+export function isBug(error: unknown): error is Error {
+  return [TypeError, ReferenceError, RangeError, SyntaxError].some((type) => error instanceof type);
+}

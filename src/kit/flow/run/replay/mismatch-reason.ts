@@ -1,0 +1,39 @@
+/** Tells people why a replay cannot continue, and which declaration would let it. */
+import { isWaitName } from './wait-names.ts';
+
+export interface Mismatch {
+  /** First position that the function has not asked for, or whose result it has not got. */
+  readonly missing: string;
+  /** First step or wait of the code that the journal does not have. */
+  readonly added: string | undefined;
+  /** Null until the function has ended. `error`: the message of what it has thrown. */
+  readonly outcome: { readonly error?: string } | null;
+}
+
+export function mismatchReason({ missing, added, outcome }: Mismatch): string {
+  const stored = decodeURIComponent(missing);
+  const removed = `removed: ['${stored}'] if the code no longer has ${stored}`;
+  if (added === undefined || outcome?.error !== undefined) {
+    const does = outcome === null ? 'waits' : outcome.error === undefined ? 'returns' : `throws (${outcome.error})`;
+    return `the code ${does} before it asks for ${stored}, which the run has begun. Correct the code, or declare ${removed}`;
+  }
+  const asked = decodeURIComponent(added);
+  const isWait = isWaitName(added);
+  const isSameType = isWait ? added.split('/')[0] === missing.split('/')[0] : !isWaitName(missing);
+  const ways = [
+    ...(isSameType ? [`was: '${stored}' if the ${isWait ? 'wait' : 'step'} was renamed`] : []),
+    `added: 'run' or 'skip' if ${asked} is new`,
+    removed,
+  ];
+  const what = isWait ? asked : `the step ${asked}`;
+  return `the code asks for ${what}, and not for ${stored}, which the run has begun. Declare ${ways.join('; ')}`;
+}
+
+/** `added` has the option `added: 'skip'`, and may take the place of `removed`. */
+export function doubtReason(added: string, removed: string): string {
+  const [asked, begun] = [added, removed].map(decodeURIComponent);
+  return (
+    `the run has begun the removed step ${begun}, and has no result of it. Find out whether it has taken effect. ` +
+    `Then decide with kvorum kit continue: --skip ${asked} or --run ${asked}`
+  );
+}

@@ -1,0 +1,183 @@
+/**
+ * RunMachine has the phase of a run, and decides what the run does next. It is pure: LiveRun gives
+ * it inputs and facts, and performs its effects.
+ *
+ *     replaying ⇄ held
+ *         │        │
+ *         ▼        ▼
+ *     running → draining → ending → left
+ *                  │  ▲──────┘ the failure is stored
+ *                  ▼
+ *               undoing → left
+ *
+ * Invariant: no effect ends a wait of the journal, fails the run or finishes it while the replay is
+ * incomplete. No undo begins while the function lacks a stored result.
+ */
+
+/**
+ * - `replaying`: the function gets the results of the journal.
+ * - `held`: the code does not fit the journal, or has a bug.
+ * - `running`: the function begins new steps and waits.
+ * - `draining`: the function has ended or the run has failed, and open steps may end.
+ * - `ending`: the outcome of the function is being stored. A cancel comes too late.
+ * - `undoing`: the undos run, and the end of the run follows them.
+ * - `left`: the run is not in the memory any more.
+ */
+export type RunPhase = 'replaying' | 'held' | 'running' | 'draining' | 'ending' | 'undoing' | 'left';
+
+export interface ReplayFacts {
+  /** The function has asked for all positions, and has got their results. */
+  readonly isComplete: boolean;
+  /** No stored result can come before a new result any more. */
+  readonly takesNewResults: boolean;
+  /** The function has not moved for 10 s. */
+  readonly isStill: boolean;
+  /** The function lacks a stored result, so its variables may not be those of the run. */
+  readonly owesResults: boolean;
+  /** Why an incomplete replay cannot continue. Null while it may. */
+  readonly mismatch: string | null;
+}
+
+export interface RunFacts {
+  readonly replay: ReplayFacts;
+  /** Null unless the journal has a failure. */
+  readonly failure: 'error' | 'cancel' | null;
+  /** `missing`: the code lacks an undo that is left to do. Read only if the run has failed. */
+  readonly undos: 'none' | 'declared' | 'missing';
+  readonly hasOpenStep: boolean;
+  /** A wait can continue the function. During a replay, that is a wait with `added: 'run'`. */
+  readonly hasOpenWait: boolean;
+  /** A step has to run again, at the next owner of the shard. */
+  readonly isInterrupted: boolean;
+  /** The request for a cancel has not taken effect yet. */
+  readonly isCancelDue: boolean;
+  /** The owner hands over the shard. */
+  readonly isStopping: boolean;
+}
+
+/**
+ * - `advance`: ends the waits whose message or time has come, and stores the journal.
+ * - `advanceAdded`: like `advance`, but the run keeps a due timer. Other code may lack these waits.
+ * - `hold`: stores the reason, and replays the run later.
+ * - `cancel`: performs the due cancel.
+ * - `conclude`: finishes the run, continues it as new, or stores its failure.
+ * - `undo`: undoes the steps and finishes the run. `stick`: stores that an undo is missing.
+ * - `handOver`: stores the journal and leaves.
+ */
+export type RunEffect =
+  | { readonly type: 'advance' | 'advanceAdded' | 'cancel' | 'conclude' | 'undo' | 'stick' | 'handOver' }
+  | { readonly type: 'hold'; readonly reason: string };
+
+export class RunMachine {
+  #phase: RunPhase = 'replaying';
+  #hasReturned = false;
+  /** Reason for a hold if the function has thrown a bug. */
+  #bug: string | null = null;
+
+  get phase(): RunPhase {
+    return this.#phase;
+  }
+
+  /** The function has returned or thrown. Its branches may still ask for positions. */
+  get hasReturned(): boolean {
+    return this.#hasReturned;
+  }
+
+  /** The function and its replay have ended. */
+  get hasOutcome(): boolean {
+    return this.#hasReturned && !this.#isForward;
+  }
+
+  /** The run has decided how it ends. */
+  get isDecided(): boolean {
+    return !this.#isForward && this.#phase !== 'draining';
+  }
+
+  get #isForward(): boolean {
+    return this.#phase === 'replaying' || this.#phase === 'held' || this.#phase === 'running';
+  }
+
+  /** The journal says that the run is held. It stays held until its replay shows otherwise. */
+  loadedAsHeld(): void {
+    this.#phase = 'held';
+  }
+
+  /** The database has recorded the end of the run. The function is not called. */
+  loadedAsEnded(): void {
+    this.#phase = 'ending';
+  }
+
+  /** A step begins, or a cancel takes effect. The next decision finds the phase again. */
+  resumed(): void {
+    if (this.#phase === 'held') this.#phase = 'replaying';
+  }
+
+  /** The function has returned or thrown. `bug`: reason to hold the run instead of failing it. */
+  returned(bug: string | null): void {
+    this.#hasReturned = true;
+    this.#bug = bug;
+  }
+
+  /** `conclude` has stored the failure of the run. */
+  failed(): void {
+    if (this.#phase === 'ending') this.#phase = 'draining';
+  }
+
+  left(): void {
+    this.#phase = 'left';
+  }
+
+  /** Called when the function does nothing. Returns null if the run has to wait for an input. */
+  decide(facts: RunFacts): RunEffect | null {
+    if (this.isDecided) return null;
+    const hasEnded = facts.failure !== null || (this.#hasReturned && this.#bug === null);
+    if (hasEnded && facts.replay.isComplete) return this.#drain(facts);
+    if (facts.isStopping) return facts.hasOpenStep ? null : { type: 'handOver' };
+    if (facts.failure !== null) return this.#replayFailed(facts);
+    if (facts.isCancelDue) return null;
+    if (!facts.replay.isComplete) return this.#replay(facts);
+    if (this.#bug !== null) return facts.hasOpenStep ? null : this.#hold(this.#bug);
+    this.#phase = 'running';
+    return facts.replay.takesNewResults ? { type: 'advance' } : null;
+  }
+
+  #replay({ replay, hasOpenStep, hasOpenWait }: RunFacts): RunEffect | null {
+    if (hasOpenWait) {
+      this.#phase = 'replaying';
+      return { type: 'advanceAdded' };
+    }
+    return replay.mismatch === null || hasOpenStep ? null : this.#hold(replay.mismatch);
+  }
+
+  /** Code that never fits again must be able to end a failed run. Only undos need the results. */
+  #replayFailed(facts: RunFacts): RunEffect | null {
+    const { mismatch, owesResults } = facts.replay;
+    if (mismatch === null || facts.hasOpenStep) return null;
+    return owesResults && facts.undos === 'declared' ? this.#hold(mismatch) : this.#undo(facts);
+  }
+
+  #drain(facts: RunFacts): RunEffect | null {
+    this.#phase = 'draining';
+    if (facts.hasOpenStep) return null;
+    if (facts.isInterrupted) return { type: 'handOver' };
+    if (facts.failure !== null) {
+      // The undos may read variables that the function sets on its way to the error.
+      const isEarly = facts.failure === 'error' && !this.#hasReturned && !facts.replay.isStill;
+      if (isEarly) return facts.isStopping ? { type: 'handOver' } : null;
+      return this.#undo(facts);
+    }
+    if (facts.isCancelDue) return { type: 'cancel' };
+    this.#phase = 'ending';
+    return { type: 'conclude' };
+  }
+
+  #undo({ undos }: RunFacts): RunEffect {
+    this.#phase = 'undoing';
+    return { type: undos === 'missing' ? 'stick' : 'undo' };
+  }
+
+  #hold(reason: string): RunEffect {
+    this.#phase = 'held';
+    return { type: 'hold', reason };
+  }
+}

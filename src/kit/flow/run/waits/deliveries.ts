@@ -1,0 +1,97 @@
+/**
+ * Deliveries tells the runs of an instance when the messages that were committed so far have
+ * reached the cluster. A timeout waits for that: after an outage or a restore, the message of a
+ * paid order may still be in the outbox, or behind an event that the service has not handled.
+ *
+ * All runs of the instance share one look at the outbox. A run waits only for the messages of its
+ * shard, and not for messages that are committed while it waits.
+ */
+import { Backoff } from '../../../../client/calls/backoff.ts';
+import { isTransient } from '../../../../client/calls/retry.ts';
+import { pause, within } from '../../../../client/environment.ts';
+import { KvorumError } from '../../../../errors.ts';
+import { nameInCell } from '../../../cells/cell-place.ts';
+import { unpublishedMessages } from '../../../tx/outbox.ts';
+import type { MessageIds } from '../../../tx/outbox.ts';
+import type { KitContext } from '../../../types.ts';
+
+interface Waiter {
+  readonly shard: number;
+  readonly stop: AbortSignal;
+  readonly onDelivered: () => void;
+  /** Highest id of a row that the waiter waits for. Null before its first look. */
+  lastId: number | null;
+}
+
+const BACKOFF = { baseMs: 20, maxMs: 1000 };
+/** Time after which a look is repeated. The connection to the database may be dead. */
+const LOOK_TIMEOUT_MS = 30_000;
+
+export class Deliveries {
+  readonly #context: KitContext;
+  readonly #topicsCaughtUp: () => Promise<void>;
+  readonly #waiters = new Set<Waiter>();
+  readonly #end = new AbortController();
+  #isLooking = false;
+
+  /** `topicsCaughtUp` resolves when the service has handled the events of its last outage. */
+  constructor(context: KitContext, topicsCaughtUp: () => Promise<void>) {
+    this.#context = context;
+    this.#topicsCaughtUp = topicsCaughtUp;
+  }
+
+  /** Calls `onDelivered` when the shard has the messages that were committed until now. */
+  wait(shard: number, stop: AbortSignal, onDelivered: () => void): void {
+    this.#waiters.add({ shard, stop, onDelivered, lastId: null });
+    if (!this.#isLooking) void this.#lookUntilDone();
+  }
+
+  stop(): void {
+    this.#end.abort();
+  }
+
+  async #lookUntilDone(): Promise<void> {
+    const { environment } = this.#context;
+    const { signal } = this.#end;
+    const backoff = new Backoff(environment, BACKOFF);
+    let isReported = false;
+    this.#isLooking = true;
+    while (this.#waiters.size > 0 && !signal.aborted) {
+      const waiters = [...this.#waiters];
+      try {
+        // First, since the handlers add messages to the outbox.
+        await this.#topicsCaughtUp();
+        const unpublished = await this.#look();
+        for (const waiter of waiters) this.#judge(waiter, unpublished.get(waiter.shard));
+      } catch (error) {
+        const isExpected = signal.aborted || (KvorumError.is(error) && isTransient(error));
+        if (!isExpected && !isReported) this.#context.report(error, { part: 'timeouts, which wait for the outbox' });
+        isReported ||= !isExpected;
+      }
+      for (const waiter of waiters) if (waiter.stop.aborted) this.#waiters.delete(waiter);
+      if (waiters.some((waiter) => this.#waiters.has(waiter))) await pause(environment, backoff.next(), signal);
+      else backoff.reset();
+    }
+    this.#isLooking = false;
+  }
+
+  #judge(waiter: Waiter, ids: MessageIds | undefined): void {
+    waiter.lastId ??= ids?.last ?? 0;
+    if (waiter.stop.aborted || (ids !== undefined && ids.first <= waiter.lastId)) return;
+    this.#waiters.delete(waiter);
+    waiter.onDelivered();
+  }
+
+  async #look(): Promise<ReadonlyMap<number, MessageIds>> {
+    const { cell, client, database, environment, keys, service } = this.#context;
+    if (database === null) return new Map();
+    // Before the table: the relay may publish further rows meanwhile, but takes none back.
+    const published = Number((await client.get(keys.published, { signal: this.#end.signal }))?.value ?? 0);
+    let hasAnswered = false;
+    const answer = unpublishedMessages(database, nameInCell(service, cell), published);
+    const mark = (): boolean => (hasAnswered = true);
+    await within(environment, LOOK_TIMEOUT_MS, answer.then(mark, mark));
+    if (hasAnswered) return await answer;
+    throw new Error(`the database has not answered within ${LOOK_TIMEOUT_MS / 1000} s`);
+  }
+}

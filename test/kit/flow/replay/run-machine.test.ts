@@ -1,0 +1,53 @@
+/** The rules of a run, for each combination of facts that its machine can get. */
+import { expect, test } from 'vitest';
+
+import { RunMachine } from '../../../../src/kit/flow/run/run-machine.ts';
+import type { RunEffect, RunFacts } from '../../../../src/kit/flow/run/run-machine.ts';
+
+interface Decision extends RunFacts {
+  readonly outcome: 'none' | 'returned' | 'bug';
+  readonly effect: RunEffect['type'] | undefined;
+}
+
+const BOTH = [false, true];
+
+function combinations<T>(choices: { readonly [Name in keyof T]: readonly T[Name][] }): T[] {
+  return Object.entries<readonly unknown[]>(choices).reduce<object[]>(
+    (all, [name, values]) => all.flatMap((each) => values.map((value) => ({ ...each, [name]: value }))),
+    [{}],
+  ) as T[];
+}
+
+const DECISIONS = combinations<Omit<Decision, 'effect'>>({
+  replay: combinations<RunFacts['replay']>({
+    ...{ isComplete: BOTH, takesNewResults: BOTH, isStill: BOTH, owesResults: BOTH },
+    mismatch: [null, 'the code lacks a step'],
+  }).filter(({ isComplete, owesResults, mismatch }) => !isComplete || (!owesResults && mismatch === null)),
+  outcome: ['none', 'returned', 'bug'],
+  failure: [null, 'error', 'cancel'],
+  undos: ['none', 'declared', 'missing'],
+  ...{ hasOpenStep: BOTH, hasOpenWait: BOTH, isInterrupted: BOTH, isCancelDue: BOTH, isStopping: BOTH },
+}).map((facts): Decision => {
+  const machine = new RunMachine();
+  if (facts.outcome !== 'none') machine.returned(facts.outcome === 'bug' ? 'the code has a bug' : null);
+  return { ...facts, effect: machine.decide(facts)?.type };
+});
+
+test.each<[RunEffect['type'], string, (facts: Decision) => boolean]>([
+  ['advance', 'a complete replay of a run without a failure', (f) => f.replay.isComplete && f.failure === null],
+  ['conclude', 'a complete replay, and an outcome', (f) => f.replay.isComplete && f.outcome === 'returned'],
+  ['conclude', 'no open step or cancel', (f) => !f.hasOpenStep && !f.isInterrupted && !f.isCancelDue],
+  [
+    'undo',
+    'a failure, all undos, and no open step',
+    (f) => f.failure !== null && f.undos !== 'missing' && !f.hasOpenStep,
+  ],
+  ['undo', 'all stored results, unless nothing is undone', (f) => !f.replay.owesResults || f.undos === 'none'],
+  ['stick', 'a missing undo', (f) => f.failure !== null && f.undos === 'missing'],
+  ['hold', 'a mismatch or a bug', (f) => f.replay.mismatch !== null || f.outcome === 'bug'],
+  ['handOver', 'no open step', (f) => !f.hasOpenStep],
+])('%s needs %s', (type, _condition, isMet) => {
+  const decisions = DECISIONS.filter(({ effect }) => effect === type);
+  expect(decisions.length).toBeGreaterThan(0);
+  expect(decisions.find((facts) => !isMet(facts))).toBeUndefined();
+});
