@@ -39,7 +39,7 @@ const program = new Command('npm run mutants --')
   .option('--only <name...>', 'these defects (a name, or a part of one)')
   .option(
     '--area <area>',
-    'defects of one area: raft, machine, storage, replica, transport, gossip, members, shards, kit',
+    'defects of one area: raft, machine, storage, replica, transport, gossip, members, shards, kit, flows',
   )
   .addOption(new Option('--room <area>', 'the same as --area').hideHelp())
   .option('--list', 'name the defects and the rules that they break', false)

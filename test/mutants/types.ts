@@ -4,7 +4,17 @@
  */
 
 /** Part of the source that a defect belongs to. It selects the tests to run. */
-export type Area = 'raft' | 'machine' | 'storage' | 'replica' | 'transport' | 'gossip' | 'members' | 'shards' | 'kit';
+export type Area =
+  | 'raft'
+  | 'machine'
+  | 'storage'
+  | 'replica'
+  | 'transport'
+  | 'gossip'
+  | 'members'
+  | 'shards'
+  | 'kit'
+  | 'flows';
 
 export interface Edit {
   /** Path from the root of the repository. */

@@ -7,6 +7,7 @@ import { cells } from './cells.ts';
 import { clocks } from './clocks.ts';
 import { elections } from './elections.ts';
 import { events } from './events.ts';
+import { flows } from './flows.ts';
 import { gossip } from './gossip.ts';
 import { kit } from './kit.ts';
 import { machine } from './machine.ts';
@@ -34,6 +35,7 @@ export const DEFECTS: readonly Defect[] = [
   ...members,
   ...shards,
   ...kit,
+  ...flows,
   ...clocks,
   ...events,
   ...cells,

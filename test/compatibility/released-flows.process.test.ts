@@ -1,0 +1,19 @@
+/** Open runs of a released kit continue with this one, also side by side and after a rollback. */
+import { execFile } from 'node:child_process';
+import path from 'node:path';
+import { promisify } from 'node:util';
+import { expect, test } from 'vitest';
+
+import { hasCommit } from '../processes/released-version.ts';
+
+const SEARCH = path.join(import.meta.dirname, '../kit/flow/generated/search.ts');
+
+test.each(['637b3d1', '1899bae'].filter(hasCommit))(
+  'unchanged flows of version %s end with the right effects, and are never held',
+  async (commit) => {
+    const args = [SEARCH, '--release', commit, '--cases', '200', '--seed', '4'];
+    const { stdout } = await promisify(execFile)(process.execPath, args);
+    expect(stdout).toContain('200 cases: 0 wrong, 0 held');
+  },
+  180_000,
+);

@@ -1,0 +1,228 @@
+/** Turns a program into the function of a flow, as a person would write it. */
+import { currentTrace, NonRetryableError } from '../../../../src/kit/index.ts';
+import type { KitEnvironment, Run, StepAttempt, Transaction, UndoAttempt } from '../../../../src/kit/index.ts';
+import { HOUR_MS, receiptOf } from './books.ts';
+import type { Books } from './books.ts';
+import { CHILD_HOURS } from './programs.ts';
+import type { Program, ProgramNode, SleepNode, StepNode, WaitNode } from './programs.ts';
+
+/** Input of a run. A restart begins its second life. */
+export interface Order {
+  readonly life: number;
+}
+
+export interface ChildOrder extends Order {
+  readonly parent: string;
+  readonly effect: string;
+}
+
+export interface Surroundings {
+  readonly environment: KitEnvironment;
+  readonly booksOf: (id: string, life: number) => Books;
+  readonly executeChild: (id: string, order: ChildOrder) => Promise<string>;
+}
+
+export const BOOKS_TABLE = `create table books (
+  key text primary key, id text, life int, effect text, at int, isUndo int, result text, results int);
+  create index books_of_run on books (id, life)`;
+
+const RETURNED = Symbol('returned');
+/** Attempts of a step whose answers are lost. */
+const FEW_ATTEMPTS = 2;
+
+export function flowOf(program: Program, surroundings: Surroundings): (run: Run<Order>, order: Order) => Promise<void> {
+  return async (run, order) => {
+    const books = surroundings.booksOf(run.id, order.life);
+    try {
+      await new Execution(run, order, books, surroundings).all(program);
+    } catch (error) {
+      if (error === RETURNED) return;
+      books.hasThrown = true;
+      throw error;
+    }
+  };
+}
+
+export function childFlow({
+  environment,
+  booksOf,
+}: Surroundings): (run: Run<ChildOrder>, order: ChildOrder) => Promise<string> {
+  return async (run, { parent, life, effect }) => {
+    const books = booksOf(parent, life);
+    await run.sleep(`${CHILD_HOURS}h`);
+    return await run.step('capture', ({ key }) => books.book(key, { effect, at: environment.wallNow() }), {
+      undo: ({ key, result }) => books.reverse(key, { effect, result, results: null }),
+    });
+  };
+}
+
+/** One call of the function. */
+class Execution {
+  readonly #run: Run<Order>;
+  readonly #order: Order;
+  readonly #books: Books;
+  readonly #surroundings: Surroundings;
+  readonly #isReplay: boolean;
+  /** A variable of the flow that its undos read, like the amount that is left to refund. */
+  #results = 0;
+
+  constructor(run: Run<Order>, order: Order, books: Books, surroundings: Surroundings) {
+    this.#run = run;
+    this.#order = order;
+    this.#books = books;
+    this.#surroundings = surroundings;
+    this.#isReplay = books.calls++ > 0;
+  }
+
+  async all(nodes: Program): Promise<void> {
+    for (const node of nodes) await this.#one(node);
+  }
+
+  async #one(node: ProgramNode): Promise<void> {
+    const books = this.#books;
+    switch (node.type) {
+      case 'step':
+        await this.#step(node);
+        if (node.isEdited !== true) this.#results++;
+        return;
+      case 'sleep':
+        return await this.#sleep(node);
+      case 'wait':
+        return await this.#wait(node);
+      case 'parallel':
+        return void (await Promise.all(node.branches.map((branch) => this.all(branch))));
+      case 'cache':
+        await this.#delay(this.#isReplay ? 11 + 200 * this.#surroundings.environment.random() : 1);
+        books.passed.add(node.id);
+        if (!node.failsOnce || !books.stored.has(node.id) || books.failedCaches.has(node.id)) return;
+        books.failedCaches.add(node.id);
+        throw new Error('the cache is down');
+      case 'mark':
+        return void books.passed.add(node.id);
+      case 'throw':
+        throw new NonRetryableError('sold out');
+      case 'bug':
+        throw new TypeError("Cannot read properties of undefined (reading 'country')");
+      case 'return':
+        // oxlint-disable-next-line typescript/only-throw-error
+        throw RETURNED;
+    }
+  }
+
+  #now(): number {
+    return Math.floor(this.#surroundings.environment.wallNow());
+  }
+
+  #delay(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.#surroundings.environment.after(ms, resolve));
+  }
+
+  #step(node: StepNode): Promise<unknown> {
+    const { name, effect, form, hasUndo, trouble, was, added } = node;
+    // Released versions refuse options that they do not know, also undefined ones.
+    const changes = { ...(was !== undefined && { was }), ...(added !== undefined && { added }) };
+    if (form === 'tx') {
+      const undo = (tx: Transaction, step?: { readonly result: unknown }): Promise<string> =>
+        this.#insert(tx, effect, step ?? { result: null });
+      return this.#run.tx(name, (tx) => this.#insert(tx, effect, null), { ...changes, ...(hasUndo && { undo }) });
+    }
+    let calls = 0;
+    const attempts = trouble === 'unanswered' ? FEW_ATTEMPTS : 1000;
+    const undo = (attempt: UndoAttempt): void => this.#undo(node, attempt);
+    return this.#run.step(name, (attempt) => this.#call(node, attempt, ++calls), {
+      ...changes,
+      attempts,
+      ...(hasUndo && { undo }),
+    });
+  }
+
+  async #call(node: StepNode, { key }: StepAttempt, calls: number): Promise<string> {
+    const { name, effect, form, trouble } = node;
+    const book = (): string => this.#books.book(key, { effect, at: this.#now() });
+    if (form === 'child') {
+      const parent = this.#run.id;
+      return await this.#surroundings.executeChild(`${parent} ${effect}`, { ...this.#order, parent, effect });
+    }
+    if (trouble === 'declined') throw new NonRetryableError('the card was declined');
+    if (trouble === 'down') {
+      this.#books.trouble = { step: name, isUndo: false, byHand: book };
+      throw new Error('the provider is down');
+    }
+    if (form === 'sleeps') await this.#run.sleep('1s');
+    const receipt = book();
+    if (form === 'nested') await this.#run.step(`in ${name}`, () => null);
+    await this.#delay(1 + 8 * this.#surroundings.environment.random());
+    if (trouble === 'unanswered' && calls <= FEW_ATTEMPTS) throw new Error('no answer');
+    return receipt;
+  }
+
+  #undo({ name, effect, form, trouble }: StepNode, { key, result }: UndoAttempt): void {
+    const books = this.#books;
+    // A child that was cancelled has undone its own steps.
+    if (form === 'child' && result === undefined) return;
+    const reverse = (): void => books.reverse(key, { effect, result, results: this.#results });
+    if (trouble === 'refused undo') {
+      books.trouble = { step: name, isUndo: true, byHand: reverse };
+      throw new NonRetryableError('the account is closed');
+    }
+    if (trouble === 'slow undo' && this.#now() < (books.undoFailsSince ??= this.#now()) + HOUR_MS / 2) {
+      throw new Error('the provider is down');
+    }
+    reverse();
+  }
+
+  /** `undone`: null for the transaction itself. */
+  async #insert(tx: Transaction, effect: string, undone: { readonly result: unknown } | null): Promise<string> {
+    // A released version has its own context, and so no key here.
+    const key = currentTrace().key ?? String(this.#surroundings.environment.random());
+    const row = [
+      key,
+      this.#run.id,
+      this.#order.life,
+      effect,
+      this.#now(),
+      Number(undone !== null),
+      undone?.result ?? null,
+      this.#results,
+    ];
+    await tx.query('insert into books values ($1, $2, $3, $4, $5, $6, $7, $8)', row);
+    return receiptOf(effect);
+  }
+
+  async #sleep({ id, hours, form, isNamed, added }: SleepNode): Promise<void> {
+    const options = isNamed ? { name: id, added } : undefined;
+    const ms = hours * HOUR_MS;
+    if (form === 'until' || form === 'if') {
+      const leftMs = (await this.#run.step(`due ${id}`, () => this.#now() + ms)) - this.#now();
+      if (form === 'until' || leftMs > 0) await this.#run.sleep(leftMs, options);
+      return;
+    }
+    const durations = {
+      text: `${hours}h`,
+      number: ms,
+      jitter: ms + 1 + Math.floor(20_000 * this.#surroundings.environment.random()),
+      setting: `${hours * 3600 + (this.#books.calls % 2) + 2 * Number(id.slice(1))}s`,
+    };
+    await this.#run.sleep(durations[form], options);
+  }
+
+  async #wait({ message, hours, form, isNeeded, added }: WaitNode): Promise<void> {
+    const run = this.#run;
+    const timeout = `${hours}h`;
+    let hasCome: boolean;
+    if (form === 'timeout') hasCome = (await run.waitFor(message, { timeout, ...(added && { added }) })) !== null;
+    else {
+      const rivals =
+        form === 'race' ? [run.waitFor(message), run.sleep(timeout)] : [run.sleep(timeout), run.waitFor(message)];
+      hasCome = Boolean(await Promise.race<unknown>(rivals));
+    }
+    if (isNeeded && !hasCome) throw new NonRetryableError(`${message} has not come in time`);
+    if (!isNeeded) await this.#one(noteOf(message, hasCome));
+  }
+}
+
+/** The step that follows a wait whose message is not needed. */
+export function noteOf(message: string, hasCome: boolean): StepNode {
+  const name = `${message} ${hasCome ? 'has come' : 'is late'}`;
+  return { type: 'step', name, effect: name, form: 'call', hasUndo: true };
+}

@@ -1,0 +1,111 @@
+/** Reference model: the effects of a program in a process that never fails. It knows no journal. */
+import { HOUR_MS, receiptOf } from './books.ts';
+import type { Booking, Reversal } from './books.ts';
+import { noteOf } from './flow-code.ts';
+import { CHILD_HOURS } from './programs.ts';
+import type { Program, ProgramNode, StepNode } from './programs.ts';
+
+export interface Observed {
+  readonly state: string;
+  readonly startedAt: number;
+  readonly bookings: readonly Booking[];
+  readonly reversals: readonly Reversal[];
+}
+
+/** A process may see the time some milliseconds after the kit. */
+const SLACK_MS = 1000;
+
+/** Follows a program, and computes the earliest time of each effect from the effects before it. */
+class Walk {
+  readonly steps = new Map<string, StepNode & { readonly notBefore: number }>();
+  /** Message → earliest time at which its wait can give up. */
+  readonly timeouts = new Map<string, number>();
+  end: 'finished' | 'failed' | null = null;
+  results = 0;
+  readonly #bookings: readonly Booking[];
+
+  constructor(program: Program, startedAt: number, bookings: readonly Booking[]) {
+    this.#bookings = bookings;
+    this.#all(program, startedAt);
+    this.end ??= 'finished';
+  }
+
+  #all(nodes: Program, from: number): number {
+    return nodes.reduce((time, node) => (this.end === null ? this.#one(node, time) : time), from);
+  }
+
+  #one(node: ProgramNode, time: number): number {
+    switch (node.type) {
+      case 'step': {
+        const notBefore = time + (node.form === 'child' ? CHILD_HOURS * HOUR_MS : 0);
+        this.steps.set(node.effect, { ...node, notBefore });
+        if (node.trouble === 'declined' || node.trouble === 'unanswered') this.end = 'failed';
+        else if (node.isEdited !== true) this.results++;
+        // The first booking counts: a restore repeats the steps, and the sleeps between them.
+        const times = this.#bookings.filter(({ effect }) => effect === node.effect).map(({ at }) => at);
+        return times.length === 0 ? notBefore : Math.max(notBefore, Math.min(...times));
+      }
+      case 'sleep':
+        return time + node.hours * HOUR_MS;
+      case 'wait': {
+        const due = time + node.hours * HOUR_MS;
+        this.timeouts.set(node.message, due);
+        if (node.isNeeded && !node.isSent) this.end = 'failed';
+        const ended = node.isSent ? time : due;
+        return node.isNeeded ? ended : this.#one(noteOf(node.message, node.isSent), ended);
+      }
+      case 'parallel':
+        return Math.max(...node.branches.map((branch) => this.#all(branch, time)));
+      case 'throw':
+      case 'bug':
+      case 'return':
+        this.end = node.type === 'return' ? 'finished' : 'failed';
+        return time;
+      case 'cache':
+      case 'mark':
+        return time;
+    }
+  }
+}
+
+/** Returns the hours after the start at which each wait gives up at the earliest. */
+export function timeoutsOf(program: Program): ReadonlyMap<string, number> {
+  return new Map([...new Walk(program, 0, []).timeouts].map(([message, ms]) => [message, ms / HOUR_MS]));
+}
+
+/**
+ * Returns what is wrong with a run that has followed this program. A cancelled run may have stopped
+ * anywhere. `checksResults`: the undos have got the results of their steps.
+ */
+export function faultsOf(program: Program, run: Observed, checksResults: boolean): string[] {
+  const walk = new Walk(program, run.startedAt, run.bookings);
+  const isCancelled = run.state === 'cancelled';
+  const faults = isCancelled || run.state === walk.end ? [] : [`the run is ${run.state}, not ${walk.end}`];
+  for (const { effect } of [...run.bookings, ...run.reversals]) {
+    // The old code cannot know whether the new code has executed an added step.
+    if (!walk.steps.has(effect) && effect !== 'new') faults.push(`${effect} is booked, but no part of the run`);
+  }
+  for (const [effect, { form, hasUndo, trouble, notBefore }] of walk.steps) {
+    const all = run.bookings.filter((booking) => booking.effect === effect);
+    const kept = all.filter(({ isLost }) => isLost !== true);
+    const undos = run.reversals.filter((reversal) => reversal.effect === effect);
+    const isUndone = hasUndo && run.state !== 'finished';
+    if (kept.length > 1) faults.push(`${effect} is booked ${kept.length} times`);
+    if (all.length === 0 && !isCancelled && trouble !== 'declined') faults.push(`${effect} is missing`);
+    if (all.some(({ at }) => at < notBefore - SLACK_MS)) faults.push(`${effect} is booked too early`);
+    // A step without an effect may get its undo, unless it is a transaction.
+    const isVoid = all.length === 0 && undos.every(({ result }) => result === undefined);
+    if (undos.length > (isUndone ? 1 : 0) || (!isVoid && isUndone && undos.length !== kept.length)) {
+      faults.push(`${effect} is booked ${kept.length} times, and undone ${undos.length} times`);
+    }
+    for (const { result, results } of checksResults ? undos : []) {
+      // A cancel fails a step at its next inner call.
+      const hasResult = kept.length > 0 && !(isCancelled && form === 'nested');
+      if (hasResult && result !== receiptOf(effect)) faults.push(`the undo of ${effect} lacks its result`);
+      if (!isCancelled && results !== null && results !== walk.results) {
+        faults.push(`the undo of ${effect} has seen ${results} of ${walk.results} results`);
+      }
+    }
+  }
+  return faults;
+}

@@ -1,0 +1,198 @@
+/** Random flows as data. Their times are whole hours, so no fault of seconds changes an outcome. */
+import type { StepChanges } from '../../../../src/kit/index.ts';
+import type { Random } from '../../../../src/testing/index.ts';
+
+/**
+ * - `declined`: the provider refuses the step.
+ * - `unanswered`: the provider books, and answers only after the step has given up.
+ * - `down`: the step fails until an operator settles it.
+ * - `slow undo`: the undo fails until the next hour. `refused undo`: until an operator settles it.
+ */
+export type Trouble = 'declined' | 'unanswered' | 'down' | 'slow undo' | 'refused undo';
+
+export interface StepNode extends StepChanges {
+  readonly type: 'step';
+  readonly name: string;
+  /** What the step books. It stays the same if the step is renamed or replaced. */
+  readonly effect: string;
+  /** `sleeps`, `nested`: the function of the step calls a sleep or a step. `child`: another run. */
+  readonly form: 'call' | 'tx' | 'sleeps' | 'nested' | 'child';
+  readonly hasUndo: boolean;
+  readonly trouble?: Trouble | undefined;
+  /** Only one version has the step. */
+  readonly isEdited?: true;
+}
+
+export interface SleepNode extends StepChanges {
+  readonly type: 'sleep';
+  readonly id: string;
+  readonly hours: number;
+  /** `until`: `sleep(due - now)`. `if`: the same, unless the time is over. */
+  readonly form: 'text' | 'number' | 'until' | 'if' | 'jitter' | 'setting';
+  readonly isNamed: boolean;
+}
+
+export interface WaitNode extends StepChanges {
+  readonly type: 'wait';
+  readonly message: string;
+  readonly hours: number;
+  /** `race`: the wait races a sleep, in place of its option `timeout`. */
+  readonly form: 'timeout' | 'race' | 'race, sleep first';
+  /** The message is committed in time, or never. */
+  readonly isSent: boolean;
+  /** Without its message, the flow throws. Otherwise it books whether the message has come. */
+  readonly isNeeded: boolean;
+}
+
+export type ProgramNode =
+  | StepNode
+  | SleepNode
+  | WaitNode
+  | { readonly type: 'parallel'; readonly branches: readonly (readonly ProgramNode[])[] }
+  /** A promise of the function itself. It is slower in a replay, or fails in one. */
+  | { readonly type: 'cache'; readonly id: string; readonly failsOnce: boolean }
+  | { readonly type: 'throw' | 'bug' | 'return' }
+  /** Notes that a run has come to the place of the edit. */
+  | { readonly type: 'mark'; readonly id: string };
+
+export type Program = readonly ProgramNode[];
+
+export interface ProgramLimits {
+  /** Only flows that the released versions replay correctly. */
+  readonly isPlain: boolean;
+  /** After a restore, a message may overtake a parallel step, and so change its idempotency key. */
+  readonly hasParallelWaits: boolean;
+}
+
+export const CHILD_HOURS = 2;
+const MAX_HOURS = 5;
+
+export function randomProgram(random: Random, limits: ProgramLimits): Program {
+  return new ProgramWriter(random, limits).write();
+}
+
+/** Returns the nodes of a program with those of its branches. */
+export function nodesOf(program: Program): Program {
+  return program.flatMap((node) => (node.type === 'parallel' ? [node, ...node.branches.flatMap(nodesOf)] : [node]));
+}
+
+class ProgramWriter {
+  readonly #random: Random;
+  readonly #limits: ProgramLimits;
+  #count = 0;
+  #hasFailingCache = false;
+  #hoursLeft = MAX_HOURS;
+
+  constructor(random: Random, limits: ProgramLimits) {
+    this.#random = random;
+    this.#limits = limits;
+  }
+
+  write(): Program {
+    const random = this.#random;
+    const nodes: ProgramNode[] = [];
+    for (let blocks = random.between(2, 5); blocks > 0; blocks--) nodes.push(...this.#block());
+    const end = random.float();
+    if (end < 0.15) return [...nodes, { type: 'throw' }];
+    if (end < 0.25) return [...nodes, this.#step({ form: 'call', trouble: 'declined' })];
+    const isUnanswered = end < 0.35 && !this.#limits.isPlain;
+    return isUnanswered ? [...nodes, this.#step({ form: 'call', hasUndo: true, trouble: 'unanswered' })] : nodes;
+  }
+
+  #block(): ProgramNode[] {
+    const random = this.#random;
+    const { isPlain } = this.#limits;
+    const kind = this.#hoursLeft > 0 ? random.float() : 0.6 + 0.4 * random.float();
+    if (kind < 0.2) return this.#sleep(this.#hours(), true);
+    if (kind < 0.42) return [this.#wait(this.#hours(), random.chance(0.5))];
+    if (kind < 0.51) return [this.#parallel()];
+    if (kind < 0.56) return this.#loop();
+    if (kind < 0.6 && !isPlain) {
+      this.#hoursLeft -= CHILD_HOURS;
+      return [this.#step(), this.#step({ form: 'child', hasUndo: true })];
+    }
+    if (kind < 0.7) return [this.#cache(), this.#step()];
+    if (kind < 0.76 && !isPlain) return [this.#step({ form: random.pick(['sleeps', 'nested'] as const) })];
+    if (kind < 0.82 && !isPlain) {
+      const trouble = random.pick(['down', 'slow undo', 'slow undo', 'refused undo'] as const);
+      return [this.#step({ form: 'call', hasUndo: trouble !== 'down', trouble })];
+    }
+    return [this.#step()];
+  }
+
+  #id(): string {
+    return `n${++this.#count}`;
+  }
+
+  /** A run that one failure holds may not have stored what follows a second cache. */
+  #cache(): ProgramNode {
+    const failsOnce = !this.#limits.isPlain && this.#random.chance(0.4) && !this.#hasFailingCache;
+    this.#hasFailingCache ||= failsOnce;
+    return { type: 'cache', id: this.#id(), failsOnce };
+  }
+
+  #hours(): number {
+    const hours = Math.min(this.#hoursLeft, this.#random.between(1, 3));
+    this.#hoursLeft -= hours;
+    return hours;
+  }
+
+  #step(given: Partial<StepNode> = {}): StepNode {
+    const name = this.#id();
+    const form = this.#random.chance(0.2) ? 'tx' : 'call';
+    const hasUndo = this.#random.chance(0.6) && !(this.#limits.isPlain && form === 'tx');
+    return { type: 'step', name, effect: name, form, hasUndo, ...given };
+  }
+
+  /** A step follows each sleep, and shows when it has ended. */
+  #sleep(hours: number, mayVary: boolean): ProgramNode[] {
+    const { isPlain } = this.#limits;
+    const computed = isPlain ? [] : (['until', 'if', ...(mayVary ? (['jitter', 'setting'] as const) : [])] as const);
+    const form = this.#random.pick(['text', 'text', 'number', ...computed] as const);
+    return [
+      { type: 'sleep', id: this.#id(), hours, form, isNamed: !isPlain && this.#random.chance(0.25) },
+      this.#step(),
+    ];
+  }
+
+  #wait(
+    hours: number,
+    isNeeded: boolean,
+    form = this.#random.pick(['timeout', 'timeout', 'race', 'race, sleep first'] as const),
+  ): WaitNode {
+    const isSent = this.#random.chance(0.75);
+    return {
+      type: 'wait',
+      message: this.#id(),
+      hours,
+      form: this.#limits.isPlain ? 'timeout' : form,
+      isSent,
+      isNeeded,
+    };
+  }
+
+  /** Sleeps without names that run side by side need different durations. */
+  #parallel(): ProgramNode {
+    const random = this.#random;
+    const { isPlain, hasParallelWaits } = this.#limits;
+    const count = Math.min(random.between(2, 3), Math.max(2, this.#hoursLeft));
+    this.#hoursLeft -= count;
+    const branches = Array.from({ length: count }, (_, i): ProgramNode[] => [
+      ...(random.chance(0.5) ? [this.#step()] : []),
+      ...(random.chance(0.5) && !isPlain ? [{ type: 'cache', id: this.#id(), failsOnce: false } as const] : []),
+      ...(random.chance(0.3) && hasParallelWaits
+        ? [this.#wait(count - i, false, 'timeout')]
+        : random.chance(0.7) && (!isPlain || i === 0)
+          ? this.#sleep(count - i, false)
+          : [this.#step()]),
+    ]);
+    return { type: 'parallel', branches };
+  }
+
+  /** Each round has the same sleep. */
+  #loop(): ProgramNode[] {
+    const [sleep] = this.#sleep(1, true) as [SleepNode];
+    const rounds = Math.max(2, this.#hours());
+    return Array.from({ length: rounds }, () => [{ ...sleep, id: this.#id() }, this.#step()]).flat();
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * `npm run flows`: plays generated flows, edits and faults, and compares each run with a model.
+ *
+ *     npm run flows -- --cases 20000          # --world 500: in smaller worlds
+ *     npm run flows -- --seed 7 --case 41     # one world again, with the reports of one case
+ *     npm run flows -- --release 1899bae      # unchanged flows, from that release to this code
+ *
+ * Exits with 1 if a case is wrong.
+ */
+import { parseArgs } from 'node:util';
+
+import { releasedVersion } from '../../../processes/released-version.ts';
+import { planWorld } from './cases.ts';
+import { releasedKit } from './released-kit.ts';
+import { playWorld } from './world.ts';
+
+/** Cases that share a cluster, and with it the cost of its processes and its idle time. */
+const WORLD_CASES = 2500;
+const SHOWN_FAULTS = 8;
+
+const { values } = parseArgs({
+  options: {
+    cases: { type: 'string', default: String(WORLD_CASES) },
+    world: { type: 'string', default: String(WORLD_CASES) },
+    seed: { type: 'string', default: '1' },
+    case: { type: 'string' },
+    release: { type: 'string' },
+    bail: { type: 'boolean', default: false },
+  },
+});
+const [total, size, first] = [values.cases, values.world, values.seed].map(Number) as [number, number, number];
+if (![total, size, first].every((each) => Number.isSafeInteger(each) && each > 0)) {
+  throw new Error('--cases, --world and --seed must be whole numbers from 1 on');
+}
+const released = values.release === undefined ? undefined : releasedVersion(values.release);
+if (released === null) throw new Error(`the history has no commit ${values.release}`);
+try {
+  const oldKit = released && (await releasedKit(released));
+  const shown = values.case === undefined ? null : `case ${values.case}`;
+  const log = (line: string): void =>
+    void ((line.startsWith('hour') || line.startsWith(`${shown}:`)) && console.log(line));
+  const sums = { cases: 0, wrong: 0, held: 0, excused: 0 };
+  for (let seed = first; sums.cases < total && !(values.bail && sums.wrong > 0); seed++) {
+    const plan = planWorld(seed, Math.min(size, total - sums.cases), oldKit !== undefined);
+    const { faults, held, excused } = await playWorld(plan, { oldKit, log: shown === null ? undefined : log });
+    // An unchanged flow of a release must not even be held for a while.
+    const wrong = plan.cases.filter(({ id }) => faults.has(id) || (oldKit !== undefined && held.has(id)));
+    console.log(`seed ${seed}: ${wrong.length} of ${plan.cases.length} wrong (${plan.events.join(', ')})`);
+    for (const { id, edit } of wrong.slice(0, SHOWN_FAULTS)) {
+      console.log(
+        `  ${id}, edit: ${edit.name}${edit.isDeclared ? '' : ', undeclared'}: ${faults.get(id)?.join('; ') ?? 'held'}`,
+      );
+    }
+    if (shown !== null) console.log(JSON.stringify(plan.cases.find(({ id }) => id === shown)));
+    sums.cases += plan.cases.length;
+    sums.wrong += wrong.length;
+    sums.held += held.size;
+    sums.excused += excused.size;
+  }
+  const { user, system } = process.cpuUsage();
+  console.log(
+    `${sums.cases} cases: ${sums.wrong} wrong, ${sums.held} held for a while, ${sums.excused} not judged; ` +
+      `${Math.round((user + system) / 1e6)} s of CPU time`,
+  );
+  process.exitCode = sums.wrong === 0 ? 0 : 1;
+} finally {
+  released?.remove();
+}

@@ -1,0 +1,486 @@
+/**
+ * World plays a plan on a simulated cluster: all its cases at once, with the real services. Each
+ * hour begins with a burst of work, and its fault comes in the middle of that.
+ */
+import type { DatabaseSync } from 'node:sqlite';
+
+import { put } from '../../../../src/client/index.ts';
+import type { Client, Entry } from '../../../../src/client/index.ts';
+import { listRuns } from '../../../../src/kit/flow/inspection.ts';
+import { readRun } from '../../../../src/kit/flow/record/read-run.ts';
+import { repairRun } from '../../../../src/kit/flow/repair/repair-calls.ts';
+import type { Repair } from '../../../../src/kit/flow/repair/repair-request.ts';
+import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
+import * as kit from '../../../../src/kit/index.ts';
+import { Random, simCluster } from '../../../../src/testing/index.ts';
+import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
+import { kitEnvironment } from '../../sim.ts';
+import { Books, HOUR_MS } from './books.ts';
+import type { FlowCase, WorldEvent, WorldPlan } from './cases.ts';
+import { EDIT_MARK } from './edits.ts';
+import { BOOKS_TABLE, childFlow, flowOf } from './flow-code.ts';
+import type { Surroundings } from './flow-code.ts';
+import { faultsOf } from './model.ts';
+import type { Observed } from './model.ts';
+import type { Program } from './programs.ts';
+
+type Code = 'old' | 'new';
+type App = SimProcess<{ readonly orders: kit.Service; readonly publish: (tx: kit.Transaction, data: Note) => void }>;
+
+type Note = Readonly<Record<'order' | 'message', string>>;
+
+export interface WorldResult {
+  /** Id of a case → what is wrong with it. */
+  readonly faults: ReadonlyMap<string, readonly string[]>;
+  /** Cases that were held at some time. */
+  readonly held: ReadonlySet<string>;
+  /** Cases that are not judged: a restore has lost their cancel while they were being undone. */
+  readonly excused: ReadonlySet<string>;
+}
+
+export interface WorldOptions {
+  /** Kit of the old code. Default: this one. */
+  readonly oldKit?: typeof kit | undefined;
+  readonly log?: ((line: string) => void) | undefined;
+}
+
+/** Longer than a lease, and three times the 10 s after which a replay stands still. */
+const QUIET_MS = 45_000;
+/** Hours after the last event in which all runs must end, for each version of the code. */
+const MAX_HOURS = 30;
+const RELAY_LOOK_MS = 10;
+const NOTE = { type: 'object', properties: { order: { type: 'string' }, message: { type: 'string' } } } as const;
+
+export async function playWorld(plan: WorldPlan, options: WorldOptions = {}): Promise<WorldResult> {
+  const cluster = await simCluster({ seed: plan.seed, nodes: 1 });
+  try {
+    return await new World(cluster, plan, options).play();
+  } finally {
+    cluster.close();
+  }
+}
+
+class World {
+  readonly #cluster: SimCluster;
+  readonly #plan: WorldPlan;
+  readonly #options: WorldOptions;
+  readonly #random: Random;
+  readonly #db: DatabaseSync;
+  readonly #operator: Client;
+  readonly #books = new Map<string, Books>();
+  /** `ID LIFE` → time of the start. */
+  readonly #startedAt = new Map<string, number>();
+  readonly #cancelledAt = new Map<string, number>();
+  readonly #faults = new Map<string, string[]>();
+  readonly #held = new Set<string>();
+  readonly #excused = new Set<string>();
+  /**
+   * Cases that have to follow one version: they were past the edit, or failed under the new code.
+   */
+  readonly #follows = new Map<string, Code>();
+  /** The newest last. */
+  #apps: App[] = [];
+  #code: Code = 'old';
+  #snapshot: {
+    readonly at: number;
+    readonly entries: readonly Entry[];
+    readonly stored: Map<Books, Set<string>>;
+  } | null = null;
+  #skippedMs = 0;
+
+  constructor(cluster: SimCluster, plan: WorldPlan, options: WorldOptions) {
+    this.#cluster = cluster;
+    this.#plan = plan;
+    this.#options = options;
+    this.#random = new Random(plan.seed);
+    this.#db = cluster.database();
+    this.#db.exec(BOOKS_TABLE);
+    this.#operator = cluster.client();
+  }
+
+  async play(): Promise<WorldResult> {
+    const { events, cases } = this.#plan;
+    await this.#start('old');
+    await this.#cluster.advance('3s');
+    const last = Math.max(
+      events.length - 1,
+      ...cases.flatMap(({ messages, cancelHour }) => [cancelHour ?? 0, ...messages.map(({ hour }) => hour)]),
+    );
+    for (let hour = 0; hour <= last; hour++) await this.#hour(hour);
+    const open = await this.#finish(last);
+    for (const { id, edit } of cases) {
+      const reason = open.get(id);
+      if (reason !== undefined && edit.isDeclared) this.#fault(id, `the run stays ${reason}`);
+    }
+    // Some runs fit only the old code, and after a rollback some fit only the new code.
+    let left = open;
+    for (const code of ['old', 'new'] as const) {
+      if (left.size === 0) break;
+      await this.#replace(code);
+      left = await this.#finish(last);
+    }
+    for (const each of cases) {
+      if (left.has(each.id)) this.#fault(each.id, `after a rollback, the run stays ${left.get(each.id)}`);
+      else await this.#judge(each);
+    }
+    for (const id of this.#excused) this.#faults.delete(id);
+    return { faults: this.#faults, held: this.#held, excused: this.#excused };
+  }
+
+  get #now(): number {
+    return kitEnvironment(this.#cluster).wallNow() + this.#skippedMs;
+  }
+
+  #booksOf(id: string, life: number): Books {
+    const name = `${id} ${life}`;
+    if (!this.#books.has(name)) this.#books.set(name, new Books());
+    return this.#books.get(name)!;
+  }
+
+  #fault(id: string, fault: string): void {
+    this.#faults.set(id, [...(this.#faults.get(id) ?? []), fault]);
+  }
+
+  // Processes
+
+  async #start(code: Code): Promise<void> {
+    const { service, topic } = (code === 'old' && this.#options.oldKit) || kit;
+    const events = topic('warehouse', { noted: NOTE }, { key: 'order' });
+    const app: App = await this.#cluster.startProcess(
+      async (options) => {
+        const own = options.environment!;
+        // The looks of an idle relay would take most of the time of a simulation.
+        const environment = {
+          ...own,
+          after: (ms: number, task: () => void) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task),
+        };
+        const orders = service('orders', {
+          ...options,
+          environment,
+          publishes: [events],
+          onError: (error, { key = '' }) => this.#report(key, error),
+        });
+        const surroundings: Surroundings = {
+          environment: own,
+          booksOf: (id, life) => this.#booksOf(id, life),
+          executeChild: (id, order) => orders.execute(child, id, order),
+        };
+        const child = orders.flow('child', childFlow(surroundings));
+        for (const { id, edit } of this.#plan.cases) {
+          const before = flowOf(edit.before, surroundings);
+          const earlier = edit.options?.version === undefined ? {} : { earlier: { 1: before } };
+          if (code === 'old') orders.flow(id, before);
+          else orders.flow(id, flowOf(edit.after, surroundings), { ...edit.options, ...earlier });
+        }
+        orders.on(events.noted, ({ data }, tx) => {
+          const { order, message } = data as Note;
+          tx.send({ name: order }, order, message);
+        });
+        await orders.start();
+        return { orders, publish: (tx: kit.Transaction, data: Note) => tx.publish(events.noted, data) };
+      },
+      { db: this.#db },
+    );
+    this.#apps.push(app);
+    this.#code = code;
+  }
+
+  #report(id: string, error: unknown): void {
+    this.#options.log?.(`${id}: ${String(error)}`);
+    if (kit.KvorumError.is(error, 'ERR_RUN_STUCK')) this.#held.add(id);
+    if (/unexpected error|ERR_INVARIANT/u.test(String(error))) this.#fault(id, String(error));
+  }
+
+  /** Hands the shards of all processes but the newest over. */
+  async #closeOlder(): Promise<void> {
+    for (const app of this.#apps.splice(0, this.#apps.length - 1)) {
+      await app.run(({ orders }) => orders.close());
+      app.crash();
+    }
+  }
+
+  async #replace(code: Code): Promise<void> {
+    const older = this.#apps.splice(0);
+    const closed = Promise.all(older.map((app) => app.call(({ orders }) => orders.close())));
+    await this.#start(code);
+    await this.#cluster.run(closed);
+    for (const app of older) app.crash();
+  }
+
+  #crash(): void {
+    for (const app of this.#apps.splice(0)) app.crash();
+  }
+
+  // Hours
+
+  async #hour(hour: number): Promise<void> {
+    const cluster = this.#cluster;
+    const { events } = this.#plan;
+    const event = events[hour] ?? 'nothing';
+    this.#options.log?.(`hour ${hour}: ${event}`);
+    const isDown = event === 'outage' || event === 'restore';
+    await this.#closeOlder();
+    if (isDown) cluster.cell(0).crash();
+    if (hour > 0) await this.#skipHour();
+    if (events[hour - 1] === 'outage' || events[hour - 1] === 'restore') await cluster.cell(0).start();
+    if (events[hour - 1] === 'restore') await this.#restore();
+    const began = this.#now;
+    await this.#commit(hour);
+    if (isDown) return;
+    await cluster.advance(this.#random.between(0, 40));
+    const cancels = this.#cancel(hour);
+    await this.#happen(event);
+    await cluster.run(cancels);
+    await cluster.advance(QUIET_MS);
+    await this.#operate();
+    if (event === 'failover') await this.#failOver(began);
+    if (event === 'snapshot') await this.#takeSnapshot();
+    const changesCode = (each: WorldEvent): boolean => /deploy|side|rollback/u.test(each);
+    this.#noteProgress(!events.slice(0, hour + 1).some(changesCode), !events.slice(hour).some(changesCode));
+  }
+
+  async #skipHour(): Promise<void> {
+    const before = this.#cluster.now;
+    await this.#cluster.skip('1h');
+    this.#skippedMs += HOUR_MS - (this.#cluster.now - before);
+    // The first release sees a jump of the time only with the next renewal of its lease.
+    if (this.#options.oldKit !== undefined) await this.#cluster.advance('5s');
+  }
+
+  async #happen(event: WorldEvent): Promise<void> {
+    if (event === 'crash' || event === 'deploy after a crash') {
+      this.#crash();
+      await this.#start(event === 'crash' ? this.#code : 'new');
+    } else if (event === 'side by side') await this.#start('new');
+    else if (event === 'handoff') await this.#replace(this.#code);
+    else if (event === 'deploy' || event === 'rollback') await this.#replace(event === 'deploy' ? 'new' : 'old');
+  }
+
+  /** Commits the starts and messages of an hour. */
+  async #commit(hour: number): Promise<void> {
+    const { cases } = this.#plan;
+    for (const { id, startHour } of cases) if (startHour === hour) this.#startedAt.set(`${id} 1`, this.#now);
+    await this.#apps.at(-1)!.run(({ orders, publish }) =>
+      orders.tx((tx) => {
+        for (const { id, startHour, messages } of cases) {
+          if (startHour === hour) tx.start({ name: id }, id, { life: 1 });
+          for (const { message, via } of messages.filter((each) => each.hour === hour)) {
+            if (via === 'tx') tx.send({ name: id }, id, message);
+            else publish(tx, { order: id, message });
+          }
+        }
+      }),
+    );
+  }
+
+  /** Resolves with false if the state of the run does not allow the repair. */
+  #repair(id: string, repair: Repair): Promise<boolean> {
+    const settings = {
+      author: 'ada',
+      waitMs: 0,
+      environment: { ...kitEnvironment(this.#cluster), wallNow: () => this.#now },
+    };
+    return repairRun(this.#operator, { service: 'orders', flow: id, id }, repair, settings).then(
+      () => true,
+      (error: unknown) => {
+        if (kit.KvorumError.is(error) && /NOT_FOUND|RUN_FINISHED|CAS_FAILED/u.test(error.code)) return false;
+        throw error;
+      },
+    );
+  }
+
+  async #cancel(hour: number): Promise<void> {
+    const at = this.#now;
+    const cases = this.#plan.cases.filter(({ cancelHour }) => cancelHour === hour);
+    await Promise.all(
+      cases.map(async ({ id }) => (await this.#repair(id, { action: 'cancel' })) && this.#cancelledAt.set(id, at)),
+    );
+  }
+
+  /** Does what an operator would do: settles, restarts, and decides about replaced steps. */
+  async #operate(): Promise<void> {
+    const ends = this.#ends();
+    for (const { id, edit, isRestarted, messages } of this.#plan.cases) {
+      const books = this.#booksOf(id, 1);
+      const { trouble } = books;
+      books.trouble = null;
+      if (trouble !== null) {
+        const { step, isUndo, byHand } = trouble;
+        if (await this.#cluster.run(this.#repair(id, { action: 'settle', step, isUndo, note: 'by hand' }))) byHand();
+      }
+      if (isRestarted && ends.get(`${id} 1`) === 'cancelled' && !this.#startedAt.has(`${id} 2`)) {
+        const at = this.#now;
+        if (!(await this.#cluster.run(this.#repair(id, { action: 'restart', input: { life: 2 } })))) continue;
+        this.#startedAt.set(`${id} 2`, at);
+        await this.#apps
+          .at(-1)!
+          .run(({ orders }) =>
+            orders.tx((tx) => messages.forEach(({ message }) => tx.send({ name: id }, id, message))),
+          );
+      }
+      if (edit.name === 'replaced step' && this.#held.has(id) && !ends.has(`${id} 1`))
+        await this.#decide(id, edit.options!.removed![0]!);
+    }
+    await this.#cluster.advance('1s');
+  }
+
+  /**
+   * The run has begun the removed step, without a result. Only the provider knows what happened.
+   */
+  async #decide(id: string, removed: string): Promise<void> {
+    const isBooked = this.#observe(id, 1, '').bookings.some(({ effect }) => effect === removed);
+    const steps = [{ name: 'other provider', added: isBooked ? 'skip' : 'run' } as const];
+    const decided = continueRun(this.#operator, { service: 'orders', flow: id, id }, { steps });
+    await this.#cluster.run(
+      decided.catch((error: unknown) => kit.KvorumError.is(error, 'ERR_CAS_FAILED') || Promise.reject(error as Error)),
+    );
+  }
+
+  /** All is quiet, so the journal shows how far each run has come. */
+  #noteProgress(isFirstCode: boolean, isFinalCode: boolean): void {
+    for (const books of this.#books.values()) books.stored = new Set(books.passed);
+    for (const { id, edit } of this.#plan.cases) {
+      const books = this.#booksOf(id, 1);
+      if (edit.follows === 'passed' && isFirstCode && books.stored.has(EDIT_MARK)) this.#follows.set(id, 'old');
+      const mayFailLater = !books.hasThrown && !this.#cancelledAt.has(id);
+      if (edit.name === 'added undo' && isFinalCode && mayFailLater) this.#follows.set(id, 'new');
+    }
+  }
+
+  /** The replica lacks the transactions of this hour, of runs that have not begun to undo them. */
+  async #failOver(since: number): Promise<void> {
+    const ends = this.#ends();
+    const rows = this.#db
+      .prepare('select key, id, life, effect, at from books where at >= ? and not isUndo')
+      .all(since);
+    for (const { key, id, life, effect, at } of rows) {
+      const books = this.#booksOf(String(id), Number(life));
+      if (ends.has(`${String(id)} ${Number(life)}`) || books.hasThrown || this.#cancelledAt.has(String(id))) continue;
+      books.bookings.set(`lost ${String(key)}`, { effect: String(effect), at: Number(at), isLost: true });
+      await this.#write('delete from books where key = ?', String(key));
+      await this.#write('delete from kit_done where key = ?', `run:${String(key)}`);
+    }
+  }
+
+  async #write(statement: string, value: string): Promise<void> {
+    for (;;) {
+      try {
+        return void this.#db.prepare(statement).run(value);
+      } catch (error) {
+        if (!String(error).includes('locked')) throw error;
+        await this.#cluster.advance(1);
+      }
+    }
+  }
+
+  /** A restore ends all leases, so the keys with a lease are gone. */
+  async #takeSnapshot(): Promise<void> {
+    const read = async (): Promise<Entry[]> => {
+      const entries: Entry[] = [];
+      for await (const entry of this.#operator.entries({ prefix: 'kit/' }))
+        if (entry.lease === null) entries.push(entry);
+      return entries.toSorted((a, b) => a.createRevision - b.createRevision);
+    };
+    const stored = new Map([...this.#books.values()].map((books) => [books, new Set(books.passed)]));
+    this.#snapshot = { at: this.#now, entries: await this.#cluster.run(read()), stored };
+  }
+
+  async #restore(): Promise<void> {
+    const { entries, stored } = this.#snapshot!;
+    const ends = this.#ends();
+    this.#crash();
+    for (const [id, at] of this.#cancelledAt)
+      if (at > this.#snapshot!.at && !ends.has(`${id} 1`)) this.#excused.add(id);
+    for (const books of this.#books.values()) {
+      books.stored = stored.get(books) ?? new Set();
+      for (const id of books.passed) if (!books.stored.has(id)) books.passed.delete(id);
+    }
+    await this.#cluster.run(this.#operator.deleteRange({ prefix: 'kit/' }));
+    for (let i = 0; i < entries.length; i += 100) {
+      const then = entries
+        .slice(i, i + 100)
+        .map(({ key, value, contentType }) => put(key, value, { contentType: contentType ?? undefined }));
+      await this.#cluster.run(this.#operator.txn({ then }));
+    }
+    await this.#start(this.#code);
+  }
+
+  /** Lets hours pass until only held and stuck runs are left. Returns them, with their reasons. */
+  async #finish(last: number): Promise<ReadonlyMap<string, string>> {
+    let before = '';
+    for (let hours = 0; ; hours++) {
+      await this.#hour(last + 2);
+      const { runs } = await this.#cluster.run(listRuns(this.#operator, 'orders', { limit: Infinity, now: this.#now }));
+      const open = new Map(runs.map(({ id, state, reason }) => [id, `${state}: ${reason}`]));
+      const now = [...open.keys()].toSorted().join();
+      const isHalted = runs.every(({ state }) => state === 'held' || state === 'stuck');
+      if (runs.length === 0 || (isHalted && now === before) || hours === MAX_HOURS) return open;
+      before = isHalted ? now : '';
+    }
+  }
+
+  // Verdicts
+
+  /** `ID LIFE` → state, from the table kit_runs. */
+  #ends(): Map<string, string> {
+    const rows = this.#db.prepare(`select id, input->>'life' as life, state from kit_runs order by ended_at`).all();
+    return new Map(rows.map(({ id, life, state }) => [`${String(id)} ${Number(life)}`, String(state)]));
+  }
+
+  #observe(id: string, life: number, state: string): Observed {
+    const books = this.#booksOf(id, life);
+    const rows = this.#db.prepare('select * from books where id = ? and life = ?').all(id, life);
+    const [undos, commits] = [rows.filter(({ isUndo }) => isUndo === 1), rows.filter(({ isUndo }) => isUndo === 0)];
+    return {
+      state,
+      startedAt: this.#startedAt.get(`${id} ${life}`)!,
+      bookings: [
+        ...books.bookings.values(),
+        ...commits.map(({ effect, at }) => ({ effect: String(effect), at: Number(at) })),
+      ],
+      reversals: [
+        ...books.reversals.values(),
+        ...undos.map(({ effect, result, results }) => ({ effect: String(effect), result, results: Number(results) })),
+      ],
+    };
+  }
+
+  async #judge({ id, edit }: FlowCase): Promise<void> {
+    const follows = edit.follows === 'before' ? 'old' : this.#follows.get(id);
+    const programs: Program[] =
+      follows === undefined ? [edit.before, edit.after] : [follows === 'old' ? edit.before : edit.after];
+    for (const life of this.#startedAt.has(`${id} 2`) ? [1, 2] : [1]) {
+      const states = this.#options.oldKit === undefined ? this.#statesOf(id, life) : await this.#resultsOf(id);
+      if (states.length !== 1) {
+        this.#fault(id, `kit_runs has the ends [${states.join()}]`);
+        continue;
+      }
+      const run = this.#observe(id, life, states[0]!);
+      this.#options.log?.(`${id}: ${JSON.stringify(run)}`);
+      const [fewest = []] = programs
+        .map((program) => faultsOf(program, run, this.#options.oldKit === undefined))
+        .toSorted((a, b) => a.length - b.length);
+      for (const fault of fewest) this.#fault(id, fault);
+      if (follows === 'old' && run.bookings.some(({ effect }) => effect === 'new'))
+        this.#fault(id, 'the run was past new');
+      const cancelledAt =
+        life === 1 && edit.name === 'none' && !this.#held.has(id) ? this.#cancelledAt.get(id) : undefined;
+      const late = run.bookings.find(({ at }) => at > (cancelledAt ?? Infinity) + HOUR_MS / 2);
+      if (late !== undefined) this.#fault(id, `${late.effect} is booked long after the cancel`);
+    }
+  }
+
+  /** The first release has no table kit_runs. */
+  async #resultsOf(id: string): Promise<string[]> {
+    const run = await this.#cluster.run(readRun(this.#operator, { service: 'orders', flow: id, id }));
+    return run === null ? [] : [run.state];
+  }
+
+  #statesOf(id: string, life: number): string[] {
+    const select = `select distinct state from kit_runs where service = 'orders' and flow = ? and id = ? and input->>'life' = ?`;
+    return this.#db
+      .prepare(select)
+      .all(id, id, life)
+      .map(({ state }) => String(state));
+  }
+}
