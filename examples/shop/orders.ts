@@ -1,6 +1,6 @@
 /** Order service: accepts orders, and leads each of them from the reservation to the parcel. */
 import { KvorumError, NonRetryableError, service } from '../../src/kit/index.ts';
-import type { Transaction } from '../../src/kit/index.ts';
+import type { Run, Transaction } from '../../src/kit/index.ts';
 import { inventoryEvents, Order, orderEvents, Packed } from './contracts.ts';
 import { instance } from './instance.ts';
 
@@ -19,9 +19,13 @@ const bank = orders.httpClient('bank', { url: process.env['SHOP_BANK'], timeout:
 const isNextVersion = process.env['SHOP_VERSION'] === '2';
 /** In `renamed-step`, a step of this name calls the bank itself, under the key of the step. */
 const { SHOP_BANK_STEP: bankStep, SHOP_BANK_STEP_WAS: was } = process.env;
+/** In `faulty-deploy`, the checkout needs a field that no order has. */
+const needsAddress = process.env['SHOP_NEEDS_ADDRESS'] === '1';
 const packingTimeout = process.env['SHOP_PACKING_TIMEOUT'] ?? '2d';
 
-const checkout = orders.flow('checkout', async (flow, order: Order) => {
+const checkout = orders.flow('checkout', checkOut, { onBug: 'hold' });
+
+async function checkOut(flow: Run<Order>, order: Order): Promise<void> {
   await flow.step('accept', () => null, { undo: () => setState(order.id, 'cancelled') });
   const reserve = (): Promise<unknown> =>
     flow.step('reserve', () => inventory.post('/reservations', order), {
@@ -41,6 +45,7 @@ const checkout = orders.flow('checkout', async (flow, order: Order) => {
     if (bankStep === undefined) await charge();
     else await flow.step(bankStep, () => bank.post('/charges', { order: order.id, amount: order.total }), { was });
   }
+  if (needsAddress && !('address' in order)) throw new Error('the order has no address');
   await flow.tx('order the parcel', (tx) => tx.publish(orderEvents.charged, { order: order.id }));
 
   const packed = await flow.waitFor('packed', { timeout: packingTimeout, schema: Packed });
@@ -53,7 +58,7 @@ const checkout = orders.flow('checkout', async (flow, order: Order) => {
   };
   // A cancel may come during the last step, too.
   await flow.tx('confirm', confirm, { undo: (tx) => addSale(tx, order.item, -order.quantity, -order.total) });
-});
+}
 
 orders.on(inventoryEvents.packed, ({ data }, tx) => {
   tx.send(checkout, data.order, 'packed', data);

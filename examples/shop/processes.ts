@@ -31,6 +31,8 @@ process.on('exit', () => {
 });
 
 export class ShopProcess {
+  /** Arguments for its next start. */
+  args: readonly string[];
   readonly name: string;
   readonly address: string | null;
   readonly #options: ProcessOptions;
@@ -43,6 +45,7 @@ export class ShopProcess {
 
   constructor(options: ProcessOptions) {
     this.name = options.name;
+    this.args = options.args ?? [];
     this.address = options.address ?? null;
     this.#options = options;
   }
@@ -55,9 +58,9 @@ export class ShopProcess {
   async start(): Promise<void> {
     this.#isWanted = true;
     this.#state = 'starting';
-    const { file, args = [], env, log } = this.#options;
+    const { file, env, log } = this.#options;
     const output = openSync(log, 'a');
-    const child = spawn(process.execPath, [file, ...args], {
+    const child = spawn(process.execPath, [file, ...this.args], {
       env: { ...process.env, ...env, ...this.#env },
       // The end of the pipe stops a node, and the end of the channel an instance: no process stays.
       stdio: ['pipe', 'pipe', output, 'ipc'],

@@ -12,7 +12,7 @@ import { deploy, exitCodeOf, isRunning, kvorum, openCheckouts, until, waitingFor
 import type { Shop } from './shop.ts';
 import type { Stage } from './stage.ts';
 
-const OPEN_ORDERS = 200;
+export const OPEN_ORDERS = 200;
 const CANCELLED_ORDERS = 150;
 /** Exit code of a repair that the state of the run does not allow. */
 const REFUSED = 4;
@@ -36,7 +36,7 @@ export async function renamedStep({ shop, random, log }: Stage): Promise<readonl
   return held === OPEN_ORDERS ? [] : [`${held} orders were held, not ${OPEN_ORDERS}`];
 }
 
-async function retryParked(urls: readonly string[]): Promise<void> {
+export async function retryParked(urls: readonly string[]): Promise<void> {
   const client = connect(urls);
   try {
     const parked = await listParked(client, 'inventory');
@@ -116,7 +116,7 @@ export async function lateCharge({ shop, log }: Stage): Promise<readonly string[
   return isAgreed ? [] : [`settle has ended with ${String(code)}, and the record has ${repairs.length} repairs`];
 }
 
-/** Waits for a person who follows the runbook in docs/kit.md. */
+/** Waits for a person who follows the runbook in docs/kit-operation.md. */
 export async function refusedRefund({ shop, log }: Stage): Promise<readonly string[]> {
   shop.bank.guaranteed.add(CUP.id);
   shop.bank.closedAccounts.add(CUP.id);
@@ -130,7 +130,7 @@ export async function refusedRefund({ shop, log }: Stage): Promise<readonly stri
     `export ${shop.hasCells ? `KVORUM_CELLS='${formatCells(shop.cellUrls)}'` : `KVORUM_ENDPOINTS=${shop.homeUrls.join(',')}`}`,
   );
   console.log(`alias kvorum='"${process.execPath}" "${join(import.meta.dirname, '../../cmd/kvorum.ts')}"'\n`);
-  log(`follow "An order is stuck" in docs/kit.md. The console is at ${shop.homeUrls[0]!}/`);
+  log(`follow "An order is stuck" in docs/kit-operation.md. The console is at ${shop.homeUrls[0]!}/`);
   log('the order is under Flows, orders. The parked event of inventory needs no repair');
   while ((await shop.orderStates()).get(CUP.id) === 'open') await sleep(500);
   log('the refund is settled, and the clerk pays the money back');

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { cellKilled } from './cell-killed.ts';
 import { inParallel, orderAll, PRICES, randomOrder } from './customers.ts';
 import { databaseFailover } from './database-failover.ts';
+import { faultyDeploy, restoredCluster } from './open-orders.ts';
 import {
   deploy,
   isRunning,
@@ -133,8 +134,8 @@ async function lightsOut({ shop, regulars, log }: Stage): Promise<readonly strin
 }
 
 /**
- * The nodes end first. So the databases contain starts, messages and events that have a position but
- * are not in the cluster, when the instances end too.
+ * The nodes end first. So the databases contain starts, messages and events that have a position
+ * but are not in the cluster, when the instances end too.
  */
 async function nodesFirst({ shop, regulars, random, log }: Stage): Promise<readonly string[]> {
   await regulars.orderDuring(async () => {
@@ -148,7 +149,8 @@ async function nodesFirst({ shop, regulars, random, log }: Stage): Promise<reado
     log(`starting them again; ${shop.accepted.size - accepted} orders were accepted without a cluster`);
     await Promise.all(shop.processes.map((process) => process.start()));
   });
-  // The outbox keeps the order of the transactions. So all orders before this one have started, too.
+  // The outbox keeps the order of the transactions. So all orders before this one have started,
+  // too.
   await shop.order(randomOrder('last', random));
   await until(async () => (await shop.orderStates()).get('last') !== 'open', 'the end of a later order', 250);
   return [];
@@ -176,9 +178,9 @@ async function poison({ shop, regulars, random, log }: Stage): Promise<readonly 
 }
 
 /**
- * Version 2 charges before it reserves. If version 1 has reserved and the card was declined, version
- * 2 does not reach the reservation, and so has no undo for it: the run is stuck until version 1 is
- * back.
+ * Version 2 charges before it reserves. If version 1 has reserved and the card was declined,
+ * version 2 does not reach the reservation, and so has no undo for it: the run is stuck until
+ * version 1 is back.
  */
 async function rollingDeploy({ shop, regulars, log }: Stage): Promise<readonly string[]> {
   await regulars.orderDuring(async () => {
@@ -277,6 +279,11 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   poison: { about: 'one event throws, and one ends its process; all others continue', play: poison },
   'rolling-deploy': { about: 'steps are added, removed and reordered while orders are open', play: rollingDeploy },
   'renamed-step': { about: 'the step that charges is renamed while 200 orders are open', play: renamedStep },
+  'faulty-deploy': { about: 'a deploy with a bug is rolled back while 200 orders are open', play: faultyDeploy },
+  restore: {
+    about: 'the cluster is restored to a snapshot in which 200 shipped orders are open',
+    play: restoredCluster,
+  },
   'cancelled-orders': {
     about: 'orders are cancelled at any point, with kill -9 of instances',
     kills: 4,

@@ -1,4 +1,6 @@
-/** The whole shop: three Kvorum nodes for each cell, two instances of each service, and the bank. */
+/**
+ * The whole shop: three Kvorum nodes for each cell, two instances of each service, and the bank.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -148,9 +150,9 @@ export class Shop {
   }
 
   /**
-   * Sends an order until an instance has accepted it. A repetition has no effect. After two minutes,
-   * the customer gives up, and `check` reports that. `first`: number of the instance that gets the
-   * first request.
+   * Sends an order until an instance has accepted it. A repetition has no effect. After two
+   * minutes, the customer gives up, and `check` reports that. `first`: number of the instance that
+   * gets the first request.
    */
   async order(order: Order, first = 0): Promise<void> {
     const deadline = performance.now() + this.#patienceMs;
@@ -212,6 +214,20 @@ export class Shop {
       // The projection and the stock follow the last order with a short delay.
       if ((result.open === 0 && result.problems.length === 0) || performance.now() > deadline) return result;
       await new Promise((resolve) => setTimeout(resolve, 250));
+    }
+  }
+
+  /** Replaces the stopped nodes of the only cluster by new ones, with the state of a snapshot. */
+  async restore(snapshot: string): Promise<void> {
+    const [first] = this.#peers[0]!;
+    for (const [at, node] of this.nodes.entries()) {
+      const directory = join(this.folder, node.name);
+      rmSync(directory, { recursive: true });
+      const own = ['--name', node.name, '--data-dir', directory, '--listen', first!];
+      if (at === 0) await runKvorum('snapshot', 'restore', snapshot, ...own);
+      const members = node.args.findIndex((word) => word === '--initial-cluster');
+      node.args = node.args.toSpliced(members, 2, ...(at === 0 ? [] : ['--join', first!]));
+      await node.start();
     }
   }
 
