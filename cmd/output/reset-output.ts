@@ -35,8 +35,8 @@ export function showRemains(plan: Plan, cells: number): string {
   lines.push('Databases stay as they are, with the tables of the kit.');
   if (service !== null) {
     lines.push(
-      '- The service sends the events, starts and messages in its outbox again, so those runs begin anew.',
-      '  Such a run has its old idempotency keys: run.tx and receivers answer with their old results.',
+      '- The service sends the events, starts and messages in its outbox again. A run that kit_runs has ends as',
+      '  recorded. The others begin anew with their old idempotency keys, and so get their old results.',
       '- Any other id that you use again is a new run with new keys: a bank charges it again.',
       '- tx with a used `once` key returns its old result, and kit_runs still has the finished runs.',
     );

@@ -120,7 +120,7 @@ test('a reset is refused if an instance starts after the last check, and its run
   expect(await keysWith('/waiting/1/')).not.toEqual([]);
 });
 
-test('a start in the outbox is repeated with its keys after a reset, unless the statements are executed', async () => {
+test('a reset repeats a start in the outbox with its keys, unless its end is recorded or its row deleted', async () => {
   const database = new DatabaseSync(':memory:');
   const chargesOfStart = async (isFirst = false): Promise<string[]> => {
     const { service, checkout, keys } = await startOrders('orders', {
@@ -134,6 +134,9 @@ test('a start in the outbox is repeated with its keys after a reset, unless the 
   const first = await chargesOfStart(true);
   expect(first).toHaveLength(1);
   await reset('orders');
+  expect(await chargesOfStart()).toEqual([]);
+  await reset('orders');
+  database.exec('delete from kit_runs');
   expect(await chargesOfStart()).toEqual(first);
   const plan = await cluster.run(planReset(client, 'orders'));
   await reset('orders');
