@@ -4,6 +4,7 @@
  * enters through them.
  */
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
+import type { ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 
 import type { KvorumError } from '../errors.ts';
@@ -17,6 +18,12 @@ export const READ_BYTES = 64 * 1024;
 /** Bytes that Node.js may still receive for a paused request: its buffer, and one more read. */
 export const PAUSED_BYTES = 2 * READ_BYTES;
 
+export function headerBytesOf(headers: IncomingHttpHeaders): number {
+  let bytes = 0;
+  for (const name in headers) bytes += name.length + String(headers[name]).length;
+  return bytes;
+}
+
 export interface ApiGate {
   /** Checks each call against the access policy, and records it in the audit log. */
   readonly node: KvorumNode;
@@ -27,6 +34,10 @@ export interface ApiGate {
   /** Tokens with full access; null if the server admits callers without a token. */
   readonly httpTokens: { has(token: string): boolean } | null;
   readonly timing: GateTiming;
+  /** Limits the target and the headers of a request. */
+  readonly maxHeaderBytes: number;
+  /** Passes a request of HTTP/2 to the HTTP server. `socket`: the connection of the stream. */
+  serveStream(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, socket: Socket): void;
   /** Registers a route, which gets its own series in the metrics. */
   route(rules: GateRules): GateRoute;
   /** Returns the CORS headers of an answer as a flat list of names and values. */
@@ -68,7 +79,7 @@ export interface GateRequest {
   readonly headers: IncomingHttpHeaders;
   /** Access token or HTTP token, without a scheme. */
   readonly token: string | undefined;
-  /** Set for HTTP/1.1, which web pages can send. */
+  /** Null for gRPC, which web pages cannot send. */
   readonly message: IncomingMessage | null;
 }
 

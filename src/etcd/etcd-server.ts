@@ -18,7 +18,9 @@ export function createEtcdServer(
   const smallUnread = new Set<ServerHttp2Stream>();
   return {
     accept: (socket) =>
-      repairOpening(socket, () => server.supervise(new GrpcConnection(server, endpoints, socket, smallUnread))),
+      repairOpening(socket, (bytes) =>
+        server.supervise(new GrpcConnection(server, endpoints, socket, bytes, smallUnread)),
+      ),
     answer: (request, response) => gateway.answer(request, response),
     stopAccepting: () => server.stopAccepting(),
   };

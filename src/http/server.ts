@@ -106,6 +106,9 @@ async function listenTls(app: FastifyInstance, serverContext: ServerContext, tls
     ...tls,
     logger,
     connections: limiter.connections,
+    // A proxy offers both, and needs HTTP/2 for gRPC. A closing node takes no new connection of
+    // HTTP/2, and still answers probes.
+    protocols: () => (limiter.closing || options.guest === undefined ? ['http/1.1', 'h2'] : ['h2', 'http/1.1']),
     readEveryMs: options.readCertificateEveryMs,
     reloaded: () => serverContext.audit?.record({ call: 'reloadCertificate' }),
   });

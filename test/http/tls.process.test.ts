@@ -118,7 +118,7 @@ async function serveTls(options: ServeOptions = {}, recorded: AuditEvent[] = [],
   return { server, lines, get };
 }
 
-test.runIf(hasOpenssl)('HTTPS serves gRPC, and a client that offers both protocols gets HTTP/1.1', async () => {
+test.runIf(hasOpenssl)('HTTPS serves gRPC, and prefers HTTP/2 until the node closes', async () => {
   const { server, get } = await serveTls({ guest: guestOf() });
   const ca = readFileSync(file('one.crt'));
   // Without settings, the client begins as that of Go does.
@@ -127,11 +127,16 @@ test.runIf(hasOpenssl)('HTTPS serves gRPC, and a client that offers both protoco
     expect(await call.end(frame('RangeRequest'))).toMatchObject({ status: 0 });
   }
   const port = Number(new URL(server.secureUrl!).port);
-  const socket = tls.connect({ host: '127.0.0.1', port, ca, ALPNProtocols: ['h2', 'http/1.1'] });
-  await once(socket, 'secureConnect');
-  expect(socket.alpnProtocol).toBe('http/1.1');
-  socket.destroy();
+  const chosenOf = async (ALPNProtocols: string[]): Promise<unknown> => {
+    const socket = tls.connect({ host: '127.0.0.1', port, ca, ALPNProtocols });
+    onTestFinished(() => void socket.destroy());
+    await once(socket, 'secureConnect');
+    return socket.alpnProtocol;
+  };
+  expect([await chosenOf(['http/1.1', 'h2']), await chosenOf(['http/1.1'])]).toEqual(['h2', 'http/1.1']);
   expect((await get('/version')).status).toBe(200);
+  server.stopAccepting();
+  expect(await chosenOf(['h2', 'http/1.1'])).toBe('http/1.1');
 });
 
 test.runIf(hasOpenssl)('HTTP and HTTPS serve the same application', async () => {

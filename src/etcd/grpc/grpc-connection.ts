@@ -1,9 +1,11 @@
-/** HTTP/2 connection of a gRPC client: its limits, its liveness, and the start of its calls. */
+/** HTTP/2 connection: its limits, its liveness, and the start of its calls. */
 import { constants, performServerHandshake } from 'node:http2';
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream, ServerOptions } from 'node:http2';
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
+import type { Duplex } from 'node:stream';
 
+import { headerBytesOf } from '../../api/api-gate.ts';
 import { SMALL_ANSWER_BYTES, type Hold } from '../../budget.ts';
 import { EtcdError } from '../errors.ts';
 import { METHODS, type MethodName } from '../methods.ts';
@@ -20,12 +22,19 @@ export const MAX_STREAMS = 1000;
  */
 const MAX_SMALL_UNREAD = 16_384;
 
-const SESSION_OPTIONS: ServerOptions = {
-  settings: { maxConcurrentStreams: MAX_STREAMS, maxHeaderListSize: 16 * 1024, headerTableSize: 4096 },
+/** Limits the headers of a call, which a stream keeps as long as it lasts. */
+const MAX_METADATA_BYTES = 16 * 1024;
+
+/** The types of Node.js lack the last option. */
+const SESSION_OPTIONS: ServerOptions & { readonly maxOutstandingSettings: number } = {
   maxDeflateDynamicTableSize: 4096,
-  // A client may cancel all its streams at once, and 200 more each second.
-  streamResetBurst: MAX_STREAMS,
-  streamResetRate: 200,
+  // A reset is the regular end of many streams. So no rate limits resets, but `#countStream` does.
+  streamResetBurst: 2 ** 32 - 1,
+  streamResetRate: 2 ** 32 - 1,
+  // A client may replace all its calls at once, and keeps its connection: see `#raiseStreamLimit`.
+  maxSessionRejectedStreams: MAX_STREAMS,
+  // The limit rises once for each 250 calls that last, without a wait for the acknowledgement.
+  maxOutstandingSettings: 1000,
   // In MB. It also counts unsent responses, and the default of 10 would refuse calls during one
   // large range. The budget of the node limits the responses.
   maxSessionMemory: 1024 * 1024,
@@ -61,16 +70,19 @@ export class GrpcConnection implements CallConnection, Supervised {
   /** Streams and calls that only wait. */
   #lastingCalls = 0;
   #streamLimit = MAX_STREAMS;
-  #isRaisingLimit = false;
+  /** Streams that have begun in this turn of the event loop. */
+  #newStreams = 0;
   /** The client has sent something since the last check. */
   #isTouched = false;
   #silentSince = performance.now();
   #pingedAt: number | null = null;
 
+  /** `bytes`: the socket, or a filter around it. */
   constructor(
     server: ServerState,
     endpoints: ReadonlyMap<string, Endpoint>,
     socket: Socket,
+    bytes: Duplex,
     smallUnread: Set<ServerHttp2Stream>,
   ) {
     this.#smallUnread = smallUnread;
@@ -78,7 +90,8 @@ export class GrpcConnection implements CallConnection, Supervised {
     this.socket = socket;
     this.#hold = server.budget.hold(0);
     this.#endpoints = endpoints;
-    const session = performServerHandshake(socket, SESSION_OPTIONS);
+    const settings = { maxConcurrentStreams: MAX_STREAMS, maxHeaderListSize: server.gate.maxHeaderBytes };
+    const session = performServerHandshake(bytes, { ...SESSION_OPTIONS, settings });
     this.#session = session;
     session.setLocalWindowSize(WINDOW_BYTES);
     session.on('stream', (stream, headers) => this.#takeStream(stream, headers));
@@ -112,16 +125,15 @@ export class GrpcConnection implements CallConnection, Supervised {
   /**
    * A client holds its calls back at the limit of HTTP/2. So the limit grows with the calls that
    * last: else a thousand candidates would keep the leader on their connection from resigning.
+   *
+   * Node.js counts a stream that was reset until the next turn of the event loop. So each of these
+   * calls gets two places, and a client can replace all of them at once.
    */
   #raiseStreamLimit(): void {
-    if (this.#isRaisingLimit || this.#lastingCalls + MAX_STREAMS / 2 <= this.#streamLimit) return;
+    if (2 * this.#lastingCalls + MAX_STREAMS / 2 <= this.#streamLimit) return;
     if (this.#session.closed || this.#session.destroyed) return;
-    this.#isRaisingLimit = true;
-    this.#streamLimit = this.#lastingCalls + MAX_STREAMS;
-    this.#session.settings({ maxConcurrentStreams: this.#streamLimit }, () => {
-      this.#isRaisingLimit = false;
-      this.#raiseStreamLimit();
-    });
+    this.#streamLimit = 2 * this.#lastingCalls + MAX_STREAMS;
+    this.#session.settings({ maxConcurrentStreams: this.#streamLimit });
   }
 
   #addSmall(stream: ServerHttp2Stream): void {
@@ -161,12 +173,24 @@ export class GrpcConnection implements CallConnection, Supervised {
     });
   }
 
+  /**
+   * Limits the work of one turn. Only a client that resets its streams before any answer can begin
+   * so many. Its open streams go on, and it makes further calls on a new connection.
+   */
+  #countStream(): void {
+    if (this.#newStreams++ === 0) setImmediate(() => (this.#newStreams = 0));
+    if (this.#newStreams > this.#streamLimit + MAX_STREAMS) this.stopAccepting();
+  }
+
   #takeStream(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     this.touch();
     stream.on('error', ignore);
+    this.#countStream();
     if (isClosed(stream)) return;
     if (headers[':method'] !== 'POST' || !isGrpcType(headers['content-type'])) {
-      refuseOtherProtocol(stream);
+      // A proxy sends the requests of many clients on one connection, and some of them last.
+      this.holdLasting(stream);
+      this.server.gate.serveStream(stream, headers, this.socket);
       return;
     }
     const path = headers[':path'] ?? '';
@@ -177,6 +201,8 @@ export class GrpcConnection implements CallConnection, Supervised {
       endWithoutResponse(stream, unknownPath(path));
     } else if (Number.isNaN(timeoutMs)) {
       stream.close(constants.NGHTTP2_PROTOCOL_ERROR);
+    } else if (headerBytesOf(headers) > MAX_METADATA_BYTES) {
+      stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
     } else if (encoding !== 'identity') {
       const message = `grpc: Decompressor is not installed for grpc-encoding ${JSON.stringify(encoding)}`;
       endWithoutResponse(stream, new EtcdError('UNIMPLEMENTED', message));
@@ -191,11 +217,6 @@ function unknownPath(path: string): EtcdError {
   const isKnown = Object.values(METHODS).some((spec) => spec.service === service);
   const message = isKnown ? `unknown method ${method} for service ${service}` : `unknown service ${service}`;
   return new EtcdError('UNIMPLEMENTED', message);
-}
-
-/** Answers a request that is not gRPC. Clients that know the code repeat it over HTTP/1.1. */
-function refuseOtherProtocol(stream: ServerHttp2Stream): void {
-  stream.close(constants.NGHTTP2_HTTP_1_1_REQUIRED);
 }
 
 /** A stream closes after an error, which ends its call. */

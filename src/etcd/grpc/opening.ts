@@ -1,9 +1,6 @@
 /**
- * Repairs the first request of a connection from etcd's Go client 3.4.
- *
- * For Status, Defragment and HashKV that client opens a connection of its own, and sends the whole
- * endpoint as `:authority`, such as `http://host:2379`. Node.js resets such a request, and has no
- * option to accept it. So the two slashes are replaced before Node.js reads the connection.
+ * Reads the first request of a connection from etcd's Go client, to learn whether its `:authority`
+ * needs repair (authority.ts). The client keeps one authority for a connection.
  *
  * The client sends no request before it has the SETTINGS of the server. So this file sends SETTINGS
  * too, and removes their acknowledgement, which Node.js does not expect. Connections of other
@@ -12,13 +9,12 @@
 import { Buffer } from 'node:buffer';
 import { getPackedSettings } from 'node:http2';
 import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 
 import { ReceivedBytes } from '../serving/received-bytes.ts';
+import { AuthorityFilter, HEAD_BYTES, HEADERS, PREFACE_BYTES, repairAuthority } from './authority.ts';
 import { MAX_STREAMS } from './grpc-connection.ts';
 
-const PREFACE_BYTES = 24;
-const FRAME_HEAD_BYTES = 9;
-const HEADERS = 1;
 const SETTINGS = 4;
 const PING = 6;
 
@@ -35,25 +31,18 @@ const MAX_BYTES = 128 * 1024;
 /** Time after which a client without a request gets its connection all the same. */
 const TIMEOUT_MS = 10_000;
 
-/** In HPACK, this byte begins a literal value of `:authority`. Its length follows. */
-const AUTHORITY = 0x41;
-
 /**
- * First bytes of `http://` and `https://` in the Huffman code of HPACK, and the bits that turn each
- * slash into a `6`. The length stays, so the header tables of both sides stay in step.
+ * Calls `ready` with the paused socket, or with a filter around it, once Node.js can take over.
+ * Closes a socket that stalls.
  */
-const SCHEMES = [
-  { code: Buffer.from('9d29aee30c', 'hex'), bits: [32, 38] },
-  { code: Buffer.from('9d29ad1718', 'hex'), bits: [37, 43] },
-] as const;
-
-/** Calls `ready` once Node.js can take over the paused socket. Closes a socket that stalls. */
-export function repairOpening(socket: Socket, ready: () => void): void {
+export function repairOpening(socket: Socket, ready: (bytes: Duplex) => void): void {
   const received = new ReceivedBytes();
   /** Start of the next frame. */
   let position = PREFACE_BYTES;
   let ackAt: number | null = null;
   let isAnswerDue = false;
+  /** Null until the first request, which may come long after the connection is handed over. */
+  let needsRepair: boolean | null = null;
   let isWriting = false;
 
   const stop = (): void => {
@@ -64,24 +53,25 @@ export function repairOpening(socket: Socket, ready: () => void): void {
     stop();
     const bytes = received.take(received.length);
     socket.unshift(
-      ackAt === null ? bytes : Buffer.concat([bytes.subarray(0, ackAt), bytes.subarray(ackAt + FRAME_HEAD_BYTES)]),
+      ackAt === null ? bytes : Buffer.concat([bytes.subarray(0, ackAt), bytes.subarray(ackAt + HEAD_BYTES)]),
     );
-    ready();
+    ready(needsRepair === false ? socket : new AuthorityFilter(socket));
   };
   const read = (chunk: Buffer): void => {
     received.push(chunk);
     const { bytes, length } = received;
-    while (position + FRAME_HEAD_BYTES <= length) {
-      const head = bytes.subarray(position, position + FRAME_HEAD_BYTES);
-      const end = position + FRAME_HEAD_BYTES + head.readUIntBE(0, 3);
+    while (position + HEAD_BYTES <= length) {
+      const head = bytes.subarray(position, position + HEAD_BYTES);
+      const end = position + HEAD_BYTES + head.readUIntBE(0, 3);
       if (position === PREFACE_BYTES && !head.equals(EMPTY_SETTINGS)) {
+        needsRepair = false;
         handOver();
         return;
       }
       if (end > length) break;
       if (position === PREFACE_BYTES) sendSettings();
       if (head.equals(SETTINGS_ACK)) ackAt ??= position;
-      if (head[3] === HEADERS) repairAuthority(bytes.subarray(position + FRAME_HEAD_BYTES, end));
+      if (head[3] === HEADERS) needsRepair ??= repairAuthority(bytes.subarray(position, end));
       isAnswerDue ||= head[3] === HEADERS || head[3] === PING;
       position = end;
     }
@@ -102,12 +92,4 @@ export function repairOpening(socket: Socket, ready: () => void): void {
   };
   const timer = setTimeout(() => decide(true), TIMEOUT_MS);
   socket.on('data', read).on('close', stop).resume();
-}
-
-function repairAuthority(block: Buffer): void {
-  for (const { code, bits } of SCHEMES) {
-    const at = block.indexOf(code);
-    if (at < 2 || block[at - 2] !== AUTHORITY) continue;
-    for (const bit of bits) block[at + (bit >> 3)]! |= 0x80 >> (bit & 7);
-  }
 }

@@ -8,7 +8,7 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 
-import type { Applicant } from '../../api/api-gate.ts';
+import { headerBytesOf, type Applicant } from '../../api/api-gate.ts';
 import type { Connection } from '../connection.ts';
 import type { RouteRules } from '../request/route-rules.ts';
 import type { Demand, Pool } from './pool.ts';
@@ -175,7 +175,8 @@ export class Admission {
       timer: setTimeout(() => this.#settle(false), this.#applicant.maxWaitMs).unref(),
       settle: (isGranted) => this.#settle(isGranted),
     });
-    if (pool.enqueue(wait, amount, REQUEST_BYTES + sizeOf(this.#headers) + this.#applicant.heldBytes)) return false;
+    if (pool.enqueue(wait, amount, REQUEST_BYTES + headerBytesOf(this.#headers) + this.#applicant.heldBytes))
+      return false;
     this.#withdraw();
     throw this.#limiter.shed(this.#limiter.reasonOf(pool, this.#lane!));
   }
@@ -221,10 +222,4 @@ export class Admission {
     if (isInflight) this.#limiter.inflightRequests++;
     else this.#limiter.requestEnded();
   }
-}
-
-function sizeOf(headers: IncomingHttpHeaders): number {
-  let bytes = 0;
-  for (const name in headers) bytes += name.length + String(headers[name]).length;
-  return bytes;
 }

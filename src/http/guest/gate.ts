@@ -12,6 +12,7 @@ import type { Span } from '../../tracing.ts';
 import { Admission } from '../admission/admission.ts';
 import { connectionOf } from '../connection.ts';
 import type { RouteMetrics } from '../metrics.ts';
+import { maxHeaderBytes } from '../options.ts';
 import { enterShare, leaveShare } from '../request/caller-share.ts';
 import { originOf, recordRefusal } from '../request/request-audit.ts';
 import { endSpan, startSpan } from '../request/request-span.ts';
@@ -25,7 +26,7 @@ import { PlaceCounts } from './place-counts.ts';
  */
 const MAX_OPEN_REQUESTS = 200;
 
-export function createGate(context: ServerContext): ApiGate {
+export function createGate(context: ServerContext, serveStream: ApiGate['serveStream']): ApiGate {
   const { node, access, audit, logger, httpTokens, options, streams } = context;
   const [taking, renewing, waiters, watches] = [
     new PlaceCounts(),
@@ -45,6 +46,8 @@ export function createGate(context: ServerContext): ApiGate {
       tokenCheckMs: streams.limits.heartbeatMs,
       checkMs: options.timeoutCheckMs ?? 1000,
     },
+    maxHeaderBytes: maxHeaderBytes(node.limits),
+    serveStream,
     route: (rules) => {
       const route = routeOf(context, rules, { streams: rules.isUnlimited ? renewing : taking, waiters, watches });
       return { enter: (request) => new Pass(context, route, request) };

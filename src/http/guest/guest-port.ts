@@ -2,13 +2,14 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 
-import type { Guest, GuestOptions } from '../../api/api-gate.ts';
+import type { ApiGate, Guest, GuestOptions } from '../../api/api-gate.ts';
 import { answerClientError } from '../client-error.ts';
 import { connectionOf } from '../connection.ts';
 import { headersTimeoutOf } from '../options.ts';
 import type { ServerContext } from '../server-context.ts';
 import { createGate } from './gate.ts';
 import { Splitter } from './splitter.ts';
+import { StreamSocket } from './stream-socket.ts';
 
 const TIMED_OUT = Object.assign(new Error('no request has arrived'), { code: 'ERR_HTTP_REQUEST_TIMEOUT' });
 
@@ -16,6 +17,7 @@ export class GuestPort {
   readonly #context: ServerContext;
   readonly #options: GuestOptions;
   readonly #splitter: Splitter;
+  readonly #serveStream: ApiGate['serveStream'];
   /** Connections that speak HTTP/2. */
   readonly #sockets = new Set<Socket>();
   #loading: Promise<Guest> | null = null;
@@ -27,6 +29,10 @@ export class GuestPort {
     this.#options = options;
     const [serveHttp] = server.listeners('connection') as [(this: Server, socket: Socket) => void];
     server.off('connection', serveHttp);
+    this.#serveStream = (stream, headers, carrier) => {
+      const socket = new StreamSocket(stream, headers, carrier).asSocket();
+      if (context.limiter.connections.add(socket)) serveHttp.call(server, socket);
+    };
     this.#splitter = new Splitter(
       {
         http1: (socket, first) => {
@@ -86,7 +92,7 @@ export class GuestPort {
       use(this.#guest);
       return;
     }
-    this.#loading ??= this.#options.load(createGate(this.#context));
+    this.#loading ??= this.#options.load(createGate(this.#context, this.#serveStream));
     this.#loading
       .then((guest) => {
         this.#guest = guest;

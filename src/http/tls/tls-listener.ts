@@ -21,12 +21,11 @@ const READ_EVERY_MS = 10_000;
 const WARN_BEFORE_MS = 21 * DAY_MS;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 
-/** HTTP/1.1 comes first: curl and browsers offer both, and only gRPC is served over HTTP/2. */
-const PROTOCOLS = ['http/1.1', 'h2'];
-
 export interface TlsListenerOptions extends TlsOptions {
   readonly logger: Logger | null;
   readonly connections: ConnectionTable;
+  /** Returns the protocols for ALPN, the preferred one first. */
+  readonly protocols: () => readonly string[];
   /** Called after the certificate or the authorities were replaced. */
   readonly reloaded?: () => void;
   /** Interval at which the files are read. Default 10,000 ms. */
@@ -65,7 +64,7 @@ export class TlsListener {
       {
         ...this.#pair,
         ...verification,
-        ALPNProtocols: PROTOCOLS,
+        ALPNCallback: ({ protocols }) => options.protocols().find((protocol) => protocols.includes(protocol)),
         handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
         noDelay: true,
       },

@@ -27,7 +27,7 @@ export function http2Frame(type: number, flags: number, stream: number, payload:
 export const OPENING = Buffer.concat([PREFACE, http2Frame(TYPE.settings, 0, 0, Buffer.of(0, 2, 0, 0, 0, 0))]);
 
 /** Returns the headers of a call in HPACK. `authority`: its encoded length and value. */
-export function callHeaders(stream: number, path: string, authority = Buffer.of(1, 0x61)): Buffer {
+export function callHeaders(stream: number, path: string, authority: Buffer = Buffer.of(1, 0x61)): Buffer {
   const text = (value: string): Buffer => Buffer.concat([Buffer.of(value.length), Buffer.from(value)]);
   const fields = [
     Buffer.of(0x83, 0x86, 0x04),

@@ -44,7 +44,6 @@ test.each([
   ['an unknown service', KEY, { ':path': '/constructor' }, 12, 'unknown service constructor'],
   ['a deadline in the past', KEY, { 'grpc-timeout': '0n' }, 4, 'context deadline exceeded'],
   ['a malformed deadline', KEY, { 'grpc-timeout': 'soon' }, 'reset 1', ''],
-  ['another content type', KEY, { 'content-type': 'text/plain' }, 'reset 13', ''],
 ])('a call with %s is refused, and the connection stays', async (_, bytes, headers, status, text) => {
   const { call, untilIdle } = await serveEtcd();
   expect(await call('Range', bytes, headers)).toEqual({ status, message: expect.stringContaining(text) });

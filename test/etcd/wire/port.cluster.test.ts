@@ -170,8 +170,6 @@ test('a client that never acknowledges the SETTINGS cannot fill the memory', asy
 
 test('headers above 16 KiB are refused', async () => {
   const { call } = await serveEtcd();
-  // Until the client has acknowledged the SETTINGS, Node.js allows 64 KiB.
-  await call('Range', KEY);
   expect((await call('Range', KEY, { large: 'x'.repeat(17_000) })).status).toMatch(/^reset/u);
 });
 

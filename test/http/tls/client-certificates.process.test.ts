@@ -69,6 +69,11 @@ async function serve(options: ServeOptions = {}) {
       if (!answer.startsWith('200')) return answer === REFUSED ? answer : Number.parseInt(answer);
       return (JSON.parse(answer.slice(4)) as { principal: unknown }).principal;
     },
+    /** Resolves with the principal of a request of the HTTP API over HTTP/2. */
+    async principalOverHttp2(client: Issued): Promise<unknown> {
+      const stream = connect(url, as(client)).request({ ':path': '/v1/access/me' });
+      return (JSON.parse(await text(stream)) as { principal: unknown }).principal;
+    },
     grpcPut(client: Issued | null, key: string, headers = {}) {
       const request = Buffer.from(encode('PutRequest', { key: Buffer.from(key) }, 5));
       request.writeUInt32BE(request.length - 5, 1);
@@ -101,7 +106,7 @@ describe.runIf(missing === null)('client certificates', () => {
   });
 
   test('the common name is the principal in all APIs, and in the audit log', async () => {
-    const { authority, access, send, grpcPut, auditLog } = await serve();
+    const { authority, access, send, grpcPut, principalOverHttp2, auditLog } = await serve();
     const alice = authority.issue('alice');
     expect(await grpcPut(alice, 'b/1')).toMatchObject({ status: 0 });
     await access.apply(POLICY);
@@ -109,6 +114,7 @@ describe.runIf(missing === null)('client certificates', () => {
     expect(await send(alice, 'GET /v1/kv/b/1')).toMatch(/^403.*alice may not read b\/1/u);
     expect(await send(alice, 'POST /v3/kv/range', `{"key":"${btoa('a/1')}"}`)).toMatch(/^200.*"count":"1"/u);
     expect(await send(alice, 'POST /v3/kv/range', `{"key":"${btoa('b/1')}"}`)).toMatch(/^403.*permission denied/u);
+    expect(await principalOverHttp2(alice)).toBe('alice');
     expect(await grpcPut(alice, 'a/2')).toMatchObject({ status: 0 });
     expect(await grpcPut(alice, 'b/2')).toEqual({ status: 7, message: 'etcdserver: permission denied' });
     expect(await grpcPut(authority.issue('mallory'), 'a/2')).toMatchObject({ status: 7 });
