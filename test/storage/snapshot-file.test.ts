@@ -1,8 +1,11 @@
+import { gzipSync, zstdCompressSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import type { SnapshotHeader } from '../../src/storage/snapshot-file/snapshot-format.ts';
 import { SnapshotReader } from '../../src/storage/snapshot-file/snapshot-reader.ts';
 import { snapshotFile } from '../../src/storage/snapshot-file/snapshot-writer.ts';
 import type { StateRecord, StateSnapshot } from '../../src/storage/types.ts';
+import { writeBolt } from '../../src/etcd/bolt/bolt-writer.ts';
+import { bytesOf } from '../etcd/bolt/memory-files.ts';
 
 const HEADER: SnapshotHeader = {
   clusterId: '4711',
@@ -56,6 +59,19 @@ describe('a snapshot file', () => {
     const { header, records } = await readAll(await fileOf(RECORDS), size);
     expect(header).toEqual(HEADER);
     expect(plain(records)).toEqual(plain(RECORDS));
+  });
+
+  test.each([1, 100_000])('is told from compressed files and from etcd, in pieces of %i bytes', async (size) => {
+    const file = await fileOf(RECORDS);
+    const ofEtcd = await bytesOf(await writeBolt([{ name: 'key', entries: () => [] }]));
+    for (const [other, advice] of [
+      [gzipSync(file), 'gzip: unpack it'],
+      [zstdCompressSync(file), 'zstd: unpack it'],
+      [ofEtcd, 'etcd cannot be read from a pipe'],
+    ] as const) {
+      const refusal = { code: 'ERR_INVALID_ARGUMENT', message: expect.stringContaining(advice) };
+      await expect(readAll(other, size)).rejects.toMatchObject(refusal);
+    }
   });
 
   test('may have no records', async () => {

@@ -35,7 +35,7 @@ export async function readEtcdSnapshot(source: ByteSource): Promise<EtcdSnapshot
   let revision = Math.max(1, compactedRevision);
   let versionCount = 0;
   for await (const entries of reader.entries(BUCKET.versions)) {
-    for (const version of entries.map(versionOf)) {
+    for (const version of versionsOf(entries, compactedRevision)) {
       revision = Math.max(revision, version.revision);
       if (version.key !== '') versionCount++;
     }
@@ -46,7 +46,7 @@ export async function readEtcdSnapshot(source: ByteSource): Promise<EtcdSnapshot
     versionCount,
     hasChecksum: reader.hasChecksum,
     isOfKvorum: await isOfKvorum(reader),
-    versions: () => readVersions(reader),
+    versions: () => readVersions(reader, compactedRevision),
     leases: await mapBucket(reader, BUCKET.leases, leaseOf),
     ...(await readAuth(reader)),
   };
@@ -60,12 +60,15 @@ async function isOfKvorum(reader: BoltReader): Promise<boolean> {
 }
 
 /** The empty key only marks a revision: see etcd-export.ts. */
-async function* readVersions(reader: BoltReader): AsyncGenerator<readonly StoredVersion[], void, undefined> {
+async function* readVersions(
+  reader: BoltReader,
+  compactedRevision: number,
+): AsyncGenerator<readonly StoredVersion[], void, undefined> {
   let revision = 0;
   let subOperation = 0;
   for await (const entries of reader.entries(BUCKET.versions)) {
     const versions: StoredVersion[] = [];
-    for (const version of entries.map(versionOf)) {
+    for (const version of versionsOf(entries, compactedRevision)) {
       if (version.key === '') continue;
       subOperation = version.revision === revision ? subOperation + 1 : 0;
       revision = version.revision;
@@ -73,6 +76,16 @@ async function* readVersions(reader: BoltReader): AsyncGenerator<readonly Stored
     }
     yield versions;
   }
+}
+
+/**
+ * `etcdutl snapshot restore --bump-revision` leaves an entry without a value at the revision that
+ * it marks as compacted. No compaction removes that entry.
+ */
+function versionsOf(entries: readonly BoltEntry[], compactedRevision: number): Omit<StoredVersion, 'subOperation'>[] {
+  return entries
+    .filter(({ key, value }) => value.length > 0 || decodeRevision(key).revision > compactedRevision)
+    .map(versionOf);
 }
 
 function versionOf(entry: BoltEntry): Omit<StoredVersion, 'subOperation'> {

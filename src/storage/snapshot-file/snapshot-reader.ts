@@ -8,6 +8,7 @@
  */
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
+import { KvorumError } from '../../errors.ts';
 import type { StateRecord } from '../types.ts';
 import {
   COUNT_BYTES,
@@ -25,6 +26,14 @@ import type { SnapshotHeader } from './snapshot-format.ts';
 
 const LF = 10;
 
+/** Files that are easily taken for a snapshot: the bytes that tell them, and what to do. */
+const OTHER_FORMATS = [
+  { at: 0, hex: '1f8b08', advice: 'the file is compressed with gzip: unpack it first' },
+  { at: 0, hex: '28b52ffd', advice: 'the file is compressed with zstd: unpack it first' },
+  { at: 16, hex: 'edda0ced', advice: 'a snapshot of etcd cannot be read from a pipe: save it as a file first' },
+];
+const START_BYTES = 20;
+
 export class SnapshotReader {
   readonly header: SnapshotHeader;
   readonly #input: Input;
@@ -36,11 +45,14 @@ export class SnapshotReader {
   }
 
   /**
-   * Reads the header. Rejects with ERR_CORRUPT (`details.offset`), ERR_DATA_VERSION, or the error
-   * of `source`.
+   * Reads the header. Rejects with ERR_CORRUPT (`details.offset`), ERR_DATA_VERSION,
+   * ERR_INVALID_ARGUMENT for a file of another format, or the error of `source`.
    */
   static async open(source: AsyncIterable<Uint8Array>): Promise<SnapshotReader> {
     const input = new Input(source);
+    const start = await input.peek(START_BYTES);
+    const other = OTHER_FORMATS.find(({ at, hex }) => start.toString('hex', at).startsWith(hex));
+    if (other !== undefined) throw new KvorumError('ERR_INVALID_ARGUMENT', other.advice);
     const line = await input.line();
     if (line === null || !isHeader(line)) throw damagedAt(0, 'it does not begin as a snapshot of Kvorum does');
     const checksum = (await input.take(4, 0)).readUInt32LE();
@@ -116,6 +128,14 @@ class Input {
     this.offset += length;
     this.#hash.update(taken);
     return taken;
+  }
+
+  /** Returns up to `length` bytes, and leaves them to be taken. */
+  async peek(length: number): Promise<Buffer> {
+    while (this.#bufferedBytes < length) if (!(await this.#read())) break;
+    const joined = this.#join();
+    this.#keep(joined);
+    return joined.subarray(0, length);
   }
 
   /** Returns the first line with its end; null if it is longer than any header. */
