@@ -189,6 +189,13 @@ const OPTIONS = {
     fallback: undefined,
     shown: 'none',
   }),
+  watchProgress: option({
+    flags: '--watch-progress <duration>',
+    description: "interval at which a quiet watch of etcd's API gets the current revision, if it asks for progress",
+    parse: duration(100, 86_400_000),
+    fallback: undefined,
+    shown: '5s',
+  }),
   drainTimeout: option({
     flags: '--drain-timeout <duration>',
     description: 'time for running requests to finish when the node stops',
@@ -233,7 +240,7 @@ const OPTIONS = {
     1024 ** 4,
   ),
   maxKeyBytes: limit('--max-key-bytes <size>', 'largest key', '4KiB', 1, 65_536),
-  maxValueBytes: limit('--max-value-bytes <size>', 'largest value', '1MiB', 1, 8 * 1024 ** 2),
+  maxValueBytes: limit('--max-value-bytes <size>', 'largest value', '1536KiB', 1, 8 * 1024 ** 2),
   maxUncommittedBytes: limit(
     '--max-uncommitted-bytes <size>',
     'writes that are proposed but not committed',
@@ -538,6 +545,7 @@ function httpOptions(values: StartValues, tls: HttpOptions['tls'], token: HttpOp
       cells: values.cells,
       console: values.console === undefined ? undefined : values.console === 'on',
       maxInflightRequests: values.maxInflightRequests,
+      watchProgressMs: values.watchProgress,
     }),
   };
 }

@@ -52,6 +52,8 @@ export interface GateTiming {
   readonly stallMs: number;
   /** Interval at which the token of a stream is checked again. */
   readonly tokenCheckMs: number;
+  /** Interval at which a quiet watch gets progress. */
+  readonly progressMs: number;
   /** Interval of the checks of these limits. */
   readonly checkMs: number;
 }

@@ -126,6 +126,8 @@ export interface HttpOptions {
    * their readiness, without a token, and the web console shows it. Default: none.
    */
   readonly cells?: readonly (readonly string[])[] | undefined;
+  /** Interval of `progress_notify` for the watches of etcd's API. Default 5000 ms. */
+  readonly watchProgressMs?: number | undefined;
   /** Also serves the API over HTTPS. Default: HTTP only. */
   readonly tls?: TlsOptions | undefined;
   /** With `tls`: also serves plain HTTP at `host` and `port`. Default true. */
@@ -261,7 +263,7 @@ export interface StoreOptions extends StoreSettings {
 export interface Limits {
   /** Bytes of a key. Default 4 KiB. */
   readonly maxKeyBytes: number;
-  /** Bytes of a value. Default 1 MiB. */
+  /** Bytes of a value. Default 1.5 MiB. */
   readonly maxValueBytes: number;
   /** Bytes of proposals that are not yet committed. Default 64 MiB. */
   readonly maxUncommittedBytes: number;

@@ -1,4 +1,5 @@
 /** State of a member's own replica, cheap enough to read for each request. */
+import type { ByteKey } from '../kv/types.ts';
 
 export interface ReplicaStatus {
   /** Id of the leader; null if this member knows none. */
@@ -7,8 +8,12 @@ export interface ReplicaStatus {
   readonly appliedIndex: number;
   /** Bytes of keys, values and history that count towards the quota. */
   readonly bytes: number;
+  /** Limit on `bytes`; 0 for none. */
+  readonly quotaBytes: number;
   /** The quota has no room for the largest value, and less than 5 % of it is free. */
   readonly isFull: boolean;
+  /** Returns the keys that the compacted revision has deleted; null if they are not known. */
+  readonly deletedAt: (revision: number) => readonly ByteKey[] | null;
 }
 
 /** Reasons why a member cannot follow its cluster, as in `kvorum_replica_stalled`. */

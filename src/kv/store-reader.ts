@@ -318,6 +318,11 @@ export class StoreReader {
     return alive(this.history.before(change))?.size ?? null;
   }
 
+  /** Returns the keys that the compacted revision has deleted; null if they are not known. */
+  deletedAt(revision: number): readonly ByteKey[] | null {
+    return this.history.deletedAt(revision);
+  }
+
   #checkChanges(revision: number): void {
     if (revision > this.lastRevision) throw new KvorumError(...futureRevision(revision, this.lastRevision));
     this.checkNotLost(revision - 1);

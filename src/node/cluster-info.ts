@@ -63,6 +63,8 @@ export function describeReplica(replica: Replica, { maxValueBytes }: Limits): Re
     commitIndex: replica.core.status().commit,
     appliedIndex,
     bytes: kv.bytes,
+    quotaBytes,
+    deletedAt: (revision) => kv.deletedAt(revision),
     isFull: quotaBytes > 0 && quotaBytes - kv.bytes < Math.min(maxValueBytes, quotaBytes / 20),
   };
 }

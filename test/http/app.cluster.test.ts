@@ -125,12 +125,23 @@ test('probes', async () => {
   expect(unready.headers['content-type']).toBe('text/plain; charset=utf-8');
   expect(unready.text).toContain('[-]leader failed: no leader is known\n');
   expect(unready.text).toContain('readyz check failed\n');
+  const ofEtcd = {
+    '/livez?exclude=NOSPACE&exclude=serializable_read': 200,
+    '/livez/serializable_read': 200,
+    '/readyz?exclude=data_corruption&exclude=linearizable_read': 200,
+    '/readyz?exclude=serializable_read': 503,
+    '/readyz/serializable_read?verbose': 200,
+    '/readyz/linearizable_read': 503,
+    '/readyz/constructor': 404,
+  };
+  for (const [target, status] of Object.entries(ofEtcd)) expect((await send(target)).status, target).toBe(status);
   expect((await send('/v1/cluster')).json['leader']).toBeNull();
   node.fail(new Error('disk is gone'));
   await sleep(0);
   const dead = await send('/livez');
   expect([dead.status, dead.text]).toEqual([503, '[-]node failed: stopped: disk is gone\nlivez check failed\n']);
   expect((await send('/readyz')).text).toContain('[-]node failed');
+  expect((await send('/livez?exclude=serializable_read&exclude=node')).status).toBe(503);
 });
 
 test('a token guards everything but probes and documents', async () => {

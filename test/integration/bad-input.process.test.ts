@@ -57,7 +57,7 @@ describe('over HTTP', () => {
     }
     expect(await raw('/v1/kv/a?keyEncoding=hex')).toEqual([400, 'ERR_INVALID_ARGUMENT']);
 
-    const limit = 1024 * 1024;
+    const limit = 1536 * 1024;
     expect((await api.put('large', new Uint8Array(limit))).status).toBe(200);
     const tooLarge = await api.put('large', new Uint8Array(limit + 1));
     expect([...summary(tooLarge), problem(tooLarge)['limit']]).toEqual([413, 'ERR_TOO_LARGE', limit]);

@@ -9,7 +9,7 @@ describe('resolveOptions', () => {
     const resolved = resolveOptions({});
     expect(resolved).toMatchObject({ name: 'n1', listen: null, secret: null, http: null });
     expect(resolved.initialCluster).toEqual({ n1: '127.0.0.1:0' });
-    expect(resolved.limits.maxValueBytes).toBe(1024 * 1024);
+    expect(resolved.limits.maxValueBytes).toBe(1536 * 1024);
   });
 
   it("listens on this node's own address in the initial cluster", () => {

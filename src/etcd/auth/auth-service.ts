@@ -17,21 +17,29 @@ export const authService: Service = (gate) => {
     Authenticate: (request, call) => authenticate(gate, request, call),
     AuthEnable: (_, call) => change(call, { change: 'AuthEnable' }, edits.enable),
     AuthDisable: (_, call) => change(call, { change: 'AuthDisable' }, edits.disable),
+    AuthStatus: async (_, call) => {
+      const access = accessIn(gate);
+      await access.refresh(optionsOf(call));
+      // Refuses a token that has ended. Any caller can learn the rest by trying.
+      access.check([]);
+      const enabled = (access.policy() ?? OPEN_POLICY).open !== true;
+      return { header: call.header(), enabled, authRevision: Math.max(1, access.revision) };
+    },
 
-    UserAdd: ({ name, password, options }, call) =>
+    UserAdd: ({ name, options, ...given }, call) =>
       edit(gate, call, {
         subject: { change: 'UserAdd', name },
         apply: (policy) => edits.addUser(policy, name),
-        ...(options?.noPassword !== true && { password: { name, text: password } }),
+        ...(options?.noPassword !== true && { password: { name, text: plainPassword(given) } }),
       }),
-    UserChangePassword: ({ name, password }, call) =>
+    UserChangePassword: ({ name, ...given }, call) =>
       edit(gate, call, {
         subject: { change: 'UserChangePassword', name },
         apply: (policy) => {
           edits.userOf(policy, name);
           return policy;
         },
-        password: { name, text: password },
+        password: { name, text: plainPassword(given) },
       }),
     UserDelete: ({ name }, call) =>
       change(call, { change: 'UserDelete', name }, (policy) => edits.deleteUser(policy, name)),
@@ -96,6 +104,12 @@ async function authenticate(
   } catch (error) {
     throw KvorumError.is(error, 'ERR_FORBIDDEN') ? etcdError('authFailed', { cause: error }) : withAdvice(error);
   }
+}
+
+/** Ignoring a hash would set the empty password. */
+function plainPassword({ password, hashedPassword }: { password: string; hashedPassword: string }): string {
+  if (hashedPassword === '') return password;
+  throw new EtcdError('UNIMPLEMENTED', 'kvorum: bcrypt hashes cannot be checked: send the password itself');
 }
 
 async function edit(gate: ApiGate, call: Call, change: PolicyEdit): Promise<{ header: Message<'ResponseHeader'> }> {

@@ -5,6 +5,7 @@ import { takesSnapshots, type StoreContent } from '../../api/snapshot.ts';
 import { needRole } from '../../machine/access/needs.ts';
 import { EtcdError } from '../errors.ts';
 import type { ResponseOf, Service, StreamCall } from '../handler.ts';
+import { CLUSTER_VERSION } from '../version.ts';
 import { writeEtcdDatabase } from './etcd-export.ts';
 
 /** Size of the part of the file in one message, as in etcd. */
@@ -45,8 +46,8 @@ async function sendDatabase(
       if (access?.permits(ADMIN) === false) access.check(ADMIN);
       const blob = part.subarray(at, at + BLOB_BYTES);
       remainingBytes -= blob.length;
-      if (!call.send({ remainingBytes, blob })) await call.drained();
+      if (!call.send({ remainingBytes, blob, version: CLUSTER_VERSION })) await call.drained();
     }
   }
-  call.send({ remainingBytes: 0, blob: hash.digest() });
+  call.send({ remainingBytes: 0, blob: hash.digest(), version: CLUSTER_VERSION });
 }

@@ -1,11 +1,17 @@
 /** Cluster service: lists, removes and promotes members. Agents are no members of etcd's kind. */
 import type { KvorumNode, MemberInfo } from '../../api/kvorum-node.ts';
+import { runAs } from '../../node/platform/caller.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { Call, Service } from '../handler.ts';
 import type { MessageInit } from '../messages.ts';
 
 export const clusterService: Service = () => ({
-  MemberList: (_, call) => memberList(call),
+  async MemberList({ linearizable }, call) {
+    const { node, timeoutMs } = call;
+    // The range is empty, so the caller needs no permission for it.
+    if (linearizable) await runAs(null, () => node.list({ start: '\0', end: '\0', countOnly: true, timeoutMs }));
+    return memberList(call);
+  },
 
   async MemberRemove({ ID }, call) {
     const member = findMember(call.node, ID);

@@ -16,6 +16,7 @@ export const hashService: Service = () => ({
     });
     // etcd refuses the compacted revision itself, and reports -1 before the first compaction.
     if (upTo > 0 && upTo === compactedRevision) throw etcdError('compacted');
-    return { header: call.header(revision), hash, compactRevision: compactedRevision === 0 ? -1 : compactedRevision };
+    const compactRevision = compactedRevision === 0 ? -1 : compactedRevision;
+    return { header: call.header(revision), hash, compactRevision, hashRevision: upTo > 0 ? upTo : revision };
   },
 });

@@ -2,7 +2,7 @@
 import { replicaStatusOf } from '../../api/replica-status.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { Call, ResponseOf, Service } from '../handler.ts';
-import { SERVER_VERSION } from '../version.ts';
+import { CLUSTER_VERSION, SERVER_VERSION } from '../version.ts';
 import { membersOf } from './cluster.ts';
 
 export const maintenanceService: Service = ({ access }) => ({
@@ -16,20 +16,29 @@ export const maintenanceService: Service = ({ access }) => ({
     return {};
   },
 
-  Alarm({ action, alarm }, { node }) {
+  Alarm({ action, alarm }, call) {
+    const { node } = call;
     if (action === 'ACTIVATE') {
       throw new EtcdError('UNIMPLEMENTED', 'kvorum: alarms follow from the state of the store, and cannot be raised');
     }
     // Disarming has no effect: the alarm ends when deletions and compaction have made room.
     const isListed = action === 'GET' && (alarm === 'NONE' || alarm === 'NOSPACE');
     const isFull = replicaStatusOf(node)?.isFull === true;
-    return { alarms: isListed && isFull ? [{ memberID: BigInt(node.id), alarm: 'NOSPACE' }] : [] };
+    return {
+      header: call.header(),
+      alarms: isListed && isFull ? [{ memberID: BigInt(node.id), alarm: 'NOSPACE' }] : [],
+    };
   },
 
   /** Has no effect, because LevelDB compacts by itself. */
   Defragment() {
     access?.check([{ role: 'operate' }]);
     return {};
+  },
+
+  Downgrade() {
+    const advice = 'to go back to an earlier version of Kvorum, see "Upgrades" in docs/operations.md';
+    throw new EtcdError('UNIMPLEMENTED', `kvorum: the version of etcd's API cannot be lowered: ${advice}`);
   },
 
   Check({ service }, { node }) {
@@ -57,5 +66,8 @@ function status(call: Call): ResponseOf<'Status'> {
     raftTerm: term,
     errors,
     isLearner: members.find(({ id }) => id === node.id)?.role === 'learner',
+    storageVersion: CLUSTER_VERSION,
+    dbSizeQuota: replica?.quotaBytes,
+    downgradeInfo: {},
   };
 }

@@ -1,5 +1,6 @@
 /** Opens the node's watch for a create request, with etcd's rules for the first revision. */
 import type { Watch, WatchEvent, WatchOptions } from '../../api/coordination.ts';
+import { replicaStatusOf } from '../../api/replica-status.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KeyRange, KvEntry } from '../../kv/types.ts';
 import { lazily } from '../../node/api/watch/long-batch.ts';
@@ -9,6 +10,8 @@ import type { Call } from '../handler.ts';
 import type { Message } from '../messages.ts';
 import { bytesOf, clamp, isSingleKey, spanOf } from './key-values.ts';
 import { rangeStep, readRange } from './range-reader.ts';
+
+const DELETED = { value: new Uint8Array(0), createRevision: 0, version: 0, lease: null, contentType: null };
 
 export interface OpenedWatch {
   /** Null if the start revision is compacted. */
@@ -81,7 +84,8 @@ async function openNow({ node, timeoutMs }: Call, options: WatchOptions): Promis
 
 /**
  * A watch of etcd can start at the compacted revision itself, and one of the node only after it.
- * The keys at that revision tell its puts. Its deletions and previous values are lost, as in etcd.
+ * The keys at that revision tell its puts, and a member remembers its deletions. Its previous
+ * values are lost, as in etcd. If the deletions are not known, the watch is refused as compacted.
  */
 async function openAt(call: Call, range: KeyRange, options: WatchOptions, from: number): Promise<OpenedWatch> {
   try {
@@ -89,11 +93,17 @@ async function openAt(call: Call, range: KeyRange, options: WatchOptions, from: 
   } catch (error) {
     if (compactRevisionOf(error) !== from) throw error;
   }
+  const deleted = options.filter === 'put' ? [] : (replicaStatusOf(call.node)?.deletedAt(from) ?? null);
+  // Some clients resume at the revision of a refusal, so that must be a later one.
+  if (deleted === null) return { watch: null, compactRevision: from + 1, firstEvents: [] };
+  const deletions = deleted
+    .filter((key) => key >= range.start && (range.end === null || key < range.end))
+    .map((key): WatchEvent => ({ type: 'delete', entry: { ...DELETED, key, modRevision: from } }));
   const step = rangeStep(range, { revision: from, minModRevision: from });
   const entries = options.filter === 'delete' ? [] : (await readRange(call, step, 'stale')).entries;
   return {
     watch: await call.node.watch({ ...options, from: from + 1 }),
     compactRevision: 0,
-    firstEvents: entries.map((entry) => ({ type: 'put', entry: entry as KvEntry })),
+    firstEvents: [...deletions, ...entries.map((entry): WatchEvent => ({ type: 'put', entry: entry as KvEntry }))],
   };
 }

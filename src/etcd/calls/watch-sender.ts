@@ -26,8 +26,8 @@ const RESPONSE_WEIGHT = 256 * 1024;
 const RESPONSE_REVISIONS = 1000;
 /** Longest step of a stream. Its weight does not cover the revisions that a watch passes over. */
 const SLICE_MS = 5;
-/** Interval of `progress_notify`, as in etcd. */
-const PROGRESS_MS = 10 * 60_000;
+/** Limit on the responses for `progress_notify` in one step, which then takes about 1 ms. */
+const PROGRESS_PER_STEP = 128;
 /** Interval at which a progress request checks whether this node has caught up. */
 const PROGRESS_RETRY_MS = 20;
 /** Limit on unanswered progress requests. Further ones share their answers. */
@@ -59,6 +59,8 @@ export class WatchSender {
   readonly #watchers = new Map<bigint, Watcher>();
   /** Watchers that may have events, in the order of their turns. */
   readonly #ready = new Set<Watcher>();
+  /** Watchers that were quiet for an interval of `progress_notify`, and wait for their progress. */
+  readonly #quiet = new Set<Watcher>();
   #wake: (() => void) | null = null;
   #progressTimer: NodeJS.Timeout | null = null;
   #retryTimer: NodeJS.Timeout | null = null;
@@ -109,7 +111,8 @@ export class WatchSender {
     this.send({ header: this.#call.header(revision), watchId: id, created: true });
     if (watch === null) return this.#sendCompacted(id, compactRevision);
     if (watch.position <= this.#call.node.head().revision) this.#hasBacklog = true;
-    if (watcher.wantsProgress) this.#progressTimer ??= setInterval(() => this.#notifyProgress(), PROGRESS_MS);
+    if (watcher.wantsProgress)
+      this.#progressTimer ??= setInterval(() => this.#findQuiet(), this.#gate.timing.progressMs);
     watcher.markReady();
   }
 
@@ -162,7 +165,7 @@ export class WatchSender {
     try {
       while (!this.#isClosed && !signal.aborted) {
         let weight = SMALL_ANSWER_BYTES;
-        const wasIdle = this.#ready.size === 0;
+        const wasIdle = this.#ready.size === 0 && this.#quiet.size === 0;
         if (wasIdle) {
           await new Promise<void>((resolve) => (this.#wake = resolve));
           this.#wake = null;
@@ -176,6 +179,7 @@ export class WatchSender {
         const watcher = this.#step(weight);
         if (watcher !== null) await this.#sendLong(watcher);
         this.#answerProgress();
+        this.#notifyQuiet();
       }
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -300,6 +304,7 @@ export class WatchSender {
     watcher.watch = null;
     watcher.long = null;
     this.#ready.delete(watcher);
+    this.#quiet.delete(watcher);
   }
 
   #answerProgress(): void {
@@ -323,14 +328,25 @@ export class WatchSender {
     for (; this.#progressRequests > 0; this.#progressRequests--) this.send(response);
   }
 
-  #notifyProgress(): void {
-    const head = this.#call.node.head().revision;
+  #findQuiet(): void {
     for (const watcher of this.#watchers.values()) {
-      const { id, watch, wantsProgress, isQuiet } = watcher;
+      if (watcher.watch !== null && watcher.wantsProgress && watcher.isQuiet) this.#quiet.add(watcher);
       watcher.isQuiet = true;
-      if (watch === null || !wantsProgress || !isQuiet || this.#ready.has(watcher) || watcher.long !== null) continue;
+    }
+    if (this.#quiet.size > 0) this.#wake?.();
+  }
+
+  #notifyQuiet(): void {
+    if (this.#quiet.size === 0) return;
+    const head = this.#call.node.head().revision;
+    let left = PROGRESS_PER_STEP;
+    for (const watcher of this.#quiet) {
+      if (this.#isCongested || left-- === 0) return;
+      this.#quiet.delete(watcher);
+      const reached = watcher.watch!.position - 1;
       // A watch that waits for a future revision has no progress.
-      if (watch.position - 1 <= head) this.send({ header: this.#call.header(watch.position - 1), watchId: id });
+      if (this.#ready.has(watcher) || watcher.long !== null || reached > head) continue;
+      this.send({ header: this.#call.header(reached), watchId: watcher.id });
     }
   }
 }

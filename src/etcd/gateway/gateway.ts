@@ -8,7 +8,7 @@ import { METHODS, type MethodName } from '../methods.ts';
 import type { Endpoint, ServerState } from '../serving/server-state.ts';
 import { CLUSTER_VERSION, SERVER_VERSION } from '../version.ts';
 import { GatewayCall, sendText } from './gateway-call.ts';
-import { GATEWAY_PREFIX } from './paths.ts';
+import { BETA_PREFIX, GATEWAY_PREFIX } from './paths.ts';
 
 const PLAIN_TEXT = 'text/plain; charset=utf-8';
 
@@ -48,7 +48,8 @@ export class Gateway {
   }
 
   answer(request: IncomingMessage & { originalUrl?: string }, response: ServerResponse): void {
-    const { url: path = '', originalUrl = path, method } = request;
+    const { url = '', originalUrl = url, method } = request;
+    const path = url.startsWith(BETA_PREFIX) ? GATEWAY_PREFIX + url.slice(BETA_PREFIX.length) : url;
     const endpoint = this.#endpoints.get(path);
     const isProbe = !path.startsWith(GATEWAY_PREFIX);
     if (endpoint !== undefined && method === 'POST') {
@@ -61,8 +62,8 @@ export class Gateway {
       const text = JSON.stringify({ etcdserver: SERVER_VERSION, etcdcluster: CLUSTER_VERSION });
       void this.#answerPlainly(this.#routes.version, response, () => ({ status: 200, type: 'application/json', text }));
     } else {
-      const excluded = new URLSearchParams(originalUrl.split('?')[1]).getAll('exclude');
-      void this.#answerPlainly(this.#routes.health, response, () => this.#health(excluded));
+      const query = new URLSearchParams(originalUrl.split('?')[1]);
+      void this.#answerPlainly(this.#routes.health, response, () => this.#health(query));
     }
   }
 
@@ -82,12 +83,24 @@ export class Gateway {
     pass.finish(status, refusal);
   }
 
-  /** `excluded`: alarms that do not count. */
-  async #health(excluded: readonly string[]): Promise<Answer> {
+  async #health(query: URLSearchParams): Promise<Answer> {
+    const reason = await this.#whyUnhealthy(query.getAll('exclude'), query.get('serializable') === 'true');
+    const text = JSON.stringify({ health: String(reason === ''), reason });
+    return { status: reason === '' ? 200 : 503, type: PLAIN_TEXT, text };
+  }
+
+  /**
+   * Returns '' for a healthy node. `excluded`: alarms that do not count. `isLiveness`: only the
+   * process counts, because a supervisor restarts it otherwise.
+   */
+  async #whyUnhealthy(excluded: readonly string[], isLiveness: boolean): Promise<string> {
     const { node } = this.#server.gate;
-    const hasAlarm = replicaStatusOf(node)?.isFull === true && !excluded.includes('NOSPACE');
-    const isHealthy = !hasAlarm && node.readiness().ready && (await (this.#reading ??= this.#canRead()));
-    return { status: isHealthy ? 200 : 503, type: PLAIN_TEXT, text: JSON.stringify({ health: String(isHealthy) }) };
+    if (replicaStatusOf(node)?.isFull === true && !excluded.includes('NOSPACE')) return 'ALARM NOSPACE';
+    const { ready, checks } = node.readiness();
+    const failed = checks.find(({ name, ok }) => !ok && (!isLiveness || name === 'running'));
+    if (failed !== undefined) return failed.name === 'leader' ? 'RAFT NO LEADER' : `${failed.name}: ${failed.detail}`;
+    if (isLiveness || (ready && (await (this.#reading ??= this.#canRead())))) return '';
+    return 'RANGE ERROR: a linearizable read has failed';
   }
 
   async #canRead(): Promise<boolean> {

@@ -31,11 +31,17 @@ export interface RequestReader {
 
 type AnyHandler = (input: object, call: ServerCall) => object | undefined | Promise<object | undefined>;
 
-/** Default time limit of the node's calls. A later deadline does not extend it. */
+/** Default time limit of the node's calls. It holds for a write if the leader is not stable. */
 const NODE_TIMEOUT_MS = 4000;
 
 /** Methods that make at most one write. They wait for the budget until their own deadline. */
 const PATIENT: ReadonlySet<string> = new Set(['Range', 'Put', 'DeleteRange', 'Txn']);
+
+/** Methods that only wait for a commit. While the leader stays, they wait until their deadline. */
+const WRITES: ReadonlySet<string> = new Set([
+  ...['Put', 'DeleteRange', 'Txn', 'Compact', 'LeaseGrant', 'LeaseRevoke'],
+  ...['Unlock', 'Proclaim', 'Resign'],
+]);
 
 /** Longest delay that a timer can have. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
@@ -51,8 +57,10 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   /** Times by the monotonic clock. */
   readonly #deadline: number;
   #tokenCheckedAt: number;
-  /** End of the wait for the budget; null until the call has waited in vain once. */
+  /** End of the waits for the node; null while the node's default holds. */
   #patientUntil: number | null = null;
+  /** Term and time at which a write has begun under a leader; null for other calls. */
+  #writing: { readonly term: number; readonly since: number } | null = null;
   /** Begin of the wait for the rest of a request; null if none is awaited. */
   #readingSince: number | null;
   /** Begin of the wait for the client to read; null if it does not lag. */
@@ -242,6 +250,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
       this.reset();
     } else if (now >= this.#deadline) {
       this.fail(deadlineExceeded());
+    } else if (this.#isWriteStranded(now)) {
+      this.fail(etcdError('timeout'));
     } else if (now - (this.#readingSince ?? now) > requestTimeoutMs) {
       this.fail(new KvorumError('ERR_REQUEST_TIMEOUT', 'the request did not arrive in time'));
     } else if (this.endpoint.kind !== 'unary' && this.server.isLeaderLost && this.#needsLeader) {
@@ -315,6 +325,17 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     }
     this.writeEnd(error);
     this.#end(metricStatusOf(error), error.cause);
+  }
+
+  /** A write whose leader is gone may never get an answer. Its client can use another member. */
+  #isWriteStranded(now: number): boolean {
+    if (this.#writing === null || this.#hasSent || now - this.#writing.since < NODE_TIMEOUT_MS) return false;
+    return !this.server.hasLeader() || this.node.head().term !== this.#writing.term;
+  }
+
+  /** Returns the time at which a wait that begins now ends. */
+  #endOfWait(): number {
+    return this.#deadline === Infinity ? performance.now() + this.server.gate.timing.requestTimeoutMs : this.#deadline;
   }
 
   get #hasToken(): boolean {
@@ -427,6 +448,10 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     const handler = this.server.handlers[name] as AnyHandler | undefined;
     if (handler === undefined) throw new EtcdError('UNIMPLEMENTED', `unknown method ${name} for service ${service}`);
     this.#isStarted = true;
+    if (WRITES.has(name) && this.server.hasLeader()) {
+      this.#writing = { term: this.node.head().term, since: performance.now() };
+      this.#patientUntil = this.#endOfWait();
+    }
     const run = (): Promise<object | undefined> => Promise.resolve(this.#pass.run(() => handler(input, this)));
     // The call can end before `run` returns, if a malformed request has arrived while it waited.
     this.#isRunning = true;
@@ -438,19 +463,20 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   }
 
   /**
-   * Repeats a call that has waited for the node's budget in vain, and so had no effect. The first
-   * attempt has the node's short time-out, so that a member without a leader says so soon.
+   * Repeats a call that has waited for the node's budget in vain, and so had no effect, and a range
+   * that a busy leader has not confirmed in time. Their first attempt has the node's short
+   * time-out, so that a member without a leader says so soon.
    */
   async #runPatiently(run: () => Promise<object | undefined>): Promise<object | undefined> {
-    const until =
-      this.#deadline === Infinity ? performance.now() + this.server.gate.timing.requestTimeoutMs : this.#deadline;
+    const until = this.#endOfWait();
     for (;;) {
       try {
         return await run();
       } catch (error) {
         const hasWaited = KvorumError.is(error, 'ERR_OVERLOADED') && error.details['hasWaited'] === true;
-        if (!hasWaited || this.#isEnded || performance.now() >= until) throw error;
-        this.#patientUntil = until;
+        const isLateRead = this.endpoint.name === 'Range' && KvorumError.is(error, 'ERR_TIMEOUT');
+        if (!(hasWaited || isLateRead) || this.#isEnded || performance.now() >= until) throw error;
+        if (hasWaited) this.#patientUntil = until;
       }
     }
   }

@@ -44,6 +44,8 @@ export function createGate(context: ServerContext, serveStream: ApiGate['serveSt
       requestTimeoutMs: options.requestTimeoutMs ?? 30_000,
       stallMs: streams.limits.stallMs,
       tokenCheckMs: streams.limits.heartbeatMs,
+      // As kubeadm sets up etcd. The API server resumes a quiet watch at its last progress.
+      progressMs: options.watchProgressMs ?? 5000,
       checkMs: options.timeoutCheckMs ?? 1000,
     },
     maxHeaderBytes: maxHeaderBytes(node.limits),

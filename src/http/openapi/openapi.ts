@@ -143,6 +143,7 @@ const PATH_PARAMETERS: Readonly<Record<string, Omit<Parameter, 'name' | 'in' | '
       '"." and ".." segments: base64url, with keyEncoding=base64url.',
     schema: { type: 'string', minLength: 1 },
   },
+  check: { description: 'Name of a check of etcd.', schema: { type: 'string', minLength: 1 } },
   name: {
     description: 'One segment of percent-encoded UTF-8, at most 512 bytes when decoded; "/" is %2F. Not "." or "..".',
     schema: { type: 'string', minLength: 1, maxLength: MAX_NAME_BYTES },

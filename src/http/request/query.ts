@@ -15,6 +15,8 @@ import { decodePercent } from './percent.ts';
 export interface Option<T> {
   readonly schema: TSchema;
   readonly description: string;
+  /** The option may be given several times. Its value is a list. */
+  readonly isRepeatable?: boolean;
   /** Parses the text. Throws a plain Error whose message completes the sentence "option NAME …". */
   parse(text: string): T;
 }
@@ -55,11 +57,13 @@ function parseOne(piece: string, spec: QuerySpec, options: Record<string, unknow
     const hint = known.length === 0 ? 'this call has no options' : `known options are ${known.join(', ')}`;
     throw invalidOption(name, `is unknown; ${hint}`);
   }
-  if (Object.hasOwn(options, name)) throw invalidOption(name, 'was given twice');
+  const isRepeated = Object.hasOwn(options, name);
+  if (isRepeated && option.isRepeatable !== true) throw invalidOption(name, 'was given twice');
   const text = equals === -1 ? '' : decodeForm(piece.slice(equals + 1));
   if (text === null) throw invalidOption(name, 'is not percent-encoded UTF-8');
   try {
-    options[name] = option.parse(text);
+    const value = option.parse(text);
+    options[name] = isRepeated ? [options[name], value].flat() : value;
   } catch (error) {
     throw invalidOption(name, (error as Error).message);
   }
@@ -78,6 +82,10 @@ export function invalidOption(name: string, reason: string): KvorumError {
 
 export function text(description: string): Option<string> {
   return { schema: Type.String(), description, parse: (value) => value };
+}
+
+export function texts(description: string): Option<readonly string[]> {
+  return { schema: Type.Array(Type.String()), description, isRepeatable: true, parse: (value) => [value] };
 }
 
 /** Option that is `true` or `false`. With `bare`, the name alone means true. */

@@ -8,12 +8,29 @@ import { takesSnapshots } from '../../api/snapshot.ts';
 import { DOCS_STYLE } from '../openapi/docs-page.ts';
 import { callOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
-import { flag } from '../request/query.ts';
+import { flag, texts } from '../request/query.ts';
 import { TIMEOUT_QUERY } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
 
 const TEXT = 'text/plain; charset=utf-8';
-const PROBE_QUERY = { verbose: flag('List the checks; the name of the option alone is enough', true) };
+const PROBE_QUERY = {
+  verbose: flag('List the checks; the name of the option alone is enough', true),
+  exclude: texts('Check of etcd that does not count, such as linearizable_read. Other names are ignored'),
+};
+
+/** Checks of etcd's probes, and the checks of this node that each of them stands for. */
+const ETCD_CHECKS: Readonly<Record<Probe, Readonly<Record<string, readonly string[]>>>> = {
+  livez: { serializable_read: [] },
+  readyz: {
+    data_corruption: ['same-state'],
+    serializable_read: ['joined'],
+    linearizable_read: ['joined', 'leader', 'caught-up', 'applying', 'member'],
+    // A learner serves all calls.
+    non_learner: [],
+  },
+};
+
+type Probe = 'livez' | 'readyz';
 
 interface Check {
   readonly name: string;
@@ -21,29 +38,37 @@ interface Check {
   readonly detail: string;
 }
 
-function livez(context: RequestContext): void {
-  const { verbose = false } = context.query(PROBE_QUERY);
+function livez(context: RequestContext, only?: string): void {
   const { failure } = context.server;
-  answerProbe(context, 'livez', verbose, [
+  answerProbe(context, 'livez', only, [
     { name: 'node', ok: failure === null, detail: failure === null ? 'running' : `stopped: ${failure.message}` },
   ]);
 }
 
-function readyz(context: RequestContext): void {
-  const { verbose = false } = context.query(PROBE_QUERY);
+function readyz(context: RequestContext, only?: string): void {
   const { node, failure, limiter } = context.server;
   const { ready, checks } = node.readiness();
   const own: Check[] = [];
   if (failure !== null) own.push({ name: 'node', ok: false, detail: `stopped: ${failure.message}` });
   if (limiter.closing) own.push({ name: 'closing', ok: false, detail: 'this node is closing' });
   if (!ready && checks.every((check) => check.ok)) own.push({ name: 'ready', ok: false, detail: 'not ready' });
-  answerProbe(context, 'readyz', verbose, [...checks, ...own]);
+  answerProbe(context, 'readyz', only, [...checks, ...own]);
 }
 
 /**
  * Answers 200 or 503, in the format of the probes of Kubernetes. A failure always lists the checks.
+ * `only`: the one check of etcd that counts.
  */
-function answerProbe(context: RequestContext, name: string, verbose: boolean, checks: readonly Check[]): void {
+function answerProbe(context: RequestContext, name: Probe, only: string | undefined, all: readonly Check[]): void {
+  const { verbose = false, exclude = [] } = context.query(PROBE_QUERY);
+  const groups = Object.entries(ETCD_CHECKS[name]);
+  if (only !== undefined && !Object.hasOwn(ETCD_CHECKS[name], only)) {
+    throw new KvorumError('ERR_NOT_FOUND', `no such check; ${name} has ${Object.keys(ETCD_CHECKS[name]).join(', ')}`);
+  }
+  const checks = all.filter((check) => {
+    const own = groups.filter(([, members]) => members.includes(check.name));
+    return own.length === 0 || own.some(([group]) => group === (only ?? group) && !exclude.includes(group));
+  });
   const ok = checks.every((check) => check.ok);
   const lines = checks.map(
     (check) => `[${check.ok ? '+' : '-'}]${check.name} ${check.ok ? 'ok' : 'failed'}: ${check.detail}`,
@@ -111,6 +136,25 @@ function checkDisk(context: RequestContext): void {
 
 const COMMON = { tag: 'operations', errors: [], open: true, always: false, mutating: false } as const;
 
+function checkRoute(probe: Probe, answer: (context: RequestContext, only: string) => void): Route {
+  return {
+    ...COMMON,
+    operationId: `${probe}Check`,
+    method: 'GET',
+    path: `/${probe}/{check}`,
+    summary: `One check of /${probe}`,
+    description: `For probes that were written for etcd: ${Object.keys(ETCD_CHECKS[probe]).join(', ')}.`,
+    query: PROBE_QUERY,
+    answers: {
+      200: { description: 'Passed', content: [{ type: 'text/plain' }] },
+      503: { description: 'Failed, and why', content: [{ type: 'text/plain' }] },
+    },
+    errors: ['ERR_NOT_FOUND'],
+    always: true,
+    handle: (context) => answer(context, context.segment(`/${probe}/`)),
+  };
+}
+
 export const OPERATION_ROUTES: readonly Route[] = [
   {
     operationId: 'getSnapshot',
@@ -164,7 +208,7 @@ export const OPERATION_ROUTES: readonly Route[] = [
       503: { description: 'Failed; restart it', content: [{ type: 'text/plain' }] },
     },
     always: true,
-    handle: livez,
+    handle: (context) => livez(context),
   },
   {
     ...COMMON,
@@ -179,8 +223,10 @@ export const OPERATION_ROUTES: readonly Route[] = [
       503: { description: 'Not ready, and why', content: [{ type: 'text/plain' }] },
     },
     always: true,
-    handle: readyz,
+    handle: (context) => readyz(context),
   },
+  checkRoute('livez', livez),
+  checkRoute('readyz', readyz),
   {
     ...COMMON,
     operationId: 'metrics',

@@ -27,6 +27,8 @@ import type { ByteKey, Change, ChangeVisitor, KvEntry, RecordView } from '../typ
 const VERSION_BYTES = 64;
 /** Minimum size of `#writesOf` at which it is pruned. */
 const PRUNE_FROM = 1024;
+/** Limits the remembered keys of dropped deletions, and with it the work of `deletedAt`. */
+const MAX_DELETED_KEYS = 1000;
 const NO_VALUE = new Uint8Array(0);
 
 /**
@@ -56,6 +58,13 @@ export class History {
    */
   readonly #writesOf = new Map<number, number>();
   #pruneAt = PRUNE_FROM;
+  /**
+   * Keys of the dropped deletions of the last revision that had any; null if there are too many.
+   * They are no part of the replicated state.
+   */
+  #dropped: { readonly revision: number; keys: ByteKey[] | null } = { revision: 0, keys: null };
+  /** Compacted revision at the start. Its deletions may have been dropped before. */
+  #restoredAt = 0;
 
   constructor(view: RecordView, index: KeyIndex, meter: WorkMeter) {
     this.#meter = meter;
@@ -161,6 +170,23 @@ export class History {
       }
     }
     return null;
+  }
+
+  /**
+   * Returns the keys that compactedRevision itself has deleted. Null if `revision` is another one,
+   * if they are too many, or if they were dropped before this history was restored.
+   */
+  deletedAt(revision: number): readonly ByteKey[] | null {
+    if (revision !== this.#compactedRevision || revision <= this.#restoredAt) return null;
+    const dropped = this.#dropped.revision === revision ? this.#dropped.keys : [];
+    if (dropped === null) return null;
+    const keys = [...dropped];
+    const queue = this.#superseding;
+    for (let at = this.#search(revision, 0); queue[at]?.modRevision === revision; at++) {
+      const { key, version } = queue[at] as KeyVersion;
+      if (version === 0 && keys.push(key) > MAX_DELETED_KEYS) return null;
+    }
+    return keys;
   }
 
   #changeOf(version: KeyVersion): Change {
@@ -284,10 +310,16 @@ export class History {
     this.#erase(older);
     version.older = null;
     this.raiseCompactedRevision(version.modRevision);
+    if (version.version === 0) this.#rememberDeletion(version);
     if (version.version === 0 && this.#index.find(version.key) === version) {
       this.#erase(version);
       this.#index.remove(version.key);
     }
+  }
+
+  #rememberDeletion({ key, modRevision }: KeyVersion): void {
+    if (this.#dropped.revision !== modRevision) this.#dropped = { revision: modRevision, keys: [] };
+    if ((this.#dropped.keys?.push(key) ?? 0) > MAX_DELETED_KEYS) this.#dropped.keys = null;
   }
 
   #erase(version: KeyVersion): void {
@@ -323,6 +355,7 @@ export class History {
    */
   restore(versions: readonly KeyVersion[], compactedRevision: number, digest: readonly [number, number]): void {
     this.#compactedRevision = compactedRevision;
+    this.#restoredAt = compactedRevision;
     [this.#digestLow, this.#digestHigh] = digest;
     this.#superseding = versions.filter((version) => version.older !== null);
     this.#head = 0;

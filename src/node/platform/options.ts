@@ -24,7 +24,8 @@ import { checkTypes } from './option-types.ts';
 
 export const DEFAULT_LIMITS: Limits = {
   maxKeyBytes: 4 * 1024,
-  maxValueBytes: 1024 * 1024,
+  // As in etcd. Kubernetes stores objects with 1 MiB of data and their metadata.
+  maxValueBytes: 1536 * 1024,
   maxUncommittedBytes: 64 * 1024 * 1024,
   maxPending: 16_384,
   maxOverlayBytes: 32 * 1024 * 1024,
@@ -73,6 +74,8 @@ const STORE_BOUNDS: Readonly<Record<keyof StoreOptions, readonly [number, number
   keepMs: [0, Number.MAX_SAFE_INTEGER],
   quotaBytes: [0, Number.MAX_SAFE_INTEGER],
 };
+
+const PROGRESS_BOUNDS = { watchProgressMs: [100, 86_400_000] } as const;
 
 const silent: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
@@ -214,6 +217,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if (http?.cells !== undefined && !(Array.isArray(http.cells) && http.cells.every(isStringList))) {
     throw bad('http.cells must be a list with the URLs of each cell');
   }
+  numbers<{ watchProgressMs?: number }>('http', {}, { watchProgressMs: http?.watchProgressMs }, PROGRESS_BOUNDS);
   if (http?.tls?.clientCaFile !== undefined) checkClientCertificates(http, options);
   const httpAdvertise = http?.advertise === undefined ? {} : { advertise: resolveUrl(http.advertise) };
   return {

@@ -91,6 +91,7 @@ describe('a file of etcd', () => {
   const key = Buffer.from('a');
   test.each([
     ['a short revision', Buffer.from('short'), encode('KeyValue', { key })],
+    ['no value above the compacted revision', encodeRevision(2), Buffer.alloc(0)],
     ['no protobuf', encodeRevision(2), Buffer.from([0x0a, 0x7f])],
     ['another revision', encodeRevision(2), encode('KeyValue', { key, createRevision: 2, modRevision: 3, version: 1 })],
     ['no version', encodeRevision(2), encode('KeyValue', { key, createRevision: 2, modRevision: 2 })],
@@ -104,6 +105,21 @@ describe('a file of etcd', () => {
     await expect(readEtcdSnapshot(sourceOf(file))).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
   });
 
+  test('may have the empty entry of a restore with a bumped revision', async () => {
+    const put = encode('KeyValue', { key, createRevision: 2, modRevision: 2, version: 1 });
+    const entries = [
+      { key: encodeRevision(2), value: put },
+      { key: encodeRevision(1002), value: Buffer.alloc(0) },
+    ];
+    const buckets = [
+      { name: 'key', entries: () => [entries] },
+      { name: 'meta', entries: () => [[{ key: Buffer.from('scheduledCompactRev'), value: encodeRevision(1002) }]] },
+    ];
+    const snapshot = await readEtcdSnapshot(sourceOf(await bytesOf(await writeBolt(buckets))));
+    expect(snapshot).toMatchObject({ revision: 1002, compactedRevision: 1002, versionCount: 1 });
+    expect((await collect(snapshot.versions())).flat()).toMatchObject([{ key: 'a', revision: 2 }]);
+  });
+
   test('is told from the bbolt file of another program', async () => {
     const file = await bytesOf(await writeBolt([{ name: 'logs', entries: () => [] }]));
     await expect(readEtcdSnapshot(sourceOf(file))).rejects.toThrow(/no snapshot of etcd/u);
@@ -111,7 +127,7 @@ describe('a file of etcd', () => {
 });
 
 describe('limits', () => {
-  const large = 'x'.repeat(1024 * 1024 + 1);
+  const large = 'x'.repeat(1536 * 1024 + 1);
 
   test('existing keys and values above the default limits are named, with the option for them', async () => {
     const versions = [
@@ -121,14 +137,14 @@ describe('limits', () => {
     ];
     expect(await checkLimits(contentOf([...versions, versionOf(5, 'k'.repeat(5000), '')]))).toEqual([
       expect.stringMatching(/: "k{100}"… \(5000 bytes\)\. .* --max-key-bytes 5000 /u),
-      expect.stringMatching(/: "big" \(1048577 bytes\)\. .* --max-value-bytes 1048577 /u),
+      expect.stringMatching(/: "big" \(1572865 bytes\)\. .* --max-value-bytes 1572865 /u),
     ]);
   });
 
   test.each([
     [versionOf(2, ACCESS_KEY, '{}'), /"_kvorum\/access" of revision 2: Kvorum keeps its access policy there/u],
     [versionOf(2, 'k'.repeat(70_000), ''), /it has 70000 bytes/u],
-    [versionOf(2, 'huge', large.repeat(8)), /"huge" of revision 2: its value has 8388616 bytes/u],
+    [versionOf(2, 'huge', 'x'.repeat(8_388_616)), /"huge" of revision 2: its value has 8388616 bytes/u],
   ])('a key that no node can have is refused (%#)', async (version, message) => {
     await expect(checkLimits(contentOf([version]))).rejects.toThrow(message);
   });

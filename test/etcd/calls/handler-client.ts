@@ -79,7 +79,12 @@ export class HandlerClient {
     this.node = guardNode(cluster.node(name).node);
     this.#cluster = cluster;
     this.#caller = caller;
-    const gate = { node: this.node, access: accessOf(this.node), logger: null } as ApiGate;
+    const gate = {
+      node: this.node,
+      access: accessOf(this.node),
+      logger: null,
+      timing: { progressMs: 5000 },
+    } as ApiGate;
     const services = [kvService, watchService, leaseService, lockService, electionService];
     this.#handlers = Object.assign({}, ...services.map((service) => service(gate))) as Handlers;
   }

@@ -137,7 +137,7 @@ test('a watch beyond the limit of streams is refused, and a cancellation makes r
   expect(client.freeStreams).toBe(1);
 });
 
-test('progress_notify reports only for watches without events in the last 10 minutes', async () => {
+test('progress_notify reports only for watches without events in the last interval', async () => {
   const cluster = await startCluster();
   const client = new HandlerClient(cluster);
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
@@ -150,13 +150,14 @@ test('progress_notify reports only for watches without events in the last 10 min
   });
   const revision = await client.put('a');
   await until(cluster, () => stream.responses.length === 1, 'the event');
-  const nextProgress = (): unknown[] => {
+  const nextProgress = async (): Promise<unknown[]> => {
     stream.responses.length = 0;
-    vi.advanceTimersByTime(10 * 60_000);
+    vi.advanceTimersByTime(5000);
+    await until(cluster, () => stream.responses.length > 0, 'the progress');
     return stream.responses.map(({ watchId, header }) => `${watchId} at ${header!.revision}`);
   };
-  expect(nextProgress()).toEqual([`1 at ${revision}`]);
-  expect(nextProgress()).toEqual([`0 at ${revision}`, `1 at ${revision}`]);
+  expect(await nextProgress()).toEqual([`1 at ${revision}`]);
+  expect(await nextProgress()).toEqual([`0 at ${revision}`, `1 at ${revision}`]);
   stream.cancel();
   expect(vi.getTimerCount()).toBe(0);
 });
@@ -260,5 +261,82 @@ describe('with an access policy', () => {
     await new HandlerClient(cluster).put('app/1');
     await until(cluster, () => stream.status !== null, 'the end of the stream');
     expect([stream.status, stream.responses]).toEqual(['etcdserver: permission denied', []]);
+  });
+});
+
+test('the progress of many watches is sent in steps, and is not queued for a client that does not read', async () => {
+  const cluster = await startCluster();
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const requests = Array.from({ length: 300 }, () => ({ key: bytes('a'), progressNotify: true }));
+  const stream = await watch(cluster, new HandlerClient(cluster), ...requests);
+  await cluster.advance(10);
+  stream.pause();
+  vi.advanceTimersByTime(3 * 5000);
+  await until(cluster, () => stream.responses.length > 0, 'the first progress');
+  expect(stream.responses).toHaveLength(1);
+  const turns = vi.spyOn(budgetOf(cluster.node('n1').node), 'turn');
+  stream.resume();
+  await until(cluster, () => stream.responses.length === 300, 'all progress');
+  expect(turns.mock.calls.length).toBeGreaterThan(2);
+});
+
+describe('a watch that starts at the compacted revision', () => {
+  const SHOP = { key: bytes('shop/'), rangeEnd: bytes('shop0') };
+
+  /** Compacts at a revision that deletes `count` keys of the shop and another key, and puts one. */
+  async function compactAtDeletion(client: HandlerClient, count: number): Promise<number> {
+    const keys = Array.from({ length: count }, (_, at) => `shop/a${at}`).concat('other');
+    for (let at = 0; at < keys.length; at += 128) {
+      await client.call('Txn', {
+        success: keys.slice(at, at + 128).map((key) => ({ requestPut: { key: bytes(key) } })),
+      });
+    }
+    const requestDeleteRange = { key: bytes('other'), rangeEnd: bytes('shop/b') };
+    const { header } = await client.call('Txn', {
+      success: [{ requestDeleteRange }, { requestPut: { key: bytes('shop/b') } }],
+    });
+    await client.call('Compact', { revision: header!.revision });
+    return header!.revision;
+  }
+
+  async function firstResponse(cluster: SimCluster, client: HandlerClient, request: MessageInit<'WatchCreateRequest'>) {
+    const stream = await watch(cluster, client, { ...SHOP, ...request });
+    await until(cluster, () => stream.responses.length > 0, 'a response');
+    const { events, canceled, compactRevision } = stream.responses[0]!;
+    return canceled ? compactRevision : events.map(({ type, kv }) => `${type} ${textOf(kv!.key)} ${kv!.modRevision}`);
+  }
+
+  test('gets the deletions and puts of that revision', async () => {
+    const cluster = await startCluster();
+    const client = new HandlerClient(cluster);
+    const at = await compactAtDeletion(client, 2);
+    const events = [`DELETE shop/a0 ${at}`, `DELETE shop/a1 ${at}`, `PUT shop/b ${at}`];
+    expect(await firstResponse(cluster, client, { startRevision: at })).toEqual(events);
+    await client.put('shop/a0');
+    expect(await firstResponse(cluster, client, { startRevision: at })).toEqual(events);
+    expect(await firstResponse(cluster, client, { startRevision: at, filters: ['NOPUT'] })).toEqual(events.slice(0, 2));
+  });
+
+  test('is refused with the next revision if there are too many deletions', async () => {
+    const cluster = await startCluster();
+    const client = new HandlerClient(cluster);
+    const at = await compactAtDeletion(client, 1000);
+    expect(await firstResponse(cluster, client, { startRevision: at })).toBe(at + 1);
+    const puts = await firstResponse(cluster, client, { startRevision: at, filters: ['NODELETE'] });
+    expect(puts).toEqual([`PUT shop/b ${at}`]);
+  });
+
+  test('is refused by an agent, and by a member that has restarted since', async () => {
+    const cluster = await startCluster();
+    cluster.add('agent', { role: 'agent' });
+    await cluster.start();
+    const at = await compactAtDeletion(new HandlerClient(cluster), 1);
+    expect(await firstResponse(cluster, new HandlerClient(cluster, 'agent'), { startRevision: at })).toBe(at + 1);
+    // The state is stored by then, so the restart does not apply the compaction again.
+    await cluster.advance(5000);
+    cluster.node('n1').crash();
+    await cluster.start();
+    expect(await firstResponse(cluster, new HandlerClient(cluster), { startRevision: at })).toBe(at + 1);
   });
 });

@@ -22,6 +22,20 @@ import { frame } from './frames.ts';
 const root = new protobuf.Root().loadSync(createRequire(import.meta.url).resolve('etcd3/proto/rpc.proto'), {
   keepCase: true,
 });
+// Definitions that are newer than the npm client.
+const DOWNGRADE_INFO = 'message DowngradeInfo { bool enabled = 1; string targetVersion = 2; }';
+protobuf.parse(`syntax = "proto3"; package etcdserverpb; ${DOWNGRADE_INFO}`, root, { keepCase: true });
+for (const [type, name, id, fieldType] of [
+  ['StatusResponse', 'storageVersion', 11, 'string'],
+  ['StatusResponse', 'dbSizeQuota', 12, 'int64'],
+  ['StatusResponse', 'downgradeInfo', 13, 'DowngradeInfo'],
+  ['HashKVResponse', 'hash_revision', 4, 'int64'],
+  ['SnapshotResponse', 'version', 4, 'string'],
+  ['AuthUserAddRequest', 'hashedPassword', 4, 'string'],
+  ['AuthUserChangePasswordRequest', 'hashedPassword', 3, 'string'],
+] as const) {
+  root.lookupType(`etcdserverpb.${type}`).add(new protobuf.Field(name, id, fieldType));
+}
 root.resolveAll();
 
 const NAMES = Object.keys(MESSAGES) as MessageName[];
@@ -69,7 +83,7 @@ function messageOf(name: MessageName, depth = 0): fc.Arbitrary<Fields> {
 
 test('the methods have the kinds and messages of rpc.proto', () => {
   const methods = Object.entries(METHODS).filter(([, { service }]) => service.startsWith('etcdserverpb.'));
-  expect(methods).toHaveLength(39);
+  expect(methods).toHaveLength(41);
   for (const [name, { service, kind, request, response }] of methods) {
     const { requestType, responseType, requestStream, responseStream } = root.lookupService(service).methods[name]!;
     const foreignKind = requestStream === true ? 'twoWay' : responseStream === true ? 'serverStream' : 'unary';

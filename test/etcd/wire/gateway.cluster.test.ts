@@ -151,3 +151,11 @@ test('/version and /health need no token, and health checks share one read', asy
   node.error = new KvorumError('ERR_TIMEOUT', 'planted');
   expect(await send('/health')).toMatchObject({ status: 503, json: { health: 'false' } });
 });
+
+test('a serializable health check needs no leader', async () => {
+  const { send, node } = await serveEtcd();
+  node.ready = false;
+  expect(await send('/health')).toMatchObject({ status: 503, json: { health: 'false', reason: 'RAFT NO LEADER' } });
+  expect(await send('/health?exclude=NOSPACE&serializable=true')).toMatchObject({ status: 200 });
+  expect(node.calls).toEqual([]);
+});

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 
 import type { NodeAccess } from '../../../src/api/access.ts';
 import type { AuditEvent } from '../../../src/api/audit.ts';
@@ -81,8 +81,28 @@ test('a deadline limits the calls of the node, and aborts a waiting handler', as
   await call('Put', KEY, { 'grpc-timeout': '3900m' });
   await call('Put', KEY, { 'grpc-timeout': '99999999H' });
   expect(node.calls[0]!.options.timeoutMs).toBeLessThanOrEqual(3900);
-  expect(node.calls[1]!.options.timeoutMs).toBeUndefined();
+  expect(node.calls[1]!.options.timeoutMs).toBe(60_000);
   expect(await call('Lock', KEY, { 'grpc-timeout': '20m' })).toMatchObject({ status: 4 });
+  await untilIdle();
+});
+
+test('a write waits until its deadline under one leader, and for 4 s if the leader is lost', async () => {
+  const { call, node, untilIdle } = await serveEtcd();
+  const release = node.hold();
+  const slow = call('Put', KEY, { 'grpc-timeout': '20S' });
+  await eventually(() => node.calls.length === 1);
+  expect(node.calls[0]!.options.timeoutMs).toBeGreaterThan(4000);
+  const now = performance.now.bind(performance);
+  const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + 5000);
+  onTestFinished(() => clock.mockRestore());
+  const checks = vi.spyOn(node, 'head');
+  await eventually(() => checks.mock.calls.length > 2);
+  node.ready = false;
+  expect(await slow).toEqual({ status: 14, message: 'etcdserver: request timed out' });
+  // Without a leader, a write gets the node's own time-out and its error.
+  release();
+  await call('Put', KEY, { 'grpc-timeout': '20S' });
+  expect(node.calls[1]!.options.timeoutMs).toBeUndefined();
   await untilIdle();
 });
 

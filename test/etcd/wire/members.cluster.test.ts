@@ -60,7 +60,24 @@ test.each(['n1', 'n2', 'a1'])('%s serves keys, members, its status and its healt
   await expect.poll(async () => String((await call(name, 'Maintenance.Status'))['leader']), WAIT).toBe(idOf('n1'));
   await expect
     .poll(async () => await (await fetch(`${nodes.get(name)!.url}/health`)).text(), WAIT)
-    .toBe('{"health":"true"}');
+    .toBe('{"health":"true","reason":""}');
+  expect((await call(name, 'Cluster.MemberList', { linearizable: true }))['members']).toHaveLength(2);
+});
+
+test('the gateway has the calls and fields of later versions, or says why not', async () => {
+  const post = async (target: string, body = {}): Promise<unknown> =>
+    await (await fetch(nodes.get('n1')!.url + target, { method: 'POST', body: JSON.stringify(body) })).json();
+  expect(await post('/v3beta/maintenance/status')).toMatchObject({ dbSizeQuota: '100000', downgradeInfo: {} });
+  expect(await post('/v3/maintenance/hashkv', { revision: 2 })).toMatchObject({ hash_revision: '2' });
+  expect(await post('/v3/auth/status')).not.toHaveProperty('enabled');
+  expect(await post('/v3/maintenance/downgrade')).toMatchObject({
+    code: 12,
+    message: expect.stringContaining('lowered'),
+  });
+  for (const target of ['/v3/auth/user/add', '/v3/auth/user/changepw']) {
+    const refusal = { code: 12, message: expect.stringContaining('bcrypt') };
+    expect(await post(target, { name: 'alice', hashedPassword: 'eA==' })).toMatchObject(refusal);
+  }
 });
 
 test('NOSPACE is listed while the quota is full, and ends with a deletion', async () => {
