@@ -6,7 +6,7 @@ import { TEST_SEED } from '../seed.ts';
 import { CASES } from './compare/all-cases.ts';
 import { randomCase } from './compare/cases/random-cases.ts';
 import { Comparison, judge } from './compare/comparison.ts';
-import { whyNoEtcd } from './etcd-server.ts';
+import { findReference, NO_REFERENCE } from './etcd-server.ts';
 
 const TIMEOUT_MS = 120_000;
 const cases = [...CASES.filter(({ isSlow }) => isSlow !== true), randomCase(TEST_SEED, 200)];
@@ -29,13 +29,14 @@ describe('the verdict on a case', () => {
   });
 });
 
-if (whyNoEtcd !== null) report(`comparison with etcd: skipped: ${whyNoEtcd}`);
+const reference = findReference();
+if (reference === null) report(`comparison with etcd: skipped: ${NO_REFERENCE}`);
 
-describe.runIf(whyNoEtcd === null)('etcd and Kvorum give the same answers', { timeout: TIMEOUT_MS }, () => {
+describe.runIf(reference !== null)('etcd and Kvorum give the same answers', { timeout: TIMEOUT_MS }, () => {
   let comparison: Comparison;
 
   beforeAll(async () => {
-    comparison = await Comparison.start({ hasSlowCases: false });
+    comparison = await Comparison.start(reference!, { hasSlowCases: false });
     return () => comparison.stop();
   }, TIMEOUT_MS);
 

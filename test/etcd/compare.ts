@@ -9,7 +9,7 @@ import { parseArgs } from 'node:util';
 import { CASES } from './compare/all-cases.ts';
 import { randomCase } from './compare/cases/random-cases.ts';
 import { Comparison, shorten } from './compare/comparison.ts';
-import { whyNoEtcd } from './etcd-server.ts';
+import { findReference, NO_REFERENCE } from './etcd-server.ts';
 
 /** Later differences of a case mostly follow from the first ones. */
 const MAX_FAULTS_SHOWN = 8;
@@ -30,13 +30,13 @@ if (!Number.isSafeInteger(seed) || !Number.isSafeInteger(seeds) || seeds < 0) {
 }
 const random = Array.from({ length: seeds }, (_, at) => randomCase(seed + at, RANDOM_CALLS));
 const cases = [...CASES, ...random].filter(({ name }) => new RegExp(values.only, 'i').test(name));
-const refusal = whyNoEtcd ?? (cases.length === 0 ? `no case matches ${values.only}` : null);
-if (refusal !== null) {
-  console.error(`cannot compare: ${refusal}`);
+const reference = findReference();
+if (reference === null || cases.length === 0) {
+  console.error(`cannot compare: ${reference === null ? NO_REFERENCE : `no case matches ${values.only}`}`);
   process.exit(2);
 }
 
-const comparison = await Comparison.start({ hasSlowCases: cases.some(({ isSlow }) => isSlow === true) });
+const comparison = await Comparison.start(reference, { hasSlowCases: cases.some(({ isSlow }) => isSlow === true) });
 const total = { steps: 0, intended: 0, faults: 0 };
 try {
   for (const subject of cases) {

@@ -7,6 +7,7 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
 import os from 'node:os';
 import path from 'node:path';
 
+import { SERVER_VERSION } from '../../src/etcd/version.ts';
 import { until } from '../integration/until.ts';
 import { dieWithParent } from '../processes/bound-child.ts';
 import { removeAfterDeath } from '../processes/leftovers.ts';
@@ -15,6 +16,17 @@ import { freePorts } from '../processes/ports.ts';
 /** Reason that a skipped suite prints; null if etcd can run here. */
 export const whyNoEtcd =
   spawnSync('etcd', ['--version'], { stdio: 'ignore' }).status === 0 ? null : 'etcd-server is not installed';
+
+/** Returns the etcd of the version that Kvorum reports; null if there is none. */
+export function findReference(): string | null {
+  const isReference = (program: string): boolean => {
+    const { status, stdout } = spawnSync(program, ['--version'], { encoding: 'utf8' });
+    return status === 0 && stdout.startsWith(`etcd Version: ${SERVER_VERSION}\n`);
+  };
+  return ['etcd', path.join(import.meta.dirname, '../../node_modules/.cache/etcd/etcd')].find(isReference) ?? null;
+}
+
+export const NO_REFERENCE = `etcd ${SERVER_VERSION} is not in the PATH, nor has test/etcd/install-reference.sh got it`;
 
 /** Running cluster that serves etcd's API. */
 export interface Servers {
@@ -25,6 +37,8 @@ export interface Servers {
 }
 
 export interface EtcdOptions {
+  /** Default: `etcd` in the PATH. */
+  readonly program?: string;
   /** Default 1. */
   readonly members?: number;
   /** Additional arguments of each member. */
@@ -44,13 +58,14 @@ export class EtcdServers implements Servers {
   }
 
   /** Resolves when each member answers a linearizable read. They are `n1`, `n2` and so on. */
-  static async start({ members = 1, args = [], dataDir }: EtcdOptions = {}): Promise<EtcdServers> {
-    if (whyNoEtcd !== null) throw new Error(whyNoEtcd);
+  static async start({ program = 'etcd', members = 1, args = [], dataDir }: EtcdOptions = {}): Promise<EtcdServers> {
+    if (program === 'etcd' && whyNoEtcd !== null) throw new Error(whyNoEtcd);
     const urls = (await freePorts(2 * members)).map((port) => `http://127.0.0.1:${port}`);
     const peers = urls.slice(members);
     const servers = new EtcdServers(urls.slice(0, members));
     for (const [at, url] of servers.urls.entries()) {
       servers.#spawn([
+        program,
         ...['--name', `n${at + 1}`, '--data-dir', dataDir ?? path.join(servers.#directory, `n${at + 1}`)],
         ...['--listen-client-urls', url, '--advertise-client-urls', url],
         ...['--listen-peer-urls', peers[at]!, '--initial-advertise-peer-urls', peers[at]!],
@@ -68,8 +83,8 @@ export class EtcdServers implements Servers {
     return servers;
   }
 
-  #spawn(args: readonly string[]): void {
-    const [program = '', ...words] = [...dieWithParent(), 'etcd', ...args];
+  #spawn(command: readonly string[]): void {
+    const [program = '', ...words] = [...dieWithParent(), ...command];
     const log = openSync(path.join(this.#directory, 'log'), 'a');
     // etcd reads its options from ETCD_* variables too.
     const child = spawn(program, words, { stdio: ['ignore', log, log], env: { PATH: process.env['PATH'] } });

@@ -14,7 +14,7 @@ export interface KvorumServers extends Servers {
 }
 
 /** Resolves when all members are ready. They are `n1`, `n2` and so on. */
-export async function startKvorumServers(options: Omit<EtcdOptions, 'dataDir'> = {}): Promise<KvorumServers> {
+export async function startKvorumServers(options: Omit<EtcdOptions, 'dataDir' | 'program'> = {}): Promise<KvorumServers> {
   const { members: count = 1, args = [] } = options;
   const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-test-'));
   removeAfterDeath(directory);

@@ -41,9 +41,10 @@ export class Comparison {
     this.#clusters = clusters;
   }
 
-  static async start({ hasSlowCases }: { readonly hasSlowCases: boolean }): Promise<Comparison> {
+  /** `program`: the reference etcd. */
+  static async start(program: string, { hasSlowCases }: { readonly hasSlowCases: boolean }): Promise<Comparison> {
     const started = await Promise.allSettled([
-      EtcdServers.start({ members: MEMBERS, args: hasSlowCases ? [] : PATIENT_ETCD }),
+      EtcdServers.start({ program, members: MEMBERS, args: hasSlowCases ? [] : PATIENT_ETCD }),
       startKvorumServers({ members: MEMBERS, args: KVORUM_ARGS }),
     ]);
     const running = started.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));

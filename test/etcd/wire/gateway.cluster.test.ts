@@ -140,7 +140,7 @@ test('a foreign web page is refused, and the origin that CORS allows is served',
 
 test('/version and /health need no token, and health checks share one read', async () => {
   const { send, node, untilMetric } = await serveEtcd({}, { token: 'secret' });
-  expect((await send('/version')).json).toEqual({ etcdserver: '3.4.23', etcdcluster: '3.4.0' });
+  expect((await send('/version')).json).toEqual({ etcdserver: '3.5.30', etcdcluster: '3.5.0' });
   const release = node.hold();
   const checks = [send('/health'), send('/health')];
   await untilMetric('kvorum_http_inflight_requests 2');

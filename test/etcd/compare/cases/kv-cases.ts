@@ -189,7 +189,10 @@ export const KV_CASES: readonly Case[] = [
   {
     name: 'KV: limits of keys and values',
     async run(side) {
-      for (const request of [{ key: 'k'.repeat(4097) }, { key: 'a', value: 'v'.repeat(MIB + 1) }]) {
+      for (const request of [
+        { key: 'k'.repeat(4097) },
+        ...[1.49, 1.51].map((size) => ({ key: 'a', value: 'v'.repeat(size * MIB) })),
+      ]) {
         side.record('a large put', (await side.client.call('KV.Put', request))['error'] ?? 'accepted');
       }
     },

@@ -68,9 +68,11 @@ async function compareHashes(side: Side): Promise<void> {
   };
   await side.call('KV.Put', { key: 'a', value: '1' });
   const revision = (await side.call('KV.Put', { key: 'a', value: '2' }))['header'].revision as number;
-  const first = await hashes('current', 'Maintenance.HashKV');
+  // After a compaction at revision 0, etcd answers a request without a revision with that old hash.
+  const first = await hashes('current', 'Maintenance.HashKV', { revision });
   await side.call('KV.Put', { key: 'a', value: '3' });
-  side.record('a write changes the hash', first !== (await hashes('after a write', 'Maintenance.HashKV')));
+  const second = await hashes('after a write', 'Maintenance.HashKV', { revision: revision + 1 });
+  side.record('a write changes the hash', first !== second);
   side.record('an old hash stays', first === (await hashes('old', 'Maintenance.HashKV', { revision })));
   await hashes('future', 'Maintenance.HashKV', { revision: revision + 2 });
   await side.call('KV.Compact', { revision, physical: true });

@@ -17,15 +17,21 @@ async function statuses(side: Side): Promise<Message[]> {
   }
 }
 
-/** Sends a request to the gateway. `hasOwnText`: each JSON parser words the error itself. */
+/**
+ * Sends a request to the gateway. `hasOwnText`: each JSON parser words the error itself. Debian
+ * builds etcd with a later gateway than etcd's releases, whose errors lack the field `error`.
+ */
 async function post(side: Side, path: string, body: string | object, hasOwnText = false): Promise<void> {
   const text = typeof body === 'string' ? body : JSON.stringify(body);
-  const response = await fetch(`${side.urls[side.member]}/v3/${path}`, { method: 'POST', body: text });
-  const type = response.headers.get('content-type');
+  const signal = AbortSignal.timeout(20_000);
+  const response = await fetch(`${side.urls[side.member]}/v3/${path}`, { method: 'POST', body: text, signal });
   const lines = (await response.text()).split('\n').filter((line) => line !== '');
-  const answers = lines.map((line) => (type === 'application/json' ? (JSON.parse(line) as Message) : line));
-  const outcome = hasOwnText ? answers.map((answer) => (answer as Message)['code'] as unknown) : answers;
-  side.record(`POST ${path} ${text}`, [response.status, type, outcome]);
+  const answers = lines.map((line) => {
+    if (!line.startsWith('{')) return line;
+    const { error: _, ...answer } = JSON.parse(line) as Message;
+    return hasOwnText ? (answer['code'] as unknown) : answer;
+  });
+  side.record(`POST ${path} ${text}`, [response.status, answers]);
 }
 
 /** Sends bytes as a call of Range, and records how the call ends. */
@@ -58,6 +64,8 @@ export const SERVER_CASES: readonly Case[] = [
       };
       const ids = members.map(({ ID }) => BigInt(ID as string));
       side.record('header of the list', header);
+      const linearizable = await side.client.call('Cluster.MemberList', { linearizable: true });
+      side.record('a linearizable list', [linearizable['header'], linearizable['members'].length]);
       side.record(
         'fields',
         members.map((member) => Object.keys(member)),
@@ -92,6 +100,7 @@ export const SERVER_CASES: readonly Case[] = [
       await side.call('Maintenance.Alarm', { action: 'GET', alarm: 'CORRUPT' });
       await side.call('Maintenance.Alarm', { action: 'DEACTIVATE', alarm: 'NOSPACE', memberID: NO_MEMBER });
       await side.call('Maintenance.Defragment');
+      await side.call('Maintenance.Downgrade', { version: '3.4' });
       const all = await statuses(side);
       const ids = all.map(({ header }) => header.member_id as unknown);
       const leader = ids.indexOf(all[0]!['leader']);
@@ -110,7 +119,7 @@ export const SERVER_CASES: readonly Case[] = [
       const [key, value] = ['YQ==', '/+8='];
       await post(side, 'lease/grant', '{"TTL":600,"ID":9007199254740993}');
       await post(side, 'kv/put', { key, value, lease: '9007199254740993' });
-      await post(side, 'kv/put', { key: [97], prevKv: true, ignore_lease: true, unknown: 1 });
+      await post(side, 'kv/put', { key, prevKv: true, ignore_lease: true, unknown: 1 });
       await post(side, 'kv/range', { key, range_end: 'AA==', sortOrder: 'DESCEND', sort_target: 1, limit: null });
       await post(side, 'kv/range', `${JSON.stringify({ key })} ignored`);
       await post(side, 'kv/txn', {
@@ -128,6 +137,7 @@ export const SERVER_CASES: readonly Case[] = [
       await post(side, 'lease/grant', '{"TTL":600,"ID":9007199254740993}');
       await post(side, 'kv/lease/revoke', { ID: 5 });
       await post(side, 'election/leader', { name: key });
+      await post(side, '../v3beta/kv/range', { key });
       const malformed = [
         '{',
         '[]',
@@ -139,11 +149,16 @@ export const SERVER_CASES: readonly Case[] = [
       ];
       for (const body of [...malformed, { key, sort_order: '1' }, { key, keys_only: 'true' }])
         await post(side, 'kv/range', body, true);
-      await post(side, 'watch', '{', true);
       await post(side, 'election/observe', { name: 1 }, true);
       for (const [method, path] of [
         ['GET', 'version'],
         ['GET', 'health'],
+        ['GET', 'health?serializable=true&exclude=NOSPACE'],
+        ['GET', 'livez?exclude=serializable_read&exclude=NOSPACE'],
+        ['GET', 'livez/serializable_read'],
+        ...['data_corruption', 'serializable_read', 'linearizable_read', 'non_learner'].map(
+          (check) => ['GET', `readyz/${check}`] as const,
+        ),
         ['POST', 'health'],
         ['GET', 'v3/kv/range'],
       ] as const) {

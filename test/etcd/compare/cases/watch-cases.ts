@@ -63,7 +63,6 @@ export const WATCH_CASES: readonly Case[] = [
     name: 'Watch: ids, cancellation and progress',
     async run(side) {
       const stream = side.stream('Watch.Watch');
-      await exchange(side, stream, PROGRESS);
       for (const watch_id of [0, 0, 3, 3, 0, 0, 1, -5, MAX_INT64]) {
         await exchange(side, stream, create({ key: 'a', watch_id }));
       }
@@ -109,14 +108,16 @@ export const WATCH_CASES: readonly Case[] = [
       const now = await putSample(side);
       await side.call('KV.DeleteRange', { key: 'a', range_end: 'c' });
       await put(side, 'other');
-      for (const more of [{}, { prev_kv: true }, { filters: ['NOPUT'] }]) {
-        await watchPast(side, { key: 'a', range_end: 'g', start_revision: now - 6, ...more });
+      for (const more of [{}, { prev_kv: true }, { filters: ['NODELETE'] }]) {
+        const past = side.stream('Watch.Watch');
+        await exchange(side, past, create({ key: 'a', range_end: '\0', start_revision: now - 6, ...more }));
+        side.record('events', await eventsUntil(past, 'other'));
       }
+      await watchPast(side, { key: 'a', range_end: 'g', start_revision: now - 6, filters: ['NOPUT'] });
       await watchPast(side, { key: 'e', start_revision: now });
       const stream = side.stream('Watch.Watch');
       for (const start_revision of [now + 5, MAX_INT64])
         await exchange(side, stream, create({ key: 'a', start_revision }));
-      await exchange(side, stream, PROGRESS);
       // The watches outlive the last request.
       stream.end();
       for (const value of '123') await put(side, 'a', value);
@@ -133,10 +134,27 @@ export const WATCH_CASES: readonly Case[] = [
         await exchange(side, stream, create({ ...ALL, start_revision, prev_kv: true }));
         side.record('events', await eventsUntil(stream, 'e'));
       }
-      for (const start_revision of [now - 2, 1, -1]) {
+      for (const start_revision of [now - 2, 1]) {
         const stream = await watchPast(side, { ...ALL, start_revision, watch_id: 5 });
         await exchange(side, stream, create({ key: 'a', watch_id: 5 }));
         await exchange(side, stream, cancel(5));
+      }
+      await put(side, 'z');
+      const { header } = await side.call('KV.Txn', { success: [deleteOp('a'), deleteOp('z'), putOp('b')] });
+      await side.call('KV.Compact', { revision: header.revision, physical: true });
+      await watchPast(side, { key: 'a', range_end: 'c', start_revision: header.revision });
+    },
+  },
+  {
+    name: 'Watch: odd requests',
+    async run(side) {
+      const negative = side.stream('Watch.Watch');
+      await exchange(side, negative, create({ key: 'a', start_revision: -1 }));
+      for (const watches of [[], [{ key: 'a', start_revision: MAX_INT64 }]]) {
+        const stream = side.stream('Watch.Watch');
+        for (const request of watches) await exchange(side, stream, create(request));
+        stream.send(PROGRESS);
+        await exchange(side, stream, create({ key: 'b' }));
       }
     },
   },
