@@ -9,4 +9,6 @@ export interface StepScope {
   readonly childSignal: AbortSignal;
   /** A restore may have brought the run back, so the runs that the step starts may have ended. */
   readonly mayBeRestored: boolean;
+  /** The function of the step waits for the kit: for another run, or for a call of its own run. */
+  waitsFor(call: Promise<unknown>): void;
 }

@@ -4,6 +4,7 @@ import { KvorumError } from '../../errors.ts';
 import { Bulkhead } from '../calls/bulkhead.ts';
 import { declaredFlow } from '../flow-name.ts';
 import { lossText } from '../json.ts';
+import { currentStep } from '../calls/open-requests.ts';
 import { checkPart, shardOf } from '../keys.ts';
 import { checkOptions } from '../options.ts';
 import type { RunTransaction } from '../tx/types.ts';
@@ -161,6 +162,7 @@ export class Flows implements ServicePart {
     const child = followCancel(this.#context, run, options.signal);
     const signal = child?.signal ?? options.signal;
     const waiting = this.#results.wait(run, start, signal);
+    currentStep()?.waitsFor(waiting);
     const wait = child === null ? waiting : waiting.finally(child.end);
     const {
       error,

@@ -1,4 +1,5 @@
 /** AttemptControl lets a repair hasten or end the attempts of one step or undo. */
+import type { Shard } from '../../../client/index.ts';
 import type { StepScope } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
 import type { AttemptResult } from '../run/attempts.ts';
@@ -16,6 +17,7 @@ const LONG_ATTEMPT_MS = 2000;
 
 export interface ControlledRun {
   readonly mayBeRestored: boolean;
+  readonly shard: Pick<Shard, 'signal'>;
   /** Makes an open step a position of the journal. */
   traceStep(name: string): void;
 }
@@ -41,7 +43,8 @@ export class AttemptControl implements StepScope {
   #attemptAt: number | null = null;
   #skipsPause = false;
   #wake: (() => void) | null = null;
-  #abandon: (() => void) | null = null;
+  /** Null until the first attempt has been called. */
+  #resolve: ((result: AttemptResult | null) => void) | null = null;
   #cancelTimer: (() => void) | null = null;
 
   constructor(environment: KitEnvironment, name: string, { purpose, fields }: RunAttemptOptions, run: ControlledRun) {
@@ -67,6 +70,20 @@ export class AttemptControl implements StepScope {
   /** The run is cancelled. Ends what the step only waits for. An undo waits on. */
   endWaits(error: Error): void {
     if (this.purpose !== 'undo') (this.#cancel ??= new AbortController()).abort(error);
+  }
+
+  /**
+   * A lost shard is taken again only when its steps have ended, and `call` may need that shard. So
+   * the run leaves this attempt behind, as it would in another process. The function gets no error:
+   * its `catch` would take the error for a failure of the call.
+   */
+  waitsFor(call: Promise<unknown>): void {
+    const { signal } = this.#run.shard;
+    const leave = (): void => this.#abandon(null);
+    if (signal.aborted) return leave();
+    const end = (): void => signal.removeEventListener('abort', leave);
+    signal.addEventListener('abort', leave);
+    call.then(end, end);
   }
 
   attemptBegins(): void {
@@ -113,21 +130,32 @@ export class AttemptControl implements StepScope {
   endFor(request: ReceivedRequest): void {
     this.settle = request;
     this.end();
-    if (!this.isTransaction) this.#cancelTimer = this.#environment.after(PATIENCE_MS, () => this.#abandon?.(), true);
+    if (this.isTransaction) return;
+    const failure = { error: new Error('the last attempt has not ended'), isSettled: false, isAborted: false };
+    const giveUp = (): void => {
+      if (this.#resolve !== null) this.#abandon(failure);
+    };
+    this.#cancelTimer = this.#environment.after(PATIENCE_MS, giveUp, true);
   }
 
-  /** Resolves like `attempts`, or with a failure if `settle` has waited too long for them. */
+  /**
+   * Resolves like `attempts`, with a failure if `settle` has waited too long for them, or with null
+   * if the run has left them behind.
+   */
   watch(attempts: Promise<AttemptResult | null>, onLateSuccess: () => void): Promise<AttemptResult | null> {
-    return new Promise((resolve, reject) => {
-      this.#abandon = () => {
-        this.isAbandoned = true;
-        resolve({ error: new Error('the last attempt has not ended'), isSettled: false, isAborted: false });
-      };
-      attempts.then((result) => {
-        if (this.isAbandoned && result !== null && 'result' in result) onLateSuccess();
-        resolve(result);
-      }, reject);
-    });
+    const { promise, resolve, reject } = Promise.withResolvers<AttemptResult | null>();
+    this.#resolve = resolve;
+    if (this.isAbandoned) resolve(null);
+    attempts.then((result) => {
+      if (this.isAbandoned && this.settle !== null && result !== null && 'result' in result) onLateSuccess();
+      resolve(result);
+    }, reject);
+    return promise;
+  }
+
+  #abandon(result: AttemptResult | null): void {
+    this.isAbandoned = true;
+    this.#resolve?.(result);
   }
 
   close(): void {

@@ -2,6 +2,7 @@
 import { durationMs } from '../../../client/duration.ts';
 import type { Duration, StandardSchema } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
+import { currentStep } from '../../calls/open-requests.ts';
 import { checkPart } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
@@ -145,6 +146,7 @@ export class RunHandle implements Run {
     let outcome: Promise<unknown>;
     try {
       outcome = call();
+      currentStep()?.waitsFor(outcome);
     } catch (thrown) {
       const error = thrown as Error;
       outcome = Promise.reject(error);
