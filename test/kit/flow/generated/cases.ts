@@ -101,9 +101,7 @@ function planCase(random: Random, id: string, events: readonly WorldEvent[], isP
   const needsOperator = nodes.some((node) => node.type === 'step' && /down|undo/u.test(node.trouble ?? ''));
   const hour = startHour + random.between(0, 3);
   const isUp = events[hour] !== 'outage' && events[hour] !== 'restore';
-  // A cancel cannot undo the steps that a restored run has not repeated yet.
-  const isCatchingUp = events[hour - 1] === 'restore';
-  const isCancelled = random.chance(0.25) && isUp && !isCatchingUp && !needsOperator && !isPlain;
+  const isCancelled = random.chance(0.25) && isUp && !needsOperator && !isPlain;
   const hasChild = nodes.some((node) => node.type === 'step' && node.form === 'child');
   // A restore loses a restart, like any start that no transaction has made.
   const isRestarted = isCancelled && edit.name === 'none' && !hasChild && hour > restoreHour && random.chance(0.5);

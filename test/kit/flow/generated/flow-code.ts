@@ -83,6 +83,7 @@ class Execution {
     switch (node.type) {
       case 'step':
         await this.#step(node);
+        books.forgotten.delete(node.effect);
         if (node.isEdited !== true) this.#results++;
         return;
       case 'sleep':
@@ -138,6 +139,7 @@ class Execution {
 
   async #call(node: StepNode, { key }: StepAttempt, calls: number): Promise<string> {
     const { name, effect, form, trouble } = node;
+    this.#books.forgotten.delete(effect);
     const book = (): string => this.#books.book(key, { effect, at: this.#now() });
     if (form === 'child') {
       const parent = this.#run.id;

@@ -391,6 +391,11 @@ class World {
     this.#crash();
     for (const [id, at] of this.#cancelledAt)
       if (at > this.#snapshot!.at && !ends.has(`${id} 1`)) this.#excused.add(id);
+    for (const { id } of this.#plan.cases) {
+      if (ends.has(`${id} 1`)) continue;
+      const later = this.#observe(id, 1, '').bookings.filter(({ at }) => at >= this.#snapshot!.at);
+      for (const { effect } of later) this.#booksOf(id, 1).forgotten.add(effect);
+    }
     for (const books of this.#books.values()) {
       books.stored = stored.get(books) ?? new Set();
       for (const id of books.passed) if (!books.stored.has(id)) books.passed.delete(id);
@@ -433,6 +438,7 @@ class World {
     const [undos, commits] = [rows.filter(({ isUndo }) => isUndo === 1), rows.filter(({ isUndo }) => isUndo === 0)];
     return {
       state,
+      forgotten: books.forgotten,
       startedAt: this.#startedAt.get(`${id} ${life}`)!,
       bookings: [
         ...books.bookings.values(),
