@@ -2,13 +2,18 @@
 import { KvorumError } from '../errors.ts';
 import { checkPart } from './keys.ts';
 
-const serviceOf = new WeakMap<object, string>();
+const declarations = new WeakMap<object, { readonly service: string; readonly version: number }>();
 
 /** Returns a flow that only its service can run. */
-export function declaredFlow(name: string, service: string): { readonly name: string } {
+export function declaredFlow(name: string, service: string, version: number): { readonly name: string } {
   const flow = { name };
-  serviceOf.set(flow, service);
+  declarations.set(flow, { service, version });
   return flow;
+}
+
+/** Returns the option `version` of a flow. Undefined if the program has passed only a name. */
+export function versionOfFlow(flow: object): number | undefined {
+  return declarations.get(flow)?.version;
 }
 
 /**
@@ -20,7 +25,7 @@ export function nameOfFlow(flow: { readonly name: string }, service: string): st
     const given = typeof flow === 'string' ? JSON.stringify(flow) : `a ${typeof flow}`;
     throw invalid(`flow must be what ${service}.flow(…) has returned, not ${given}`);
   }
-  const other = serviceOf.get(flow) ?? service;
+  const other = declarations.get(flow)?.service ?? service;
   if (other !== service) throw invalid(`${flow.name} is a flow of ${other}, and ${service} cannot run it`);
   return checkPart('name of the flow', flow.name);
 }

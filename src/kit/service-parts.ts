@@ -172,11 +172,16 @@ export class ServiceParts {
     );
     const keepMs = durationMs('keepRuns', keepRuns);
     const history = database === null || keepMs === 0 ? null : new RunHistory(context, database, keepMs);
-    const flows = new Flows(context, database === null ? null : run, MAX_JOURNAL_BYTES / count, capacity, history, () =>
-      subscriptions.caughtUp(),
+    const subscriptions = new Subscriptions(context, run, this.#isolation, this.#handledEvents);
+    const flows = new Flows(
+      context,
+      database === null ? null : run,
+      MAX_JOURNAL_BYTES / count,
+      capacity,
+      history,
+      subscriptions,
     );
     const caches = new Caches(context);
-    const subscriptions = new Subscriptions(context, run, this.#isolation, this.#handledEvents);
     const catalogue = new Catalogue(context, publishes);
     const all = [...first, caches, catalogue, outbox, ...(history === null ? [] : [history]), flows, subscriptions];
     const shards = new ShardHost(context, all, {

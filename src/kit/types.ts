@@ -111,6 +111,8 @@ export type OutgoingItem =
       readonly flow: string;
       readonly id: string;
       readonly input: unknown;
+      /** Version of the flow in the instance that has made the transaction. */
+      readonly startVersion?: number | undefined;
       /** W3C trace context of the transaction. */
       readonly trace?: string | undefined;
     }

@@ -16,6 +16,8 @@ const storage = new AsyncLocalStorage<OpenRequests>();
 
 export class OpenRequests {
   readonly step: StepScope | null;
+  /** The step has sent a request that does not only read. */
+  hasSent = false;
   /**
    * By request. `conflict`: the last response had status 409, which some receivers send while an
    * earlier request with the same idempotency key is in progress.
@@ -42,6 +44,7 @@ export class OpenRequests {
   async send<T>(request: string | symbol | null, call: () => Promise<T>): Promise<T> {
     const wasOpen = request !== null && (this.#isRepetition || this.#open.has(request));
     if (request !== null) this.#open.set(request, 'unknown');
+    this.hasSent ||= request !== null;
     const running = call();
     this.#running.add(running);
     try {

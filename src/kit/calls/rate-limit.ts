@@ -93,7 +93,9 @@ export class RateLimit {
   async acquire(options: AcquireOptions = {}): Promise<void> {
     checkOptions('acquire', options, { timeout: true, signal: true });
     const { timeout = '10s', signal: given } = options;
-    const cancelled = currentStep()?.cancelSignal;
+    const ofStep = currentStep()?.cancelSignal;
+    // A step that was at work when the cancel came may end its work.
+    const cancelled = ofStep?.aborted === true ? undefined : ofStep;
     const signal = given && cancelled ? AbortSignal.any([given, cancelled]) : (given ?? cancelled);
     const timeoutMs = durationMs('timeout', timeout);
     signal?.throwIfAborted();

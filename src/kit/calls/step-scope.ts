@@ -9,6 +9,8 @@ export interface StepScope {
   readonly childSignal: AbortSignal;
   /** A restore may have brought the run back, so the runs that the step starts may have ended. */
   readonly mayBeRestored: boolean;
+  /** Stores that the step waits for another run. Resolves before that run may start. */
+  beforeChild(): Promise<unknown>;
   /** The function of the step waits for the kit: for another run, or for a call of its own run. */
   waitsFor(call: Promise<unknown>): void;
 }

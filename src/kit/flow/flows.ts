@@ -29,6 +29,7 @@ import { KeptAttempts } from './run/kept-attempts.ts';
 import { registerRunGauges } from './run/run-gauges.ts';
 import { StallWatch } from './run/stall-watch.ts';
 import { Deliveries } from './run/waits/deliveries.ts';
+import type { EventBacklog } from './run/waits/deliveries.ts';
 import { parseSchedule } from './schedule.ts';
 import { ShardRuns } from './shard-runs.ts';
 import { restoredError } from './stored-error.ts';
@@ -78,9 +79,9 @@ export class Flows implements ServicePart {
     maxJournalBytes?: number,
     capacity: RunCapacity = new RunCapacity(context),
     history: RunHistory | null = null,
-    topicsCaughtUp = (): Promise<void> => Promise.resolve(),
+    backlog: EventBacklog | null = null,
   ) {
-    this.#deliveries = new Deliveries(context, topicsCaughtUp);
+    this.#deliveries = new Deliveries(context, backlog);
     this.#history = history;
     this.#context = context;
     this.#transaction = transaction;
@@ -107,7 +108,7 @@ export class Flows implements ServicePart {
     const { service, environment } = this.#context;
     if (environment.takeFlow !== undefined) {
       environment.takeFlow(service, flow);
-      return declaredFlow(name, service);
+      return declaredFlow(name, service, flow.version);
     }
     if (cron !== undefined) {
       const scheduled = { name, schedule: parseSchedule(cron, timeZone), text: `${cron} ${timeZone}` };
@@ -122,7 +123,7 @@ export class Flows implements ServicePart {
     }
     this.#flows.set(name, flow);
     if (this.#isStarted) this.#joinLate();
-    return declaredFlow(name, service);
+    return declaredFlow(name, service, flow.version);
   }
 
   /** The owned shards have left out the runs of a flow that was declared after the start. */
@@ -151,8 +152,10 @@ export class Flows implements ServicePart {
     const run = { flow, id };
     // Before the first await: the caller may change its object.
     const input = asJson('input', given);
+    const step = currentStep();
     let isSent = false;
     const start = async (): Promise<FoundRun> => {
+      await step?.beforeChild();
       isSent = true;
       const found = await this.#start({ ...run, input, isAwaited: true });
       if (!found.isNew && found.result === null) await storeCaller(this.#context, run, true);
@@ -162,7 +165,7 @@ export class Flows implements ServicePart {
     const child = followCancel(this.#context, run, options.signal);
     const signal = child?.signal ?? options.signal;
     const waiting = this.#results.wait(run, start, signal);
-    currentStep()?.waitsFor(waiting);
+    step?.waitsFor(waiting);
     const wait = child === null ? waiting : waiting.finally(child.end);
     const {
       error,

@@ -20,8 +20,10 @@ export interface RunRecord {
   readonly firstSentAt?: number;
   /** See `RUN_FORMAT`. Absent if an older version has started the run. */
   readonly format?: number;
-  /** Option `version` of the flow whose function has begun the run. Absent for 1. */
+  /** Option `version` of the flow whose function has begun the run. Mostly absent for 1. */
   readonly flowVersion?: number;
+  /** Version of the flow at `tx.start`. A start that a restore repeats has the same number. */
+  readonly startVersion?: number;
   readonly input?: unknown;
   /** Time of the start, in milliseconds since 1970. */
   readonly at?: number;
@@ -73,7 +75,7 @@ export interface JournalEntry {
   readonly lost?: readonly LostPart[];
   /** Error of the last attempt. */
   readonly error?: StoredError;
-  /** The step has ended after a cancel, so the flow does not get its outcome. */
+  /** The step has failed after a cancel, so the flow does not get its outcome. */
   readonly isWithheld?: true;
   /** Number of failed attempts. Older versions remove it when the step ends. */
   readonly attempts?: number;
@@ -84,7 +86,7 @@ export interface JournalEntry {
    * it: it is then a position only if it has taken a message.
    */
   readonly after?: number;
-  /** Duration of a sleep, as the code has given it. */
+  /** Duration of a sleep, as the code has given it. Timeout of a wait, if that is a number. */
   readonly duration?: string | number;
   /** Step whose function has called the wait or sleep. */
   readonly inStep?: string;
@@ -92,6 +94,8 @@ export interface JournalEntry {
   readonly isSkipped?: true;
   /** A cancel has set `undo` while the code lacked the step. Code that has the step decides. */
   readonly isUndoAssumed?: true;
+  /** The open step waits for another run, which a cancel has to reach. */
+  readonly hasChild?: true;
   /** Result of the repetition that precedes the undo. Only the undo gets it. */
   readonly late?: StoredValue;
   /** Id of the message that ended the wait. */

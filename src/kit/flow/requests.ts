@@ -26,6 +26,7 @@ export interface RunStart {
    */
   readonly mayRepeat?: boolean | undefined;
   readonly firstSentAt?: number | undefined;
+  readonly startVersion?: number | undefined;
   /** Ends the wait for the commit. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -57,7 +58,7 @@ export const NOW = 0;
 
 /** Starts a run if its id does not exist. */
 function startWrite({ keys, environment, instance }: KitContext, start: RunStart, given?: string): FlowItemWrite {
-  const { flow, id, input, isAwaited = false, trace = currentContext().trace, firstSentAt } = start;
+  const { flow, id, input, isAwaited = false, trace = currentContext().trace, firstSentAt, startVersion } = start;
   const { mayRepeat = currentContext().idempotencyKey !== undefined && currentStep()?.mayBeRestored !== false } = start;
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
   const run = given ?? newRunId(environment, key);
@@ -68,6 +69,7 @@ function startWrite({ keys, environment, instance }: KitContext, start: RunStart
     ...(trace !== undefined && { trace }),
     ...(mayRepeat && { mayRepeat }),
     ...(firstSentAt !== undefined && { firstSentAt }),
+    ...(startVersion !== undefined && { startVersion }),
   };
   return {
     if: [missing(key), missing(keys.finished(flow, id))],

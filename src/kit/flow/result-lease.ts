@@ -8,11 +8,13 @@
 import { KvorumError } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
 
+/** Longest time for which the result of a run makes a start of its id do nothing. */
+export const RESULT_MS = 24 * 3_600_000;
 /**
  * TTL of the key that brings the lease. The client adds an eighth, within which further puts share
  * the lease: together 24 h.
  */
-const TTL_MS = (24 * 3_600_000 * 8) / 9;
+const TTL_MS = (RESULT_MS * 8) / 9;
 /** Time for which this process uses a lease. */
 const SHARED_MS = 3_600_000;
 /** Value of the reserve. Results up to this size can be stored in a full store. */

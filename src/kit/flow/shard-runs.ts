@@ -73,6 +73,7 @@ export class ShardRuns implements RunOwner, ShardWork {
   readonly stalls: StallWatch;
   readonly kept: KeptAttempts;
   readonly repairs: RepairInbox;
+  deliveredUntil = -Infinity;
   readonly #options: ShardRunsOptions;
   readonly #stop = new AbortController();
   /** By key. */
@@ -316,7 +317,11 @@ export class ShardRuns implements RunOwner, ShardWork {
   }
 
   afterDeliveries(task: () => void): void {
-    this.#options.deliveries.wait(this.shard.number, this.stopping, task);
+    const until = this.context.environment.wallNow();
+    this.#options.deliveries.wait(this.shard.number, this.stopping, () => {
+      this.deliveredUntil = until;
+      task();
+    });
   }
 
   wakeAt(due: number, run: OwnedRun): void {

@@ -85,7 +85,11 @@ export class Subscriptions implements ServicePart {
     this.#handledInCells = handledInCells;
     this.#isolation = isolation;
     this.#context = context;
-    this.#run = run;
+    this.#run = (work, options) =>
+      run(work, options).catch((error: unknown) => {
+        if (context.database?.isUnavailable(error) === true) this.interrupted();
+        throw error;
+      });
     this.#access = { reader: new StoredProgress(context), writer: new OwnedWriter(context) };
     this.#requests = new ParkedRequests(context, this.#access.writer);
     registerGauges(context, this.#subscribers);
@@ -131,6 +135,11 @@ export class Subscriptions implements ServicePart {
   /** Resolves when the service has handled the events from before the end of its last outage. */
   caughtUp(): Promise<void> {
     return this.#backlog.caughtUp();
+  }
+
+  /** The database has not answered, so the handlers of any instance may be behind. */
+  interrupted(): void {
+    this.#backlog.interrupted();
   }
 
   acquire(shard: Shard): Promise<ShardWork> {

@@ -2,6 +2,7 @@
  * TopicBacklog tells when a service has handled the events from before the end of its last outage.
  * Their handlers may send the messages that overdue runs wait for. An instance cannot know whether
  * the other instances have worked before it got its shards, so its own start counts as an outage.
+ * So does each further shard, whose owner may have died, and a database that does not answer.
  */
 import { isTransient } from '../../client/calls/retry.ts';
 import { pause } from '../../client/environment.ts';
@@ -16,9 +17,8 @@ import { eventsOf, placeOf } from './event-entry.ts';
 import type { StoredPosition } from './subscriber/stored-progress.ts';
 
 interface Outage {
-  /** End of the outage, by the clock of the cluster and by the monotonic clock. */
-  readonly endedAt: number;
-  readonly endedAtMs: number;
+  /** Time of the monotonic clock until which the publishers may not have begun. */
+  readonly notBeforeMs: number;
   /** Null until a timeout asks. */
   caughtUp: Promise<void> | null;
 }
@@ -47,13 +47,16 @@ export class TopicBacklog {
     this.#end = end;
   }
 
-  /** An outage ends when the instance gets a shard, and has no other one. */
+  /** If the instance has no other shard, the cluster may have been down for the publishers too. */
   acquired(shard: Shard): void {
-    const { environment } = this.#context;
-    if ([...this.#shards].every(({ signal }) => signal.aborted)) {
-      this.#outage = { endedAt: environment.wallNow(), endedAtMs: environment.now(), caughtUp: null };
-    }
+    if ([...this.#shards].some(({ signal }) => !signal.aborted)) this.interrupted();
+    else this.#outage = { notBeforeMs: this.#context.environment.now() + PUBLISHERS_MS, caughtUp: null };
     this.#shards.add(shard);
+  }
+
+  /** Handlers of the service may have stood still until now. */
+  interrupted(): void {
+    this.#outage = { notBeforeMs: this.#outage?.notBeforeMs ?? 0, caughtUp: null };
   }
 
   released(shard: Shard): void {
@@ -72,15 +75,14 @@ export class TopicBacklog {
 
   async #catchUp(outage: Outage): Promise<void> {
     const { environment, service } = this.#context;
-    const leftMs = outage.endedAtMs + PUBLISHERS_MS - environment.now();
+    const askedAt = environment.wallNow();
+    const leftMs = outage.notBeforeMs - environment.now();
     if (leftMs > 0) await pause(environment, leftMs, this.#end);
     let before = '';
     let movedAt = environment.now();
     while (!this.#end.aborted && outage === this.#outage) {
       try {
-        const waiting = await Promise.all(
-          [...this.#topics.keys()].map((topic) => this.#waiting(topic, outage.endedAt)),
-        );
+        const waiting = await Promise.all([...this.#topics.keys()].map((topic) => this.#waiting(topic, askedAt)));
         const now = waiting.flat().join();
         if (now === '') return;
         if (now !== before) [before, movedAt] = [now, environment.now()];

@@ -6,7 +6,7 @@ import { cellOfShard, nameInCell } from '../cells/cell-place.ts';
 import type { CellPlace } from '../cells/cell-place.ts';
 import { hasEnded } from '../database/open-transaction.ts';
 import type { Database, QueryResult, Sql } from '../database/types.ts';
-import { nameOfFlow } from '../flow-name.ts';
+import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
 import { jsonText } from '../json.ts';
 import { checkPart, shardOf } from '../keys.ts';
 import { outgoingEvent } from '../topic/topic.ts';
@@ -68,7 +68,8 @@ export class OutgoingTransaction implements Transaction {
   }
 
   start<Input>(flow: StartableFlow<Input>, id: string, input: Input): void {
-    this.#add({ type: 'start', flow: nameOfFlow(flow, this.#envelope.service), id: checkPart('id', id), input });
+    const name = nameOfFlow(flow, this.#envelope.service);
+    this.#add({ type: 'start', flow: name, id: checkPart('id', id), input, startVersion: versionOfFlow(flow) });
   }
 
   send(flow: StartableFlow<unknown>, id: string, message: string, data: unknown = null): void {

@@ -29,7 +29,10 @@ export const flows = inArea('flows', [
     about: 'A run in a later wait is past an added step, and skips it.',
     find: '(hasEffect || after !== undefined)',
     replace: '(hasEffect || order !== undefined)',
-    also: [{ file: REPLAY, find: 'this.#olderWaits.size > 0 || ahead.length > 0;', replace: 'false;' }],
+    also: [
+      { file: REPLAY, find: 'if (ahead.length > 0 && (', replace: 'if (false && (' },
+      { file: REPLAY, find: 'if (this.#olderWaits.size > 0 && (', replace: 'if (false && (' },
+    ],
   },
   {
     name: 'new-wait-begins-in-replay',

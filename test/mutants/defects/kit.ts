@@ -84,8 +84,9 @@ export const kit = inArea('kit', [
     name: 'changed-code-is-not-held',
     file: 'src/kit/flow/run/run-calls.ts',
     about: 'A replay begins no new step before the code has asked for all steps of the journal.',
-    find: 'this.#replay.admit(call, this.#isAborting) ?? (await this.#defer(call));',
-    replace: "this.#replay.admit(call, this.#isAborting) ?? (added === undefined ? 'begin' : await this.#defer(call));",
+    find: 'this.#replay.admit(call, this.#isAborting, this.#run.now()) ?? (await this.#defer(call));',
+    replace:
+      "this.#replay.admit(call, this.#isAborting, this.#run.now()) ?? (added === undefined ? 'begin' : await this.#defer(call));",
   },
   {
     name: 'message-changes-key-of-open-step',

@@ -26,7 +26,7 @@ export function lossesText(losses: number): string {
 }
 
 export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescription {
-  const { input = null, failure = null, at = null, trace = null, repairs = [], flowVersion } = run.record;
+  const { input = null, failure = null, at = null, trace = null, repairs = [], flowVersion = 1 } = run.record;
   const steps = inOrder([...run.entries, ...announcedSteps(run.entries)]).map((entry) =>
     describeEntry(entry, failure !== null),
   );
@@ -34,7 +34,7 @@ export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescrip
     ...{ flow, id, state: stateOf(run), reason: reasonOf(run) },
     ...{ input, isInputShortened: false, result: null, error: failure, startedAt: at, endedAt: null },
     ...{ steps, omittedSteps: 0, undoneSteps: undoneOf(steps), unusedSteps: [], version: null, trace, repairs },
-    ...(flowVersion !== undefined && { flowVersion }),
+    ...(flowVersion !== 1 && { flowVersion }),
   };
 }
 

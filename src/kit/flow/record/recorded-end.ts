@@ -4,6 +4,7 @@
  * last commit. Such a run ends as kit_runs has recorded it, and its function is not called.
  */
 import type { FinishedRun, JournalEntry, RecordedStep, RecordedStepFields, RunRecord } from '../records.ts';
+import { RESULT_MS } from '../result-lease.ts';
 import { originOf } from '../run-id.ts';
 import type { StepDescription } from './run-description.ts';
 import type { EndedRow } from './runs-table.ts';
@@ -23,8 +24,9 @@ export function recordedEnd(rows: readonly EndedRow[], run: StoredRun): Finished
 function isEndOf(row: EndedRow, run: StoredRun): boolean {
   const { record, createRevision } = run;
   const { startedAt, endedAt } = row.description;
-  // When the start first reached the cluster, it has begun that run, or has found that it existed.
-  if (record.firstSentAt !== undefined && endedAt! >= record.firstSentAt) return true;
+  // When the start first reached the cluster, it has begun that run, or has found it or its result.
+  const earliest = (record.firstSentAt ?? Infinity) - (run.entries.size === 0 ? RESULT_MS : 0);
+  if (endedAt! >= earliest) return true;
   // Older versions store no origin. A new cluster gives the same revisions again.
   const isSame =
     row.record?.origin === undefined

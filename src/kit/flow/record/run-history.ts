@@ -6,12 +6,13 @@
  */
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { isTransient } from '../../../client/calls/retry.ts';
-import { pause, within } from '../../../client/environment.ts';
+import { pause, reasonOf, within } from '../../../client/environment.ts';
 import { del, put } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { firstShardOf } from '../../cells/cell-place.ts';
-import type { Database } from '../../database/types.ts';
+import { Bulkhead } from '../../calls/bulkhead.ts';
+import type { Database, Sql } from '../../database/types.ts';
 import { joined, sortable } from '../../keys.ts';
 import { CLEANING_MS, inBatches } from '../../tx/cleaner.ts';
 import type { KitContext, ServicePart, ShardWork } from '../../types.ts';
@@ -22,8 +23,8 @@ import type { RunName } from './describe-run.ts';
 import { recordedEnd } from './recorded-end.ts';
 import type { StoredRun } from './recorded-end.ts';
 import type { RunDescription } from './run-description.ts';
-import { deleteRuns, insertRuns, refusalOf, selectRows, selectRun } from './runs-table.ts';
-import type { RunRow } from './runs-table.ts';
+import { deleteRuns, insertRuns, refusalOf, selectRows, selectRun, withLockTimeout } from './runs-table.ts';
+import type { EndedRow, RunRow } from './runs-table.ts';
 
 interface WaitingRow {
   readonly row: RunRow;
@@ -41,6 +42,10 @@ const INSERT_TIMEOUT_MS = 1000;
 const MOVE_TIMEOUT_MS = 30_000;
 /** Time for which deferred rows wait for a locked table. The server then frees the connection. */
 const LOCK_TIMEOUT_MS = 5000;
+/** Connections that runs use to look for their recorded ends. The pool of `pg` has ten. */
+const MAX_LOOK_UPS = 3;
+/** Time after which such a look-up is given up. Its connection may be dead. */
+const LOOK_UP_TIMEOUT_MS = 30_000;
 const MOVE_BACKOFF = { baseMs: 200, maxMs: 5000 };
 /** Size of the rows that an instance defers, in characters. A full store would stop all runs. */
 const MAX_DEFERRED = 64 * 1024 * 1024;
@@ -55,6 +60,9 @@ export class RunHistory implements ServicePart {
   readonly #keepMs: number;
   readonly #end = new AbortController();
   readonly #waiting: WaitingRow[] = [];
+  readonly #lookUps = new Bulkhead('look-ups in kit_runs', MAX_LOOK_UPS, Infinity);
+  /** A look-up has had no answer. Further ones must not keep their connections too. */
+  #mayBeLocked = false;
   #isInserting = false;
   /**
    * Rows are deferred without an attempt until the others move. If the table is locked, each
@@ -127,14 +135,39 @@ export class RunHistory implements ServicePart {
    * Resolves with the recorded end of a run that the cluster has as open, or with null. Rejects
    * while the database does not answer: to go on would be a guess.
    */
-  async endOf(name: RunName, run: StoredRun): Promise<FinishedRun | null> {
+  async endOf(name: RunName, run: StoredRun, stop: AbortSignal): Promise<FinishedRun | null> {
+    const { promise, resolve, reject } = Promise.withResolvers<readonly EndedRow[]>();
+    const onStop = (): void => reject(reasonOf(stop));
+    stop.addEventListener('abort', onStop);
+    this.#lookUps.run(stop, () => this.#select(name)).then(resolve, reject);
     try {
-      return recordedEnd(await selectRows(this.#database, this.#context.service, name, MAX_ROWS), run);
+      return recordedEnd(await promise, run);
     } catch (error) {
       if (refusalOf(error) !== 'table') throw error;
       this.#tableRefused(error);
       return null;
+    } finally {
+      stop.removeEventListener('abort', onStop);
     }
+  }
+
+  async #select(name: RunName): Promise<readonly EndedRow[]> {
+    const { environment, service } = this.#context;
+    const select = (sql: Sql): Promise<readonly EndedRow[]> => selectRows(sql, service, name, MAX_ROWS);
+    const rows = withLockTimeout(this.#database, this.#mayBeLocked ? LOCK_TIMEOUT_MS : undefined, select);
+    let hasAnswered = false;
+    const mark = (): boolean => (hasAnswered = true);
+    await within(environment, LOOK_UP_TIMEOUT_MS, rows.then(mark, mark));
+    if (!hasAnswered) {
+      this.#mayBeLocked = true;
+      throw new KvorumError(
+        'ERR_TIMEOUT',
+        `kit_runs has not answered within ${LOOK_UP_TIMEOUT_MS / 1000} s, so the run waits`,
+      );
+    }
+    const answer = await rows;
+    this.#mayBeLocked = false;
+    return answer;
   }
 
   /** The owner of the first shard deletes old rows, and moves deferred rows of other instances. */

@@ -68,10 +68,17 @@ const EMPTY_STEP = {
   ...{ error: null, due: null, undo: null },
 } as const;
 
-/**
- * Stores rows in one commit. A repetition has no further effect. `lockTimeoutMs` limits the wait
- * for a lock of PostgreSQL, at the price of three more round trips.
- */
+/** Limits the wait for a lock of PostgreSQL, at the price of three more round trips. */
+export function withLockTimeout<T>(
+  database: Database,
+  ms: number | undefined,
+  work: (sql: Sql) => Promise<T>,
+): Promise<T> {
+  if (ms === undefined || database.dialect !== 'postgres') return work(database);
+  return database.transaction((sql) => sql.query(`set local lock_timeout = ${ms}`).then(() => work(sql)));
+}
+
+/** Stores rows in one commit. A repetition has no further effect. */
 export async function insertRuns(
   database: Database,
   service: string,
@@ -82,12 +89,7 @@ export async function insertRuns(
   const unique = new Map(rows.map((row) => [JSON.stringify([row.flow, row.id, row.revision]), row]));
   const values = [...unique.values()].map((row) => valuesOf(service, row));
   if (database.dialect === 'postgres') {
-    const insert = (sql: Sql): Promise<unknown> => sql.query(insertText(values.length), values.flat());
-    if (lockTimeoutMs === undefined) await insert(database);
-    else
-      await database.transaction((sql) =>
-        sql.query(`set local lock_timeout = ${lockTimeoutMs}`).then(() => insert(sql)),
-      );
+    await withLockTimeout(database, lockTimeoutMs, (sql) => sql.query(insertText(values.length), values.flat()));
     return;
   }
   // One prepared statement, and a commit that other transactions share.

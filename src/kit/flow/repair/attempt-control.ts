@@ -18,8 +18,8 @@ const LONG_ATTEMPT_MS = 2000;
 export interface ControlledRun {
   readonly mayBeRestored: boolean;
   readonly shard: Pick<Shard, 'signal'>;
-  /** Makes an open step a position of the journal. */
-  traceStep(name: string): void;
+  /** Stores that an open step waits for another run. */
+  traceStep(name: string): Promise<unknown>;
 }
 
 export class AttemptControl implements StepScope {
@@ -56,9 +56,12 @@ export class AttemptControl implements StepScope {
     this.isTransaction = fields.type === 'tx';
   }
 
-  /** The step may now wait for days, and a deploy may come meanwhile. */
+  /** The step may now wait for days, and a deploy, crash or cancel may come meanwhile. */
+  beforeChild(): Promise<unknown> {
+    return this.#run.traceStep(this.name);
+  }
+
   get childSignal(): AbortSignal {
-    this.#run.traceStep(this.name);
     return (this.#cancel ??= new AbortController()).signal;
   }
 

@@ -156,9 +156,10 @@ export async function attempt(
       const isOpen = requests.isConflict(error) || (untilSettled && requests.hasOpen());
       const isEnd = isLast || (isRefused && !isOpen);
       onFailure?.({ error, attempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
-      // A wait that a cancel has ended says nothing about earlier attempts, unlike a refusal.
+      // A wait that a cancel has ended says nothing about the work before it, unlike a refusal.
       const isCutShort = control.isEnded && CancelledError.is(error);
-      const isSettled = (isCutShort ? wasCertain : isRefused || isCertain()) && !requests.hasOpen(isLast);
+      const hasOnlyWaited = wasCertain && !reads.isKeyRead && !requests.hasSent;
+      const isSettled = (isCutShort ? hasOnlyWaited : isRefused || isCertain()) && !requests.hasOpen(isLast);
       if (isEnd) return { error, isSettled, isAborted: isAborted() };
     }
     await control.pause(pauseMs, stop);

@@ -23,7 +23,7 @@ import { outcomeOfRun, RunEnd } from './end/run-end.ts';
 import { missingUndo, undoneSteps, undoSteps } from './end/undo.ts';
 import { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
-import { codeOf, isBug, missingVersion } from './replay/flow-code.ts';
+import { codeOf, isBug, missingVersion, needsNumber } from './replay/flow-code.ts';
 import { Replay, REPLAY_MS } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import { RunAttempts } from './run-attempts.ts';
@@ -219,11 +219,11 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       this.machine.loadedAsEnded();
       return this.#contain(() => this.#end.finishAsRecorded(recorded));
     }
-    const { stuck, flowVersion = 1, trace, input } = journal.record;
+    const { stuck, trace, input } = journal.record;
     if (stuck?.startsWith(HELD) === true) this.machine.loadedAsHeld();
     else if (stuck !== undefined) this.#clearReason();
     // Part of the commit before the first step.
-    if (version !== flowVersion) journal.record = { ...journal.record, flowVersion: version };
+    if (needsNumber(journal.record, version)) journal.record = { ...journal.record, flowVersion: version };
     this.repairs.begin(stuck !== undefined);
     const { transaction } = this.#owner;
     const handle = new RunHandle(this.#calls, transaction && { owner: this.#owner, run: this });
@@ -246,8 +246,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     while (!stopping.aborted) {
       try {
         const { wakes } = this.#waits;
+        const { deliveredUntil } = this.#owner;
         const { journal, revision } = await this.#owner.load(this, () => Journal.read(context.client, this.#key));
-        this.#waits.read(revision);
+        this.#waits.read(revision, deliveredUntil);
         this.#readAt = revision;
         if (this.repairs.hasRequests) await this.repairs.read(journal, revision);
         if (journal !== null) return await this.#lookUp(journal);
@@ -269,11 +270,11 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   async #lookUp(journal: Journal): Promise<FoundRun> {
     const { flow, id } = this;
-    const { history } = this.#owner;
+    const { history, stopping } = this.#owner;
     const isFirst = this.#owner.isFirst({ flow, id, journal });
     this.mayBeRestored = !isFirst || journal.record.mayRepeat === true;
     const recorded =
-      this.mayBeRestored && history !== null ? await history.endOf({ flow: flow.name, id }, journal) : null;
+      this.mayBeRestored && history !== null ? await history.endOf({ flow: flow.name, id }, journal, stopping) : null;
     return { journal, isFirst, recorded };
   }
 
@@ -443,6 +444,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
         return await this.#advance();
       case 'advanceAdded':
         return await this.#advanceAdded();
+      case 'advanceInner':
+        return this.#waits.keepOnlyInner() ? await this.#advance() : undefined;
+      case 'replayAgain':
+        return await this.#replayAgain();
       case 'hold':
         return await this.#hold(effect.reason);
       case 'cancel':
@@ -470,6 +475,11 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if (await this.#waits.advance(this.hasOpenStep)) return this.check();
     this.#waits.store();
     if ((await this.saveActive()) && !this.hasOpenStep && this.#cancelCheck === null) this.#owner.idle(this);
+  }
+
+  async #replayAgain(): Promise<void> {
+    this.#calls.storeAsPassed(this.replay.assumedAhead);
+    if (await this.saveActive()) this.#owner.reload(this);
   }
 
   /** The run stays in memory like a run that waits, and continues if its function still fits. */
@@ -560,8 +570,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return (operations.length === 0 || (await this.#writer.write(operations))) && (await this.save());
   }
 
-  traceStep(name: string): void {
-    if (!this.hasLeft && this.#calls.trace(name)) void this.save();
+  async traceStep(name: string): Promise<void> {
+    if (!this.hasLeft && this.#calls.trace(name)) await this.save();
   }
 
   beforeMessage(): void {

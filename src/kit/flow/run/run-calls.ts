@@ -1,4 +1,5 @@
 /** RunCalls answers the steps and waits of a flow's function, from the journal or with new work. */
+import { durationMs } from '../../../client/duration.ts';
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
@@ -44,6 +45,8 @@ interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'atte
 
 /** Number of changed durations that a flow reports. A setting may have many values. */
 const MAX_REPORTS = 100;
+/** Difference between random durations that is not reported. */
+const JITTER_MS = 600_000;
 
 export class RunCalls implements CalledRun {
   readonly id: string;
@@ -152,24 +155,32 @@ export class RunCalls implements CalledRun {
 
   /** If the replay is complete, stores what it has passed. Each later replay then does the same. */
   storePassed(): void {
-    const { passedSleeps } = this.#replay;
-    if ((passedSleeps.size === 0 && this.#skipped.size === 0) || !this.#replay.isComplete) return;
+    const { passedWaits } = this.#replay;
+    if ((passedWaits.size === 0 && this.#skipped.size === 0) || !this.#replay.isComplete) return;
     const journal = this.#journal;
     const end = this.#run.now();
-    for (const name of passedSleeps) {
-      const { due: _, ...entry } = journal.entries.get(name)!;
-      if (!this.#names.has(name)) journal.set(name, { ...entry, isOptional: true, order: journal.nextOrder(), end });
-    }
+    this.storeAsPassed(passedWaits);
     for (const [name, fields] of this.#skipped)
       journal.set(name, { ...fields, order: journal.nextOrder(), at: end, end });
-    passedSleeps.clear();
+    passedWaits.clear();
     this.#skipped.clear();
+  }
+
+  /** Ends elapsed waits that the function does not ask for. They are no positions then. */
+  storeAsPassed(names: Iterable<string>): void {
+    const journal = this.#journal;
+    for (const name of names) {
+      if (this.#names.has(name)) continue;
+      const { due: _, order = journal.nextOrder(), end = this.#run.now(), ...entry } = journal.entries.get(name)!;
+      journal.set(name, { ...entry, isOptional: true, order, end });
+    }
   }
 
   async perform(given: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown> {
     const { machine, repairs } = this.#run;
     // The function has ended, and a branch of it goes on. Nothing would undo its steps.
-    if (machine.hasOutcome) return this.#refuseCall();
+    const isInAttempt = this.#isInAttempt;
+    if (machine.hasOutcome && !isInAttempt) return forever();
     const call = this.#replay.identifyStep(given, step);
     const { name, added } = call;
     if (!this.#replay.claim(name, given)) {
@@ -191,7 +202,7 @@ export class RunCalls implements CalledRun {
       return stored.isWithheld === true ? this.#withhold(call) : valueOf(name, stored);
     }
     this.#endFailedStep();
-    if (machine.hasReturned && !this.#replay.hasBegun(name)) return forever();
+    if (machine.hasReturned && !isInAttempt && !this.#replay.hasBegun(name)) return forever();
     const isInner = this.#isInStep;
     // As when the function asks, not when the step begins: the fields decide the idempotency key.
     const fields = { ...this.#fieldsOf(name, type, stored), isOptional: isInner || added !== undefined };
@@ -201,10 +212,10 @@ export class RunCalls implements CalledRun {
       // timer.
       const mayBeLost = added === 'run' && this.#run.isTakenOver && this.#waits.hasDueTimer;
       if (this.#replay.hasBegun(name) || (mayBeLost && repairs.isCancelDue)) this.#uncertain.set(name, fields);
-      const admission = this.#replay.admit(call, this.#isAborting) ?? (await this.#defer(call));
+      const admission = this.#replay.admit(call, this.#isAborting, this.#run.now()) ?? (await this.#defer(call));
       if (admission === 'skip') return this.#skip(name, fields);
     }
-    if (!this.#mayBegin || machine.hasOutcome) return forever();
+    if (!this.#mayBegin || (machine.hasOutcome && !isInAttempt)) return forever();
     if (repairs.isCancelDue && !isInner) {
       if (this.#run.isTakenOver) this.#uncertain.set(name, fields);
       return forever();
@@ -247,8 +258,8 @@ export class RunCalls implements CalledRun {
     await this.#run.turn(name);
     this.#waits.races.ended(name);
     this.#gotNewResult(fields);
-    const isWithheld = this.#cancelError !== null && !isInner;
-    const { entry, cause } = this.#record(name, outcome, {
+    const isCancelled = this.#cancelError !== null && !isInner;
+    const { entry, cause } = this.#record(name, outcome, isCancelled, {
       ...fields,
       order: this.#journal.nextOrder(),
       begun: this.#run.order.begun,
@@ -256,15 +267,14 @@ export class RunCalls implements CalledRun {
       end,
       started,
       ...(failures > 0 && { attempts: failures }),
-      ...(isWithheld && { isWithheld }),
       ...undoField(type, step, outcome),
     });
     outcome.onRecorded?.();
     this.#stepEnded(name);
-    return isWithheld ? this.#withhold(call) : valueOf(name, entry, cause);
+    return entry.isWithheld === true ? this.#withhold(call) : valueOf(name, entry, cause);
   }
 
-  /** The function stops at a step that a cancel has met, unless the replay has to come past it. */
+  /** The function stops at a step that fails after a cancel, unless the replay must pass it. */
   #withhold({ added }: IdentifiedCall): Promise<never> | undefined {
     return added === undefined || this.#replay.isComplete ? forever() : undefined;
   }
@@ -278,14 +288,14 @@ export class RunCalls implements CalledRun {
     if (isOptional !== true) this.#replay.progressed();
   }
 
-  #refuseCall(): Promise<never> {
-    this.#endFailedStep();
-    return forever();
+  /** A step under way makes the call. The run waits for it, also after the function's end. */
+  get #isInAttempt(): boolean {
+    return this.#run.repairs.isAttempting(currentContext().idempotencyKey);
   }
 
   /** Throws if a step of a failed or cancelled run makes the call: the run waits for that step. */
   #endFailedStep(): void {
-    if (!this.#hasFailed || !this.#run.repairs.isAttempting(currentContext().idempotencyKey)) return;
+    if (!this.#hasFailed || !this.#isInAttempt) return;
     throw this.#cancelError ?? new NonRetryableError('the run has failed, so it begins no further step or wait');
   }
 
@@ -298,10 +308,10 @@ export class RunCalls implements CalledRun {
     return keyFields(this.#owner.context.service, this.#run, name, { type, messages: this.#messages.of(stored) });
   }
 
-  /** Fields that a cancel has given to the entry of an open step. */
-  #undoOf(name: string): Pick<JournalEntry, 'undo' | 'started'> {
-    const { undo, started = 0 } = this.#journal.entries.get(name) ?? {};
-    return undo === undefined ? {} : { undo, started };
+  /** Fields of an open step's entry that a cancel has set, or needs. */
+  #undoOf(name: string): Pick<JournalEntry, 'undo' | 'started' | 'hasChild'> {
+    const { undo, started = 0, hasChild } = this.#journal.entries.get(name) ?? {};
+    return { ...(undo !== undefined && { undo, started }), ...(hasChild && { hasChild }) };
   }
 
   /** The owner stops, and leaves a step to the next owner. */
@@ -323,9 +333,9 @@ export class RunCalls implements CalledRun {
 
   async wait(call: WaitCall): Promise<unknown> {
     const { machine, repairs } = this.#run;
-    if (machine.hasOutcome) return this.#refuseCall();
-    const { request } = call;
     const inStep = repairs.attemptWith(currentContext().idempotencyKey);
+    if (machine.hasOutcome && inStep === undefined) return forever();
+    const { request } = call;
     const isInner = this.#isInStep;
     let identified = this.#replay.identifyWait(request, inStep, this.#run.now());
     call.name = identified.name;
@@ -336,7 +346,7 @@ export class RunCalls implements CalledRun {
       this.#endFailedStep();
       const admission = isInner
         ? 'begin'
-        : (this.#replay.admit(identified, this.#isAborting) ?? (await this.#defer(identified)));
+        : (this.#replay.admit(identified, this.#isAborting, this.#run.now()) ?? (await this.#defer(identified)));
       if (typeof admission === 'object') {
         identified = this.#rename(call, admission.storedAs);
         continue;
@@ -344,7 +354,7 @@ export class RunCalls implements CalledRun {
       const stored = this.#journal.entries.get(call.name);
       const fields = this.#waitFields(request, stored, isOptional, inStep);
       if (admission === 'skip') return this.#skip(call.name, { ...fields, isSkipped: true });
-      if (this.#hasFailed || this.#run.hasLeft || machine.hasOutcome) return forever();
+      if (this.#hasFailed || this.#run.hasLeft || (machine.hasOutcome && inStep === undefined)) return forever();
       // An owner that stops stores the wait, and does not end it.
       const ended = this.#waits.add(call.name, request, stored, fields);
       this.#run.check();
@@ -371,7 +381,8 @@ export class RunCalls implements CalledRun {
   ): WaitFields {
     const { type } = request;
     if (stored !== undefined && stored.after === undefined) return { type, isOptional };
-    const { after = this.#journal.lastOrder, duration = request.duration } = stored ?? {};
+    const given = request.duration ?? (request.isTimeoutNumber && !isOptional ? request.timeoutMs! : undefined);
+    const { after = this.#journal.lastOrder, duration = given } = stored ?? {};
     return {
       type,
       isOptional,
@@ -382,7 +393,7 @@ export class RunCalls implements CalledRun {
   }
 
   /**
-   * A sleep has taken a stored sleep with another duration. A sleep that was added looks the same.
+   * A sleep has taken a stored sleep with another duration. An added sleep looks the same.
    */
   #rename(call: WaitCall, name: string): IdentifiedCall {
     this.#waits.races.rename(call.name, name);
@@ -391,9 +402,10 @@ export class RunCalls implements CalledRun {
     call.name = name;
     const [stored, asked] = [this.#journal.entries.get(name)!.duration, call.request.duration];
     const { reportedSleeps } = this.#run.flow;
-    const change = `${stored} ${asked}`;
-    // A number may come from the clock, or be random.
-    if (typeof asked === 'string' && !reportedSleeps.has(change) && reportedSleeps.size < MAX_REPORTS) {
+    // A number may come from the clock, or be random. Only a much longer sleep is reported.
+    const change = typeof asked === 'string' ? `${stored} ${asked}` : 'longer';
+    const isNotable = typeof asked === 'string' || asked! > 2 * durationMs('duration', stored!) + JITTER_MS;
+    if (isNotable && !reportedSleeps.has(change) && reportedSleeps.size < MAX_REPORTS) {
       reportedSleeps.add(change);
       const message =
         `the run has begun ${name} with the duration ${stored}, and the code now sleeps for ${asked} there: the stored ` +
@@ -403,12 +415,12 @@ export class RunCalls implements CalledRun {
     return { name, added: undefined, isDecided: false };
   }
 
-  /** Gives an open step an entry, unless the journal names it already. Returns whether it did. */
+  /** Notes that an open step waits for another run. Returns false if the step has ended. */
   trace(name: string): boolean {
     const fields = this.#open.get(name);
-    const entries = [...this.#journal.entries];
-    if (fields === undefined || entries.some(([each, { next }]) => each === name || next?.includes(name))) return false;
-    this.#journal.set(name, fields);
+    const stored = this.#journal.entries.get(name);
+    if (fields === undefined) return false;
+    if (stored?.hasChild !== true) this.#journal.set(name, { ...(stored ?? fields), hasChild: true });
     return true;
   }
 
@@ -461,10 +473,14 @@ export class RunCalls implements CalledRun {
     this.#run.check();
   }
 
-  /** Puts the outcome of a step into the journal, or the reason why it cannot be stored. */
+  /**
+   * Puts the outcome of a step into the journal, or the reason why it cannot be stored. After a
+   * cancel, the function still gets a result, since its undos may depend on it, but no error.
+   */
   #record(
     name: string,
     outcome: StepOutcome,
+    isCancelled: boolean,
     fields: JournalEntry,
   ): { readonly entry: JournalEntry; readonly cause?: unknown } {
     this.#owner.shard.countWork();
@@ -488,6 +504,7 @@ export class RunCalls implements CalledRun {
     const entry: JournalEntry = {
       ...fields,
       error: isKnown ? error : withUnknownOutcome(error),
+      ...(isCancelled && { isWithheld: true }),
       ...(needsRepetition && { undo: 'unknown' }),
     };
     this.#journal.set(name, entry);

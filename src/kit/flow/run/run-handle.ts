@@ -104,6 +104,7 @@ export class RunHandle implements Run {
         type: 'message',
         message,
         timeoutMs,
+        isTimeoutNumber: typeof timeout === 'number',
         schema: schema ?? null,
         duration: undefined,
       };
@@ -123,6 +124,7 @@ export class RunHandle implements Run {
         type: 'sleep',
         message: null,
         timeoutMs: durationMs('duration', duration),
+        isTimeoutNumber: false,
         schema: null,
         duration,
       };

@@ -34,6 +34,8 @@ export interface ReplayFacts {
   readonly isStill: boolean;
   /** The function lacks a stored result, so its variables may not be those of the run. */
   readonly owesResults: boolean;
+  /** The replay has skipped an added call that the run turns out not to have reached. */
+  readonly isMisled: boolean;
   /** Why an incomplete replay cannot continue. Null while it may. */
   readonly mismatch: string | null;
 }
@@ -58,6 +60,8 @@ export interface RunFacts {
 /**
  * - `advance`: ends the waits whose message or time has come, and stores the journal.
  * - `advanceAdded`: like `advance`, but the run keeps a due timer. Other code may lack these waits.
+ * - `advanceInner`: like `advance`, only for the waits that open steps have called.
+ * - `replayAgain`: stores what the replay has found out, and calls the function anew.
  * - `hold`: stores the reason, and replays the run later.
  * - `cancel`: performs the due cancel.
  * - `conclude`: finishes the run, continues it as new, or stores its failure.
@@ -65,7 +69,8 @@ export interface RunFacts {
  * - `handOver`: stores the journal and leaves.
  */
 export type RunEffect =
-  | { readonly type: 'advance' | 'advanceAdded' | 'cancel' | 'conclude' | 'undo' | 'stick' | 'handOver' }
+  | { readonly type: 'advance' | 'advanceAdded' | 'advanceInner' | 'replayAgain' }
+  | { readonly type: 'cancel' | 'conclude' | 'undo' | 'stick' | 'handOver' }
   | { readonly type: 'hold'; readonly reason: string };
 
 export class RunMachine {
@@ -133,10 +138,11 @@ export class RunMachine {
     const hasEnded = facts.failure !== null || (this.#hasReturned && this.#bug === null);
     if (hasEnded && facts.replay.isComplete) return this.#drain(facts);
     if (facts.isStopping) return facts.hasOpenStep ? null : { type: 'handOver' };
+    if (facts.replay.isMisled) return facts.hasOpenStep ? null : { type: 'replayAgain' };
     if (facts.failure !== null) return this.#replayFailed(facts);
     if (facts.isCancelDue) return null;
     if (!facts.replay.isComplete) return this.#replay(facts);
-    if (this.#bug !== null) return facts.hasOpenStep ? null : this.#hold(this.#bug);
+    if (this.#bug !== null) return facts.hasOpenStep ? { type: 'advanceInner' } : this.#hold(this.#bug);
     this.#phase = 'running';
     return facts.replay.takesNewResults ? { type: 'advance' } : null;
   }
@@ -158,7 +164,7 @@ export class RunMachine {
 
   #drain(facts: RunFacts): RunEffect | null {
     this.#phase = 'draining';
-    if (facts.hasOpenStep) return null;
+    if (facts.hasOpenStep) return facts.failure === null && !facts.isStopping ? { type: 'advanceInner' } : null;
     if (facts.isInterrupted) return { type: 'handOver' };
     if (facts.failure !== null) {
       // The undos may read variables that the function sets on its way to the error.

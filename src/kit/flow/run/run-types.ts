@@ -66,6 +66,8 @@ export interface RunOwner {
   removeTimers(run: OwnedRun): Promise<boolean>;
   /** Begins a run that has continued as new. */
   restart(run: OwnedRun): void;
+  /** The cluster has the messages to this shard that were committed before this time. */
+  readonly deliveredUntil: number;
   /** Calls `task` when the messages that were committed until now are in the cluster. */
   afterDeliveries(task: () => void): void;
   /** Calls `wake` of the run at this time. */
@@ -111,6 +113,8 @@ export interface WaitRequest extends StepChanges {
   readonly type: 'message' | 'sleep';
   readonly message: string | null;
   readonly timeoutMs: number | null;
+  /** The code may have computed the option `timeout` from a deadline. */
+  readonly isTimeoutNumber: boolean;
   /** Validates the data of the message. */
   readonly schema: StandardSchema | null;
 }

@@ -87,8 +87,7 @@ function planCase(random: Random, id: string, events: readonly WorldEvent[], isP
   const hasCacheFault = nodes.some((node) => node.type === 'cache' && node.failsOnce);
   const isEdited = !isPlain && !hasCacheFault && random.chance(0.65);
   const edit = isEdited ? randomEdit(random, program, events.includes('rollback')) : unchanged(program);
-  // A start that a restore repeats takes the newest version, whichever had begun it before.
-  const lastStart = edit.name === 'version' && restoreHour !== -1 ? events.indexOf('snapshot') - 1 : events.length - 3;
+  const lastStart = events.length - 3;
   const startHour = Math.min(random.between(0, lastStart), random.between(0, lastStart));
   const [before, after] = [timeoutsOf(edit.before), timeoutsOf(edit.after)];
   const messages = nodes.flatMap((node): PlannedMessage[] => {

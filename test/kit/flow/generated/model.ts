@@ -99,7 +99,9 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
     const isVoid = all.length === 0 && undos.every(({ result }) => result === undefined);
     // The limit of a cancel after a restore: nothing shows that the run had come to this step.
     const mayStay = isCancelled && run.forgotten.has(effect) && undos.length === 0;
-    if (undos.length > (isUndone ? 1 : 0) || (!isVoid && !mayStay && isUndone && undos.length !== kept.length)) {
+    // A cancelled child undoes its own step.
+    const mayUndo = isUndone || (isCancelled && form === 'child');
+    if (undos.length > (mayUndo ? 1 : 0) || (!isVoid && !mayStay && isUndone && undos.length !== kept.length)) {
       faults.push(`${effect} is booked ${kept.length} times, and undone ${undos.length} times`);
     }
     for (const { result, results } of checksResults ? undos : []) {

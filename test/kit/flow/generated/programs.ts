@@ -109,7 +109,7 @@ class ProgramWriter {
     if (kind < 0.56) return this.#loop();
     if (kind < 0.6 && !isPlain) {
       this.#hoursLeft -= CHILD_HOURS;
-      return [this.#step(), this.#step({ form: 'child', hasUndo: true })];
+      return [this.#step(), this.#step({ form: 'child' })];
     }
     if (kind < 0.7) return [this.#cache(), this.#step()];
     if (kind < 0.76 && !isPlain) return [this.#step({ form: random.pick(['sleeps', 'nested'] as const) })];

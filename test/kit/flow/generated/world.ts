@@ -19,13 +19,17 @@ import { Books, HOUR_MS } from './books.ts';
 import type { FlowCase, WorldEvent, WorldPlan } from './cases.ts';
 import { EDIT_MARK } from './edits.ts';
 import { BOOKS_TABLE, childFlow, flowOf } from './flow-code.ts';
-import type { Surroundings } from './flow-code.ts';
+import type { Order, Surroundings } from './flow-code.ts';
 import { faultsOf } from './model.ts';
 import type { Observed } from './model.ts';
 import type { Program } from './programs.ts';
 
 type Code = 'old' | 'new';
-type App = SimProcess<{ readonly orders: kit.Service; readonly publish: (tx: kit.Transaction, data: Note) => void }>;
+type App = SimProcess<{
+  readonly orders: kit.Service;
+  readonly flows: ReadonlyMap<string, kit.Flow<Order, void>>;
+  readonly publish: (tx: kit.Transaction, data: Note) => void;
+}>;
 
 type Note = Readonly<Record<'order' | 'message', string>>;
 
@@ -166,18 +170,19 @@ class World {
           executeChild: (id, order) => orders.execute(child, id, order),
         };
         const child = orders.flow('child', childFlow(surroundings));
+        const flows = new Map<string, kit.Flow<Order, void>>();
         for (const { id, edit } of this.#plan.cases) {
           const before = flowOf(edit.before, surroundings);
           const earlier = edit.options?.version === undefined ? {} : { earlier: { 1: before } };
-          if (code === 'old') orders.flow(id, before);
-          else orders.flow(id, flowOf(edit.after, surroundings), { ...edit.options, ...earlier });
+          if (code === 'old') flows.set(id, orders.flow(id, before));
+          else flows.set(id, orders.flow(id, flowOf(edit.after, surroundings), { ...edit.options, ...earlier }));
         }
         orders.on(events.noted, ({ data }, tx) => {
           const { order, message } = data as Note;
           tx.send({ name: order }, order, message);
         });
         await orders.start();
-        return { orders, publish: (tx: kit.Transaction, data: Note) => tx.publish(events.noted, data) };
+        return { orders, flows, publish: (tx: kit.Transaction, data: Note) => tx.publish(events.noted, data) };
       },
       { db: this.#db },
     );
@@ -260,10 +265,10 @@ class World {
   async #commit(hour: number): Promise<void> {
     const { cases } = this.#plan;
     for (const { id, startHour } of cases) if (startHour === hour) this.#startedAt.set(`${id} 1`, this.#now);
-    await this.#apps.at(-1)!.run(({ orders, publish }) =>
+    await this.#apps.at(-1)!.run(({ orders, flows, publish }) =>
       orders.tx((tx) => {
         for (const { id, startHour, messages } of cases) {
-          if (startHour === hour) tx.start({ name: id }, id, { life: 1 });
+          if (startHour === hour) tx.start(flows.get(id)!, id, { life: 1 });
           for (const { message, via } of messages.filter((each) => each.hour === hour)) {
             if (via === 'tx') tx.send({ name: id }, id, message);
             else publish(tx, { order: id, message });

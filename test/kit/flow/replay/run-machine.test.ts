@@ -20,9 +20,12 @@ function combinations<T>(choices: { readonly [Name in keyof T]: readonly T[Name]
 
 const DECISIONS = combinations<Omit<Decision, 'effect'>>({
   replay: combinations<RunFacts['replay']>({
-    ...{ isComplete: BOTH, takesNewResults: BOTH, isStill: BOTH, owesResults: BOTH },
+    ...{ isComplete: BOTH, takesNewResults: BOTH, isStill: BOTH, owesResults: BOTH, isMisled: BOTH },
     mismatch: [null, 'the code lacks a step'],
-  }).filter(({ isComplete, owesResults, mismatch }) => !isComplete || (!owesResults && mismatch === null)),
+  }).filter(
+    ({ isComplete, owesResults, isMisled, mismatch }) =>
+      !isComplete || (!owesResults && !isMisled && mismatch === null),
+  ),
   outcome: ['none', 'returned', 'bug'],
   failure: [null, 'error', 'cancel'],
   undos: ['none', 'declared', 'missing'],
@@ -45,6 +48,8 @@ test.each<[RunEffect['type'], string, (facts: Decision) => boolean]>([
   ['undo', 'all stored results, unless nothing is undone', (f) => !f.replay.owesResults || f.undos === 'none'],
   ['stick', 'a missing undo', (f) => f.failure !== null && f.undos === 'missing'],
   ['hold', 'a mismatch or a bug', (f) => f.replay.mismatch !== null || f.outcome === 'bug'],
+  ['advanceInner', 'an open step, and no failure', (f) => f.hasOpenStep && f.failure === null],
+  ['replayAgain', 'a wrong skip, and no open step', (f) => f.replay.isMisled && !f.hasOpenStep],
   ['handOver', 'no open step', (f) => !f.hasOpenStep],
 ])('%s needs %s', (type, _condition, isMet) => {
   const decisions = DECISIONS.filter(({ effect }) => effect === type);

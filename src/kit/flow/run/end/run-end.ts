@@ -17,6 +17,7 @@ export type RunOutcome = StoredValue | { readonly error: unknown };
 export interface EndingRun extends OwnedRun {
   readonly journal: Journal;
   readonly hasLeft: boolean;
+  readonly mayBeRestored: boolean;
   readonly replay: Pick<Replay, 'unused'>;
   now(): number;
 }
@@ -100,6 +101,9 @@ export class RunEnd {
       format: RUN_FORMAT,
       input: state,
       at: run.now(),
+      // Without a number, the next owner could take the round for one of version 1.
+      ...(run.flow.version !== 1 && { flowVersion: run.flow.version }),
+      ...(run.mayBeRestored && { mayRepeat: true as const }),
       ...(awaited !== undefined && { awaited }),
       ...(trace !== undefined && { trace }),
       ...(repairs !== undefined && { repairs }),

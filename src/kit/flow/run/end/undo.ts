@@ -43,6 +43,7 @@ export function missingUndo(entries: Entries, steps: ReadonlyMap<string, Declare
  */
 export async function undoSteps(run: FailedRun): Promise<boolean> {
   const { journal } = run;
+  if (!(await cancelChildren(run))) return false;
   const steps = undoneSteps(journal.entries);
   const common = { attempts: Infinity, beginsAfterStop: true };
   for (const [i, [name]] of steps.entries()) {
@@ -88,6 +89,22 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
     clearStuck(run);
     // The end of the run contains the last one.
     if (i < steps.length - 1 && !(await run.save())) return false;
+  }
+  return true;
+}
+
+/**
+ * Only a step that waits for its child run passes a cancel on. So an open step of an earlier owner
+ * is repeated for that, also if it has no undo. Resolves like `undoSteps`.
+ */
+async function cancelChildren(run: FailedRun): Promise<boolean> {
+  const { journal } = run;
+  for (const [name, { hasChild, ...fields }] of journal.entries) {
+    const step = run.steps.get(name);
+    if (hasChild !== true || fields.undo !== undefined || step === undefined) continue;
+    const options = { attempts: step.attempts, fields, storeFailure: () => undefined };
+    if ((await run.attempt(name, step.work, { ...options, purpose: 'repetition' })) === null) return false;
+    journal.set(name, fields);
   }
   return true;
 }

@@ -61,12 +61,13 @@ export class DryRuns {
       finish: done,
       removeTimers: done,
       restart: nothing,
+      deliveredUntil: -Infinity,
       afterDeliveries: nothing,
       wakeAt: nothing,
       resume: nothing,
       idle: nothing,
       busy: nothing,
-      reload: nothing,
+      reload: (run) => run.leave(),
     };
   }
 

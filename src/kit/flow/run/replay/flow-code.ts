@@ -1,4 +1,5 @@
 /** Selects the function of a flow for a run. A run stays with the version that has begun it. */
+import type { RunRecord } from '../../records.ts';
 import type { FlowFunction } from '../../types.ts';
 import type { Journal } from '../journal.ts';
 import type { DeclaredFlow } from '../run-types.ts';
@@ -15,10 +16,18 @@ export interface FlowCode {
  * its first step before it has stored anything. Each other version stores its number first.
  */
 export function codeOf(flow: DeclaredFlow, { record, entries }: Journal, isFirst: boolean): FlowCode {
-  const mayHaveBegun = entries.size > 0 || record.failure !== undefined || (!isFirst && flow.earlier.has(1));
-  const version = record.flowVersion ?? (mayHaveBegun ? 1 : flow.version);
+  const { flowVersion, startVersion = 0, failure } = record;
+  const hasBegun = entries.size > 0 || failure !== undefined;
+  const isDeclared = startVersion === flow.version || flow.earlier.has(startVersion);
+  const forNewRun = isDeclared ? startVersion : !isFirst && flow.earlier.has(1) ? 1 : flow.version;
+  const version = flowVersion ?? (hasBegun ? 1 : forNewRun);
   if (version === flow.version) return flow;
   return { version, work: flow.earlier.get(version) ?? null, removed: [] };
+}
+
+/** Whether a later owner could choose another version, unless the record has this one. */
+export function needsNumber({ flowVersion, startVersion = 1 }: RunRecord, version: number): boolean {
+  return flowVersion === undefined && (version !== 1 || startVersion !== 1);
 }
 
 export function missingVersion(version: number): string {

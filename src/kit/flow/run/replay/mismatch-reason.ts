@@ -29,11 +29,11 @@ export function mismatchReason({ missing, added, outcome }: Mismatch): string {
   return `the code asks for ${what}, and not for ${stored}, which the run has begun. Declare ${ways.join('; ')}`;
 }
 
-/** `added` has the option `added: 'skip'`, and may take the place of `removed`. */
+/** `added` has the option `added: 'skip'`, and may take the place of `removed`, or follow it. */
 export function doubtReason(added: string, removed: string): string {
   const [asked, begun] = [added, removed].map(decodeURIComponent);
-  return (
-    `the run has begun the removed step ${begun}, and has no result of it. Find out whether it has taken effect. ` +
-    `Then decide with kvorum kit continue: --skip ${asked} or --run ${asked}`
-  );
+  const doubt = isWaitName(removed)
+    ? `${begun}. Find out whether that lay before ${asked}`
+    : `step ${begun}, and has no result of it. Find out whether it has taken effect`;
+  return `the run has begun the removed ${doubt}. Then decide with kvorum kit continue: --skip ${asked} or --run ${asked}`;
 }

@@ -12,7 +12,7 @@
  */
 import type { Duration } from '../../../../client/index.ts';
 import { isOpenWait } from '../../record/describe-run.ts';
-import type { JournalEntry, RunDecisions } from '../../records.ts';
+import type { JournalEntry, RunDecisions, StoredMessage } from '../../records.ts';
 import type { ReplayFacts } from '../run-machine.ts';
 import { doubtReason, mismatchReason } from './mismatch-reason.ts';
 import type { Mismatch } from './mismatch-reason.ts';
@@ -24,6 +24,8 @@ import type { WaitIdentity } from './wait-names.ts';
 export interface ReplayedJournal {
   readonly entries: ReadonlyMap<string, JournalEntry>;
   readonly decisions: RunDecisions;
+  /** Messages that the run has not taken. */
+  readonly messages: readonly StoredMessage[];
 }
 
 /** A step or wait of the code, with its name in the journal. */
@@ -52,12 +54,19 @@ export class Replay implements ReplayFacts {
   readonly order: ResultOrder;
   /** Waits for messages that the run has taken, and that the code no longer has. */
   readonly removedMessages = new Set<string>();
-  /** Open sleeps whose time is over, and that the function has passed. */
-  readonly passedSleeps = new Set<string>();
+  /** Open waits and sleeps whose time is over, and that the function has passed. */
+  readonly passedWaits = new Set<string>();
+  /**
+   * Waits and sleeps whose time is over, if only they have made the replay skip an added call. They
+   * may also lie before the call, so the function confirms the skip by asking for one of them.
+   */
+  readonly assumedAhead = new Set<string>();
+  isMisled = false;
   isStill = false;
   mismatch: string | null = null;
   readonly #entries: ReadonlyMap<string, JournalEntry>;
   readonly #decisions: RunDecisions;
+  readonly #messages: readonly StoredMessage[];
   readonly #waitNames: WaitNames;
   /** Steps and waits that earlier owners have begun. */
   readonly #begun = new Set<string>();
@@ -84,9 +93,10 @@ export class Replay implements ReplayFacts {
   #hasStoodStill = false;
 
   /** `declaredRemoved`: steps and waits that the code no longer has. */
-  constructor({ entries, decisions }: ReplayedJournal, declaredRemoved: readonly string[]) {
+  constructor({ entries, decisions, messages }: ReplayedJournal, declaredRemoved: readonly string[]) {
     this.#entries = entries;
     this.#decisions = decisions;
+    this.#messages = messages;
     const removed = new Set([...declaredRemoved, ...(decisions.removed ?? [])]);
     const isRemoved = (name: string): boolean => removed.size > 0 && removed.has(decodeURIComponent(name));
     const all = [...entries].toSorted(([, a], [, b]) => (a.order ?? Infinity) - (b.order ?? Infinity) || 0);
@@ -217,6 +227,11 @@ export class Replay implements ReplayFacts {
     this.#olderUnasked.delete(name);
     this.#olderWaits.delete(name);
     this.#removed.delete(name);
+    if (this.assumedAhead.has(name)) {
+      // The other waits of an older version are no positions.
+      for (const each of this.#olderWaits) this.#unasked.delete(each);
+      this.assumedAhead.clear();
+    }
     if (this.#unasked.delete(name)) this.#release();
   }
 
@@ -253,7 +268,7 @@ export class Replay implements ReplayFacts {
    * Decides about a call without a result. Returns null if the call has to wait: see `defer`.
    * `isAborting`: the run has failed or is being cancelled, so an added call only has to be passed.
    */
-  admit(call: IdentifiedCall, isAborting: boolean): 'begin' | 'skip' | null {
+  admit(call: IdentifiedCall, isAborting: boolean, now: number): 'begin' | 'skip' | null {
     const { name, added } = call;
     if (added === undefined || (isAborting && !this.isComplete)) return this.isComplete ? 'begin' : null;
     if (added === 'run') return 'begin';
@@ -262,12 +277,26 @@ export class Replay implements ReplayFacts {
     if (this.#begun.has(name)) return this.isComplete || !isWaitName(name) ? 'begin' : null;
     // A removed step or wait is no position, but shows how far the run has come.
     const ahead = [...this.#removed].flatMap(([each, place]) => (place > this.#reached ? each : []));
-    const open = ahead.find((each) => !isWaitName(each) && this.#entries.get(each)?.order === undefined);
-    const isPast = this.#olderWaits.size > 0 || ahead.length > 0;
-    if (isPast && (open === undefined || call.isDecided || isAborting)) return 'skip';
-    // The call may take the place of the open step. To skip it would be a guess, and to run it too.
-    if (open !== undefined && this.isComplete) this.refuse(doubtReason(name, open));
+    // The call may take the place of an open one, and a wait may lie on either side of a new step.
+    const doubtful =
+      ahead.find((each) => this.#entries.get(each)?.order === undefined) ??
+      (!isWaitName(name) && ahead.every(isWaitName) ? ahead[0] : undefined);
+    if (ahead.length > 0 && (doubtful === undefined || call.isDecided || isAborting)) return 'skip';
+    if (this.#olderWaits.size > 0 && (doubtful === undefined || isWaitName(doubtful))) {
+      const isOver = (each: string): boolean => (this.#entries.get(each)!.due ?? Infinity) <= now;
+      if (this.isComplete && !call.isDecided && [...this.#olderWaits].every(isOver)) this.#assume(this.#olderWaits);
+      return 'skip';
+    }
+    // To skip the call would be a guess, and to run it too.
+    if (doubtful !== undefined && this.isComplete) this.refuse(doubtReason(name, doubtful));
     return this.isComplete ? 'begin' : null;
+  }
+
+  #assume(ahead: Iterable<string>): void {
+    for (const name of ahead) {
+      this.assumedAhead.add(name);
+      this.#unasked.add(name);
+    }
   }
 
   /** Calls `admit` when the call may go on, which may be never. */
@@ -292,7 +321,10 @@ export class Replay implements ReplayFacts {
     if (this.isStill) this.order.isChanged = true;
     if (this.order.quiet()) return true;
     if (this.isComplete || !this.isStill || isBusy || this.#conflict !== null) return false;
-    if (this.#skipAdded() || this.#passElapsed(now)) return true;
+    if (this.#skipAdded(now)) return true;
+    this.isMisled = this.assumedAhead.size > 0 && this.#hasGoneOn;
+    if (this.isMisled) return false;
+    if (this.#passElapsed(now)) return true;
     const [missing = ''] = [...this.#unasked, ...this.#owed.keys()];
     const added = [...this.#deferred.keys()].find((name) => !this.#begun.has(name));
     this.mismatch = mismatchReason({ missing, added, outcome: this.#outcome });
@@ -301,13 +333,14 @@ export class Replay implements ReplayFacts {
 
   #moved(): void {
     this.isStill = false;
+    this.isMisled = false;
     this.mismatch = this.#conflict;
   }
 
   #release(): void {
     if (!this.isComplete) return;
     for (const call of this.#deferred.values()) {
-      const admission = this.admit(call, false);
+      const admission = this.admit(call, false, -Infinity);
       if (admission === null) return;
       this.#admit(call, admission);
     }
@@ -321,9 +354,10 @@ export class Replay implements ReplayFacts {
   /**
    * The function stands still at an added call, and positions are left: the run is past the call.
    */
-  #skipAdded(): boolean {
+  #skipAdded(now: number): boolean {
     const call = [...this.#deferred.values()].find(({ added }) => added !== undefined);
     if (call === undefined) return false;
+    if (!call.isDecided && this.#areAllPassable(now)) this.#assume(this.#unasked);
     this.#moved();
     this.#admit(call, 'skip');
     return true;
@@ -351,24 +385,34 @@ export class Replay implements ReplayFacts {
     return false;
   }
 
-  /** The function has gone on without sleeps whose time is over. A throw is no way past them. */
+  /** The function has asked for something new, or has returned. A throw is no way past a wait. */
+  get #hasGoneOn(): boolean {
+    return this.#outcome === null ? this.#deferred.size > 0 : this.#outcome.error === undefined;
+  }
+
+  /** The function has gone on without waits and sleeps whose time is over. */
   #passElapsed(now: number): boolean {
-    const hasGoneOn = this.#outcome === null ? this.#deferred.size > 0 : this.#outcome.error === undefined;
-    const unasked = [...this.#unasked];
-    if (!hasGoneOn || unasked.length === 0 || !unasked.every((name) => this.#isPassable(name, now))) return false;
-    for (const name of unasked) this.#pass(name);
+    if (!this.#hasGoneOn || !this.#areAllPassable(now)) return false;
+    for (const name of this.#unasked) this.#pass(name);
     this.#moved();
     this.#release();
     return true;
   }
 
+  #areAllPassable(now: number): boolean {
+    return this.#unasked.size > 0 && [...this.#unasked].every((name) => this.#isPassable(name, now));
+  }
+
   #isPassable(name: string, now: number): boolean {
     const entry = this.#entries.get(name);
+    // The function would take a message that has come in time for a timeout.
+    if (entry?.order === undefined && this.#messages.some(({ message }) => name.startsWith(kindOf(message))))
+      return false;
     return this.#unasked.has(name) && entry !== undefined && isElapsed(entry, now);
   }
 
   #pass(name: string): void {
-    if (!this.#owed.delete(name)) this.passedSleeps.add(name);
+    if (!this.#owed.delete(name)) this.passedWaits.add(name);
     this.#unasked.delete(name);
     this.#waitNames.pass(name);
     this.order.pass(name);

@@ -48,9 +48,16 @@ export function isWaitName(name: string): boolean {
   return name.includes('/');
 }
 
-/** `if (ms > 0) await run.sleep(ms)`: a replay after that time does not ask for the sleep. */
-export function isElapsed({ duration, order, due = Infinity }: JournalEntry, now: number): boolean {
-  return typeof duration === 'number' && (order !== undefined || due <= now);
+/**
+ * `if (ms > 0) await run.sleep(ms)`: a replay after that time does not ask for the sleep. The same
+ * holds for a wait with `timeout: ms` that has no message.
+ */
+export function isElapsed({ duration, message, order, due = Infinity }: JournalEntry, now: number): boolean {
+  return typeof duration === 'number' && message === undefined && (order !== undefined || due <= now);
+}
+
+function isPassed({ isOptional, order }: JournalEntry): boolean {
+  return isOptional === true && order !== undefined;
 }
 
 export class WaitNames {
@@ -82,8 +89,9 @@ export class WaitNames {
   find({ message, name, duration }: WaitIdentity, inStep: string | undefined, progress: ReplayProgress): string {
     const kind = kindOf(message);
     if (name !== undefined) return kind + joined(name);
-    if (duration === undefined || inStep !== undefined || this.#isNumbered) return this.#lowestFree(kind, inStep, true);
-    return this.#sameSleep(duration, progress) ?? this.#lowestFree(kind, inStep, false);
+    const mayBeStored = duration === undefined || inStep !== undefined || this.#isNumbered;
+    const same = mayBeStored ? null : this.#sameSleep(duration, progress);
+    return same ?? this.#lowestFree(kind, inStep, mayBeStored, progress);
   }
 
   take(name: string): void {
@@ -114,8 +122,7 @@ export class WaitNames {
     for (const [name, entry] of this.freeSleeps) {
       // A passed sleep must not end a later one that happens to be as long. A slow branch may still
       // need it to reach its positions, and so may the code from before a deploy.
-      const wasPassed = entry.isOptional === true && entry.order !== undefined;
-      if (wasPassed ? reached > entry.after! : isComplete && this.#passed.has(name)) continue;
+      if (isPassed(entry) ? reached > entry.after! : isComplete && this.#passed.has(name)) continue;
       if (durationMs('duration', entry.duration!) === ms) return name;
       if (typeof duration !== 'number' || typeof entry.duration !== 'number') continue;
       // "Until the next full hour": each earlier round of a loop now has the deadline of the last.
@@ -130,7 +137,7 @@ export class WaitNames {
     return (elapsed.find(([, { after }]) => after === reached) ?? byEnd[0])?.[0] ?? null;
   }
 
-  #lowestFree(kind: string, inStep: string | undefined, mayBeStored: boolean): string {
+  #lowestFree(kind: string, inStep: string | undefined, mayBeStored: boolean, { reached }: ReplayProgress): string {
     const key = kind + (inStep ?? '');
     for (let number = this.#lowest.get(key) ?? 1; ; number++) {
       const name = kind + number;
@@ -139,6 +146,9 @@ export class WaitNames {
       // Older versions give a number in `removed` to the next wait for the same message.
       if (this.#taken.has(name) || (this.#isRemoved(name) && !(isOlder && entry.type === 'message'))) continue;
       if (entry !== undefined && !(mayBeStored && (isOlder || entry.inStep === inStep))) continue;
+      // A wait that an earlier replay has passed must not end a later wait for its message.
+      if (entry?.type === 'message' && isPassed(entry) && entry.duration !== undefined && reached > entry.after!)
+        continue;
       this.#lowest.set(key, number);
       return name;
     }

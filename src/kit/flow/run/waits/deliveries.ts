@@ -15,6 +15,14 @@ import { unpublishedMessages } from '../../../tx/outbox.ts';
 import type { MessageIds } from '../../../tx/outbox.ts';
 import type { KitContext } from '../../../types.ts';
 
+/** Subscriptions of the service, whose handlers may send messages. */
+export interface EventBacklog {
+  /** Resolves when the service has handled the events of its last outage. */
+  caughtUp(): Promise<void>;
+  /** Counts the time until now as an outage. */
+  interrupted(): void;
+}
+
 interface Waiter {
   readonly shard: number;
   readonly stop: AbortSignal;
@@ -29,15 +37,14 @@ const LOOK_TIMEOUT_MS = 30_000;
 
 export class Deliveries {
   readonly #context: KitContext;
-  readonly #topicsCaughtUp: () => Promise<void>;
+  readonly #backlog: EventBacklog | null;
   readonly #waiters = new Set<Waiter>();
   readonly #end = new AbortController();
   #isLooking = false;
 
-  /** `topicsCaughtUp` resolves when the service has handled the events of its last outage. */
-  constructor(context: KitContext, topicsCaughtUp: () => Promise<void>) {
+  constructor(context: KitContext, backlog: EventBacklog | null) {
     this.#context = context;
-    this.#topicsCaughtUp = topicsCaughtUp;
+    this.#backlog = backlog;
   }
 
   /** Calls `onDelivered` when the shard has the messages that were committed until now. */
@@ -60,10 +67,12 @@ export class Deliveries {
       const waiters = [...this.#waiters];
       try {
         // First, since the handlers add messages to the outbox.
-        await this.#topicsCaughtUp();
+        await this.#backlog?.caughtUp();
         const unpublished = await this.#look();
         for (const waiter of waiters) this.#judge(waiter, unpublished.get(waiter.shard));
       } catch (error) {
+        this.#backlog?.interrupted();
+        for (const waiter of waiters) waiter.lastId = null;
         const isExpected = signal.aborted || (KvorumError.is(error) && isTransient(error));
         if (!isExpected && !isReported) this.#context.report(error, { part: 'timeouts, which wait for the outbox' });
         isReported ||= !isExpected;

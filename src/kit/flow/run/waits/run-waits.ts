@@ -99,14 +99,20 @@ export class RunWaits {
     this.#messageRevision = Math.max(this.#messageRevision, messageRevision);
   }
 
-  /** The journal and its messages were read at this revision. */
-  read(revision: number): void {
+  /** The journal and its messages were read at this revision. See `RunOwner.deliveredUntil`. */
+  read(revision: number, deliveredUntil: number): void {
     this.#readRevision = revision;
+    // The clock may have been set back.
+    if (deliveredUntil <= this.#owner.context.environment.wallNow()) this.#deliveredUntil = deliveredUntil;
   }
 
   /** The run has its journal. Its early messages do not expire any more. */
   loaded(): void {
     const { flow, id, journal } = this.#run;
+    const isOverdue = ({ due = Infinity, order }: JournalEntry): boolean =>
+      order === undefined && due <= this.#deliveredUntil;
+    if ([...journal.entries.values()].some(isOverdue))
+      this.#delivered = new Set(journal.messages.map((message) => message.id));
     // The function may not ask for these waits again.
     for (const { due, order } of journal.entries.values()) {
       if (due === undefined || order !== undefined) continue;
@@ -209,6 +215,20 @@ export class RunWaits {
     }
     if (isNew) this.timers.add(timer);
     return await this.#writer.write(operations);
+  }
+
+  /**
+   * The function has ended, so only the waits of its open steps may still end or take a message.
+   * Returns false if there are none.
+   */
+  keepOnlyInner(): boolean {
+    const outer = [...this.#waits].filter(([, { fields }]) => fields.inStep === undefined);
+    if (outer.length === this.#waits.size) return false;
+    for (const [name] of outer) {
+      this.#waits.delete(name);
+      this.races.drop(name);
+    }
+    return true;
   }
 
   /** Puts the open waits into the journal. They are positions from then on. */

@@ -47,6 +47,11 @@ export class WaitRaces {
     this.#waits.delete(name);
   }
 
+  /** The wait will never end. */
+  drop(name: string): void {
+    this.#waits.delete(name);
+  }
+
   /** The function uses a wait, for the first time or again. */
   used(name: string, promise: WaitPromise): void {
     const wait = this.#waits.get(name);

@@ -1,0 +1,134 @@
+/** A service with a database, whose effects go into a ledger: once for each idempotency key. */
+import { onTestFinished } from 'vitest';
+
+import { put } from '../../../src/client/index.ts';
+import type { Entry } from '../../../src/client/index.ts';
+import { repairRun } from '../../../src/kit/flow/repair/repair-calls.ts';
+import { service } from '../../../src/kit/index.ts';
+import type { Database, Flow, RunDescription, Service, StepAttempt } from '../../../src/kit/index.ts';
+import { simCluster } from '../../../src/testing/index.ts';
+import type { SimCluster, SimProcess } from '../../../src/testing/index.ts';
+import { kitEnvironment } from '../sim.ts';
+
+/** Declares the flow `checkout`, and perhaps more. */
+export type Code = (orders: Service) => Flow<number, unknown>;
+
+interface Parts {
+  readonly orders: Service;
+  readonly flow: Flow<number, unknown>;
+}
+
+export const ID = '42';
+
+export class LedgerWorld {
+  readonly cluster: SimCluster;
+  readonly reports: string[] = [];
+  /** Gets each call of the database, and may answer in its place. */
+  intercept: (statement: unknown) => Promise<never> | null = () => null;
+  readonly outage = new Error('the database is down');
+  readonly #ledger = new Map<string, string>();
+  readonly #db: ReturnType<SimCluster['database']>;
+  #app: SimProcess<Parts> | null = null;
+
+  private constructor(cluster: SimCluster) {
+    this.cluster = cluster;
+    this.#db = cluster.database();
+  }
+
+  /** The cluster ends with the test. */
+  static async create(): Promise<LedgerWorld> {
+    const cluster = await simCluster({ seed: 7, nodes: 1 });
+    onTestFinished(() => cluster.close());
+    return new LedgerWorld(cluster);
+  }
+
+  get effects(): string[] {
+    return [...this.#ledger.values()];
+  }
+
+  get now(): number {
+    return kitEnvironment(this.cluster).wallNow();
+  }
+
+  /** Returns the function of a step or undo. */
+  effect(what: string): (attempt: StepAttempt) => void {
+    return ({ key }) => void this.#ledger.set(key, what);
+  }
+
+  delay(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.cluster.time.schedule(ms, resolve));
+  }
+
+  async up(code: Code): Promise<void> {
+    this.#app = await this.cluster.startProcess(
+      async (given) => {
+        const onError = (error: unknown): void => void this.reports.push(String(error));
+        const orders = service('orders', { ...given, db: this.#intercepted(given.db!), onError });
+        const flow = code(orders);
+        await orders.start();
+        return { orders, flow };
+      },
+      { db: this.#db },
+    );
+    // A new instance gets its shards after a while.
+    await this.cluster.advance('3s');
+  }
+
+  async down(): Promise<void> {
+    await this.call(({ orders }) => orders.close());
+    this.crash();
+  }
+
+  crash(): void {
+    this.#app!.crash();
+  }
+
+  call<T>(work: (parts: Parts) => Promise<T>): Promise<T> {
+    return this.#app!.run(work);
+  }
+
+  /** Starts runs in a transaction, with the input 1, and lets a second pass. */
+  async start(ids: readonly string[] = [ID]): Promise<void> {
+    await this.call(({ orders, flow }) => orders.tx((tx) => ids.forEach((id) => tx.start(flow, id, 1))));
+    await this.cluster.advance('1s');
+  }
+
+  async cancel(): Promise<void> {
+    const settings = { author: 'ada', waitMs: 0, environment: kitEnvironment(this.cluster) };
+    const run = { service: 'orders', flow: 'checkout', id: ID };
+    await this.cluster.run(repairRun(this.cluster.client(), run, { action: 'cancel' }, settings));
+  }
+
+  async order(): Promise<RunDescription> {
+    return (await this.call(({ orders, flow }) => orders.run(flow, ID)))!;
+  }
+
+  /** A restore ends all leases, so the keys with a lease are left out. */
+  async snapshot(): Promise<readonly Entry[]> {
+    const { entries } = await this.cluster.run(this.cluster.client().list({ prefix: 'kit/', limit: 1000 }));
+    return entries.filter(({ lease }) => lease === null);
+  }
+
+  /** Leaves the service down. */
+  async restore(snapshot: readonly Entry[]): Promise<void> {
+    await this.down();
+    const client = this.cluster.client();
+    await this.cluster.run(client.deleteRange({ prefix: 'kit/' }));
+    const then = snapshot.map(({ key, value, contentType }) =>
+      put(key, value, { contentType: contentType ?? undefined }),
+    );
+    await this.cluster.run(client.txn({ then }));
+  }
+
+  #intercepted(real: Database): Database {
+    return new Proxy(real, {
+      get: (_, name) => {
+        const value: unknown = Reflect.get(real, name);
+        if (name === 'isUnavailable') return (error: unknown) => error === this.outage || real.isUnavailable(error);
+        if (typeof value !== 'function') return value;
+        const isCall = name === 'query' || name === 'transaction' || name === 'claim';
+        return (...args: unknown[]): unknown => (isCall && this.intercept(args[0])) || value.apply(real, args);
+      },
+    });
+  }
+}

@@ -1,0 +1,112 @@
+/** Replays that meet a wait or sleep which the function does not ask for any more. */
+import { expect, test } from 'vitest';
+
+import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
+import type { Run } from '../../../../src/kit/index.ts';
+import { ID, LedgerWorld } from '../ledger-world.ts';
+import type { Code } from '../ledger-world.ts';
+
+/** Starts the order, and replays it after 5 s, with the same code or with `next`. */
+async function replayLater(world: LedgerWorld, code: Code, next = code): Promise<void> {
+  await world.up(code);
+  await world.start();
+  await world.down();
+  await world.cluster.advance('5s');
+  await world.up(next);
+}
+
+async function leftMs(world: LedgerWorld, run: Run<number>): Promise<number> {
+  return (await run.step('deadline', () => world.now + 3000)) - world.now;
+}
+
+test('an elapsed sleep before an added step does not make the run skip the step', async () => {
+  const world = await LedgerWorld.create();
+  await replayLater(world, (orders) =>
+    orders.flow('checkout', async (run) => {
+      const ms = await leftMs(world, run);
+      if (ms > 0) await run.sleep(ms);
+      await run.step('charge', world.effect('charged'), { added: 'skip' });
+      await run.step('ship', world.effect('shipped'));
+    }),
+  );
+  await world.cluster.advance('21s');
+  expect([world.effects, world.reports]).toEqual([['charged', 'shipped'], []]);
+});
+
+test('a run is held if only a removed sleep says whether it is past an added step', async () => {
+  const world = await LedgerWorld.create();
+  const before = (run: Run<number>): Promise<void> =>
+    run.sleep('3s', { name: 'pause' }).then(() => run.step('charge at A', world.effect('A')));
+  const after = (run: Run<number>): Promise<void> => run.step('charge at B', world.effect('B'), { added: 'skip' });
+  await replayLater(
+    world,
+    (orders) => orders.flow('checkout', before),
+    (orders) => orders.flow('checkout', after, { removed: ['sleep/pause', 'charge at A'] }),
+  );
+  expect(await world.order()).toMatchObject({
+    state: 'held',
+    reason: expect.stringContaining('sleep/pause') as unknown,
+  });
+  const steps = [{ name: 'charge at B', added: 'run' } as const];
+  await world.cluster.run(
+    continueRun(world.cluster.client(), { service: 'orders', flow: 'checkout', id: ID }, { steps }),
+  );
+  await world.cluster.advance('1s');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['B']]);
+});
+
+function withComputedTimeout(world: LedgerWorld): Code {
+  return (orders) =>
+    orders.flow('checkout', async (run) => {
+      const ms = await leftMs(world, run);
+      if (ms > 0 && (await run.waitFor('paid', { timeout: ms })) !== null) return;
+      await run.step('remind', world.effect('reminded'));
+      if ((await run.waitFor('paid', { timeout: '1h' })) === null) await run.step('release', world.effect('released'));
+    });
+}
+
+test('a replay passes a wait whose computed timeout is over, and so does the next replay', async () => {
+  const world = await LedgerWorld.create();
+  await replayLater(world, withComputedTimeout(world));
+  await world.cluster.advance('11s');
+  await world.down();
+  await world.up(withComputedTimeout(world));
+  await world.call(({ orders, flow }) => orders.send(flow, ID, 'paid'));
+  await world.cluster.advance('11s');
+  expect([(await world.order()).state, world.effects, world.reports]).toEqual(['finished', ['reminded'], []]);
+});
+
+test('a replay does not pass a wait whose message has come', async () => {
+  const world = await LedgerWorld.create();
+  await world.up(withComputedTimeout(world));
+  await world.start();
+  world.crash();
+  await world.up(withComputedTimeout(world));
+  await world.call(({ orders, flow }) => orders.send(flow, ID, 'paid'));
+  await world.cluster.advance('20s');
+  expect([(await world.order()).state, world.effects]).toEqual(['held', []]);
+});
+
+test('a much longer sleep that takes the deadline of an elapsed sleep is reported', async () => {
+  const world = await LedgerWorld.create();
+  await replayLater(world, (orders) =>
+    orders.flow('checkout', async (run) => {
+      const ms = await leftMs(world, run);
+      if (ms > 0) await run.sleep(ms);
+      await run.sleep(14 * 86_400_000);
+    }),
+  );
+  await world.cluster.advance('11s');
+  expect(world.reports).toEqual([expect.stringContaining('the stored deadline stays')]);
+});
+
+test('a round that begins at another owner stays with the newest version', async () => {
+  const world = await LedgerWorld.create();
+  const bill = (version: number) => async (run: Run<number>, round: number) => {
+    await run.step('bill', (attempt) => world.delay(2000).then(() => world.effect(`${round} by ${version}`)(attempt)));
+    if (round === 1) run.continueAsNew(2);
+  };
+  await replayLater(world, (orders) => orders.flow('checkout', bill(2), { version: 2, earlier: { 1: bill(1) } }));
+  await world.cluster.advance('3s');
+  expect(world.effects).toEqual(['1 by 2', '2 by 2']);
+});
