@@ -11,11 +11,17 @@ import type { EtcdOptions, Servers } from './etcd-server.ts';
 
 export interface KvorumServers extends Servers {
   readonly nodes: readonly NodeProcess[];
+  readonly secretFile: string;
+}
+
+export interface KvorumOptions extends Pick<EtcdOptions, 'members' | 'args'> {
+  /** Returns additional arguments of the member with this index. */
+  readonly argsOf?: (at: number) => readonly string[];
 }
 
 /** Resolves when all members are ready. They are `n1`, `n2` and so on. */
-export async function startKvorumServers(options: Omit<EtcdOptions, 'dataDir' | 'program'> = {}): Promise<KvorumServers> {
-  const { members: count = 1, args = [] } = options;
+export async function startKvorumServers(options: KvorumOptions = {}): Promise<KvorumServers> {
+  const { members: count = 1, args = [], argsOf = () => [] } = options;
   const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-test-'));
   removeAfterDeath(directory);
   const secretFile = path.join(directory, 'secret');
@@ -26,7 +32,7 @@ export async function startKvorumServers(options: Omit<EtcdOptions, 'dataDir' | 
     const name = `n${at + 1}`;
     const spec = { name, http, dataDir: path.join(directory, name), logFile: path.join(directory, `${name}.log`) };
     const common = startArguments({ ...spec, members: members.join(','), secretFile });
-    return new NodeProcess({ ...spec, args: [...common, ...args] });
+    return new NodeProcess({ ...spec, args: [...common, ...args, ...argsOf(at)] });
   });
   const stop = async (): Promise<void> => {
     await Promise.all(nodes.map((node) => node.destroy()));
@@ -38,5 +44,5 @@ export async function startKvorumServers(options: Omit<EtcdOptions, 'dataDir' | 
     await stop();
     throw error;
   }
-  return { urls: nodes.map(({ url }) => url), nodes, stop };
+  return { urls: nodes.map(({ url }) => url), nodes, secretFile, stop };
 }
