@@ -109,6 +109,8 @@ const ROWS: Readonly<Record<string, Row>> = {
   metrics: ['monitor'],
   livez: ['open'],
   readyz: ['open'],
+  livezCheck: ['open', '', undefined, 'serializable_read'],
+  readyzCheck: ['open', '', undefined, 'non_learner'],
   cellz: ['open'],
   openapi: ['open'],
   docs: ['open'],

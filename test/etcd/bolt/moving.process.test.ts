@@ -26,7 +26,10 @@ async function etcdctl(...args: readonly string[]): Promise<string> {
 }
 
 async function startEtcd(options: EtcdOptions = {}): Promise<{ readonly url: string; readonly client: GrpcClient }> {
-  const servers = await EtcdServers.start({ ...options, args: ['--bcrypt-cost', '4'] });
+  const servers = await EtcdServers.start({
+    ...options,
+    args: ['--bcrypt-cost', '4', '--max-request-bytes', '2000000'],
+  });
   const [url = ''] = servers.urls;
   const client = new GrpcClient(url);
   onTestFinished(async () => {
@@ -90,7 +93,7 @@ describe.skipIf(whySkipped !== null)('snapshots', { timeout: 120_000 }, () => {
     const directory = temporaryDirectory();
     const [file, dataDir, secretFile] = ['etcd.db', 'node', 'secret'].map((name) => path.join(directory, name));
     const etcd = await startEtcd();
-    await must(etcd.client, 'KV.Put', { key: 'large', value: 'x'.repeat(1_200_000) });
+    await must(etcd.client, 'KV.Put', { key: 'large', value: 'x'.repeat(1_600_000) });
     const compacted = await fill(etcd.client);
     await enableAuth(etcd.client);
     const expected = await observe(etcd.client, compacted, await logIn(etcd.client, 'root'));
@@ -108,7 +111,7 @@ describe.skipIf(whySkipped !== null)('snapshots', { timeout: 120_000 }, () => {
     expect((await inProcess(['snapshot', 'ls', file!])).stderr).toMatch(/is a snapshot of etcd/u);
     const { stdout, stderr } = await restore(file!);
     expect(stdout).toMatch(/restored revision 15 of etcd .* leases: 2, users: 2, roles: 1/u);
-    expect(stderr).toMatch(/"large" \(1200000 bytes\).*--max-value-bytes/u);
+    expect(stderr).toMatch(/"large" \(1600000 bytes\).*--max-value-bytes/u);
     expect(stderr).toMatch(/authentication stays enabled, and passwords are not restored.*: alice, root\./u);
 
     const { url, client } = await serveNode({ dataDir: dataDir!, name: 'n1', secret: SECRET });

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
 import type { ClientHttp2Session } from 'node:http2';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 
 import { budgetOf } from '../../../src/budget.ts';
 import { decode } from '../../../src/etcd/codec.ts';
@@ -171,10 +171,12 @@ test('a compaction within a large revision cancels a watch with fragments, and e
 test('a transaction waits for memory beyond the time-out of the node, and is applied once', async () => {
   const { node, url, budget } = await start(1, 20_000);
   const hold = budget.hold(budget.capacity);
-  const late = vi.spyOn(budget, 'late');
   const success = [{ requestPut: { key: btoa('own'), value: btoa('v') } }, { requestRange: ALL_JSON }];
   const answer = post(url, 'kv/txn', { success });
-  await expect.poll(() => late.mock.calls.length).toBe(1);
+  // A call of the node that needs memory too, and gives up later than the node's default.
+  const other = node.put('k10000', 'v', { prev: true, timeoutMs: 5000 });
+  await expect(other).rejects.toMatchObject({ details: { hasWaited: true } });
+  expect((await node.get('own')).entry).toBeNull();
   hold.release();
   expect(await (await answer).json()).toMatchObject({ succeeded: true });
   expect((await node.get('own')).entry?.version).toBe(1);

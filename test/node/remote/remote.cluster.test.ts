@@ -81,7 +81,7 @@ describe('single keys', () => {
     await expect(remote.get('a', { revision: 1e9 })).rejects.toMatchObject({ code: 'ERR_FUTURE_REVISION' });
     await expect(remote.put('a', new Uint8Array(2 * 1024 * 1024))).rejects.toMatchObject({
       code: 'ERR_TOO_LARGE',
-      details: { limit: 1024 * 1024 },
+      details: { limit: 1536 * 1024 },
     });
   });
 });
