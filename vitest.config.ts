@@ -57,7 +57,7 @@ function isQuick(file: string): boolean {
  * - integration: real node processes on loopback.
  */
 export default defineConfig(({ mode }) => {
-  const files = globSync('test/**/*.test.ts', { cwd: import.meta.dirname })
+  const files = globSync('test/**/*.test.ts', { cwd: import.meta.dirname, exclude: ['test/orm'] })
     .map((file) => file.replaceAll('\\', '/'))
     .filter((file) => mode !== 'quick' || isQuick(file));
   const gone = [...QUICK].filter((file) => !files.includes(file));

@@ -53,6 +53,7 @@ export type { RepairResult } from './flow/repair/repair-calls.ts';
 export type { CancelOptions, RepairOptions, RestartOptions, SettleOptions } from './flow/repair/repair-options.ts';
 export { postgres } from './database/postgres.ts';
 export type { PostgresConnection, PostgresPool } from './database/postgres.ts';
+export { sharedPool } from './database/shared-pool.ts';
 export { sqlite } from './database/sqlite.ts';
 export type { SqliteConnection } from './database/sqlite-statement.ts';
 export { kitTableStatements } from './database/tables.ts';

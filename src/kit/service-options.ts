@@ -7,7 +7,7 @@ import type { OptionNames } from './options.ts';
 import type { AnyTopic } from './topic/catalogue.ts';
 import type { KitEnvironment, KitErrorContext } from './types.ts';
 
-export interface ServiceOptions {
+export interface ServiceOptions<Db = unknown> {
   /**
    * Endpoints of the cluster, or a client of it, which the service does not close. Default: the
    * service starts a node in this process, with its data in `.kvorum/NAME`. It warns if the option
@@ -29,7 +29,7 @@ export interface ServiceOptions {
    */
   readonly connect?: ConnectOptions | undefined;
   /** Database of the service, the primary. Without it, everything works except `tx`. */
-  readonly db?: Database | undefined;
+  readonly db?: Database<Db> | undefined;
   /**
    * Topics that this service publishes. `start` registers their schemas, and fails with
    * ERR_CONFIG if a new version does more than add optional fields.

@@ -51,11 +51,12 @@ const HANDLER_OPTIONS: OptionNames<HandlerOptions> = { attempts: true, maxPause:
  * await orders.start({ address: '10.0.0.7:8080' });
  * process.once('SIGTERM', () => orders.close({ server }));
  */
-export function service(name: string, options: ServiceOptions = {}): Service {
-  return new Service(name, options);
+export function service<Db = unknown>(name: string, options: ServiceOptions<Db> = {}): Service<Db> {
+  return new Service<Db>(name, options);
 }
 
-export class Service implements AsyncDisposable {
+/** `Db`: type of `tx.db`. */
+export class Service<Db = unknown> implements AsyncDisposable {
   readonly name: string;
   readonly #options: ServiceOptions;
   readonly #parts: ServiceParts;
@@ -149,11 +150,13 @@ export class Service implements AsyncDisposable {
    */
   flow<Input, Output>(
     name: string,
-    work: FlowFunction<Input, Output>,
-    options: FlowOptions = {},
+    work: FlowFunction<Input, Output, Db>,
+    options: FlowOptions<Db> = {},
   ): Flow<Input, Awaited<Output>> {
     checkOptions('flow', options, FLOW_OPTIONS);
-    const [flow] = this.#parts.cells.map(({ flows }) => flows.declare(name, work, options));
+    const [flow] = this.#parts.cells.map(({ flows }) =>
+      flows.declare(name, work as FlowFunction<Input, Output>, options as FlowOptions),
+    );
     this.#parts.settings.declareFlow(name);
     return flow as Flow<Input, Awaited<Output>>;
   }
@@ -301,9 +304,9 @@ export class Service implements AsyncDisposable {
    *   }, { once: headers['idempotency-key'] }),
    * );
    */
-  async tx<T>(work: (tx: Transaction) => T | Promise<T>, options: TransactionOptions = {}): Promise<T> {
+  async tx<T>(work: (tx: Transaction<Db>) => T | Promise<T>, options: TransactionOptions = {}): Promise<T> {
     this.#lifecycle.checkStarted();
-    return await this.#parts.transactions.tx(work, options);
+    return await this.#parts.transactions.tx(work as (tx: Transaction) => T | Promise<T>, options);
   }
 
   /**
@@ -339,10 +342,10 @@ export class Service implements AsyncDisposable {
    *   await tx.query('update daily set sold = sold + 1');
    * });
    */
-  on<Output>(event: EventType<never, Output>, handler: EventHandler<Output>, options: HandlerOptions = {}): void {
+  on<Output>(event: EventType<never, Output>, handler: EventHandler<Output, Db>, options: HandlerOptions = {}): void {
     checkOptions('on', options, HANDLER_OPTIONS);
     for (const { subscriptions, catalogue } of this.#parts.cells) {
-      subscriptions.on(event, handler, options);
+      subscriptions.on(event, handler as EventHandler<Output>, options);
       catalogue.addSubscribed(event);
     }
   }

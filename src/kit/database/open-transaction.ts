@@ -4,7 +4,8 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import type { ClientEnvironment } from '../../client/environment.ts';
 import { REAL_ENVIRONMENT } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
-import type { Database, QueryResult, Sql } from './types.ts';
+import { ISOLATION_LEVELS } from './types.ts';
+import type { Database, IsolationOptions, OrmSql, QueryResult, Sql } from './types.ts';
 
 /** A space or a comment. */
 const SPACE = String.raw`(?:\s|--[^\n]*(?:\n|$)|/\*(?:[^*]|\*(?!/))*\*/)`;
@@ -21,7 +22,7 @@ const CONTROL = new RegExp(
 
 const current = new AsyncLocalStorage<OpenTransaction>();
 
-type Run = (text: string, values: readonly unknown[]) => Promise<QueryResult<unknown>>;
+type Run = (text: string, values: readonly unknown[], config?: object) => Promise<QueryResult<unknown>>;
 
 /** Longest time between two statements of a transaction, since others may wait for it. */
 export const IDLE_TIMEOUT_MS = 5000;
@@ -31,7 +32,7 @@ export const IDLE_TIMEOUT_MS = 5000;
  * succeed, whether their callers look at the result or not: a function without `await` may have
  * lost the error. As on PostgreSQL, only a rollback to a savepoint continues after a failure.
  */
-export class OpenTransaction implements Sql {
+export class OpenTransaction implements OrmSql {
   readonly #database: Database;
   readonly #environment: ClientEnvironment;
   readonly #run: Run;
@@ -76,22 +77,32 @@ export class OpenTransaction implements Sql {
   }
 
   /** Statements run one after the other, also if the caller does not wait for each. */
-  query<Row = Record<string, unknown>>(text: string, values: readonly unknown[] = []): Promise<QueryResult<Row>> {
+  query<Row = Record<string, unknown>>(
+    text: string,
+    values: readonly unknown[] = [],
+    config?: object,
+  ): Promise<QueryResult<Row>> {
     if (!this.#isOpen) return Promise.reject(hasEnded());
     const before = this.#running++ === 0 ? null : this.#last;
-    const result = this.#after(before, text, values);
+    const result = this.#after(before, text, values, config);
     // The transaction fails with the error, so an ignored rejection must not end the process.
     this.#last = result.catch(() => undefined);
     return result as Promise<QueryResult<Row>>;
   }
 
-  async #after(before: Promise<unknown> | null, text: string, values: readonly unknown[]): Promise<unknown> {
+  async #after(
+    before: Promise<unknown> | null,
+    text: string,
+    values: readonly unknown[],
+    config?: object,
+  ): Promise<unknown> {
     try {
       if (before !== null) await before;
+      checkText(text);
       const continues = this.#abortedBy !== null && TO_SAVEPOINT.test(text);
       if (this.#abortedBy !== null && !continues) throw hasFailed(this.#abortedBy);
       refuseControl(text);
-      const result = await this.#run(text, values);
+      const result = await this.#run(text, values, config);
       if (continues) this.#abortedBy = null;
       return result;
     } catch (error) {
@@ -154,6 +165,27 @@ function hasFailed(cause: Error): KvorumError {
     'ERR_INVALID_ARGUMENT',
     `an earlier statement of the transaction has failed, so it can only be rolled back: ${cause.message}`,
     { cause },
+  );
+}
+
+/** Throws for a query object of `pg`, in which the kit would not find a COMMIT. */
+export function checkText(text: unknown): void {
+  if (typeof text === 'string') return;
+  throw new KvorumError(
+    'ERR_INVALID_ARGUMENT',
+    `query needs the text of a statement, not a value of type ${typeof text}; ` +
+      'for an ORM, pass postgres(sharedPool(pool), { orm }) and use `tx.db`',
+    { details: { option: 'text' } },
+  );
+}
+
+/** Throws for an unknown isolation level. */
+export function checkIsolation({ isolation }: IsolationOptions): void {
+  if (isolation === undefined || ISOLATION_LEVELS.includes(isolation)) return;
+  throw new KvorumError(
+    'ERR_INVALID_ARGUMENT',
+    `isolation must be one of '${ISOLATION_LEVELS.join("', '")}', not ${JSON.stringify(isolation)}`,
+    { details: { option: 'isolation' } },
   );
 }
 

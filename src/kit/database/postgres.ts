@@ -6,10 +6,19 @@ import type { ClientEnvironment } from '../../client/environment.ts';
 import { REAL_ENVIRONMENT, sleep } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
-import { IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction } from './open-transaction.ts';
+import {
+  checkIsolation,
+  checkText,
+  IDLE_TIMEOUT_MS,
+  idleTransaction,
+  OpenTransaction,
+  refuseControl,
+} from './open-transaction.ts';
+import { checkOrm, originalOf, withOrm } from './shared-pool.ts';
+import type { Orm, TransactionOf } from './shared-pool.ts';
 import { kitTables } from './tables.ts';
 import type { Table } from './tables.ts';
-import type { Database, DatabaseOptions, QueryResult, Sql } from './types.ts';
+import type { BeginOptions, Database, DatabaseOptions, QueryResult, Sql } from './types.ts';
 
 interface PostgresResult {
   readonly rows: readonly unknown[];
@@ -34,6 +43,14 @@ export interface PostgresConnection extends ErrorEmitter {
 export interface PostgresPool extends ErrorEmitter {
   connect(callback: (error: Error | undefined, connection: PostgresConnection | undefined) => void): void;
   query(text: string, values?: unknown[]): Promise<PostgresResult>;
+}
+
+export interface PostgresOptions<O> extends DatabaseOptions {
+  /**
+   * Client of Drizzle, Kysely, Prisma or Knex, or a DataSource of TypeORM. `tx.db` is then its
+   * transaction. The ORM and `postgres` must get the same `sharedPool`.
+   */
+  readonly orm?: O | undefined;
 }
 
 /** SQLSTATE: serialization failure, deadlock. */
@@ -68,7 +85,15 @@ const LOST = /^Connection terminated|not queryable$|^timeout exceeded when tryin
  * Ends a transaction whose process was paused or whose host has vanished. Others may wait for it.
  * The second timeout applies while the server sends a result.
  */
-const BEGIN = `begin; set local idle_in_transaction_session_timeout = ${IDLE_TIMEOUT_MS}; set local tcp_user_timeout = ${IDLE_TIMEOUT_MS}`;
+const LIMITS = `set local idle_in_transaction_session_timeout = ${IDLE_TIMEOUT_MS}; set local tcp_user_timeout = ${IDLE_TIMEOUT_MS}`;
+/**
+ * Parts of a text in which a semicolon ends no statement: comments, strings, quoted names and
+ * dollar-quoted bodies. Words are matched too, since they may end in `e` or contain `$`.
+ */
+const QUOTED =
+  /--.*|\/\*[^]*?\*\/|e'(?:[^'\\]|\\[^]|'')*'|'[^']*'|"[^"]*"|(\$(?:[\p{L}_][\p{L}\d_]*)?\$)[^]*?\1|([\p{L}_][\p{L}\d_$]*)/giu;
+/** Body of a function in standard SQL, which ends with `; end`. */
+const ATOMIC_BODY = /\bbegin\s+atomic\b[^]*?;\s*end\b/giu;
 /** Lock for creating the tables: `create table if not exists` fails if two callers create one. */
 const CREATE_LOCK = 7_527_184_301;
 
@@ -84,23 +109,31 @@ const CREATE_LOCK = 7_527_184_301;
  * const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, query_timeout: 30_000 });
  * const orders = service('orders', { db: postgres(pool) });
  */
-export function postgres(pool: PostgresPool, options: DatabaseOptions = {}): Database {
+export function postgres<O extends Orm | undefined = undefined>(
+  pool: PostgresPool,
+  options: PostgresOptions<O> = {},
+): Database<TransactionOf<O>> {
   if (typeof (pool as PostgresPool | undefined)?.connect !== 'function') {
     throw new KvorumError('ERR_INVALID_ARGUMENT', 'postgres needs a pool: postgres(new pg.Pool({ connectionString }))');
   }
-  checkOptions('postgres', options, { environment: true });
-  return new PostgresDatabase(pool, options.environment ?? REAL_ENVIRONMENT);
+  checkOptions('postgres', options, { environment: true, orm: true });
+  const { orm, environment = REAL_ENVIRONMENT } = options;
+  if (orm !== undefined) checkOrm(orm, pool);
+  const database: Database = new PostgresDatabase(pool, environment, orm);
+  return database as Database<TransactionOf<O>>;
 }
 
 class PostgresDatabase implements Database {
   readonly dialect = 'postgres';
+  readonly withOrm: Database['withOrm'];
   readonly #pool: PostgresPool;
   readonly #environment: ClientEnvironment;
   /** Errors of this database that say that it was unavailable. */
   readonly #outages = new WeakSet<object>();
 
-  constructor(pool: PostgresPool, environment: ClientEnvironment) {
-    this.#pool = pool;
+  constructor(pool: PostgresPool, environment: ClientEnvironment, orm: Orm | undefined) {
+    if (orm !== undefined) this.withOrm = (sql, work) => withOrm(orm, pool, sql, work);
+    this.#pool = originalOf(pool);
     this.#environment = environment;
     // The pool reports each idle connection that the server closes, and would end the process.
     if (pool.listenerCount('error') === 0) pool.on('error', () => undefined);
@@ -119,8 +152,11 @@ class PostgresDatabase implements Database {
 
   async #create(tables: readonly Table[]): Promise<void> {
     await this.transaction(async (sql) => {
+      const isComplete = (await missingTables(sql, tables)).length === 0;
+      // After a statement, as with `once`: an ORM that sets its own isolation level then fails.
+      await this.withOrm?.(sql, () => Promise.resolve());
       // A service whose user may not create tables needs a migration, and then starts.
-      if ((await missingTables(sql, tables)).length === 0) return;
+      if (isComplete) return;
       await sql.query('select pg_advisory_xact_lock($1)', [CREATE_LOCK]);
       for (const { statements } of await missingTables(sql, tables)) {
         for (const statement of statements) await sql.query(statement);
@@ -130,18 +166,17 @@ class PostgresDatabase implements Database {
 
   async query<Row = Record<string, unknown>>(text: string, values: readonly unknown[] = []): Promise<QueryResult<Row>> {
     OpenTransaction.refuseNested(this);
+    checkText(text);
     return resultOf(await this.#noted(() => this.#pool.query(text, [...values]))) as QueryResult<Row>;
   }
 
-  async transaction<T>(
-    work: (sql: Sql) => Promise<T>,
-    { shard }: { readonly shard?: Shard | undefined } = {},
-  ): Promise<T> {
+  async transaction<T>(work: (sql: Sql) => Promise<T>, options: BeginOptions = {}): Promise<T> {
+    checkIsolation(options);
     OpenTransaction.refuseNested(this);
     const backoff = new Backoff(this.#environment, CONFLICT_PAUSE);
     for (let attempt = 1; ; attempt++) {
       try {
-        return await this.#attempt(work, shard);
+        return await this.#attempt(work, options);
       } catch (error) {
         if (!CONFLICTS.includes(codeOf(error)) || attempt === MAX_ATTEMPTS) throw error;
       }
@@ -170,7 +205,7 @@ class PostgresDatabase implements Database {
     }
   }
 
-  async #attempt<T>(work: (sql: Sql) => Promise<T>, shard: Shard | undefined): Promise<T> {
+  async #attempt<T>(work: (sql: Sql) => Promise<T>, options: BeginOptions): Promise<T> {
     let lost: Error | null = null;
     const onError = (error: Error): void => {
       lost ??= error;
@@ -178,7 +213,7 @@ class PostgresDatabase implements Database {
     const connection = await this.#noted(() => this.#connect(onError));
     let isUsable = false;
     try {
-      const result = await this.#run(connection, work, shard);
+      const result = await this.#run(connection, work, options);
       isUsable = true;
       return result;
     } catch (error) {
@@ -206,27 +241,55 @@ class PostgresDatabase implements Database {
     });
   }
 
-  async #run<T>(connection: PostgresConnection, work: (sql: Sql) => Promise<T>, shard: Shard | undefined): Promise<T> {
+  async #run<T>(
+    connection: PostgresConnection,
+    work: (sql: Sql) => Promise<T>,
+    { shard, isolation }: BeginOptions,
+  ): Promise<T> {
     await this.#noted(async () => {
-      await connection.query(BEGIN);
+      await connection.query(`begin${isolation === undefined ? '' : ` isolation level ${isolation}`}; ${LIMITS}`);
       if (shard !== undefined) await checkFence(connection, shard);
     });
-    const transaction = new OpenTransaction(this, this.#environment, async (text, values) =>
-      resultOf(await this.#noted(() => connection.query(text, values.length === 0 ? undefined : [...values]))),
-    );
+    // Last conflict or outage, also if the function has returned to a savepoint since.
+    let setback = null as Error | null;
+    const transaction = new OpenTransaction(this, this.#environment, async (text, values, config) => {
+      try {
+        return await this.#noted(() => send(connection, text, values, config));
+      } catch (error) {
+        if (CONFLICTS.includes(codeOf(error)) || this.isUnavailable(error)) setback = error as Error;
+        throw error;
+      }
+    });
     let result: T;
     try {
       result = await transaction.call(work);
     } catch (error) {
-      const { failure } = transaction;
-      // The function may have wrapped the conflict or the outage in an error of its own.
-      if (failure !== null && CONFLICTS.includes(codeOf(failure))) throw failure;
-      if (this.isUnavailable(failure) && error instanceof Error) this.#outages.add(error);
+      // The function or its ORM may have wrapped the conflict or the outage in an error of its own.
+      if (setback !== null && CONFLICTS.includes(codeOf(setback))) throw setback;
+      if (setback !== null && error instanceof Error) this.#outages.add(error);
       throw error;
     }
     await this.#noted(() => commit(connection));
     return result;
   }
+}
+
+/** Sends a text of a transaction. See `OrmSql` for `config`. */
+async function send(
+  connection: PostgresConnection,
+  text: string,
+  values: readonly unknown[],
+  config: object | undefined,
+): Promise<QueryResult<unknown>> {
+  // The server executes all statements of a text without parameters.
+  if (values.length === 0 && text.includes(';')) {
+    const bare = text.replaceAll(QUOTED, (_, _tag, word?: string) => word ?? ' ').replaceAll(ATOMIC_BODY, ' ');
+    for (const statement of bare.split(';')) refuseControl(statement);
+  }
+  const parameters = values.length === 0 ? undefined : [...values];
+  if (config === undefined) return resultOf(await connection.query(text, parameters));
+  // `pg` takes an object in place of the text.
+  return (await connection.query({ ...config, text } as unknown as string, parameters)) as QueryResult<unknown>;
 }
 
 async function commit(connection: PostgresConnection): Promise<void> {

@@ -6,7 +6,7 @@ import type { ClientEnvironment } from '../../client/environment.ts';
 import { REAL_ENVIRONMENT, sleep } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
-import { IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction, refuseControl } from './open-transaction.ts';
+import { checkText, IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction, refuseControl } from './open-transaction.ts';
 import {
   countParameters,
   PreparedStatement,
@@ -131,6 +131,7 @@ class SqliteDatabase implements Database {
   }
 
   async query<Row = Record<string, unknown>>(text: string, values: readonly unknown[] = []): Promise<QueryResult<Row>> {
+    checkText(text);
     const result = await this.#alone(async () => {
       await this.#commit();
       return this.#whenFree(() => this.#run(text, values));

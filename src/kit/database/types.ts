@@ -13,9 +13,36 @@ export interface Sql {
   query<Row = Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<QueryResult<Row>>;
 }
 
-export interface Database extends Sql {
+/** Statements of a transaction, as the kit passes them on. */
+export interface OrmSql extends Sql {
+  /** `config`: further fields of an ORM's query of `pg`. The result is then that of `pg`. */
+  query<Row = Record<string, unknown>>(
+    text: string,
+    values?: readonly unknown[],
+    config?: object,
+  ): Promise<QueryResult<Row>>;
+}
+
+export const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] as const;
+
+export interface IsolationOptions {
+  /**
+   * Isolation level of the transaction. Default: that of the server, usually `read committed`. The
+   * kit repeats the transaction after a conflict. SQLite is always serializable.
+   */
+  readonly isolation?: (typeof ISOLATION_LEVELS)[number] | undefined;
+}
+
+export interface BeginOptions extends IsolationOptions {
+  readonly shard?: Shard | undefined;
+}
+
+/** `Db`: type of `tx.db`. */
+export interface Database<Db = unknown> extends Sql {
   readonly dialect: 'postgres' | 'sqlite';
-  /** Creates the tables of the kit that do not exist. */
+  /** Calls `work` with a transaction of the ORM on `sql`. Absent without an ORM. */
+  readonly withOrm?: (<T>(sql: Sql, work: (db: Db) => Promise<T>) => Promise<T>) | undefined;
+  /** Creates the tables of the kit that do not exist. Rejects if the ORM uses another pool. */
   createTables(): Promise<void>;
   /**
    * Runs `work` in a transaction. Commits when it resolves, and rolls back when it rejects. Repeats
@@ -24,7 +51,7 @@ export interface Database extends Sql {
    * With a `shard`, the transaction begins with the check of its fence, and fails with
    * ERR_SHARD_LOST if another instance has claimed it.
    */
-  transaction<T>(work: (sql: Sql) => Promise<T>, options?: { readonly shard?: Shard | undefined }): Promise<T>;
+  transaction<T>(work: (sql: Sql) => Promise<T>, options?: BeginOptions): Promise<T>;
   /** Excludes earlier owners of the shard from the database. */
   claim(shard: Shard): Promise<void>;
   /**

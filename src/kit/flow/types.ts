@@ -1,5 +1,6 @@
 /** Flows and their runs, as programs use them. */
 import type { Duration, SchemaOutput, StandardSchema } from '../../client/index.ts';
+import type { IsolationOptions } from '../database/types.ts';
 import type { StartableFlow, Transaction } from '../tx/types.ts';
 import type { StepChanges } from './run/replay/step-changes.ts';
 
@@ -11,7 +12,7 @@ export interface Flow<Input, Output> extends StartableFlow<Input> {
   readonly output?: Output;
 }
 
-export interface FlowOptions {
+export interface FlowOptions<Db = unknown> {
   /**
    * Times at which the service starts a run, as a cron expression of five or six fields. The id of
    * the run contains its time, for example `report@2026-12-20T02:00Z`, and its input is that time
@@ -33,7 +34,7 @@ export interface FlowOptions {
    * @example
    * orders.flow('checkout', checkout, { version: 2, earlier: { 1: checkoutV1 } });
    */
-  readonly earlier?: Readonly<Record<number, FlowFunction<never, unknown>>> | undefined;
+  readonly earlier?: Readonly<Record<number, FlowFunction<never, unknown, Db>>> | undefined;
   /**
    * `hold`: a TypeError, ReferenceError, RangeError or SyntaxError of the function itself holds the
    * run until a deploy corrects it. Default `fail`: the run is undone, as after any other error.
@@ -42,7 +43,7 @@ export interface FlowOptions {
 }
 
 /** Function of a flow. It runs again from its start after a crash. */
-export type FlowFunction<Input, Output> = (run: Run<Input>, input: Input) => Output | Promise<Output>;
+export type FlowFunction<Input, Output, Db = unknown> = (run: Run<Input, Db>, input: Input) => Output | Promise<Output>;
 
 export interface ExecuteOptions {
   /** Ends the wait for the result. The run continues. */
@@ -93,12 +94,12 @@ export interface StepOptions<T = unknown> extends StepChanges {
   readonly attempts?: number | undefined;
 }
 
-export interface TxStepOptions<T = unknown> extends StepChanges {
+export interface TxStepOptions<T = unknown, Db = unknown> extends StepChanges, IsolationOptions {
   /**
    * Reverses the transaction if the run fails. It is a transaction, too, and takes effect exactly
    * once. It is not called if the transaction was rolled back, or if the database has lost it.
    */
-  readonly undo?: ((tx: Transaction, step: { readonly result: T }) => unknown) | undefined;
+  readonly undo?: ((tx: Transaction<Db>, step: { readonly result: T }) => unknown) | undefined;
 }
 
 export interface SleepOptions extends StepChanges {
@@ -122,7 +123,7 @@ export interface WaitOptions extends SleepOptions {
  * stored results. So the code between the steps must decide the same again: clock, random numbers,
  * settings and queries belong in steps. A run whose code does not fit its journal is held.
  */
-export interface Run<Input = unknown> {
+export interface Run<Input = unknown, Db = unknown> {
   readonly id: string;
   /** Aborts when another instance may continue the run. */
   readonly signal: AbortSignal;
@@ -151,10 +152,10 @@ export interface Run<Input = unknown> {
    */
   tx<T>(
     name: string,
-    work: (tx: Transaction) => T | Promise<T>,
-    options: TxStepOptions<T> & { readonly added: 'skip' },
+    work: (tx: Transaction<Db>) => T | Promise<T>,
+    options: TxStepOptions<T, Db> & { readonly added: 'skip' },
   ): Promise<T | undefined>;
-  tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options?: TxStepOptions<T>): Promise<T>;
+  tx<T>(name: string, work: (tx: Transaction<Db>) => T | Promise<T>, options?: TxStepOptions<T, Db>): Promise<T>;
   /**
    * Waits for a message of `service.send`. Returns null after `timeout`. Messages are kept until
    * the run asks for them, and each is returned once. In a `Promise.race`, pass steps and waits

@@ -32,7 +32,7 @@ export interface TopicEvent<Data = unknown> {
  * Processes an event. The transaction is that of the service's database; a service without one
  * cannot use it.
  */
-export type EventHandler<Data> = (event: TopicEvent<Data>, tx: Transaction) => unknown;
+export type EventHandler<Data, Db = unknown> = (event: TopicEvent<Data>, tx: Transaction<Db>) => unknown;
 
 interface DeclaredHandler {
   readonly type: EventType<never, unknown>;

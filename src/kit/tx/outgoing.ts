@@ -4,8 +4,8 @@ import { Cache } from '../calls/cache.ts';
 import { currentContext } from '../calls/call-context.ts';
 import { cellOfShard, nameInCell } from '../cells/cell-place.ts';
 import type { CellPlace } from '../cells/cell-place.ts';
-import { hasEnded } from '../database/open-transaction.ts';
-import type { Database, QueryResult, Sql } from '../database/types.ts';
+import { hasEnded, OpenTransaction } from '../database/open-transaction.ts';
+import type { Database, OrmSql, QueryResult, Sql } from '../database/types.ts';
 import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
 import { jsonText } from '../json.ts';
 import { checkPart, shardOf } from '../keys.ts';
@@ -47,6 +47,8 @@ export class OutgoingTransaction implements Transaction {
   /** Keys by cache; null for all keys. They outlast a rollback: a cache just loads them again. */
   readonly #invalidated = new Map<Cache<unknown>, Set<string> | null>();
   #isWritten = false;
+  /** Transaction of the ORM. */
+  #db: unknown;
 
   constructor(sql: Sql, envelope: Envelope) {
     this.#sql = sql;
@@ -57,6 +59,26 @@ export class OutgoingTransaction implements Transaction {
   /** Whether a transaction may have a savepoint, to which further statements could return. */
   static hasSavepoints(tx: Transaction): boolean {
     return #marks in tx && tx.#marks.isUsed;
+  }
+
+  /** Calls the function of the user, and waits for the statements that it has not awaited. */
+  async call<T>(work: (tx: Transaction) => T | Promise<T>, { withOrm }: Database): Promise<T> {
+    const settled = async (db: unknown): Promise<T> => {
+      this.#db = db;
+      const result = await work(this);
+      await OpenTransaction.settle();
+      return result;
+    };
+    if (withOrm === undefined) return await settled(undefined);
+    const sql: OrmSql = {
+      query: (text, values, config?: object) => this.#marks.query(text, values, this.#rows.length, config),
+    };
+    return await withOrm(sql, settled);
+  }
+
+  get db(): unknown {
+    if (this.#db !== undefined) return this.#db;
+    throw invalid('tx.db', 'needs an ORM: give the service postgres(sharedPool(pool), { orm })');
   }
 
   query<Row = Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<QueryResult<Row>> {

@@ -5,7 +5,7 @@
  * Before a statement that may set a savepoint, the number of items is stored in the transaction.
  * A rollback restores that mark. So the database decides which savepoint a name means.
  */
-import type { Database, QueryResult, Sql } from '../database/types.ts';
+import type { Database, OrmSql, QueryResult } from '../database/types.ts';
 
 /** These words may also occur in a string or a comment. The mark then stays as it is. */
 const SAVEPOINT = /\b(?:savepoint|rollback)\b/iu;
@@ -31,7 +31,7 @@ const MARK: Readonly<Record<Database['dialect'], MarkStatements>> = {
 };
 
 export class SavepointMarks {
-  readonly #sql: Sql;
+  readonly #sql: OrmSql;
   readonly #statements: MarkStatements;
   /** Indexes of the undone items of each rollback: `from` <= index < `to`. */
   readonly #undone: { readonly from: number; readonly to: number }[] = [];
@@ -40,7 +40,7 @@ export class SavepointMarks {
   #isUsed = false;
 
   /** `sql` must run its statements in the order of the calls. */
-  constructor(sql: Sql, dialect: Database['dialect']) {
+  constructor(sql: OrmSql, dialect: Database['dialect']) {
     this.#sql = sql;
     this.#statements = MARK[dialect];
   }
@@ -51,12 +51,17 @@ export class SavepointMarks {
   }
 
   /** Runs a statement of the user. `count`: number of items so far, with the undone items. */
-  query<Row>(text: string, values: readonly unknown[] | undefined, count: number): Promise<QueryResult<Row>> {
-    if (!SAVEPOINT.test(text)) return this.#sql.query<Row>(text, values);
+  query<Row>(
+    text: string,
+    values: readonly unknown[] | undefined,
+    count: number,
+    config?: object,
+  ): Promise<QueryResult<Row>> {
+    if (!SAVEPOINT.test(text)) return this.#sql.query<Row>(text, values, config);
     this.#isUsed = true;
     // If a statement for the mark fails, the transaction fails with it or returns to a savepoint.
     this.#sql.query(this.#statements.write(count)).catch(() => undefined);
-    const result = this.#sql.query<Row>(text, values);
+    const result = this.#sql.query<Row>(text, values, config);
     if (ROLLBACK.test(text)) {
       this.#reading = this.#sql.query<{ readonly count: unknown }>(this.#statements.read).then(
         ({ rows }) => void this.#undone.push({ from: Number(rows[0]!.count), to: count }),

@@ -1,11 +1,10 @@
 /** Transactions of a service: `service.tx`, `run.tx` and those of event handlers. */
-import type { Shard } from '../../client/index.ts';
 import { Backoff } from '../../client/calls/backoff.ts';
 import { sleep } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
-import { OpenTransaction } from '../database/open-transaction.ts';
-import type { Database } from '../database/types.ts';
+import { checkIsolation } from '../database/open-transaction.ts';
+import type { BeginOptions, Database, IsolationOptions } from '../database/types.ts';
 import { jsonText } from '../json.ts';
 import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
@@ -18,7 +17,7 @@ import { OutgoingTransaction } from './outgoing.ts';
 import type { OnOutgoing, OutgoingRow } from './outgoing.ts';
 import type { RunTransactionOptions, Transaction } from './types.ts';
 
-export interface TransactionOptions {
+export interface TransactionOptions extends IsolationOptions {
   /**
    * Idempotency key, for example the header `Idempotency-Key` of the request. The transaction takes
    * effect once for each key of the service, within 30 days. A repetition waits for the first
@@ -32,7 +31,7 @@ export interface TransactionOptions {
   readonly once?: string | readonly string[] | undefined;
 }
 
-const OPTIONS: OptionNames<TransactionOptions> = { once: true };
+const OPTIONS: OptionNames<TransactionOptions> = { once: true, isolation: true };
 
 /** Time for which a transaction with a key is repeated after a commit with an unknown outcome. */
 const OUTCOME_TIMEOUT_MS = 10_000;
@@ -64,31 +63,32 @@ export class Transactions {
   /** Implements `Service.tx`. */
   async tx<T>(work: (tx: Transaction) => T | Promise<T>, options: TransactionOptions = {}): Promise<T> {
     checkOptions('tx', options, OPTIONS);
-    const { once } = options;
+    checkIsolation(options);
+    const { once, isolation } = options;
     // Later events must not overtake the events of this transaction.
     this.#batches?.close();
-    if (once === undefined) return await this.#attempt(work, undefined, null);
-    return await this.#once(work, undefined, doneKey(this.#context.service, 'tx', checkKey(once)));
+    if (once === undefined) return await this.#attempt(work, { isolation }, null);
+    return await this.#once(work, { isolation }, doneKey(this.#context.service, 'tx', checkKey(once)));
   }
 
   /** Implements `RunTransaction`. */
-  async run<T>(work: (tx: Transaction) => T | Promise<T>, { shard, key }: RunTransactionOptions): Promise<T> {
-    if (key === undefined) return await this.#attempt(work, shard, null);
-    return await this.#once(work, shard, doneKey(this.#context.service, 'run', key));
+  async run<T>(work: (tx: Transaction) => T | Promise<T>, { key, ...begin }: RunTransactionOptions): Promise<T> {
+    if (key === undefined) return await this.#attempt(work, begin, null);
+    return await this.#once(work, begin, doneKey(this.#context.service, 'run', key));
   }
 
   /**
    * After a commit with an unknown outcome, repeats the transaction. If the first one was
    * committed, its row in kit_done contains the result.
    */
-  async #once<T>(work: (tx: Transaction) => T | Promise<T>, shard: Shard | undefined, key: DoneKey): Promise<T> {
+  async #once<T>(work: (tx: Transaction) => T | Promise<T>, begin: BeginOptions, key: DoneKey): Promise<T> {
     const { environment } = this.#context;
     const backoff = new Backoff(environment);
     let unknown: KvorumError | null = null;
     let deadline = Infinity;
     for (;;) {
       try {
-        return await this.#attempt(work, shard, key);
+        return await this.#attempt(work, begin, key);
       } catch (error) {
         if (KvorumError.is(error) && error.outcome === 'unknown') {
           if (unknown === null) deadline = environment.now() + OUTCOME_TIMEOUT_MS;
@@ -102,40 +102,32 @@ export class Transactions {
     }
   }
 
-  async #attempt<T>(
-    work: (tx: Transaction) => T | Promise<T>,
-    shard: Shard | undefined,
-    key: DoneKey | null,
-  ): Promise<T> {
+  async #attempt<T>(work: (tx: Transaction) => T | Promise<T>, begin: BeginOptions, key: DoneKey | null): Promise<T> {
     const { service, cell, environment } = this.#context;
     const { trace } = currentContext();
     const { dialect } = this.#database;
     let sent: readonly OutgoingRow[] = [];
     let outgoing: OutgoingTransaction | null = null;
-    const result = await this.#database.transaction(
-      async (sql) => {
-        [sent, outgoing] = [[], null];
-        const at = Math.floor(environment.wallNow());
-        const doneAt = this.#isClockSet() ? at : UNDATED;
-        const earlier = key === null ? null : await insertDone(sql, key, doneAt);
-        if (earlier !== null) return earlier.result as T;
-        const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, trace });
-        let value = await work(tx);
-        await OpenTransaction.settle();
-        if (key !== null && value !== undefined) {
-          const text = jsonText('the result of the transaction', value);
-          await storeResult(sql, key, text);
-          // The first caller gets the same value as all later ones.
-          value = JSON.parse(text) as Awaited<T>;
-        }
-        sent = await tx.write();
-        outgoing = tx;
-        // On SQLite, the relay can give positions to the rows in the same commit.
-        if (sent.length > 0 && dialect === 'sqlite') this.#onOutgoing(sent);
-        return value;
-      },
-      { shard },
-    );
+    const result = await this.#database.transaction(async (sql) => {
+      [sent, outgoing] = [[], null];
+      const at = Math.floor(environment.wallNow());
+      const doneAt = this.#isClockSet() ? at : UNDATED;
+      const earlier = key === null ? null : await insertDone(sql, key, doneAt);
+      if (earlier !== null) return earlier.result as T;
+      const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, trace });
+      let value = await tx.call(work, this.#database);
+      if (key !== null && value !== undefined) {
+        const text = jsonText('the result of the transaction', value);
+        await storeResult(sql, key, text);
+        // The first caller gets the same value as all later ones.
+        value = JSON.parse(text) as Awaited<T>;
+      }
+      sent = await tx.write();
+      outgoing = tx;
+      // On SQLite, the relay can give positions to the rows in the same commit.
+      if (sent.length > 0 && dialect === 'sqlite') this.#onOutgoing(sent);
+      return value;
+    }, begin);
     (outgoing as OutgoingTransaction | null)?.committed();
     if (sent.length > 0 && dialect !== 'sqlite') this.#onOutgoing(sent);
     return result;

@@ -1,7 +1,7 @@
 /** Interfaces between transactions of the database, topics and flows. */
 import type { Guard, PutOperation, Shard } from '../../client/index.ts';
 import type { Cache } from '../calls/cache.ts';
-import type { Sql } from '../database/types.ts';
+import type { IsolationOptions, Sql } from '../database/types.ts';
 import type { KvorumError } from '../../errors.ts';
 import type { EventType } from '../topic/topic.ts';
 import type { OutgoingItem } from '../types.ts';
@@ -24,7 +24,14 @@ export interface StartableFlow<Input> {
  * only if the transaction commits, and then certainly. The function must not call other systems:
  * it may run again after a conflict, and its locks stop other transactions.
  */
-export interface Transaction extends Sql {
+export interface Transaction<Db = unknown> extends Sql {
+  /**
+   * This transaction as an object of your ORM. Needs the option `orm` of `postgres`.
+   *
+   * @example
+   * await tx.db.insert(orders).values(order);
+   */
+  readonly db: Db;
   /** Publishes an event after the commit. Invalid data makes the transaction fail. */
   publish<Input>(event: EventType<Input, unknown>, data: NoInfer<Input>): void;
   /** Starts a run of a flow after the commit, unless a run with this id exists. */
@@ -43,7 +50,7 @@ export interface Transaction extends Sql {
   invalidate(cache: Cache<unknown>, key?: string): void;
 }
 
-export interface RunTransactionOptions {
+export interface RunTransactionOptions extends IsolationOptions {
   /** The transaction fails with ERR_SHARD_LOST if another instance has claimed the shard. */
   readonly shard?: Shard | undefined;
   /**

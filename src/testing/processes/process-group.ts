@@ -4,6 +4,8 @@ import type { DatabaseSync } from 'node:sqlite';
 import type { RequestName } from './transport-request.ts';
 import { HttpNetwork } from './http-network.ts';
 import { DatabaseFiles } from './process-database.ts';
+import { SimPostgres } from './process-postgres.ts';
+import type { Pglite } from './process-postgres.ts';
 import type { ProcessSurroundings } from './process-runtime.ts';
 
 /** Time after which a process that was crashed at a crash point starts again. */
@@ -44,6 +46,7 @@ export class ProcessGroup {
   /** Time that was skipped so far. */
   skippedMs = 0;
   readonly #files = new DatabaseFiles();
+  readonly #servers = new Map<Pglite, SimPostgres>();
   /** Number of effects: writes to the cluster, commits of databases, and messages. */
   #effects = 0;
   /** Null for a write to the cluster. */
@@ -65,6 +68,12 @@ export class ProcessGroup {
 
   openDatabase(): DatabaseSync {
     return this.#files.open();
+  }
+
+  postgresOf(pglite: Pglite): SimPostgres {
+    const server = this.#servers.get(pglite) ?? new SimPostgres(pglite, this.surroundings.time);
+    this.#servers.set(pglite, server);
+    return server;
   }
 
   noteEffect(text: string): void {

@@ -9,6 +9,7 @@ import type { ServiceOptions } from '../../kit/service-options.ts';
 import type { HttpHandler } from './http-network.ts';
 import { fileOf, openDatabase } from './process-database.ts';
 import type { ProcessGroup } from './process-group.ts';
+import type { Pglite, SimPoolOptions } from './process-postgres.ts';
 import { ProcessRuntime } from './process-runtime.ts';
 
 export interface SimProcessOptions {
@@ -28,6 +29,14 @@ export interface SimProcessNetwork {
   serve(address: string, handler: HttpHandler): void;
   /** Sends requests through the simulation, for clients other than `httpClient`. */
   readonly fetch: typeof fetch;
+  /**
+   * Returns the options of a `pg.Pool` whose connections lead to a PGlite. Its commits outlast the
+   * process, and are crash points.
+   *
+   * @example
+   * const db = postgres(new pg.Pool(network.postgres(pglite)));
+   */
+  readonly postgres: (pglite: Pglite) => SimPoolOptions;
 }
 
 /**
@@ -247,6 +256,7 @@ export class SimProcess<App> {
     return await this.#main(options, {
       serve: (address, handler) => http.serve(address, handler, runtime),
       fetch: environment.fetch,
+      postgres: (pglite) => this.#group.postgresOf(pglite).poolOptions(runtime, onCommit),
     });
   }
 

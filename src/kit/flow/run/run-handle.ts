@@ -3,6 +3,7 @@ import { durationMs } from '../../../client/duration.ts';
 import type { Duration, StandardSchema } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { currentStep } from '../../calls/open-requests.ts';
+import { checkIsolation } from '../../database/open-transaction.ts';
 import { checkPart } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
@@ -27,8 +28,8 @@ import type {
 type WaitForOptions = WaitOptions & { readonly schema?: StandardSchema | undefined };
 
 const DEFAULT_ATTEMPTS = 10;
-const TX_OPTIONS: OptionNames<TxStepOptions> = { was: true, added: true, undo: true };
-const STEP_OPTIONS: OptionNames<StepOptions> = { ...TX_OPTIONS, attempts: true };
+const TX_OPTIONS: OptionNames<TxStepOptions> = { was: true, added: true, undo: true, isolation: true };
+const STEP_OPTIONS: OptionNames<StepOptions> = { was: true, added: true, undo: true, attempts: true };
 const SLEEP_OPTIONS: OptionNames<SleepOptions> = { name: true, was: true, added: true };
 const WAIT_OPTIONS: OptionNames<WaitForOptions> = { ...SLEEP_OPTIONS, timeout: true, schema: true };
 
@@ -76,6 +77,7 @@ export class RunHandle implements Run {
   tx<T>(name: string, work: (tx: Transaction) => T | Promise<T>, options: TxStepOptions<T> = {}): Promise<T> {
     return this.#observed(() => {
       checkOptions('run.tx', options, TX_OPTIONS);
+      checkIsolation(options);
       checkPart('name of a step', name);
       if (typeof work !== 'function') throw invalid('work', `the transaction ${name} needs a function`);
       const { undo } = options;
@@ -84,7 +86,7 @@ export class RunHandle implements Run {
       if (transaction === null) throw invalid('db', 'run.tx needs a service with a database: set the option db');
       return this.#live.perform(name, 'tx', {
         ...changesOf(name, options),
-        ...transactionStep(transaction, work, undo as TxStepOptions['undo']),
+        ...transactionStep(transaction, work, options as TxStepOptions),
         attempts: DEFAULT_ATTEMPTS,
       });
     });

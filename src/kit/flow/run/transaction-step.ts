@@ -30,10 +30,10 @@ class NothingToUndo extends Error {}
 export function transactionStep(
   scope: TransactionScope,
   work: Work,
-  undo: TxStepOptions['undo'],
+  { undo, isolation }: TxStepOptions,
 ): Pick<DeclaredStep, 'work' | 'undo' | 'isRolledBack'> {
   const { transaction, shard } = scope.owner;
-  if (undo === undefined) return { work: ({ key }) => transaction!(work, { key, shard }), undo };
+  if (undo === undefined) return { work: ({ key }) => transaction!(work, { key, shard, isolation }), undo };
   // The function is called only if no earlier attempt was committed.
   let hasThrown = false;
   const observed = async (tx: Transaction): Promise<unknown> => {
@@ -43,14 +43,14 @@ export function transactionStep(
     return result;
   };
   return {
-    work: ({ key }) => transaction!(observed, { key, shard }),
+    work: ({ key }) => transaction!(observed, { key, shard, isolation }),
     undo: async ({ key, result }, name) => {
       const entry = scope.run.journal.entries.get(name)!;
       // Nothing reads the result of an undo, so it need not be JSON.
       const reverse = async (tx: Transaction): Promise<void> =>
         void (await undo(tx, await committed(scope, tx, keyOfUndone(key), entry, result)));
       try {
-        await transaction!(reverse, { key, shard });
+        await transaction!(reverse, { key, shard, isolation });
       } catch (error) {
         if (!(error instanceof NothingToUndo)) throw error;
         if (hasSucceeded(entry)) reportLoss(scope, name);

@@ -135,6 +135,9 @@ function refuse(): never {
 
 /** Stands for the transaction of a handler. */
 const NO_TRANSACTION: Transaction = {
+  get db() {
+    return refuse();
+  },
   query: () => Promise.resolve().then(refuse),
   publish: refuse,
   start: refuse,
