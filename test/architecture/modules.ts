@@ -36,6 +36,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/lock/', layer: 1, pure: true },
   { path: 'src/shard/', layer: 1, pure: true },
   { path: 'src/checker/', layer: 1, pure: true },
+  { path: 'src/kit/flow/run/run-machine.ts', layer: 1, pure: true },
   { path: 'src/storage/', layer: 2 },
   { path: 'src/transport/', layer: 2 },
   { path: 'src/machine/', layer: 2, pure: true },
