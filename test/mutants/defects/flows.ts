@@ -70,6 +70,13 @@ export const flows = inArea('flows', [
     replace: 'return false;',
   },
   {
+    name: 'elapsed-sleep-skips-added-step',
+    file: REPLAY,
+    about: 'An elapsed sleep before an added step does not make the run skip that step.',
+    find: 'this.isMisled = this.assumedAhead.size > 0 && this.#hasGoneOn;',
+    replace: 'this.isMisled = false;',
+  },
+  {
     name: 'undo-lacks-late-result',
     file: 'src/kit/flow/run/end/undo.ts',
     about: 'An undo gets the result that the repetition of its step has brought.',

@@ -64,6 +64,12 @@ export function planWorld(seed: number, count: number, isPlain: boolean): WorldP
   };
 }
 
+/** Returns cases for the given events. */
+export function planCases(seed: number, count: number, events: readonly WorldEvent[]): readonly FlowCase[] {
+  const random = new Random(seed);
+  return Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, false));
+}
+
 /** The seed decides the kind of world, so that any four seeds in a row have all kinds. */
 function planEvents(random: Random, seed: number, isPlain: boolean): readonly WorldEvent[] {
   const faults = (from: number, to: number): WorldEvent[] =>

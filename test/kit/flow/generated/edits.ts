@@ -67,6 +67,10 @@ export function randomEdit(random: Random, program: Program, goesBack: boolean):
     ),
     { name: 'version', isDeclared: true, before: program, after: program.map(rewritten), options: { version: 2 } },
   ];
+  if (previous?.type === 'sleep' && previous.form === 'if') {
+    const edit = replaced('added step', [{ ...extra, added: 'skip' }, node], { isDeclared: true, follows });
+    edits.push(edit, edit, edit, edit);
+  }
   if (node.type === 'step' && node.trouble === undefined && (node.form === 'call' || node.form === 'tx')) {
     const sleep = { type: 'sleep', id: 'new', hours: 1, form: 'text', isNamed: isDeclared, added } as const;
     // Two sleeps in a row, without names, cannot be told apart.

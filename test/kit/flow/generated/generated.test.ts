@@ -1,14 +1,17 @@
-/** One small world of generated cases. `npm run flows` plays as many as wanted. */
+/** A world of few hours, since idle hours cost more than cases. test/sim has a whole world. */
 import { expect, test } from 'vitest';
 
-import { planWorld } from './cases.ts';
+import { planCases } from './cases.ts';
+import { hoursOf } from './model.ts';
 import { playWorld } from './world.ts';
 
-/** This world has a rollback and a restore. */
-const SEED = Number(process.env['KVORUM_TEST_SEED'] ?? 4);
+const SEED = Number(process.env['KVORUM_TEST_SEED'] ?? 1);
 
-test(`generated flows end with the effects of the model (seed ${SEED})`, async () => {
-  const { faults, held } = await playWorld(planWorld(SEED, 200, false));
+test(`short generated flows end with the effects of the model (seed ${SEED})`, async () => {
+  const events = ['nothing', 'deploy', 'crash'] as const;
+  const cases = planCases(SEED, 600, events).filter(({ edit }) => hoursOf(edit.before) <= 2);
+  const { faults, held } = await playWorld({ seed: SEED, events, cases: cases.slice(0, 200) });
   expect(Object.fromEntries(faults)).toEqual({});
+  expect(cases.length).toBeGreaterThan(200);
   expect(held.size).toBeGreaterThan(0);
 }, 120_000);

@@ -24,11 +24,12 @@ class Walk {
   readonly timeouts = new Map<string, number>();
   end: 'finished' | 'failed' | null = null;
   results = 0;
+  readonly endsAt: number;
   readonly #bookings: readonly Booking[];
 
   constructor(program: Program, startedAt: number, bookings: readonly Booking[]) {
     this.#bookings = bookings;
-    this.#all(program, startedAt);
+    this.endsAt = this.#all(program, startedAt);
     this.end ??= 'finished';
   }
 
@@ -68,6 +69,11 @@ class Walk {
         return time;
     }
   }
+}
+
+/** Returns the hours that a program takes if its messages come at once. */
+export function hoursOf(program: Program): number {
+  return new Walk(program, 0, []).endsAt / HOUR_MS;
 }
 
 /** Returns the hours after the start at which each wait gives up at the earliest. */

@@ -79,7 +79,8 @@ class World {
   readonly #held = new Set<string>();
   readonly #excused = new Set<string>();
   /**
-   * Cases that have to follow one version: they were past the edit, or failed under the new code.
+   * Cases that have to follow one version: they were past the edit, or have come to it or failed
+   * only under the new code.
    */
   readonly #follows = new Map<string, Code>();
   /** The newest last. */
@@ -346,6 +347,7 @@ class World {
     for (const books of this.#books.values()) books.stored = new Set(books.passed);
     for (const { id, edit } of this.#plan.cases) {
       const books = this.#booksOf(id, 1);
+      if (edit.isDeclared && isFinalCode && !books.passed.has(EDIT_MARK)) this.#follows.set(id, 'new');
       if (edit.follows === 'passed' && isFirstCode && books.stored.has(EDIT_MARK)) this.#follows.set(id, 'old');
       const mayFailLater = !books.hasThrown && !this.#cancelledAt.has(id);
       if (edit.name === 'added undo' && isFinalCode && mayFailLater) this.#follows.set(id, 'new');
