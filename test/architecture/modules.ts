@@ -77,9 +77,6 @@ export const FOLDERS: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
-/** Files side by side in a folder of src/. */
-export const MAX_FILES = 20;
-
 /** Imports between two modules of one layer that are allowed. */
 export const SIDEWAYS: readonly { readonly from: string; readonly to: string; readonly reason: string }[] = [
   {

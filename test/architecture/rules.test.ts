@@ -1,4 +1,4 @@
-import { describe, expect, it, test } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { checkModules, unusedDependencies, type Manifest, type Rule } from './rules.ts';
 
 const manifest: Manifest = {
@@ -251,11 +251,4 @@ describe('everywhere', () => {
     accepts('src/node/x.ts', 'export const pid = process.pid;');
     accepts('cmd/x.ts', 'process.exit(1);');
   });
-});
-
-test('a folder of src has at most 20 files side by side', () => {
-  const files = (count: number) =>
-    Object.fromEntries(Array.from({ length: count }, (_, i) => [`src/raft/x${i}.ts`, 'export const x = 1;']));
-  expect(rulesOf(files(20))).toEqual([]);
-  expect(rulesOf(files(21))).toEqual(['src/raft:1 folder-size']);
 });

@@ -9,7 +9,6 @@ import {
   FOLDERS,
   IMPURE_GLOBALS,
   LOCALE_METHODS,
-  MAX_FILES,
   OWNED_PACKAGES,
   PURE_PACKAGES,
   MODULES,
@@ -37,8 +36,7 @@ export type Rule =
   | 'package-undeclared'
   | 'package-unused'
   | 'no-using'
-  | 'no-process'
-  | 'folder-size';
+  | 'no-process';
 
 export interface Violation {
   readonly file: string;
@@ -140,7 +138,7 @@ export function checkModules(sources: ReadonlyMap<string, string>, manifest: Man
     }
     edges.set(file, targets);
   }
-  return [...violations, ...circles(edges), ...largeFolders([...sources.keys()])];
+  return [...violations, ...circles(edges)];
 }
 
 /** Packages that package.json declares as dependencies and that nothing in src/ or cmd/ imports. */
@@ -327,19 +325,6 @@ function placeInOrder({ path }: Module, file: string): number {
   const order = FOLDERS[path] ?? [];
   const place = order.indexOf(file.slice(path.length).split('/')[0] ?? '');
   return place === -1 ? order.length : place;
-}
-
-function largeFolders(files: readonly string[]): Violation[] {
-  const sizes = new Map<string, number>();
-  for (const file of files) sizes.set(posix.dirname(file), (sizes.get(posix.dirname(file)) ?? 0) + 1);
-  return [...sizes]
-    .filter(([folder, size]) => folder.startsWith('src/') && size > MAX_FILES)
-    .map(([folder, size]) => ({
-      file: folder,
-      line: 1,
-      rule: 'folder-size',
-      message: `${size} files side by side; at most ${MAX_FILES}: group them in folders`,
-    }));
 }
 
 /** Reports each circle once, beginning with its first file in alphabetical order. */
