@@ -28,6 +28,8 @@ export type MemberKind = (typeof MEMBER_KINDS)[number];
 const NOT_LET_IN: ReadonlySet<string> = new Set(['ERR_MEMBER_EXISTS', 'ERR_NOT_FOUND', 'ERR_LAST_VOTER']);
 const REQUEST_MS = 3000;
 const MAX_NODES = 9;
+/** Time after which an operator helps a joining node whose addresses lead to no member. */
+const STRANDED_MS = 20_000;
 
 export class MemberFaults {
   readonly #cluster: SimCluster;
@@ -41,6 +43,7 @@ export class MemberFaults {
   #reborn: SimNode | null = null;
   /** Pending changes that may remove a voter. */
   #taking = 0;
+  #isQuiet = false;
 
   constructor(cluster: SimCluster, observer: Observer, log: (line: string) => void) {
     this.#cluster = cluster;
@@ -92,7 +95,24 @@ export class MemberFaults {
     if (node === this.#reborn) this.#reborn = null;
     const at = this.#cluster.nodes.indexOf(node);
     if (at >= 0) this.#cluster.nodes.splice(at, 1);
+    if (this.#isQuiet) this.#redirectStranded();
     return true;
+  }
+
+  /** A change from the fault phase can still remove the last member that a joining node knows. */
+  #redirectStranded(): void {
+    const { nodes, time } = this.#cluster;
+    for (const node of nodes) {
+      const { join } = node.options;
+      if (join === undefined || nodes.some(({ address }) => join.includes(address))) continue;
+      // A node that has heard of other members joins by itself meanwhile.
+      time.schedule(STRANDED_MS, () => {
+        if (!node.alive || this.#observer.marks.hasJoined(node)) return;
+        node.crash();
+        this.direct(node);
+        void node.start();
+      });
+    }
   }
 
   /**
@@ -101,6 +121,7 @@ export class MemberFaults {
    */
   endAll(): void {
     this.#reborn = null;
+    this.#isQuiet = true;
     for (const node of this.#cluster.nodes) {
       if (node.options.join === undefined || this.#observer.marks.hasJoined(node)) continue;
       node.crash();
