@@ -122,6 +122,10 @@ export class LockTable {
     return lock.shared.size === 0 ? lock.record : { ...lock.record, holders: lock.holders };
   }
 
+  kindOf(name: string): LockKind | undefined {
+    return this.#locks.get(name)?.record.kind;
+  }
+
   /** Waiters of a name, first come first. */
   queue(name: string): readonly Waiter[] {
     return this.#locks.get(name)?.queue ?? [];

@@ -108,17 +108,18 @@ export function checkedCommand(bytes: Uint8Array, group: GroupId): Command | Kvo
 const KEEP_ALIVES = kindsOf('leaseRenew', 'shardsSync');
 const RELEASES = kindsOf('leaseRevoke', 'leaseExpire', 'lockRelease', 'lockCancel', 'shardsLeave', 'delete');
 
-function kindsOf(...types: (keyof typeof COMMAND_KINDS)[]): ReadonlySet<number> {
+export function kindsOf(...types: (keyof typeof COMMAND_KINDS)[]): ReadonlySet<number> {
   return new Set(types.map((type) => COMMAND_KINDS[type].kind));
 }
 
-function kindOf(bytes: Uint8Array): number {
-  return ((bytes[KIND_AT] as number) << 8) | (bytes[KIND_AT + 1] as number);
+/** Tells the kind of a command without decoding it. */
+export function hasKind(bytes: Uint8Array, kinds: ReadonlySet<number>): boolean {
+  return kinds.has(((bytes[KIND_AT] as number) << 8) | (bytes[KIND_AT + 1] as number));
 }
 
 /** The command renews a lease: if it is refused, its owner loses all that hangs on the lease. */
 export function isKeepAlive(bytes: Uint8Array): boolean {
-  return KEEP_ALIVES.has(kindOf(bytes));
+  return hasKind(bytes, KEEP_ALIVES);
 }
 
 /**
@@ -126,7 +127,7 @@ export function isKeepAlive(bytes: Uint8Array): boolean {
  * deletion of one key counts, since it releases a lock of etcd's API.
  */
 export function isFreeing(bytes: Uint8Array): boolean {
-  return isKeepAlive(bytes) || RELEASES.has(kindOf(bytes));
+  return isKeepAlive(bytes) || hasKind(bytes, RELEASES);
 }
 
 /** Writes the leader's clock (milliseconds since the epoch) into an encoded command. */

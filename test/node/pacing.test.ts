@@ -35,25 +35,49 @@ function untilApplying(member: SimNode): Promise<void> {
 }
 
 describe('an entry that takes longer than an election timeout', () => {
-  test('costs neither the leader nor a lease, even if its renewals time out', async () => {
+  test.each([
+    ['the leader', 0],
+    ['a follower', 1],
+  ] as const)('costs neither the leader nor a lock whose holder renews it at %s', async (_, at) => {
     const { cluster, members } = await start({ stepWork: 1, sliceMs: 100 });
-    const [leader, follower] = members;
+    const [leader] = members;
+    const { leases, locks } = members[at].node;
     const { term } = leader.node.head();
-    const lease = await cluster.run(follower.node.leases.grant({ ttlMs: 1000 }));
+    const lease = await cluster.run(leases.grant({ ttlMs: 1000 }));
+    const { token } = await cluster.run(locks.acquire('held', { ttlMs: 1000 }));
+    await cluster.run(locks.get('held'));
     const startedAt = cluster.now;
-    let isDeleted = false;
-    const deletion = leader.node.deleteRange({ prefix: 'k/' }, LONG).finally(() => (isDeleted = true));
-    let timeouts = 0;
-    while (!isDeleted) {
-      follower.node.leases.renew(lease.id, { timeoutMs: 300 }).catch(() => timeouts++);
-      await cluster.advance(300);
+    const deletion = leader.node.deleteRange({ prefix: 'k/' }, LONG);
+    await untilApplying(leader);
+    const soon = { timeoutMs: 300 };
+    while (members.some((member) => world.replicaOf(member).machine.isApplying)) {
+      const renewals = [leases.renew(lease.id, soon), locks.renew('held', { token }, soon)];
+      expect(await cluster.run(Promise.all(renewals))).toMatchObject([{ ttlMs: 1000 }, { ttlMs: 1000 }]);
+      await cluster.advance(200);
     }
     expect((await deletion).deleted).toBe(KEYS);
     // The longest election timeout, and twice the TTL.
     expect(cluster.now - startedAt).toBeGreaterThan(2000);
-    expect(timeouts).toBeGreaterThan(3);
-    await cluster.run(follower.node.leases.renew(lease.id));
+    expect(await cluster.run(locks.get('held'))).toMatchObject({ holders: [{ token }] });
+    await cluster.run(leases.renew(lease.id));
     expect(leader.node.head().term).toBe(term);
+  });
+
+  test('confirms no renewal of a lock or a lease whose end waits behind it', async () => {
+    const { cluster, members } = await start({ stepWork: 1, sliceMs: 100 });
+    const { node } = members[0];
+    const [kept, revoked] = await cluster.run(Promise.all([node.leases.grant(), node.leases.grant()]));
+    const { token } = await cluster.run(node.locks.acquire('held', { lease: kept.id }));
+    const deletion = node.deleteRange({ prefix: 'k/' }, LONG);
+    await untilApplying(members[0]);
+    const ends = [node.leases.revoke(revoked.id, LONG), node.locks.release('held', { token }, LONG)];
+    await cluster.advance(10);
+    const renewals = [node.leases.renew(revoked.id, LONG), node.locks.renew('held', { token }, LONG)];
+    expect(await cluster.run(Promise.allSettled(renewals))).toMatchObject([
+      { reason: { code: 'ERR_LEASE_NOT_FOUND' } },
+      { reason: { code: 'ERR_LOCK_LOST' } },
+    ]);
+    await cluster.run(Promise.all([deletion, ...ends]));
   });
 
   test('is seen whole or not at all, also by stale reads and watches', async () => {
@@ -217,16 +241,23 @@ test.each([
   expect(await cluster.run(node.leases.renew(id))).toMatchObject({ id });
 });
 
-test('the renewal of a lock enters the log while a long entry is applied', async () => {
-  const { cluster, members } = await start({ stepWork: 1, sliceMs: 100 });
-  const [leader] = members;
-  const { token } = await cluster.run(leader.node.locks.acquire('held'));
-  const deletion = leader.node.deleteRange({ prefix: 'k/' }, LONG);
-  await untilApplying(leader);
-  const { core, machine } = world.replicaOf(leader);
-  const { lastIndex } = core.status();
-  const renewal = leader.node.locks.renew('held', { token }, LONG);
-  await cluster.advance(10);
-  expect([core.status().lastIndex, machine.isApplying]).toEqual([lastIndex + 1, true]);
-  await cluster.run(Promise.all([deletion, renewal]));
+test('a follower that lags confirms the renewal of a lock, but not of one that was released', async () => {
+  const { cluster, members } = await start({ stepWork: 1024, sliceMs: 1 });
+  const [leader, { node }] = members;
+  const lease = (await cluster.run(node.leases.grant())).id;
+  const acquire = (name: string) => node.locks.acquire(name, { lease });
+  const [held, released] = await cluster.run(Promise.all([acquire('held'), acquire('released')]));
+  await cluster.run(node.locks.get('held'));
+  const { machine } = world.replicaOf(members[1]);
+  const applyInSteps = machine.applyInSteps.bind(machine);
+  let isLagging = true;
+  machine.applyInSteps = function* (entry) {
+    for (; isLagging; yield) machine.kv.meter.total += 1024;
+    return yield* applyInSteps(entry);
+  };
+  await cluster.run(leader.node.locks.release('released', { token: released.token }));
+  await cluster.run(node.locks.renew('held', { token: held.token }, { timeoutMs: 500 }));
+  const late = node.locks.renew('released', { token: released.token }, { timeoutMs: 500 });
+  await expect(cluster.run(late)).rejects.toMatchObject({ code: 'ERR_TIMEOUT' });
+  isLagging = false;
 });

@@ -1,7 +1,8 @@
 /** Calls for locks, read/write locks and semaphores. */
 import { MAX_LOCK_DELAY_MS, MAX_PAGE, MAX_PERMITS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
-import type { HolderRef } from '../../lock/types.ts';
+import type { Holder, HolderRef } from '../../lock/types.ts';
+import { runAs } from '../platform/caller.ts';
 import { VisibleDetails } from './access/visible-details.ts';
 import type { LockAcquirer } from './lock-acquirer.ts';
 import {
@@ -27,6 +28,9 @@ import type {
 } from '../../api/coordination.ts';
 import type { Renewals } from './renewals.ts';
 import type { CallOptions, StateOptions } from '../../api/calls.ts';
+
+/** Time after which a read counts as long. It is a tenth of the shortest TTL. */
+const LONG_READ_MS = 100;
 
 export class LockApi implements Locks {
   readonly #calls: RequestHandler;
@@ -68,18 +72,42 @@ export class LockApi implements Locks {
     };
     // The renewal does not wait for the read below, which waits for all entries before it. If an
     // outdated policy refuses it, it is repeated in the confirmed state.
-    const known = this.#calls.machine.coordinator.locks.holder(name, wanted)?.lease;
-    const early = known === undefined ? null : renew(known).catch((error: unknown) => error as Error);
+    const known = this.#calls.machine.coordinator.locks.holder(name, wanted);
+    const early = known === undefined ? null : renew(known.lease).catch((error: unknown) => error as Error);
     // A lease may outlive its hold on this lock, and this node may lag.
-    await this.#calls.confirm(options);
+    const read = this.#calls.confirm(options);
+    if (known !== undefined && (await this.#isHeldBefore(read, name, known, options))) {
+      const ttlMs = await early;
+      if (typeof ttlMs === 'number') return { ttlMs };
+    }
+    await read;
     const found = this.#calls.machine.coordinator.locks.holder(name, wanted);
     if (found === undefined) throw lost(name);
     this.#calls.checkLeaseOwner(found.lease);
-    const outcome = found.lease === known ? await early : undefined;
+    const outcome = found.lease === known?.lease ? await early : undefined;
     if (outcome instanceof Error && !KvorumError.is(outcome, 'ERR_FORBIDDEN')) throw outcome;
     const ttlMs = outcome === undefined || outcome instanceof Error ? await renew(found.lease) : outcome;
     if (ttlMs === null) throw lost(name);
     return { ttlMs };
+  }
+
+  /**
+   * Asks the leader whether a grant still holds, if `read` takes long: this node may lag by more
+   * than the TTL. Resolves with false as soon as the read is done, or if the answer is no.
+   */
+  #isHeldBefore(read: Promise<void>, name: string, holder: Holder, { timeoutMs }: CallOptions): Promise<boolean> {
+    const { lease, waitId, token } = holder;
+    return new Promise((resolve) => {
+      // After any failure, the outcome of the read is that of the call.
+      const leaveToRead = (): void => resolve(false);
+      const stop = this.#calls.env.after(LONG_READ_MS, () => {
+        // Cancelling a wait that was granted changes nothing, and returns the token if it is valid.
+        runAs(null, () => this.#calls.propose({ type: 'lockCancel', name, lease, waitId }, { timeoutMs }))
+          .then((result) => resolve(typed(result, 'lock').token === token))
+          .catch(leaveToRead);
+      });
+      void read.then(leaveToRead, leaveToRead).then(stop);
+    });
   }
 
   async release(

@@ -166,6 +166,14 @@ export class Proposals {
     else waiter.proposal.done(null, result);
   }
 
+  /** The entry at `index` is committed, and will have this result. */
+  foreseen(index: number, term: number, result: CommandResult): void {
+    const waiter = this.#waiting.get(index);
+    if (waiter?.term !== term) return;
+    this.#waiting.delete(index);
+    waiter.proposal.done(null, result);
+  }
+
   /**
    * The first entry of `term` is committed at `index`. By log matching and leader completeness
    * (Raft §5.3, §5.4), entries of earlier terms at or after `index` are never committed. So their

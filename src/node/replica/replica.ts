@@ -488,6 +488,7 @@ export class Replica {
     }
     for (const peer of this.#unreachable) this.#core.peerUnreachable(peer);
     this.#unreachable.clear();
+    if (this.#proposals.hasWaiting) this.#applier.lookAhead(this.#machine, this.#foreseen);
     this.#pipeline.sendAnswers();
     if (this.#loading) return work;
     // Reads continue after this turn, so they are answered only if it ends between two entries.
@@ -562,6 +563,9 @@ export class Replica {
     const isDropped = result !== null && this.budget.isOverrun && answerBytesOf(result) > SMALL_ANSWER_BYTES;
     this.#proposals.applied(index, term, isDropped ? outcomeUnknown('the node has no memory for the answer') : result);
   }
+
+  readonly #foreseen = ({ index, term }: Entry, result: CommandResult): void =>
+    this.#proposals.foreseen(index, term, result);
 
   #entriesApplied(effects: readonly Effect[], now: number): void {
     const { appliedIndex, configuration } = this.#machine;

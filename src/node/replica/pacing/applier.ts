@@ -8,6 +8,7 @@
  */
 import { workOfRecord, type Sliced } from '../../../kv/slices.ts';
 import { isFreeing } from '../../../machine/command.ts';
+import { Lookahead } from '../../../machine/lookahead.ts';
 import type { Machine } from '../../../machine/machine.ts';
 import type { CommandResult, Effect } from '../../../machine/types.ts';
 import type { Entry } from '../../../raft/types.ts';
@@ -21,6 +22,8 @@ import { Slice } from './slice.ts';
 const MAX_READ_CREDIT = 8;
 /** Slices of entries for each slice of reads. A follower with many readers must keep up too. */
 const ENTRY_SHARE = 4;
+/** Limits the entries that one turn looks ahead at: they are decoded in some milliseconds. */
+const LOOKAHEAD_BYTES = 128 * 1024;
 
 export interface ApplierOptions {
   readonly env: Environment;
@@ -41,6 +44,8 @@ export class Applier {
   #entries: Entry[] = [];
   /** Steps of the first entry, if it has begun. */
   #steps: Sliced<CommandResult | null> | null = null;
+  /** Has read the `count` entries behind the one that has begun. */
+  #ahead: { readonly lookahead: Lookahead; count: number } | null = null;
   /** Slice of the entries in this turn; null until they begin. */
   #slice: Slice | null = null;
   /** Slices that the entries are owed; negative if the reads are. Counted while both sides wait. */
@@ -67,6 +72,8 @@ export class Applier {
 
   /** The overlay has room for renewals and releases, even if it has none for other entries. */
   get takesFreeing(): boolean {
+    // The bound rises by the writes of the current entry as soon as that ends.
+    if (this.#steps !== null && this.#beganWithRoom) return true;
     return this.#options.state.overlayBytes <= this.#freeingOverlayBytes;
   }
 
@@ -96,7 +103,7 @@ export class Applier {
   /** A snapshot replaces the state up to `index`, with all that is applied in part. */
   skipTo(index: number): void {
     this.#entries = this.#entries.filter((entry) => entry.index > index);
-    this.#steps = null;
+    this.#steps = this.#ahead = null;
     this.#options.longReads.restart();
   }
 
@@ -128,7 +135,7 @@ export class Applier {
     machine.kv.meter.total += workOfRecord(0);
     const step = slice.run((this.#steps ??= machine.applyInSteps(entry)));
     if (step.done !== true) return false;
-    this.#steps = null;
+    this.#steps = this.#ahead = null;
     // Reads have waited for the end of this entry, and the next one might make them wait again.
     if (isResumed) slice.end();
     // One entry can exceed every bound. Renewals then do not wait until it is on disk.
@@ -137,6 +144,18 @@ export class Applier {
     }
     this.#options.entryApplied(entry, step.value);
     return true;
+  }
+
+  /** If an entry is applied in part, reports the results that later entries are sure to have. */
+  lookAhead(machine: Machine, report: (entry: Entry, result: CommandResult) => void): void {
+    if (this.#steps === null) return;
+    const ahead = (this.#ahead ??= { lookahead: new Lookahead(machine), count: 0 });
+    for (let bytes = 0; bytes < LOOKAHEAD_BYTES && ahead.count + 1 < this.#entries.length;) {
+      const entry = this.#entries[++ahead.count]!;
+      const result = ahead.lookahead.next(entry);
+      if (result !== null) report(entry, result);
+      bytes += entry.data.length;
+    }
   }
 
   #seal(machine: Machine, now: number): void {
