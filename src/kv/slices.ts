@@ -29,6 +29,14 @@ export function finish<T>(sliced: Sliced<T>): T {
   }
 }
 
+/** Calls `visit` for the parts of [low, high), of which each is one step if an item is one unit. */
+export function* inParts(low: number, high: number, visit: (from: number, to: number) => void): Sliced<void> {
+  for (let from = low; from < high; from += STEP_WORK) {
+    if (from > low) yield;
+    visit(from, Math.min(high, from + STEP_WORK));
+  }
+}
+
 /** Returns a computation that has its result already. */
 // oxlint-disable-next-line require-yield
 export function* atOnce<T>(result: T): Sliced<T> {

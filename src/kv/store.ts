@@ -24,7 +24,7 @@ import { compareKeys, isRegistryKey } from './keys.ts';
 import { evaluate, type Evaluation } from './nested/evaluation.ts';
 import type { NestedTxn } from './nested/types.ts';
 import { decodeSettings, encodeSettings, settingsKey, type StoreSettings } from './settings.ts';
-import { finish, Sorter, type Sliced } from './slices.ts';
+import { finish, inParts, Sorter, type Sliced } from './slices.ts';
 import { alive, compactedRevision, futureRevision, StoreReader } from './store-reader.ts';
 import { checkTxn, compareHolds, MAX_TXN_ANSWER_BYTES, MAX_TXN_RANGE_BYTES, resultBytes } from './txn.ts';
 import type {
@@ -602,17 +602,20 @@ export class KvStore extends StoreReader {
   }
 
   /** Builds the index. Throws ERR_CORRUPT if the records and `state` contradict each other. */
-  restored(state: KvState): void {
+  *restored(state: KvState): Sliced<void> {
     invariant(this.lastRevision === 0, 'a store is restored before it is used');
     const restoration = this.#restoring ?? new Restoration();
     this.#restoring = null;
     restoration.check(state);
     this.lastRevision = state.revision;
     this.#retention.restore(state.keepRevisions, restoration.settings);
-    const newest = restoration.link();
-    this.index.build(newest);
-    for (const { key, lease } of newest) if (lease !== null) this.leaseKeys.move(key, null, lease);
-    this.history.restore(restoration.versions, state.compactedRevision, state.digest);
+    const newest = yield* restoration.link();
+    yield* inParts(0, newest.length, (from, to) => {
+      const part = newest.slice(from, to);
+      this.index.build(part);
+      for (const { key, lease } of part) if (lease !== null) this.leaseKeys.move(key, null, lease);
+    });
+    yield* this.history.restore(restoration.versions, state.compactedRevision, state.digest);
     this.gaps = new RevisionGaps(restoration.versions, state.compactedRevision, restoration.settings?.importedRevision);
   }
 

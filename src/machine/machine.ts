@@ -627,12 +627,16 @@ export class Machine {
 
   /** Builds the index from the records. Throws ERR_CORRUPT if they contradict each other. */
   restored(): void {
+    finish(this.restoredInSteps());
+  }
+
+  *restoredInSteps(): Sliced<void> {
     invariant(!this.#ready, 'a machine is restored before it is used');
     const meta = this.#restoredMeta;
     this.#restoredMeta = null;
     // Without a meta record there must be no history either: its revisions would be beyond the last
     // applied one.
-    this.kv.restored(meta === null ? this.kv.state : meta.kv);
+    yield* this.kv.restored(meta === null ? this.kv.state : meta.kv);
     this.#coordinator.restored();
     this.#accessReadAt = -1;
     if (meta !== null) {

@@ -313,7 +313,7 @@ describe('the settings record', () => {
     store.compact(1);
     const next = new KvStore(view);
     next.restoreSettings(view.get(settingsKey())!);
-    expect(() => next.restored(state)).toThrow(expect.objectContaining({ code: 'ERR_CORRUPT' }));
+    expect(() => finish(next.restored(state))).toThrow(expect.objectContaining({ code: 'ERR_CORRUPT' }));
   });
 });
 
@@ -331,7 +331,7 @@ describe('an imported history', () => {
       if (isSettingsKey(key)) store.restoreSettings(value);
       else store.restore(key, value);
     }
-    store.restored(imported.state);
+    finish(store.restored(imported.state));
     expect([store.revisionAfter(1), store.revisionAfter(2)]).toEqual([2, 1e12 + 1]);
     expect(store.changes(3)).toEqual([]);
     store.put(write);

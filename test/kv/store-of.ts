@@ -1,3 +1,4 @@
+import { finish } from '../../src/kv/slices.ts';
 import { KvStore, type KvStoreOptions } from '../../src/kv/store.ts';
 import { isSettingsKey } from '../../src/kv/settings.ts';
 import type { Condition, PutOperation } from '../../src/kv/types.ts';
@@ -20,6 +21,6 @@ export function restarted(store: KvStore, view: MemoryView, options: KvStoreOpti
     if (isSettingsKey(key)) next.restoreSettings(value);
     else next.restore(key, value);
   }
-  next.restored(store.state);
+  finish(next.restored(store.state));
   return next;
 }

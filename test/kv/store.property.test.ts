@@ -59,7 +59,7 @@ class Driver {
       key.fill(0xee);
       value.fill(0xee);
     }
-    next.restored(this.store.state);
+    finish(next.restored(this.store.state));
     this.store = next;
   }
 

@@ -145,13 +145,13 @@ describe('KvStore', () => {
     expect(() =>
       next.put({ key: 'a', value: bytes(''), contentType: null, lease: null, prev: false, condition: null }),
     ).toThrow(expect.objectContaining({ code: 'ERR_INVARIANT' }));
-    expect(() => next.restored(state)).toThrow(expect.objectContaining({ code: 'ERR_CORRUPT' }));
+    expect(() => finish(next.restored(state))).toThrow(expect.objectContaining({ code: 'ERR_CORRUPT' }));
   });
 
   it('works beyond 2^32 revisions', () => {
     const { store, put, del, view } = storeOf({ keepRevisions: 5 });
     const far = 2 ** 40;
-    store.restored({ revision: far, compactedRevision: far, keepRevisions: 5, digest: [0, 0] });
+    finish(store.restored({ revision: far, compactedRevision: far, keepRevisions: 5, digest: [0, 0] }));
     put('a', '1');
     put('a', '2');
     del('a');
@@ -159,7 +159,7 @@ describe('KvStore', () => {
     expect(store.getAt('a', far + 2)).toMatchObject({ createRevision: far + 1, modRevision: far + 2, version: 2 });
     const next = new KvStore(view);
     for (const { key, value } of view.records()) next.restore(key, value);
-    next.restored(store.state);
+    finish(next.restored(store.state));
     expect(next.getAt('a', far + 2)).toEqual(store.getAt('a', far + 2));
   });
 });

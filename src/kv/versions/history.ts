@@ -17,7 +17,7 @@ import { mix32, xxh32 } from '../checksum.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { KeyVersion } from './key-version.ts';
 import { RecordReader, RecordWriter, historyKey } from '../record.ts';
-import { workOfRecord, type WorkMeter } from '../slices.ts';
+import { inParts, workOfRecord, type Sliced, type WorkMeter } from '../slices.ts';
 import type { ByteKey, Change, ChangeVisitor, KvEntry, RecordView } from '../types.ts';
 
 /**
@@ -353,17 +353,25 @@ export class History {
    * Restores the history. `versions` are in order of revision, each linked to the previous version
    * of its key.
    */
-  restore(versions: readonly KeyVersion[], compactedRevision: number, digest: readonly [number, number]): void {
+  *restore(
+    versions: readonly KeyVersion[],
+    compactedRevision: number,
+    digest: readonly [number, number],
+  ): Sliced<void> {
     this.#compactedRevision = compactedRevision;
     this.#restoredAt = compactedRevision;
     [this.#digestLow, this.#digestHigh] = digest;
-    this.#superseding = versions.filter((version) => version.older !== null);
+    this.#superseding = [];
     this.#head = 0;
     this.#bytes = 0;
-    for (const { key, size, modRevision, subOperation } of versions) {
-      this.#bytes += costOf(key, size);
-      if (subOperation > 0) this.#countWrite(modRevision, subOperation);
-    }
+    yield* inParts(0, versions.length, (from, to) => {
+      for (const version of versions.slice(from, to)) {
+        const { key, size, modRevision, subOperation } = version;
+        if (version.older !== null) this.#superseding.push(version);
+        this.#bytes += costOf(key, size);
+        if (subOperation > 0) this.#countWrite(modRevision, subOperation);
+      }
+    });
   }
 }
 

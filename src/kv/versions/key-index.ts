@@ -218,14 +218,11 @@ export class KeyIndex {
     return (last - first) * MAX_CHUNK + inLast - lowerBound((this.#chunks[first] as Chunk).entries, start);
   }
 
-  /** Replaces the whole content. `entries` are newest versions, sorted by key. */
+  /** Fills the index at a start. `entries` are newest versions, sorted, and above all its keys. */
   build(entries: readonly KeyVersion[]): void {
-    this.#chunks = [];
-    this.#bounds = [];
     this.#foundKey = null;
-    this.#size = entries.length;
-    this.#keyBytes = entries.reduce((sum, { key }) => sum + key.length, 0);
-    this.#live = 0;
+    this.#size += entries.length;
+    this.#keyBytes += entries.reduce((sum, { key }) => sum + key.length, 0);
     for (let at = 0; at < entries.length; at += BUILD_CHUNK) {
       const chunk = makeChunk(entries.slice(at, at + BUILD_CHUNK));
       this.#chunks.push(chunk);

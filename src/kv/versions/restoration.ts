@@ -3,6 +3,7 @@ import { KvorumError } from '../../errors.ts';
 import { type KeyVersion, versionClass } from './key-version.ts';
 import { RecordReader, historyKeyRevision, historyKeySubOperation } from '../record.ts';
 import type { SettingsRecord } from '../settings.ts';
+import { inParts, type Sliced } from '../slices.ts';
 import { sortByKey } from './sort.ts';
 import type { KvState } from '../types.ts';
 
@@ -59,22 +60,24 @@ export class Restoration {
    * Links each version to the previous version of its key. Returns the newest version of each key,
    * in key order.
    */
-  link(): KeyVersion[] {
+  *link(): Sliced<KeyVersion[]> {
     // Among equal keys the newest version is last, and stays.
-    const newest = sortByKey(this.versions);
+    const newest = yield* sortByKey(this.versions);
     let keys = 0;
     const leases = new Map<string, string>();
-    for (const version of newest) {
-      if (version.lease !== null) version.lease = shared(leases, version.lease);
-      const before = keys === 0 ? undefined : newest[keys - 1];
-      if (before !== undefined && before.key === version.key) {
-        version.key = before.key;
-        version.older = before;
-        newest[keys - 1] = version;
-      } else {
-        newest[keys++] = version;
+    yield* inParts(0, newest.length, (from, to) => {
+      for (const version of newest.slice(from, to)) {
+        if (version.lease !== null) version.lease = shared(leases, version.lease);
+        const before = keys === 0 ? undefined : newest[keys - 1];
+        if (before !== undefined && before.key === version.key) {
+          version.key = before.key;
+          version.older = before;
+          newest[keys - 1] = version;
+        } else {
+          newest[keys++] = version;
+        }
       }
-    }
+    });
     newest.length = keys;
     return newest;
   }

@@ -4,38 +4,67 @@
  *
  * A typed array of numbers is sorted without callbacks. So the next four symbols of each key, and
  * the position of the entry, are combined into one number. Entries with the same symbols are sorted
- * further by the symbols after these.
+ * further by the symbols after these. That sort cannot be interrupted, so a group that is too large
+ * for one step is split by single symbols first.
  */
-import { invariant } from '../../errors.ts';
+import { inParts, STEP_WORK, type Sliced } from '../slices.ts';
 import type { KeyVersion } from './key-version.ts';
 
 const FEW = 24;
 /** A symbol is a byte plus one, or 0 for the end of the key, which sorts before every byte. */
 const SYMBOLS = 257;
-/**
- * Number of positions beside the symbols. A double holds 53 bits: four symbols take 32.02 and leave
- * 20 for the position, three leave 28.
- */
-const PLACES_BESIDE_FOUR = 2 ** 20;
-const PLACES_BESIDE_THREE = 2 ** 28;
+const WIDTH = 4;
+/** Number of positions beside the symbols. A double holds 53 bits, and four symbols take 32.02. */
+const PLACES = 2 ** 20;
+
+/** Versions from `low` up to `high`, whose keys all agree in their first `depth` bytes. */
+type Group = readonly [low: number, high: number, depth: number];
 
 /**
  * Returns `versions` sorted by key. They must come in order of (modRevision, subOperation); equal
  * keys keep that order.
  */
-export function sortByKey(versions: readonly KeyVersion[]): KeyVersion[] {
-  invariant(versions.length <= PLACES_BESIDE_THREE, 'at most 268 million versions');
+export function* sortByKey(versions: readonly KeyVersion[]): Sliced<KeyVersion[]> {
   const sorted = versions.slice();
-  if (!isSorted(sorted)) sortFrom(sorted, 0, sorted.length, 0);
+  // Keys are often written in order.
+  let isSorted = true;
+  yield* inParts(1, sorted.length, (from, to) => {
+    for (let i = from; i < to && isSorted; i++) isSorted = sorted[i - 1]!.key <= sorted[i]!.key;
+  });
+  const groups: Group[] = isSorted ? [] : [[0, sorted.length, 0]];
+  let work = 0;
+  for (let group = groups.pop(); group !== undefined; group = groups.pop()) {
+    const [low, high, depth] = group;
+    if (high - low > STEP_WORK) groups.push(...(yield* split(sorted, group)));
+    else sortFrom(sorted, low, high, depth);
+    work += high - low;
+    if (work < STEP_WORK || groups.length === 0) continue;
+    work = 0;
+    yield;
+  }
   return sorted;
 }
 
-/** Whether the keys are in order already, since they were written in order. */
-function isSorted(versions: readonly KeyVersion[]): boolean {
-  for (let i = 1; i < versions.length; i++) {
-    if ((versions[i] as KeyVersion).key < (versions[i - 1] as KeyVersion).key) return false;
+/** Sorts a group by the first symbol in which its keys differ. Returns the groups that are left. */
+function* split(versions: KeyVersion[], [low, high, depth]: Group): Sliced<Group[]> {
+  const first = versions[low]!.key;
+  let at = first.length;
+  yield* inParts(low, high, (from, to) => {
+    at = commonPrefix(versions, from, to, depth, first.slice(0, at));
+  });
+  const buckets = Array.from({ length: SYMBOLS }, (): KeyVersion[] => []);
+  yield* inParts(low, high, (from, to) => {
+    for (let i = from; i < to; i++) buckets[symbolsOf(versions[i]!.key, at, 1)]!.push(versions[i]!);
+  });
+  const groups: Group[] = [];
+  let next = low;
+  for (const [symbol, bucket] of buckets.entries()) {
+    if (symbol > 0 && bucket.length > 1) groups.push([next, next + bucket.length, at + 1]);
+    yield* inParts(0, bucket.length, (from, to) => {
+      for (let i = from; i < to; i++) versions[next++] = bucket[i]!;
+    });
   }
-  return true;
+  return groups;
 }
 
 /** Sorts [low, high), whose keys all agree in their first `depth` bytes. */
@@ -45,12 +74,10 @@ function sortFrom(versions: KeyVersion[], low: number, high: number, depth: numb
     insertionSort(versions, low, high);
     return;
   }
-  const from = commonPrefix(versions, low, high, depth);
-  const width = count <= PLACES_BESIDE_FOUR ? 4 : 3;
-  const places = width === 4 ? PLACES_BESIDE_FOUR : PLACES_BESIDE_THREE;
+  const from = commonPrefix(versions, low, high, depth, (versions[low] as KeyVersion).key);
   const numbers = new Float64Array(count);
   for (let i = 0; i < count; i++) {
-    numbers[i] = symbolsOf((versions[low + i] as KeyVersion).key, from, width) * places + i;
+    numbers[i] = symbolsOf((versions[low + i] as KeyVersion).key, from, WIDTH) * PLACES + i;
   }
   numbers.sort();
   const part = versions.slice(low, high);
@@ -58,23 +85,28 @@ function sortFrom(versions: KeyVersion[], low: number, high: number, depth: numb
   let groupSymbols = -1;
   for (let i = 0; i <= count; i++) {
     const number = i < count ? (numbers[i] as number) : -1;
-    const symbols = Math.floor(number / places);
-    if (i < count) versions[low + i] = part[number - symbols * places] as KeyVersion;
+    const symbols = Math.floor(number / PLACES);
+    if (i < count) versions[low + i] = part[number - symbols * PLACES] as KeyVersion;
     if (symbols === groupSymbols) continue;
     // If the last symbol is 0, these keys end here, so they are equal.
     if (i - groupStart > 1 && groupSymbols % SYMBOLS !== 0) {
-      sortFrom(versions, low + groupStart, low + i, from + width);
+      sortFrom(versions, low + groupStart, low + i, from + WIDTH);
     }
     groupStart = i;
     groupSymbols = symbols;
   }
 }
 
-/** Length of the prefix that all keys of [low, high) share, which is at least `depth`. */
-function commonPrefix(versions: readonly KeyVersion[], low: number, high: number, depth: number): number {
-  const first = (versions[low] as KeyVersion).key;
+/** Length of the prefix that all keys of [low, high) share with `first`: at least `depth`. */
+function commonPrefix(
+  versions: readonly KeyVersion[],
+  low: number,
+  high: number,
+  depth: number,
+  first: string,
+): number {
   let common = first.length;
-  for (let i = low + 1; i < high && common > depth; i++) {
+  for (let i = low; i < high && common > depth; i++) {
     const { key } = versions[i] as KeyVersion;
     const end = Math.min(common, key.length);
     let at = depth;

@@ -3,9 +3,10 @@ import { isHistoryKey } from '../../kv/record.ts';
 import { Machine } from '../../machine/machine.ts';
 import type { GroupStore } from '../../storage/types.ts';
 
-export async function loadMachine(store: GroupStore, stepWork?: number): Promise<Machine> {
+/** `turn`: waited for between the steps that build the index, on a node that is running. */
+export async function loadMachine(store: GroupStore, stepWork?: number, turn?: () => Promise<void>): Promise<Machine> {
   const machine = new Machine(store.state, { stepWork });
   await store.state.scan((record) => machine.restore(record), { hasOwnChecksum: isHistoryKey });
-  machine.restored();
+  for (const steps = machine.restoredInSteps(); steps.next().done !== true;) await turn?.();
   return machine;
 }

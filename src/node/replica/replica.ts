@@ -625,7 +625,9 @@ export class Replica {
   }
 
   #load(index: number): void {
-    loadMachine(this.#store, this.#options.slicing?.stepWork)
+    // The budget closes with the node, which then has no use for the state.
+    const turn = (): Promise<void> => this.budget.sharedTurn().catch(() => undefined);
+    loadMachine(this.#store, this.#options.slicing?.stepWork, turn)
       .then((machine) => {
         if (this.#closed) return;
         invariant(machine.appliedIndex === index, 'the state of a snapshot is not at its index');

@@ -96,8 +96,8 @@ export const machine = inArea('machine', [
     name: 'restart-forgets-what-is-due',
     file: HISTORY,
     about: 'Compaction depends on the history alone: replicas stay equal byte by byte, restarts included.',
-    find: 'this.#superseding = versions.filter((version) => version.older !== null);',
-    replace: 'this.#superseding = [];',
+    find: 'if (version.older !== null) this.#superseding.push(version);\n        this.#bytes',
+    replace: 'this.#bytes',
   },
   {
     name: 'digest-not-restored',

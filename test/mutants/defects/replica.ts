@@ -70,6 +70,13 @@ export const replica = inArea('replica', [
     replace: 'return false;',
   },
   {
+    name: 'renewal-confirmed-behind-its-end',
+    file: 'src/machine/lookahead.ts',
+    about: 'A renewal is answered early only if no waiting entry may end its lease.',
+    find: 'if (this.#mayEnd.has(id) || shards',
+    replace: 'if (shards',
+  },
+  {
     name: 'entry-applied-within-a-read',
     file: APPLIER,
     about: 'No entry is applied between two steps of a read.',
