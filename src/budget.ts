@@ -26,6 +26,8 @@ export const SLICE_MS = 10;
 const MAX_STEPS_A_TURN = 1024;
 /** Limits the bytes that the steps of one turn announce, unless the turn has only one step. */
 const MAX_BYTES_A_TURN = 4 * MIB;
+/** Limits the requests that a turn decodes as they arrive. A MiB of JSON takes about a slice. */
+const MAX_BYTES_AT_ONCE = MIB;
 
 /** Memory of a node without callers: code, young generation, LevelDB's cache and buffers. */
 const BASE_BYTES = 192 * MIB;
@@ -83,6 +85,7 @@ export class Budget {
   #storedBytes: () => number = () => 0;
   #heldBytes = 0;
   #reservedBytes = 0;
+  #bytesAtOnce = 0;
   #isScheduled = false;
   #cancelPoll: (() => void) | null = null;
   #closed: KvorumError | null = null;
@@ -152,6 +155,18 @@ export class Budget {
    */
   turn(bytes = 0, limits: WaitLimits = {}): Promise<void> {
     return this.#wait(this.#forTurn, bytes, limits, () => undefined);
+  }
+
+  /**
+   * Returns true if a step with this much data may run without a wait. The first steps of a turn
+   * may, so a single large request is not delayed, and many at once do not add up to a pause.
+   */
+  takesAtOnce(bytes: number): boolean {
+    if (bytes <= SMALL_ANSWER_BYTES) return true;
+    if (this.#bytesAtOnce >= MAX_BYTES_AT_ONCE) return false;
+    if (this.#bytesAtOnce === 0) this.#env.endOfTurn(() => (this.#bytesAtOnce = 0));
+    this.#bytesAtOnce += bytes;
+    return true;
   }
 
   /** Like `turn`, for a task that serves all callers. It does not wait behind their steps. */

@@ -126,3 +126,11 @@ test('a task that serves all callers does not wait behind their steps', async ()
   for (let caller = 0; caller < 100; caller++) void budget.turn().then(() => steps++);
   expect(await time.settle(budget.sharedTurn().then(() => steps))).toBeLessThanOrEqual(1);
 });
+
+test('a turn takes its first large requests at once, and any small one', async () => {
+  const budget = new Budget(GIB, realEnvironment);
+  const takes = (sizes: readonly number[]): boolean[] => sizes.map((bytes) => budget.takesAtOnce(bytes));
+  expect(takes([MIB / 2, 8 * MIB, 20_000, 100])).toEqual([true, true, false, true]);
+  await budget.turn();
+  expect(takes([8 * MIB, 20_000])).toEqual([true, false]);
+});

@@ -72,6 +72,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   #afterWait: (() => void) | null = null;
   /** The call has its place, and takes its requests. */
   #isReading = false;
+  /** The only request has arrived, and waits for its turn to be decoded. */
+  #awaitsTurn = false;
   #isPaused = false;
   #isWaiter = false;
   #isInputEnded = false;
@@ -401,7 +403,24 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   }
 
   #readOnlyRequest(): void {
-    if (!this.#reserve()) return;
+    if (this.#awaitsTurn || !this.#reserve()) return;
+    const { bufferedBytes, expectedBytes } = this.#reader;
+    const { budget } = this.server;
+    const isComplete = this.#isInputEnded || bufferedBytes >= expectedBytes;
+    if (!isComplete || budget.takesAtOnce(bufferedBytes)) return this.#decodeOnlyRequest();
+    this.#awaitsTurn = true;
+    this.#pause(true);
+    this.#await(() => {
+      this.#awaitsTurn = false;
+      this.#decodeOnlyRequest();
+    });
+    budget.turn(bufferedBytes).then(
+      () => this.onTurn(null),
+      (error: KvorumError) => this.onTurn(error),
+    );
+  }
+
+  #decodeOnlyRequest(): void {
     const { bufferedBytes } = this.#reader;
     const request = this.#reader.read(this.#isInputEnded);
     this.#pause(false);

@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { performance } from 'node:perf_hooks';
 
+import { budgetOf } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Role } from '../../machine/access/policy.ts';
 import type { Written } from '../../api/coordination.ts';
@@ -300,10 +301,16 @@ export class RequestContext implements BodyReader, Applicant {
     let first: Buffer | null = null;
     let chunks: Buffer[] | null = null;
     const complete = (): void => {
-      const size = this.#receivedBytes;
       this.#isReading = false;
       // With pipelining, the body of the next request may be arriving already.
       if (this.#connection.reading === this) this.#connection.reading = null;
+      const budget = budgetOf(this.server.node);
+      if (budget.takesAtOnce(this.#receivedBytes)) handOver();
+      else this.settle(budget.turn(this.#receivedBytes), handOver);
+    };
+    const handOver = (): void => {
+      if (this.#done) return;
+      const size = this.#receivedBytes;
       try {
         if (length === undefined) this.#admission.reserveBody(size, size);
         const body = chunks === null ? (first ?? NO_BYTES) : Buffer.concat(chunks, size);
