@@ -29,8 +29,11 @@ import type {
 import type { Renewals } from './renewals.ts';
 import type { CallOptions, StateOptions } from '../../api/calls.ts';
 
-/** Time after which a read counts as long. It is a tenth of the shortest TTL. */
-const LONG_READ_MS = 100;
+/**
+ * A renewal waits for its read for this part of the TTL or of its time-out. Asking the leader takes
+ * a log entry for each lock, so it is left until the holder is in some danger.
+ */
+const READ_PART = 0.15;
 
 export class LockApi implements Locks {
   readonly #calls: RequestHandler;
@@ -76,7 +79,7 @@ export class LockApi implements Locks {
     const early = known === undefined ? null : renew(known.lease).catch((error: unknown) => error as Error);
     // A lease may outlive its hold on this lock, and this node may lag.
     const read = this.#calls.confirm(options);
-    if (known !== undefined && (await this.#isHeldBefore(read, name, known, options))) {
+    if (known !== undefined && (await this.#isHeldBefore(read, name, known, timeoutMs))) {
       const ttlMs = await early;
       if (typeof ttlMs === 'number') return { ttlMs };
     }
@@ -95,12 +98,13 @@ export class LockApi implements Locks {
    * Asks the leader whether a grant still holds, if `read` takes long: this node may lag by more
    * than the TTL. Resolves with false as soon as the read is done, or if the answer is no.
    */
-  #isHeldBefore(read: Promise<void>, name: string, holder: Holder, { timeoutMs }: CallOptions): Promise<boolean> {
+  #isHeldBefore(read: Promise<void>, name: string, holder: Holder, timeoutMs: number): Promise<boolean> {
     const { lease, waitId, token } = holder;
+    const { ttlMs } = this.#calls.machine.coordinator.leases.recordOf(lease)!;
     return new Promise((resolve) => {
       // After any failure, the outcome of the read is that of the call.
       const leaveToRead = (): void => resolve(false);
-      const stop = this.#calls.env.after(LONG_READ_MS, () => {
+      const stop = this.#calls.env.after(READ_PART * Math.min(ttlMs, timeoutMs), () => {
         // Cancelling a wait that was granted changes nothing, and returns the token if it is valid.
         runAs(null, () => this.#calls.propose({ type: 'lockCancel', name, lease, waitId }, { timeoutMs }))
           .then((result) => resolve(typed(result, 'lock').token === token))
