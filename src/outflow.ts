@@ -53,6 +53,15 @@ export class Pace {
   }
 }
 
+/**
+ * Returns the time in which a client must take the next step of a long answer. `laggedMs`: the time
+ * that its earlier steps took. The answer holds its memory meanwhile, so a client gets `stallMs`
+ * for each step, but for all steps together while other answers wait for memory.
+ */
+export function timeToRead(budget: Budget, stallMs: number, laggedMs: number): number {
+  return budget.waiting > 0 ? stallMs - laggedMs : stallMs;
+}
+
 export interface Sink {
   readonly writableLength: number;
   write(chunk: Uint8Array | string, callback?: () => void): boolean;

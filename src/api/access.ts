@@ -50,6 +50,11 @@ export interface PolicyEdit {
 /** Stands for a missing policy in a `PolicyEdit`. */
 export const OPEN_POLICY: AccessPolicy = { enforce: false, open: true, principals: {} };
 
+export interface LoginOptions extends CallOptions {
+  /** Address of the caller. Addresses take turns for the checks of their passwords. */
+  readonly from?: string | undefined;
+}
+
 export interface NodeAccess {
   /** Revision of the policy that this node knows; 0 without one. */
   readonly revision: number;
@@ -79,7 +84,7 @@ export interface NodeAccess {
   logIn(
     name: string,
     password: string,
-    options?: CallOptions,
+    options?: LoginOptions,
   ): Promise<{ readonly token: string; readonly id: string }>;
   /** Creates a token for a principal of the policy. Default TTL: 90 days. */
   createToken(

@@ -105,6 +105,8 @@ export interface GatePass {
   readonly refusal: KvorumError | null;
   /** Null: nothing restricts the caller. */
   readonly caller: Caller | null;
+  /** Renews `refusal` and `caller`. A node knows no access token until it has joined. */
+  checkCallerAgain(): void;
   /** Runs a part of the request for its caller, whose permissions the node checks. */
   run<T>(task: () => T): T;
   /** Counts the request as in progress. Precedes the methods below. */

@@ -9,6 +9,8 @@ export interface MemberInfo {
   readonly addresses: readonly string[];
   /** URL of its HTTP API for clients; null if it has none, or only its own machine reaches it. */
   readonly http: string | null;
+  /** URL for clients that use TLS; absent if this node knows none. */
+  readonly https?: string;
   readonly pid: number | null;
   /**
    * Result of failure detection by gossip and connections. `suspect`: the member did not answer

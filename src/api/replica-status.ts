@@ -4,6 +4,8 @@ import type { ByteKey } from '../kv/types.ts';
 export interface ReplicaStatus {
   /** Id of the leader; null if this member knows none. */
   readonly leaderId: string | null;
+  /** This member has known a leader at some time since its start. */
+  readonly hasHadLeader: boolean;
   readonly commitIndex: number;
   readonly appliedIndex: number;
   /** Bytes of keys, values and history that count towards the quota. */

@@ -14,6 +14,12 @@ export interface Call {
   readonly node: KvorumNode;
   /** Null: nothing restricts the caller. */
   readonly caller: Caller | null;
+  /** IP address of the client. */
+  readonly address: string | undefined;
+  /** The client has connected with TLS. */
+  readonly isSecure: boolean;
+  /** See `isLoginOutdated` in call-errors.ts. */
+  readonly isLoginOutdated: boolean;
   /**
    * Aborts when the call has ended: by the client, its deadline, the loss of the leader with
    * `hasleader`, or the shutdown. It is created on first use, so short calls do without it.

@@ -4,6 +4,7 @@
  */
 import type { Member, MemberState } from '../gossip/index.ts';
 import type { MemberRecord } from '../machine/types.ts';
+import { httpsOf } from '../transport/handshake/hello.ts';
 import type { Transport } from '../transport/types.ts';
 import { decodeMetadata } from './platform/metadata.ts';
 import type { UnhealthyMembers } from './inspect/member-status.ts';
@@ -22,6 +23,8 @@ export interface MemberSources {
   /** Highest feature level that this node supports. */
   readonly supportedLevel: number;
   readonly http: string | null;
+  /** '' for none. */
+  readonly https: string;
   readonly address: string;
   /** Now, by the environment's clock. */
   readonly nowMs: number;
@@ -35,7 +38,13 @@ export interface MemberSources {
 /** Last Hello of each peer. */
 export type LastSeen = ReadonlyMap<
   string,
-  { readonly address: string; readonly http: string; readonly pid: number; readonly versions: NodeVersions }
+  {
+    readonly address: string;
+    readonly http: string;
+    readonly https: string;
+    readonly pid: number;
+    readonly versions: NodeVersions;
+  }
 >;
 
 /** Versions of a member that has not been linked yet. */
@@ -60,6 +69,7 @@ export function describeReplica(replica: Replica, { maxValueBytes }: Limits): Re
   const { quotaBytes } = kv.settings;
   return {
     leaderId: replica.softState.leader,
+    hasHadLeader: replica.hasHadLeader,
     commitIndex: replica.core.status().commit,
     appliedIndex,
     bytes: kv.bytes,
@@ -103,6 +113,7 @@ function own(sources: MemberSources, said: Member | undefined): MemberInfo {
   const peerId = replica.machine.members.find((record) => record.id === id)?.peerId ?? '';
   return {
     ...{ id, name, peerId, role: roleOf(replica, id), addresses: [address], http, pid, health: 'alive' },
+    ...httpsField(sources.https),
     ...saidBy(said),
     matchIndex: status.persistedIndex,
     appliedIndex: replica.machine.appliedIndex,
@@ -126,6 +137,7 @@ function peer(
     ...{ id, name, peerId, role: roleOf(replica, id) },
     addresses: [linked?.address ?? said?.addresses[0] ?? seen?.address ?? address],
     http: (linked?.hello.http ?? said?.http ?? seen?.http ?? '') || null,
+    ...httpsField(linked === undefined ? (seen?.https ?? '') : httpsOf(linked.hello)),
     pid: linked?.hello.pid ?? seen?.pid ?? null,
     health: healthOf(said?.state, linked !== undefined),
     ...saidBy(said),
@@ -180,6 +192,10 @@ function healthOf(state: MemberState | undefined, linked: boolean): MemberInfo['
 
 function roleOf(replica: Replica, id: string): 'voter' | 'learner' {
   return replica.core.status().configuration.learners.includes(id) ? 'learner' : 'voter';
+}
+
+function httpsField(https: string): Pick<MemberInfo, 'https'> {
+  return https === '' ? {} : { https };
 }
 
 function saidBy(member: Member | undefined): Pick<MemberInfo, 'metadata' | 'incarnation'> {

@@ -333,8 +333,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     if (this.#joined === null) return null;
     const { clusterId, replica, discovery, inspector } = this.#joined;
     const { id, name } = this;
-    const { addresses, env, http, supportedLevel, transport } = this.#runtime;
-    const from = { address: addresses.advertised, http: http || null, transport, lastSeen: this.#lastHellos };
+    const { addresses, env, http, https, supportedLevel, transport } = this.#runtime;
+    const from = { address: addresses.advertised, http: http || null, https, transport, lastSeen: this.#lastHellos };
     const own = { id, name, nowMs: env.now(), pid: this.#platform.pid, supportedLevel };
     return { clusterId, replica, discovery, inspector, ...from, ...own };
   }

@@ -17,6 +17,7 @@ import type { LinkPool } from './peers/links.ts';
 import type { SecretUpdates } from './peers/secret-updates.ts';
 import { type RemoteServer } from './remote/server.ts';
 import { isClient } from './peers/peer-kinds.ts';
+import { httpsOf } from '../transport/handshake/hello.ts';
 import type { Logger } from '../api/kvorum-node.ts';
 import { versionsOf, type NodeVersions } from './types/versions.ts';
 
@@ -24,6 +25,7 @@ import { versionsOf, type NodeVersions } from './types/versions.ts';
 export interface LastHello {
   readonly address: string;
   readonly http: string;
+  readonly https: string;
   readonly pid: number;
   readonly versions: NodeVersions;
 }
@@ -119,7 +121,13 @@ export class PeerDispatcher {
     // First members are linked before the cluster exists.
     const belongs = said.clusterId !== null || (joined !== null && isMember(joined.replica, peer.id));
     if (!isPassing && belongs) {
-      lastHellos.set(peer.id, { address, http: said.http, pid: said.pid, versions: versionsOf(said) });
+      lastHellos.set(peer.id, {
+        address,
+        http: said.http,
+        https: httpsOf(said),
+        pid: said.pid,
+        versions: versionsOf(said),
+      });
     }
     const fields = { node: name, peer: peer.name, address };
     switch (event.type) {

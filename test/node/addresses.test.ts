@@ -167,6 +167,25 @@ test.each<[string, NodeOptions, url: string, told: string]>([
   expect(addresses.http(null)).toBe('');
 });
 
+const tlsAt = (host: string) => ({ host, port: 7143, certFile: 'c', keyFile: 'k' });
+
+test.each<[string, NonNullable<NodeOptions['http']>, secureUrl: string | null, told: string]>([
+  ['the address of HTTPS', { tls: tlsAt('10.0.0.2') }, 'https://10.0.0.2:7143', 'https://10.0.0.2:7143'],
+  ['the host of peers for a wildcard', { tls: tlsAt('0.0.0.0') }, 'https://127.0.0.1:7143', 'https://10.0.0.1:7143'],
+  [
+    'the advertised host for a wildcard',
+    { tls: tlsAt('0.0.0.0'), advertise: 'http://n1.test' },
+    'https://127.0.0.1:7143',
+    'https://n1.test:7143',
+  ],
+  ['an advertised proxy with TLS', { advertise: 'https://n1.test' }, null, 'https://n1.test'],
+  ['no loopback address', { tls: tlsAt('127.0.0.1') }, 'https://127.0.0.1:7143', ''],
+  ['no plain port', { advertise: 'http://n1.test' }, null, ''],
+])('clients with TLS get %s', async (_, http, secureUrl, told) => {
+  const { addresses } = await start({ listen: '10.0.0.1:7201', http });
+  expect(addresses.https(secureUrl)).toBe(told);
+});
+
 test('a damaged address record is reported', async () => {
   const store = await openMemoryStore();
   store.node.set('node/addresses', { listen: 1 });

@@ -23,10 +23,26 @@ test('a hash is checked with the cost that it names', async () => {
 test('checks beyond the queue are refused, and those of callers that have left cost nothing', async () => {
   const hasher = new PasswordHasher();
   const left = new AbortController();
-  const waiting = Array.from({ length: MAX_WAITING_HASHES }, () => hasher.verify('x', null, left.signal));
+  const waiting = Array.from({ length: MAX_WAITING_HASHES }, () => hasher.verify('x', null, { signal: left.signal }));
   const outcomes = Promise.allSettled(waiting);
   left.abort(new Error('left'));
   await expect(hasher.verify('x', null)).rejects.toMatchObject({ code: 'ERR_OVERLOADED' });
-  expect(new Set((await outcomes).map(({ status }) => status))).toEqual(new Set(['rejected']));
+  // The first check has begun at once.
+  expect(new Set((await outcomes).slice(1).map(({ status }) => status))).toEqual(new Set(['rejected']));
   expect(await hasher.verify('x', null)).toBe(false);
+});
+
+test('addresses take turns, and a remembered password is compared only in its turn', async () => {
+  const hasher = new PasswordHasher();
+  const stored = await hasher.hash('right');
+  await hasher.verify('right', stored);
+  const order: string[] = [];
+  const checks = ['a wrong', 'a wrong', 'a right', 'b right'].map(async (check) => {
+    const [from, password = ''] = check.split(' ');
+    const isRight = await hasher.verify(password, stored, { from });
+    order.push(`${from} ${isRight}`);
+  });
+  await Promise.all(checks);
+  expect(order).toEqual(['a false', 'b true', 'a false', 'a true']);
+  expect(await hasher.verify('right', await hasher.hash('changed'))).toBe(false);
 });

@@ -99,7 +99,7 @@ async function authenticate(
     throw etcdError('authNotEnabled');
   }
   try {
-    const { token } = await accessIn(gate).logIn(name, password, optionsOf(call));
+    const { token } = await accessIn(gate).logIn(name, password, { ...optionsOf(call), from: call.address });
     return { header: call.header(), token };
   } catch (error) {
     throw KvorumError.is(error, 'ERR_FORBIDDEN') ? etcdError('authFailed', { cause: error }) : withAdvice(error);

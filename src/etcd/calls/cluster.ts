@@ -61,13 +61,19 @@ function findMember(node: KvorumNode, id: bigint): MemberInfo {
   return member;
 }
 
+/** Clients replace their endpoints by these URLs, so a client with TLS never gets a plain port. */
+function clientUrlsOf({ http, https }: Pick<MemberInfo, 'http' | 'https'>, isSecure: boolean): string[] {
+  const url = isSecure ? (https ?? http) : http;
+  return url === null || (isSecure && !url.startsWith('https://')) ? [] : [url];
+}
+
 function memberList(call: Call): { header: MessageInit<'ResponseHeader'>; members: MessageInit<'Member'>[] } {
-  const members = membersOf(call.node).map(({ id, name, addresses, http, role }) => ({
+  const members = membersOf(call.node).map(({ id, name, addresses, role, ...urls }) => ({
     ID: BigInt(id),
     name,
     // Clients parse these as URLs with the scheme of etcd's peers.
     peerURLs: addresses.map((address) => `http://${address}`),
-    clientURLs: http === null ? [] : [http],
+    clientURLs: clientUrlsOf(urls, call.isSecure),
     isLearner: role === 'learner',
   }));
   // As in etcd, members are in the order of their ids, and this header has no revision.

@@ -9,6 +9,7 @@ import type { Logger } from '../../api/kvorum-node.ts';
 import { KvorumError } from '../../errors.ts';
 import { bytesToKey, prefixEnd } from '../../kv/keys.ts';
 import type { ByteKey, KeyRange, KvEntry } from '../../kv/types.ts';
+import { runAs } from '../../node/platform/caller.ts';
 import type { Call } from '../handler.ts';
 import { bytesOf, leaseIdOf, wireIdOf } from './key-values.ts';
 import { rangeStep, readRange } from './range-reader.ts';
@@ -97,11 +98,12 @@ export class KeyQueue {
     signal.throwIfAborted();
   }
 
-  /** Runs without the time limit of the call, which may be over. */
+  /** Runs without the time limit and the token of the call, since either may have ended. */
   async #leave({ key, createRevision }: Place, logger: Logger | null): Promise<void> {
     const bytes = bytesOf(key);
     try {
-      await this.#call.node.txn({ if: [createdAt(bytes, createRevision)], then: [{ delete: { key: bytes } }] });
+      const deletion = { if: [createdAt(bytes, createRevision)], then: [{ delete: { key: bytes } }] };
+      await runAs(null, () => this.#call.node.txn(deletion));
     } catch (error) {
       logger?.warn({ err: error, key }, 'leaving the queue of an etcd lock failed; the key ends with its lease');
     }

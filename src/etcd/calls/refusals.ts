@@ -31,5 +31,5 @@ export function withUnknownStatus<Request, C extends Call, Response>(
 
 function translate(error: unknown, { node, caller }: Call): EtcdError {
   const hasToken = caller === null || caller.tokenId !== null;
-  return clientErrorOf(error, { access: accessOf(node), caller, hasToken, isStream: false, hasSent: false });
+  return clientErrorOf(error, { access: accessOf(node), caller, hasToken, isResumed: false, isLoginOutdated: false });
 }

@@ -5,7 +5,6 @@ import { KvorumError } from '../../errors.ts';
 import type { KeyRange, KvEntry } from '../../kv/types.ts';
 import { lazily } from '../../node/api/watch/long-batch.ts';
 import { runAs } from '../../node/platform/caller.ts';
-import { EtcdError } from '../errors.ts';
 import type { Call } from '../handler.ts';
 import type { Message } from '../messages.ts';
 import { bytesOf, clamp, isSingleKey, spanOf } from './key-values.ts';
@@ -41,10 +40,6 @@ export async function openWatch(
     const mayLag = from - 1 > call.node.head().revision && !(await catchUp(call));
     return { ...(await openAt(call, range, options, from)), ...(mayLag && { awaitedRevision: from - 1 }) };
   } catch (error) {
-    if (KvorumError.is(error, 'ERR_NO_LEADER')) {
-      // After etcd's `no leader`, the Go client ends its watches instead of resuming them.
-      throw new EtcdError('UNAVAILABLE', `kvorum: ${error.message}`, { cause: error });
-    }
     const compactRevision = compactRevisionOf(error);
     if (compactRevision === null) throw error;
     return { watch: null, compactRevision, firstEvents: [] };

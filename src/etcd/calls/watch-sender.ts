@@ -72,6 +72,8 @@ export class WatchSender {
   /** A new watch begins in the history, so the next step must not begin at once. */
   #hasBacklog = false;
   #isCongested = false;
+  /** The client sends no further request. */
+  #isLast = false;
   #isClosed = false;
 
   constructor(call: WatchCall, gate: ApiGate) {
@@ -145,6 +147,18 @@ export class WatchSender {
     this.#answerProgress();
   }
 
+  /** Ends the stream once it has nothing left to send. Else the stream would keep its place. */
+  endWithLastWatch(): void {
+    this.#isLast = true;
+    this.#wake?.();
+  }
+
+  #isDone(): boolean {
+    if (!this.#isLast || this.#progressRequests > 0) return false;
+    for (const { watch } of this.#watchers.values()) if (watch !== null) return false;
+    return true;
+  }
+
   send(response: ResponseOf<'Watch'>): void {
     if (this.#afterLong !== null) this.#afterLong.push(() => this.send(response));
     else if (!this.#call.send(response)) this.#isCongested = true;
@@ -163,7 +177,7 @@ export class WatchSender {
     const { signal } = this.#call;
     signal.addEventListener('abort', () => this.close(), { once: true });
     try {
-      while (!this.#isClosed && !signal.aborted) {
+      while (!this.#isClosed && !signal.aborted && !this.#isDone()) {
         let weight = SMALL_ANSWER_BYTES;
         const wasIdle = this.#ready.size === 0 && this.#quiet.size === 0;
         if (wasIdle) {
@@ -286,9 +300,8 @@ export class WatchSender {
     const compactRevision = compactRevisionOf(error);
     if (compactRevision !== null) return this.#sendCompacted(watcher.id, compactRevision);
     if (!KvorumError.is(error, 'ERR_FORBIDDEN') && !KvorumError.is(error, 'ERR_UNAUTHENTICATED')) throw error;
-    const { caller } = this.#call;
-    // If the token has ended, so does the stream. The client then resumes with a new token.
-    if (caller !== null && (this.#gate.access?.ended(caller) ?? null) !== null) throw error;
+    // The stream ends then, and the client resumes it with a new login.
+    if (this.#call.isLoginOutdated) throw error;
     const cancelReason = cancelReasonOf(error, this.#call);
     this.send({ header: this.#call.header(), watchId: watcher.id, canceled: true, cancelReason });
   }
@@ -321,6 +334,7 @@ export class WatchSender {
       this.#retryTimer ??= setTimeout(() => {
         this.#retryTimer = null;
         this.#answerProgress();
+        if (this.#isLast) this.#wake?.();
       }, PROGRESS_RETRY_MS);
       return;
     }

@@ -9,8 +9,10 @@ import type { WatchCall } from './watch-responses.ts';
 import { NO_WATCH, WatchSender } from './watch-sender.ts';
 
 const SMALLEST_KEY = Uint8Array.of(0);
-/** Errors that refuse one watch. Any other error ends the stream, and the client resumes. */
-const REFUSALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED', 'ERR_TOO_LARGE', 'ERR_OVERLOADED', 'ERR_RATE_LIMITED'];
+/** Errors that refuse one watch for good. After others, the client resumes the stream. */
+const REFUSALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED', 'ERR_TOO_LARGE'];
+/** At the limit on watches, the end of the stream would cost the client its other watches too. */
+const LIMITS = ['ERR_OVERLOADED', 'ERR_RATE_LIMITED'];
 
 export const watchService: Service = (gate) => ({
   async Watch(requests, call) {
@@ -41,6 +43,7 @@ class WatchRequests {
       else if (progressRequest !== undefined) this.#sender.requestProgress();
       await this.#sender.room();
     }
+    this.#sender.endWithLastWatch();
   }
 
   async #create(request: Message<'WatchCreateRequest'>): Promise<void> {
@@ -50,11 +53,14 @@ class WatchRequests {
     if (request.watchId !== 0n && sender.has(request.watchId)) {
       return this.#refuse('mvcc: duplicate watch ID provided on the WatchStream');
     }
+    let refusals = REFUSALS;
     try {
       const opened = await openWatch(this.#call, range, request);
+      refusals = LIMITS;
       sender.add(request.watchId === 0n ? this.#freeId() : request.watchId, request, opened);
     } catch (error) {
-      if (!KvorumError.is(error) || !REFUSALS.includes(error.code)) throw error;
+      if (!KvorumError.is(error) || !refusals.includes(error.code)) throw error;
+      if (refusals === REFUSALS && this.#call.isLoginOutdated) throw error;
       this.#refuse(cancelReasonOf(error, this.#call));
     }
   }

@@ -104,6 +104,11 @@ export class GrpcCall extends ServerCall {
     if (!isClosed(this.#stream)) this.#connection.holdLasting(this.#stream);
   }
 
+  /** On a slow link, a PING waits behind the response for longer than its time limit. */
+  protected override onRead(): void {
+    this.#connection.touch();
+  }
+
   protected reset(): void {
     this.#stream.close(constants.NGHTTP2_CANCEL);
   }

@@ -1,4 +1,10 @@
-/** Chooses the error that the client of a failed call gets, and the HTTP status of an error. */
+/**
+ * Chooses the error that the client of a failed call gets, and the HTTP status of an error.
+ *
+ * A passing state never ends a watch or a lease. Clients resume them only after UNAVAILABLE. The Go
+ * client logs in for each stream, and gives the stream up if that login fails with a text of etcd.
+ * So streams and logins get UNAVAILABLE with a text of Kvorum.
+ */
 import type { Caller, NodeAccess } from '../../api/access.ts';
 import { KvorumError } from '../../errors.ts';
 import { isIdentified } from '../../machine/access/needs.ts';
@@ -47,15 +53,33 @@ export interface FailedCall {
   readonly access: NodeAccess | null;
   readonly caller: Caller | null;
   readonly hasToken: boolean;
-  readonly isStream: boolean;
-  /** The call is a stream that has sent a response. */
-  readonly hasSent: boolean;
+  /** See `Endpoint`. */
+  readonly isResumed: boolean;
+  readonly isLoginOutdated: boolean;
+}
+
+/**
+ * True if a new login may undo a refusal, because the token has ended since the call began. So it
+ * may for a caller without a login, if the policy has changed since `policyRevision`.
+ */
+export function isLoginOutdated(access: NodeAccess | null, caller: Caller | null, policyRevision: number): boolean {
+  if (access === null || caller === null) return false;
+  if (access.hasExpired(caller)) return true;
+  return access.revision !== policyRevision && (!isIdentified(caller) || access.ended(caller) !== null);
+}
+
+/** True if the same call may succeed later, or at another member. */
+function isPassing(error: KvorumError, call: FailedCall): boolean {
+  if (error.code === 'ERR_FORBIDDEN' || error.code === 'ERR_UNAUTHENTICATED') return call.isLoginOutdated;
+  return (
+    error.code === 'ERR_OVERLOADED' || error.code === 'ERR_RATE_LIMITED' || toEtcdError(error).status === 'UNAVAILABLE'
+  );
 }
 
 /** Translates the error of a call. A refusal tells the client whether a new token would help. */
-export function clientErrorOf(thrown: unknown, { access, caller, hasToken, isStream, hasSent }: FailedCall): EtcdError {
-  if (isStream && (KvorumError.is(thrown, 'ERR_OVERLOADED') || KvorumError.is(thrown, 'ERR_RATE_LIMITED'))) {
-    // Clients open a stream again only after UNAVAILABLE.
+export function clientErrorOf(thrown: unknown, call: FailedCall): EtcdError {
+  const { access, caller, hasToken } = call;
+  if (call.isResumed && KvorumError.is(thrown) && isPassing(thrown, call)) {
     return new EtcdError('UNAVAILABLE', `kvorum: ${thrown.message}`, { cause: thrown });
   }
   if (!KvorumError.is(thrown, 'ERR_FORBIDDEN')) return toEtcdError(thrown, hasToken);
@@ -65,7 +89,7 @@ export function clientErrorOf(thrown: unknown, { access, caller, hasToken, isStr
   if (caller === null || access === null || access.ended(caller) === null) {
     return toEtcdError(thrown, hasToken || caller === null || isIdentified(caller));
   }
-  return hasSent ? streamTokenEnded() : etcdError('invalidAuthToken', options);
+  return etcdError('invalidAuthToken', options);
 }
 
 /** Returns the status under which the metrics count an error: 500 only for a fault of the node. */

@@ -3,18 +3,26 @@
  * limits. Subclasses move the bytes, over gRPC or through the gateway.
  */
 import { performance } from 'node:perf_hooks';
+import type { TLSSocket } from 'node:tls';
 
 import type { Caller } from '../../api/access.ts';
 import { PAUSED_BYTES, READ_BYTES, type Applicant, type GatePass, type GateRequest } from '../../api/api-gate.ts';
 import type { KvorumNode } from '../../api/kvorum-node.ts';
 import { MAX_TIMEOUT_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
-import { Outflow, Pace, type Sink } from '../../outflow.ts';
+import { Outflow, Pace, timeToRead, type Sink } from '../../outflow.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { StreamCall } from '../handler.ts';
 import { LongResponse } from '../long-message.ts';
 import type { Message } from '../messages.ts';
-import { clientErrorOf, deadlineExceeded, metricStatusOf, STATUS_HUNG_UP, streamTokenEnded } from './call-errors.ts';
+import {
+  clientErrorOf,
+  deadlineExceeded,
+  isLoginOutdated,
+  metricStatusOf,
+  STATUS_HUNG_UP,
+  streamTokenEnded,
+} from './call-errors.ts';
 import { RequestQueue } from './request-queue.ts';
 import type { Endpoint, ServerState, Supervised } from './server-state.ts';
 
@@ -57,6 +65,10 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   /** Times by the monotonic clock. */
   readonly #deadline: number;
   #tokenCheckedAt: number;
+  /** Revision of the access policy when the call began. */
+  readonly #policyRevision: number;
+  /** The call began before the node had joined, so its caller is not checked yet. */
+  readonly #isEarly: boolean;
   /** End of the waits for the node; null while the node's default holds. */
   #patientUntil: number | null = null;
   /** Term and time at which a write has begun under a leader; null for other calls. */
@@ -98,6 +110,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     this.#deadline = now + timeoutMs;
     this.#tokenCheckedAt = now;
     this.#readingSince = now;
+    this.#policyRevision = server.gate.access?.revision ?? 0;
+    this.#isEarly = !server.hasJoined() && endpoint.name !== 'Check';
     this.#pass = endpoint.route.enter(request);
   }
 
@@ -122,12 +136,27 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   /** Called when the call has become a stream, or only waits. */
   protected onLasting(): void {}
 
+  /** Called when a lagging client has taken its responses. */
+  protected onRead(): void {}
+
   get node(): KvorumNode {
     return this.server.gate.node;
   }
 
   get caller(): Caller | null {
     return this.#pass.caller;
+  }
+
+  get address(): string | undefined {
+    return this.#request.socket.remoteAddress;
+  }
+
+  get isSecure(): boolean {
+    return (this.#request.socket as Partial<TLSSocket>).encrypted === true;
+  }
+
+  get isLoginOutdated(): boolean {
+    return isLoginOutdated(this.server.gate.access, this.caller, this.#policyRevision);
   }
 
   get signal(): AbortSignal {
@@ -211,7 +240,10 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   #write(chunk: Uint8Array | string): boolean {
     if (!this.beginResponses()) return true;
     this.#hasSent = true;
-    this.#outflow ??= new Outflow(this.server.budget, this.sink, () => this.#onDrain());
+    this.#outflow ??= new Outflow(this.server.budget, this.sink, () => {
+      this.onRead();
+      this.#onDrain();
+    });
     if (this.#outflow.write(chunk)) return true;
     this.#laggingSince ??= performance.now();
     return false;
@@ -237,7 +269,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   begin(): void {
     this.server.supervise(this);
     try {
-      this.#admit();
+      if (this.#isEarly) this.#admitEarly();
+      else this.#admit();
       if (this.#pass.takePlace(this)) this.#enter();
       else this.#await(() => this.#enter());
     } catch (error) {
@@ -247,7 +280,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
 
   checkLimits(now: number): void {
     const { requestTimeoutMs, stallMs, tokenCheckMs } = this.server.gate.timing;
-    if (this.#laggedMs + now - (this.#laggingSince ?? now) > stallMs) {
+    if (now - (this.#laggingSince ?? now) > timeToRead(this.server.budget, stallMs, this.#laggedMs)) {
       this.onGone();
       this.reset();
     } else if (now >= this.#deadline) {
@@ -257,7 +290,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     } else if (now - (this.#readingSince ?? now) > requestTimeoutMs) {
       this.fail(new KvorumError('ERR_REQUEST_TIMEOUT', 'the request did not arrive in time'));
     } else if (this.endpoint.kind !== 'unary' && this.server.isLeaderLost && this.#needsLeader) {
-      this.fail(etcdError('noLeader'));
+      this.fail(this.server.hasStarted() ? etcdError('noLeader') : notStarted());
     } else if (this.endpoint.kind !== 'unary' && now - this.#tokenCheckedAt > tokenCheckMs) {
       this.#tokenCheckedAt = now;
       if (!this.#pass.isAdmitted()) this.fail(streamTokenEnded());
@@ -319,8 +352,14 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   protected fail(thrown: unknown): void {
     if (this.#isEnded) return;
     const { access, logger } = this.server.gate;
-    const isStream = this.endpoint.kind !== 'unary';
-    const call = { access, caller: this.caller, hasToken: this.#hasToken, isStream, hasSent: this.#hasSent };
+    const { caller, endpoint, isLoginOutdated: isOutdated } = this;
+    const call = {
+      access,
+      caller,
+      hasToken: this.#hasToken,
+      isResumed: endpoint.isResumed,
+      isLoginOutdated: isOutdated,
+    };
     const error = performance.now() >= this.#deadline ? deadlineExceeded() : clientErrorOf(thrown, call);
     if (error.status === 'INTERNAL' && error !== thrown) {
       logger?.error({ err: thrown, method: this.endpoint.name }, 'etcd call failed with an internal error');
@@ -355,10 +394,18 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     if (this.#hasToken && caller?.tokenId === null) {
       throw new KvorumError('ERR_UNAUTHENTICATED', 'this call has an unknown token');
     }
-    if (!this.#needsLeader || this.server.hasLeader()) return;
-    // Go's client ends its watches for good at this error. It resumes them during an election, and
-    // at a node that has just started. So a new stream gets as much time as an open one.
-    if (this.endpoint.kind === 'unary' || this.server.isLeaderLost) throw etcdError('noLeader');
+    if (!this.#needsLeader || !this.server.hasStarted() || this.server.hasLeader()) return;
+    // Go's client ends its watches for good at this error, and resumes them during an election. So
+    // a new stream gets as much time as an open one, and the login before it passes.
+    const isRefused = this.endpoint.kind === 'unary' ? !this.endpoint.isResumed : this.server.isLeaderLost;
+    if (isRefused) throw etcdError('noLeader');
+  }
+
+  /** Clients open a stream again, but do not repeat a write. So other calls wait for the start. */
+  #admitEarly(): void {
+    const { refusal } = this.#pass;
+    if (refusal !== null && refusal.code !== 'ERR_UNAUTHENTICATED') throw refusal;
+    if (this.endpoint.kind !== 'unary') throw notStarted();
   }
 
   #await(next: () => void): void {
@@ -475,7 +522,9 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     // The call can end before `run` returns, if a malformed request has arrived while it waited.
     this.#isRunning = true;
     try {
-      this.#answerWith(PATIENT.has(name) ? this.#runPatiently(run) : run());
+      const attempt = PATIENT.has(name) ? () => this.#runPatiently(run) : run;
+      const isStarting = this.endpoint.kind === 'unary' && (this.#isEarly || !this.server.hasStarted());
+      this.#answerWith(isStarting ? this.#runAtStart(attempt) : attempt());
     } catch (error) {
       if (this.#endHandler()) this.fail(error);
     }
@@ -498,6 +547,31 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
         if (hasWaited) this.#patientUntil = until;
       }
     }
+  }
+
+  /** Holds a call until the starting node can serve it. Without a leader, it has no effect. */
+  async #runAtStart(run: () => Promise<object | undefined>): Promise<object | undefined> {
+    const { server } = this;
+    const until = this.#endOfWait();
+    const waitFor = async (isMet: () => boolean): Promise<void> => {
+      while (!isMet()) {
+        if (this.#isEnded || server.isClosing || performance.now() >= until) throw notStarted();
+        await server.pause();
+      }
+      this.signal.throwIfAborted();
+    };
+    if (this.#isEarly) {
+      await waitFor(() => server.hasJoined());
+      this.#pass.checkCallerAgain();
+      this.#admit();
+    }
+    try {
+      return await run();
+    } catch (error) {
+      if (!KvorumError.is(error, 'ERR_NO_LEADER') || server.hasStarted()) throw error;
+    }
+    await waitFor(() => server.hasStarted());
+    return await run();
   }
 
   #answerWith(result: Promise<object | undefined>): void {
@@ -556,4 +630,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     this.#queue?.end();
     this.#onDrain();
   }
+}
+
+function notStarted(): KvorumError {
+  return new KvorumError('ERR_NO_LEADER', 'this node has known no leader since its start');
 }

@@ -1,5 +1,6 @@
 /** State that all calls of one server share: handlers, routes, and the calls in progress. */
 import { performance } from 'node:perf_hooks';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { ApiGate, GateRoute } from '../../api/api-gate.ts';
 import { replicaStatusOf } from '../../api/replica-status.ts';
@@ -21,6 +22,8 @@ export interface ServerOptions {
 export interface Endpoint extends MethodSpec {
   readonly name: MethodName;
   readonly route: GateRoute;
+  /** Clients make this call to keep their watches and leases: it is a stream, or a login. */
+  readonly isResumed: boolean;
   /** Limits the bytes of one request in protobuf. */
   readonly maxRequestBytes: number;
 }
@@ -48,6 +51,9 @@ const AFTER_EXPIRY: ReadonlySet<MethodName> = new Set(['LeaseKeepAlive', 'Member
 /** Streams with `hasleader` end after this many election time-outs without a leader. */
 const LEADERLESS_ELECTIONS = 3;
 
+/** Interval at which waiting calls look whether the node has started. */
+const START_POLL_MS = 50;
+
 /** Size limit of a request in etcd. It grows with the node's limits on keys and values. */
 const MAX_REQUEST_BYTES = 2 * 1024 * 1024;
 const REQUEST_OVERHEAD_BYTES = 512 * 1024;
@@ -61,15 +67,18 @@ export class ServerState {
   readonly handlers: Handlers;
   /** The node has known no leader for several election time-outs. */
   isLeaderLost = false;
+  isClosing = false;
   readonly #supervised = new Set<Supervised>();
   readonly #maxRequestBytes: number;
   readonly #memberId: bigint;
   readonly #head: ApiGate['node']['head'];
   #clusterId = 0n;
+  #hasStarted = false;
   /** Highest revision of any header. A follower answers a write before it has applied the write. */
   #answeredRevision = 1;
   #timer: NodeJS.Timeout | null = null;
   #leaderlessSince: number | null = null;
+  #pause: Promise<void> | null = null;
 
   constructor(gate: ApiGate, options: ServerOptions) {
     this.gate = gate;
@@ -87,7 +96,14 @@ export class ServerState {
     const isOpen = OPEN.has(name);
     const rules = { method: 'POST', path, isOpen, isProbe: name === 'Check', isUnlimited: UNLIMITED.has(name) };
     const route = this.gate.route({ ...rules, acceptsExpiredLogin: AFTER_EXPIRY.has(name) });
-    return { ...spec, name, route, maxRequestBytes: isOpen ? MAX_OPEN_REQUEST_BYTES : this.#maxRequestBytes };
+    const isResumed = spec.kind !== 'unary' || name === 'Authenticate';
+    return {
+      ...spec,
+      name,
+      route,
+      isResumed,
+      maxRequestBytes: isOpen ? MAX_OPEN_REQUEST_BYTES : this.#maxRequestBytes,
+    };
   }
 
   header(revision: number | undefined): Message<'ResponseHeader'> {
@@ -110,6 +126,21 @@ export class ServerState {
     return status === null ? node.readiness().ready : status.leaderId !== null;
   }
 
+  /** Until then, the node knows no access token and no policy. */
+  hasJoined(): boolean {
+    return this.gate.node.clusterId !== '';
+  }
+
+  /** A member has started once it has known a leader, and an agent once it has joined. */
+  hasStarted(): boolean {
+    return (this.#hasStarted ||= replicaStatusOf(this.gate.node)?.hasHadLeader ?? this.hasJoined());
+  }
+
+  /** Resolves when the calls that wait for the start should look again. They share one timer. */
+  pause(): Promise<void> {
+    return (this.#pause ??= sleep(START_POLL_MS).then(() => void (this.#pause = null)));
+  }
+
   /** Checks the time limits of `item` until `forget`. One timer serves all calls. */
   supervise(item: Supervised): void {
     this.#supervised.add(item);
@@ -122,6 +153,7 @@ export class ServerState {
   }
 
   stopAccepting(): void {
+    this.isClosing = true;
     for (const item of this.#supervised) item.stopAccepting();
   }
 

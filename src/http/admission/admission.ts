@@ -52,13 +52,13 @@ export class Admission {
 
   constructor(
     limiter: RequestLimiter,
-    { always, unlimited = false }: RouteRules,
+    { always, unlimited = false, isLogin = false }: RouteRules,
     connection: Connection,
     headers: IncomingHttpHeaders,
     applicant: Applicant,
   ) {
     this.#limiter = limiter;
-    this.#lane = always ? null : unlimited ? limiter.freeing : limiter.taking;
+    this.#lane = always ? null : unlimited ? limiter.freeing : isLogin ? limiter.logins : limiter.taking;
     this.#connection = connection;
     this.#headers = headers;
     this.#applicant = applicant;
@@ -68,13 +68,17 @@ export class Admission {
     return this.#wait !== null;
   }
 
+  get #isTaking(): boolean {
+    return this.#lane !== null && this.#lane !== this.#limiter.freeing;
+  }
+
   /** Takes a place among the requests in progress. */
   enter(): boolean {
     const limiter = this.#limiter;
     const lane = this.#lane;
     const connection = this.#connection;
     // The request cannot wait for this bound: it would occupy the connection meanwhile.
-    if (lane === limiter.taking && !limiter.connections.beginTaking(connection)) throw limiter.shed('connections');
+    if (this.#isTaking && !limiter.connections.beginTaking(connection)) throw limiter.shed('connections');
     this.#isEntered = true;
     connection.calls++;
     connection.wasUsed = true;
@@ -136,9 +140,9 @@ export class Admission {
     this.#withdraw();
     this.#releasePlaces();
     this.#releaseBody();
-    const { connections, taking } = this.#limiter;
+    const { connections } = this.#limiter;
     this.#connection.calls--;
-    if (this.#lane === taking) connections.endTaking(this.#connection);
+    if (this.#isTaking) connections.endTaking(this.#connection);
     if (this.#isLasting) connections.endLasting(this.#connection);
     this.#setInflight(false);
   }

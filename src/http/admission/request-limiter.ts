@@ -3,7 +3,8 @@
  * if they fill it, heartbeats are late and the cluster loses its leader.
  *
  * A request beyond a bound waits (admission.ts). Calls that free something or keep it alive have a
- * lane of their own, so no other load delays or displaces them.
+ * lane of their own, so no other load delays or displaces them. Logins have a third lane: they need
+ * no token, and wait long for the check of their passwords.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 
@@ -40,8 +41,8 @@ const STARTS_WHILE_LATE = 32;
 /** Waiting requests that go on in one turn of the event loop, from each queue. */
 const GRANTS_A_TURN = 128;
 
-/** Calls that free something have small bodies, so their lane gets this part of the memory. */
-const FREEING_PART = 1 / 4;
+/** Logins and calls that free something have small bodies, so their lanes get this part each. */
+const SMALL_PART = 1 / 4;
 
 /** Streams end seldom, so their queue gets this part of the memory. */
 const STREAMS_PART = 1 / 4;
@@ -49,6 +50,7 @@ const STREAMS_PART = 1 / 4;
 export class RequestLimiter {
   readonly taking: Lane;
   readonly freeing: Lane;
+  readonly logins: Lane;
   /** Calls that wait for a lock, an election or a barrier. They are a queue, so they have none. */
   readonly waiters: Pool;
   readonly connections: ConnectionTable;
@@ -76,7 +78,8 @@ export class RequestLimiter {
       };
     };
     this.taking = lane(1);
-    this.freeing = lane(FREEING_PART);
+    this.freeing = lane(SMALL_PART);
+    this.logins = lane(SMALL_PART);
     this.waiters = new Pool(limits.maxWaiters, 0, wake);
     this.connections = new ConnectionTable(limits.maxConnections, () => void shed('connections'));
     this.#delay = new LoopDelay(limits.maxEventLoopDelayMs, () =>
@@ -89,7 +92,7 @@ export class RequestLimiter {
   }
 
   get queuedRequests(): number {
-    return [this.taking, this.freeing].reduce(
+    return [this.taking, this.freeing, this.logins].reduce(
       (sum, { requests, bodyBytes, streams }) =>
         sum + requests.queueLength + bodyBytes.queueLength + streams.queueLength,
       0,
@@ -119,7 +122,7 @@ export class RequestLimiter {
   /** Refuses the requests and streams that have not started, so that they go to another node. */
   stopAccepting(): void {
     this.closing = true;
-    for (const { requests, streams } of [this.taking, this.freeing]) {
+    for (const { requests, streams } of [this.taking, this.freeing, this.logins]) {
       requests.refuseAll();
       streams.refuseAll();
     }

@@ -21,10 +21,11 @@ import type { ServerContext } from '../server-context.ts';
 import { PlaceCounts } from './place-counts.ts';
 
 /**
- * Limits the requests in progress of a route that needs no token. Such a request may wait for its
- * body, and must not take the places of callers with a token. One address gets half of them.
+ * Limit the requests in progress of a route that needs no token. One address gets half of them.
+ * After a restart, all clients behind a proxy log in at once, for each of their streams.
  */
-const MAX_OPEN_REQUESTS = 200;
+const MAX_PROBES = 200;
+const MAX_LOGINS = 2000;
 
 export function createGate(context: ServerContext, serveStream: ApiGate['serveStream']): ApiGate {
   const { node, access, audit, logger, httpTokens, options, streams } = context;
@@ -79,12 +80,12 @@ function routeOf(context: ServerContext, rules: GateRules, counts: LastingCounts
   const metrics = context.metrics.of({ method, path });
   return {
     ...{ method, operationId: path, metrics, open: isOpen, always: isProbe, unlimited: isUnlimited, mutating: true },
-    ...{ acceptsExpiredLogin, ...counts, openRequests: isOpen ? new PlaceCounts() : null },
+    ...{ acceptsExpiredLogin, ...counts, isLogin: isOpen && !isProbe, openRequests: isOpen ? new PlaceCounts() : null },
   };
 }
 
 class Pass implements GatePass {
-  readonly refusal: KvorumError | null;
+  refusal: KvorumError | null;
   caller: Caller | null = null;
   readonly #context: ServerContext;
   readonly #route: Route;
@@ -108,7 +109,12 @@ class Pass implements GatePass {
     const { audit, tracer } = context;
     this.#origin = audit === null ? null : originOf(request, context.requestId(headers['x-request-id']));
     this.#span = tracer === null ? null : startSpan(tracer, { headers, method: route.method }, route);
-    this.refusal = this.#admit();
+    this.refusal = this.#refusalOfRequest() ?? this.#admitCaller();
+  }
+
+  checkCallerAgain(): void {
+    this.#leaveShare();
+    this.refusal = this.#admitCaller();
   }
 
   run<T>(task: () => T): T {
@@ -192,17 +198,22 @@ class Pass implements GatePass {
     return counts.hold(key);
   }
 
-  #admit(): KvorumError | null {
+  #refusalOfRequest(): KvorumError | null {
     const context = this.#context;
-    const { socket, message } = this.#request;
-    const refusal =
+    const { message } = this.#request;
+    return (
       (this.#route.always ? null : context.refusal()) ??
       (message === null ? null : context.browsers.refusal(message, false)) ??
-      this.#enterOpenRoute();
-    if (refusal !== null) return refusal;
+      this.#enterOpenRoute()
+    );
+  }
+
+  #admitCaller(): KvorumError | null {
+    const context = this.#context;
+    const { socket } = this.#request;
     const caller = this.#identify(this.#startedAt);
     if (caller === null) return new KvorumError('ERR_UNAUTHENTICATED', 'this call needs the right token');
-    if (caller !== 'everyone') this.caller = caller;
+    this.caller = caller === 'everyone' ? null : caller;
     const share = enterShare(context.shares, this.caller, { connection: connectionOf(socket), socket }, this.#route);
     if (share instanceof KvorumError) return share;
     this.#share = share;
@@ -212,7 +223,8 @@ class Pass implements GatePass {
   #enterOpenRoute(): KvorumError | null {
     const counts = this.#route.openRequests;
     if (counts === null) return null;
-    if (counts.of(this.#address) >= MAX_OPEN_REQUESTS - counts.total) return this.#context.shed('requests');
+    const limit = this.#route.always ? MAX_PROBES : MAX_LOGINS;
+    if (counts.of(this.#address) >= limit - counts.total) return this.#context.shed('requests');
     this.#releaseOpenRequest = counts.hold(this.#address);
     return null;
   }

@@ -14,6 +14,7 @@ export const Member = Type.Object({
       description: 'URL under which clients reach its HTTP API; null if only clients on its own machine do',
     }),
   ),
+  https: Type.Optional(Type.String({ description: 'URL for clients that use TLS; absent if this node knows none' })),
   pid: nullable(Type.Integer()),
   health: Type.Enum(['alive', 'suspect', 'unreachable'], {
     description:

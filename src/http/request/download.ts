@@ -6,7 +6,7 @@ import { pipeline } from 'node:stream/promises';
 
 import type { Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
-import { holdUntilSent, Outflow, STEP_WEIGHT } from '../../outflow.ts';
+import { holdUntilSent, Outflow, STEP_WEIGHT, timeToRead } from '../../outflow.ts';
 
 export interface Download {
   readonly revision: number;
@@ -55,7 +55,7 @@ export async function sendParts(
 
 /**
  * Sends a text that is made piece by piece from `weight` bytes in memory, and ends the response.
- * These bytes count meanwhile, so a client has `stallMs` in all to read.
+ * These bytes count meanwhile, so `timeToRead` limits a slow client.
  * The socket must be open. Rejects for a fault of the node.
  */
 export async function sendPieces(
@@ -70,17 +70,17 @@ export async function sendPieces(
   const onDrainOrGone = (): void => wake?.();
   const outflow = new Outflow(budget, response, onDrainOrGone);
   socket.setMaxListeners(0).on('close', onDrainOrGone);
-  let timeLeftMs = stallMs;
+  let laggedMs = 0;
   try {
     let text = '';
     for (const piece of pieces) {
       if ((text += piece).length < STEP_WEIGHT) continue;
       if (!outflow.write(Buffer.from(text))) {
         const since = performance.now();
-        const timer = setTimeout(() => socket.destroy(), Math.max(0, timeLeftMs)).unref();
+        const timer = setTimeout(() => socket.destroy(), Math.max(0, timeToRead(budget, stallMs, laggedMs))).unref();
         await new Promise<void>((resolve) => (wake = resolve));
         clearTimeout(timer);
-        timeLeftMs -= performance.now() - since;
+        laggedMs += performance.now() - since;
       }
       text = '';
       await budget.turn(STEP_WEIGHT);

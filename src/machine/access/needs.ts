@@ -7,7 +7,7 @@ import type { ByteKey, Compare, TxnStep } from '../../kv/types.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import type { HolderRef } from '../../lock/types.ts';
 import type { Operation } from '../types.ts';
-import { ACCESS_KEY, type Need, type Principal, type Role } from './policy.ts';
+import { ACCESS_KEY, rulesOf, type AccessPolicy, type Need, type Principal, type Role } from './policy.ts';
 
 const NOTHING: readonly Need[] = [];
 const NO_USES: readonly LeaseUse[] = [];
@@ -31,6 +31,15 @@ export function isIdentified({ name, tokenId }: Principal): boolean {
 export function needsOfLease({ principal }: Pick<Lease, 'principal'>, caller: string): readonly Need[] {
   const isOwn = principal === undefined ? WITHOUT_TOKEN.includes(caller) : principal === caller;
   return isOwn ? NOTHING : [{ role: 'operate', leaseOf: principal ?? null }];
+}
+
+/**
+ * Only a principal of the policy may create a lease. The node that proposes the command checks
+ * this, and replicas do not: those of earlier versions would apply the command all the same.
+ */
+export function needsOfGrant({ type }: Operation, policy: AccessPolicy | undefined, caller: string): readonly Need[] {
+  if ((type !== 'leaseGrant' && type !== 'leaseGrantAs') || policy === undefined) return NOTHING;
+  return rulesOf(policy, caller) === null ? [{ role: 'operate', isNewLease: true }] : NOTHING;
 }
 
 /** Lease that an operation ends, attaches a lock or this key to, or names as a holder. */
@@ -134,8 +143,8 @@ export function needsOf(operation: Operation): readonly Need[] {
     case 'shardsDelete':
     case 'shardsMove':
       return needRole('operate');
-    // Anyone may have leases. `needsOfLease` protects those of others. The other commands are
-    // proposed by nodes, not for a caller.
+    // `needsOfGrant` and `needsOfLease` have the rules for leases. The other commands are proposed
+    // by nodes, not for a caller.
     case 'leaseGrant':
     case 'leaseGrantAs':
     case 'leaseRenew':

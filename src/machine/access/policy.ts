@@ -65,8 +65,11 @@ export interface Principal {
 
 /** Permission that a call needs. */
 export type Need =
-  /** `leaseOf`: principal whose lease needs the role; null for a caller with full access. */
-  | { readonly role: Role; readonly leaseOf?: string | null }
+  /**
+   * `leaseOf`: principal whose lease needs the role; null for a caller with full access.
+   * `isNewLease`: a caller that the policy does not name asks for a lease.
+   */
+  | { readonly role: Role; readonly leaseOf?: string | null; readonly isNewLease?: true }
   /**
    * Keys and names from `start` to `end`. `end` null: no end; unset: only `start`. `write` includes
    * `read`, unless `isBlind`: the write returns nothing that was stored.
@@ -220,6 +223,7 @@ export class AccessRules {
 
   /** Describes a refusal: caller, permission, key, and the line to add to the policy. */
   explain({ name }: Principal, need: Need): string {
+    if ('isNewLease' in need) return `${name} may not create leases: the policy has no principal ${name}`;
     if ('role' in need && need.leaseOf !== undefined) {
       const owner = need.leaseOf ?? 'a caller with full access';
       return `${name} may not use leases of ${owner}; that needs the role ${need.role}`;

@@ -17,7 +17,7 @@ import type { Cost } from '../../kv/cost.ts';
 import { bytesToKey, prefixEnd, textToKey } from '../../kv/keys.ts';
 import { finish, type Sliced } from '../../kv/slices.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
-import { needsOf, needsOfLease } from '../../machine/access/needs.ts';
+import { needsOf, needsOfGrant, needsOfLease } from '../../machine/access/needs.ts';
 import { encodePrincipal, type Need } from '../../machine/access/policy.ts';
 import { encodeProposal, featureLevelOf, featureNameOf } from '../../machine/command.ts';
 import { featureLevelMessage } from '../../machine/feature-level.ts';
@@ -233,7 +233,8 @@ export class RequestHandler {
   }
 
   #needsOf(operation: Operation, { name }: Caller): readonly Need[] {
-    const ofLeases = this.machine.needsOfLeases(operation, name);
+    const ofGrant = needsOfGrant(operation, this.machine.access?.record.policy, name);
+    const ofLeases = ofGrant.length > 0 ? ofGrant : this.machine.needsOfLeases(operation, name);
     return ofLeases.length === 0 ? needsOf(operation) : [...needsOf(operation), ...ofLeases];
   }
 

@@ -110,6 +110,11 @@ export class PeerRuntime {
     return this.addresses.http(this.url);
   }
 
+  /** URL of the HTTP API for others that use TLS; '' for none. */
+  get https(): string {
+    return this.addresses.https(this.server?.secureUrl ?? null);
+  }
+
   /** Highest feature level that this node supports. */
   get supportedLevel(): number {
     return this.platform.featureLevel ?? FEATURE_LEVEL;
@@ -171,6 +176,7 @@ export class PeerRuntime {
         ...receivesSecret(this.credentials),
         ...this.clock.hello,
         process: this.process,
+        ...(this.https !== '' && { https: this.https }),
         ...extra,
       },
     };

@@ -95,14 +95,17 @@ export class NodeAddresses {
     const { http } = this.#options;
     if (url === null) return '';
     if (http?.advertise !== undefined) return http.advertise;
-    const { host: peerHost } = parseAddress(this.advertised);
-    if (isWildcardHost(peerHost)) return url;
-    const told = new URL(url);
-    if (isWildcardHost((http?.plain === false ? http.tls?.host : http?.host) ?? '')) {
-      told.hostname = isIP(peerHost) === 6 ? `[${peerHost}]` : peerHost;
-      return told.origin;
-    }
-    return isLoopbackHost(told.hostname) && !isLoopbackHost(peerHost) ? '' : url;
+    const listenHost = http?.plain === false ? http.tls?.host : http?.host;
+    return urlForOthers(url, listenHost, parseAddress(this.advertised).host);
+  }
+
+  /** Like `http`, for the clients that use TLS. `secureUrl`: where HTTPS listens. */
+  https(secureUrl: string | null): string {
+    const { advertise, tls } = this.#options.http ?? {};
+    if (advertise?.startsWith('https://') === true) return advertise;
+    if (secureUrl === null) return '';
+    const host = advertise === undefined ? parseAddress(this.advertised).host : new URL(advertise).hostname;
+    return urlForOthers(secureUrl, tls?.host, host);
   }
 
   get #listen(): string {
@@ -140,6 +143,17 @@ export class NodeAddresses {
       `only nodes on this machine reach ${this.advertised}: if ${elsewhere} is another machine, set listen or advertise`,
     );
   }
+}
+
+/** `ownHost`: host at which others reach this node. */
+function urlForOthers(url: string, listenHost: string | undefined, ownHost: string): string {
+  if (isWildcardHost(ownHost)) return url;
+  const told = new URL(url);
+  if (isWildcardHost(listenHost ?? '')) {
+    told.hostname = isIP(ownHost) === 6 ? `[${ownHost}]` : ownHost;
+    return told.origin;
+  }
+  return isLoopbackHost(told.hostname) && !isLoopbackHost(ownHost) ? '' : url;
 }
 
 function isWildcard(address: string): boolean {

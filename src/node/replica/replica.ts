@@ -147,6 +147,7 @@ export class Replica {
   #term: number;
   /** A read was confirmed since this node last lost its leader or its state. */
   #caughtUp = false;
+  #hasHadLeader = false;
   #probing = false;
   #closed = false;
 
@@ -288,6 +289,10 @@ export class Replica {
   /** A leader is known, and the entries that were committed when it was found are applied. */
   get caughtUp(): boolean {
     return this.#caughtUp;
+  }
+
+  get hasHadLeader(): boolean {
+    return this.#hasHadLeader;
   }
 
   get pendingProposals(): number {
@@ -539,6 +544,7 @@ export class Replica {
     const before = this.#soft;
     this.#soft = next;
     if (next.leader === null) this.#caughtUp = false;
+    else this.#hasHadLeader = true;
     if (next.leader !== before.leader) this.#reads.restartRound();
     if (next.role !== 'leader') this.#snapshots.stopSending();
     this.#pipeline.roleChanged(next, next.leader !== before.leader);

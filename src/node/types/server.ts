@@ -3,6 +3,8 @@
 /** Server for a node's API. The node closes it. */
 export interface NodeServer {
   readonly url: string;
+  /** Null without TLS. */
+  readonly secureUrl: string | null;
   stopAccepting(): void;
   close(options: { drainTimeoutMs: number }): Promise<void>;
 }

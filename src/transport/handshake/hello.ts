@@ -32,6 +32,11 @@ export function parseHello(value: unknown): Hello | undefined {
   return { clusterId, id, name, peerId, bootEpoch, address, http, pid, protocol, extra: { ...extra } };
 }
 
+/** Returns the URL of a peer for clients with TLS; '' if it has sent none. */
+export function httpsOf({ extra: { https } }: Hello): string {
+  return isText(https, 300) ? https : '';
+}
+
 /**
  * Parses a refusal. Its code is shown to users and counted, so only codes in the form of Kvorum's
  * pass.

@@ -111,7 +111,7 @@ test('a change of its own password succeeds for root, and its stream is told to 
   expect(await watch.next()).toMatchObject({ created: true });
   await must(client, 'Auth.UserChangePassword', { name: 'root', password: 'next' }, token);
   await must(client, 'KV.Put', { key: 'a' }, await logIn(client, 'root', 'next'));
-  expect(await watch.next()).toEqual({ error: { code: 14, text: expect.stringContaining('not valid any more') } });
+  expect(await watch.next()).toEqual({ error: { code: 14, text: expect.stringContaining('of root was revoked') } });
 });
 
 test('an access token is the password of its own principal only, and the last admin stays', async () => {

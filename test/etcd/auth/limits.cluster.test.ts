@@ -8,6 +8,7 @@ import { connect, RawCall, serveEtcd } from '../wire/served.ts';
 import { must, SECRET, serveNode } from './served-node.ts';
 
 const RESOURCE_EXHAUSTED = 8;
+const UNAVAILABLE = 14;
 
 test('a caller gets half of the streams and watches, and keeps its leases beyond them', async () => {
   const { node, client } = await serveNode({ secret: SECRET, http: { maxStreams: 2, maxWatches: 6 } });
@@ -36,20 +37,40 @@ test('a caller gets half of the streams and watches, and keeps its leases beyond
   for (const stream of [greedy, modest, renewals]) stream.cancel();
 });
 
-test.each(['Authenticate', 'Check'] as const)(
-  'unfinished calls of %s without the HTTP token take few requests and bytes',
-  async (method) => {
-    const { open, call, untilMetric, untilIdle } = await serveEtcd({}, { token: 'right', maxInflightRequests: 150 });
+test.each([
+  ['Authenticate', 1000, UNAVAILABLE],
+  ['Check', 100, RESOURCE_EXHAUSTED],
+] as const)(
+  'unfinished calls of %s are bounded, and take no place of a caller with a token',
+  async (method, limit, refusal) => {
+    const options = { token: 'right', maxInflightRequests: limit };
+    const { server, open, call, untilMetric, untilIdle } = await serveEtcd({}, options);
     expect((await call(method, frameHead(1_000_000))).status).toBe(RESOURCE_EXHAUSTED);
-    const calls = Array.from({ length: 150 }, () => open(method));
+    const flooding = connect(server.url);
+    const calls = Array.from({ length: limit }, () => new RawCall(flooding, method));
+    await untilMetric(`kvorum_http_inflight_requests ${limit}`);
     expect((await call('Range', frame('RangeRequest'), { token: 'right' })).status).toBe(0);
-    expect((await calls.at(-1)!.outcome).status).toBe(RESOURCE_EXHAUSTED);
-    await untilMetric('kvorum_http_inflight_requests 100');
+    expect((await open(method).outcome).status).toBe(refusal);
     for (const { stream } of calls) stream.close();
     await untilIdle();
     expect((await call('Authenticate', frame('AuthenticateRequest'))).status).toBe(0);
   },
 );
+
+test('only a principal of the policy creates leases, in both APIs', async () => {
+  const { node, url, client } = await serveNode({ secret: SECRET });
+  const grant = async (): Promise<unknown[]> => [
+    (await client.call('Lease.LeaseGrant', { TTL: 9e9 }))['error'],
+    (await fetch(`${url}/v1/leases`, { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' }))
+      .ok,
+  ];
+  await accessOf(node)!.apply({ enforce: false, principals: {} });
+  expect(await grant()).toEqual([undefined, true]);
+  await accessOf(node)!.apply({ enforce: true, principals: {} });
+  expect(await grant()).toEqual([{ code: 3, text: 'etcdserver: user name is empty' }, false]);
+  await accessOf(node)!.apply({ enforce: true, principals: { anonymous: {} } });
+  expect(await grant()).toEqual([undefined, true]);
+});
 
 test('a small response that its client leaves unread is dropped after the time limit', async () => {
   const { server } = await serveEtcd({}, { streamStallMs: 20 });

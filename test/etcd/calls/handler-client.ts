@@ -19,6 +19,7 @@ import type { Call, Handlers, StreamCall } from '../../../src/etcd/handler.ts';
 import { LongResponse, protobufOf } from '../../../src/etcd/long-message.ts';
 import type { Message, MessageInit, MessageName } from '../../../src/etcd/messages.ts';
 import { METHODS, type MethodName } from '../../../src/etcd/methods.ts';
+import { isLoginOutdated } from '../../../src/etcd/serving/call-errors.ts';
 import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
 import { runAs } from '../../../src/node/platform/caller.ts';
 import { Pace } from '../../../src/outflow.ts';
@@ -150,8 +151,7 @@ export class HandlerClient {
         stream.resume();
       },
     };
-    const call: StreamCall<unknown> = {
-      ...this.#callOf(abort.signal),
+    const sending: Omit<StreamCall<unknown>, keyof Call> = {
       send(response) {
         if (!abort.signal.aborted) stream.responses.push(recode(spec.response, response) as Response<M>);
         return drain === null;
@@ -166,6 +166,7 @@ export class HandlerClient {
         return () => void this.freeStreams++;
       },
     };
+    const call = Object.assign(this.#callOf(abort.signal), sending);
     const end = (status: string): void => {
       stream.status = status;
       stream.cancel();
@@ -188,10 +189,17 @@ export class HandlerClient {
 
   #callOf(signal: AbortSignal): Call {
     const { node } = this;
+    const [access, caller] = [accessOf(node), this.#caller];
+    const policyRevision = access?.revision ?? 0;
     return {
       node,
       signal,
-      caller: this.#caller,
+      caller,
+      address: undefined,
+      isSecure: false,
+      get isLoginOutdated() {
+        return isLoginOutdated(access, caller, policyRevision);
+      },
       timeoutMs: undefined,
       metadata: () => undefined,
       becomeWaiter: () => undefined,

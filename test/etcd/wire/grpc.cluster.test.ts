@@ -265,6 +265,7 @@ function nodeWithPolicy(): FakeNode {
     limits: new CallerLimiter({ now: () => 0, policy: () => policy, refused: () => undefined }),
     authenticate: (token) => ({ name: token.slice('kva1.'.length), tokenId: '1' }),
     authenticateLogin: () => null,
+    hasExpired: () => false,
     ended: ({ name }) => (name === 'revoked' ? 'was revoked' : null),
   } satisfies Partial<NodeAccess>;
   return Object.assign(new FakeNode(), { access });

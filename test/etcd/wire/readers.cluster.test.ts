@@ -95,6 +95,27 @@ test('a range waits for memory until its deadline, and an unread one is dropped'
   await eventually(() => budget.usedBytes < 100_000 && budget.waiting === 0);
 });
 
+test.each([
+  ['gets all of a range', false],
+  ['loses its range while another answer waits for memory', true],
+])('a slow client that keeps reading %s', async (_, isContended) => {
+  const { url, budget } = await start(800, 10_000, { streamStallMs: 1000, timeoutCheckMs: 10 });
+  const call = new RawCall(connect(url), 'Range');
+  const outcome = call.end(frame('RangeRequest', ALL));
+  await once(call.stream, 'response');
+  const other = isContended ? budget.reserve(budget.capacity) : null;
+  // The 16 steps of the range take 100 ms or more each.
+  let nextPause = 0;
+  call.stream.on('data', () => {
+    if (call.receivedBytes < nextPause) return;
+    nextPause += 400_000;
+    call.stream.pause();
+    setTimeout(() => call.stream.resume(), 100);
+  });
+  expect((await outcome).status).toBe(isContended ? 'reset 8' : 0);
+  (await other)?.release();
+});
+
 test('the gateway and the HTTP API send long answers whole', async () => {
   const { url, budget } = await start(3000, 300);
   const keysOf = (kvs: { key: string }[]): string => kvs.map(({ key }) => atob(key)).join();

@@ -22,7 +22,14 @@ import {
   verifyAccessToken,
 } from '../../../transport/handshake/access-token.ts';
 import { currentCaller, runAs } from '../../platform/caller.ts';
-import { OPEN_POLICY, type AccessAnswer, type Caller, type NodeAccess, type PolicyEdit } from '../../../api/access.ts';
+import {
+  OPEN_POLICY,
+  type AccessAnswer,
+  type Caller,
+  type LoginOptions,
+  type NodeAccess,
+  type PolicyEdit,
+} from '../../../api/access.ts';
 import type { CallOptions } from '../../../api/calls.ts';
 import { MAX_POLICY_BYTES } from '../../../api/limits.ts';
 import type { AccessGate } from './access-gate.ts';
@@ -147,7 +154,7 @@ export class AccessApi implements NodeAccess {
       // Only an admin may spend the time for a hash.
       await calls.confirm(options);
       this.#checkAdmin();
-      newPasswords = { [password.name]: await this.#hasher.hash(password.text, options.signal) };
+      newPasswords = { [password.name]: await this.#hasher.hash(password.text, options) };
     }
     await this.#change(options, (record) => {
       const before = record?.policy ?? OPEN_POLICY;
@@ -167,7 +174,7 @@ export class AccessApi implements NodeAccess {
   async logIn(
     name: string,
     password: string,
-    options: CallOptions = {},
+    options: LoginOptions = {},
   ): Promise<{ readonly token: string; readonly id: string }> {
     const { calls, clusterId, gate, secrets } = this.#options;
     await runAs(null, () => calls.confirm(options));
@@ -177,7 +184,7 @@ export class AccessApi implements NodeAccess {
       return { token: password, id: bearer.tokenId! };
     }
     const stored = calls.machine.access?.passwordOf(name) ?? null;
-    const matches = await this.#hasher.verify(password, stored, options.signal);
+    const matches = await this.#hasher.verify(password, stored, options);
     if (!matches || stored === null) throw new KvorumError('ERR_FORBIDDEN', 'the name or the password is wrong');
     const [secret] = secrets();
     if (secret === undefined) throw noSecret();
