@@ -2,17 +2,12 @@
  * `node test/etcd/go.ts` runs `concurrency.Mutex` and `Election` of etcd's Go client on three
  * nodes, and kills the leader five times. Exit code 1: two holders, a lost session, or no progress.
  */
-import { execFileSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
-
 import { Cluster } from '../integration/cluster.ts';
 import { until } from '../integration/until.ts';
 import { removeAfterDeath } from '../processes/leftovers.ts';
-import { ClientProcess, whyMissing } from './clients/client-process.ts';
+import { ClientProcess } from './clients/client-process.ts';
+import { buildGoProgram, whyNoGoClient } from './clients/go-program.ts';
 
-/** Folder of Debian's Go libraries. */
-const GOPATH = '/usr/share/gocode';
 const KILLS = 5;
 /** Locks and terms between two kills. Together the rounds last longer than a session's TTL. */
 const ENTRIES = 150;
@@ -33,11 +28,7 @@ async function awaitProgress(recipes: ClientProcess): Promise<void> {
 }
 
 async function run(cluster: Cluster): Promise<void> {
-  const program = join(cluster.directory, 'recipes');
-  execFileSync('go', ['build', '-o', program, join(import.meta.dirname, 'clients/recipes.go')], {
-    env: { ...process.env, GOPATH, GO111MODULE: 'off' },
-    timeout: TIME_LIMIT_MS,
-  });
+  const program = buildGoProgram('recipes', cluster.directory);
   await cluster.startAll();
   const recipes = new ClientProcess([program, ...cluster.nodes.map(({ url }) => url)], TIME_LIMIT_MS);
   await awaitProgress(recipes);
@@ -54,8 +45,7 @@ async function run(cluster: Cluster): Promise<void> {
   console.log(`PASSED: ${locks} locks and ${terms} terms, each with one holder; no session has expired.`);
 }
 
-const hasClient = existsSync(join(GOPATH, 'src/go.etcd.io/etcd/clientv3'));
-const missing = whyMissing('Go', 'go', 'version') ?? (hasClient ? null : 'golang-etcd-server-dev is not installed');
+const missing = whyNoGoClient();
 if (missing === null) {
   const cluster = await Cluster.create();
   removeAfterDeath(cluster.directory);

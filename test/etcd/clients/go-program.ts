@@ -1,0 +1,26 @@
+/** Builds programs with etcd's Go client, which Debian's package `golang-etcd-server-dev` has. */
+import { execFileSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+
+import { whyMissing } from './client-process.ts';
+
+/** Folder of Debian's Go libraries. */
+const GOPATH = '/usr/share/gocode';
+const TIME_LIMIT_MS = 600_000;
+
+/** Returns the reason that a skipped command prints; null if programs can be built. */
+export function whyNoGoClient(): string | null {
+  const hasClient = existsSync(join(GOPATH, 'src/go.etcd.io/etcd/clientv3'));
+  return whyMissing('Go', 'go', 'version') ?? (hasClient ? null : 'golang-etcd-server-dev is not installed');
+}
+
+/** Builds `NAME.go` of this folder into `directory`. Returns the path of the program. */
+export function buildGoProgram(name: string, directory: string): string {
+  const program = join(directory, name);
+  execFileSync('go', ['build', '-o', program, join(import.meta.dirname, `${name}.go`)], {
+    env: { ...process.env, GOPATH, GO111MODULE: 'off' },
+    timeout: TIME_LIMIT_MS,
+  });
+  return program;
+}
