@@ -17,6 +17,13 @@ export const events = inArea('kit', [
     replace: 'this.#wanted = wantedVersions(history).slice(0, 0);',
   },
   {
+    name: 'absent-cell-misses-new-handler',
+    file: 'src/kit/topic/versions/unhandled-events.ts',
+    about: 'An old instance keeps the events of a cell that was away for a handler deployed meanwhile.',
+    find: 'this.#handled.isWanted(topic, event) || this.#isWantedElsewhere(topic, event);',
+    replace: 'this.#handled.isWanted(topic, event);',
+  },
+  {
     name: 'program-replaces-another-program',
     file: 'src/kit/topic/versions/version-history.ts',
     about: 'Two programs under one service name do not replace each other.',
