@@ -48,7 +48,8 @@ function isQuick(file: string): boolean {
 }
 
 /**
- * Five projects. `--mode quick` selects the files of `npm test` from all of them.
+ * Five projects. `--mode quick` selects the files of `npm test` from all of them, and
+ * `--mode rest` the others.
  * - unit: one module, or a few nodes in this process. A worker loads each module once for all its
  *   files, with the loader of Node.js, so a test must restore every global that it changes.
  * - isolated: unit tests that observe the heap or the warnings. Each file gets its own worker.
@@ -57,10 +58,10 @@ function isQuick(file: string): boolean {
  * - integration: real node processes on loopback.
  */
 export default defineConfig(({ mode }) => {
-  const files = globSync('test/**/*.test.ts', { cwd: import.meta.dirname, exclude: ['test/orm'] })
-    .map((file) => file.replaceAll('\\', '/'))
-    .filter((file) => mode !== 'quick' || isQuick(file));
-  const gone = [...QUICK].filter((file) => !files.includes(file));
+  const found = globSync('test/**/*.test.ts', { cwd: import.meta.dirname, exclude: ['test/orm'] });
+  const all = found.map((file) => file.replaceAll('\\', '/'));
+  const files = all.filter((file) => mode !== (isQuick(file) ? 'rest' : 'quick'));
+  const gone = [...QUICK].filter((file) => !all.includes(file));
   if (gone.length > 0) throw new Error(`QUICK in vitest.config.ts names missing files: ${gone.join(', ')}`);
   const project = (name: string, options: object) => ({
     extends: true as const,
