@@ -64,7 +64,7 @@ export class Lookahead {
     const { coordinator, revision } = this.#machine;
     const ttlMs = ids.map((id) => coordinator.leases.recordOf(id)?.ttlMs ?? null);
     for (const id of ids) this.#renewed.add(id);
-    const isKnown = ids.every((id, at) => (ttlMs[at] === null ? !this.#mayGrant : this.#lasts(id)));
+    const isKnown = ids.every((id, at) => (ttlMs[at] === null ? !this.#mayGrant : this.lasts(id)));
     return isKnown ? { ok: true, type: 'renewed', revision, ttlMs } : null;
   }
 
@@ -72,7 +72,7 @@ export class Lookahead {
   #cancelGranted({ name, lease, waitId }: Operation & { type: 'lockCancel' }): CommandResult | null {
     const { coordinator, revision } = this.#machine;
     const holder = coordinator.locks.holder(name, { lease });
-    if (holder?.waitId !== waitId || !this.#keeps(name, lease) || !this.#lasts(lease)) return null;
+    if (holder?.waitId !== waitId || !this.#keeps(name, lease) || !this.lasts(lease)) return null;
     const { ttlMs } = coordinator.leases.recordOf(lease)!;
     return { ok: true, type: 'lock', revision, token: holder.token, waitId, lease, ttlMs };
   }
@@ -94,10 +94,11 @@ export class Lookahead {
   }
 
   #noteLeave(name: string, holder: HolderRef): void {
-    const lease = 'lease' in holder ? holder.lease : this.#machine.coordinator.locks.holder(name, holder)?.lease;
-    // An unknown token may be that of a grant which is not applied yet.
-    if (lease === undefined) this.#mayBreak.add(name);
-    else this.#mayLeave.set(name, (this.#mayLeave.get(name) ?? new Set<string>()).add(lease));
+    const { locks } = this.#machine.coordinator;
+    const lease = 'lease' in holder ? holder.lease : locks.holder(name, holder)?.lease;
+    if (lease !== undefined) this.#mayLeave.set(name, (this.#mayLeave.get(name) ?? new Set<string>()).add(lease));
+    // A larger token may be that of a grant which is not applied yet.
+    else if ('token' in holder && holder.token > locks.token(name)) this.#mayBreak.add(name);
   }
 
   /** The lease still holds the lock, or waits for it, after the entries so far. */
@@ -105,10 +106,10 @@ export class Lookahead {
     return !this.#mayBreak.has(name) && this.#mayLeave.get(name)?.has(lease) !== true;
   }
 
-  /** The lease, which exists now, still exists after the entries so far. */
-  #lasts(id: string): boolean {
+  /** The lease exists now, and still exists after the entries so far. */
+  lasts(id: string): boolean {
     const { leases, locks, shards } = this.#machine.coordinator;
-    if (this.#mayEnd.has(id) || shards.table.spaceOf(Number(id)) !== undefined) return false;
+    if (!leases.has(id) || this.#mayEnd.has(id) || shards.table.spaceOf(Number(id)) !== undefined) return false;
     if (!leases.recordOf(id)!.ofLock) return true;
     // A lease that was created for a lock ends with its last lock, and a barrier can open any time.
     return locks.namesOf(id).some((name) => this.#keeps(name, id) && locks.kindOf(name) !== 'barrier');

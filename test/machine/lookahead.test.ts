@@ -62,6 +62,7 @@ test('the ends of other leases and locks delay no renewal', () => {
   const next = lookaheadOf(driver);
   next(put('key'));
   next({ type: 'lockRelease', name: 'a', kind: 'lock', holder: { token: holder.token } });
+  next({ type: 'lockRelease', name: 'a', kind: 'lock', holder: { token: holder.token - 1 } });
   next({ type: 'leaseRevoke', lease: other.lease });
   expect(next({ type: 'leaseRenew', leases: [waiter.lease, '404'] })).toMatchObject({ ttlMs: [5000, null] });
   expect(next({ type: 'leaseRenew', leases: [holder.lease] })).toBeNull();

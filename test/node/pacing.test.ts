@@ -41,16 +41,19 @@ describe('an entry that takes longer than an election timeout', () => {
   ] as const)('costs neither the leader nor a lock whose holder renews it at %s', async (_, at) => {
     const { cluster, members } = await start({ stepWork: 1, sliceMs: 100 });
     const [leader] = members;
-    const { leases, locks } = members[at].node;
+    const { leases, locks, shards } = members[at].node;
     const { term } = leader.node.head();
     const lease = await cluster.run(leases.grant({ ttlMs: 1000 }));
     const { token } = await cluster.run(locks.acquire('held', { ttlMs: 1000 }));
+    // The renewal of this lease is not answered early, and must not hold back the others.
+    const instance = await cluster.run(shards.join('space', { name: 'i', shards: 64 }));
     await cluster.run(locks.get('held'));
     const startedAt = cluster.now;
     const deletion = leader.node.deleteRange({ prefix: 'k/' }, LONG);
     await untilApplying(leader);
     const soon = { timeoutMs: 300 };
     while (members.some((member) => world.replicaOf(member).machine.isApplying)) {
+      leases.renew(instance.lease, soon).catch(() => undefined);
       const renewals = [leases.renew(lease.id, soon), locks.renew('held', { token }, soon)];
       expect(await cluster.run(Promise.all(renewals))).toMatchObject([{ ttlMs: 1000 }, { ttlMs: 1000 }]);
       await cluster.advance(200);

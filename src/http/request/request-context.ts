@@ -306,7 +306,7 @@ export class RequestContext implements BodyReader, Applicant {
       if (this.#connection.reading === this) this.#connection.reading = null;
       const budget = budgetOf(this.server.node);
       if (budget.takesAtOnce(this.#receivedBytes)) handOver();
-      else this.settle(budget.turn(this.#receivedBytes), handOver);
+      else this.settle(budget.turn(this.#receivedBytes, { timeoutMs: this.maxWaitMs }), handOver);
     };
     const handOver = (): void => {
       if (this.#done) return;

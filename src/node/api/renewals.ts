@@ -1,4 +1,5 @@
 /** Batches the lease renewals of one node: one command renews all leases of a turn. */
+import { Lookahead } from '../../machine/lookahead.ts';
 import { typed, type RequestHandler } from './request-handler.ts';
 import { TurnBatch } from './turn-batch.ts';
 
@@ -6,22 +7,15 @@ const MAX_BATCH = 4096;
 const MAX_WAITING = 65_536;
 
 export class Renewals {
+  readonly #calls: RequestHandler;
   readonly #batch: TurnBatch<string, number | null>;
+  /** During a long entry: leases that would keep their whole command from an early answer. */
+  readonly #doubtful: TurnBatch<string, number | null>;
 
   constructor(calls: RequestHandler) {
-    this.#batch = new TurnBatch({
-      env: calls.env,
-      what: 'renewals',
-      maxBatch: MAX_BATCH,
-      maxWaiting: MAX_WAITING,
-      propose: async (ids, timeoutMs) => {
-        // Several callers that renew the same lease share one renewal.
-        const leases = [...new Set(ids)];
-        const { ttlMs } = typed(await calls.propose({ type: 'leaseRenew', leases }, { timeoutMs }), 'renewed');
-        const byLease = new Map(leases.map((id, at) => [id, ttlMs[at] ?? null]));
-        return ids.map((id) => byLease.get(id) ?? null);
-      },
-    });
+    this.#calls = calls;
+    this.#batch = batchOf(calls);
+    this.#doubtful = batchOf(calls);
   }
 
   /**
@@ -29,6 +23,24 @@ export class Renewals {
    * proposed write.
    */
   renew(id: string, timeoutMs: number): Promise<number | null> {
-    return this.#batch.add(id, timeoutMs);
+    const { machine } = this.#calls;
+    const isDoubtful = machine.isApplying && !new Lookahead(machine).lasts(id);
+    return (isDoubtful ? this.#doubtful : this.#batch).add(id, timeoutMs);
   }
+}
+
+function batchOf(calls: RequestHandler): TurnBatch<string, number | null> {
+  return new TurnBatch({
+    env: calls.env,
+    what: 'renewals',
+    maxBatch: MAX_BATCH,
+    maxWaiting: MAX_WAITING,
+    propose: async (ids, timeoutMs) => {
+      // Several callers that renew the same lease share one renewal.
+      const leases = [...new Set(ids)];
+      const { ttlMs } = typed(await calls.propose({ type: 'leaseRenew', leases }, { timeoutMs }), 'renewed');
+      const byLease = new Map(leases.map((id, at) => [id, ttlMs[at] ?? null]));
+      return ids.map((id) => byLease.get(id) ?? null);
+    },
+  });
 }

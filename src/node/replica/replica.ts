@@ -631,9 +631,7 @@ export class Replica {
   }
 
   #load(index: number): void {
-    // The budget closes with the node, which then has no use for the state.
-    const turn = (): Promise<void> => this.budget.sharedTurn().catch(() => undefined);
-    loadMachine(this.#store, this.#options.slicing?.stepWork, turn)
+    loadMachine(this.#store, this.#options.slicing?.stepWork, () => this.budget.sharedTurn())
       .then((machine) => {
         if (this.#closed) return;
         invariant(machine.appliedIndex === index, 'the state of a snapshot is not at its index');
@@ -646,7 +644,10 @@ export class Replica {
         this.#options.configurationChanged();
         this.#options.wake();
       })
-      .catch((error: unknown) => this.#options.failed(error));
+      .catch((error: unknown) => {
+        // The budget closes with the node, which then has no use for the state.
+        if (!KvorumError.is(error, 'ERR_CLOSED')) this.#options.failed(error);
+      });
   }
 
   #guard(action: () => void): void {

@@ -73,8 +73,8 @@ export const replica = inArea('replica', [
     name: 'renewal-confirmed-behind-its-end',
     file: 'src/machine/lookahead.ts',
     about: 'A renewal is answered early only if no waiting entry may end its lease.',
-    find: 'if (this.#mayEnd.has(id) || shards',
-    replace: 'if (shards',
+    find: ' || this.#mayEnd.has(id)',
+    replace: '',
   },
   {
     name: 'entry-applied-within-a-read',
