@@ -34,14 +34,23 @@ export interface ApiGate {
   /** Tokens with full access; null if the server admits callers without a token. */
   readonly httpTokens: { has(token: string): boolean } | null;
   readonly timing: GateTiming;
+  /** Time at which the server was created, by the monotonic clock. */
+  readonly startedAt: number;
   /** Limits the target and the headers of a request. */
   readonly maxHeaderBytes: number;
-  /** Passes a request of HTTP/2 to the HTTP server. `socket`: the connection of the stream. */
-  serveStream(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, socket: Socket): void;
+  /** Passes a request of HTTP/2 to the HTTP server. */
+  serveStream(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, carrier: Carrier): void;
   /** Registers a route, which gets its own series in the metrics. */
   route(rules: GateRules): GateRoute;
   /** Returns the CORS headers of an answer as a flat list of names and values. */
   corsHeaders(request: IncomingMessage): readonly string[];
+}
+
+/** Connection of HTTP/2 that a stream belongs to. */
+export interface Carrier {
+  readonly socket: Socket;
+  /** Notes that the client is alive: it has sent something, or has read after a lag. */
+  touch(): void;
 }
 
 /** Time limits of the HTTP server, in milliseconds. */

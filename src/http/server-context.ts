@@ -121,6 +121,7 @@ export class ServerContext {
   readonly listeners = new Map<'http' | 'https', boolean>();
   /** Error that has stopped the node, null while it runs. */
   failure: Error | null = null;
+  readonly startedAt = performance.now();
   readonly documents: Documents;
   readonly httpTokens: BearerTokens | null;
   readonly #refusals: RefusalLog | null;

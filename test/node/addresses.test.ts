@@ -173,10 +173,10 @@ test.each<[string, NonNullable<NodeOptions['http']>, secureUrl: string | null, t
   ['the address of HTTPS', { tls: tlsAt('10.0.0.2') }, 'https://10.0.0.2:7143', 'https://10.0.0.2:7143'],
   ['the host of peers for a wildcard', { tls: tlsAt('0.0.0.0') }, 'https://127.0.0.1:7143', 'https://10.0.0.1:7143'],
   [
-    'the advertised host for a wildcard',
+    'no host of a plain proxy',
     { tls: tlsAt('0.0.0.0'), advertise: 'http://n1.test' },
     'https://127.0.0.1:7143',
-    'https://n1.test:7143',
+    'https://10.0.0.1:7143',
   ],
   ['an advertised proxy with TLS', { advertise: 'https://n1.test' }, null, 'https://n1.test'],
   ['no loopback address', { tls: tlsAt('127.0.0.1') }, 'https://127.0.0.1:7143', ''],

@@ -9,8 +9,8 @@ import type { WatchCall } from './watch-responses.ts';
 import { NO_WATCH, WatchSender } from './watch-sender.ts';
 
 const SMALLEST_KEY = Uint8Array.of(0);
-/** Errors that refuse one watch for good. After others, the client resumes the stream. */
-const REFUSALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED', 'ERR_TOO_LARGE'];
+/** Errors that refuse one watch, unless a new login may help. */
+const DENIALS = ['ERR_FORBIDDEN', 'ERR_UNAUTHENTICATED'];
 /** At the limit on watches, the end of the stream would cost the client its other watches too. */
 const LIMITS = ['ERR_OVERLOADED', 'ERR_RATE_LIMITED'];
 
@@ -53,16 +53,20 @@ class WatchRequests {
     if (request.watchId !== 0n && sender.has(request.watchId)) {
       return this.#refuse('mvcc: duplicate watch ID provided on the WatchStream');
     }
-    let refusals = REFUSALS;
+    let isOpened = false;
     try {
       const opened = await openWatch(this.#call, range, request);
-      refusals = LIMITS;
+      isOpened = true;
       sender.add(request.watchId === 0n ? this.#freeId() : request.watchId, request, opened);
     } catch (error) {
-      if (!KvorumError.is(error) || !refusals.includes(error.code)) throw error;
-      if (refusals === REFUSALS && this.#call.isLoginOutdated) throw error;
+      // A passing state ends the stream instead, and the client resumes it.
+      if (!KvorumError.is(error) || !(isOpened ? LIMITS.includes(error.code) : this.#isFinal(error))) throw error;
       this.#refuse(cancelReasonOf(error, this.#call));
     }
+  }
+
+  #isFinal({ code }: KvorumError): boolean {
+    return code === 'ERR_TOO_LARGE' || (DENIALS.includes(code) && !this.#call.isLoginOutdated);
   }
 
   #freeId(): bigint {

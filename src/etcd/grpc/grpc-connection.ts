@@ -190,7 +190,7 @@ export class GrpcConnection implements CallConnection, Supervised {
     if (headers[':method'] !== 'POST' || !isGrpcType(headers['content-type'])) {
       // A proxy sends the requests of many clients on one connection, and some of them last.
       this.holdLasting(stream);
-      this.server.gate.serveStream(stream, headers, this.socket);
+      this.server.gate.serveStream(stream, headers, this);
       return;
     }
     const path = headers[':path'] ?? '';

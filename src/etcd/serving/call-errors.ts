@@ -3,7 +3,8 @@
  *
  * A passing state never ends a watch or a lease. Clients resume them only after UNAVAILABLE. The Go
  * client logs in for each stream, and gives the stream up if that login fails with a text of etcd.
- * So streams and logins get UNAVAILABLE with a text of Kvorum.
+ * So streams and logins get UNAVAILABLE with a text of Kvorum. Only a stream with `hasleader` gets
+ * etcd's `no leader`, which it has asked for.
  */
 import type { Caller, NodeAccess } from '../../api/access.ts';
 import { KvorumError } from '../../errors.ts';
@@ -39,6 +40,10 @@ export class MalformedRequest extends EtcdError {}
 
 export function deadlineExceeded(): EtcdError {
   return new EtcdError('DEADLINE_EXCEEDED', 'context deadline exceeded');
+}
+
+export function notStarted(): KvorumError {
+  return new KvorumError('ERR_NO_LEADER', 'this node has known no leader since its start');
 }
 
 /**

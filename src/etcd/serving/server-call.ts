@@ -20,6 +20,7 @@ import {
   deadlineExceeded,
   isLoginOutdated,
   metricStatusOf,
+  notStarted,
   STATUS_HUNG_UP,
   streamTokenEnded,
 } from './call-errors.ts';
@@ -290,7 +291,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     } else if (now - (this.#readingSince ?? now) > requestTimeoutMs) {
       this.fail(new KvorumError('ERR_REQUEST_TIMEOUT', 'the request did not arrive in time'));
     } else if (this.endpoint.kind !== 'unary' && this.server.isLeaderLost && this.#needsLeader) {
-      this.fail(this.server.hasStarted() ? etcdError('noLeader') : notStarted());
+      this.fail(this.server.noLeader());
     } else if (this.endpoint.kind !== 'unary' && now - this.#tokenCheckedAt > tokenCheckMs) {
       this.#tokenCheckedAt = now;
       if (!this.#pass.isAdmitted()) this.fail(streamTokenEnded());
@@ -394,11 +395,11 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     if (this.#hasToken && caller?.tokenId === null) {
       throw new KvorumError('ERR_UNAUTHENTICATED', 'this call has an unknown token');
     }
-    if (!this.#needsLeader || !this.server.hasStarted() || this.server.hasLeader()) return;
+    if (!this.#needsLeader || this.server.isStarting() || this.server.hasLeader()) return;
     // Go's client ends its watches for good at this error, and resumes them during an election. So
     // a new stream gets as much time as an open one, and the login before it passes.
     const isRefused = this.endpoint.kind === 'unary' ? !this.endpoint.isResumed : this.server.isLeaderLost;
-    if (isRefused) throw etcdError('noLeader');
+    if (isRefused) throw this.server.noLeader();
   }
 
   /** Clients open a stream again, but do not repeat a write. So other calls wait for the start. */
@@ -523,7 +524,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     this.#isRunning = true;
     try {
       const attempt = PATIENT.has(name) ? () => this.#runPatiently(run) : run;
-      const isStarting = this.endpoint.kind === 'unary' && (this.#isEarly || !this.server.hasStarted());
+      const isStarting = this.endpoint.kind === 'unary' && (this.#isEarly || this.server.isStarting());
       this.#answerWith(isStarting ? this.#runAtStart(attempt) : attempt());
     } catch (error) {
       if (this.#endHandler()) this.fail(error);
@@ -552,16 +553,13 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   /** Holds a call until the starting node can serve it. Without a leader, it has no effect. */
   async #runAtStart(run: () => Promise<object | undefined>): Promise<object | undefined> {
     const { server } = this;
-    const until = this.#endOfWait();
     const waitFor = async (isMet: () => boolean): Promise<void> => {
-      while (!isMet()) {
-        if (this.#isEnded || server.isClosing || performance.now() >= until) throw notStarted();
-        await server.pause();
-      }
+      while (!isMet() && server.isStarting() && !this.signal.aborted) await server.pause();
       this.signal.throwIfAborted();
     };
     if (this.#isEarly) {
       await waitFor(() => server.hasJoined());
+      if (!server.hasJoined() && this.#hasToken) throw notStarted();
       this.#pass.checkCallerAgain();
       this.#admit();
     }
@@ -569,8 +567,9 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
       return await run();
     } catch (error) {
       if (!KvorumError.is(error, 'ERR_NO_LEADER') || server.hasStarted()) throw error;
+      await waitFor(() => server.hasStarted());
+      if (!server.hasStarted()) throw error;
     }
-    await waitFor(() => server.hasStarted());
     return await run();
   }
 
@@ -630,8 +629,4 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     this.#queue?.end();
     this.#onDrain();
   }
-}
-
-function notStarted(): KvorumError {
-  return new KvorumError('ERR_NO_LEADER', 'this node has known no leader since its start');
 }

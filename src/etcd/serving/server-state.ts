@@ -5,13 +5,17 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { ApiGate, GateRoute } from '../../api/api-gate.ts';
 import { replicaStatusOf } from '../../api/replica-status.ts';
 import { budgetOf, type Budget } from '../../budget.ts';
+import { etcdError } from '../errors.ts';
 import type { Handlers, Service } from '../handler.ts';
 import type { Message } from '../messages.ts';
 import type { MethodName, MethodSpec } from '../methods.ts';
+import { notStarted } from './call-errors.ts';
 
 export interface ServerOptions {
   readonly services: readonly Service[];
   readonly electionTimeoutMs: number;
+  /** Time after the start of the server until which calls wait for a leader. Default 15 s. */
+  readonly startMs?: number | undefined;
   /** Silence after which a connection gets a PING. Default 2 min. */
   readonly pingAfterMs?: number | undefined;
   /** Time for the answer to a PING. Default 20 s. */
@@ -51,6 +55,8 @@ const AFTER_EXPIRY: ReadonlySet<MethodName> = new Set(['LeaseKeepAlive', 'Member
 /** Streams with `hasleader` end after this many election time-outs without a leader. */
 const LEADERLESS_ELECTIONS = 3;
 
+/** Limits the wait for the start. A member that is cut off must soon send its clients to others. */
+const START_MS = 15_000;
 /** Interval at which waiting calls look whether the node has started. */
 const START_POLL_MS = 50;
 
@@ -67,7 +73,7 @@ export class ServerState {
   readonly handlers: Handlers;
   /** The node has known no leader for several election time-outs. */
   isLeaderLost = false;
-  isClosing = false;
+  #isClosing = false;
   readonly #supervised = new Set<Supervised>();
   readonly #maxRequestBytes: number;
   readonly #memberId: bigint;
@@ -136,9 +142,23 @@ export class ServerState {
     return (this.#hasStarted ||= replicaStatusOf(this.gate.node)?.hasHadLeader ?? this.hasJoined());
   }
 
+  /** True while calls may wait for the start. */
+  isStarting(): boolean {
+    return (
+      !this.hasStarted() &&
+      !this.#isClosing &&
+      performance.now() < this.gate.startedAt + (this.options.startMs ?? START_MS)
+    );
+  }
+
   /** Resolves when the calls that wait for the start should look again. They share one timer. */
   pause(): Promise<void> {
     return (this.#pause ??= sleep(START_POLL_MS).then(() => void (this.#pause = null)));
+  }
+
+  /** Returns the error for `hasleader`. It is final only if this node has lost a leader. */
+  noLeader(): Error {
+    return this.hasStarted() ? etcdError('noLeader') : notStarted();
   }
 
   /** Checks the time limits of `item` until `forget`. One timer serves all calls. */
@@ -153,7 +173,7 @@ export class ServerState {
   }
 
   stopAccepting(): void {
-    this.isClosing = true;
+    this.#isClosing = true;
     for (const item of this.#supervised) item.stopAccepting();
   }
 

@@ -50,6 +50,7 @@ export function createGate(context: ServerContext, serveStream: ApiGate['serveSt
       checkMs: options.timeoutCheckMs ?? 1000,
     },
     maxHeaderBytes: maxHeaderBytes(node.limits),
+    startedAt: context.startedAt,
     serveStream,
     route: (rules) => {
       const route = routeOf(context, rules, { streams: rules.isUnlimited ? renewing : taking, waiters, watches });

@@ -10,6 +10,7 @@ import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'nod
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 
+import type { Carrier } from '../../api/api-gate.ts';
 import { connectionOf } from '../connection.ts';
 
 const END_OF_HEAD = '\r\n\r\n';
@@ -21,14 +22,16 @@ export class StreamSocket extends Duplex {
   readonly remoteAddress: string | undefined;
   readonly encrypted: boolean;
   readonly #stream: ServerHttp2Stream;
+  readonly #carrier: Carrier;
 
-  /** `carrier`: socket of the stream's connection. Node.js lets no header have a line break. */
-  constructor(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, carrier: Socket) {
+  /** Node.js lets no header of HTTP/2 have a line break. */
+  constructor(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, carrier: Carrier) {
     super();
-    this.remoteAddress = carrier.remoteAddress;
-    this.encrypted = 'encrypted' in carrier;
+    this.remoteAddress = carrier.socket.remoteAddress;
+    this.encrypted = 'encrypted' in carrier.socket;
+    this.#carrier = carrier;
     this.#stream = stream;
-    const shared = connectionOf(carrier);
+    const shared = connectionOf(carrier.socket);
     connectionOf(this.asSocket()).certified = shared.certified;
     shared.calls++;
     shared.wasUsed = true;
@@ -69,8 +72,14 @@ export class StreamSocket extends Duplex {
     if (!stream.headersSent) parts[0] = this.#respond(parts[0]!);
     // A response such as 304 ends with its head.
     if (stream.writableEnded) return done();
+    const last = parts.pop()!;
     stream.cork();
-    for (const [at, part] of parts.entries()) stream.write(part, at === parts.length - 1 ? () => done() : undefined);
+    for (const part of parts) stream.write(part);
+    const hasRoom = stream.write(last, () => {
+      // On a slow link, a PING waits behind the response for longer than its time limit.
+      if (!hasRoom) this.#carrier.touch();
+      done();
+    });
     stream.uncork();
   }
 

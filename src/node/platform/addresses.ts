@@ -104,8 +104,7 @@ export class NodeAddresses {
     const { advertise, tls } = this.#options.http ?? {};
     if (advertise?.startsWith('https://') === true) return advertise;
     if (secureUrl === null) return '';
-    const host = advertise === undefined ? parseAddress(this.advertised).host : new URL(advertise).hostname;
-    return urlForOthers(secureUrl, tls?.host, host);
+    return urlForOthers(secureUrl, tls?.host, parseAddress(this.advertised).host);
   }
 
   get #listen(): string {

@@ -7,11 +7,16 @@ import { freePorts } from '../../processes/ports.ts';
 import { send, type Trial } from './trial.ts';
 
 export async function checkVault(trial: Trial, program: string): Promise<string> {
+  // Vault replaces its endpoints by these URLs.
+  const secureUrls = trial.secureAddresses.map((each) => `https://${each}`);
+  const { members } = await send('POST', `${secureUrls[0]}/v3/cluster/member/list`);
+  const listed = (members as { clientURLs: string[] }[]).flatMap(({ clientURLs }) => clientURLs);
+  assert.deepEqual(listed.toSorted(), secureUrls.toSorted());
   const ports = await freePorts(4);
   const servers = [0, 2].map((at) => {
     const [address, clusterAddress] = [`127.0.0.1:${ports[at]}`, `127.0.0.1:${ports[at + 1]}`];
     const etcd = {
-      address: trial.secureAddresses.map((each) => `https://${each}`).join(','),
+      address: secureUrls.join(','),
       ...{ tls_ca_file: trial.authority.certFile, ha_enabled: 'true' },
     };
     const config = {

@@ -8,7 +8,7 @@ import { FakeNode } from '../../http/fake-node.ts';
 import { eventually } from '../../http/wire.ts';
 import { enableAuth, logIn, must, SECRET, serveNode } from '../auth/served-node.ts';
 import { frame, frameHead } from './frames.ts';
-import { serveEtcd } from './served.ts';
+import { guestOf, serveEtcd } from './served.ts';
 
 const OK = { status: 0, message: '' };
 const RESUMED = { status: 14, message: expect.stringMatching(/^kvorum: /u) };
@@ -93,6 +93,19 @@ test('a member that never had a leader answers what needs none, and sends stream
   expect(await open('LeaseKeepAlive', HAS_LEADER).outcome).toEqual(RESUMED);
   server.stopAccepting();
   expect(await held).toEqual({ status: 14, message: 'etcdserver: no leader' });
+});
+
+test('a member that stays without a leader soon stops holding calls, and still ends no watch', async () => {
+  const { node, join } = startingNode();
+  const Put = (): never => {
+    throw new KvorumError('ERR_NO_LEADER', 'planted');
+  };
+  const { call, open } = await serveEtcd({}, { guest: guestOf({ Put }, { startMs: 300 }) }, node);
+  const noLeader = { status: 14, message: 'etcdserver: no leader' };
+  expect(await call('Put', PUT, { token: 'kva1.app' })).toEqual(noLeader);
+  join();
+  expect([await call('Put', PUT), await call('Range', PUT, HAS_LEADER)]).toEqual([noLeader, noLeader]);
+  expect(await open('LeaseKeepAlive', HAS_LEADER).outcome).toEqual(RESUMED);
 });
 
 test('600 logins at once from one address all succeed', async () => {
