@@ -14,6 +14,7 @@ import { flag, text } from '../parse.ts';
 import { lookUpRun } from './kit-run.ts';
 import { cancel, restart, retry, settle } from './kit-repair.ts';
 import { continueHeld, exportJournals, runs } from './kit-runs.ts';
+import { sendToRun, startFlow } from './kit-send.ts';
 import { reset } from './kit-reset.ts';
 import { set, settings } from './kit-settings.ts';
 
@@ -282,6 +283,7 @@ export const kit: CommandGroup = {
     drop,
     runs,
     lookUpRun,
+    ...[startFlow, sendToRun],
     ...[cancel, retry, settle, restart],
     continueHeld,
     exportJournals,

@@ -26,6 +26,7 @@ export type {
   FlowOptions,
   Run,
   RunArguments,
+  SendOptions,
   SleepOptions,
   StepAttempt,
   StepChanges,

@@ -11,6 +11,9 @@ import { KvorumError } from '../errors.ts';
  */
 export const SHARDS = 256;
 
+/** Ends the name of the shard space of a service's standbys. Its permissions cover that. */
+export const STANDBY_SPACE = '.standby';
+
 /** Longest name, id or key in bytes. A key of the cluster contains up to four of them. */
 const MAX_PART_BYTES = 256;
 

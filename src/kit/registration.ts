@@ -3,11 +3,11 @@
  * together, and is made again when the instance has a new lease. Its status follows the health of
  * the database, so that callers avoid an instance whose work would fail.
  */
-import type { RegisterOptions, Registration, ShardInstance } from '../client/index.ts';
+import type { RegisterOptions, Registration } from '../client/index.ts';
 import { pause } from '../client/environment.ts';
 import { KvorumError } from '../errors.ts';
 import type { Readiness } from './health/readiness.ts';
-import type { KitContext } from './types.ts';
+import type { KitContext, KitInstance } from './types.ts';
 
 /** Interval at which a lost registration is tried again. */
 const RETRY_MS = 250;
@@ -24,7 +24,7 @@ export type RegistryEntry = Pick<RegisterOptions, 'address' | 'version' | 'weigh
 
 export class InstanceRegistration {
   readonly #context: KitContext;
-  readonly #instance: ShardInstance;
+  readonly #instance: KitInstance;
   readonly #entry: RegistryEntry;
   readonly #readiness: Pick<Readiness, 'databaseAnswer'>;
   readonly #closed = new AbortController();
@@ -35,7 +35,7 @@ export class InstanceRegistration {
 
   constructor(
     context: KitContext,
-    instance: ShardInstance,
+    instance: KitInstance,
     entry: RegistryEntry,
     readiness: Pick<Readiness, 'databaseAnswer'>,
   ) {

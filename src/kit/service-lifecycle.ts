@@ -1,5 +1,4 @@
 /** ServiceLifecycle starts and stops the parts of a service. No cell waits for another cell. */
-import type { ShardInstance } from '../client/index.ts';
 import { Backoff } from '../client/calls/backoff.ts';
 import { isTransient } from '../client/calls/retry.ts';
 import { sleep, within } from '../client/environment.ts';
@@ -11,13 +10,14 @@ import { HealthServer } from './health/health-server.ts';
 import { Readiness } from './health/readiness.ts';
 import { drainRequests } from './health/request-drain.ts';
 import type { RequestServer } from './health/request-drain.ts';
+import { startProducer } from './producer-start.ts';
 import { InstanceRegistration } from './registration.ts';
 import type { RegistryEntry } from './registration.ts';
 import type { ServiceConnection } from './service-connection.ts';
 import type { StartOptions } from './service-options.ts';
 import type { CellParts, ServiceParts } from './service-parts.ts';
 import type { ShardHostOptions } from './shard-host.ts';
-import type { KitErrorContext } from './types.ts';
+import type { KitErrorContext, KitInstance } from './types.ts';
 
 /** Time for which the other cells wait until the home cell has removed the address. */
 const DEREGISTRATION_MS = 1000;
@@ -68,15 +68,17 @@ export class ServiceLifecycle {
     return (this.#closing ??= this.#close(delayMs, server));
   }
 
-  async #start({ address, version, weight, healthPort, healthHost = '127.0.0.1' }: StartOptions): Promise<void> {
+  async #start(options: StartOptions): Promise<void> {
+    const { address, version, weight, producer = false, healthPort, healthHost = '127.0.0.1' } = options;
     const repeat: Repeat = (step) => this.#whenReachable(step);
     try {
       // First, so that the platform sees a live process while the instance waits for the cluster.
       if (healthPort !== undefined) await this.#serveHealth(healthHost, healthPort);
       await repeat(() => this.#connection.open());
-      if (this.#parts.cells.length === 1) await this.#startOnCluster({ address, version, weight }, repeat);
+      if (producer) await startProducer(this.#parts, repeat);
+      else if (this.#parts.cells.length === 1) await this.#startOnCluster({ address, version, weight }, repeat);
       else await this.#startOnCells({ address, version, weight });
-      this.#readiness.started();
+      this.#readiness.started(producer);
       this.#hasStarted = true;
     } catch (error) {
       await this.#stop();
@@ -136,7 +138,7 @@ export class ServiceLifecycle {
     this.#healthServer = await HealthServer.listen({ host, port, readiness, registry });
   }
 
-  async #register(instance: ShardInstance, entry: RegistryEntry, repeat: Repeat): Promise<void> {
+  async #register(instance: KitInstance, entry: RegistryEntry, repeat: Repeat): Promise<void> {
     const registration = new InstanceRegistration(this.#parts.home.context, instance, entry, this.#readiness);
     this.#parts.home.shards.onRenewal(() => registration.checkLease());
     await repeat(() => {

@@ -57,6 +57,11 @@ export interface ServiceOptions<Db = unknown> {
 }
 
 export interface StartOptions {
+  /**
+   * True: this process only gives work to the service, for example as a serverless function. It
+   * takes no shards, has no lease, and may end without `close`. It declares no flows and handlers.
+   */
+  readonly producer?: boolean | undefined;
   /** Address under which other services reach this instance: HOST:PORT. Default: not registered. */
   readonly address?: string | undefined;
   /** Version of the program, for example a commit hash. Controls the order in a rolling update. */
@@ -84,7 +89,7 @@ const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
   ...{ tracer: true, fetch: true, environment: true },
 };
 export const START_OPTIONS: OptionNames<StartOptions> = {
-  ...{ address: true, version: true, weight: true, healthPort: true, healthHost: true },
+  ...{ address: true, version: true, weight: true, healthPort: true, healthHost: true, producer: true },
 };
 
 /** Warns if the endpoints are probably missing: other processes would do the same work again. */

@@ -50,6 +50,8 @@ export interface CellParts {
   readonly flows: Flows;
   readonly subscriptions: Subscriptions;
   readonly shards: ShardHost;
+  /** Whether this instance has a flow or a handler. */
+  readonly hasWork: () => boolean;
   /** In the order of their starts. */
   readonly all: readonly ServicePart[];
 }
@@ -98,6 +100,7 @@ export class ServiceParts {
       ),
     );
     this.home = this.cells[0]!;
+    this.home.shards.onRenewal(() => this.settings.checkLease());
     if (contexts.length > 1) {
       mergeCellMetrics(
         this.registry,
@@ -184,7 +187,9 @@ export class ServiceParts {
     const caches = new Caches(context);
     const catalogue = new Catalogue(context, publishes);
     const all = [...first, caches, catalogue, outbox, ...(history === null ? [] : [history]), flows, subscriptions];
+    const hasWork = (): boolean => flows.hasFlows || catalogue.names.subscribed.length > 0;
     const shards = new ShardHost(context, all, {
+      hasWork,
       // The clocks of cells may differ. The first cell that answers decides.
       set: (reading) => {
         if (!this.cells.slice(0, index).some((cell) => cell.context.instance?.isAlive)) this.#clock.set(reading);
@@ -199,6 +204,7 @@ export class ServiceParts {
       flows,
       subscriptions,
       shards,
+      hasWork,
       all,
     };
   }

@@ -13,13 +13,14 @@ import type { RepairResult } from './flow/repair/repair-calls.ts';
 import { repairOwnRun } from './flow/repair/repair-options.ts';
 import type { CancelOptions, RepairOptions, RestartOptions, SettleOptions } from './flow/repair/repair-options.ts';
 import type { RepairAction } from './flow/repair/repair-request.ts';
-import type { ExecuteOptions, Flow, FlowFunction, FlowOptions, RunArguments } from './flow/types.ts';
+import type { ExecuteOptions, Flow, FlowFunction, FlowOptions, RunArguments, SendOptions } from './flow/types.ts';
 import { nameOfFlow } from './flow-name.ts';
 import { CLOSE_OPTIONS } from './health/request-drain.ts';
 import type { CloseOptions } from './health/request-drain.ts';
 import { checkPart } from './keys.ts';
 import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';
+import { checkProducer, workOfProducer } from './producer-start.ts';
 import { ServiceConnection } from './service-connection.ts';
 import { ServiceLifecycle } from './service-lifecycle.ts';
 import { checkServiceOptions, START_OPTIONS, warnOfOwnCluster } from './service-options.ts';
@@ -61,6 +62,7 @@ export class Service<Db = unknown> implements AsyncDisposable {
   readonly #options: ServiceOptions;
   readonly #parts: ServiceParts;
   readonly #lifecycle: ServiceLifecycle;
+  #isProducer = false;
 
   /** @internal Use `service`. */
   constructor(name: string, options: ServiceOptions) {
@@ -136,6 +138,9 @@ export class Service<Db = unknown> implements AsyncDisposable {
    * Declares a flow: a function that continues after a crash. It runs again from its start, and
    * finished steps return their stored results. Declare all flows before `start`.
    *
+   * In place of a name, it takes the contract of the flow, which producers share:
+   * `const checkout: Flow<Order, Receipt> = { name: 'checkout' }`.
+   *
    * @example
    * const checkout = orders.flow('checkout', async (run, order: Order) => {
    *   await run.step('charge', () => payments.post('/charges', order), {
@@ -149,15 +154,18 @@ export class Service<Db = unknown> implements AsyncDisposable {
    * orders.flow('report', async (run, time: string) => { … }, { cron: '0 3 * * *' });
    */
   flow<Input, Output>(
-    name: string,
+    contract: string | Flow<Input, Output>,
     work: FlowFunction<Input, Output, Db>,
     options: FlowOptions<Db> = {},
   ): Flow<Input, Awaited<Output>> {
     checkOptions('flow', options, FLOW_OPTIONS);
+    if (this.#isProducer) throw workOfProducer();
+    const name = typeof contract === 'object' && contract !== null ? nameOfFlow(contract, this.name) : contract;
     const [flow] = this.#parts.cells.map(({ flows }) =>
       flows.declare(name, work as FlowFunction<Input, Output>, options as FlowOptions),
     );
     this.#parts.settings.declareFlow(name);
+    for (const { shards } of this.#parts.cells) shards.workAdded();
     return flow as Flow<Input, Awaited<Output>>;
   }
 
@@ -187,10 +195,17 @@ export class Service<Db = unknown> implements AsyncDisposable {
    * asks for it; if the run has not started, for a day. Rejects with ERR_RUN_FINISHED.
    *
    * @example
-   * await orders.send(checkout, order.id, 'packed', { parcel: '4711' });
+   * await orders.send(checkout, order.id, 'packed', { parcel: '4711' }, { once: webhook.id });
    */
-  async send(flow: Flow<unknown, unknown>, id: string, message: string, data?: unknown): Promise<void> {
-    await this.#parts.cellOf(id).flows.send(nameOfFlow(flow, this.name), id, message, data);
+  async send(
+    flow: Flow<unknown, unknown>,
+    id: string,
+    message: string,
+    data?: unknown,
+    options: SendOptions = {},
+  ): Promise<void> {
+    checkOptions('send', options, { once: true });
+    await this.#parts.cellOf(id).flows.send(nameOfFlow(flow, this.name), id, message, data, options.once);
   }
 
   /**
@@ -258,10 +273,20 @@ export class Service<Db = unknown> implements AsyncDisposable {
    *
    * On cells, only the first start with a topic needs all cells. A later start joins a cell that
    * does not answer in the background.
+   *
+   * An instance without flows and handlers leaves the shards to the instances that have some.
    */
   start(options: StartOptions = {}): Promise<void> {
     checkOptions('start', options, START_OPTIONS);
     if (this.#lifecycle.hasBegun) throw new KvorumError('ERR_INVALID_ARGUMENT', 'the service was started before');
+    const { producer = false } = options;
+    if (typeof producer !== 'boolean') {
+      throw new KvorumError('ERR_INVALID_ARGUMENT', 'producer must be true or false', {
+        details: { option: 'producer' },
+      });
+    }
+    if (producer) checkProducer(this.#parts, this.#options, options);
+    this.#isProducer = producer;
     warnOfOwnCluster(this.name, this.#options);
     return this.#lifecycle.start(options);
   }
@@ -344,6 +369,7 @@ export class Service<Db = unknown> implements AsyncDisposable {
    */
   on<Output>(event: EventType<never, Output>, handler: EventHandler<Output, Db>, options: HandlerOptions = {}): void {
     checkOptions('on', options, HANDLER_OPTIONS);
+    if (this.#isProducer) throw workOfProducer();
     for (const { subscriptions, catalogue } of this.#parts.cells) {
       subscriptions.on(event, handler as EventHandler<Output>, options);
       catalogue.addSubscribed(event);

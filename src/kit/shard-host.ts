@@ -1,14 +1,31 @@
-/** Membership in the shard space of the service. Runs the parts of the service on each shard. */
+/**
+ * Membership in the shard space of the service. Runs the parts of the service on each shard.
+ *
+ * An instance without flows and handlers has shards only while no other kind of instance runs: the
+ * outbox still needs a relay then. Otherwise it is a standby, and has its lease and the time of the
+ * cluster from a space without work.
+ */
+import { MAX_SPACE_BYTES } from '../api/limits.ts';
 import type { EndOfShard, Shard, ShardInstance } from '../client/index.ts';
+import { Backoff } from '../client/calls/backoff.ts';
+import { isTransient } from '../client/calls/retry.ts';
+import { pause } from '../client/environment.ts';
+import { randomId } from '../client/random-id.ts';
+import { KvorumError } from '../errors.ts';
 import { cellShard } from './cells/cell-shard.ts';
-import { SHARDS } from './keys.ts';
+import { SHARDS, STANDBY_SPACE } from './keys.ts';
+import { instancesOf } from './names/known-names.ts';
 import type { ServiceClock } from './service-clock.ts';
-import type { KitContext, ServicePart, ShardWork } from './types.ts';
+import type { KitContext, KitInstance, ServicePart, ShardWork } from './types.ts';
 
 /** Time after which the shards of a killed instance get new owners. */
 export const LEASE_TTL = '5s';
 /** Longest time that running steps and handlers may take when a shard changes its owner. */
 const DRAIN_TIMEOUT = '10s';
+/** Begins the name of an instance that has started without flows and handlers. */
+const STANDBY_NAME = 'standby-';
+/** The smallest size of a space. These shards have no work. */
+const STANDBY_SHARDS = 16;
 
 export interface ShardHostOptions {
   /** Name of the instance. Default: random. */
@@ -18,53 +35,172 @@ export interface ShardHostOptions {
   readonly weight?: number | undefined;
 }
 
+/** The clock of the service, and whether the instance has a flow or a handler. */
+export interface ShardHostHooks extends Pick<ServiceClock, 'set'> {
+  hasWork(): boolean;
+}
+
+/** Place of the instance in the shard space of the service, or in its space for standbys. */
+interface Membership {
+  readonly instance: ShardInstance;
+  readonly isStandby: boolean;
+}
+
 export class ShardHost {
   readonly #context: KitContext;
   readonly #parts: readonly ServicePart[];
-  readonly #clock: Pick<ServiceClock, 'set'> | undefined;
-  #instance: ShardInstance | null = null;
-  #onRenewal: () => void = () => undefined;
+  readonly #hooks: ShardHostHooks | undefined;
+  readonly #closed = new AbortController();
+  readonly #onRenewal: (() => void)[] = [];
+  #membership: Membership | null = null;
+  #instance: KitInstance | null = null;
+  /** The shard space has an instance with flows or handlers. Known only to an instance without. */
+  #hasWorker = false;
+  #hasStoodBy = false;
+  /** Ends the wait of `#move`. */
+  #wake: () => void = () => undefined;
+  #running: Promise<unknown> = Promise.resolve();
 
-  /** `clock` gets the times of the cluster, the first before any shard. */
-  constructor(context: KitContext, parts: readonly ServicePart[], clock?: Pick<ServiceClock, 'set'>) {
-    this.#clock = clock;
+  /** `hooks.set` gets the times of the cluster, the first before any shard. */
+  constructor(context: KitContext, parts: readonly ServicePart[], hooks?: ShardHostHooks) {
+    this.#hooks = hooks;
     this.#context = context;
     this.#parts = parts;
   }
 
   /** Null before `join`. */
-  get instance(): ShardInstance | null {
+  get instance(): KitInstance | null {
     return this.#instance;
   }
 
-  /** Sets the function that is called at each join, and at each renewal of the lease. */
+  /** Adds a function that is called at each join, and at each renewal of the lease. */
   onRenewal(listener: () => void): void {
-    this.#onRenewal = listener;
+    this.#onRenewal.push(listener);
   }
 
-  async join(options: ShardHostOptions): Promise<ShardInstance> {
-    const { cell, client, service } = this.#context;
-    const inService = (shard: Shard): Shard => (cell === undefined ? shard : cellShard(shard, cell));
-    // Rejects if the space exists with another number of shards.
-    this.#instance = await client.shards(service).join({
-      ...options,
-      shards: SHARDS / (cell?.count ?? 1),
-      ttl: LEASE_TTL,
-      drainTimeout: DRAIN_TIMEOUT,
-      onAcquire: (shard) => this.#acquire(inService(shard)),
-      onClock: (reading) => {
-        this.#clock?.set(reading);
-        this.#onRenewal();
+  async join(given: ShardHostOptions): Promise<KitInstance> {
+    const { client, environment, service } = this.#context;
+    const mayStandBy =
+      this.#hooks?.hasWork() === false && Buffer.byteLength(service + STANDBY_SPACE) <= MAX_SPACE_BYTES;
+    const options = mayStandBy
+      ? { ...given, instance: STANDBY_NAME + (given.instance ?? randomId(environment)) }
+      : given;
+    if (mayStandBy) this.#hasWorker = hasWorker((await instancesOf(client, service)) ?? []);
+    await this.#enter(options);
+    const membership = (): Membership => this.#membership!;
+    const hasStoodBy = (): boolean => this.#hasStoodBy;
+    this.#instance = {
+      name: membership().instance.name,
+      get lease() {
+        return membership().instance.lease;
       },
-      onError: (error, { step, shard }) =>
-        this.#context.report(error, { part: shard === null ? step : `shard ${inService(shard).number}: ${step}` }),
-    });
+      get isAlive() {
+        return membership().instance.isAlive;
+      },
+      get signal() {
+        return membership().instance.signal;
+      },
+      get owned() {
+        return membership().isStandby ? [] : membership().instance.owned;
+      },
+      get hasStoodBy() {
+        return hasStoodBy();
+      },
+    };
+    if (mayStandBy) this.#running = Promise.all([this.#watchWorkers(), this.#move(options)]);
     return this.#instance;
+  }
+
+  /** A flow was declared, perhaps after the start. */
+  workAdded(): void {
+    this.#wake();
   }
 
   /** Hands over all shards. */
   async close(): Promise<void> {
-    await this.#instance?.close();
+    this.#closed.abort();
+    this.#wake();
+    await this.#running;
+    await this.#membership?.instance.close();
+  }
+
+  get #mustStandBy(): boolean {
+    return this.#hasWorker && !this.#hooks!.hasWork();
+  }
+
+  /** Joins the space in which the instance belongs now. */
+  async #enter(options: ShardHostOptions, signal?: AbortSignal): Promise<void> {
+    const { cell, client, service } = this.#context;
+    const isStandby = this.#mustStandBy;
+    const inService = (shard: Shard): Shard => (cell === undefined ? shard : cellShard(shard, cell));
+    // Rejects if the space exists with another number of shards.
+    const instance = await client.shards(isStandby ? service + STANDBY_SPACE : service).join({
+      ...options,
+      signal,
+      shards: isStandby ? STANDBY_SHARDS : SHARDS / (cell?.count ?? 1),
+      ttl: LEASE_TTL,
+      drainTimeout: DRAIN_TIMEOUT,
+      onAcquire: (shard) => (isStandby ? () => undefined : this.#acquire(inService(shard))),
+      onClock: (reading) => {
+        this.#hooks?.set(reading);
+        for (const listener of this.#onRenewal) listener();
+      },
+      onError: (error, { step, shard }) =>
+        this.#context.report(error, { part: shard === null ? step : `shard ${inService(shard).number}: ${step}` }),
+    });
+    this.#membership = { instance, isStandby };
+    this.#hasStoodBy ||= isStandby;
+  }
+
+  /** Never rejects. */
+  async #watchWorkers(): Promise<void> {
+    const { client, environment, service } = this.#context;
+    const { signal } = this.#closed;
+    const backoff = new Backoff(environment);
+    while (!signal.aborted) {
+      try {
+        for await (const { instances } of client.shards(service).watch({ signal })) {
+          this.#hasWorker = hasWorker(instances);
+          this.#wake();
+          backoff.reset();
+        }
+        // The client of the service was closed.
+        return;
+      } catch (error) {
+        if (this.#membership!.instance.signal.aborted) return;
+        this.#report(error);
+      }
+      await pause(environment, backoff.next(), signal);
+    }
+  }
+
+  /** Moves the instance between the two spaces as workers come and go. Never rejects. */
+  async #move(options: ShardHostOptions): Promise<void> {
+    const { environment } = this.#context;
+    const { signal } = this.#closed;
+    const backoff = new Backoff(environment);
+    while (!signal.aborted && !this.#membership!.instance.signal.aborted) {
+      const { instance, isStandby } = this.#membership!;
+      if (isStandby === this.#mustStandBy) {
+        await new Promise<void>((resolve) => (this.#wake = resolve));
+        continue;
+      }
+      try {
+        // First, so that the registration and the settings always have a lease.
+        await this.#enter(options, signal);
+        for (const listener of this.#onRenewal) listener();
+        await instance.close();
+        backoff.reset();
+      } catch (error) {
+        this.#report(error);
+        await pause(environment, backoff.next(), signal);
+      }
+    }
+  }
+
+  #report(error: unknown): void {
+    const isExpected = this.#closed.signal.aborted || (KvorumError.is(error) && isTransient(error));
+    if (!isExpected) this.#context.report(error, { part: 'standby' });
   }
 
   async #acquire(shard: Shard): Promise<EndOfShard> {
@@ -82,4 +218,9 @@ export class ShardHost {
     }
     return end;
   }
+}
+
+/** Instances of earlier releases count as workers. */
+function hasWorker(instances: readonly { readonly name: string }[]): boolean {
+  return instances.some(({ name }) => !name.startsWith(STANDBY_NAME));
 }

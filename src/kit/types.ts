@@ -38,6 +38,12 @@ export interface KitCell extends CellPlace {
   contextOf(key: string): KitContext;
 }
 
+/** This instance in the cluster. Its lease changes when it begins or ends to stand by. */
+export interface KitInstance extends Pick<ShardInstance, 'name' | 'lease' | 'isAlive' | 'owned' | 'signal'> {
+  /** The instance has left the shards to others, since it has no flows and handlers. */
+  readonly hasStoodBy?: boolean;
+}
+
 /**
  * Context that the parts of a service share. On cells, each cell has a context and parts of its
  * own. So no transaction, lease or revision spans two cells, and no queue waits for another cell.
@@ -53,8 +59,8 @@ export interface KitContext {
   readonly client: Client;
   /** Absent for a service on one cluster. */
   readonly cell?: KitCell | undefined;
-  /** This instance in the shard space. Null before it has joined. */
-  readonly instance: ShardInstance | null;
+  /** This instance in the shard space. Null before it has joined, and in a producer. */
+  readonly instance: KitInstance | null;
   readonly metrics: KitMetrics;
   /**
    * Resolves with an error if only some of the services of a topic run on cells, so that the relay
@@ -64,6 +70,9 @@ export interface KitContext {
   /** Reports an error that no caller waits for: `onError` of the service. */
   report(error: unknown, context: KitErrorContext): void;
 }
+
+/** Part of the context that a start or a message needs. The command line has no more. */
+export type RequestContext = Pick<KitContext, 'client' | 'keys' | 'environment' | 'instance'>;
 
 /** Part of a service, for example its flows. Works from `start` to `stop`. */
 export interface ServicePart {

@@ -6,6 +6,7 @@ import { declaredFlow } from '../flow-name.ts';
 import { lossText } from '../json.ts';
 import { currentStep } from '../calls/open-requests.ts';
 import { checkPart, shardOf } from '../keys.ts';
+import { instancesOf, unlessForbidden } from '../names/known-names.ts';
 import { checkOptions } from '../options.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
@@ -17,7 +18,7 @@ import { JournalMemory } from './journal-memory.ts';
 import { readRun } from './record/read-run.ts';
 import type { RunDescription } from './record/run-description.ts';
 import type { RunHistory } from './record/run-history.ts';
-import { findRun, sendMessage, startRun } from './requests.ts';
+import { findRun, idOfMessage, sendMessage, startRun } from './requests.ts';
 import type { FoundRun, RunStart } from './requests.ts';
 import { followCancel } from './repair/child-cancel.ts';
 import { ResultLease } from './result-lease.ts';
@@ -134,8 +135,6 @@ export class Flows implements ServicePart {
     this.#context.environment.after(0, () => {
       this.#isJoining = false;
       for (const runs of this.#shards.values()) void runs.scan();
-      // Reports its errors, and repeats the attempt.
-      this.#timers.start().catch(() => undefined);
     });
   }
 
@@ -187,14 +186,18 @@ export class Flows implements ServicePart {
     await this.#start({ flow, id, input: asJson('input', input) });
   }
 
-  async send(flow: string, id: string, message: string, data: unknown): Promise<void> {
-    await sendMessage(this.#context, { flow, id, message, data });
+  async send(flow: string, id: string, message: string, data: unknown, once?: string): Promise<void> {
+    await sendMessage(this.#context, { flow, id, message, data }, idOfMessage(message, once));
   }
 
   /** Resolves with null if neither the cluster nor the database has the run. */
   async describe(flow: string, id: string): Promise<RunDescription | null> {
     const { client, service } = this.#context;
-    return (await readRun(client, { service, flow, id })) ?? (await this.#history?.find({ flow, id })) ?? null;
+    const run = (await readRun(client, { service, flow, id })) ?? (await this.#history?.find({ flow, id })) ?? null;
+    if (run?.state !== 'running' || run.reason !== null || this.#context.instance !== null) return run;
+    // Only a producer can see a service without any instance.
+    const count = await unlessForbidden(instancesOf(client, service).then((instances) => instances?.length ?? 0));
+    return count === 0 ? { ...run, reason: `no instance of ${service} is running` } : run;
   }
 
   /** Like `startRun`. Rejects with ERR_OVERLOADED if there are too many unfinished runs. */
@@ -218,15 +221,20 @@ export class Flows implements ServicePart {
     this.#version = version;
     this.#isStarted = true;
     const { client, keys } = this.#context;
+    // Before the first shard: a timer that is written after the shard was read arrives here. Also
+    // without flows, so that a run that another process starts is held with a reason.
+    await this.#timers.start();
     if (this.#flows.size === 0) {
       this.#hasLeftRuns = (await client.keys({ prefix: keys.allRuns, limit: 1 })).entries.length > 0;
     }
-    // Before the first shard: a timer that is written after the shard was read arrives here.
-    if (this.#mayHaveRuns) await this.#timers.start();
+  }
+
+  get hasFlows(): boolean {
+    return this.#flows.size > 0;
   }
 
   get #mayHaveRuns(): boolean {
-    return this.#flows.size > 0 || this.#hasLeftRuns;
+    return this.hasFlows || this.#hasLeftRuns || this.#timers.mayHaveTimers;
   }
 
   async acquire(shard: Shard): Promise<ShardWork> {

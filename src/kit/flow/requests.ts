@@ -1,4 +1,6 @@
 /** Starts runs and sends messages, from any process. The owner of the shard does the rest. */
+import { createHash } from 'node:crypto';
+
 import { exists, get, missing } from '../../client/index.ts';
 import { randomId } from '../../client/random-id.ts';
 import { KvorumError } from '../../errors.ts';
@@ -6,7 +8,7 @@ import { currentContext } from '../calls/call-context.ts';
 import { currentStep } from '../calls/open-requests.ts';
 import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
-import type { KitContext } from '../types.ts';
+import type { RequestContext } from '../types.ts';
 import { asJson, RUN_FORMAT } from './records.ts';
 import type { FinishedRun, RunRecord, StoredMessage } from './records.ts';
 import { messageKey, putText, storeEarly } from './run/waits/early-messages.ts';
@@ -57,7 +59,7 @@ export const DECISION_CAUSE = 'decision';
 export const NOW = 0;
 
 /** Starts a run if its id does not exist. */
-function startWrite({ keys, environment, instance }: KitContext, start: RunStart, given?: string): FlowItemWrite {
+function startWrite({ keys, environment, instance }: RequestContext, start: RunStart, given?: string): FlowItemWrite {
   const { flow, id, input, isAwaited = false, trace = currentContext().trace, firstSentAt, startVersion } = start;
   const { mayRepeat = currentContext().idempotencyKey !== undefined && currentStep()?.mayBeRestored !== false } = start;
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
@@ -78,7 +80,11 @@ function startWrite({ keys, environment, instance }: KitContext, start: RunStart
 }
 
 /** Adds a message to a run that exists. */
-function messageWrite(context: KitContext, { flow, id, message, data }: RunMessage, messageId: string): FlowItemWrite {
+function messageWrite(
+  context: RequestContext,
+  { flow, id, message, data }: RunMessage,
+  messageId: string,
+): FlowItemWrite {
   const { keys } = context;
   const run = keys.run(checkPart('flow', flow), checkPart('id', id));
   const stored: StoredMessage = { message: checkPart('message', message), data: asJson('data', data) };
@@ -95,7 +101,7 @@ function messageWrite(context: KitContext, { flow, id, message, data }: RunMessa
  * Starts a run, unless the id exists: one commit. `given`: id that is unique for the start, and the
  * same if the start is repeated.
  */
-export async function startRun(context: KitContext, start: RunStart, given?: string): Promise<FoundRun> {
+export async function startRun(context: RequestContext, start: RunStart, given?: string): Promise<FoundRun> {
   const write = startWrite(context, start, given);
   const finished = context.keys.finished(start.flow, start.id);
   const { succeeded, responses, revision } = await context.client.txn(
@@ -109,7 +115,7 @@ export async function startRun(context: KitContext, start: RunStart, given?: str
 
 /** Resolves with null if there is no such run. */
 export async function findRun(
-  { client, keys }: KitContext,
+  { client, keys }: RequestContext,
   { flow, id }: Pick<RunStart, 'flow' | 'id'>,
 ): Promise<FoundRun | null> {
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
@@ -121,13 +127,26 @@ export async function findRun(
   return run.entries.length > 0 ? { isNew: false, result: null, revision } : null;
 }
 
+/** Returns the id of the messages with a name and an idempotency key. Undefined without a key. */
+export function idOfMessage(message: string, once: string | undefined): string | undefined {
+  if (once === undefined) return undefined;
+  if (typeof once !== 'string' || once === '') {
+    const problem = `once must be an idempotency key of at least one character, or undefined, not ${JSON.stringify(once)}`;
+    throw new KvorumError('ERR_INVALID_ARGUMENT', problem, { details: { option: 'once' } });
+  }
+  return createHash('sha256')
+    .update(JSON.stringify([message, once]))
+    .digest('base64url')
+    .slice(0, 22);
+}
+
 /**
  * Sends a message to a run: one commit. A message for a run that has not started is kept for a day.
  * Rejects with ERR_RUN_FINISHED. `messageId` is unique for the message, and the same if the call is
  * repeated.
  */
 export async function sendMessage(
-  context: KitContext,
+  context: RequestContext,
   message: RunMessage,
   messageId: string = randomId(context.environment),
 ): Promise<void> {
@@ -136,11 +155,18 @@ export async function sendMessage(
   const write = messageWrite(context, message, messageId);
   // The caller may change its data from now on.
   const [{ value }] = write.then;
+  const key = messageKey(context, message, messageId);
   for (;;) {
-    const { succeeded, responses } = await client.txn({ ...write, else: [get(keys.finished(flow, id))] });
+    // A repetition leaves the first message as it is. If the run has taken that, it drops this one.
+    const { succeeded, responses } = await client.txn({
+      if: [...write.if, missing(key)],
+      then: write.then,
+      else: [get(keys.finished(flow, id)), get(key)],
+    });
     if (succeeded) return;
     if (responses[0].entry !== null) break;
-    // Fails only if the run has started meanwhile.
+    if (responses[1].entry !== null) return;
+    // Fails only if the run has started or the message has come meanwhile.
     if (await storeEarly(context, { flow, id }, messageId, JSON.parse(value) as StoredMessage)) return;
   }
   throw new KvorumError('ERR_RUN_FINISHED', `the run ${id} of ${flow} has finished, and takes no more messages`);
@@ -148,7 +174,7 @@ export async function sendMessage(
 
 /** Returns the usual effect of an item, for a commit that it shares with others. */
 export function flowItemWrite(
-  context: KitContext,
+  context: RequestContext,
   item: FlowItem,
   itemId: string,
   firstSentAt?: number,
@@ -167,7 +193,7 @@ function startOf(item: RunStart, firstSentAt: number | undefined): RunStart {
  * which has no further effect.
  */
 export async function performFlowItem(
-  context: KitContext,
+  context: RequestContext,
   item: FlowItem,
   itemId: string,
   firstSentAt?: number,

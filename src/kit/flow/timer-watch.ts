@@ -15,6 +15,8 @@ import { SilentWatch } from './silent-watch.ts';
 const PAGE = 1000;
 
 export class TimerWatch {
+  /** The watch has delivered a timer, or has had a gap. */
+  mayHaveTimers = false;
   readonly #context: KitContext;
   readonly #shards: ReadonlyMap<number, ShardRuns>;
   readonly #ended = new AbortController();
@@ -70,6 +72,7 @@ export class TimerWatch {
     const prefix = keys.allTimers;
     const watch = client.watch({ prefix, filter: 'put', signal: this.#ended.signal });
     await watch.ready();
+    this.mayHaveTimers ||= this.#hasStarted;
     this.#hasStarted = true;
     this.#started?.resolve();
     this.#started = null;
@@ -98,6 +101,7 @@ export class TimerWatch {
   }
 
   #deliver(key: string, revision: number): void {
+    this.mayHaveTimers = true;
     const shard = Number.parseInt(key.slice(this.#context.keys.allTimers.length), 10);
     this.#shards.get(shard)?.timer(key, revision);
   }

@@ -6,7 +6,13 @@ import type { StepChanges } from './run/replay/step-changes.ts';
 
 export type { StepChanges };
 
-/** A declared flow. `service.execute`, `startRun`, `send` and `tx.start` take it. */
+/**
+ * A flow, as `service.execute`, `startRun`, `send` and `tx.start` take it: the result of
+ * `service.flow`, or a contract for processes that lack its code.
+ *
+ * @example
+ * export const checkout: Flow<Order, Receipt> = { name: 'checkout' };
+ */
 export interface Flow<Input, Output> extends StartableFlow<Input> {
   /** Only for the type of the result. Has no value. */
   readonly output?: Output;
@@ -44,6 +50,14 @@ export interface FlowOptions<Db = unknown> {
 
 /** Function of a flow. It runs again from its start after a crash. */
 export type FlowFunction<Input, Output, Db = unknown> = (run: Run<Input, Db>, input: Input) => Output | Promise<Output>;
+
+export interface SendOptions {
+  /**
+   * Idempotency key, for example the id of a webhook. The run gets one message of this name for
+   * each key. Undefined: each call is a message of its own.
+   */
+  readonly once?: string | undefined;
+}
 
 export interface ExecuteOptions {
   /** Ends the wait for the result. The run continues. */

@@ -16,6 +16,7 @@ export class Readiness {
   readonly #context: KitContext;
   readonly #cells: readonly KitContext[];
   #phase: 'starting' | 'started' | 'closing' = 'starting';
+  #isProducer = false;
   /** Running check of the database: a second request waits for the same answer. */
   #asking: Promise<string | null> | null = null;
 
@@ -47,7 +48,8 @@ export class Readiness {
   }
 
   /** The instance has joined, and its address is registered. */
-  started(): void {
+  started(isProducer = false): void {
+    this.#isProducer = isProducer;
     if (this.#phase === 'starting') this.#phase = 'started';
   }
 
@@ -71,7 +73,7 @@ export class Readiness {
     if (problem !== null) return { isReady: false, reason: problem };
     const { database } = this.#context;
     const away = this.#cells.filter(({ instance }) => instance?.isAlive !== true);
-    if (away.length === 0) return { isReady: true, reason: 'ok' };
+    if (away.length === 0 || this.#isProducer) return { isReady: true, reason: 'ok' };
     const names = away.flatMap(({ cell }) => (cell === undefined ? [] : `cell ${cell.index}`)).join(', ');
     if (away.length < this.#cells.length) {
       const share = `${away.length} of ${this.#cells.length} cells`;

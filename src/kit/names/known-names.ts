@@ -5,7 +5,7 @@
 import { readCellRecord } from '../../client/cells/cell-record.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { checkPart, ServiceKeys, SHARDS, TopicKeys } from '../keys.ts';
+import { checkPart, ServiceKeys, SHARDS, STANDBY_SPACE, TopicKeys } from '../keys.ts';
 import { readDeclaration } from '../setting/declarations.ts';
 import { readTopic, registrationOf } from '../topic/topic-list.ts';
 
@@ -52,7 +52,9 @@ export async function listServiceNames(client: Client): Promise<string[]> {
     unlessForbidden(servicesOfTopics(client)),
   ]);
   const ofCell = spaces.some(({ shards }) => shards < SHARDS) ? await shardsOfCell(client) : SHARDS;
-  const joined = spaces.filter(({ shards }) => shards === SHARDS || shards === ofCell).map(({ space }) => space);
+  const joined = spaces
+    .filter(({ space, shards }) => shards === SHARDS || (shards === ofCell && !space.endsWith(STANDBY_SPACE)))
+    .map(({ space }) => space);
   return [...new Set([...stored, ...joined, ...(ofTopics ?? [])])].toSorted();
 }
 

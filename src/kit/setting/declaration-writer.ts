@@ -89,8 +89,10 @@ export class DeclarationWriter {
     const service = JSON.stringify({ version, flows, settings: declared } satisfies ServiceDeclaration);
     const instance = JSON.stringify({ instance: name, lease, version, settings } satisfies InstanceDeclaration);
     const before = this.#written?.lease === lease ? this.#written : null;
+    // A standby must not hide the flows of the other instances.
+    const isForOthers = joined.hasStoodBy === true && flows.length === 0;
     const then = [
-      ...(before?.service === service ? [] : [put(declarationKey(keys), service)]),
+      ...(before?.service === service || isForOthers ? [] : [put(declarationKey(keys), service)]),
       ...(before?.instance === instance || settings.length === 0
         ? []
         : [put(instanceKey(keys, lease), instance, { lease })]),

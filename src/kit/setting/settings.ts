@@ -109,9 +109,14 @@ export class Settings implements ServicePart {
     await this.#writer.begin();
   }
 
+  /** Declares the settings again if the instance has a new lease. */
+  checkLease(): void {
+    this.#writer.checkLease();
+  }
+
   /** An instance with a new lease gets its shards anew. */
   acquire(): Promise<ShardWork> {
-    this.#writer.checkLease();
+    this.checkLease();
     return Promise.resolve({ stop: () => Promise.resolve() });
   }
 

@@ -7,7 +7,7 @@ import { del, missing, put, text } from '../../../../client/index.ts';
 import type { Operation, PutOperation, Shard } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
-import type { KitContext } from '../../../types.ts';
+import type { KitContext, RequestContext } from '../../../types.ts';
 import type { StoredMessage } from '../../records.ts';
 
 interface RunId {
@@ -22,9 +22,9 @@ const LATE_MS = 600_000;
 /** Begins the cause of the timer. The id of the message follows. */
 const EXPIRY_CAUSE = 'e-';
 
-/** Stores a message. Resolves with false if its run has started or finished meanwhile. */
+/** Stores a message. Resolves with false if its run or the message exists by now. */
 export async function storeEarly(
-  context: KitContext,
+  context: RequestContext,
   run: RunId,
   messageId: string,
   message: StoredMessage,
@@ -32,7 +32,11 @@ export async function storeEarly(
   const { client, keys } = context;
   const expires = nextExpiry(context);
   const { succeeded } = await client.txn({
-    if: [missing(keys.run(run.flow, run.id)), missing(keys.finished(run.flow, run.id))],
+    if: [
+      missing(keys.run(run.flow, run.id)),
+      missing(keys.finished(run.flow, run.id)),
+      missing(messageKey(context, run, messageId)),
+    ],
     then: [
       putText(messageKey(context, run, messageId), JSON.stringify({ ...message, expires } satisfies StoredMessage)),
       putText(expiryTimer(context, run, messageId, expires), ''),
@@ -41,7 +45,7 @@ export async function storeEarly(
   return succeeded;
 }
 
-export function expiryTimer({ keys }: KitContext, { flow, id }: RunId, messageId: string, due: number): string {
+export function expiryTimer({ keys }: RequestContext, { flow, id }: RunId, messageId: string, due: number): string {
   return keys.timer(due, flow, id, EXPIRY_CAUSE + messageId);
 }
 
@@ -81,7 +85,7 @@ export async function removeTimers(
   return succeeded;
 }
 
-export function messageKey({ keys }: KitContext, { flow, id }: RunId, messageId: string): string {
+export function messageKey({ keys }: RequestContext, { flow, id }: RunId, messageId: string): string {
   return `${keys.run(flow, id)}m/${encodeURIComponent(messageId)}`;
 }
 
@@ -90,6 +94,6 @@ export function putText(key: string, value: string): PutOperation {
   return put(key, value, { contentType: text.contentType });
 }
 
-function nextExpiry({ environment }: KitContext): number {
+function nextExpiry({ environment }: RequestContext): number {
   return Math.ceil(environment.wallNow() + EXPIRY_MS);
 }
