@@ -350,6 +350,15 @@ describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
     expect((await orm.orders.findMany({ orderBy: { id: 'asc' } })).map(({ id }) => id)).toEqual(['single']);
   });
 
+  test('a raw select of the ordinary Prisma client is refused inside of a transaction', async () => {
+    const pool = sharedPool(await createDatabase('raw'));
+    onTestFinished(() => pool.end());
+    const orm = new PrismaClient({ adapter: new PrismaPg(pool) });
+    const shop = service('raw', { cluster: node.client(), db: postgres(pool, { orm }) });
+    await shop.start({ producer: true });
+    await expect(shop.tx(() => orm.$executeRaw`SELECT pg_notify('a', 'b')`)).rejects.toThrow('use `tx.db`');
+  });
+
   test('start refuses an ORM that sets an isolation level of its own', async () => {
     const pool = sharedPool(await createDatabase('isolated'));
     onTestFinished(() => pool.end());

@@ -2,6 +2,7 @@
 import type { Duration } from '../../client/index.ts';
 import { durationMs } from '../../client/duration.ts';
 import { KvorumError } from '../../errors.ts';
+import { outsideOfLoan } from '../database/shared-pool.ts';
 import { checkOptions } from '../options.ts';
 import { ownCopy } from '../own-copy.ts';
 import type { KitContext } from '../types.ts';
@@ -62,7 +63,8 @@ export class Cache<Value> {
     }
     this.name = name;
     this.#context = context;
-    this.#load = load;
+    // Other requests share a load, so the transaction of its first caller must not matter.
+    this.#load = (key) => outsideOfLoan(() => load(key));
     this.#max = max;
     this.#ttlMs = durationMs('ttl', ttl, { endless: true });
     this.#parts = parts;

@@ -94,6 +94,8 @@ const QUOTED =
   /--.*|\/\*[^]*?\*\/|e'(?:[^'\\]|\\[^]|'')*'|'[^']*'|"[^"]*"|(\$(?:[\p{L}_][\p{L}\d_]*)?\$)[^]*?\1|([\p{L}_][\p{L}\d_$]*)/giu;
 /** Body of a function in standard SQL, which ends with `; end`. */
 const ATOMIC_BODY = /\bbegin\s+atomic\b[^]*?;\s*end\b/giu;
+/** Statements of a return to a savepoint, with those of `SavepointMarks`. */
+const UNWINDING = /^\s*(?:rollback|release)\b|kvorum\.outgoing/iu;
 /** Lock for creating the tables: `create table if not exists` fails if two callers create one. */
 const CREATE_LOCK = 7_527_184_301;
 
@@ -250,11 +252,13 @@ class PostgresDatabase implements Database {
       await connection.query(`begin${isolation === undefined ? '' : ` isolation level ${isolation}`}; ${LIMITS}`);
       if (shard !== undefined) await checkFence(connection, shard);
     });
-    // Last conflict or outage, also if the function has returned to a savepoint since.
+    // Conflict or outage after which the function has at most returned to a savepoint.
     let setback = null as Error | null;
     const transaction = new OpenTransaction(this, this.#environment, async (text, values, config) => {
       try {
-        return await this.#noted(() => send(connection, text, values, config));
+        const answer = await this.#noted(() => send(connection, text, values, config));
+        if (setback !== null && !UNWINDING.test(text)) setback = null;
+        return answer;
       } catch (error) {
         if (CONFLICTS.includes(codeOf(error)) || this.isUnavailable(error)) setback = error as Error;
         throw error;

@@ -44,7 +44,7 @@ const END = /^\s*(commit|rollback)\s*;?\s*$/iu;
 /** Prisma would end a transaction after 5 s in all. The kit limits the time between statements. */
 const PRISMA_LIMITS = { timeout: 2 ** 31 - 1, maxWait: 2 ** 31 - 1 };
 
-const loans = new AsyncLocalStorage<Loan>();
+const loans = new AsyncLocalStorage<Loan | undefined>();
 const originals = new WeakMap<object, object>();
 
 /**
@@ -78,6 +78,12 @@ export function sharedPool<Pool extends { connect(...args: never[]): unknown }>(
   });
   originals.set(shared, pool);
   return shared;
+}
+
+/** Calls a function that belongs to no transaction, also if a transaction waits for it. */
+export function outsideOfLoan<T>(work: () => T | Promise<T>): T | Promise<T> {
+  // The query of an ORM is sent when it is awaited, and in that context.
+  return loans.getStore() === undefined ? work() : loans.run(undefined, async () => await work());
 }
 
 /** Returns the pool behind a shared pool, and any other pool itself. */
@@ -148,10 +154,10 @@ class Loan {
   /** Whether a call of the pool in the async context of this loan comes from its transaction. */
   intercepts(query: unknown): boolean {
     if (this.#hasEnded) return false;
-    // Prisma collects the reads of all requests in one tick, so a read may be that of another. The
-    // same holds for `$transaction([…])`, but a rare refusal is better than a write that escapes.
+    // Prisma collects the reads of all requests in one tick, so a read of a model may be that of
+    // another. The same holds for `$transaction([…])`, which is rarely judged for the wrong caller.
     const text = (query as { readonly text?: unknown } | undefined)?.text;
-    return !(this.#isPrisma && typeof text === 'string' && text.startsWith('SELECT '));
+    return !(this.#isPrisma && typeof text === 'string' && text.startsWith('SELECT "'));
   }
 
   /** Returns what stands for a `PoolClient` of `pg`. */

@@ -6,7 +6,6 @@
 import { Duplex } from 'node:stream';
 
 import { KvorumError } from '../../errors.ts';
-import { IDLE_TIMEOUT_MS } from '../../kit/database/open-transaction.ts';
 import type { VirtualTime } from '../virtual-time.ts';
 import type { ProcessRuntime } from './process-runtime.ts';
 
@@ -33,6 +32,8 @@ interface Connection {
   isClosed: boolean;
 }
 
+/** Longest time between two statements of a transaction, as the kit sets it. */
+const IDLE_TIMEOUT_MS = 5000;
 /** AuthenticationOk and ReadyForQuery. */
 const WELCOME = Buffer.concat([message('R', '\0\0\0\0'), message('Z', 'I')]);
 const IDLE_ERROR = message('E', 'SFATAL\0C25P03\0Mterminating connection due to idle-in-transaction timeout\0\0');

@@ -2,7 +2,7 @@
 import { DatabaseSync } from 'node:sqlite';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { postgres, sharedPool, sqlite } from '../../../src/kit/index.ts';
+import { postgres, service, sharedPool, sqlite } from '../../../src/kit/index.ts';
 import type { PostgresConnection, PostgresPool } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import { kitEnvironment, simService } from '../sim.ts';
@@ -14,6 +14,7 @@ function recordingPool(): readonly [PostgresPool, unknown[]] {
   const sent: unknown[] = [];
   const query = (text: unknown): ReturnType<PostgresPool['query']> => {
     sent.push(typeof text === 'string' ? text.replace(/; set local .*/u, '') : text);
+    if (text === 'deadlock') return Promise.reject(Object.assign(new Error('deadlock'), { code: '40P01' }));
     return Promise.resolve({ rows: [], rowCount: 0, command: 'COMMIT' });
   };
   const emitter = { on: () => undefined, off: () => undefined, listenerCount: () => 1 };
@@ -54,6 +55,30 @@ test('the statements of an ORM join the transaction, without its begin and commi
     'commit',
     'select 3',
   ]);
+});
+
+test('the loader of a cache may use the pool while a transaction waits for it', async () => {
+  const pool = sharedPool(recordingPool()[0]);
+  const database = postgres(pool, { orm: ormOn(pool) });
+  const prices = service('shop').cache('prices', () => pool.query('select 1'));
+  const loaded = database.transaction((sql) => database.withOrm!(sql, () => prices.get('cup')));
+  expect(await loaded).toMatchObject({ rows: [] });
+});
+
+test.each([
+  ['at once is repeated', [], 2],
+  ['after further work keeps its error', ['select 1'], 1],
+])('a function that returns to a savepoint after a deadlock and throws %s', async (_, further, expected) => {
+  const database = postgres(recordingPool()[0]);
+  const own = new Error('out of stock');
+  let attempts = 0;
+  const failed = database.transaction(async (sql) => {
+    if (++attempts === 1) await sql.query('deadlock').catch(() => sql.query('rollback to a'));
+    for (const text of further) await sql.query(text);
+    throw own;
+  });
+  await expect(failed).rejects.toBe(own);
+  expect(attempts).toBe(expected);
 });
 
 test('an ORM needs a shared pool, and the same one as postgres', async () => {
