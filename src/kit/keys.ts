@@ -11,6 +11,8 @@ import { KvorumError } from '../errors.ts';
  */
 export const SHARDS = 256;
 
+/** Begins the name of an instance that has started without flows and handlers. */
+export const STANDBY_NAME = 'standby-';
 /** Ends the name of the shard space of a service's standbys. Its permissions cover that. */
 export const STANDBY_SPACE = '.standby';
 

@@ -4,7 +4,7 @@
  */
 import { within } from '../client/environment.ts';
 import { KvorumError } from '../errors.ts';
-import { checkDatabaseLayout, hasClusterRows } from './cells/database-layout.ts';
+import { checkDatabaseLayout } from './cells/database-layout.ts';
 import { isOnCluster } from './cells/service-space.ts';
 import type { ServiceOptions, StartOptions } from './service-options.ts';
 import type { ServiceParts } from './service-parts.ts';
@@ -35,7 +35,7 @@ export async function startProducer(
   let usesOneCluster = false;
   if (database !== null) {
     await database.createTables();
-    usesOneCluster = !(await checkDatabaseLayout(home.context)) && (await hasClusterRows(database, service));
+    usesOneCluster = !(await checkDatabaseLayout(home.context));
   } else if (cells.length === 1) {
     await repeat(() => topicCheck.start(home.context, home.catalogue.names));
   } else {
@@ -45,7 +45,7 @@ export async function startProducer(
     await within(environment, CELL_MS, Promise.allSettled(answers));
   }
   if (usesOneCluster) {
-    const message = `${service} runs on one cluster, but this producer has cells: move its instances to the cells first`;
+    const message = `this producer has cells, but ${service} has not started on them: start a worker on the cells first`;
     throw new KvorumError('ERR_CONFIG', message, { details: { option: 'cluster' } });
   }
   // These parts call the cluster only if the program has declared settings, caches or topics.

@@ -13,7 +13,7 @@ import { pause } from '../client/environment.ts';
 import { randomId } from '../client/random-id.ts';
 import { KvorumError } from '../errors.ts';
 import { cellShard } from './cells/cell-shard.ts';
-import { SHARDS, STANDBY_SPACE } from './keys.ts';
+import { SHARDS, STANDBY_NAME, STANDBY_SPACE } from './keys.ts';
 import { instancesOf } from './names/known-names.ts';
 import type { ServiceClock } from './service-clock.ts';
 import type { KitContext, KitInstance, ServicePart, ShardWork } from './types.ts';
@@ -22,8 +22,6 @@ import type { KitContext, KitInstance, ServicePart, ShardWork } from './types.ts
 export const LEASE_TTL = '5s';
 /** Longest time that running steps and handlers may take when a shard changes its owner. */
 const DRAIN_TIMEOUT = '10s';
-/** Begins the name of an instance that has started without flows and handlers. */
-const STANDBY_NAME = 'standby-';
 /** The smallest size of a space. These shards have no work. */
 const STANDBY_SHARDS = 16;
 
@@ -56,7 +54,6 @@ export class ShardHost {
   #instance: KitInstance | null = null;
   /** The shard space has an instance with flows or handlers. Known only to an instance without. */
   #hasWorker = false;
-  #hasStoodBy = false;
   /** Ends the wait of `#move`. */
   #wake: () => void = () => undefined;
   #running: Promise<unknown> = Promise.resolve();
@@ -88,7 +85,6 @@ export class ShardHost {
     if (mayStandBy) this.#hasWorker = hasWorker((await instancesOf(client, service)) ?? []);
     await this.#enter(options);
     const membership = (): Membership => this.#membership!;
-    const hasStoodBy = (): boolean => this.#hasStoodBy;
     this.#instance = {
       name: membership().instance.name,
       get lease() {
@@ -102,9 +98,6 @@ export class ShardHost {
       },
       get owned() {
         return membership().isStandby ? [] : membership().instance.owned;
-      },
-      get hasStoodBy() {
-        return hasStoodBy();
       },
     };
     if (mayStandBy) this.#running = Promise.all([this.#watchWorkers(), this.#move(options)]);
@@ -149,7 +142,6 @@ export class ShardHost {
         this.#context.report(error, { part: shard === null ? step : `shard ${inService(shard).number}: ${step}` }),
     });
     this.#membership = { instance, isStandby };
-    this.#hasStoodBy ||= isStandby;
   }
 
   /** Never rejects. */

@@ -39,10 +39,7 @@ export interface KitCell extends CellPlace {
 }
 
 /** This instance in the cluster. Its lease changes when it begins or ends to stand by. */
-export interface KitInstance extends Pick<ShardInstance, 'name' | 'lease' | 'isAlive' | 'owned' | 'signal'> {
-  /** The instance has left the shards to others, since it has no flows and handlers. */
-  readonly hasStoodBy?: boolean;
-}
+export type KitInstance = Pick<ShardInstance, 'name' | 'lease' | 'isAlive' | 'owned' | 'signal'>;
 
 /**
  * Context that the parts of a service share. On cells, each cell has a context and parts of its

@@ -85,6 +85,8 @@ test('while no worker runs, a standby relays the outbox, and a run says why it w
     state: 'held',
     reason: expect.stringContaining('does not know the flow checkout') as unknown,
   });
+  await start(cluster, null, {}, { db });
+  expect((await cluster.run(readDeclaration(cluster.client(), 'orders')))?.flows).toContain('checkout');
   await cluster.run(worker.start());
   expect(await web.run((orders) => orders.execute(checkout, '42', 2))).toBe(4);
   await cluster.advance('2s');
@@ -162,7 +164,6 @@ test.each([false, true])('a producer on cells is refused while its service uses 
     await orders.start();
   };
   await cluster.startProcess(onOne, { db });
-  await cluster.advance('10s');
   await expect(start(cluster, null, PRODUCER, { db })).rejects.toMatchObject({ code: 'ERR_CONFIG' });
 });
 

@@ -5,7 +5,8 @@ import { isTransient } from '../../client/calls/retry.ts';
 import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
-import { declarationKey, instanceKey } from './declarations.ts';
+import { STANDBY_NAME } from '../keys.ts';
+import { declarationKey, instanceKey, readDeclaration } from './declarations.ts';
 import type { InstanceDeclaration, LiveSetting, ServiceDeclaration } from './declarations.ts';
 
 export interface Declared {
@@ -84,15 +85,17 @@ export class DeclarationWriter {
     if (joined === null) return false;
     const { lease, name } = joined;
     const { signal } = this.#stopped;
-    const { version, flows, settings } = this.#declared();
+    // An instance that may stand by must not hide the flows of the workers.
+    const mayStandBy = name.startsWith(STANDBY_NAME) && this.#declared().flows.length === 0;
+    const stored = mayStandBy ? await readDeclaration(this.#context.client, this.#context.service, signal) : null;
+    const { version, flows: own, settings } = this.#declared();
+    const flows = own.length > 0 ? own : (stored?.flows ?? []);
     const declared = settings.map(({ outdated: _outdated, answer: _answer, ...setting }) => setting);
     const service = JSON.stringify({ version, flows, settings: declared } satisfies ServiceDeclaration);
     const instance = JSON.stringify({ instance: name, lease, version, settings } satisfies InstanceDeclaration);
     const before = this.#written?.lease === lease ? this.#written : null;
-    // A standby must not hide the flows of the other instances.
-    const isForOthers = joined.hasStoodBy === true && flows.length === 0;
     const then = [
-      ...(before?.service === service || isForOthers ? [] : [put(declarationKey(keys), service)]),
+      ...(before?.service === service ? [] : [put(declarationKey(keys), service)]),
       ...(before?.instance === instance || settings.length === 0
         ? []
         : [put(instanceKey(keys, lease), instance, { lease })]),

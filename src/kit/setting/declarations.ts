@@ -59,8 +59,12 @@ export function proposalKey(keys: ServiceKeys, name: string): string {
 }
 
 /** Returns null if no release with declarations has started the service. */
-export async function readDeclaration(client: Client, service: string): Promise<ServiceDeclaration | null> {
-  const entry = await client.get(declarationKey(new ServiceKeys(service)));
+export async function readDeclaration(
+  client: Client,
+  service: string,
+  signal?: AbortSignal,
+): Promise<ServiceDeclaration | null> {
+  const entry = await client.get(declarationKey(new ServiceKeys(service)), { signal });
   return entry === null ? null : (withSettings(entry.value) as ServiceDeclaration | null);
 }
 
