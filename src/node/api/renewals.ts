@@ -9,7 +9,7 @@ const MAX_WAITING = 65_536;
 export class Renewals {
   readonly #calls: RequestHandler;
   readonly #batch: TurnBatch<string, number | null>;
-  /** During a long entry: leases that would keep their whole command from an early answer. */
+  /** Leases that would keep their whole command from being answered behind a long entry. */
   readonly #doubtful: TurnBatch<string, number | null>;
 
   constructor(calls: RequestHandler) {
@@ -24,7 +24,8 @@ export class Renewals {
    */
   renew(id: string, timeoutMs: number): Promise<number | null> {
     const { machine } = this.#calls;
-    const isDoubtful = machine.isApplying && !new Lookahead(machine).lasts(id);
+    // A follower often has not applied a grant yet, so a missing lease alone means little.
+    const isDoubtful = machine.coordinator.leases.has(id) ? !new Lookahead(machine).lasts(id) : machine.isApplying;
     return (isDoubtful ? this.#doubtful : this.#batch).add(id, timeoutMs);
   }
 }
