@@ -202,16 +202,30 @@ export class ServerContext {
    * caller, because it may lag behind the first policy. `now`: monotonic clock in milliseconds.
    */
   callerOf({ headers, socket }: IncomingMessage, now: number): Caller | 'everyone' | null {
-    return this.callerOfToken(socket, connectionOf(socket).bearerToken(headers.authorization), now);
+    const { authorization } = headers;
+    return this.callerOfToken(
+      socket,
+      connectionOf(socket).bearerToken(authorization),
+      now,
+      authorization !== undefined,
+    );
   }
 
-  /** Like `callerOf`. `token` is the one that the connection of `socket` has returned last. */
-  callerOfToken(socket: Socket, token: string | undefined, now: number): Caller | 'everyone' | null {
+  /**
+   * Like `callerOf`. `token` is the one that the connection of `socket` has returned last.
+   * `hasCredential`: the request has tried to send a token, even a malformed one.
+   */
+  callerOfToken(
+    socket: Socket,
+    token: string | undefined,
+    now: number,
+    hasCredential = token !== undefined,
+  ): Caller | 'everyone' | null {
     const { access } = this;
     if (this.httpTokens === null && access === null) return 'everyone';
     const connection = connectionOf(socket);
     // A token always decides, even a wrong one: a proxy must not lend its certificate to it.
-    if (token === undefined && this.#isAccepted(connection.certified)) return connection.certified;
+    if (!hasCredential && this.#isAccepted(connection.certified)) return connection.certified;
     if (now < connection.callerUntil) return connection.caller;
     // The HTTP token has the role admin.
     if (token !== undefined && this.httpTokens?.has(token) === true) return 'everyone';

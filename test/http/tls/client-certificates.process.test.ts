@@ -122,15 +122,24 @@ describe.runIf(missing === null)('client certificates', () => {
   });
 
   test('a token decides in place of the certificate, also if it is wrong', async () => {
-    const { authority, access, principalOf, grpcPut } = await serve();
+    const { authority, access, principalOf, grpcPut, send } = await serve();
     await access.apply({ ...POLICY, principals: { ...POLICY.principals, anonymous: {} } });
     const alice = authority.issue('alice');
     const { token } = await access.createToken('bob');
     expect(await principalOf(alice, token)).toBe('bob');
     expect(await principalOf(alice, `${token}x`)).toBe(401);
     expect(await principalOf(alice, 'unknown')).toBe('anonymous');
+    for (const authorization of [token, 'Basic YTpi', 'Bearer a b']) {
+      expect(await send(alice, 'GET /v1/access/me', '', { headers: { authorization } })).toContain('"anonymous"');
+    }
     expect(await grpcPut(alice, 'a/1', { token })).toMatchObject({ status: 7 });
     expect(await grpcPut(alice, 'a/1', { token: 'unknown' })).toMatchObject({ status: 16 });
+  });
+
+  test('a certificate without the role admin cannot read the policy, even if refusals are only counted', async () => {
+    const { authority, access, send } = await serve();
+    await access.apply({ ...POLICY, enforce: false });
+    expect(await send(authority.issue('alice'), 'GET /v1/access')).toMatch(/^403/u);
   });
 
   test('a certificate without one valid common name names no principal', async () => {

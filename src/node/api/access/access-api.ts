@@ -10,6 +10,7 @@ import {
   type AccessRecord,
   type Need,
 } from '../../../machine/access/policy.ts';
+import { isIdentified } from '../../../machine/access/needs.ts';
 import { passwordIdOf, passwordTokenId, type StoredPassword } from '../../../machine/access/password-tokens.ts';
 import { ACCESS_FEATURE_LEVEL, ETCD_FEATURE_LEVEL, featureLevelMessage } from '../../../machine/feature-level.ts';
 import {
@@ -108,7 +109,8 @@ export class AccessApi implements NodeAccess {
 
   async get(options: CallOptions = {}): Promise<AccessAnswer> {
     await this.#options.calls.confirm(options);
-    if (currentCaller()?.tokenId === null) this.check(ADMIN);
+    const caller = currentCaller();
+    if (caller !== null && !isIdentified(caller)) this.check(ADMIN);
     else this.#checkAdmin();
     return this.#answer();
   }

@@ -8,7 +8,7 @@ import { appendFile, open, stat } from 'node:fs/promises';
 import type { ErrorCode } from '../../../errors.ts';
 import type { AuditEvent, AuditTrail } from '../../../api/audit.ts';
 import type { Logger } from '../../../api/kvorum-node.ts';
-import { RefusalLimiter } from './refusal-limiter.ts';
+import { isAnonymous, RefusalLimiter } from './refusal-limiter.ts';
 
 export interface AuditLogOptions {
   /** `-`: the events go to the logger. */
@@ -172,10 +172,10 @@ async function endsInsideLine(file: string): Promise<boolean> {
 }
 
 /** Returns true for an event without an effect that callers can cause as often as they like. */
-function isRefusal({ call, outcome = 'ok', effect, principal, tokenId }: Partial<AuditEvent>): boolean {
+function isRefusal(event: Partial<AuditEvent>): boolean {
+  const { call, outcome = 'ok', effect } = event;
   if (outcome === 'ok' || effect === 'unknown') return false;
-  const hasNoToken = typeof principal === 'string' && typeof tokenId !== 'string';
-  return REFUSED.has(outcome) || ADMISSIONS.has(String(call)) || hasNoToken;
+  return REFUSED.has(outcome) || ADMISSIONS.has(String(call)) || isAnonymous(event);
 }
 
 /** False for an invalid call of a caller with full access, all of whose actions are written. */

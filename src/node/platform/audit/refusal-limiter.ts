@@ -4,6 +4,7 @@
  * timer.
  */
 import type { AuditEvent } from '../../../api/audit.ts';
+import { isIdentified } from '../../../machine/access/needs.ts';
 
 /** Refusals of the same call, with the same error code, to the same caller. */
 interface Group {
@@ -24,12 +25,17 @@ interface Limits {
   readonly groups: number;
 }
 
-/** Only an admin creates tokens. So there are few, and each refusal can matter. */
+/** Only admins create tokens and certificates. So there are few, and each refusal can matter. */
 const WITH_TOKEN: Limits = { lines: 20, groups: 1000 };
 /** A single machine can have any number of addresses. */
 const WITHOUT_TOKEN: Limits = { lines: 5, groups: 100 };
 /** Limits the memory for a reason, which can have a long key. */
 const MAX_REASON = 1024;
+
+/** True for a caller that has proved no name, by a token or a client certificate. */
+export function isAnonymous({ principal, tokenId = null }: Partial<AuditEvent>): boolean {
+  return typeof principal === 'string' && !isIdentified({ name: principal, tokenId });
+}
 
 export class RefusalLimiter {
   readonly #withToken = new Groups(WITH_TOKEN);
@@ -37,7 +43,9 @@ export class RefusalLimiter {
 
   /** Returns false for a refusal that is only counted. */
   admits(event: AuditEvent): boolean {
-    return (typeof event.tokenId === 'string' ? this.#withToken : this.#withoutToken).admits(event);
+    return (isAnonymous(event) || typeof event.principal !== 'string' ? this.#withoutToken : this.#withToken).admits(
+      event,
+    );
   }
 
   /** Ends the interval. Returns an event for each group with refusals that were only counted. */
