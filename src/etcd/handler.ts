@@ -27,6 +27,8 @@ export interface Call {
   readonly signal: AbortSignal;
   /** Time limit for a call of the node that begins now; undefined for the node's default. */
   readonly timeoutMs: number | undefined;
+  /** The call has ended, and its write must not be sent to a leader any more. */
+  readonly isAbandoned: boolean;
   /** Returns a field of the gRPC metadata, by its name in lower case. */
   metadata(name: string): string | undefined;
   /**

@@ -9,6 +9,7 @@ import type { Call, RequestOf, ResponseOf, Service, StreamCall } from '../handle
 import type { Message } from '../messages.ts';
 import { createdAt, KeyQueue, leaseOrNew } from './key-queue.ts';
 import { bytesOf, clamp, keyValueOf, leaseIdOf, spanOf, writtenKey } from './key-values.ts';
+import { writeOptions } from './own-writes.ts';
 import { withUnknownStatus } from './refusals.ts';
 
 type LeaderKey = Message<'LeaderKey'>;
@@ -67,9 +68,9 @@ async function deleteIfKnown({ node, timeoutMs }: Call, { key, rev }: LeaderKey)
 }
 
 /** Runs a step if the key of the candidate is still that of its campaign. */
-function ifCandidate({ node, timeoutMs }: Call, { key, rev }: LeaderKey, step: TxnRequestStep): Promise<TxnAnswer> {
+function ifCandidate(call: Call, { key, rev }: LeaderKey, step: TxnRequestStep): Promise<TxnAnswer> {
   const revision = rev < 0 ? Number.MAX_SAFE_INTEGER : clamp(rev);
-  return node.txn({ if: [createdAt(key, revision)], then: [step] }, { timeoutMs });
+  return call.node.txn({ if: [createdAt(key, revision)], then: [step] }, writeOptions(call));
 }
 
 async function leader({ name }: RequestOf<'Leader'>, call: Call): Promise<ResponseOf<'Leader'>> {

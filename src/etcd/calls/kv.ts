@@ -15,6 +15,7 @@ import {
   spanOf,
   writtenKey,
 } from './key-values.ts';
+import { writeOptions } from './own-writes.ts';
 import { answerRange } from './range-reader.ts';
 import { deleteStepOf, putStepOf, rangeStepOf } from './request-steps.ts';
 import { answerTxn, runTxn } from './txn.ts';
@@ -38,7 +39,7 @@ async function put(request: RequestOf<'Put'>, call: Call): Promise<ResponseOf<'P
       : await call.node.put(writtenKey(request.key), request.value, {
           lease: optionalLeaseIdOf(request.lease) ?? undefined,
           prev: request.prevKv,
-          timeoutMs: call.timeoutMs,
+          ...writeOptions(call),
         });
   return { header: call.header(revision), prevKv: optionalKeyValueOf(prev) };
 }
@@ -61,7 +62,7 @@ async function deleteRange(
 ): Promise<ResponseOf<'DeleteRange'> | LongResponse> {
   const step = deleteStepOf(request);
   if (request.rangeEnd.length === 0) {
-    const options = { prev: step.prev, timeoutMs: call.timeoutMs };
+    const options = { prev: step.prev, ...writeOptions(call) };
     const { revision, deleted, prev = null } = await call.node.delete(request.key, options);
     return { header: call.header(revision), deleted, prevKvs: prev === null ? [] : [keyValueOf(prev)] };
   }
@@ -73,7 +74,7 @@ async function deleteRange(
       prevKvs: listOf(prev, weightOf, keyValueOf),
     }));
   }
-  const { revision, deleted } = await call.node.deleteRange(spanOf(step), { timeoutMs: call.timeoutMs });
+  const { revision, deleted } = await call.node.deleteRange(spanOf(step), writeOptions(call));
   return { header: call.header(revision), deleted };
 }
 
@@ -87,7 +88,7 @@ async function compact(request: RequestOf<'Compact'>, call: Call): Promise<Respo
   const revision = clamp(request.revision);
   // The node accepts the last compacted revision again, and etcd refuses it.
   const isRepeated = request.revision < 0 || (await isCompacted(call, Math.max(0, revision - 1)));
-  const answer = revision === 0 ? call.node.head() : await call.node.compact(revision, { timeoutMs: call.timeoutMs });
+  const answer = revision === 0 ? call.node.head() : await call.node.compact(revision, writeOptions(call));
   if (isRepeated) throw etcdError('compacted');
   // This read waits until a follower has applied the compaction, which its stale reads then show.
   await isCompacted(call, revision);

@@ -8,6 +8,7 @@ import { etcdError } from '../errors.ts';
 import type { Call, RequestOf, ResponseOf, Service, StreamCall } from '../handler.ts';
 import { responseOf, type LongResponse } from '../long-message.ts';
 import { bytesOf, leaseIdOf, optionalLeaseIdOf, wireIdOf } from './key-values.ts';
+import { writeOptions } from './own-writes.ts';
 
 /** etcd with its default timing raises each shorter TTL to this value. */
 const MIN_TTL_SECONDS = 2;
@@ -29,7 +30,7 @@ async function grant({ ID, TTL }: RequestOf<'LeaseGrant'>, call: Call): Promise<
   if (TTL > MAX_TTL_SECONDS) throw etcdError('leaseTtlTooLarge');
   const request = { id: optionalLeaseIdOf(ID), ttlMs: Math.max(TTL, MIN_TTL_SECONDS) * 1000 };
   try {
-    const { revision, id, ttlMs } = await etcdCallsOf(call.node).leaseGrantAs(request, { timeoutMs: call.timeoutMs });
+    const { revision, id, ttlMs } = await etcdCallsOf(call.node).leaseGrantAs(request, writeOptions(call));
     return { header: call.header(revision), ID: wireIdOf(id), TTL: secondsOf(ttlMs) };
   } catch (error) {
     throw KvorumError.is(error, 'ERR_CAS_FAILED') ? etcdError('leaseExists', { cause: error }) : error;

@@ -2,7 +2,9 @@
  * A member of etcd applies a write before it answers, so even its stale reads show the write. A
  * follower of Kvorum answers with the result of the leader, and may apply the write a moment later.
  */
+import type { CallOptions } from '../../api/calls.ts';
 import { KvorumError } from '../../errors.ts';
+import { IS_ABANDONED, type ProposeOptions } from '../../node/api/request-handler.ts';
 import type { Call } from '../handler.ts';
 
 export interface ReadLimits {
@@ -12,6 +14,12 @@ export interface ReadLimits {
 
 /** Longest wait of a stale read for the leader. */
 const CATCH_UP_MS = 500;
+
+/** A write may wait long. If its call ends meanwhile, it must not overwrite later writes. */
+export function writeOptions(call: Call): CallOptions {
+  const options: ProposeOptions = { timeoutMs: call.timeoutMs, [IS_ABANDONED]: () => call.isAbandoned };
+  return options;
+}
 
 /** Returns the highest revision that this node has applied or answered. */
 export function answeredRevision(call: Call): number {

@@ -17,7 +17,7 @@ import { responseOf, type ListMaker, type LongMessage, type LongResponse } from 
 import type { Message, MessageInit } from '../messages.ts';
 import { flatten, nestedAnswerOf } from './flat-txn.ts';
 import { keyValueOf, optionalKeyValueOf } from './key-values.ts';
-import { readWith } from './own-writes.ts';
+import { readWith, writeOptions } from './own-writes.ts';
 import { txnOf } from './request-steps.ts';
 
 export async function answerTxn(
@@ -49,7 +49,9 @@ export async function runTxn(
   let flat = isReadOnly(txn) ? null : flatten(txn, false);
   if (flat === null) {
     try {
-      return await readWith(call, consistency, (limits) => etcdCallsOf(call.node).nestedTxn(txn, limits));
+      return await readWith(call, consistency, (limits) =>
+        etcdCallsOf(call.node).nestedTxn(txn, { ...writeOptions(call), ...limits }),
+      );
     } catch (error) {
       if (!KvorumError.is(error)) throw error;
       if (error.details['fault'] !== undefined) throw etcdError(error.details['fault'] as NestedFault);
@@ -57,7 +59,7 @@ export async function runTxn(
       if (flat === null) throw error;
     }
   }
-  return nestedAnswerOf(txn, await call.node.txn(flat, { timeoutMs: call.timeoutMs }));
+  return nestedAnswerOf(txn, await call.node.txn(flat, writeOptions(call)));
 }
 
 function weightOfOutcome({ responses }: NestedOutcome): number {

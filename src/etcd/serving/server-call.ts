@@ -9,6 +9,7 @@ import type { Caller } from '../../api/access.ts';
 import { PAUSED_BYTES, READ_BYTES, type Applicant, type GatePass, type GateRequest } from '../../api/api-gate.ts';
 import type { KvorumNode } from '../../api/kvorum-node.ts';
 import { MAX_TIMEOUT_MS } from '../../api/limits.ts';
+import { replicaStatusOf } from '../../api/replica-status.ts';
 import { KvorumError } from '../../errors.ts';
 import { Outflow, Pace, timeToRead, type Sink } from '../../outflow.ts';
 import { EtcdError, etcdError } from '../errors.ts';
@@ -46,11 +47,11 @@ const NODE_TIMEOUT_MS = 4000;
 /** Methods that make at most one write. They wait for the budget until their own deadline. */
 const PATIENT: ReadonlySet<string> = new Set(['Range', 'Put', 'DeleteRange', 'Txn']);
 
-/** Methods that only wait for a commit. While the leader stays, they wait until their deadline. */
-const WRITES: ReadonlySet<string> = new Set([
-  ...['Put', 'DeleteRange', 'Txn', 'Compact', 'LeaseGrant', 'LeaseRevoke'],
-  ...['Unlock', 'Proclaim', 'Resign'],
-]);
+/**
+ * Methods that only wait for a commit, and pass `writeOptions`. While the leader stays, they wait
+ * until their deadline. Freeing calls need not, because they pass the waiting writes.
+ */
+const WRITES: ReadonlySet<string> = new Set(['Put', 'DeleteRange', 'Txn', 'Compact', 'LeaseGrant', 'Proclaim']);
 
 /** Longest delay that a timer can have. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
@@ -158,6 +159,10 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
 
   get isLoginOutdated(): boolean {
     return isLoginOutdated(this.server.gate.access, this.caller, this.#policyRevision);
+  }
+
+  get isAbandoned(): boolean {
+    return this.#isEnded && this.#writing !== null && performance.now() - this.#writing.since >= NODE_TIMEOUT_MS;
   }
 
   get signal(): AbortSignal {
@@ -515,7 +520,8 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     const handler = this.server.handlers[name] as AnyHandler | undefined;
     if (handler === undefined) throw new EtcdError('UNIMPLEMENTED', `unknown method ${name} for service ${service}`);
     this.#isStarted = true;
-    if (WRITES.has(name) && this.server.hasLeader()) {
+    // An agent cannot take back a write that waits at its member.
+    if (WRITES.has(name) && (replicaStatusOf(this.node)?.leaderId ?? null) !== null) {
       this.#writing = { term: this.node.head().term, since: performance.now() };
       this.#patientUntil = this.#endOfWait();
     }
@@ -532,18 +538,18 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   }
 
   /**
-   * Repeats a call that has waited for the node's budget in vain, and so had no effect, and a range
-   * that a busy leader has not confirmed in time. Their first attempt has the node's short
-   * time-out, so that a member without a leader says so soon.
+   * Repeats a call that has waited for the node's budget in vain, and so had no effect. The first
+   * attempt has the node's short time-out, so that a member without a leader says so soon. A range
+   * that is not confirmed in time is repeated only once: this member may lag behind the others.
    */
   async #runPatiently(run: () => Promise<object | undefined>): Promise<object | undefined> {
     const until = this.#endOfWait();
-    for (;;) {
+    for (let attempt = 1; ; attempt++) {
       try {
         return await run();
       } catch (error) {
         const hasWaited = KvorumError.is(error, 'ERR_OVERLOADED') && error.details['hasWaited'] === true;
-        const isLateRead = this.endpoint.name === 'Range' && KvorumError.is(error, 'ERR_TIMEOUT');
+        const isLateRead = attempt === 1 && this.endpoint.name === 'Range' && KvorumError.is(error, 'ERR_TIMEOUT');
         if (!(hasWaited || isLateRead) || this.#isEnded || performance.now() >= until) throw error;
         if (hasWaited) this.#patientUntil = until;
       }

@@ -38,7 +38,13 @@ const encoder = new TextEncoder();
 
 export type Done = CommandResult & { ok: true };
 
-export type ProposeOptions = CallOptions & { readonly once?: Once | undefined };
+/** Option of the servers: see `Proposal.isAbandoned`. It costs less than a signal. */
+export const IS_ABANDONED = Symbol('kvorum.isAbandoned');
+
+export type ProposeOptions = CallOptions & {
+  readonly once?: Once | undefined;
+  readonly [IS_ABANDONED]?: () => boolean;
+};
 
 export function invalid(message: string): KvorumError {
   return new KvorumError('ERR_INVALID_ARGUMENT', message);
@@ -303,6 +309,7 @@ export class RequestHandler {
         data,
         cost: costOfCommand(operation, this.machine.kv),
         deadline: startedAt + timeoutMs,
+        isAbandoned: options[IS_ABANDONED],
         span,
         done: (error, result) => {
           if (error === null) span?.addEvent('kvorum.committed');

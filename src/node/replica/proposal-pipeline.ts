@@ -2,6 +2,7 @@
  * Moves proposals from the queue to a log. The leader appends them in batches, any other node
  * forwards them to the leader. Also answers the frames of nodes that forward proposals here.
  */
+import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import type { Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Cost } from '../../kv/cost.ts';
@@ -212,7 +213,7 @@ export class ProposalPipeline {
 
   /** Takes proposals that another node forwards. `leads`: this node is the leader. */
   proposeFrame(from: NodeId, frame: ProposeFrame, leads: boolean): void {
-    const { costOf, env, proposals, send } = this.#options;
+    const { core, costOf, env, proposals, send } = this.#options;
     const { commands } = frame;
     const answers = new ForwardedAnswers(frame, (parts) => send(from, 'client', parts));
     const answer: ForwardedAnswers['add'] = (position, given) => {
@@ -221,6 +222,9 @@ export class ProposalPipeline {
       else this.#partlyAnswered.add(answers);
     };
     const deadline = env.now() + Math.min(frame.timeoutMs, MAX_FORWARD_WAIT_MS);
+    // The caller may have given up when this node lost the lead, so it must not pass them on late.
+    const keptUntil = env.now() + DEFAULT_TIMEOUT_MS;
+    const isAbandoned = (): boolean => env.now() >= keptUntil && core.status().role !== 'leader';
     const traces = new Map(frame.traces);
     commands.forEach((data, position) => {
       if (!leads) return answer(position, { error: null, result: null, retry: true });
@@ -232,7 +236,7 @@ export class ProposalPipeline {
         if (span !== undefined) endCommit(span, error);
         answer(position, { error, result, retry: false });
       };
-      proposals.add({ data, cost: costOf(command.operation), deadline, span, done });
+      proposals.add({ data, cost: costOf(command.operation), deadline, isAbandoned, span, done });
     });
   }
 

@@ -16,6 +16,8 @@ export interface Proposal extends CostedCommand {
   readonly data: Uint8Array;
   /** By the environment's monotonic clock. */
   readonly deadline: number;
+  /** If this returns true, the proposal does not leave the queue, and ends as at its deadline. */
+  readonly isAbandoned?: (() => boolean) | undefined;
   /** Span of the call, if it is traced: gets an event for each wait that ends. */
   readonly span?: Span | undefined;
   /** Called exactly once. */
@@ -114,7 +116,7 @@ export class Proposals {
     for (const proposal of this.#queue) {
       const { length } = proposal.data;
       isFull ||= taken.length === maxCount || (taken.length > 0 && bytes + length > maxBytes);
-      if (isFull || !admits(proposal)) left.push(proposal);
+      if (isFull || proposal.isAbandoned?.() === true || !admits(proposal)) left.push(proposal);
       else {
         taken.push(proposal);
         bytes += length;
@@ -279,9 +281,10 @@ export class Proposals {
 
   /** Ends the proposals past their deadline. `unsent` returns the error for a queued one. */
   sweep(now: number, unsent: () => KvorumError = noLeader): void {
-    if (this.#queue.some((proposal) => proposal.deadline <= now)) {
-      const late = this.#queue.filter((proposal) => proposal.deadline <= now);
-      this.#queue = this.#queue.filter((proposal) => proposal.deadline > now);
+    const isLate = (proposal: Proposal): boolean => proposal.deadline <= now || proposal.isAbandoned?.() === true;
+    if (this.#queue.some(isLate)) {
+      const late = new Set(this.#queue.filter(isLate));
+      this.#queue = this.#queue.filter((proposal) => !late.has(proposal));
       for (const proposal of late) {
         this.#queuedBytes -= proposal.data.length;
         proposal.done(unsent(), null);

@@ -71,6 +71,7 @@ export interface HandlerStream<M extends MethodName> {
 export class HandlerClient {
   readonly node: KvorumNode;
   freeStreams = 10_000;
+  timeoutMs: number | undefined;
   readonly #cluster: SimCluster;
   readonly #caller: Caller | null;
   readonly #handlers: Handlers;
@@ -197,10 +198,13 @@ export class HandlerClient {
       caller,
       address: undefined,
       isSecure: false,
+      get isAbandoned() {
+        return signal.aborted;
+      },
       get isLoginOutdated() {
         return isLoginOutdated(access, caller, policyRevision);
       },
-      timeoutMs: undefined,
+      timeoutMs: this.timeoutMs,
       metadata: () => undefined,
       becomeWaiter: () => undefined,
       header: (revision) => {

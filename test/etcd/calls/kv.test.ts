@@ -177,3 +177,31 @@ describe('before the upgrade to feature level 5', () => {
     expect(await client.keys()).toEqual(['a']);
   });
 });
+
+test('writes whose calls have ended at a member without a leader do not overwrite later ones', async () => {
+  const cluster = await startCluster({ nodes: 3 });
+  const leader = cluster.node('n1').node.cluster().leader!;
+  const [lost, other] = ['n1', 'n2', 'n3'].filter((name) => name !== leader) as [string, string];
+  const [client, majority] = [new HandlerClient(cluster, lost), new HandlerClient(cluster, leader)];
+  await majority.put('a', 'first');
+  cluster.partition([lost], [leader, other]);
+  await cluster.until(() => client.node.cluster().leader === null, 'the loss of the leader');
+  client.timeoutMs = 60_000;
+  const ended = new AbortController();
+  const requestPut = { key: a, value: bytes('old') };
+  const writes = Promise.allSettled([
+    client.begin('Put', requestPut, ended.signal),
+    client.begin('DeleteRange', { key: a }, ended.signal),
+    client.begin('DeleteRange', ALL, ended.signal),
+    client.begin('Txn', { success: [{ requestPut }] }, ended.signal),
+    client.begin('Txn', { success: [{ requestTxn: { success: [{ requestPut }] } }] }, ended.signal),
+  ]);
+  const waiting = client.begin('Put', { key: b });
+  await cluster.advance(5000);
+  ended.abort();
+  await majority.put('a', 'new');
+  cluster.heal();
+  await settle(cluster, waiting);
+  expect((await settle(cluster, writes)).map(({ status }) => status)).not.toContain('fulfilled');
+  expect(textOf((await majority.call('Range', { key: a })).kvs[0]!.value)).toBe('new');
+});

@@ -76,8 +76,20 @@ test.each(['Range', 'LeaseKeepAlive'] as const)('%s fails if the rest of a messa
   await untilIdle();
 });
 
+function ledMember() {
+  const replicaStatus: { leaderId: string | null } = { leaderId: '101' };
+  return Object.assign(new FakeNode(), { replicaStatus });
+}
+
+test('a range that is not confirmed in time is repeated only once, so that its client moves on', async () => {
+  const Range = vi.fn<() => Promise<never>>(() => Promise.reject(new KvorumError('ERR_TIMEOUT', 'planted')));
+  const { call } = await serveEtcd({ Range });
+  expect(await call('Range', KEY, { 'grpc-timeout': '20S' })).toMatchObject({ status: 14 });
+  expect(Range).toHaveBeenCalledTimes(2);
+});
+
 test('a deadline limits the calls of the node, and aborts a waiting handler', async () => {
-  const { call, node, untilIdle } = await serveEtcd({ Lock: waitForAbort });
+  const { call, node, untilIdle } = await serveEtcd({ Lock: waitForAbort }, {}, ledMember());
   await call('Put', KEY, { 'grpc-timeout': '3900m' });
   await call('Put', KEY, { 'grpc-timeout': '99999999H' });
   expect(node.calls[0]!.options.timeoutMs).toBeLessThanOrEqual(3900);
@@ -87,7 +99,8 @@ test('a deadline limits the calls of the node, and aborts a waiting handler', as
 });
 
 test('a write waits until its deadline under one leader, and for 4 s if the leader is lost', async () => {
-  const { call, node, untilIdle } = await serveEtcd();
+  const node = ledMember();
+  const { call, untilIdle } = await serveEtcd({}, {}, node);
   const release = node.hold();
   const slow = call('Put', KEY, { 'grpc-timeout': '20S' });
   await eventually(() => node.calls.length === 1);
@@ -97,7 +110,7 @@ test('a write waits until its deadline under one leader, and for 4 s if the lead
   onTestFinished(() => clock.mockRestore());
   const checks = vi.spyOn(node, 'head');
   await eventually(() => checks.mock.calls.length > 2);
-  node.ready = false;
+  node.replicaStatus.leaderId = null;
   expect(await slow).toEqual({ status: 14, message: 'etcdserver: request timed out' });
   // Without a leader, a write gets the node's own time-out and its error.
   release();
