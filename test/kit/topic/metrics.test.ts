@@ -5,7 +5,7 @@ import { topic } from '../../../src/kit/index.ts';
 import type { Service } from '../../../src/kit/index.ts';
 import { unsubscribe } from '../../../src/kit/topic/inspection.ts';
 import { simCluster } from '../../../src/testing/index.ts';
-import { simService } from '../sim.ts';
+import { kitEnvironment, simService } from '../sim.ts';
 
 const measured = topic('measurements', { added: z.object({ sensor: z.string(), n: z.int() }) }, { key: 'sensor' });
 
@@ -18,7 +18,9 @@ async function read({ registry }: Service, name: string): Promise<Record<string,
 test('the metrics of a subscriber contain its events, its lag and its parked events', async () => {
   const cluster = await simCluster({ seed: 24, nodes: 1 });
   const sensors = simService(cluster, 'sensors', { publishes: [measured] });
-  const heating = simService(cluster, 'heating', { onError: () => undefined });
+  // The first retry comes after a random time of up to 2 s. Here, after at least 1 s.
+  const environment = { ...kitEnvironment(cluster), random: () => (1 + cluster.random.float()) / 2 };
+  const heating = simService(cluster, 'heating', { environment, onError: () => undefined });
   const blocked = Promise.withResolvers<void>();
   let isBroken = true;
   heating.on(measured.added, async ({ key }) => {
