@@ -6,7 +6,11 @@ import path from 'node:path';
 
 export const ROOT = path.join(import.meta.dirname, '../..');
 
-export const PAGES = ['README.md', 'CONTRIBUTING.md', ...globSync('{docs,examples}/**/*.md', { cwd: ROOT })]
+export const PAGES = [
+  'README.md',
+  'CONTRIBUTING.md',
+  ...globSync('{docs,examples}/**/*.md', { cwd: ROOT, exclude: ['**/node_modules'] }),
+]
   .map((page) => page.replaceAll(path.sep, '/'))
   // Its links are placeholders.
   .filter((page) => page !== 'docs/adr/template.md');
