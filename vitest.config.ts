@@ -16,8 +16,10 @@ const QUICK = new Set([
 
 /** Plain tests that `npm test` leaves out: long fault runs on simulated nodes and on the disk. */
 const SLOW = [
+  'test/kit/cells/move-kills.test.ts',
   'test/kit/cells/move.test.ts',
   'test/kit/cells/outage.test.ts',
+  'test/kit/cells/set-move.test.ts',
   'test/kit/failover/',
   'test/kit/flow/wrong-clocks.test.ts',
   'test/kit/topic/new-cluster.test.ts',

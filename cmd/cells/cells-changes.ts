@@ -15,13 +15,7 @@ const KIT_COUNTS = new Set([1, 2, 4, 8, 16]);
 
 export async function init(list: CellList, values: CellValues, replaceLost: boolean): Promise<void> {
   const surveyed = await survey(list, values);
-  for (const { reports, failures } of surveyed) {
-    const failure = failures.find((error) => reports.length === 0 || !isTransient(error));
-    if (failure !== undefined) throw failure;
-    checkOneCluster(reports);
-  }
-  // An endpoint that has not answered may belong to another cluster.
-  const answering = surveyed.map(({ reports }) => reports.map(({ endpoint }) => endpoint));
+  const answering = answeringEndpoints(surveyed);
   const written: number[] = [];
   const warnings = surveyed.flatMap(({ failures }) => failures.map(({ message }) => message));
   const { id, order } = await withClients(answering, surveyed, values, async (clients) => {
@@ -46,6 +40,17 @@ export async function init(list: CellList, values: CellValues, replaceLost: bool
   if (!KIT_COUNTS.has(cells.length))
     warnings.push(`kvorum/kit needs 1, 2, 4, 8 or 16 cells, and refuses ${cells.length}`);
   for (const warning of warnings) console.error(`kvorum: warning: ${warning}`);
+}
+
+/** Throws unless each cell is one cluster that answers. */
+export function answeringEndpoints(surveyed: readonly SurveyedCell[]): string[][] {
+  for (const { reports, failures } of surveyed) {
+    const failure = failures.find((error) => reports.length === 0 || !isTransient(error));
+    if (failure !== undefined) throw failure;
+    checkOneCluster(reports);
+  }
+  // An endpoint that has not answered may belong to another cluster.
+  return surveyed.map(({ reports }) => reports.map(({ endpoint }) => endpoint));
 }
 
 /** Returns a warning if a new cell has keys beside its record. */
@@ -100,7 +105,7 @@ async function removeRecord(client: Client, endpoint: string): Promise<string | 
   }
 }
 
-async function withClients<T>(
+export async function withClients<T>(
   list: CellList,
   surveyed: readonly SurveyedCell[],
   values: CellValues,

@@ -1,11 +1,11 @@
-/** `kvorum cells init | status | of | forget` */
+/** `kvorum cells init | status | of | move | forget` */
 import { KvorumError } from '../../src/errors.ts';
 import { cellList, CELLS_OPTION, type CellList } from '../cells-option.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS } from '../connection.ts';
 import { EXIT, UsageError } from '../exit.ts';
 import { option, type Options } from '../options.ts';
-import { flag } from '../parse.ts';
+import { filePath, flag, texts, wait } from '../parse.ts';
 
 const { endpoints: _, ...CONNECTION_OPTIONS } = CLIENT_OPTIONS;
 
@@ -41,7 +41,7 @@ const init: CommandDeclaration<typeof INIT_OPTIONS> = {
   name: 'init',
   summary: 'make running clusters the cells of a set',
   description:
-    'Write into each cluster which cell it is. The first cluster becomes cell 0. The number of cells cannot change later.\n' +
+    'Write into each cluster which cell it is. The first cluster becomes cell 0.\n' +
     'The command may be repeated: it completes an interrupted run, and changes no cell.',
   args: [ENDPOINTS],
   options: INIT_OPTIONS,
@@ -110,6 +110,80 @@ const of: CommandDeclaration<typeof OPTIONS> = {
   },
 };
 
+const MOVE_OPTIONS = {
+  from: option({
+    flags: '--from <endpoints>',
+    description: 'the old cluster, or all old cells with ";" between them',
+    parse: cellList,
+    fallback: undefined,
+    callOnly: true,
+  }),
+  to: option({
+    flags: '--to <endpoints>',
+    description: 'the new cluster or cells, without any data',
+    parse: cellList,
+    fallback: undefined,
+    callOnly: true,
+  }),
+  database: option({
+    flags: '--database <service=url>',
+    description: 'database of a service: a postgres:// URL, a SQLite file, or none; once for each service',
+    parse: texts,
+    fallback: [],
+    callOnly: true,
+  }),
+  names: option({
+    flags: '--names <file>',
+    description: 'also move keys and counters of `cells.of`: module whose default export returns the name of a key',
+    parse: filePath,
+    fallback: undefined,
+    callOnly: true,
+  }),
+  wait: option({
+    flags: '--wait <duration>',
+    description: 'after the first copy, wait so long until all instances have stopped, or "forever"',
+    parse: wait,
+    fallback: 0,
+    callOnly: true,
+  }),
+  abort: option({
+    flags: '--abort',
+    description: 'give an interrupted move up: open the old set again, and empty the new set',
+    parse: flag,
+    fallback: false,
+    callOnly: true,
+  }),
+  ...CONNECTION_OPTIONS,
+} satisfies Options;
+
+const move: CommandDeclaration<typeof MOVE_OPTIONS> = {
+  name: 'move',
+  summary: 'move all services, with their open runs and events, into a new set',
+  description:
+    'Copy ahead while the services run. When their instances have stopped, close the old set, copy the changes, and ' +
+    'give the databases to the new set. One cluster counts as a set.\n' +
+    'The command may be repeated: it continues an interrupted move.',
+  args: [],
+  options: MOVE_OPTIONS,
+  examples: [
+    [
+      'kvorum cells move --from 10.0.0.9:7101 --to "$KVORUM_CELLS" --database orders=orders.db --wait 10m',
+      'from one cluster to cells',
+    ],
+    ['kvorum cells move --from 10.0.0.9:7101 --to "$KVORUM_CELLS" --abort', ''],
+  ],
+  endsAtOnce: true,
+  run: async ({ values }) => {
+    const { from, to } = values;
+    if (from === undefined) throw new UsageError('name the old cluster or cells with --from');
+    const command = await import('../cells/cells-move.ts');
+    if (values.abort) await command.abort({ ...values, from });
+    else if (to === undefined) throw new UsageError('name the new cluster or cells with --to');
+    else await command.move({ ...values, from, to });
+    return EXIT.ok;
+  },
+};
+
 const FORGET_OPTIONS = {
   yes: option({ flags: '--yes', description: 'do not ask', parse: flag, fallback: false, callOnly: true }),
   ...CONNECTION_OPTIONS,
@@ -144,5 +218,5 @@ export const cells: CommandGroup = {
   name: 'cells',
   summary: 'share the data among several clusters',
   description: 'A cell is a whole cluster. The cells of a set store more and write faster than one cluster.',
-  commands: [init, status, of, forget],
+  commands: [init, status, of, move, forget],
 };

@@ -1,4 +1,4 @@
-/** Analytics service: counts the visits of each item. It runs only in the scenario `slow-consumer`. */
+/** Analytics service: counts the visits of each item. It runs only in scenarios with a lag. */
 import { service } from '../../src/kit/index.ts';
 import { visitEvents } from './contracts.ts';
 import { instance } from './instance.ts';

@@ -44,6 +44,8 @@ export function instance(tables: string): ShopInstance {
         process.exit();
       };
       process.once('SIGTERM', () => void stop());
+      // For a move to other cells: the process does no more work, but still accepts orders.
+      process.once('SIGUSR2', () => void service.close());
       process.once('disconnect', () => process.exit()); // the shop has ended
       await database.create(tables);
       const url = await app.listen({ host: '127.0.0.1', port: Number(process.env['SHOP_PORT'] ?? 0) });

@@ -97,6 +97,11 @@ export class ShopProcess {
     this.#child?.kill('SIGKILL');
   }
 
+  /** Lets an instance close its service. Its HTTP server goes on. */
+  stopWork(): void {
+    this.#child?.kill('SIGUSR2');
+  }
+
   /** Stops the process for a while, as a long garbage collection or a full host does. */
   async pause(ms: number): Promise<void> {
     const child = this.#child;

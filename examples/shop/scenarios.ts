@@ -5,6 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { cellKilled } from './cell-killed.ts';
+import { cellsMoved } from './cells-moved.ts';
 import { inParallel, orderAll, PRICES, randomOrder } from './customers.ts';
 import { databaseFailover } from './database-failover.ts';
 import { faultyDeploy, restoredCluster } from './open-orders.ts';
@@ -283,6 +284,10 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   restore: {
     about: 'the cluster is restored to a snapshot in which 200 shipped orders are open',
     play: restoredCluster,
+  },
+  'cells-moved': {
+    about: 'the shop moves to two cells, to four, and back to one cluster, with 500 open orders',
+    play: cellsMoved,
   },
   'cancelled-orders': {
     about: 'orders are cancelled at any point, with kill -9 of instances',

@@ -46,6 +46,16 @@ export interface ShopOptions {
   readonly patienceMs: number | null;
 }
 
+/** Nodes of one cluster, or of several cells. */
+export interface NodeSet {
+  /** Begins the names of the nodes. */
+  readonly prefix: string;
+  readonly nodes: ShopProcess[];
+  /** HTTP addresses and peer addresses of each cell. */
+  readonly urls: string[][];
+  readonly peers: (readonly string[])[];
+}
+
 export class Shop {
   readonly folder = mkdtempSync(join(tmpdir(), 'kvorum-shop-'));
   readonly bank: Bank;
@@ -67,6 +77,8 @@ export class Shop {
   /** Peer addresses of the nodes of each cell. */
   readonly #peers: (readonly string[])[] = [];
   #bankUrl = '';
+  /** Number of sets that `startSet` has started. */
+  #sets = 0;
 
   constructor(options: ShopOptions) {
     this.#options = options;
@@ -77,7 +89,7 @@ export class Shop {
 
   async start(): Promise<void> {
     this.#bankUrl = await this.bank.listen();
-    await this.#startNodes();
+    this.useSet(await this.startSet(this.#options.cells));
     await this.patroni?.start(this.homeUrls, this.folder);
     for (const service of SERVICES) {
       for (let number = 1; number <= INSTANCES; number++) await this.addInstance(service, number);
@@ -98,7 +110,7 @@ export class Shop {
   }
 
   get hasCells(): boolean {
-    return this.#options.cells !== null;
+    return this.cellUrls.length > 1;
   }
 
   /** HTTP addresses of the nodes of cell 0, or of the only cluster. */
@@ -245,39 +257,51 @@ export class Shop {
     return Math.min(PATIENCE_MS, this.#options.patienceMs ?? PATIENCE_MS);
   }
 
-  async #startNodes(): Promise<void> {
+  /** Starts a new cluster, or new cells, which the shop does not use yet. */
+  async startSet(cells: number | null): Promise<NodeSet> {
     const secretFile = join(this.folder, 'secret');
     writeFileSync(secretFile, this.secret, { mode: 0o600 });
-    for (let cell = 0; cell < (this.#options.cells ?? 1); cell++) {
-      this.cellUrls.push((await freeAddresses(NODES)).map((address) => `http://${address}`));
+    const set: NodeSet = { prefix: this.#sets++ === 0 ? '' : `s${this.#sets}-`, nodes: [], urls: [], peers: [] };
+    for (let cell = 0; cell < (cells ?? 1); cell++) {
+      set.urls.push((await freeAddresses(NODES)).map((address) => `http://${address}`));
     }
-    for (const cell of this.cellUrls.keys()) await this.#addNodes(cell, secretFile);
-    await Promise.all(this.nodes.map((node) => node.start()));
-    if (this.hasCells) await runKvorum('cells', 'init', ...this.cellUrls.map(String), '--timeout', '30s');
+    for (const cell of set.urls.keys()) await this.#addNodes(set, cell, secretFile);
+    this.nodes.push(...set.nodes);
+    await Promise.all(set.nodes.map((node) => node.start()));
+    if (cells !== null) await runKvorum('cells', 'init', ...set.urls.map(String), '--timeout', '30s');
+    return set;
   }
 
-  async #addNodes(cell: number, secretFile: string): Promise<void> {
-    const nameOf = (at: number): string => `${this.hasCells ? `c${cell}-` : ''}n${at + 1}`;
+  /** Makes a set that of the shop. Returns the nodes of the set before, which still run. */
+  useSet({ nodes, urls, peers }: NodeSet): readonly ShopProcess[] {
+    this.cellUrls.splice(0, Infinity, ...urls);
+    this.#peers.splice(0, Infinity, ...peers);
+    return this.nodes.splice(0, this.nodes.length - nodes.length);
+  }
+
+  async #addNodes(set: NodeSet, cell: number, secretFile: string): Promise<void> {
+    const hasCells = set.urls.length > 1;
+    const nameOf = (at: number): string => `${set.prefix}${hasCells ? `c${cell}-` : ''}n${at + 1}`;
     const listened = await freeAddresses(NODES);
     // All nodes have the same list of addresses. So a proxy finds out which node has connected.
     const canCutOff = this.#options.canCutOff && process.platform === 'linux';
     const proxies = canCutOff ? listened.map((address) => this.#proxy(address)) : [];
     const peers = canCutOff ? await Promise.all(proxies.map((proxy) => proxy.listen())) : listened;
     const members = peers.map((peer, at) => `${nameOf(at)}=${peer}`).join(',');
-    for (const [at, url] of this.cellUrls[cell]!.entries()) {
+    for (const [at, url] of set.urls[cell]!.entries()) {
       const name = nameOf(at);
       const args = [
         ...['start', '--name', name, '--data-dir', join(this.folder, name), '--initial-cluster', members],
         ...['--listen', listened[at]!],
-        ...(this.hasCells ? ['--cells', formatCells(this.cellUrls)] : []),
+        ...(hasCells ? ['--cells', formatCells(set.urls)] : []),
         ...['--http', new URL(url).host, '--secret-file', secretFile, '--output', 'json', '--stop-on-stdin-end'],
       ];
       const file = join(import.meta.dirname, '../../cmd/kvorum.ts');
       const links = proxies.map((proxy, to) => (to === at ? proxy : proxy.linkFrom(() => node.pid)));
       const node = new ShopProcess({ name, file, args, links, log: join(this.folder, `${name}.log`) });
-      this.nodes.push(node);
+      set.nodes.push(node);
     }
-    this.#peers.push(peers);
+    set.peers.push(peers);
   }
 
   #proxy(target: string): Proxy {

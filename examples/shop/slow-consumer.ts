@@ -48,7 +48,7 @@ export async function slowConsumer({ shop, regulars, log, outageMs }: Stage): Pr
 }
 
 /** `visits`: number of visits so far, by item. */
-async function publishVisits(website: Service, visits: Map<string, number>, durationMs: number): Promise<void> {
+export async function publishVisits(website: Service, visits: Map<string, number>, durationMs: number): Promise<void> {
   const items = Object.keys(PRICES);
   const began = performance.now();
   for (let published = 0; published < (PER_SECOND * durationMs) / 1000;) {
@@ -64,13 +64,13 @@ async function publishVisits(website: Service, visits: Map<string, number>, dura
   }
 }
 
-async function processed(shop: Shop): Promise<number> {
+export async function processed(shop: Shop): Promise<number> {
   const rows = await shop.databases.query<{ count: number }>('analytics', 'select count from visits');
   return rows.reduce((sum, { count }) => sum + count, 0);
 }
 
 /** Each visit must have been counted once, in the order of its item. */
-async function differences(visits: ReadonlyMap<string, number>, shop: Shop): Promise<string[]> {
+export async function differences(visits: ReadonlyMap<string, number>, shop: Shop): Promise<string[]> {
   const rows = await shop.databases.query<{ item: string; count: number; wrong: number }>(
     'analytics',
     'select item, count, wrong from visits',

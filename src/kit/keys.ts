@@ -135,6 +135,11 @@ export class ServiceKeys {
     return `${this.prefix}cell/admitted`;
   }
 
+  /** Exists if the service must not start in this cluster: see moved-mark.ts. */
+  get moved(): string {
+    return `${this.prefix}moved`;
+  }
+
   /** Copies of the settings that the service reads, in each cell except the home cell. */
   get settingCopies(): string {
     return `${this.prefix}cell/settings/`;
@@ -189,9 +194,13 @@ export class ServiceKeys {
     return this.settings + encodeURIComponent(name);
   }
 
+  get fallbacks(): string {
+    return `${this.prefix}fallback/`;
+  }
+
   /** Last valid value of a setting that this service reads, after an invalid one was stored. */
   fallback(service: string, setting: string): string {
-    return `${this.prefix}fallback/${joined(service, setting)}`;
+    return this.fallbacks + joined(service, setting);
   }
 
   /** Open circuit breakers of HTTP clients, by client and instance. */

@@ -6,6 +6,7 @@ import { randomId } from '../client/random-id.ts';
 import { KvorumError } from '../errors.ts';
 import { CellsStart } from './cells/cells-start.ts';
 import { checkDatabaseLayout } from './cells/database-layout.ts';
+import { checkNotMoved } from './cells/moved-mark.ts';
 import { HealthServer } from './health/health-server.ts';
 import { Readiness } from './health/readiness.ts';
 import { drainRequests } from './health/request-drain.ts';
@@ -89,6 +90,7 @@ export class ServiceLifecycle {
   async #startOnCluster(options: ShardHostOptions, repeat: Repeat): Promise<void> {
     const { home, topicCheck } = this.#parts;
     const { context, catalogue } = home;
+    await repeat(() => checkNotMoved(context));
     await repeat(() => topicCheck.start(context, catalogue.names));
     await context.database?.createTables();
     await checkDatabaseLayout(context);

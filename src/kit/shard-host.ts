@@ -21,7 +21,7 @@ import type { KitContext, KitInstance, ServicePart, ShardWork } from './types.ts
 /** Time after which the shards of a killed instance get new owners. */
 export const LEASE_TTL = '5s';
 /** Longest time that running steps and handlers may take when a shard changes its owner. */
-const DRAIN_TIMEOUT = '10s';
+export const DRAIN_TIMEOUT = '10s';
 /** The smallest size of a space. These shards have no work. */
 const STANDBY_SHARDS = 16;
 

@@ -3,14 +3,18 @@
  * cluster is drained. Each step can be repeated, and several instances may take it at once. The old
  * shard space is deleted last, so an interrupted move continues at the next start.
  */
+import { json } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
 import { readCellRecord } from '../../client/cells/cell-record.ts';
 import { KvorumError } from '../../errors.ts';
 import { ServiceKeys } from '../keys.ts';
+import { unlessForbidden } from '../names/known-names.ts';
 import type { KitContext } from '../types.ts';
 import { copyToCells, deleteOtherShards } from './cluster-copy.ts';
 import { checkDatabaseLayout, countUnpublished, hasClusterRows, moveDatabase } from './database-layout.ts';
 import { counted, notDrained, topicsOfService, workLeft } from './drain-check.ts';
+import { closeSpace } from './moved-mark.ts';
+import type { MovedMark } from './moved-mark.ts';
 import { isOnCluster } from './service-space.ts';
 import { markOnCells, serviceOnCells } from './topic-layout.ts';
 import type { ServiceTopics } from './topic-layout.ts';
@@ -57,7 +61,9 @@ export async function admitService(admission: Admission): Promise<void> {
   for (const topic of old.flatMap((cluster) => cluster.topics.published)) {
     await Promise.all(contexts.map(({ client }) => markOnCells(client, topic)));
   }
-  for (const { context, topics: known } of old) if (context !== null) await leaveCluster(context, known);
+  for (const { client, context, topics: known } of old) {
+    await (context === null ? closePrevious(client, home) : leaveCluster(context, known));
+  }
   for (const topic of topics.published) {
     const errors = await Promise.all(contexts.map((context) => context.checkTopic!(topic)));
     for (const error of errors) if (error !== null) throw error;
@@ -108,12 +114,21 @@ async function outsideOfCells(home: KitContext, [client]: readonly Client[]): Pr
 }
 
 async function hasMovedNeighbour({ client: old, context, topics }: OldCluster, home: KitContext): Promise<boolean> {
-  // A move leaves no trace in a cluster that is none of the cells.
+  // A move leaves no trace in the topics of a cluster that is none of the cells.
   const client = context === null ? home.client : old;
   for (const topic of [...topics.published, ...topics.subscribed]) {
     if ((await serviceOnCells(client, topic)) !== null) return true;
   }
   return false;
+}
+
+/** Work that the previous cluster accepts from now on would never reach the cells. */
+async function closePrevious(client: Client, { cell, keys, service }: KitContext): Promise<void> {
+  await client.with(json<MovedMark>()).put(keys.moved, { to: `${cell!.count} cells` });
+  // Without the permission to delete spaces, the mark alone keeps the service out.
+  if ((await unlessForbidden(closeSpace(client, service, 1))) !== false) return;
+  await client.delete(keys.moved);
+  throw notDrained(service, 'previousCluster', [`an instance of ${service} has just started there`]);
 }
 
 /** Makes room for the smaller shard space in a cell that was the only cluster of the service. */

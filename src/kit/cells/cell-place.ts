@@ -44,3 +44,8 @@ export function firstShardOf(cell: CellPlace | undefined): number {
 export function nameInCell(service: string, cell: CellPlace | undefined): string {
   return cell === undefined ? service : `${service}#${cell.index}/${cell.count}`;
 }
+
+/** Returns the place of each cell of a set. */
+export function placesOf(count: number): readonly (CellPlace | undefined)[] {
+  return count === 1 ? [undefined] : Array.from({ length: count }, (_, index) => ({ index, count }));
+}

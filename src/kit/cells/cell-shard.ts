@@ -10,7 +10,7 @@ import type { CellPlace } from './cell-place.ts';
  * Begins the names of fences in the database. Tokens of different clusters are not comparable, so a
  * cell must not meet the fences of the cluster that the service has used before.
  */
-const FENCE_SCOPE = '#cells/';
+export const FENCE_SCOPE = '#cells/';
 
 export interface CellShard extends Shard {
   /** Number in the shard space of the cell. Absent for a service on one cluster. */

@@ -13,6 +13,7 @@ import type { Settings } from '../setting/settings.ts';
 import type { KitContext, KitErrorContext } from '../types.ts';
 import { admitService } from './admission.ts';
 import { checkDatabaseLayout } from './database-layout.ts';
+import { checkNotMoved } from './moved-mark.ts';
 import { readSettingCopies } from './setting-copies.ts';
 import type { ServiceTopics } from './topic-layout.ts';
 
@@ -214,9 +215,13 @@ function placeEntry({ cell }: KitContext): string {
   return `cell ${cell!.index}`;
 }
 
-/** Rejects with ERR_CONFIG if the cluster has the shards of another cell, as after a new `init`. */
+/**
+ * Rejects with ERR_CONFIG if the service is closed in the cell, or if the cluster has the shards of
+ * another cell, as after a new `init`.
+ */
 async function readAdmitted(context: KitContext, signal: AbortSignal): Promise<readonly string[]> {
   const { client, keys, service } = context;
+  await checkNotMoved(context, { signal });
   const entries = (await client.with(json<string[]>()).get(keys.admitted, { signal }))?.value ?? [];
   const place = placeEntry(context);
   const stored = entries.find((entry) => entry.startsWith('cell ')) ?? place;

@@ -6,19 +6,24 @@ import { KvorumError } from '../../errors.ts';
 import type { Sql } from '../database/types.ts';
 import type { KitContext } from '../types.ts';
 import { nameInCell } from './cell-place.ts';
+import { FENCE_SCOPE } from './cell-shard.ts';
 
 /** Rows of the outbox that the cluster lacks. $1: the service, $2: the published position. */
 const UNPUBLISHED = 'service = $1 and (position <= 0 or position > $2)';
 /** Starts that wait for room: see held-starts.ts. */
 const HELD = "service = '' and topic = $1";
 
-/** Value of the column `service` in the row of kit_position that has the number of cells. */
-function layoutName(service: string): string {
+/**
+ * Value of the column `service` in the row of kit_position that has the number of cells. The number
+ * is negative if the service has left a set of cells. Earlier releases then refuse to start: they
+ * would never publish the rows that producers of that set add.
+ */
+export function layoutName(service: string): string {
   return `${service}#cells`;
 }
 
-/** Returns the number of cells that the database has noted; 1 without a note. */
-async function storedCount(sql: Sql, service: string): Promise<number> {
+/** Returns the number of cells that the database has noted, with its sign; 1 without a note. */
+export async function storedLayout(sql: Sql, service: string): Promise<number> {
   const { rows } = await sql.query<{ readonly position: unknown }>(
     'select position from kit_position where service = $1',
     [layoutName(service)],
@@ -32,13 +37,13 @@ async function storedCount(sql: Sql, service: string): Promise<number> {
  */
 export async function checkDatabaseLayout({ cell, database, service }: KitContext): Promise<boolean> {
   if (database === null) return true;
-  const stored = await storedCount(database, service);
+  const stored = Math.abs(await storedLayout(database, service));
   const count = cell?.count ?? 1;
   if (stored === count || stored === 1) return stored === count;
   const message =
     `the database of ${service} belongs to ${stored} cells, but this instance has ` +
-    `${count === 1 ? 'one cluster' : `${count} cells`}: pass those cells in the option \`cluster\`. The number of ` +
-    'cells of a service cannot change';
+    `${count === 1 ? 'one cluster' : `${count} cells`}: pass those cells in the option \`cluster\`, or change ` +
+    'their number with `kvorum cells move`';
   throw new KvorumError('ERR_CONFIG', message, { details: { option: 'cluster' } });
 }
 
@@ -69,11 +74,15 @@ export async function moveDatabase({ cell, database, service }: KitContext, publ
   const { count } = cell!;
   await database?.transaction(async (sql) => {
     const { rowCount } = await sql.query(
-      "insert into kit_position (service, topic, shard, position) values ($1, '', 0, $2) on conflict do nothing",
+      `insert into kit_position (service, topic, shard, position) values ($1, '', 0, $2)
+  on conflict (service, topic, shard) do update set position = kit_position.position * excluded.position
+  where abs(kit_position.position) = 1`,
       [layoutName(service), count],
     );
     // Another instance was first.
     if (rowCount === 0) return;
+    // Tokens of an earlier set may be above those of these cells.
+    await sql.query('delete from kvorum_fence where space = $1', [FENCE_SCOPE + service]);
     await sql.query('update kvorum_fence set token = $2 where space = $1 and shard >= 0', [
       service,
       Number.MAX_SAFE_INTEGER,
@@ -81,6 +90,9 @@ export async function moveDatabase({ cell, database, service }: KitContext, publ
     for (let index = 0; index < count; index++) {
       const ofCell = `shard % ${count} = ${index}`;
       const name = nameInCell(service, { index, count });
+      // An earlier set of as many cells has published these rows.
+      await sql.query('delete from kit_outbox where service = $1 and position > 0', [name]);
+      await sql.query('delete from kit_position where service = $1', [name]);
       await sql.query(`update kit_outbox set service = $3, position = 0 where ${UNPUBLISHED} and ${ofCell}`, [
         service,
         published,
@@ -89,22 +101,4 @@ export async function moveDatabase({ cell, database, service }: KitContext, publ
       await sql.query(`update kit_outbox set topic = $2 where ${HELD} and ${ofCell}`, [service, name]);
     }
   });
-}
-
-/**
- * Gives the relay of a cell its rows that an instance of the single cluster has committed after the
- * move, and reports them. No fence stops such an instance, since `tx` needs no shard.
- */
-export async function adoptLateRows(context: KitContext, sql: Sql): Promise<void> {
-  const { cell, service } = context;
-  const { index, count } = cell!;
-  const { rowCount } = await sql.query(
-    `update kit_outbox set service = $2 where service = $1 and position = 0 and shard % ${count} = ${index}`,
-    [service, nameInCell(service, cell)],
-  );
-  if (rowCount === 0) return;
-  const message =
-    `an instance of ${service} that uses a single cluster has added rows to the outbox after the move to cells. ` +
-    `They are published late and out of order (rows: ${rowCount}): stop that instance`;
-  context.report(new KvorumError('ERR_CONFIG', message, { details: { rows: rowCount } }), { part: 'relay' });
 }

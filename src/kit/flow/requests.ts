@@ -6,6 +6,7 @@ import { randomId } from '../../client/random-id.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
 import { currentStep } from '../calls/open-requests.ts';
+import { throwIfMoved } from '../cells/moved-mark.ts';
 import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
 import type { RequestContext } from '../types.ts';
@@ -104,11 +105,13 @@ function messageWrite(
 export async function startRun(context: RequestContext, start: RunStart, given?: string): Promise<FoundRun> {
   const write = startWrite(context, start, given);
   const finished = context.keys.finished(start.flow, start.id);
+  const { moved } = context.keys;
   const { succeeded, responses, revision } = await context.client.txn(
-    { ...write, else: [get(finished)] },
+    { if: [...write.if, missing(moved)], then: write.then, else: [get(finished), get(moved)] },
     { signal: start.signal },
   );
   if (succeeded) return { isNew: true, result: null, revision };
+  throwIfMoved(responses[1].entry);
   const { entry } = responses[0];
   return { isNew: false, result: entry === null ? null : (JSON.parse(entry.value) as FinishedRun), revision };
 }
@@ -159,14 +162,15 @@ export async function sendMessage(
   for (;;) {
     // A repetition leaves the first message as it is. If the run has taken that, it drops this one.
     const { succeeded, responses } = await client.txn({
-      if: [...write.if, missing(key)],
+      if: [...write.if, missing(key), missing(keys.moved)],
       then: write.then,
-      else: [get(keys.finished(flow, id)), get(key)],
+      else: [get(keys.finished(flow, id)), get(key), get(keys.moved)],
     });
     if (succeeded) return;
+    throwIfMoved(responses[2].entry);
     if (responses[0].entry !== null) break;
     if (responses[1].entry !== null) return;
-    // Fails only if the run has started or the message has come meanwhile.
+    // Fails only if one of the three keys has come meanwhile, or the run.
     if (await storeEarly(context, { flow, id }, messageId, JSON.parse(value) as StoredMessage)) return;
   }
   throw new KvorumError('ERR_RUN_FINISHED', `the run ${id} of ${flow} has finished, and takes no more messages`);

@@ -80,6 +80,7 @@ export async function performReset(client: Client, plan: ResetPlan): Promise<num
   // A person may have taken long to confirm the plan. Earlier releases store no declaration.
   const present = await planReset(client, name, service === null ? 'topic' : topic === null ? 'service' : undefined);
   if (JSON.stringify(present) !== JSON.stringify(plan)) throw startedMeanwhile(name, 0);
+  const isClosed = service !== null && (await client.get(new ServiceKeys(name).moved)) !== null;
   let deleted = 0;
   // The last transaction is full, so both deletions above are in it.
   for (let end = operations.length % MAX_OPERATIONS || MAX_OPERATIONS; end <= operations.length;) {
@@ -89,7 +90,9 @@ export async function performReset(client: Client, plan: ResetPlan): Promise<num
     for (const response of responses) deleted += 'deleted' in response ? response.deleted : 0;
     end += MAX_OPERATIONS;
   }
-  if (service !== null) await deleteSpace(client, name);
+  // The space of a service that has moved has another size.
+  if (isClosed) await client.shards(name).delete();
+  else if (service !== null) await deleteSpace(client, name);
   return deleted;
 }
 

@@ -2,7 +2,7 @@
 import { pause } from '../../client/environment.ts';
 import type { ClientEnvironment } from '../../client/environment.ts';
 import { nameInCell } from '../cells/cell-place.ts';
-import { adoptLateRows } from '../cells/database-layout.ts';
+import { formerOutboxes } from '../cells/late-rows.ts';
 import type { Database } from '../database/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import { dateDone, deleteDone } from './done.ts';
@@ -49,7 +49,6 @@ export class Cleaner implements ShardWork {
       if (signal.aborted) return;
       const now = Math.floor(environment.wallNow());
       try {
-        if (cell !== undefined) await adoptLateRows(this.#context, this.#database);
         // Positions are times in microseconds. A row after `o` is not published, however old it is.
         const published = Number((await client.get(keys.published, { signal }))?.value ?? 0);
         const before = Math.min(published, (now - this.#retentionMs) * 1000);
@@ -59,10 +58,9 @@ export class Cleaner implements ShardWork {
         await inBatches(environment, signal, (limit) => deletePublished(this.#database, outbox, before, limit));
         // The rest belongs to no cell.
         if (cell !== undefined && cell.index > 0) continue;
-        if (cell !== undefined) {
-          // Rows from the time before the move to cells.
+        for (const former of (await formerOutboxes(this.#database, service, cell)).names) {
           const old = (now - this.#retentionMs) * 1000;
-          await inBatches(environment, signal, (limit) => deletePublished(this.#database, service, old, limit));
+          await inBatches(environment, signal, (limit) => deletePublished(this.#database, former, old, limit));
         }
         await inBatches(environment, signal, (limit) => dateDone(this.#database, service, now, limit));
         await inBatches(environment, signal, (limit) =>

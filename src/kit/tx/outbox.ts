@@ -8,6 +8,7 @@
 import { createHash } from 'node:crypto';
 
 import type { Shard } from '../../client/index.ts';
+import type { LateRows } from '../cells/late-rows.ts';
 import type { Database, Sql } from '../database/types.ts';
 
 /**
@@ -65,16 +66,18 @@ export class Outbox {
   readonly gatherMs: number;
   readonly #database: Database;
   readonly #service: string;
+  readonly #lateRows: LateRows | undefined;
   /** Highest position that the table must have. Otherwise its new rows may be published already. */
   expectedPosition = 0;
 
   /** `service`: see `nameInCell`. The relays of all `cells` together look every 10 ms. */
-  constructor(database: Database, service: string, cells = 1) {
+  constructor(database: Database, service: string, cells = 1, lateRows?: LateRows) {
     this.lookMs = 10 * cells;
     // A cell gets only its part of the rows. More than 100 ms would delay the events too much.
     this.gatherMs = Math.min(100, 50 * cells);
     this.#database = database;
     this.#service = service;
+    this.#lateRows = lateRows;
   }
 
   /** New rows in the order of their transactions. */
@@ -147,7 +150,14 @@ export class Outbox {
   }
 
   async #newRows(sql: Sql): Promise<OutboxRow[]> {
-    return await this.#rows(sql, `${COLUMNS} and position = 0 order by id limit ${BATCH_ROWS}`, []);
+    const read = (): Promise<OutboxRow[]> =>
+      this.#rows(sql, `${COLUMNS} and position = 0 order by id limit ${BATCH_ROWS}`, []);
+    const rows = await read();
+    if (this.#lateRows?.isDue !== true) return rows;
+    // A late row that was committed before one of these rows comes first.
+    await this.#lateRows.adopt(sql);
+    const last = rows.at(-1)?.id;
+    return last === undefined ? rows : (await read()).filter(({ id }) => id <= last);
   }
 
   async #move(sql: Sql, moves: readonly Move[]): Promise<void> {
@@ -189,17 +199,23 @@ export interface MessageIds {
   readonly last: number;
 }
 
-/** Returns the messages to runs that a cluster with the position `published` lacks, by shard. */
+/**
+ * Returns the messages to runs that a cluster with the position `published` lacks, by shard.
+ * `formerNames`: see `formerOutboxes`.
+ */
 export async function unpublishedMessages(
   sql: Sql,
   service: string,
   published: number,
+  formerNames: readonly string[] = [],
 ): Promise<Map<number, MessageIds>> {
-  const messages = `select shard, id from kit_outbox where service = $1 and topic is null and body like '{"type":"message"%'`;
+  const names = ['$1', ...formerNames.map((_, i) => `$${i + 3}`)].join(', ');
+  const messages = `select shard, id from kit_outbox where topic is null and body like '{"type":"message"%'`;
   const { rows } = await sql.query<{ readonly shard: number; readonly first_id: unknown; readonly last_id: unknown }>(
     `select shard, min(id) as first_id, max(id) as last_id from (
-  ${messages} and position = 0 union all ${messages} and position > $2) as messages group by shard`,
-    [service, published],
+  ${messages} and service in (${names}) and position = 0
+  union all ${messages} and service = $1 and position > $2) as messages group by shard`,
+    [service, published, ...formerNames],
   );
   return new Map(
     rows.map(({ shard, first_id, last_id }) => [shard, { first: Number(first_id), last: Number(last_id) }]),

@@ -1,6 +1,7 @@
 /** Part of a service that runs the relay and the cleaner, on the owner of the first shard. */
 import type { Shard } from '../../client/index.ts';
 import { firstShardOf, nameInCell } from '../cells/cell-place.ts';
+import { LateRows } from '../cells/late-rows.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { ClusterOutbox } from '../topic/publisher/cluster-outbox.ts';
 import { Cleaner } from './cleaner.ts';
@@ -16,10 +17,12 @@ export class TransactionPart implements ServicePart {
   readonly #items: FlowItems;
   readonly #capacity: StartCapacity;
   readonly #outboxRetentionMs: number;
+  readonly #lateRows: LateRows;
   #relay: Relay | null = null;
 
   constructor(context: KitContext, items: FlowItems, capacity: StartCapacity, outboxRetentionMs: number) {
     this.#context = context;
+    this.#lateRows = new LateRows(context);
     this.#items = items;
     this.#capacity = capacity;
     this.#outboxRetentionMs = outboxRetentionMs;
@@ -31,6 +34,10 @@ export class TransactionPart implements ServicePart {
     this.#relay?.wake();
   }
 
+  async start(): Promise<void> {
+    await this.#lateRows.start();
+  }
+
   async joined(): Promise<void> {
     if (this.#context.database !== null) await waitForImport(this.#context);
   }
@@ -39,7 +46,7 @@ export class TransactionPart implements ServicePart {
     const { cell, database, service } = this.#context;
     if (shard.number !== firstShardOf(cell)) return Promise.resolve({ stop: () => Promise.resolve() });
     const waiting = database === null ? new ClusterOutbox(this.#context) : null;
-    const outbox = waiting ?? new Outbox(database!, nameInCell(service, cell), cell?.count);
+    const outbox = waiting ?? new Outbox(database!, nameInCell(service, cell), cell?.count, this.#lateRows);
     const starts = database === null ? null : new HeldStarts(this.#context, database, shard, this.#capacity);
     const relay = new Relay(this.#context, outbox, shard, this.#items, starts);
     if (waiting !== null) waiting.onRows = () => relay.wake();

@@ -98,9 +98,7 @@ describe.each([
     await stop(app);
     await shop.startOrders(moved);
     expect(shop.charged).toEqual(['open', 'late']);
-    await expect(shop.startOrders(old)).rejects.toThrow(
-      /orders runs on 2 cells|database of orders belongs to 2 cells/u,
-    );
+    await expect(shop.startOrders(old)).rejects.toThrow(/orders runs on 2 cells|orders has moved to 2 cells/u);
   });
 });
 
@@ -205,6 +203,17 @@ test('events that a topic keeps move to their cells, also if several instances s
   await shop.cluster.advance('5s');
   expect(received.toSorted()).toEqual(KEYS.toSorted());
   for (const cell of [0, 1]) expect(await shop.keys(cell, 'kit/t/prices/e/')).toHaveLength(1);
+});
+
+test('a service without a database cannot return to previousCluster, also in an earlier release', async () => {
+  const shop = await openWithOutside();
+  await stop(await shop.startOrders({ ...alone(OUTSIDE), db: null }));
+  await stop(await shop.startOrders({ ...WITH_PREVIOUS, db: null }));
+  await expect(shop.startOrders({ ...alone(OUTSIDE), db: null })).rejects.toThrow(/has moved to 2 cells: pass those/u);
+  const space = shop.cluster.cell(OUTSIDE).client().shards('orders');
+  await expect(shop.cluster.run(space.join({ shards: 256, worker: () => Promise.resolve() }))).rejects.toMatchObject({
+    code: 'ERR_INVALID_ARGUMENT',
+  });
 });
 
 test('a database refuses another number of cells', async () => {

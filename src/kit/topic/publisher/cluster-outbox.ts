@@ -2,11 +2,12 @@
  * Outbox of a service without a database: keys in the cluster. The relay moves an event from there
  * to its topic in one transaction, so no event is lost or doubled.
  */
-import { del, json } from '../../../client/index.ts';
+import { del, get, json, missing, put } from '../../../client/index.ts';
 import type { KeyEntry, Operation } from '../../../client/index.ts';
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { pause } from '../../../client/environment.ts';
 import { currentContext } from '../../calls/call-context.ts';
+import { throwIfMoved } from '../../cells/moved-mark.ts';
 import { shardOf, sortable } from '../../keys.ts';
 import type { Move, OutboxRow } from '../../tx/outbox.ts';
 import type { RelaySource } from '../../tx/relay.ts';
@@ -42,7 +43,12 @@ export class ClusterPublisher {
     const id = `${sortable(this.#last)}-${Math.floor(environment.random() * 2 ** 40).toString(36)}`;
     const { trace } = currentContext();
     const waiting: WaitingEvent = { topic, event: { event, key, data, at: Math.floor(now), trace, latest } };
-    await client.with(json()).put(`${keys.outbox}${id}`, waiting);
+    const { succeeded, responses } = await client.txn({
+      if: [missing(keys.moved)],
+      then: [put(`${keys.outbox}${id}`, JSON.stringify(waiting), { contentType: json().contentType })],
+      else: [get(keys.moved)],
+    });
+    if (!succeeded) throwIfMoved(responses[0].entry);
   }
 }
 

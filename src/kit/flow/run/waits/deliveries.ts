@@ -11,6 +11,7 @@ import { isTransient } from '../../../../client/calls/retry.ts';
 import { pause, within } from '../../../../client/environment.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { nameInCell } from '../../../cells/cell-place.ts';
+import { formerOutboxes } from '../../../cells/late-rows.ts';
 import { unpublishedMessages } from '../../../tx/outbox.ts';
 import type { MessageIds } from '../../../tx/outbox.ts';
 import type { KitContext } from '../../../types.ts';
@@ -97,7 +98,9 @@ export class Deliveries {
     // Before the table: the relay may publish further rows meanwhile, but takes none back.
     const published = Number((await client.get(keys.published, { signal: this.#end.signal }))?.value ?? 0);
     let hasAnswered = false;
-    const answer = unpublishedMessages(database, nameInCell(service, cell), published);
+    const answer = formerOutboxes(database, service, cell).then(({ names }) =>
+      unpublishedMessages(database, nameInCell(service, cell), published, names),
+    );
     const mark = (): boolean => (hasAnswered = true);
     await within(environment, LOOK_TIMEOUT_MS, answer.then(mark, mark));
     if (hasAnswered) return await answer;

@@ -22,7 +22,7 @@ const LATE_MS = 600_000;
 /** Begins the cause of the timer. The id of the message follows. */
 const EXPIRY_CAUSE = 'e-';
 
-/** Stores a message. Resolves with false if its run or the message exists by now. */
+/** Stores a message. Resolves with false if its run, the message or a moved mark exists by now. */
 export async function storeEarly(
   context: RequestContext,
   run: RunId,
@@ -36,6 +36,7 @@ export async function storeEarly(
       missing(keys.run(run.flow, run.id)),
       missing(keys.finished(run.flow, run.id)),
       missing(messageKey(context, run, messageId)),
+      missing(keys.moved),
     ],
     then: [
       putText(messageKey(context, run, messageId), JSON.stringify({ ...message, expires } satisfies StoredMessage)),
