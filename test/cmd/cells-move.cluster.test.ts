@@ -8,9 +8,10 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect, connectCells } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import { service, sqlite } from '../../src/kit/index.ts';
-import type { ServiceOptions } from '../../src/kit/index.ts';
+import type { Service, ServiceOptions } from '../../src/kit/index.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
+const checkout = { name: 'checkout' };
 const cells = (...args: string[]): Promise<Ended> => inProcess(['cells', ...args], { KVORUM_TIMEOUT: '30s' });
 
 async function startCluster(dataDir: string): Promise<string> {
@@ -20,12 +21,12 @@ async function startCluster(dataDir: string): Promise<string> {
   return node.url!;
 }
 
-async function startOrders(options: ServiceOptions) {
+/** The tests on simulated time have workers. Their 256 shards would crowd this process. */
+async function startProducer(options: ServiceOptions): Promise<Service> {
   const orders = service('orders', options);
-  const checkout = orders.flow('checkout', async (run) => (await run.waitFor('packed'))?.data);
   onTestFinished(() => orders.close());
-  await orders.start();
-  return { orders, checkout };
+  await orders.start({ producer: true });
+  return orders;
 }
 
 test('a service, keys and counters move from one cluster to two cells, after a move that was given up', async () => {
@@ -35,13 +36,17 @@ test('a service, keys and counters move from one cluster to two cells, after a m
   await writeFile(names, "export default (key) => key.split('/')[1] ?? null;");
   const connection = new DatabaseSync(file);
   onTestFinished(() => connection.close());
+  // Each sync would block the nodes, which share this process.
+  connection.exec('pragma synchronous = off');
   const db = sqlite(connection);
   const from = await startCluster(path.join(directory, 'old'));
   const client = connect(from);
   onTestFinished(() => client.close());
   await Promise.all([client.put('carts/42', 'open'), client.put('config', ''), client.counter('visits/42').add(7)]);
-  const old = await startOrders({ cluster: from, db });
-  await old.orders.tx((tx) => tx.start(old.checkout, '42', null));
+  const old = await startProducer({ cluster: from, db });
+  await old.startRun(checkout, '42', null);
+  await old.tx((tx) => tx.send(checkout, '42', 'packed'));
+  const instance = await client.shards('orders').join({ shards: 256, ttl: '1m', onAcquire: () => undefined });
   const to = (await Promise.all(['a', 'b'].map((name) => startCluster(path.join(directory, name))))).join(';');
   await cells('init', to);
   const move = (...args: string[]): Promise<Ended> => cells('move', '--from', from, '--to', to, ...args);
@@ -58,18 +63,18 @@ test('a service, keys and counters move from one cluster to two cells, after a m
   }
   expect((await move('--abort')).stdout).toBe('gave the move up: the old set is open. The new set is empty\n');
 
-  await old.orders.close();
+  await instance.close();
   const { stdout, stderr } = await move(...complete);
   expect(stderr).toContain('decided the move');
   expect(stdout).toMatch(/^moved \d+ keys and 1 counter to 2 cells\nonly the old set has 1 key outside of the kit/u);
   expect(stdout).toContain(`start orders with:\n\nexport KVORUM_CELLS='${to}'\n`);
-  await expect(startOrders({ cluster: from, db })).rejects.toThrow(`orders has moved to ${to}`);
+  await expect(old.startRun(checkout, '43', null)).rejects.toThrow(`orders has moved to ${to}`);
 
   const set = await connectCells(to);
   onTestFinished(() => set.close());
   expect((await set.of('42').get('carts/42'))?.value).toBe('open');
   expect(await set.of('42').counter('visits/42').get()).toBe(7);
-  const { orders, checkout } = await startOrders({ cluster: set, db });
-  await old.orders.tx((tx) => tx.send(checkout, '42', 'packed', 'parcel-42'));
-  await vi.waitUntil(async () => (await orders.run(checkout, '42'))?.result === 'parcel-42', { timeout: 30_000 });
+  const moved = await startProducer({ cluster: set, db });
+  expect(await moved.run(checkout, '42')).toMatchObject({ id: '42', endedAt: null });
+  expect(connection.prepare('select service from kit_outbox').get()?.['service']).toMatch(/^orders#[01]\/2$/u);
 });
