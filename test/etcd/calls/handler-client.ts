@@ -19,7 +19,7 @@ import type { Call, Handlers, StreamCall } from '../../../src/etcd/handler.ts';
 import { LongResponse, protobufOf } from '../../../src/etcd/long-message.ts';
 import type { Message, MessageInit, MessageName } from '../../../src/etcd/messages.ts';
 import { METHODS, type MethodName } from '../../../src/etcd/methods.ts';
-import { isLoginOutdated } from '../../../src/etcd/serving/call-errors.ts';
+import { clientErrorOf, isLoginOutdated } from '../../../src/etcd/serving/call-errors.ts';
 import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
 import { runAs } from '../../../src/node/platform/caller.ts';
 import { Pace } from '../../../src/outflow.ts';
@@ -184,7 +184,10 @@ export class HandlerClient {
     try {
       return await runAs(this.#caller, () => (this.#handlers[method] as AnyHandler)(input, call));
     } catch (error) {
-      throw toEtcdError(error);
+      if (METHODS[method].kind === 'unary') throw toEtcdError(error);
+      // The server, and not the handler, chooses the error that ends a stream.
+      const login = { caller: this.#caller, hasToken: true, isLoginOutdated: call.isLoginOutdated };
+      throw clientErrorOf(error, { ...login, access: accessOf(this.node), isResumed: true });
     }
   }
 

@@ -84,7 +84,10 @@ describe('an agent that loses its member', () => {
     await until(cluster, () => open.status !== null, 'the end of the open stream');
     next.write({ createRequest: ALL });
     await until(cluster, () => next.status !== null, 'the end of the next stream');
-    expect([open.status, next.status]).toEqual([LOST, 'kvorum: no member of the cluster can be reached']);
+    expect([open.status, next.status]).toEqual([
+      'kvorum: the link to n1 was lost',
+      'kvorum: no member of the cluster can be reached',
+    ]);
   });
 
   test('does not report a dropped answer as a refusal', () => {

@@ -42,5 +42,5 @@ test('a renewal without a leader ends the stream, and never reports the lease as
   const stream = client.stream('LeaseKeepAlive');
   stream.write({ ID });
   await until(cluster, () => stream.status !== null, 'the end of the stream');
-  expect([stream.status, stream.responses]).toEqual(['etcdserver: no leader', []]);
+  expect([stream.status, stream.responses]).toEqual(['kvorum: no leader was known in time, nothing was written', []]);
 });

@@ -231,12 +231,12 @@ test('an agent without room answers small reads, and large ones when it has room
   expect((await settle(cluster, large)).kvs[0]!.value).toHaveLength(20 * KIB);
 });
 
-test('the stream ends with "server stopped" when its node closes', async () => {
+test('the stream ends with a text of Kvorum when its node closes, so that it is resumed', async () => {
   const cluster = await startCluster();
   const client = new HandlerClient(cluster);
   const stream = await watch(cluster, client, ALL);
   await cluster.run(client.node.close());
-  expect(stream.status).toBe('etcdserver: server stopped');
+  expect(stream.status).toBe('kvorum: the node is closed');
 });
 
 describe('with an access policy', () => {
@@ -260,7 +260,10 @@ describe('with an access policy', () => {
     await cluster.advance('6s');
     await new HandlerClient(cluster).put('app/1');
     await until(cluster, () => stream.status !== null, 'the end of the stream');
-    expect([stream.status, stream.responses]).toEqual(['etcdserver: permission denied', []]);
+    expect([stream.status, stream.responses]).toEqual([
+      expect.stringMatching(/^kvorum: the token \w+ of app has expired$/),
+      [],
+    ]);
   });
 });
 
