@@ -25,7 +25,8 @@ export async function checkTraefik(trial: Trial, program: string): Promise<strin
     '--entryPoints.etcd.transport.respondingTimeouts.readTimeout=0',
     `--providers.file.filename=${trial.write('traefik.yml', JSON.stringify({ http, tls }))}`,
   );
-  return await checkProxy(trial, address);
+  // Traefik 3.7 leaves the streams of a killed server open, also those of a real etcd.
+  return await checkProxy(trial, address, false);
 }
 
 export async function checkHaProxy(trial: Trial, program: string): Promise<string> {
@@ -44,10 +45,10 @@ listen kvorum
 ${trial.secureAddresses.map((each, at) => `  server n${at + 1} ${each}`).join('\n')}
 `;
   trial.start(program, '-db', '-f', trial.write('haproxy.cfg', config));
-  return await checkProxy(trial, address);
+  return await checkProxy(trial, address, true);
 }
 
-async function checkProxy(trial: Trial, address: string): Promise<string> {
+async function checkProxy(trial: Trial, address: string, endsDeadStreams: boolean): Promise<string> {
   const url = `https://${address}`;
   const etcdctl = ['etcdctl', `--endpoints=${url}`, `--cacert=${trial.authority.certFile}`];
   const run = (...args: string[]): Promise<string> => new ClientProcess([...etcdctl, ...args]).output();
@@ -63,7 +64,10 @@ async function checkProxy(trial: Trial, address: string): Promise<string> {
   assert.equal(await (await fetch(`${url}/v1/kv/${key}`)).text(), 'first');
   await trial.withoutLeader(async () => {
     await until(() => run('put', key, 'second'), { what: 'a write through the proxy', pollMs: 500 });
-    for (const watch of watches) await watch.prints(/second/u);
+    if (endsDeadStreams) for (const watch of watches) await watch.prints(/second/u);
+    else await until(() => watches.some(({ stdout }) => stdout.includes('second')), { what: 'a watch goes on' });
+    await trial.start(...etcdctl, 'watch', key, `--rev=${revision}`).prints(/second/u);
   });
-  return 'gRPC, JSON, the HTTP API and health checks; watches go on after kill -9 of the leader';
+  const lasting = endsDeadStreams ? 'all watches' : 'the watches at other members';
+  return `gRPC, JSON, the HTTP API and health checks; ${lasting} go on after kill -9 of the leader`;
 }
