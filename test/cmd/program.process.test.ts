@@ -45,6 +45,8 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
     'drop',
     'runs',
     'run',
+    'start',
+    'send',
     'cancel',
     'retry',
     'settle',
@@ -60,7 +62,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
   token: ['create'],
   access: ['apply', 'show', 'token', 'revoke', 'check'],
   snapshot: ['save', 'verify', 'restore', 'get', 'ls'],
-  cells: ['init', 'status', 'of', 'forget'],
+  cells: ['init', 'status', 'of', 'move', 'forget'],
   dht: ['get', 'put', 'providers', 'lookup'],
 };
 
