@@ -15,7 +15,7 @@ import type { Machine } from './machine.ts';
 import type { AppliedEntry, CommandResult, Operation } from './types.ts';
 
 const GRANTS = kindsOf('leaseGrant', 'leaseGrantAs', 'lockAcquire', 'shardsJoin');
-/** Commands that keep or end a lease or a lock. Those of shards end only leases of shards. */
+/** Commands that keep or end a lease or a lock. Shard commands end only leases of shards. */
 const KEEPS_OR_ENDS = kindsOf(
   'leaseRenew',
   'leaseRevoke',

@@ -13,7 +13,7 @@ export type Trouble = 'declined' | 'unanswered' | 'down' | 'slow undo' | 'refuse
 export interface StepNode extends StepChanges {
   readonly type: 'step';
   readonly name: string;
-  /** What the step books. It stays the same if the step is renamed or replaced. */
+  /** The booking of the step. It stays the same if the step is renamed or replaced. */
   readonly effect: string;
   /** `sleeps`, `nested`: the function of the step calls a sleep or a step. `child`: another run. */
   readonly form: 'call' | 'tx' | 'sleeps' | 'nested' | 'child';
