@@ -119,7 +119,7 @@ export class ProcessSandbox {
   }
 }
 
-const PORTS = { first: 15_000, count: 17_000 };
+const PORTS = { first: 25_000, count: 7000 };
 
 /**
  * Returns loopback addresses with ports that are free now. They are below the ports of outgoing

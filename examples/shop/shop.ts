@@ -332,7 +332,7 @@ const reserved = new Set<number>();
  */
 async function freePort(): Promise<number> {
   for (;;) {
-    const port = 15_000 + Math.floor(Math.random() * 17_000);
+    const port = 25_000 + Math.floor(Math.random() * 7000);
     if (reserved.has(port)) continue;
     reserved.add(port);
     const server = createServer();
