@@ -38,10 +38,20 @@ export class EtcdCluster extends Cluster {
     const client = `http://${this.#clientAddresses[node]}`;
     const peer = `http://${this.#peerAddresses[node]}`;
     return this.sandbox.start('etcd', [
-      ...['--name', `n${node + 1}`, '--data-dir', this.dataFolder(node)],
-      ...['--listen-client-urls', client, '--advertise-client-urls', client],
-      ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
-      ...['--initial-cluster', this.#peerAddresses.map((address, i) => `n${i + 1}=http://${address}`).join(',')],
+      '--name',
+      `n${node + 1}`,
+      '--data-dir',
+      this.dataFolder(node),
+      '--listen-client-urls',
+      client,
+      '--advertise-client-urls',
+      client,
+      '--listen-peer-urls',
+      peer,
+      '--initial-advertise-peer-urls',
+      peer,
+      '--initial-cluster',
+      this.#peerAddresses.map((address, i) => `n${i + 1}=http://${address}`).join(','),
     ]);
   }
 

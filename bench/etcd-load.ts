@@ -56,10 +56,7 @@ export class EtcdLoad {
     const run = async (seconds: number): Promise<LoadResult> => {
       const connections = Math.min(request.clients, MAX_CONNECTIONS);
       const result = JSON.parse(
-        await this.run('kv', [
-          ...[op, this.#endpoints, String(connections)],
-          ...[String(request.clients), String(seconds)],
-        ]),
+        await this.run('kv', [op, this.#endpoints, String(connections), String(request.clients), String(seconds)]),
       ) as { perSecond: number; p50Ms: number; p99Ms: number; p999Ms: number };
       return { ...result, seconds, ops: Math.round(result.perSecond * seconds), errors: {} };
     };

@@ -107,8 +107,13 @@ export async function measureEvents(
   const ops = handled - before.handled;
   const at = (percentile: number): number => histogram.getValueAtPercentile(percentile) / 1000;
   return {
-    ...{ ops, seconds: elapsed, perSecond: ops / elapsed, errors: {} },
-    ...{ p50Ms: at(50), p99Ms: at(99), p999Ms: at(99.9) },
+    ops,
+    seconds: elapsed,
+    perSecond: ops / elapsed,
+    errors: {},
+    p50Ms: at(50),
+    p99Ms: at(99),
+    p999Ms: at(99.9),
     serviceCpuUs: (cpu.user + cpu.system) / ops,
   };
 }

@@ -77,8 +77,13 @@ export async function measureFlows(
   const cpu = process.cpuUsage(before.cpu);
   const at = (percentile: number): number => histogram.getValueAtPercentile(percentile) / 1000;
   return {
-    ...{ ops: steps, seconds: elapsed, perSecond: steps / elapsed, errors: {} },
-    ...{ p50Ms: at(50), p99Ms: at(99), p999Ms: at(99.9) },
+    ops: steps,
+    seconds: elapsed,
+    perSecond: steps / elapsed,
+    errors: {},
+    p50Ms: at(50),
+    p99Ms: at(99),
+    p999Ms: at(99.9),
     serviceCpuUs: (cpu.user + cpu.system) / steps,
   };
 }

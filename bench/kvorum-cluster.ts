@@ -104,10 +104,20 @@ export class KvorumCluster extends Cluster {
     // The first node is embedded in the load program.
     if (this.#via === 'embedded' && node === 0) return this.#spawnEmbedded();
     return this.sandbox.start(process.execPath, [
-      ...[COMMAND, 'start', '--name', `n${node + 1}`, '--data-dir', this.dataFolder(node)],
-      ...['--listen', String(this.#peerAddresses[node]), '--http', String(this.#httpAddresses[node])],
-      ...['--initial-cluster', this.#peerAddresses.map((address, i) => `n${i + 1}=${address}`).join(',')],
-      ...['--secret-file', this.#secretFile()],
+      COMMAND,
+      'start',
+      '--name',
+      `n${node + 1}`,
+      '--data-dir',
+      this.dataFolder(node),
+      '--listen',
+      String(this.#peerAddresses[node]),
+      '--http',
+      String(this.#httpAddresses[node]),
+      '--initial-cluster',
+      this.#peerAddresses.map((address, i) => `n${i + 1}=${address}`).join(','),
+      '--secret-file',
+      this.#secretFile(),
     ]);
   }
 

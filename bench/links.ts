@@ -62,8 +62,16 @@ async function peer(name: string): Promise<{ readonly id: string; readonly trans
     wallTime: Date.now,
     handlers: {
       hello: () => ({
-        ...{ clusterId: '1', id, name, peerId, bootEpoch: 1, address: transport.address },
-        ...{ http: '', pid: process.pid, protocol: PROTOCOL_VERSION, extra: {} },
+        clusterId: '1',
+        id,
+        name,
+        peerId,
+        bootEpoch: 1,
+        address: transport.address,
+        http: '',
+        pid: process.pid,
+        protocol: PROTOCOL_VERSION,
+        extra: {},
       }),
       admit: () => ({ ok: true }),
       frame: () => undefined,

@@ -86,8 +86,18 @@ async function startRedis(sandbox: ProcessSandbox): Promise<PeerServer> {
   const folder = join(sandbox.folder, `redis-${port}`);
   mkdirSync(folder);
   const process = sandbox.start('redis-server', [
-    ...['--bind', '127.0.0.1', '--port', String(port), '--dir', folder],
-    ...['--appendonly', 'yes', '--appendfsync', 'always', '--save', ''],
+    '--bind',
+    '127.0.0.1',
+    '--port',
+    String(port),
+    '--dir',
+    folder,
+    '--appendonly',
+    'yes',
+    '--appendfsync',
+    'always',
+    '--save',
+    '',
   ]);
   return await listening(process, port);
 }

@@ -51,7 +51,13 @@ export async function measureShards(
   const start = async (prefix: string, count: number): Promise<InstanceProcess> => {
     const [control = ''] = await freeAddresses(1);
     const options: ShardLoadOptions = {
-      ...{ instances: count, prefix, endpoints: cluster.urls(), space: SPACE, shards, ttlMs: TTL_MS, control },
+      instances: count,
+      prefix,
+      endpoints: cluster.urls(),
+      space: SPACE,
+      shards,
+      ttlMs: TTL_MS,
+      control,
     };
     return { control, server: sandbox.start(process.execPath, [LOAD, JSON.stringify(options)]) };
   };
@@ -104,7 +110,14 @@ async function superviseAndKill(
   instances: number,
 ): Promise<number | null> {
   const parent = sandbox.start(process.execPath, [
-    ...[COMMAND, 'shards', 'run', SPACE, '--endpoints', cluster.urls().join(','), '--', ...WORKER],
+    COMMAND,
+    'shards',
+    'run',
+    SPACE,
+    '--endpoints',
+    cluster.urls().join(','),
+    '--',
+    ...WORKER,
   ]);
   const share = Math.floor(shards / instances);
   await until('the supervised worker has its shards', TIMEOUT_MS, async () => {

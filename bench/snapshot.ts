@@ -30,7 +30,14 @@ export async function measureSnapshot(
   const [http = '', listen = ''] = await freeAddresses(2);
   const url = `http://${http}`;
   const node = sandbox.start(process.execPath, [
-    ...[COMMAND, 'start', '--data-dir', join(folder, 'n1'), '--http', http, '--quota', '0'],
+    COMMAND,
+    'start',
+    '--data-dir',
+    join(folder, 'n1'),
+    '--http',
+    http,
+    '--quota',
+    '0',
   ]);
   await until('the node', START_TIMEOUT_MS, async () => ((await askBytes(`${url}/readyz`)) === null ? null : true));
 
@@ -68,8 +75,14 @@ export async function measureSnapshot(
   const fileMiB = statSync(file).size / MIB;
   rmSync(folder, { recursive: true });
   return {
-    ...{ fileMiB, nodeMiB, saveMiB: save.peakMiB, verifyMiB: verify.peakMiB, restoreMiB: restore.peakMiB },
-    ...{ saveSeconds: save.seconds, verifySeconds: verify.seconds, restoreSeconds: restore.seconds },
+    fileMiB,
+    nodeMiB,
+    saveMiB: save.peakMiB,
+    verifyMiB: verify.peakMiB,
+    restoreMiB: restore.peakMiB,
+    saveSeconds: save.seconds,
+    verifySeconds: verify.seconds,
+    restoreSeconds: restore.seconds,
   };
 }
 

@@ -42,7 +42,12 @@ export async function move(values: MoveValues & { readonly to: CellList }): Prom
     const databases = await openDatabases(values.database, closers);
     const { count, services, keys, counters, keysLeft } = await withSets(values, ({ from, to, countersOf }) =>
       moveSet({
-        ...{ from, to, toText, databases, waitMs: values.wait, onEvent: show },
+        from,
+        to,
+        toText,
+        databases,
+        waitMs: values.wait,
+        onEvent: show,
         names: nameOf === null ? null : { nameOf, countersOf },
         environment: { ...REAL_ENVIRONMENT, wallNow: () => Date.now() },
       }),

@@ -173,7 +173,8 @@ const token: CommandDeclaration<typeof TOKEN_OPTIONS> = {
     const made =
       issuer === null
         ? await ask<NewAccessToken>(connectionOf(values), {
-            ...{ method: 'POST', path: '/v1/access/tokens' },
+            method: 'POST',
+            path: '/v1/access/tokens',
             json: { name, ...(ttl !== undefined && { ttl }) },
           })
         : issuer.issue(name, ttl);

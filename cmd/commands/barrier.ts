@@ -72,7 +72,9 @@ export const barrier: CommandDeclaration<typeof OPTIONS> = {
     return await withClient(values, async (client) => {
       try {
         const { token } = await client.barrier(name, parties).enter({
-          ...{ ttl, wait: waitMs, signal: giveUp.signal },
+          ttl,
+          wait: waitMs,
+          signal: giveUp.signal,
           ...(owner !== undefined && { owner }),
         });
         if (json) await writeJson({ name, token });

@@ -136,7 +136,8 @@ const providers: CommandDeclaration<typeof SEARCH_OPTIONS> = {
       await writeJson(found);
     } else {
       const rows = found.providers.map(({ node, notAfterMs, value, encoding }) => [
-        ...[node, new Date(notAfterMs).toISOString()],
+        node,
+        new Date(notAfterMs).toISOString(),
         encoding === 'utf8' ? printable(value) : `(${Buffer.from(value, 'base64').length} bytes)`,
       ]);
       await write(`${table(['NODE', 'KEPT UNTIL', 'VALUE'], rows)}${costOf(found)}\n`);

@@ -131,7 +131,11 @@ export const lock: CommandDeclaration<typeof OPTIONS> = {
         again: false,
         acquire: (signal) =>
           client.lock(name, {
-            ...{ mode: values.mode, ttl, wait: waitMs, delay, signal },
+            mode: values.mode,
+            ttl,
+            wait: waitMs,
+            delay,
+            signal,
             ...(owner !== undefined && { owner }),
           }),
       }),

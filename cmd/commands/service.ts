@@ -141,7 +141,11 @@ const register: CommandDeclaration<typeof REGISTER_OPTIONS> = {
         acquire: async (signal) =>
           new HeldService(
             await client.services.register(name, {
-              ...{ address, weight, ttl, signal, ...given },
+              address,
+              weight,
+              ttl,
+              signal,
+              ...given,
               ...(serviceVersion !== undefined && { version: serviceVersion }),
               // The client reports metadata that is not an object.
               ...(metadata !== undefined && { metadata: metadata as Record<string, unknown> }),
@@ -262,8 +266,13 @@ function showInstances({ name, instances }: JsonService): string {
   return table(
     ['INSTANCE', 'ADDRESS', 'STATUS', 'WEIGHT', 'VERSION', 'LEASE', 'NOTE'],
     instances.map(({ instance, address, status, weight, version, lease, note }) => [
-      ...[printable(instance), printable(address), status, String(weight)],
-      ...[version === null ? '-' : printable(version), lease ?? '-', note === null ? '' : printable(note)],
+      printable(instance),
+      printable(address),
+      status,
+      String(weight),
+      version === null ? '-' : printable(version),
+      lease ?? '-',
+      note === null ? '' : printable(note),
     ]),
   );
 }

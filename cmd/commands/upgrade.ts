@@ -116,7 +116,11 @@ function isReachable({ health, featureLevel }: Member): boolean {
 function shown(progress: Progress): string {
   const rows = progress.members.map(({ name, role, health, version, featureLevel, protocols }) =>
     [
-      ...[name, role, health, version ?? '-', String(featureLevel ?? '-')],
+      name,
+      role,
+      health,
+      version ?? '-',
+      String(featureLevel ?? '-'),
       protocols === undefined || protocols === null ? '-' : [...new Set(protocols)].join('-'),
     ].map(printable),
   );

@@ -155,7 +155,11 @@ function jsonEntry(entry: Entry<Uint8Array>): JsonEntry {
     ...jsonKey(entry.keyBytes),
     value: asText ?? Buffer.from(entry.value).toString('base64'),
     encoding: asText === null ? 'base64' : 'utf8',
-    ...{ createRevision, modRevision, version, lease, contentType },
+    createRevision,
+    modRevision,
+    version,
+    lease,
+    contentType,
   };
 }
 

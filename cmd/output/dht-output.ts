@@ -43,8 +43,17 @@ export function tableOfSteps(steps: readonly Step[]): string {
   return table(
     ['STEP', 'PATH', 'PEER', 'KEY', 'DISTANCE', 'ASKED', 'OUTCOME', 'CONTACTS', 'FRESH', 'RECORDS', 'MS'],
     steps.map(({ step, path, peer, distance, asked, outcome, contacts, fresh, records, rttMs }) => [
-      ...[String(step), String(path), printable(peer.name || peer.peerId), peer.position.slice(0, POSITION_DIGITS)],
-      ...[String(distance), asked, outcome, String(contacts), String(fresh), String(records), String(rttMs)],
+      String(step),
+      String(path),
+      printable(peer.name || peer.peerId),
+      peer.position.slice(0, POSITION_DIGITS),
+      String(distance),
+      asked,
+      outcome,
+      String(contacts),
+      String(fresh),
+      String(records),
+      String(rttMs),
     ]),
   );
 }
@@ -53,7 +62,10 @@ export function tableOfPeers(peers: readonly Peer[]): string {
   return table(
     ['NAME', 'ID', 'ADDRESS', 'KEY'],
     peers.map(({ name, id, addresses, position }) => [
-      ...[printable(name), id ?? '-', addresses.map(printable).join(',') || '-', position.slice(0, POSITION_DIGITS)],
+      printable(name),
+      id ?? '-',
+      addresses.map(printable).join(',') || '-',
+      position.slice(0, POSITION_DIGITS),
     ]),
   );
 }

@@ -27,7 +27,10 @@ export function showTopics(topics: readonly TopicRow[]): string {
   return table(
     ['TOPIC', 'PUBLISHED BY', 'RETENTION', 'EVENTS'],
     topics.map(({ topic, service, retention, events }) => [
-      ...[printable(topic), printable(service ?? '-'), retention, String(events)],
+      printable(topic),
+      printable(service ?? '-'),
+      retention,
+      String(events),
     ]),
   );
 }
@@ -43,8 +46,13 @@ export function showParked(parked: readonly ParkedInfo[]): string {
   return table(
     ['TOPIC', 'KEY', 'EVENT', 'ATTEMPTS', 'NEXT ATTEMPT', 'WAITING', 'ERROR'],
     parked.map(({ topic, key, event, attempts, due, waiting, error }) => [
-      ...[printable(topic), printable(key), printable(event), String(attempts)],
-      ...[due === null ? 'dead' : new Date(due).toISOString(), String(waiting), printable(error ?? '-')],
+      printable(topic),
+      printable(key),
+      printable(event),
+      String(attempts),
+      due === null ? 'dead' : new Date(due).toISOString(),
+      String(waiting),
+      printable(error ?? '-'),
     ]),
   );
 }
@@ -54,9 +62,13 @@ export function showRuns(runs: readonly RunInfo[], now: number): string {
   return table(
     ['FLOW', 'ID', 'STATE', 'AT', 'FOR', 'AGE', 'DUE', 'REASON'],
     runs.map((run) => [
-      ...[printable(run.flow), printable(run.id), run.state, printable(placeOf(run))],
+      printable(run.flow),
+      printable(run.id),
+      run.state,
+      printable(placeOf(run)),
       ...[run.placeSince, run.startedAt].map((time) => (time === null ? '-' : ageOf(now - time))),
-      ...[run.due === null ? '-' : new Date(run.due).toISOString(), printable(run.reason ?? '-')],
+      run.due === null ? '-' : new Date(run.due).toISOString(),
+      printable(run.reason ?? '-'),
     ]),
   );
 }

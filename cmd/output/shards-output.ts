@@ -8,8 +8,12 @@ export function showSpaces(spaces: readonly ShardSpaceInfo[]): string {
   return table(
     ['SPACE', 'SHARDS', 'BALANCING', 'DRAIN TIMEOUT', 'STABILIZATION', 'MAX MOVING'],
     spaces.map(({ space, shards, paused, drainTimeoutMs, stabilizationMs, maxMovingRatio }) => [
-      ...[printable(space), String(shards), paused ? 'paused' : 'on'],
-      ...[showDuration(drainTimeoutMs), showDuration(stabilizationMs), String(maxMovingRatio)],
+      printable(space),
+      String(shards),
+      paused ? 'paused' : 'on',
+      showDuration(drainTimeoutMs),
+      showDuration(stabilizationMs),
+      String(maxMovingRatio),
     ]),
   );
 }
@@ -33,8 +37,14 @@ function instanceRow(instance: ShardInstance, owners: readonly ShardOwner[]): st
   const { lease, name, address, appVersion, weight, leaving } = instance;
   const own = owners.filter((owner) => owner.lease === lease);
   return [
-    ...[printable(name), printable(address ?? '-'), printable(appVersion ?? '-'), String(weight)],
-    ...[String(own.length), String(own.filter(({ draining }) => draining).length), lease, leaving ? 'leaving' : ''],
+    printable(name),
+    printable(address ?? '-'),
+    printable(appVersion ?? '-'),
+    String(weight),
+    String(own.length),
+    String(own.filter(({ draining }) => draining).length),
+    lease,
+    leaving ? 'leaving' : '',
   ];
 }
 
@@ -46,7 +56,8 @@ function idleRows({ instances, owners }: ShardMap): string[][] {
     .map(({ shard, lease, next, waitUntil }) => [
       String(shard),
       waitUntil === null ? 'draining' : `waits until ${new Date(waitUntil).toISOString()}: its owners were lost`,
-      ...[nameOf(lease), nameOf(next)],
+      nameOf(lease),
+      nameOf(next),
     ]);
   const free = owners.filter(({ lease, waitUntil }) => lease === null && waitUntil === null);
   if (free.length > 0) rows.push([rangesOf(free), 'without owner', '-', '-']);

@@ -218,7 +218,9 @@ class Supervisor {
   #joinOptions(): Omit<ShardJoinOptions, 'onAcquire' | 'worker' | 'onError'> {
     const { address, appVersion, weight, ttl, drainTimeout, shards } = this.#values;
     return {
-      ...{ weight, ttl, signal: this.#end.signal },
+      weight,
+      ttl,
+      signal: this.#end.signal,
       ...(this.#name !== undefined && { instance: this.#name }),
       ...(address !== undefined && { address }),
       ...(appVersion !== undefined && { version: appVersion }),
@@ -251,7 +253,9 @@ class Supervisor {
       command: this.#command,
       environment: {
         ...withoutSecrets(process.env),
-        ...{ KVORUM_SPACE: this.#space.name, KVORUM_INSTANCE: name, KVORUM_LEASE: lease },
+        KVORUM_SPACE: this.#space.name,
+        KVORUM_INSTANCE: name,
+        KVORUM_LEASE: lease,
         ...(address !== undefined && { KVORUM_ADDRESS: address }),
       },
       killAfterMs: killAfter,

@@ -8,13 +8,25 @@ import { Name } from './basics.tsx';
 import { useLoad } from './use-load.ts';
 
 export const STATES = {
-  ...{ held: 'Held', stuck: 'Stuck', undoing: 'Undo', waiting: 'Waiting', running: 'Running' },
-  ...{ finished: 'Finished', failed: 'Failed', cancelled: 'Cancelled' },
+  held: 'Held',
+  stuck: 'Stuck',
+  undoing: 'Undo',
+  waiting: 'Waiting',
+  running: 'Running',
+  finished: 'Finished',
+  failed: 'Failed',
+  cancelled: 'Cancelled',
 } as const;
 
 const CLASSES: Readonly<Record<State, string>> = {
-  ...{ held: 'chip warn', stuck: 'chip bad', undoing: 'chip warn', waiting: 'soft', running: 'soft' },
-  ...{ finished: 'chip', failed: 'chip bad', cancelled: 'chip warn' },
+  held: 'chip warn',
+  stuck: 'chip bad',
+  undoing: 'chip warn',
+  waiting: 'soft',
+  running: 'soft',
+  finished: 'chip',
+  failed: 'chip bad',
+  cancelled: 'chip warn',
 };
 
 interface Props {

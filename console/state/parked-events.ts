@@ -33,8 +33,14 @@ export function parkedHeads(prefix: string, entries: readonly Pick<Entry, 'key' 
       heads[heads.length - 1] = { ...last, waiting: last.waiting + 1 };
     } else {
       heads.push({
-        ...{ topic, key, event: event.event, position: Number(position), attempts, waiting },
-        ...{ due: typeof due === 'number' ? due : null, error: typeof error === 'string' ? error : null },
+        topic,
+        key,
+        event: event.event,
+        position: Number(position),
+        attempts,
+        waiting,
+        due: typeof due === 'number' ? due : null,
+        error: typeof error === 'string' ? error : null,
       });
     }
   }

@@ -149,7 +149,11 @@ function runOf({ flow, id, shard, steps }: RunSteps, { at, failure, stuck }: Run
   const problem = held !== undefined ? 'held' : stuck !== undefined ? 'stuck' : null;
   const state = problem ?? (failure !== undefined ? 'undoing' : waits.length > 0 ? 'waiting' : 'running');
   return {
-    ...{ flow, id, shard, state, startedAt: at ?? null },
+    flow,
+    id,
+    shard,
+    state,
+    startedAt: at ?? null,
     reason: held ?? stuck ?? failingStep(steps) ?? failure?.message ?? null,
     message: wait === undefined ? null : messageOf(wait.name),
     steps: inOrder(steps),

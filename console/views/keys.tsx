@@ -109,7 +109,11 @@ function KeyTable({ folder, selected }: TableProps): JSX.Element {
     withQuery('/v1/kv', {
       prefix: binary ?? prefix,
       keyEncoding: binary === undefined ? undefined : 'base64url',
-      ...{ delimiter: '/', keysOnly: 'true', consistency: 'stale', limit, cursor: options['from'] },
+      delimiter: '/',
+      keysOnly: 'true',
+      consistency: 'stale',
+      limit,
+      cursor: options['from'],
     }),
   );
   const { data, error } = loaded;

@@ -34,7 +34,13 @@ function AllLocks(): JSX.Element {
   const limit = Math.min(MOST_ROWS, Number(options['rows']) || FIRST_ROWS);
   const loaded = useLoad<LockList>(
     withQuery('/v1/locks', {
-      ...{ summary: 'true', consistency: 'stale', exclude: 'election', limit, kind, sort, prefix },
+      summary: 'true',
+      consistency: 'stale',
+      exclude: 'election',
+      limit,
+      kind,
+      sort,
+      prefix,
       after: options['after'],
     }),
   );

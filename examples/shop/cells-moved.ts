@@ -61,8 +61,15 @@ async function move({ shop, regulars, log }: Stage, cells: number | null): Promi
   const services = [...SERVICES, 'analytics', 'website'];
   const databases = await Promise.all(services.map(async (name) => `${name}=${await shop.databases.create(name)}`));
   const command = [
-    ...['cells', 'move', '--from', formatCells(shop.cellUrls), '--to', formatCells(set.urls)],
-    ...['--timeout', '30s', ...databases.flatMap((database) => ['--database', database])],
+    'cells',
+    'move',
+    '--from',
+    formatCells(shop.cellUrls),
+    '--to',
+    formatCells(set.urls),
+    '--timeout',
+    '30s',
+    ...databases.flatMap((database) => ['--database', database]),
   ];
   const refusal = await runKvorum(...command).catch((error: Error) => error.message);
   if (!refusal.includes('the old set is in use by')) throw new Error(`running instances were not refused: ${refusal}`);

@@ -16,7 +16,9 @@ app.post('/reservations', async ({ body, headers }, reply) => {
   const isReserved = await inventory.tx(
     async (tx) => {
       await tx.query(`insert into reservations ("order", item, quantity, state) values ($1, $2, $3, 'reserved')`, [
-        ...[order.id, order.item, order.quantity],
+        order.id,
+        order.item,
+        order.quantity,
       ]);
       // Last, because other buyers of the item wait for its row until the commit.
       const { rowCount } = await tx.query(

@@ -48,7 +48,12 @@ async function play(scenario: Scenario, shop: Shop, server: PostgresServer | nul
   const { kills = 0, outageSeconds = 0 } = scenario;
   let tasks = null as readonly string[] | null;
   const problems = await scenario.play({
-    ...{ shop, server, regulars: new Regulars(shop, random), random, log, kills },
+    shop,
+    server,
+    regulars: new Regulars(shop, random),
+    random,
+    log,
+    kills,
     outageMs: outageSeconds * 1000,
     leave: (left) => void (tasks = left),
   });

@@ -291,10 +291,23 @@ export class Shop {
     for (const [at, url] of set.urls[cell]!.entries()) {
       const name = nameOf(at);
       const args = [
-        ...['start', '--name', name, '--data-dir', join(this.folder, name), '--initial-cluster', members],
-        ...['--listen', listened[at]!],
+        'start',
+        '--name',
+        name,
+        '--data-dir',
+        join(this.folder, name),
+        '--initial-cluster',
+        members,
+        '--listen',
+        listened[at]!,
         ...(hasCells ? ['--cells', formatCells(set.urls)] : []),
-        ...['--http', new URL(url).host, '--secret-file', secretFile, '--output', 'json', '--stop-on-stdin-end'],
+        '--http',
+        new URL(url).host,
+        '--secret-file',
+        secretFile,
+        '--output',
+        'json',
+        '--stop-on-stdin-end',
       ];
       const file = join(import.meta.dirname, '../../cmd/kvorum.ts');
       const links = proxies.map((proxy, to) => (to === at ? proxy : proxy.linkFrom(() => node.pid)));

@@ -491,7 +491,12 @@ export class Client<V = string, I = V> implements AsyncDisposable {
       // An empty prefix or end is the same as none.
       prefix: prefix?.length === 0 ? undefined : prefix,
       end: end?.length === 0 ? undefined : end,
-      ...{ start, limit, cursor, revision, consistency, ...more },
+      start,
+      limit,
+      cursor,
+      revision,
+      consistency,
+      ...more,
     };
     return this.#read(options, (transport, attempt) => transport.list(request, attempt));
   }

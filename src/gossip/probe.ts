@@ -176,7 +176,10 @@ export class Prober {
     const first = settings.buddy && claim?.kind === 'suspect' ? claim : undefined;
     const updates = this.#context.updates(first);
     this.#context.send(table.updateOf(slot).peerId, 'ping', {
-      ...{ type: 'ping', sequence, health: awareness.score, updates },
+      type: 'ping',
+      sequence,
+      health: awareness.score,
+      updates,
     });
   }
 

@@ -158,7 +158,13 @@ export class MemberTable {
     const update = this.updateOf(slot);
     const { id, peerId, name, role, addresses, http, metadata } = update;
     return {
-      ...{ id, peerId, name, role, addresses, http, metadata },
+      id,
+      peerId,
+      name,
+      role,
+      addresses,
+      http,
+      metadata,
       state: STATES[this.rankOf(slot)] as MemberState,
       incarnation: this.incarnationOf(slot),
       sinceMs: this.#claims.get(slot)?.sinceMs ?? null,

@@ -173,7 +173,9 @@ function readMessage(reader: Reader): GossipMessage {
     }
     case PING_REQUEST:
       return {
-        ...{ type: 'pingRequest', sequence: reader.integer(), target: reader.memberId() },
+        type: 'pingRequest',
+        sequence: reader.integer(),
+        target: reader.memberId(),
         updates: updatesOf(reader),
       };
     case NACK:

@@ -53,8 +53,16 @@ async function run(port: MessagePort, { options, log }: WorkerData): Promise<voi
   const { name, id, clusterId, address, url, limits } = node;
   const metrics = node.registry as Metrics;
   post({
-    ...{ type: 'started', name, id, clusterId, address, url, limits },
-    ...{ head: node.head(), metricsType: metrics.contentType, state: stateOf(node) },
+    type: 'started',
+    name,
+    id,
+    clusterId,
+    address,
+    url,
+    limits,
+    head: node.head(),
+    metricsType: metrics.contentType,
+    state: stateOf(node),
   });
   void node.failed.then((error) => post({ type: 'failed', error: plainError(error) }));
 }

@@ -101,7 +101,9 @@ export class ServiceLifecycle {
     const { cells, home, settings } = this.#parts;
     const instance = randomId(home.context.environment);
     this.#cellsStart = new CellsStart({
-      ...{ contexts: cells.map(({ context }) => context), topics: home.catalogue.names, settings },
+      contexts: cells.map(({ context }) => context),
+      topics: home.catalogue.names,
+      settings,
       version: options.version,
       isClosing: () => this.#closing !== null,
       report: (error, context) => this.#parts.report(error, context),

@@ -80,16 +80,41 @@ export interface StartOptions {
 }
 
 const SERVICE_OPTIONS: OptionNames<ServiceOptions> = {
-  ...{ cluster: true, connect: true, db: true, publishes: true, outboxRetention: true, maxRuns: true },
-  ...{ keepRuns: true, onError: true, environment: true, previousCluster: true },
+  cluster: true,
+  connect: true,
+  db: true,
+  publishes: true,
+  outboxRetention: true,
+  maxRuns: true,
+  keepRuns: true,
+  onError: true,
+  environment: true,
+  previousCluster: true,
 };
 const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
-  ...{ timeout: true, attemptTimeout: true, token: true, secret: true, name: true, preferLeader: true },
-  ...{ discover: true, owner: true, backoff: true, sessionTtl: true, sessionWindow: true, closeTimeout: true },
-  ...{ tracer: true, fetch: true, environment: true },
+  timeout: true,
+  attemptTimeout: true,
+  token: true,
+  secret: true,
+  name: true,
+  preferLeader: true,
+  discover: true,
+  owner: true,
+  backoff: true,
+  sessionTtl: true,
+  sessionWindow: true,
+  closeTimeout: true,
+  tracer: true,
+  fetch: true,
+  environment: true,
 };
 export const START_OPTIONS: OptionNames<StartOptions> = {
-  ...{ address: true, version: true, weight: true, healthPort: true, healthHost: true, producer: true },
+  address: true,
+  version: true,
+  weight: true,
+  healthPort: true,
+  healthHost: true,
+  producer: true,
 };
 
 /** Warns if the endpoints are probably missing: other processes would do the same work again. */

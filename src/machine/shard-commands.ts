@@ -88,7 +88,11 @@ export class ShardCommands {
       ok: true,
       type: 'shardsJoined',
       revision: this.#revision(),
-      ...{ lease, ttlMs, shards: space.record.shards, version: space.record.version, drainTimeoutMs },
+      lease,
+      ttlMs,
+      shards: space.record.shards,
+      version: space.record.version,
+      drainTimeoutMs,
     };
   }
 

@@ -112,7 +112,14 @@ function own(sources: MemberSources, said: Member | undefined): MemberInfo {
   const status = replica.core.status();
   const peerId = replica.machine.members.find((record) => record.id === id)?.peerId ?? '';
   return {
-    ...{ id, name, peerId, role: roleOf(replica, id), addresses: [address], http, pid, health: 'alive' },
+    id,
+    name,
+    peerId,
+    role: roleOf(replica, id),
+    addresses: [address],
+    http,
+    pid,
+    health: 'alive',
     ...httpsField(sources.https),
     ...saidBy(said),
     matchIndex: status.persistedIndex,
@@ -134,7 +141,10 @@ function peer(
   const { progress } = replica.core.status();
   const reported = inspector.exchange.of(id);
   return {
-    ...{ id, name, peerId, role: roleOf(replica, id) },
+    id,
+    name,
+    peerId,
+    role: roleOf(replica, id),
     addresses: [linked?.address ?? said?.addresses[0] ?? seen?.address ?? address],
     http: (linked?.hello.http ?? said?.http ?? seen?.http ?? '') || null,
     ...httpsField(linked === undefined ? (seen?.https ?? '') : httpsOf(linked.hello)),
@@ -153,7 +163,12 @@ function agent(member: Member, { transport }: MemberSources): MemberInfo {
   const { id, name, peerId, addresses, http, state } = member;
   const linked = transport.peer(id);
   return {
-    ...{ id, name, peerId, role: 'agent', addresses, http: http || null },
+    id,
+    name,
+    peerId,
+    role: 'agent',
+    addresses,
+    http: http || null,
     pid: linked?.hello.pid ?? null,
     // An agent's links are opened on demand, so a missing link says nothing about its health.
     health: healthOf(state, true),

@@ -82,7 +82,13 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     unhealthy: () => unhealthyMembers({ id: identity.id, replica, transport, discovery: joined.discovery }),
   });
   const services = new GroupApi({
-    ...{ replica, env, limits, store: storeSettings, warn, timer: inspector.stats, clusterId: map.clusterId },
+    replica,
+    env,
+    limits,
+    store: storeSettings,
+    warn,
+    timer: inspector.stats,
+    clusterId: map.clusterId,
     secrets: () => runtime.credentials.secrets,
     reportLoads: (lease, loads) => inspector.shardLoads.report(lease, loads),
   });
@@ -106,7 +112,11 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       differs: (difference) => logger.error({ node: name }, describeDifference(difference, replica.machine.members)),
     }),
     stalls: new StallMonitor({
-      ...{ name, logger, replica, store: runtime.store, tickMs: options.inspectEveryMs },
+      name,
+      logger,
+      replica,
+      store: runtime.store,
+      tickMs: options.inspectEveryMs,
       isWrong: () => joined.comparison.isWrong,
       stalled: () => services.stalled(),
     }),

@@ -470,7 +470,15 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const secrets = (): readonly string[] => this.#runtime.credentials.secrets;
     const remote = this.#remote;
     registerMetrics(this.registry, {
-      ...{ stalls, comparison, lastBackup, replica, services, store, transport, remote, secrets },
+      stalls,
+      comparison,
+      lastBackup,
+      replica,
+      services,
+      store,
+      transport,
+      remote,
+      secrets,
     });
     registerGossipMetrics(this.registry, discovery.gossip, { links, agents: this.#agents });
     discovery.dht.register(this.registry);

@@ -75,7 +75,16 @@ export async function openPeerPort(options: PeerPortOptions): Promise<PeerPort> 
     judgeCaller: (hello, credential) => remote.judge(hello, credential),
   });
   const dispatcher = new PeerDispatcher({
-    ...{ name, logger, startup, agents, clock, copies, secrets, remote, lastHellos, joined },
+    name,
+    logger,
+    startup,
+    agents,
+    clock,
+    copies,
+    secrets,
+    remote,
+    lastHellos,
+    joined,
     transport: () => runtime.transport,
     links: () => runtime.links,
     hasFailed: options.hasFailed,

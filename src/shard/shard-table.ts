@@ -199,7 +199,10 @@ export class ShardTable {
     invariant(name !== DELETED && !this.#spaces.has(name), `shard space ${name} is created once`);
     const { drainTimeoutMs, stabilizationMs, maxMovingRatio, paused } = settings;
     const record: SpaceRecord = {
-      ...{ drainTimeoutMs, stabilizationMs, maxMovingRatio, paused },
+      drainTimeoutMs,
+      stabilizationMs,
+      maxMovingRatio,
+      paused,
       shards,
       planner: PLANNER_VERSION,
       version: 0,
@@ -230,7 +233,10 @@ export class ShardTable {
   join(space: Space, lease: LeaseNumber, request: Omit<JoinRequest, 'shards'>, at: At): Instance {
     const { name, address, appVersion, weight, drainTimeoutMs } = request;
     const record: InstanceRecord = {
-      ...{ name, address, appVersion, weight },
+      name,
+      address,
+      appVersion,
+      weight,
       joinedAt: at.time,
       drainTimeoutMs: drainTimeoutMs ?? space.record.drainTimeoutMs,
       leaving: false,

@@ -43,8 +43,18 @@ function world(given: string, sites: Record<string, Site>, options: ConnectOptio
 
 function member(http: string): MemberInfo {
   return {
-    ...{ id: http, name: http, peerId: http, role: 'voter', addresses: ['n:1'], http, pid: 1, health: 'alive' },
-    ...{ matchIndex: 1, appliedIndex: null, metadata: null, incarnation: 1 },
+    id: http,
+    name: http,
+    peerId: http,
+    role: 'voter',
+    addresses: ['n:1'],
+    http,
+    pid: 1,
+    health: 'alive',
+    matchIndex: 1,
+    appliedIndex: null,
+    metadata: null,
+    incarnation: 1,
   };
 }
 

@@ -365,8 +365,12 @@ describe('answers', () => {
       ok({
         leases: [
           {
-            ...{ id: '7', ttlMs: 1000, remainingMs: 900, owner: null },
-            ...{ keys: ['ä', { key: '_w', keyEncoding: 'base64url' }], locks: ['l'] },
+            id: '7',
+            ttlMs: 1000,
+            remainingMs: 900,
+            owner: null,
+            keys: ['ä', { key: '_w', keyEncoding: 'base64url' }],
+            locks: ['l'],
           },
         ],
         next: null,
@@ -381,7 +385,10 @@ describe('answers', () => {
     ]);
     expect(await node.lockList({ prefix: 'l', after: null }, attempt())).toEqual([lock]);
     expect(await node.call('elections', 'get', ['e'], attempt())).toEqual({
-      ...{ name: 'e', leader: { lease: '7', owner: { pid: 1 } }, value: 'me', token: 4 },
+      name: 'e',
+      leader: { lease: '7', owner: { pid: 1 } },
+      value: 'me',
+      token: 4,
     });
     expect(await node.call('elections', 'get', ['e'], attempt())).toEqual({
       name: 'e',

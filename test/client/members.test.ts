@@ -11,17 +11,18 @@ import { fails, FakeStream, FakeTransport, gives, scene } from './fake-transport
 
 function member(name: string, change: Partial<MemberInfo> = {}): MemberInfo {
   return {
-    ...{
-      id: name,
-      name,
-      peerId: name,
-      role: 'voter',
-      addresses: [`${name}:7201`],
-      http: name,
-      pid: 1,
-      health: 'alive',
-    },
-    ...{ matchIndex: 1, appliedIndex: null, metadata: null, incarnation: 1 },
+    id: name,
+    name,
+    peerId: name,
+    role: 'voter',
+    addresses: [`${name}:7201`],
+    http: name,
+    pid: 1,
+    health: 'alive',
+    matchIndex: 1,
+    appliedIndex: null,
+    metadata: null,
+    incarnation: 1,
     ...change,
   };
 }

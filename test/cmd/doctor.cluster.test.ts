@@ -67,7 +67,8 @@ test('nodes of different clusters are a failure that names the clusters', () => 
   const other = node('n4');
   const nodes = [...healthy, { ...other, cluster: { ...other.cluster, clusterId: '8' } }];
   expect(examine(nodes, NOW)[0]).toMatchObject({
-    ...{ check: 'cluster', level: 'fail' },
+    check: 'cluster',
+    level: 'fail',
     message: 'the nodes belong to different clusters: 7 (n1, n2, n3), 8 (n4)',
   });
   const joining = { ...other, cluster: { ...other.cluster, clusterId: '' } };

@@ -164,8 +164,11 @@ export class FakeNode {
   #cluster(): object {
     const { name, leader, term, revision } = this;
     const members = this.members.map(({ address, ...member }) => ({
-      ...{ ...member, peerId: member.name, addresses: [address] },
-      ...{ pid: 1, appliedIndex: 7 },
+      ...member,
+      peerId: member.name,
+      addresses: [address],
+      pid: 1,
+      appliedIndex: 7,
     }));
     return { clusterId: 'c1', name, leader, term, revision, members };
   }

@@ -81,12 +81,15 @@ test('each repair needs write, stands in the audit log, and names its principal 
   const refused = await kit('cancel orders checkout 42', 'viewer');
   expect([refused.code, refused.stderr]).toEqual([1, expect.stringContaining('ERR_FORBIDDEN')]);
   expect(await kit('cancel orders checkout 42 --reason called')).toEqual({
-    ...{ code: 0, stdout: 'cancelled: `kvorum kit run` shows whether its steps are undone\n', stderr: '' },
+    code: 0,
+    stdout: 'cancelled: `kvorum kit run` shows whether its steps are undone\n',
+    stderr: '',
   });
   expect((await kit('restart orders checkout 42')).stderr).toContain('. Wait until its steps are undone');
   expect(await kit('retry orders checkout 42')).toMatchObject({ code: 0, stdout: 'tried again\n' });
   expect(await kit('settle orders checkout 42 --step charge --note phone')).toMatchObject({
-    ...{ code: 0, stdout: 'settled: the undo of charge is not tried again\n' },
+    code: 0,
+    stdout: 'settled: the undo of charge is not tried again\n',
   });
   await reaches('42', 'cancelled');
   const by = { author: 'clerk', isAuthenticated: true, claimedAuthor: localUser() };

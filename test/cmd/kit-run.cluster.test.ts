@@ -47,8 +47,17 @@ async function linesOf(id: string): Promise<string[]> {
 test('a failed run is shown with its steps, undos and causes, and without control characters', async () => {
   await expect(orders.execute(checkout, '1', { card: 'bad' })).rejects.toThrow('declined');
   expect(await linesOf('1')).toEqual([
-    ...['flow checkout', 'id 1', 'state failed', 'started TIME', 'ended TIME', 'input {"card":"bad"}'],
-    ...['error NonRetryableError: declined\\u001b[2J', 'cause Error: no funds', 'undone reserve', 'version v7', ''],
+    'flow checkout',
+    'id 1',
+    'state failed',
+    'started TIME',
+    'ended TIME',
+    'input {"card":"bad"}',
+    'error NonRetryableError: declined\\u001b[2J',
+    'cause Error: no funds',
+    'undone reserve',
+    'version v7',
+    '',
     'STEP STATE STARTED TOOK ATTEMPTS OUTCOME',
     'reserve finished TIME TOOK 1 {"shelf":7}',
     'charge failed TIME TOOK 1 NonRetryableError: declined\\u001b[2J',

@@ -230,10 +230,7 @@ describe('changes of roles and places', () => {
         return true;
       };
       // The first attempt may have begun the change.
-      const busy = await inProcess([
-        ...['member', 'demote', 'n2', '-o', 'json'],
-        ...['--endpoints', `${node.url},${other.url}`],
-      ]);
+      const busy = await inProcess(['member', 'demote', 'n2', '-o', 'json', '--endpoints', `${node.url},${other.url}`]);
       expect([busy.code, JSON.parse(busy.stderr)]).toEqual([
         4,
         expect.objectContaining({ code: 'ERR_MEMBERSHIP_BUSY', outcome: 'unknown' }),
@@ -278,7 +275,9 @@ describe('token create', () => {
 
   test('the command asks voters that are there, three at most', () => {
     const member = (id: number, more: object = {}) => ({
-      ...{ role: 'voter', health: 'alive', addresses: [`10.0.0.${id}:7201`, 'other:1'] },
+      role: 'voter',
+      health: 'alive',
+      addresses: [`10.0.0.${id}:7201`, 'other:1'],
       ...more,
     });
     const start = 'KVORUM_JOIN_TOKEN=t kvorum start --name NAME --data-dir DIR --listen HOST:PORT --join';
@@ -298,8 +297,13 @@ describe('token create', () => {
 
 test('options that kvorum start passes to the node', () => {
   const nothing = {
-    ...{ join: undefined, role: undefined, replace: undefined, joinToken: undefined, joinTokenFile: undefined },
-    ...{ advertise: undefined, initialCluster: undefined },
+    join: undefined,
+    role: undefined,
+    replace: undefined,
+    joinToken: undefined,
+    joinTokenFile: undefined,
+    advertise: undefined,
+    initialCluster: undefined,
   };
   expect(joinOptions(nothing, {})).toEqual({});
   expect(joinOptions({ ...nothing, advertise: 'a:1' }, {})).toEqual({ advertise: 'a:1' });
@@ -307,7 +311,11 @@ test('options that kvorum start passes to the node', () => {
   expect(joinOptions({ ...nothing, join: ['a:1'] }, {})).toEqual({ join: ['a:1'] });
   const all = { ...nothing, join: ['a:1', 'b:2'], role: 'learner', replace: 'n3', advertise: 'c:3' } as const;
   expect(joinOptions(all, { KVORUM_JOIN_TOKEN: 'kvt' })).toEqual({
-    ...{ join: ['a:1', 'b:2'], role: 'learner', replaces: 'n3', joinToken: 'kvt', advertise: 'c:3' },
+    join: ['a:1', 'b:2'],
+    role: 'learner',
+    replaces: 'n3',
+    joinToken: 'kvt',
+    advertise: 'c:3',
   });
   expect(() => joinOptions(nothing, { KVORUM_JOIN_TOKEN: 'kvt' })).toThrow(/a join token needs --join/);
 });
@@ -362,8 +370,15 @@ describe('usage errors: exit code 2, and nothing is asked of a node', () => {
 
 test('exit codes of a node’s errors', () => {
   const codes = {
-    ...{ ERR_NOT_FOUND: 3, ERR_MEMBER_EXISTS: 4, ERR_MEMBERSHIP_BUSY: 4, ERR_NOT_CAUGHT_UP: 4, ERR_LAST_VOTER: 4 },
-    ...{ ERR_MEMBER_REMOVED: 4, ERR_NO_LEADER: 5, ERR_TIMEOUT: 5, ERR_BAD_TOKEN: 1 },
+    ERR_NOT_FOUND: 3,
+    ERR_MEMBER_EXISTS: 4,
+    ERR_MEMBERSHIP_BUSY: 4,
+    ERR_NOT_CAUGHT_UP: 4,
+    ERR_LAST_VOTER: 4,
+    ERR_MEMBER_REMOVED: 4,
+    ERR_NO_LEADER: 5,
+    ERR_TIMEOUT: 5,
+    ERR_BAD_TOKEN: 1,
   } as const;
   for (const [code, exitCode] of Object.entries(codes)) {
     expect([code, exitCodeOf(new KvorumError(code as keyof typeof codes, ''))]).toEqual([code, exitCode]);

@@ -232,7 +232,10 @@ describe('values', () => {
     const shown = endpoints('http://a:1, b:2,https://c/base', context).map(String);
     expect(shown).toEqual(['http://a:1/', 'http://b:2/', 'https://c/base']);
     expect(endpoints('HTTP://a:1\nb, "c:80", [::1]', context).map(String)).toEqual([
-      ...['http://a:1/', 'http://b:7101/', 'http://c/', 'http://[::1]:7101/'],
+      'http://a:1/',
+      'http://b:7101/',
+      'http://c/',
+      'http://[::1]:7101/',
     ]);
     expect(endpoints('KVORUM://a:7201', context).map(({ href }) => href)).toEqual(['kvorum://a:7201']);
     for (const odd of ['kvorum://a', 'kvorum://a:7201/v1', 'kvorum://b@a:7201']) {

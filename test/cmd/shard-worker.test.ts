@@ -51,7 +51,10 @@ function startCommand(
   const chunks: Buffer[] = [];
   output.on('data', (chunk: Buffer) => chunks.push(chunk));
   const worker = new ShardWorker({
-    ...{ command, killAfterMs, output, environment: process.env },
+    command,
+    killAfterMs,
+    output,
+    environment: process.env,
     report: (message) => reports.push(message),
   });
   onTestFinished(() => worker.kill('SIGKILL'));

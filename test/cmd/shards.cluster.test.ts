@@ -74,7 +74,13 @@ function owner(shard: number, change: Partial<ShardOwner>): ShardOwner {
 }
 
 const MAP: ShardMap = {
-  ...{ space: 'a', shards: 6, version: 9, drainTimeoutMs: 1, stabilizationMs: 1, maxMovingRatio: 1, paused: true },
+  space: 'a',
+  shards: 6,
+  version: 9,
+  drainTimeoutMs: 1,
+  stabilizationMs: 1,
+  maxMovingRatio: 1,
+  paused: true,
   instances: INSTANCES,
   owners: [
     owner(0, { lease: '7', token: 3, pinned: true }),
@@ -124,7 +130,9 @@ SHARD  STATE                                                       OWNER      NE
         .join(''),
     );
     const later: ShardMap = {
-      ...{ ...MAP, version: 10, paused: false },
+      ...MAP,
+      version: 10,
+      paused: false,
       instances: INSTANCES.slice(0, 1),
       owners: MAP.owners.map((one) => (one.shard === 1 ? owner(1, { lease: '7', token: 6 }) : { ...one })),
     };

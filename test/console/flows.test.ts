@@ -47,7 +47,9 @@ test('the search finds open and finished runs by their whole id', async () => {
     [`${idle.run('report', 'a/42')}m/1`]: {},
   });
   expect((await findRuns(list, ' a/42\t')).map(({ service, flow, id }) => `${service} ${flow} ${id}`)).toEqual([
-    ...['mailer mail a/42', 'orders/eu check/out a/42', 'orders/eu refund a/42'],
+    'mailer mail a/42',
+    'orders/eu check/out a/42',
+    'orders/eu refund a/42',
   ]);
   for (const text of ['a/4', ' ', '\uD800', 'x'.repeat(5000)]) expect(await findRuns(list, text)).toEqual([]);
 });

@@ -94,6 +94,9 @@ test('a waiting run names its flow as missing only if the service has declared o
   const [run] = runsOf(keys.allRuns, [{ key: keys.run('refund', '1'), value: '{}' }]);
   const declarations = [{ value: '{"flows":["checkout"]}' }, { value: '{"flows":["refund"]}' }, { value: '' }, null];
   expect(declarations.map((entry) => withMissingFlow(run!, declaredFlows(entry)).reason)).toEqual([
-    ...[expect.stringContaining('does not have this flow'), null, null, null],
+    expect.stringContaining('does not have this flow'),
+    null,
+    null,
+    null,
   ]);
 });

@@ -5,13 +5,26 @@ import { clusterSeries, mergeStats, scaleOf, SECONDS } from '../../console/state
 import type { AllSeries, MemberStats, Step } from '../../console/state/stats.ts';
 
 const step = (writes: number | null, writeP50Ms: number | null = null): Step => ({
-  ...{ writes, writeP50Ms, writeP99Ms: writeP50Ms === null ? null : writeP50Ms * 3 },
-  ...{ reads: 0, readP50Ms: null, readP99Ms: null, syncMs: null, loopDelayMs: 0 },
-  ...{ bytes: 0, keys: 0, locks: 0, leases: 0 },
+  writes,
+  writeP50Ms,
+  writeP99Ms: writeP50Ms === null ? null : writeP50Ms * 3,
+  reads: 0,
+  readP50Ms: null,
+  readP99Ms: null,
+  syncMs: null,
+  loopDelayMs: 0,
+  bytes: 0,
+  keys: 0,
+  locks: 0,
+  leases: 0,
 });
 
 const member = (name: string, more: Partial<MemberStats> = {}): MemberStats => ({
-  ...{ name, roundTripMs: null, appliedIndex: 10, startedMs: 0, now: step(1) },
+  name,
+  roundTripMs: null,
+  appliedIndex: 10,
+  startedMs: 0,
+  now: step(1),
   ...more,
 });
 

@@ -78,8 +78,11 @@ test('entries of older services have rows without a time', () => {
 
 test('the axis fits the last steps of a long run', () => {
   const steps = Array.from({ length: 1000 }, (_, at): Step => ({
-    ...{ name: `page-${at}`, type: 'step', order: at + 1 },
-    ...{ at: at * 10, end: at * 10 + 10 },
+    name: `page-${at}`,
+    type: 'step',
+    order: at + 1,
+    at: at * 10,
+    end: at * 10 + 10,
   }));
   const { axis, rows } = timelineOf(run(steps, { startedAt: 0 }), 100, 20_000);
   expect(axis).toEqual({ from: 9000, to: 10_000 });

@@ -66,10 +66,20 @@ export class EtcdServers implements Servers {
     for (const [at, url] of servers.urls.entries()) {
       servers.#spawn([
         program,
-        ...['--name', `n${at + 1}`, '--data-dir', dataDir ?? path.join(servers.#directory, `n${at + 1}`)],
-        ...['--listen-client-urls', url, '--advertise-client-urls', url],
-        ...['--listen-peer-urls', peers[at]!, '--initial-advertise-peer-urls', peers[at]!],
-        ...['--initial-cluster', peers.map((peer, index) => `n${index + 1}=${peer}`).join(',')],
+        '--name',
+        `n${at + 1}`,
+        '--data-dir',
+        dataDir ?? path.join(servers.#directory, `n${at + 1}`),
+        '--listen-client-urls',
+        url,
+        '--advertise-client-urls',
+        url,
+        '--listen-peer-urls',
+        peers[at]!,
+        '--initial-advertise-peer-urls',
+        peers[at]!,
+        '--initial-cluster',
+        peers.map((peer, index) => `n${index + 1}=${peer}`).join(','),
         ...args,
       ]);
     }

@@ -13,7 +13,13 @@ describe('events of members', () => {
     solo.hear(1, alive(7, 2), left(7, 2));
     solo.hear(1, alive(7, 3));
     expect(solo.takeTold()).toEqual([
-      ...['up 7', 'suspect 7', 'alive-again 7', 'dead 7', 'alive-again 7', 'left 7', 'up 7'],
+      'up 7',
+      'suspect 7',
+      'alive-again 7',
+      'dead 7',
+      'alive-again 7',
+      'left 7',
+      'up 7',
     ]);
   });
 

@@ -35,7 +35,11 @@ test('the page may call the other members, whatever they publish as their addres
   const [self] = node.cluster().members;
   const member = (http: string | null, role: 'voter' | 'agent' = 'voter') => ({ ...self!, http, role });
   node.cluster = () => ({
-    ...{ clusterId: '1', name: 'n1', leader: 'n1', term: 1, revision: 1 },
+    clusterId: '1',
+    name: 'n1',
+    leader: 'n1',
+    term: 1,
+    revision: 1,
     members: [
       member('http://10.0.0.2:7101/'),
       member('https://[fd00::1]/kvorum/'),

@@ -23,8 +23,15 @@ test('a value, put and got, with how it was found', async () => {
   expect([got.status, got.json]).toEqual([
     200,
     {
-      ...{ key: 'greeting', value: 'hello', encoding: 'utf8', seq: 1_800_000_000_001, notAfterMs: 1_800_086_400_000 },
-      ...{ node: '101', peerId: '12D3KooWFake', target: stored.json['target'], ...SEARCH },
+      key: 'greeting',
+      value: 'hello',
+      encoding: 'utf8',
+      seq: 1_800_000_000_001,
+      notAfterMs: 1_800_086_400_000,
+      node: '101',
+      peerId: '12D3KooWFake',
+      target: stored.json['target'],
+      ...SEARCH,
     },
   ]);
 });
@@ -55,7 +62,11 @@ test('a missing value is a problem with the number of requests and paths', async
     expect((await send(target)).json).toMatchObject({ status: 404, code: 'ERR_NOT_FOUND', search: SEARCH });
   }
   node.script.set('dht.get', () => ({
-    ...{ target: '00', outcome: 'alone', closest: [], steps: null, record: null },
+    target: '00',
+    outcome: 'alone',
+    closest: [],
+    steps: null,
+    record: null,
     cost: { requests: 0, failures: 0, hops: 0, elapsedMs: 0 },
   }));
   expect((await send('/v1/dht/values/nothing')).json['detail']).toBe(
@@ -92,7 +103,9 @@ test('all options reach the node', async () => {
   expect(await told(send(`/v1/dht/nodes/102?${query}`))).toEqual(['dht.lookup', { node: '102' }, options]);
   expect(await told(send(`/v1/dht/providers/group%2F1?${query}`))).toEqual(['dht.providers', 'group/1', options]);
   expect(await told(put(`/v1/dht/values/a?ttl=10m&${query}`, 'x'))).toEqual([
-    ...['dht.put', 'a', Buffer.from('x')],
+    'dht.put',
+    'a',
+    Buffer.from('x'),
     { ...options, ttlMs: 600_000 },
   ]);
 });

@@ -58,8 +58,12 @@ export class FakeDht implements OwnDht {
     if (scripted !== undefined) return scripted as DhtProvidersAnswer;
     const card = { id: '102', name: 'n2', role: 'voter', addresses: N2.addresses, http: null };
     const record: DhtRecord = {
-      ...{ name, value: new Uint8Array(Buffer.from(JSON.stringify(card))), seq: NOW, notAfterMs: NOW + DAY_MS / 48 },
-      ...{ peerId: N2.peerId, id: N2.id },
+      name,
+      value: new Uint8Array(Buffer.from(JSON.stringify(card))),
+      seq: NOW,
+      notAfterMs: NOW + DAY_MS / 48,
+      peerId: N2.peerId,
+      id: N2.id,
     };
     return { ...report(name, options, 'FindRecords'), records: name === 'group/1' ? [record] : [] };
   }
@@ -84,11 +88,20 @@ export class FakeDht implements OwnDht {
 
 function report(name: string, options: DhtQueryOptions | undefined, asked: DhtStep['asked']): DhtReport {
   const step: DhtStep = {
-    ...{ step: 1, path: 0, peer: N2_PEER, distance: 254, asked, outcome: 'answered' },
-    ...{ contacts: 1, fresh: 0, records: asked === 'FindRecords' ? 1 : 0, rttMs: 1 },
+    step: 1,
+    path: 0,
+    peer: N2_PEER,
+    distance: 254,
+    asked,
+    outcome: 'answered',
+    contacts: 1,
+    fresh: 0,
+    records: asked === 'FindRecords' ? 1 : 0,
+    rttMs: 1,
   };
   return {
-    ...{ target: position(name), outcome: 'complete' },
+    target: position(name),
+    outcome: 'complete',
     cost: { requests: 1, failures: 0, hops: 1, elapsedMs: 2 },
     closest: [N2_PEER],
     steps: options?.trace === true ? [step] : null,

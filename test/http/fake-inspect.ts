@@ -135,11 +135,17 @@ export class FakeInspect implements Inspection {
     };
     const member = { name: 'n1', id: '101', version: '0.3.0', startedMs: NOW - 60_000, appliedIndex: 9 };
     const status = {
-      ...{ leader: 'n1', term: 3, disk: { freeBytes: 42_949_672_960, sizeBytes: 64_424_509_440 } },
-      ...{ queues: { writes: 2, reads: 0, entries: 0 }, unhealthy: {} },
+      leader: 'n1',
+      term: 3,
+      disk: { freeBytes: 42_949_672_960, sizeBytes: 64_424_509_440 },
+      queues: { writes: 2, reads: 0, entries: 0 },
+      unhealthy: {},
     };
     return {
-      ...{ timeMs: NOW, leader: 'n1', term: 3, leaderSinceMs: NOW - 50_000 },
+      timeMs: NOW,
+      leader: 'n1',
+      term: 3,
+      leaderSinceMs: NOW - 50_000,
       members: [
         {
           ...member,

@@ -511,7 +511,10 @@ test('a list with a delimiter has folders, and refuses what does not fit', async
   node.script.set('list', () => ({ revision: 7, entries: [], count: 9, nextCursor: 'x', folders }));
   const answer = await send('/v1/kv?prefix=shop/&delimiter=/&keysOnly=true');
   expect(answer.json).toEqual({
-    ...{ revision: 7, entries: [], count: 9, nextCursor: 'x' },
+    revision: 7,
+    entries: [],
+    count: 9,
+    nextCursor: 'x',
     folders: [folders[0], { prefix: 'c2hvcC__Lw', keyEncoding: 'base64url', count: 1 }],
   });
   expect(node.calls.at(-1)!.options).toMatchObject({ prefix: 'shop/', delimiter: '/', sizes: true });

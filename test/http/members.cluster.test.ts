@@ -16,7 +16,7 @@ test('a member, from its coming to its going', async () => {
   expect([again.status, again.json]).toEqual([201, { id: '102', name: 'n2', role: 'learner' }]);
   expect((await send('/v1/cluster')).json['members']).toMatchObject([
     { name: 'n1', role: 'voter', health: 'alive' },
-    { ...{ name: 'n2', peerId: N2.peerId, addresses: [N2.address] }, role: 'learner', health: 'suspect' },
+    { name: 'n2', peerId: N2.peerId, addresses: [N2.address], role: 'learner', health: 'suspect' },
   ]);
 
   node.members.behind.add('n2');
@@ -82,11 +82,14 @@ test('all options reach the node, with the time limit', async () => {
   expect(await told(post(`${path}/promote?timeout=60s`, {}))).toEqual(['members.promote', 'n1', { timeoutMs: 60_000 }]);
   expect(await told(post(`${path}/demote?timeout=1`, {}))).toEqual(['members.demote', 'n1', { timeoutMs: 1 }]);
   expect(await told(post(`${path}/replace?timeout=1s`, { by: '7' }))).toEqual([
-    ...['members.replace', 'n1', '7'],
+    'members.replace',
+    'n1',
+    '7',
     { timeoutMs: 1000 },
   ]);
   expect(await told(send(`${path}?timeout=2s`, { method: 'DELETE' }))).toEqual([
-    ...['members.remove', 'n1'],
+    'members.remove',
+    'n1',
     { timeoutMs: 2000 },
   ]);
   const token = { ttl: '30m', role: 'agent' };

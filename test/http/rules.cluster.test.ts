@@ -139,7 +139,10 @@ describe('browsers', () => {
     const cluster = node.cluster();
     node.cluster = () => ({ ...cluster, members: [own!, ...others] });
     const from = (origin: string) => ({
-      ...{ 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'cors', 'accept-language': 'en', origin },
+      'sec-fetch-site': 'cross-site',
+      'sec-fetch-mode': 'cors',
+      'accept-language': 'en',
+      origin,
       authorization: 'Bearer a-token-with-sixteen',
     });
     const member = from('http://10.0.0.2:7101');

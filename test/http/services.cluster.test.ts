@@ -94,7 +94,13 @@ const idsOf = (view: Record<string, unknown>): string[] =>
 describe('register', () => {
   test('with a lease made for it, which is to be renewed; GET shows it', async () => {
     const full = {
-      ...{ address: 'h:1', version: '1', weight: 3, metadata: { a: [1] }, note: 'new', node: '77', ttl: '20s' },
+      address: 'h:1',
+      version: '1',
+      weight: 3,
+      metadata: { a: [1] },
+      note: 'new',
+      node: '77',
+      ttl: '20s',
     };
     const { status, json } = await register('/full/a%2Fb', full);
     expect([status, json]).toEqual([201, { name: 'full', instance: 'a/b', lease: json['lease'], ttlMs: 20_000 }]);
@@ -275,7 +281,10 @@ describe('report', () => {
     expect(await say({ status: 'passing' })).toMatchObject({ status: 200, json: { changed: false } });
     expect(await revision()).toBe(before);
     expect((await say({ status: 'warning', note: 'slow', lease })).json).toEqual({
-      ...{ name: 'report', instance: 'a', status: 'warning', changed: true },
+      name: 'report',
+      instance: 'a',
+      status: 'warning',
+      changed: true,
     });
     expect((await call('GET', '/report')).json['instances']).toMatchObject([{ note: 'slow', lease, address: 'h:1' }]);
     expect((await call('GET', '/report?passing=true')).json['instances']).toEqual([]);
@@ -355,8 +364,13 @@ test('services with their counts, page after page', async () => {
 describe('lists of several pages', () => {
   const COMPACTED = new KvorumError('ERR_COMPACTED', 'compacted');
   const stored = (id: string): KvEntry => ({
-    ...{ key: instanceKey('paged', id), value: Buffer.from('{"address":"h:1","status":"passing"}') },
-    ...{ createRevision: 1, modRevision: 1, version: 1, lease: null, contentType: null },
+    key: instanceKey('paged', id),
+    value: Buffer.from('{"address":"h:1","status":"passing"}'),
+    createRevision: 1,
+    modRevision: 1,
+    version: 1,
+    lease: null,
+    contentType: null,
   });
   const page = (entries: KvEntry[]): ListAnswer => ({ revision: 1, entries, count: 9, nextCursor: 'next' });
   /**

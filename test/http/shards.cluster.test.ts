@@ -29,8 +29,12 @@ test('a space, from its creation to its deletion', async () => {
   const changed = await putJson(http, '/v1/shards/orders', settings);
   expect([changed.status, changed.json]).toEqual([200, { created: false }]);
   const info = {
-    ...{ space: 'orders', shards: 64, drainTimeoutMs: 20_000, stabilizationMs: 1500 },
-    ...{ maxMovingRatio: 0.25, paused: true },
+    space: 'orders',
+    shards: 64,
+    drainTimeoutMs: 20_000,
+    stabilizationMs: 1500,
+    maxMovingRatio: 0.25,
+    paused: true,
   };
   const { version } = mapOf(await send('/v1/shards/orders'));
   expect((await send('/v1/shards')).json).toEqual({ spaces: [{ ...info, version }] });

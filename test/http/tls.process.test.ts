@@ -62,8 +62,22 @@ function makeCertificate(name: string, from: number, to: number): void {
   const key = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', file(`${name}.key`)];
   openssl('req', '-new', ...key, '-subj', `/CN=${name}`, '-out', file(`${name}.csr`));
   openssl(
-    ...['ca', '-batch', '-selfsign', '-notext', '-config', file('ca.conf'), '-keyfile', file(`${name}.key`)],
-    ...['-startdate', time(from), '-enddate', time(to), '-in', file(`${name}.csr`), '-out', file(`${name}.crt`)],
+    'ca',
+    '-batch',
+    '-selfsign',
+    '-notext',
+    '-config',
+    file('ca.conf'),
+    '-keyfile',
+    file(`${name}.key`),
+    '-startdate',
+    time(from),
+    '-enddate',
+    time(to),
+    '-in',
+    file(`${name}.csr`),
+    '-out',
+    file(`${name}.crt`),
   );
 }
 
@@ -93,7 +107,9 @@ async function serveTls(options: ServeOptions = {}, recorded: AuditEvent[] = [],
     ({ problem }: { readonly problem?: string }, message: string): void =>
       void lines.push(`${level}: ${message}${problem === undefined ? '' : `: ${problem}`}`);
   const audit: AuditTrail = {
-    ...{ hasWrites: false, lost: 0, flushed: () => Promise.resolve() },
+    hasWrites: false,
+    lost: 0,
+    flushed: () => Promise.resolve(),
     record: (event) => void recorded.push(event),
   };
   const server = await startHttp(Object.assign(new FakeNode(), { audit }), {

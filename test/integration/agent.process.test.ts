@@ -24,10 +24,17 @@ async function agentOf(cluster: Cluster, token: string): Promise<NodeProcess> {
   const secret = args.indexOf('--secret-file');
   const contacts = cluster.nodes.map((node) => `127.0.0.1:${node.peerPort}`);
   const agent = new NodeProcess({
-    ...{ name, dataDir, http, peerPort, logFile: path.join(cluster.directory, `${name}.log`) },
+    name,
+    dataDir,
+    http,
+    peerPort,
+    logFile: path.join(cluster.directory, `${name}.log`),
     args: [
       ...joinArguments(args.toSpliced(secret, 2), contacts, null),
-      ...['--role', 'agent', '--listen', `127.0.0.1:${peerPort}`],
+      '--role',
+      'agent',
+      '--listen',
+      `127.0.0.1:${peerPort}`,
     ],
   });
   agent.env['KVORUM_JOIN_TOKEN'] = token;
@@ -85,7 +92,8 @@ test(
     const [, server = ''] = served.exec(await readiness()) ?? [];
     await cluster.node(server).kill('SIGKILL');
     await until(async () => (await agent.api.put('by/agent', '3')).status === 200, {
-      ...{ what: 'the agent goes on', explain },
+      what: 'the agent goes on',
+      explain,
     });
     const [, other] = served.exec(await readiness()) ?? [];
     expect(other).toMatch(/^n\d$/u);

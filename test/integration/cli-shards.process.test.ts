@@ -242,8 +242,10 @@ test('environment, output and exit code of a worker', async () => {
   const run = async (...args: string[]) =>
     await kvorum(['shards', 'run', 'orders', ...args], {
       env: {
-        ...{ KVORUM_ENDPOINTS: shell.endpoints, KVORUM_SECRET: 'a secret of the cluster' },
-        ...{ KVORUM_HTTP_TOKEN: 'abc', KVORUM_JOIN_TOKEN: 'def' },
+        KVORUM_ENDPOINTS: shell.endpoints,
+        KVORUM_SECRET: 'a secret of the cluster',
+        KVORUM_HTTP_TOKEN: 'abc',
+        KVORUM_JOIN_TOKEN: 'def',
       },
     });
   const script = 'env | grep ^KVORUM_ | sort; echo "released 99 7"; printf "no newline"; exit 7';

@@ -78,7 +78,11 @@ export class Cluster {
       const dataDir = path.join(directory, name);
       const http = `127.0.0.1:${ports[count + index] ?? 0}`;
       return new NodeProcess({
-        ...{ name, dataDir, http, logFile: path.join(directory, `${name}.log`), peerPort: ports[index] ?? 0 },
+        name,
+        dataDir,
+        http,
+        logFile: path.join(directory, `${name}.log`),
+        peerPort: ports[index] ?? 0,
         args: [...startArguments({ name, dataDir, http, members, secretFile }), ...(options.args ?? [])],
         wrap: options.wrap?.(name, directory) ?? [],
       });

@@ -13,8 +13,13 @@ import type { Served } from '../http/wire.ts';
 /** Starts a server with a fake node without an access policy. */
 export function serveMember(node = new FakeNode(), options: ServeOptions = {}): Promise<Served> {
   const access: Partial<NodeAccess> = {
-    ...{ revision: 0, policy: () => null, refresh: () => Promise.resolve() },
-    ...{ check: () => undefined, permits: () => true, hasExpired: () => false, hadExpired: () => false },
+    revision: 0,
+    policy: () => null,
+    refresh: () => Promise.resolve(),
+    check: () => undefined,
+    permits: () => true,
+    hasExpired: () => false,
+    hadExpired: () => false,
   };
   return serve(options, Object.assign(node, { access }));
 }

@@ -24,7 +24,9 @@ async function clusterWith(down: number): Promise<Served> {
   const [self] = served.node.cluster().members;
   const member = (number: number, more: Partial<MemberInfo> = {}): MemberInfo => ({
     ...self!,
-    ...{ id: `10${number}`, name: `n${number}`, health: number > 5 - down && number < 6 ? 'unreachable' : 'alive' },
+    id: `10${number}`,
+    name: `n${number}`,
+    health: number > 5 - down && number < 6 ? 'unreachable' : 'alive',
     ...more,
   });
   const info: ClusterInfo = {
@@ -96,7 +98,7 @@ test('links stay under the pointer: the mark of an election, and an event', asyn
     const { after = 0 } = args.at(-1) as EventsOptions;
     const detail = { change: 'elected', term: 3, tookMs: 340 };
     const events = times.map((timeMs) => {
-      return { ...{ id: timeMs, key: `elected-${timeMs}`, timeMs, node: 'n1' }, kind: 'leader', subject: 'n1', detail };
+      return { id: timeMs, key: `elected-${timeMs}`, timeMs, node: 'n1', kind: 'leader', subject: 'n1', detail };
     });
     return { events: events.filter(({ id }) => id > after), next: times.at(-1) };
   });

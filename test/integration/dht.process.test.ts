@@ -23,7 +23,10 @@ test.each([
   const shell = await Shell.start();
   const { cluster } = shell;
   const agent: EmbeddedNode = await startNode({
-    ...{ name: 'shop', role: 'agent', listen: '127.0.0.1:0', isolate },
+    name: 'shop',
+    role: 'agent',
+    listen: '127.0.0.1:0',
+    isolate,
     join: cluster.nodes.map(({ peerPort }) => `127.0.0.1:${peerPort}`),
     secret: await readFile(cluster.secretFile, 'utf8'),
   });

@@ -76,7 +76,10 @@ test.for(['637b3d1', '2c618b9'])(
     const client = new KvClient(revisionLog, { staleReads: false });
     const failures: unknown[] = [];
     const load = new Load({
-      ...{ workloads: chooseWorkloads(client, ['register', 'locks']), nodes: lab.nodes, clients: 2, rate: 60 },
+      workloads: chooseWorkloads(client, ['register', 'locks']),
+      nodes: lab.nodes,
+      clients: 2,
+      rate: 60,
       seed: TEST_SEED,
       fileOf: ({ name }) => path.join(directory, `${name}.jsonl`),
       failed: (error) => failures.push(error),

@@ -22,8 +22,16 @@ test('three nodes under partitions, kills and pauses keep every promise', async 
   const out = await mkdtemp(path.join(os.tmpdir(), 'kvorum-jepsen-'));
   const lines: string[] = [];
   const result = await run({
-    ...{ nodes: 3, seconds: SECONDS, nemeses: ['partition', 'kill', 'pause'], workloads: ['all'] },
-    ...{ seed, rate: RATE, clients: 6, network: 'auto', out, say: (text) => lines.push(text) },
+    nodes: 3,
+    seconds: SECONDS,
+    nemeses: ['partition', 'kill', 'pause'],
+    workloads: ['all'],
+    seed,
+    rate: RATE,
+    clients: 6,
+    network: 'auto',
+    out,
+    say: (text) => lines.push(text),
     entry,
     acceptsAnyRate: true,
     command: `KVORUM_TEST_SEED=${seed} npx vitest run --project integration jepsen`,

@@ -195,7 +195,10 @@ describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
     const database = open();
     await database.createTables();
     const row = (id: string, token: number): RunRow => ({
-      ...{ flow: 'checkout', id, revision: 2 ** 50, token },
+      flow: 'checkout',
+      id,
+      revision: 2 ** 50,
+      token,
       record: { run: 'a', at: 1_700_000_000_000 + token, input: '\0\uD800', result: token, steps: [['a', 0, 1]] },
     });
     await insertRuns(database, 'shop', [row('1', 7), row('1', 8), row('a\0b', 5)]);

@@ -62,7 +62,11 @@ class Growing {
     const args = startArguments({ name, dataDir, http, members, secretFile: this.#secretFile });
     const contacts = this.living.map((node) => `127.0.0.1:${node.peerPort}`);
     const node = new NodeProcess({
-      ...{ name, dataDir, http, peerPort, logFile: path.join(this.#directory, `${name}-${number}.log`) },
+      name,
+      dataDir,
+      http,
+      peerPort,
+      logFile: path.join(this.#directory, `${name}-${number}.log`),
       args: number === 0 ? args : [...joinArguments(args, contacts, replaces), '--listen', `127.0.0.1:${peerPort}`],
     });
     this.nodes.push(node);

@@ -41,7 +41,9 @@ test('secret and HTTP token change without a failed write, and a pause of all no
   const result = await runSteps({ steps: [...steps, careless], seed, directory, limitMs: LIMIT_MS });
   const problems = Object.fromEntries(result.steps.map((step) => [step.name, step.problems]));
   expect(problems, `seed ${seed}`).toEqual({
-    ...{ steady: [], secret: [], 'http-token': [] },
+    steady: [],
+    secret: [],
+    'http-token': [],
     careless: expect.arrayContaining([expect.stringMatching(/^(put|cas|add) \S+ by \w+ took \d+ ms$/)]) as string[],
   });
   expect(result.violations, `seed ${seed}`).toEqual([]);

@@ -47,7 +47,11 @@ test('the most advanced member recovers, two new nodes join it, and clients see 
   const client = new KvClient(revisionLog);
   const failures: unknown[] = [];
   const load = new Load({
-    ...{ workloads: chooseWorkloads(client, WORKLOADS), nodes: lab.nodes, clients: 6, rate: RATE, seed },
+    workloads: chooseWorkloads(client, WORKLOADS),
+    nodes: lab.nodes,
+    clients: 6,
+    rate: RATE,
+    seed,
     fileOf: ({ name }) => path.join(directory, `${name}.jsonl`),
     failed: (error) => failures.push(error),
   });
@@ -55,7 +59,7 @@ test('the most advanced member recovers, two new nodes join it, and clients see 
   const written = async (count: number): Promise<void> => {
     const enough = revisionLog.acknowledgedCount + count;
     await until(() => failures.length > 0 || revisionLog.acknowledgedCount >= enough, {
-      ...{ what: `${count} acknowledged writes` },
+      what: `${count} acknowledged writes`,
       explain: () => lab.logTails(),
     });
   };
@@ -74,8 +78,15 @@ test('the most advanced member recovers, two new nodes join it, and clients see 
   const lost = others.map(({ node }) => node);
   for (const node of lost) await rm(node.dataDir, { recursive: true });
   const recovered = await kvorum([
-    ...['recover', '--data-dir', survivor.dataDir, '--lost', lost.map(({ name }) => name).join(',')],
-    ...['--yes', best!.clusterId, '-o', 'json'],
+    'recover',
+    '--data-dir',
+    survivor.dataDir,
+    '--lost',
+    lost.map(({ name }) => name).join(','),
+    '--yes',
+    best!.clusterId,
+    '-o',
+    'json',
   ]);
   expect(recovered.stderr).toContain(`Cluster ${best!.clusterId} ends`);
   expect(recovered.code).toBe(0);

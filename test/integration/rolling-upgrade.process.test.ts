@@ -70,7 +70,11 @@ test('a cluster of the first release is upgraded node by node under load, and lo
   const client = new KvClient(revisionLog, { staleReads: false });
   const failures: unknown[] = [];
   const load = new Load({
-    ...{ workloads: chooseWorkloads(client, WORKLOADS), nodes: lab.nodes, clients: 3, rate: RATE, seed },
+    workloads: chooseWorkloads(client, WORKLOADS),
+    nodes: lab.nodes,
+    clients: 3,
+    rate: RATE,
+    seed,
     fileOf: ({ name }) => path.join(directory, `${name}.jsonl`),
     failed: (error) => failures.push(error),
   });

@@ -99,9 +99,22 @@ test('kvorum: the spans of regular calls keep their released names', async () =>
   const names = new Set(tracer.spans.map(({ name }) => name).filter((name) => !/Renew$|cluster$/u.test(name)));
   expect([...names]).toEqual(
     [
-      ...['leaseGrant', 'lockAcquire', 'lockGet', 'lockBreak', 'lockRelease'],
-      ...['electionCampaign', 'electionProclaim', 'electionGet', 'electionResign', 'barrierEnter', 'barrierGet'],
-      ...['counterAdd', 'counterGet', 'counterDelete', 'shardsCreate', 'leaseRevoke'],
+      'leaseGrant',
+      'lockAcquire',
+      'lockGet',
+      'lockBreak',
+      'lockRelease',
+      'electionCampaign',
+      'electionProclaim',
+      'electionGet',
+      'electionResign',
+      'barrierEnter',
+      'barrierGet',
+      'counterAdd',
+      'counterGet',
+      'counterDelete',
+      'shardsCreate',
+      'leaseRevoke',
     ].map((name) => `kvorum ${name}`),
   );
 });

@@ -52,7 +52,11 @@ test('a cluster of the last release is upgraded and goes back under load, and lo
   const failures: unknown[] = [];
   const failed = (error: unknown): void => void failures.push(error);
   const load = new Load({
-    ...{ workloads: chooseWorkloads(client, WORKLOADS), nodes: lab.nodes, clients: 3, rate: 150, seed },
+    workloads: chooseWorkloads(client, WORKLOADS),
+    nodes: lab.nodes,
+    clients: 3,
+    rate: 150,
+    seed,
     fileOf: ({ name }) => path.join(lab.directory, `${name}.jsonl`),
     failed,
   });

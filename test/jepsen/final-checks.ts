@@ -42,7 +42,9 @@ export async function waitUntilWhole(lab: RunningLab): Promise<void> {
     );
   };
   await until(whole, {
-    ...{ timeoutMs: WHOLE_TIMEOUT_MS, what: 'every node serves and follows one leader', pollMs: 100 },
+    timeoutMs: WHOLE_TIMEOUT_MS,
+    what: 'every node serves and follows one leader',
+    pollMs: 100,
     explain: () => lab.logTails(),
   });
 }

@@ -36,7 +36,11 @@ export async function callNode(base: string, call: NodeCall): Promise<NodeAnswer
   return await new Promise((resolve) => {
     let connected = false;
     const outgoing = http.request({
-      ...{ host: hostname, port, method: call.method, path: call.path, agent },
+      host: hostname,
+      port,
+      method: call.method,
+      path: call.path,
+      agent,
       headers: { ...call.headers, ...(body === undefined ? {} : { 'content-length': body.byteLength }) },
     });
     const end = (answer: NodeAnswer): void => {

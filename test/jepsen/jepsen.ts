@@ -126,7 +126,10 @@ async function playScenarios(list: string, options: PlayOptions): Promise<number
   const results: ScenarioResult[] = [];
   for (const { name } of chosen) {
     const result = await runScenario(name, {
-      ...{ seed, network, defects, say },
+      seed,
+      network,
+      defects,
+      say,
       ...(seconds === null ? {} : { seconds }),
       ...(out === undefined ? {} : { out: path.join(path.resolve(out), name) }),
     });
@@ -168,7 +171,7 @@ async function main(): Promise<number> {
   const seconds = given.time === undefined ? null : number('time', given.time, 5, 86_400);
   if (given.scenario !== undefined) {
     const defects = given.defect === undefined ? [] : words(given.defect);
-    return playScenarios(given.scenario, { ...{ seed, network, seconds, defects }, out: given.out });
+    return playScenarios(given.scenario, { seed, network, seconds, defects, out: given.out });
   }
   const { kind, abilities } = await findNetwork(network);
   const options: Omit<RunOptions, 'out' | 'command' | 'say' | 'signal'> = {
@@ -193,7 +196,7 @@ async function main(): Promise<number> {
     `npm run jepsen -- --nodes ${nodes} --time ${options.seconds} --nemesis ${given.nemesis} --workload ${given.workload}` +
     ` --rate ${options.rate} --clients ${options.clients} --network ${kind} --seed ${seed}` +
     (options.staleReads === true ? ' --stale-reads' : '');
-  const result = await run({ ...options, ...{ out, command, say } });
+  const result = await run({ ...options, out, command, say });
   for (const text of result.violations) say(`VIOLATION ${text}`);
   for (const text of result.errors) say(`ERROR ${text}`);
   for (const text of result.voids) say(`VOID ${text}`);

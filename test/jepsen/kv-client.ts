@@ -57,9 +57,15 @@ interface Page {
 
 /** Error codes with which a node may refuse a valid request, or give it up. */
 export const EXCUSES: ReadonlySet<string> = new Set([
-  ...['ERR_NO_LEADER', 'ERR_OVERLOADED', 'ERR_CLOSED', 'ERR_TIMEOUT', 'ERR_QUOTA', 'ERR_REQUEST_TIMEOUT'],
+  'ERR_NO_LEADER',
+  'ERR_OVERLOADED',
+  'ERR_CLOSED',
+  'ERR_TIMEOUT',
+  'ERR_QUOTA',
+  'ERR_REQUEST_TIMEOUT',
   // The node is about to stop, and answers the last requests with the reason.
-  ...['ERR_STORE_POISONED', 'ERR_CORRUPT'],
+  'ERR_STORE_POISONED',
+  'ERR_CORRUPT',
 ]);
 
 export class KvClient {
@@ -105,7 +111,12 @@ export class KvClient {
   ): Promise<WriteResult> {
     const headers = { 'content-type': 'text/plain', ...conditionHeaders(condition) };
     const answer = await this.#call(target, {
-      ...{ method: 'PUT', path: pathOf(key), headers, body: value, deadlineMs: CLIENT_DEADLINE_MS, signal },
+      method: 'PUT',
+      path: pathOf(key),
+      headers,
+      body: value,
+      deadlineMs: CLIENT_DEADLINE_MS,
+      signal,
     });
     if (answer.type === 'answer' && answer.status === 200) {
       const { revision } = json(answer, `PUT ${key}`) as { revision: number };
@@ -117,8 +128,11 @@ export class KvClient {
 
   async delete(target: LabNode, key: string, condition: Condition, signal: AbortSignal): Promise<DeleteResult> {
     const answer = await this.#call(target, {
-      ...{ method: 'DELETE', path: pathOf(key), headers: conditionHeaders(condition) },
-      ...{ deadlineMs: CLIENT_DEADLINE_MS, signal },
+      method: 'DELETE',
+      path: pathOf(key),
+      headers: conditionHeaders(condition),
+      deadlineMs: CLIENT_DEADLINE_MS,
+      signal,
     });
     if (answer.type === 'answer' && answer.status === 200) {
       const { revision, deleted } = json(answer, `DELETE ${key}`) as { revision: number; deleted: number };

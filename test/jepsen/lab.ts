@@ -118,7 +118,10 @@ export class RunningLab implements Lab {
       const args = startArguments({ name, dataDir, http: place.http, members, secretFile });
       return new RealNode(
         {
-          ...{ name, dataDir, http: place.http, logFile: path.join(logs, `${name}.log`) },
+          name,
+          dataDir,
+          http: place.http,
+          logFile: path.join(logs, `${name}.log`),
           peerAddress: place.advertised,
           args: [...args, '--listen', place.listen, ...(options.args ?? [])],
           wrap: [...dieWithParent(), ...place.wrap],
@@ -155,7 +158,9 @@ export class RunningLab implements Lab {
   /** Waits for a leader. Rejects after a minute. */
   async agreedLeader(): Promise<RealNode> {
     return await until(async () => await this.leader(), {
-      ...{ timeoutMs: LEADER_TIMEOUT_MS, what: 'a leader that a majority agrees on', pollMs: 50 },
+      timeoutMs: LEADER_TIMEOUT_MS,
+      what: 'a leader that a majority agrees on',
+      pollMs: 50,
       explain: () => this.logTails(),
     });
   }

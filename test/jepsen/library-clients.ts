@@ -9,8 +9,16 @@ import { ContractError } from './revision-log.ts';
 
 /** Error codes with which a valid call may end. */
 const EXCUSES: ReadonlySet<string> = new Set([
-  ...['ERR_TIMEOUT', 'ERR_UNAVAILABLE', 'ERR_NO_LEADER', 'ERR_OVERLOADED', 'ERR_CLOSED', 'ERR_QUOTA'],
-  ...['ERR_REQUEST_TIMEOUT', 'ERR_STORE_POISONED', 'ERR_CORRUPT', 'ERR_SESSION_EXPIRED'],
+  'ERR_TIMEOUT',
+  'ERR_UNAVAILABLE',
+  'ERR_NO_LEADER',
+  'ERR_OVERLOADED',
+  'ERR_CLOSED',
+  'ERR_QUOTA',
+  'ERR_REQUEST_TIMEOUT',
+  'ERR_STORE_POISONED',
+  'ERR_CORRUPT',
+  'ERR_SESSION_EXPIRED',
 ]);
 
 export class LibraryClients {

@@ -147,7 +147,11 @@ export class Load {
     const everyMs = this.#everyMs();
     let dueMs = performance.now() + chance.float() * everyMs;
     return {
-      ...{ nodes, chance, clients, stopping: this.#stopping.signal, giveUp: this.#giveUp.signal },
+      nodes,
+      chance,
+      clients,
+      stopping: this.#stopping.signal,
+      giveUp: this.#giveUp.signal,
       nowUs: () => Math.floor(this.nowMs() * 1000),
       pace: async () => {
         await this.#waitUntil(dueMs);
@@ -235,7 +239,10 @@ export class Load {
 
   #record(running: Running, client: number, invocation: Invocation, callMs: number, outcome: Outcome): void {
     const operation: Operation = {
-      ...{ client, op: invocation.op, key: invocation.key, input: invocation.input },
+      client,
+      op: invocation.op,
+      key: invocation.key,
+      input: invocation.input,
       output: outcome.type === 'ok' ? outcome.output : null,
       call: Math.floor(callMs * 1000),
       return: outcome.type === 'ok' ? Math.ceil(this.nowMs() * 1000) : null,

@@ -101,7 +101,8 @@ async function send(
     path: `${path}${path.includes('?') ? '&' : '?'}timeout=${SERVER_TIMEOUT_MS}ms`,
     headers: { ...(type === null ? {} : { 'content-type': type }), ...headers, ...more },
     ...(body === undefined ? {} : { body }),
-    ...{ deadlineMs: CLIENT_DEADLINE_MS + waitMs, signal },
+    deadlineMs: CLIENT_DEADLINE_MS + waitMs,
+    signal,
   });
 }
 

@@ -74,7 +74,9 @@ async function stage(): Promise<Stage> {
   // Commands are executed in order, so the proxy listens once this one has finished.
   await network.healAll();
   return {
-    ...{ network, left, right },
+    network,
+    left,
+    right,
     heard: () => heard,
     answered: () => dialer.answered,
     connected: () => dialer.connected,

@@ -22,11 +22,17 @@ export function renderReport(result: RunResult, { seconds }: Measured): string {
   const shades = result.faults
     .toSorted((a, b) => a.startMs - b.startMs)
     .map(({ nemesis, startMs, healedMs }): Shade => ({
-      ...{ label: nemesis, fromSeconds: startMs / 1000, toSeconds: healedMs / 1000 },
+      label: nemesis,
+      fromSeconds: startMs / 1000,
+      toSeconds: healedMs / 1000,
     }));
   const length = shown.length;
   const throughput = chart({
-    ...{ title: 'Operations that ended in each second', unit: '1/s', scale: 'linear', seconds: length, shades },
+    title: 'Operations that ended in each second',
+    unit: '1/s',
+    scale: 'linear',
+    seconds: length,
+    shades,
     lines: [
       { name: 'ok', color: '#0a5c2b', dashes: '', values: shown.map(({ ok }) => ok) },
       { name: 'fail', color: '#a00', dashes: '5 3', values: shown.map(({ fail }) => fail) },
@@ -35,7 +41,11 @@ export function renderReport(result: RunResult, { seconds }: Measured): string {
   });
   const of = (q: number): (number | null)[] => shown.map(({ latenciesMs }) => quantile(latenciesMs, q));
   const latency = chart({
-    ...{ title: 'Latency of operations that ended well', unit: 'ms', scale: 'log', seconds: length, shades },
+    title: 'Latency of operations that ended well',
+    unit: 'ms',
+    scale: 'log',
+    seconds: length,
+    shades,
     lines: [
       { name: 'p50', color: '#0a5c2b', dashes: '', values: of(0.5) },
       { name: 'p95', color: '#1c4f9c', dashes: '7 3', values: of(0.95) },

@@ -74,7 +74,10 @@ export async function run(options: RunOptions): Promise<RunResult> {
     options.say(`${((performance.now() - startedAt) / 1000).toFixed(1).padStart(6)} s  ${text}`);
   };
   const lab = await startLab({
-    ...{ nodes: options.nodes, seed: options.seed, network: options.network, log: say },
+    nodes: options.nodes,
+    seed: options.seed,
+    network: options.network,
+    log: say,
     args: ['--log-keep-bytes', String(LOG_KEEP_BYTES)],
     ...(options.signal === undefined ? {} : { signal: options.signal }),
   });
@@ -147,7 +150,11 @@ async function runOn(
   const workloads = chooseWorkloads(client, options.workloads);
   const failure = new AbortController();
   const load = new Load({
-    ...{ workloads, nodes: lab.nodes, clients: options.clients, rate: options.rate, seed: chance.uint32() },
+    workloads,
+    nodes: lab.nodes,
+    clients: options.clients,
+    rate: options.rate,
+    seed: chance.uint32(),
     fileOf: ({ name }) => path.join(options.out, `history-${name}.jsonl`),
     failed: (error) => {
       checker.failed(error);
@@ -156,7 +163,11 @@ async function runOn(
   });
   const signal = AbortSignal.any([lab.signal, failure.signal]);
   const schedule = new Schedule({
-    ...{ lab, nemeses: usable, chance: chance.fork(), totalMs: options.seconds * 1000, signal },
+    lab,
+    nemeses: usable,
+    chance: chance.fork(),
+    totalMs: options.seconds * 1000,
+    signal,
     nowMs: () => load.nowMs(),
   });
   load.start();
@@ -214,14 +225,22 @@ async function runOn(
   checker.voids.push(...tooLittle(options, load, checked, quiet, loadMs));
   const result: RunResult = {
     verdict: checker.verdict(),
-    ...{ violations: checker.violations, voids: checker.voids, errors: checker.errors },
-    ...{ seed: options.seed, command: options.command, nodes: options.nodes },
+    violations: checker.violations,
+    voids: checker.voids,
+    errors: checker.errors,
+    seed: options.seed,
+    command: options.command,
+    nodes: options.nodes,
     network: { kind: lab.network.kind, why: lab.networkReason },
-    ...{ versions: versions(), date: new Date().toISOString(), loadMs: Math.round(loadMs), rate: options.rate },
+    versions: versions(),
+    date: new Date().toISOString(),
+    loadMs: Math.round(loadMs),
+    rate: options.rate,
     ok: load.timeline.total('ok'),
     fail: load.timeline.total('fail'),
     unknown: load.timeline.total('unknown'),
-    ...{ acknowledgedWrites: revisionLog.acknowledgedCount, quiet },
+    acknowledgedWrites: revisionLog.acknowledgedCount,
+    quiet,
     endings: Object.fromEntries([...load.timeline.errors].sort(([, a], [, b]) => b - a)),
     workloads: checked,
     nemeses: [...usable.map(({ nemesis: { name, about } }) => counted(name, about, schedule)), ...skipped],
@@ -253,9 +272,20 @@ function checkWorkload(record: WorkloadRecord, out: string, say: (text: string) 
   say(`${workload.name}: ${result.verdict}, ${history.operations.length} operations on ${keys} keys, ${checkMs} ms`);
   if (figures !== null) say(`${workload.name}: ${figures}`);
   return {
-    ...{ name: workload.name, about: workload.about, model, keys, operations: history.operations.length },
-    ...{ ok: endings.ok, fail: endings.fail, unknown: endings.unknown, checkMs, picture, figures },
-    ...{ verdict: result.verdict, reason: result.reason, file: path.basename(history.path) },
+    name: workload.name,
+    about: workload.about,
+    model,
+    keys,
+    operations: history.operations.length,
+    ok: endings.ok,
+    fail: endings.fail,
+    unknown: endings.unknown,
+    checkMs,
+    picture,
+    figures,
+    verdict: result.verdict,
+    reason: result.reason,
+    file: path.basename(history.path),
   };
 }
 

@@ -115,7 +115,7 @@ export class Schedule {
     } catch (error) {
       this.#problem(`${nemesis.name} (${fault.what}) could not be healed`, error);
     }
-    this.faults.push({ ...{ nemesis: nemesis.name, what: fault.what }, ...{ startMs, healMs, healedMs: nowMs() } });
+    this.faults.push({ nemesis: nemesis.name, what: fault.what, startMs, healMs, healedMs: nowMs() });
   }
 
   /**

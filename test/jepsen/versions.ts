@@ -9,7 +9,9 @@ export function versions(): Versions {
   const { version } = JSON.parse(manifest) as { version: string };
   const { cpu, cores, memoryGiB, system, commit } = machineInfo();
   return {
-    ...{ kvorum: version, commit: commit ?? 'unknown', node: process.version },
+    kvorum: version,
+    commit: commit ?? 'unknown',
+    node: process.version,
     system: `${system}, ${cores} × ${cpu}, ${memoryGiB} GiB`,
   };
 }

@@ -42,8 +42,11 @@ function contextOf(views: readonly { readonly revision: number; readonly entries
     context: {
       service: 'orders',
       environment: { now: () => 0, wallNow: () => 0, random: () => 0.5, after: () => () => undefined },
-      ...{ database: null, keys: new ServiceKeys('orders'), client: client as unknown as Client },
-      ...{ instance: null, metrics: new KitMetrics() },
+      database: null,
+      keys: new ServiceKeys('orders'),
+      client: client as unknown as Client,
+      instance: null,
+      metrics: new KitMetrics(),
       report: (error) => {
         throw error;
       },
@@ -52,7 +55,8 @@ function contextOf(views: readonly { readonly revision: number; readonly entries
 }
 
 const entry = (key: string, value: string, modRevision: number): Entry => ({
-  ...{ key, modRevision },
+  key,
+  modRevision,
   value: Buffer.from(value),
 });
 

@@ -21,8 +21,10 @@ function errorAfter(phases: readonly Phase[]): number {
   let [now, ownError] = [0, 0];
   const timeWith = (error: number): number => START_MS + now + error * HOUR;
   const clock = new ServiceClock({
-    ...{ now: () => now, wallNow: () => timeWith(ownError) },
-    ...{ random: () => 0, after: () => () => undefined },
+    now: () => now,
+    wallNow: () => timeWith(ownError),
+    random: () => 0,
+    after: () => () => undefined,
   });
   for (const { own, cluster, state = cluster ?? 0, lastsMs = 2000 } of phases) {
     ownError = own;

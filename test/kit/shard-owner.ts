@@ -11,7 +11,9 @@ export function shardOwner({ number, token }: { readonly number: number; readonl
   const end = new AbortController();
   let isReleased = false;
   return {
-    ...{ space: 'orders', number, token },
+    space: 'orders',
+    number,
+    token,
     draining: end.signal,
     signal: end.signal,
     guard: () => end.signal.throwIfAborted(),

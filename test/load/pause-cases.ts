@@ -48,12 +48,18 @@ const LEASED = keysOf(100_000, 16);
 export const PAUSE_CASES: Readonly<Record<string, GrowingCase | HugeCase>> = {
   range: {
     about: 'a range of 20,000 and 200,000 keys with 500 bytes',
-    ...{ kind: 'ranges', stored: [RANGE], apis: APIS, size: RANGE.count / 10 },
+    kind: 'ranges',
+    stored: [RANGE],
+    apis: APIS,
+    size: RANGE.count / 10,
     actions: (size) => [{ type: 'ranges', calls: 1, keys: partOf(RANGE, 0, size) }],
   },
   backlog: {
     about: '30 and 300 transactions at once, which each put a key and sort 20,000 keys',
-    ...{ kind: 'sorting', stored: [PREFIX], apis: ['grpc', 'gateway'], size: 30 },
+    kind: 'sorting',
+    stored: [PREFIX],
+    apis: ['grpc', 'gateway'],
+    size: 30,
     actions: (calls) => [
       {
         type: 'transactions',
@@ -67,7 +73,11 @@ export const PAUSE_CASES: Readonly<Record<string, GrowingCase | HugeCase>> = {
   },
   watchers: {
     about: '10 and 100 watchers of a deletion of 20,000 keys',
-    ...{ kind: 'key-deletion', stored: [], refilled: PREFIX, apis: APIS, size: 10 },
+    kind: 'key-deletion',
+    stored: [],
+    refilled: PREFIX,
+    apis: APIS,
+    size: 10,
     actions: (calls) => [
       { type: 'watches', calls, prefix: PREFIX.prefix },
       { type: 'delete', prefix: PREFIX.prefix },
@@ -75,17 +85,23 @@ export const PAUSE_CASES: Readonly<Record<string, GrowingCase | HugeCase>> = {
   },
   deletion: {
     about: 'a deletion of a million keys',
-    ...{ kind: 'key-deletion', stored: [keysOf(1_000_000, 16)], metric: 'kvorum_kv_keys' },
+    kind: 'key-deletion',
+    stored: [keysOf(1_000_000, 16)],
+    metric: 'kvorum_kv_keys',
     action: { type: 'delete', prefix: PREFIX.prefix },
   },
   lease: {
     about: 'the end of a lease with 100,000 keys',
-    ...{ kind: 'leases', stored: [], metric: 'kvorum_kv_keys' },
+    kind: 'leases',
+    stored: [],
+    metric: 'kvorum_kv_keys',
     action: { type: 'lease', keys: LEASED, ttlMs: 10_000, end: 'revoke' },
   },
   compaction: {
     about: 'a compaction of a million versions',
-    ...{ kind: 'compaction', stored: Array.from({ length: 11 }, () => LEASED), metric: 'kvorum_kv_old_versions' },
+    kind: 'compaction',
+    stored: Array.from({ length: 11 }, () => LEASED),
+    metric: 'kvorum_kv_old_versions',
     args: ['--keep-versions', '2000000'],
     action: { type: 'compact' },
   },

@@ -450,8 +450,16 @@ describe('a lease', () => {
       { type: 'txn', ...none, otherwise: [attach('b')] },
       { type: 'shardsTxn', ...none, owned: [], then: [attach('b')] },
       {
-        ...{ type: 'lockAcquire', name: 'l', kind: 'lock', mode: 'write', limit: 1, delayMs: 0 },
-        ...{ owner: null, value: null, wait: false, lease },
+        type: 'lockAcquire',
+        name: 'l',
+        kind: 'lock',
+        mode: 'write',
+        limit: 1,
+        delayMs: 0,
+        owner: null,
+        value: null,
+        wait: false,
+        lease,
       },
     ];
     for (const operation of uses) {

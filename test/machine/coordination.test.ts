@@ -531,8 +531,15 @@ describe('a shard whose drain timeout has passed', () => {
     const d = new Driver();
     const join = (name: string): string =>
       d.done('shardsJoined', {
-        ...{ type: 'shardsJoin', space: 'orders', ttlMs: 60_000, shards: 64, name },
-        ...{ address: null, appVersion: null, weight: 1, drainTimeoutMs: null },
+        type: 'shardsJoin',
+        space: 'orders',
+        ttlMs: 60_000,
+        shards: 64,
+        name,
+        address: null,
+        appVersion: null,
+        weight: 1,
+        drainTimeoutMs: null,
       }).lease;
     d.do({ type: 'upgrade', level: 3 });
     const owner = join('a');

@@ -20,8 +20,15 @@ beforeEach(() => {
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
 const HISTORY_RECORD = new RecordWriter().encode({
-  ...{ revision: 2, subOperation: 0, key: 'a', createRevision: 2, version: 1 },
-  ...{ lease: null, contentType: null, author: null, value: Uint8Array.of(1, 2, 3) },
+  revision: 2,
+  subOperation: 0,
+  key: 'a',
+  createRevision: 2,
+  version: 1,
+  lease: null,
+  contentType: null,
+  author: null,
+  value: Uint8Array.of(1, 2, 3),
 });
 
 /** Stores a record with a changed byte in a valid block, as after a compaction of damaged data. */

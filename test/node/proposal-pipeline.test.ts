@@ -12,12 +12,23 @@ test('each traced command of a frame gets the span of its caller, and each trace
   const tracer = new MemoryTracer();
   const added: Proposal[] = [];
   const pipeline = new ProposalPipeline({
-    ...{ env: realEnvironment, group: 1, id: 'n1', bootEpoch: 1, tracer, costOf: () => NO_COST },
+    env: realEnvironment,
+    group: 1,
+    id: 'n1',
+    bootEpoch: 1,
+    tracer,
+    costOf: () => NO_COST,
     proposals: { add: (proposal: Proposal) => added.push(proposal) },
   } as unknown as ProposalPipelineOptions);
   const operation = { type: 'compact', revision: 1 } as const;
   const command = encodeProposal({
-    ...{ version: 1, group: 1, time: 0, principal: null, authRevision: 0, once: null, operation },
+    version: 1,
+    group: 1,
+    time: 0,
+    principal: null,
+    authRevision: 0,
+    once: null,
+    operation,
   });
   const traceId = (at: number): string => (at + 1).toString(16).padStart(32, '0');
   let reads = 0;

@@ -57,7 +57,11 @@ async function dial(credential: Credential, extra: object): Promise<string> {
     wallTime: Date.now,
     handlers: {
       hello: () => ({
-        ...{ ...facts, bootEpoch: 1, http: '', pid: 1, protocol: PROTOCOL_VERSION },
+        ...facts,
+        bootEpoch: 1,
+        http: '',
+        pid: 1,
+        protocol: PROTOCOL_VERSION,
         extra: { ...extra },
       }),
       admit: () => ({ ok: true }),
@@ -95,8 +99,13 @@ test.each([
   const [line, ...others] = (await linesOf(['connect'])).slice(before.length);
   const caller = { principal: null, tokenId: null, address: '127.0.0.1' };
   expect(line).toEqual({
-    ...{ time: expect.any(String), node: 'n1', call: 'connect', outcome: code, reason: expect.any(String) },
-    ...{ ...caller, ...facts },
+    time: expect.any(String),
+    node: 'n1',
+    call: 'connect',
+    outcome: code,
+    reason: expect.any(String),
+    ...caller,
+    ...facts,
   });
   // The peer may have dialled again meanwhile.
   for (const other of others) expect(other).toMatchObject({ outcome: code });

@@ -35,7 +35,10 @@ describe('requests of one turn', () => {
     const { env, end } = turns();
     const commands: (readonly number[])[] = [];
     const batch = new TurnBatch<number, string>({
-      ...{ env, what: 'numbers', maxBatch: 3, maxWaiting: 5 },
+      env,
+      what: 'numbers',
+      maxBatch: 3,
+      maxWaiting: 5,
       propose: (requests) => {
         commands.push(requests);
         return Promise.resolve(requests.map(String));
@@ -56,7 +59,11 @@ describe('requests of one turn', () => {
     const { env, end } = turns();
     const commands: number[] = [];
     const batch = new TurnBatch<number, null>({
-      ...{ env, what: 'numbers', maxBatch: 1000, maxWaiting: 1000, bytesOf: (kib) => kib * 1024 },
+      env,
+      what: 'numbers',
+      maxBatch: 1000,
+      maxWaiting: 1000,
+      bytesOf: (kib) => kib * 1024,
       propose: (requests) => {
         commands.push(requests.length);
         return Promise.resolve(requests.map(() => null));
@@ -83,7 +90,10 @@ describe('requests that can wait', () => {
     const { env, end, pass } = turns();
     const commands: (readonly number[])[] = [];
     const batch = new TurnBatch<number, null>({
-      ...{ env, what: 'numbers', maxBatch: 9, maxWaiting: 9 },
+      env,
+      what: 'numbers',
+      maxBatch: 9,
+      maxWaiting: 9,
       propose: (requests) => {
         commands.push(requests);
         return Promise.resolve(requests.map(() => null));

@@ -42,9 +42,20 @@ export class Authority {
   issue(name: string, subject = `/CN=${name}`): Issued {
     const file = `issued-${++this.#issued}`;
     this.#request([
-      ...['-CA', this.#file('ca.crt'), '-CAkey', this.#file('ca.key'), '-subj', subject],
-      ...['-addext', 'subjectAltName=IP:127.0.0.1', '-addext', 'basicConstraints=critical,CA:FALSE'],
-      ...['-keyout', this.#file(`${file}.key`), '-out', this.#file(`${file}.crt`)],
+      '-CA',
+      this.#file('ca.crt'),
+      '-CAkey',
+      this.#file('ca.key'),
+      '-subj',
+      subject,
+      '-addext',
+      'subjectAltName=IP:127.0.0.1',
+      '-addext',
+      'basicConstraints=critical,CA:FALSE',
+      '-keyout',
+      this.#file(`${file}.key`),
+      '-out',
+      this.#file(`${file}.crt`),
     ]);
     const [certFile, keyFile] = [this.#file(`${file}.crt`), this.#file(`${file}.key`)];
     return { certificate: readFileSync(certFile, 'utf8'), key: readFileSync(keyFile, 'utf8'), certFile, keyFile };

@@ -74,7 +74,9 @@ async function main(): Promise<number> {
     else rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
   });
   const { steps: results, violations } = await runSteps({
-    ...{ steps, seed, directory },
+    steps,
+    seed,
+    directory,
     finished: (result) => say(rowOf(result)),
   });
   const problems = [

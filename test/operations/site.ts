@@ -57,8 +57,14 @@ export class Machine {
     const named = { name, dataDir: this.dataDir, http, secretFile: this.secretFile, members: '' };
     this.#options = [...startArguments(named), '--listen', this.peer, '--http-token-file', this.tokenFile];
     this.#newOptions = [
-      ...['--https', `127.0.0.1:${ports.https}`, '--tls-cert', this.certFile, '--tls-key', this.keyFile],
-      ...['--audit-log', file('audit.log')],
+      '--https',
+      `127.0.0.1:${ports.https}`,
+      '--tls-cert',
+      this.certFile,
+      '--tls-key',
+      this.keyFile,
+      '--audit-log',
+      file('audit.log'),
     ];
     const logFile = file('log');
     this.process = new NodeProcess({ name, dataDir: this.dataDir, logFile, http, args: [], wrap: dieWithParent() });
@@ -183,7 +189,9 @@ export class Site {
   async everywhere(what: string, holds: (machine: Machine) => Promise<boolean>): Promise<void> {
     for (const machine of this.machines) {
       await until(async () => await holds(machine), {
-        ...{ timeoutMs: SETTLE_TIMEOUT_MS, what: `${machine.name}: ${what}`, pollMs: 100 },
+        timeoutMs: SETTLE_TIMEOUT_MS,
+        what: `${machine.name}: ${what}`,
+        pollMs: 100,
         explain: () => machine.process.logTail(),
       });
     }

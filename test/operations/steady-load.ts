@@ -51,8 +51,11 @@ export class SteadyLoad {
     this.#services = options.services;
     this.#limitMs = options.limitMs;
     this.#load = new Load({
-      ...{ workloads: [keys(), totals()].map((kind) => this.#workload(kind)), nodes: [] },
-      ...{ clients: CLIENTS, rate: RATE, seed: options.seed },
+      workloads: [keys(), totals()].map((kind) => this.#workload(kind)),
+      nodes: [],
+      clients: CLIENTS,
+      rate: RATE,
+      seed: options.seed,
       fileOf: ({ name }) => path.join(options.directory, `history-${name}.jsonl`),
       failed: (error) => this.#errors.push(error),
     });
@@ -96,7 +99,10 @@ export class SteadyLoad {
 
   #workload(kind: Kind): ActingWorkload {
     return {
-      ...{ name: kind.name, about: kind.name, model: kind.model, operationsPerKey: 200 },
+      name: kind.name,
+      about: kind.name,
+      model: kind.model,
+      operationsPerKey: 200,
       act: async (scene, actor) => {
         const service = this.#services[actor % this.#services.length];
         if (service === undefined) throw new Error('there is no service');
@@ -149,7 +155,8 @@ function keys(): Kind {
   const seen = new Map<string, string>();
   let values = 0;
   return {
-    ...{ name: 'keys', model: 'register' },
+    name: 'keys',
+    model: 'register',
     next: (chance, key) => {
       const draw = chance.float();
       if (draw < 0.3) return { op: 'get', key, input: null };
@@ -180,7 +187,8 @@ function keys(): Kind {
 /** An addition that was applied twice, or lost, gives a wrong sum. */
 function totals(): Kind {
   return {
-    ...{ name: 'totals', model: 'counter' },
+    name: 'totals',
+    model: 'counter',
     next: (chance, key) => ({ op: 'add', key, input: chance.between(1, 9) }),
     perform: async (client, { key, input }) => await client.counter(key).add(Number(input)),
   };

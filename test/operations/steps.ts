@@ -6,12 +6,20 @@ import { downgrade, finish, upgrade, upgradeAgain } from './upgrade-steps.ts';
 import type { Step } from './week.ts';
 
 export const STEPS: readonly Step[] = [
-  ...[upgrade, snapshot, downgrade, upgradeAgain, finish],
-  ...[httpToken, certificate],
-  ...[observe, enforce, revoke],
+  upgrade,
+  snapshot,
+  downgrade,
+  upgradeAgain,
+  finish,
+  httpToken,
+  certificate,
+  observe,
+  enforce,
+  revoke,
   // Last of these, because access tokens end with the secret that they were made with.
   secret,
-  ...[replace, restore],
+  replace,
+  restore,
 ];
 
 /** The named steps with all that they need; all steps if none is named. */

@@ -62,9 +62,17 @@ export async function startPgBouncer(target: number): Promise<{ readonly port: n
   const directory = mkdtempSync(join(tmpdir(), 'kvorum-pgbouncer-'));
   chmodSync(directory, 0o755);
   const settings = [
-    ...['[databases]', `* = host=127.0.0.1 port=${target} user=postgres`, '[pgbouncer]', 'listen_addr = 127.0.0.1'],
-    ...[`listen_port = ${port}`, 'unix_socket_dir =', 'auth_type = any', 'pool_mode = transaction'],
-    ...['default_pool_size = 4', 'log_connections = 0', 'log_disconnections = 0'],
+    '[databases]',
+    `* = host=127.0.0.1 port=${target} user=postgres`,
+    '[pgbouncer]',
+    'listen_addr = 127.0.0.1',
+    `listen_port = ${port}`,
+    'unix_socket_dir =',
+    'auth_type = any',
+    'pool_mode = transaction',
+    'default_pool_size = 4',
+    'log_connections = 0',
+    'log_disconnections = 0',
   ];
   writeFileSync(join(directory, 'pgbouncer.ini'), settings.join('\n'));
   const child = spawn(pgbouncer!, ['pgbouncer.ini'], { ...unprivilegedUser(), cwd: directory });

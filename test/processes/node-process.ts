@@ -124,7 +124,7 @@ export class NodeProcess {
   start(moreArgs: readonly string[] = []): void {
     if (this.#child !== null) throw new Error(`${this.name} is already running`);
     const log = openSync(this.#spec.logFile, 'a');
-    const command = [...(this.#spec.wrap ?? []), ...[process.execPath, this.entry, 'start', ...this.args, ...moreArgs]];
+    const command = [...(this.#spec.wrap ?? []), process.execPath, this.entry, 'start', ...this.args, ...moreArgs];
     const child = spawn(command[0] ?? '', command.slice(1), {
       stdio: ['pipe', 'pipe', log],
       env: cleanEnvironment(this.env),

@@ -11,8 +11,12 @@ import { SAME_CODE } from '../kit/flow/replay/same-code-cases.ts';
 
 const CASES = { ...SAME_CODE, ...CHANGED_CODE };
 const USUAL = [
-  ...['a renamed step', 'a renamed parallel step', 'a renamed step in a loop'],
-  ...['a step that is added before others', 'a removed step', 'reordered steps'],
+  'a renamed step',
+  'a renamed parallel step',
+  'a renamed step in a loop',
+  'a step that is added before others',
+  'a removed step',
+  'reordered steps',
 ];
 // Without a crash, a step whose answer is lost never ends.
 const ALL = Object.keys(CASES).filter((name) => CASES[name]!.hasGap !== true && CASES[name]!.spanMs !== 8000);

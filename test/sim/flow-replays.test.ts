@@ -29,10 +29,17 @@ const idsOf = (name: string): string[] => Array.from({ length: RUNS }, (_, i) =>
 function senderOf(cluster: SimCluster): KitContext {
   const { time, random } = cluster;
   return {
-    ...{ service: 'orders', keys: new ServiceKeys('orders'), client: cluster.client(), metrics: new KitMetrics() },
-    ...{ database: null, instance: null, report: (error) => expect.unreachable(String(error)) },
+    service: 'orders',
+    keys: new ServiceKeys('orders'),
+    client: cluster.client(),
+    metrics: new KitMetrics(),
+    database: null,
+    instance: null,
+    report: (error) => expect.unreachable(String(error)),
     environment: {
-      ...{ now: () => time.now, wallNow: () => time.now, random: () => random.float() },
+      now: () => time.now,
+      wallNow: () => time.now,
+      random: () => random.float(),
       after: (ms, task) => time.schedule(ms, task),
     },
   };

@@ -239,7 +239,9 @@ export function drawShardPlan(seed: number): Plan {
   const cut = cutPlan(plan, { nodes, faultPhaseMs, clients: 0 });
   return {
     ...cut,
-    ...{ largeValues: false, ballastBytes: 0, upgradeAtMs: null },
+    largeValues: false,
+    ballastBytes: 0,
+    upgradeAtMs: null,
     coordination: { ...plan.coordination, ...none, shards: random.between(1, 4), thinkMs: random.pick([50, 200]) },
     faults: [...cut.faults, ...drawHandoffFaults(random, faultPhaseMs, plan.faults.length)],
   };
@@ -249,8 +251,11 @@ export function drawShardPlan(seed: number): Plan {
 function drawHandoffFaults(random: Random, faultPhaseMs: number, first: number): PlannedFault[] {
   if (random.chance(0.5)) return [];
   return Array.from({ length: random.between(1, 6) }, (_, at) => ({
-    ...{ number: first + at, kind: random.pick(AT_MOMENTS), atMs: random.float() * faultPhaseMs },
-    ...{ moment: random.pick(SHARD_MOMENTS), seed: random.uint32() },
+    number: first + at,
+    kind: random.pick(AT_MOMENTS),
+    atMs: random.float() * faultPhaseMs,
+    moment: random.pick(SHARD_MOMENTS),
+    seed: random.uint32(),
   }));
 }
 

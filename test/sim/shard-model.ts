@@ -175,7 +175,13 @@ export class ShardModel {
     const space: ModelSpace = {
       ...DEFAULTS,
       shards: Array.from({ length: shards }, () => ({
-        ...{ owner: null, token: 0, drainVersion: 0, next: null, pinned: null, losses: 0, waitUntil: 0 },
+        owner: null,
+        token: 0,
+        drainVersion: 0,
+        next: null,
+        pinned: null,
+        losses: 0,
+        waitUntil: 0,
       })),
       instances: new Map(),
       version: 0,
@@ -207,8 +213,12 @@ export class ShardModel {
     const space = this.#touch(name, step);
     space.instancesChangedAt = step.time;
     space.instances.set(String(step.number), {
-      ...{ name: operation.name, weight: operation.weight, appVersion: operation.appVersion },
-      ...{ joinedAt: step.time, leaving: false, seenVersion: 0 },
+      name: operation.name,
+      weight: operation.weight,
+      appVersion: operation.appVersion,
+      joinedAt: step.time,
+      leaving: false,
+      seenVersion: 0,
       drainTimeoutMs: drainTimeoutMs ?? space.drainTimeoutMs,
     });
   }
@@ -463,8 +473,16 @@ export class ShardModel {
     this.#demand(is.token === version && is.token > shard.token, step, `the token of shard ${number} is ${version}`);
     const { drainTimeoutMs = 0 } = space.instances.get(lease) ?? {};
     const grant: ShardGrant = {
-      ...{ space: name, shard: number, lease, token: is.token, index: step.index, drainTimeoutMs },
-      ...{ endedAt: null, how: null, drainedAt: null, acknowledgedAt: null },
+      space: name,
+      shard: number,
+      lease,
+      token: is.token,
+      index: step.index,
+      drainTimeoutMs,
+      endedAt: null,
+      how: null,
+      drainedAt: null,
+      acknowledgedAt: null,
     };
     this.grants.push(grant);
     this.#open.set(`${name} ${number} ${is.token}`, grant);

@@ -130,7 +130,9 @@ test('services call each other by name, also with a framework of Node', async ()
       const { method, url } = request;
       const headers = Object.fromEntries(request.headers);
       const { statusCode, payload } = await app.inject({
-        ...{ method: method as 'POST', url, headers },
+        method: method as 'POST',
+        url,
+        headers,
         payload: await request.text(),
       });
       return new Response(payload, { status: statusCode, headers: { 'content-type': 'application/json' } });

@@ -138,7 +138,13 @@ export function instanceOf({ key, value, lease, createRevision, modRevision }: S
   const given = read as Partial<InstanceRecord>;
   const { address, version = null, weight = 1, metadata = {}, status, note = null, node = null } = given;
   const record = {
-    ...{ address, version, weight, metadata, status, note, node },
+    address,
+    version,
+    weight,
+    metadata,
+    status,
+    note,
+    node,
     ...(Number.isSafeInteger(given.since) && { since: given.since }),
   } as InstanceRecord;
   return recordFault(record) === null ? { ...names, ...record, lease, createRevision, modRevision } : null;

@@ -196,7 +196,9 @@ export class InstanceLease {
     const released = this.#someReleases();
     const loads = this.#options.takeLoads();
     const request = {
-      ...{ ...this.#instance, seenVersion: this.#version, released },
+      ...this.#instance,
+      seenVersion: this.#version,
+      released,
       ...(isLeaving && { leaving: true }),
       ...(loads !== null && { loads }),
     };

@@ -178,14 +178,20 @@ export class InstanceHandle implements ShardInstance {
     const { environment } = this.#context.caller;
     const { answer, sentAt } = await this.#ask(run);
     const options: OwnershipOptions = {
-      ...{ environment, onAcquire, onError, space: request.space, scope: this.#context.scope },
+      environment,
+      onAcquire,
+      onError,
+      space: request.space,
+      scope: this.#context.scope,
       drainTimeoutMs: answer.drainTimeoutMs,
       meter: this.#meter,
       isLeaseAlive: () => lease.isAlive,
       release: (ownership) => lease.release(ownership),
     };
     const lease = new InstanceLease(this.#context, answer, {
-      ...{ space: request.space, name: request.name, sentAt },
+      space: request.space,
+      name: request.name,
+      sentAt,
       update: (holding) => this.#shards.update(holding, lease, options),
       onClock: (reading) => this.#options.onClock?.(reading),
       takeLoads: () => this.#meter.take(),

@@ -30,8 +30,15 @@ function ofShard(hint: OwnerHint | null, { space, shard }: RoutedTo): OwnerHint 
 
 /** Error codes of failed connection attempts in Node.js, undici and Bun. */
 const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
-  ...['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'EHOSTUNREACH', 'ENETUNREACH', 'EHOSTDOWN', 'ENETDOWN'],
-  ...['UND_ERR_CONNECT_TIMEOUT', 'ConnectionRefused'],
+  'ECONNREFUSED',
+  'ENOTFOUND',
+  'EAI_AGAIN',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'EHOSTDOWN',
+  'ENETDOWN',
+  'UND_ERR_CONNECT_TIMEOUT',
+  'ConnectionRefused',
 ]);
 /**
  * Counts only if the system call was a connect: HTTP clients use this code for late responses too.

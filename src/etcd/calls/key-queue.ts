@@ -62,8 +62,11 @@ export class KeyQueue {
   async waitForTurn(place: Place, logger: Logger | null): Promise<number | null> {
     const call = this.#call;
     const step = rangeStep(this.range, {
-      ...{ sortTarget: 'createRevision', sortOrder: 'descend', maxCreateRevision: place.createRevision },
-      ...{ limit: 2, keysOnly: true },
+      sortTarget: 'createRevision',
+      sortOrder: 'descend',
+      maxCreateRevision: place.createRevision,
+      limit: 2,
+      keysOnly: true,
     });
     let mayLeave = place.existing === null;
     try {

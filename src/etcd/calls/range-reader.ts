@@ -31,8 +31,16 @@ export function rangeStep(range: KeyRange, options: Partial<NestedRange> = {}): 
   return {
     type: 'range',
     ...range,
-    ...{ limit: 0, revision: 0, sortTarget: 'key', sortOrder: 'none', keysOnly: false, countOnly: false },
-    ...{ minModRevision: 0, maxModRevision: 0, minCreateRevision: 0, maxCreateRevision: 0 },
+    limit: 0,
+    revision: 0,
+    sortTarget: 'key',
+    sortOrder: 'none',
+    keysOnly: false,
+    countOnly: false,
+    minModRevision: 0,
+    maxModRevision: 0,
+    minCreateRevision: 0,
+    maxCreateRevision: 0,
     ...options,
   };
 }

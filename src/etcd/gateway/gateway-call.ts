@@ -153,7 +153,14 @@ export function sendText(gate: ApiGate, response: ServerResponse, status: number
 
 function headersOf(gate: ApiGate, request: IncomingMessage, type: string): string[] {
   return [
-    ...['Content-Type', type, 'Cache-Control', 'no-store', 'X-Content-Type-Options', 'nosniff'],
-    ...['Cross-Origin-Resource-Policy', 'same-origin', ...gate.corsHeaders(request)],
+    'Content-Type',
+    type,
+    'Cache-Control',
+    'no-store',
+    'X-Content-Type-Options',
+    'nosniff',
+    'Cross-Origin-Resource-Policy',
+    'same-origin',
+    ...gate.corsHeaders(request),
   ];
 }

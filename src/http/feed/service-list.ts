@@ -55,7 +55,10 @@ class Count {
     const { passing, warning, critical } = this.#statuses;
     const versions = [...this.#versions].toSorted(([, left], [, right]) => right - left).slice(0, MAX_VERSIONS);
     return {
-      ...{ name, instances: passing + warning + critical, passing, statuses: { ...this.#statuses } },
+      name,
+      instances: passing + warning + critical,
+      passing,
+      statuses: { ...this.#statuses },
       draining: this.#draining,
       versions: Object.fromEntries(versions),
     };

@@ -80,8 +80,17 @@ function routeOf(context: ServerContext, rules: GateRules, counts: LastingCounts
   const { method, path, isOpen, isProbe, isUnlimited, acceptsExpiredLogin = false } = rules;
   const metrics = context.metrics.of({ method, path });
   return {
-    ...{ method, operationId: path, metrics, open: isOpen, always: isProbe, unlimited: isUnlimited, mutating: true },
-    ...{ acceptsExpiredLogin, ...counts, isLogin: isOpen && !isProbe, openRequests: isOpen ? new PlaceCounts() : null },
+    method,
+    operationId: path,
+    metrics,
+    open: isOpen,
+    always: isProbe,
+    unlimited: isUnlimited,
+    mutating: true,
+    acceptsExpiredLogin,
+    ...counts,
+    isLogin: isOpen && !isProbe,
+    openRequests: isOpen ? new PlaceCounts() : null,
   };
 }
 

@@ -148,7 +148,9 @@ const LockSummary = Type.Object(
     next: nullable(
       Type.Object(
         {
-          ...{ lease: id('Its lease'), mode: Type.Enum(['read', 'write']), owner: Type.Unknown() },
+          lease: id('Its lease'),
+          mode: Type.Enum(['read', 'write']),
+          owner: Type.Unknown(),
           sinceMs: nullable(time('Begin of its wait, late by up to a minute; null: this node has started since')),
         },
         { description: 'First waiter' },

@@ -116,8 +116,12 @@ function recordJson({ value, seq, notAfterMs, id: node, peerId }: DhtRecord): ob
   const bytes = asBuffer(value);
   const isText = isUtf8(bytes);
   return {
-    ...{ value: bytes.toString(isText ? 'utf8' : 'base64'), encoding: isText ? 'utf8' : 'base64' },
-    ...{ seq, notAfterMs, node, peerId },
+    value: bytes.toString(isText ? 'utf8' : 'base64'),
+    encoding: isText ? 'utf8' : 'base64',
+    seq,
+    notAfterMs,
+    node,
+    peerId,
   };
 }
 

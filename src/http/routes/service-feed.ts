@@ -70,8 +70,18 @@ export function serviceJson({ name, revision, instances }: ServiceView): string 
 function instancesJson(instances: ServiceView['instances']): string {
   return JSON.stringify(
     instances.map(({ instance, address, version, weight, metadata, status, note, node, since, ...entry }) => ({
-      ...{ instance, address, version, weight, metadata, status, note, node, since },
-      ...{ lease: entry.lease, createRevision: entry.createRevision, modRevision: entry.modRevision },
+      instance,
+      address,
+      version,
+      weight,
+      metadata,
+      status,
+      note,
+      node,
+      since,
+      lease: entry.lease,
+      createRevision: entry.createRevision,
+      modRevision: entry.modRevision,
     })),
   );
 }

@@ -72,8 +72,14 @@ export interface HttpRequestOptions {
 export type HttpBody = unknown;
 
 const OPTIONS: OptionNames<HttpClientOptions> = {
-  ...{ url: true, timeout: true, retry: true, breaker: true, concurrency: true },
-  ...{ maxResponseBytes: true, headers: true, fetch: true },
+  url: true,
+  timeout: true,
+  retry: true,
+  breaker: true,
+  concurrency: true,
+  maxResponseBytes: true,
+  headers: true,
+  fetch: true,
 };
 const REQUEST_OPTIONS: OptionNames<HttpRequestOptions> = { headers: true, idempotencyKey: true, signal: true };
 
@@ -329,7 +335,8 @@ function failedTrial(name: string, error: unknown): KvorumError {
   const { message, outcome } = error as KvorumError;
   const text = `the circuit breaker of ${JSON.stringify(name)} stays open: ${message}`;
   return new KvorumError('ERR_BREAKER_OPEN', text, {
-    ...{ cause: error, outcome },
+    cause: error,
+    outcome,
     details: { refusedBy: `breaker ${name}` },
   });
 }

@@ -21,7 +21,12 @@ export interface CellShard extends Shard {
 export function cellShard(granted: Shard, { index, count }: CellPlace): CellShard {
   const { space, number, token, draining } = granted;
   return {
-    ...{ space, scope: FENCE_SCOPE, number: number * count + index, numberInCell: number, token, draining },
+    space,
+    scope: FENCE_SCOPE,
+    number: number * count + index,
+    numberInCell: number,
+    token,
+    draining,
     // Each read checks the lease.
     get signal() {
       return granted.signal;

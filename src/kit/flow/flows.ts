@@ -239,12 +239,21 @@ export class Flows implements ServicePart {
 
   async acquire(shard: Shard): Promise<ShardWork> {
     const runs = new ShardRuns({
-      ...{ context: this.#context, shard, flows: this.#flows },
-      ...{ transaction: this.#transaction, resultLease: this.#resultLease },
+      context: this.#context,
+      shard,
+      flows: this.#flows,
+      transaction: this.#transaction,
+      resultLease: this.#resultLease,
       deliveries: this.#deliveries,
-      ...{ writes: this.#writes, loads: this.#loads, memory: this.#memory },
-      ...{ stalls: this.#stalls, kept: this.#kept, history: this.#history, version: this.#version },
-      ...{ failingSteps: this.#failingSteps, isAwaited: (key) => this.#results.isAwaited(key) },
+      writes: this.#writes,
+      loads: this.#loads,
+      memory: this.#memory,
+      stalls: this.#stalls,
+      kept: this.#kept,
+      history: this.#history,
+      version: this.#version,
+      failingSteps: this.#failingSteps,
+      isAwaited: (key) => this.#results.isAwaited(key),
     });
     this.#shards.set(shard.number, runs);
     const stop = async (): Promise<void> => {

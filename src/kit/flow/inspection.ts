@@ -237,12 +237,15 @@ async function readInfo(client: Client, key: string, { flow, id }: RunName): Pro
   const state = stateOf(run);
   const reached = state === 'waiting' ? waits.map(([, wait]) => wait.at) : [last === null ? at : last[1].end];
   return {
-    ...{ flow, id, state },
+    flow,
+    id,
+    state,
     // The name of a wait is `wait/MESSAGE/NUMBER`.
     messages: waits.flatMap(([name, { type }]) => (type === 'message' ? decodeURIComponent(name.split('/')[1]!) : [])),
     lastStep: last === null ? null : decodeURIComponent(last[0]),
     placeSince: reached.includes(undefined) ? null : Math.min(...reached.map(Number)),
-    ...{ startedAt: at ?? null, due: dues.length === 0 ? null : Math.min(...dues) },
+    startedAt: at ?? null,
+    due: dues.length === 0 ? null : Math.min(...dues),
     reason: reasonOf(run),
   };
 }

@@ -67,7 +67,10 @@ function startWrite({ keys, environment, instance }: RequestContext, start: RunS
   const run = given ?? newRunId(environment, key);
   const at = Math.floor(environment.wallNow());
   const record: RunRecord = {
-    ...{ run, format: RUN_FORMAT, input: asJson('input', input), at },
+    run,
+    format: RUN_FORMAT,
+    input: asJson('input', input),
+    at,
     ...(isAwaited && { awaited: instance?.name ?? '' }),
     ...(trace !== undefined && { trace }),
     ...(mayRepeat && { mayRepeat }),

@@ -56,7 +56,8 @@ function stored(error: unknown, room: number, causes: number): StoredError {
   const fields = shortened(own, room);
   const cause = storedCause(error, room - JSON.stringify(fields).length, causes);
   return {
-    ...{ name, message },
+    name,
+    message,
     ...(type !== undefined && { type }),
     ...(Object.keys(fields).length > 0 && { fields }),
     ...(cause !== null && { cause }),

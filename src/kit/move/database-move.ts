@@ -143,7 +143,9 @@ async function perform(
   // The clock of this machine may be days off.
   const own = context.environment;
   const environment: KitEnvironment = {
-    ...{ now: () => own.now(), wallNow: () => sentAt, random: () => own.random() },
+    now: () => own.now(),
+    wallNow: () => sentAt,
+    random: () => own.random(),
     after: (delayMs, task, background) => own.after(delayMs, task, background),
   };
   try {

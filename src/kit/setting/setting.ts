@@ -122,7 +122,8 @@ export class Setting<Value, Input = Value> {
   async replaceInvalid(): Promise<void> {
     for (let invalid = this.#invalidValue; invalid !== null; invalid = this.#invalidValue) {
       const json = await lastValidValue(this.#context, {
-        ...{ key: this.#key, fallbackKey: this.#fallbackKey },
+        key: this.#key,
+        fallbackKey: this.#fallbackKey,
         isValid: (text) => this.problemOf(text) === null,
         inUse: this.#isKnown ? { json: this.inUse } : undefined,
       });

@@ -176,7 +176,8 @@ export class Subscriptions implements ServicePart {
     );
     const handled = new HandledEvents(context, {
       topics: subscriptions.map(([topic, { handlers: all }]) => [topic, all.names]),
-      ...{ offer: { hasDatabase: context.database !== null, handlers }, label },
+      offer: { hasDatabase: context.database !== null, handlers },
+      label,
       onChange: () => {
         delegation.check();
         for (const subscriber of this.#subscribers) subscriber.wake();
@@ -201,7 +202,12 @@ export class Subscriptions implements ServicePart {
     const context = this.#context;
     const queue = feed!.open(shard.number);
     const subscriber = new ShardSubscriber({
-      ...{ context, shard, topic: name, handlers, queue, isolation: this.#isolation },
+      context,
+      shard,
+      topic: name,
+      handlers,
+      queue,
+      isolation: this.#isolation,
       store: this.#store(shard, { name, events: handlers.names }),
       unhandled: this.#versions!.unhandled,
     });

@@ -202,8 +202,10 @@ export class PublishedRows {
   /** Adds a row at the published position, so that the next comparison finds no difference. */
   async #fill(sql: Sql, position: number): Promise<void> {
     await sql.query('insert into kit_outbox (service, position, shard, body, at) values ($1, $2, 0, $3, $4)', [
-      ...[this.#service, position],
-      ...[JSON.stringify(PLACEHOLDER), Math.floor(position / 1000)],
+      this.#service,
+      position,
+      JSON.stringify(PLACEHOLDER),
+      Math.floor(position / 1000),
     ]);
   }
 

@@ -271,7 +271,9 @@ export class Agent extends MemberCalls implements KvorumNode {
     discovery.dht.register(this.registry);
     view.start();
     const linked = transport.peers().map(({ hello }) => ({
-      ...{ peerId: hello.peerId, name: hello.name, addresses: [hello.address] },
+      peerId: hello.peerId,
+      name: hello.name,
+      addresses: [hello.address],
     }));
     discovery.start(
       first.map(({ peerId, name: member, address }) => ({ peerId, name: member, addresses: [address] })),

@@ -205,8 +205,17 @@ function healthOf({ state }: Member): MemberInfo['health'] {
 function described(member: Member): MemberInfo {
   const { id, name, peerId, role, addresses, http, metadata, incarnation } = member;
   return {
-    ...{ id, name, peerId, role, addresses, http: http || null, pid: null },
+    id,
+    name,
+    peerId,
+    role,
+    addresses,
+    http: http || null,
+    pid: null,
     health: healthOf(member),
-    ...{ metadata: decodeMetadata(metadata), incarnation, matchIndex: null, appliedIndex: null },
+    metadata: decodeMetadata(metadata),
+    incarnation,
+    matchIndex: null,
+    appliedIndex: null,
   };
 }

@@ -100,8 +100,15 @@ async function* stateRecords(content: StoreContent): AsyncGenerator<readonly Sta
 function policyVersion(policy: AccessPolicy, revision: number): HistoryRecord {
   const record: AccessRecord = { policy, revoked: {} };
   return {
-    ...{ revision, subOperation: 0, key: ACCESS_KEY, createRevision: revision, version: 1, lease: null },
-    ...{ contentType: 'application/json', author: null, value: Buffer.from(JSON.stringify(record)) },
+    revision,
+    subOperation: 0,
+    key: ACCESS_KEY,
+    createRevision: revision,
+    version: 1,
+    lease: null,
+    contentType: 'application/json',
+    author: null,
+    value: Buffer.from(JSON.stringify(record)),
   };
 }
 

@@ -187,7 +187,10 @@ function checkValue(value: Value): Uint8Array {
 
 function reportOf(name: string, { result, steps }: QueryOutcome, driver: DhtDriver): DhtReport {
   const peerOf = ({ id, peerId, name: said, addresses }: Contact): DhtPeer => ({
-    ...{ id: driver.idOf(peerId), peerId, name: said, addresses },
+    id: driver.idOf(peerId),
+    peerId,
+    name: said,
+    addresses,
     position: hex(id),
   });
   return {

@@ -59,13 +59,19 @@ export class DhtNode {
       peers: () => driver.stats().contacts,
       isWell,
       card: () => ({
-        ...{ id: identity.id, name, role: options.role(), addresses: [options.address()] },
+        id: identity.id,
+        name,
+        role: options.role(),
+        addresses: [options.address()],
         http: options.http() || null,
       }),
     });
     this.hosting = new ServicePublisher({ env, driver, logger });
     this.#moved = new MovedPeers({
-      ...{ env, driver, links, logger },
+      env,
+      driver,
+      links,
+      logger,
       isAgent,
       // Replicas need each other. Any other node that reaches nobody may be too slow itself, and
       // further dials would slow it down more.

@@ -95,7 +95,8 @@ function fromWire([type, rpc, a, b, c]: readonly unknown[]): unknown {
       return { type: name, rpc, kind: kindFromWire(a), key: b, count: c };
     case 'Records':
       return {
-        ...{ type: name, rpc },
+        type: name,
+        rpc,
         records: listFromWire(a, recordFromWire),
         contacts: listFromWire(b, contactFromWire),
       };

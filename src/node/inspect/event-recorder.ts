@@ -169,5 +169,5 @@ export class EventRecorder {
 }
 
 function grantOf({ lease, owner, token }: Holder, type: string): { readonly change: string } {
-  return { change: 'granted', ...{ type, lease, owner: decodeOwner(owner), token } };
+  return { change: 'granted', type, lease, owner: decodeOwner(owner), token };
 }

@@ -143,9 +143,12 @@ export class InspectApi implements Inspection {
     const leases = found.slice(0, limit).map((lease) => {
       const { id, ttlMs, remainingMs } = lease;
       return {
-        ...{ id, ttlMs, remainingMs: lessor.remainingMs(id, now) ?? remainingMs },
+        id,
+        ttlMs,
+        remainingMs: lessor.remainingMs(id, now) ?? remainingMs,
         owner: visible.hasOwnerOfLease(lease) ? ownerOfLease(lease, coordinator) : null,
-        ...{ keys: kv.keyCountOf(id), locks: coordinator.locks.countOf(id) },
+        keys: kv.keyCountOf(id),
+        locks: coordinator.locks.countOf(id),
       };
     });
     return { leases, next: found.length > limit ? leases.at(-1)!.id : null, total: coordinator.leaseCount };
@@ -209,7 +212,13 @@ export class InspectApi implements Inspection {
       const { startedMs, roundTripMs } = exchange;
       const { appliedIndex } = replica.machine;
       return {
-        ...{ name, id, version, startedMs, appliedIndex, roundTripMs, ...measured(stats, true, series) },
+        name,
+        id,
+        version,
+        startedMs,
+        appliedIndex,
+        roundTripMs,
+        ...measured(stats, true, series),
         ...(hasStatus && { status: this.#named(this.#options.status()) }),
       };
     }
@@ -218,7 +227,13 @@ export class InspectApi implements Inspection {
     const { startedMs, appliedIndex, roundTripMs, isFresh } = reported;
     const status = isFresh && reported.status !== null ? this.#named(reported.status) : null;
     return {
-      ...{ name, id, version, startedMs, appliedIndex, roundTripMs, ...measured(reported, isFresh, series) },
+      name,
+      id,
+      version,
+      startedMs,
+      appliedIndex,
+      roundTripMs,
+      ...measured(reported, isFresh, series),
       ...(hasStatus && { status }),
     };
   }

@@ -44,13 +44,21 @@ function summaryOf(
 ): LockSummary {
   const { kind, limit, value } = record;
   return {
-    ...{ name, kind, limit, held: holderCount, waiting, value },
+    name,
+    kind,
+    limit,
+    held: holderCount,
+    waiting,
+    value,
     holder:
       firstHolder === null
         ? null
         : {
-            ...{ token: firstHolder.token, lease: firstHolder.lease, mode: firstHolder.mode },
-            ...{ owner: decodeOwner(firstHolder.owner), since: firstHolder.since },
+            token: firstHolder.token,
+            lease: firstHolder.lease,
+            mode: firstHolder.mode,
+            owner: decodeOwner(firstHolder.owner),
+            since: firstHolder.since,
           },
     next:
       next === undefined

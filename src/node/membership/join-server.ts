@@ -83,7 +83,12 @@ export class JoinServer {
   #record(peer: Peer | undefined, { role, replaces }: JoinFrame, error: KvorumError | null): void {
     const { name = null, host: address = null } = peer ?? {};
     this.#options.audit?.record({
-      ...{ call: 'join', outcome: error?.code ?? 'ok', address, name, role, replaces },
+      call: 'join',
+      outcome: error?.code ?? 'ok',
+      address,
+      name,
+      role,
+      replaces,
       ...(error?.outcome === 'unknown' && { effect: 'unknown' }),
     });
   }

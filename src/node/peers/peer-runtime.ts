@@ -186,7 +186,16 @@ export class PeerRuntime {
     const { env, identity, store, transport, links } = this;
     const { name, logger } = this.options;
     return {
-      ...{ env, identity, name, clusterId, group, logger, store, transport, links, staged },
+      env,
+      identity,
+      name,
+      clusterId,
+      group,
+      logger,
+      store,
+      transport,
+      links,
+      staged,
       address: () => this.addresses.advertised,
       http: () => this.http,
     };

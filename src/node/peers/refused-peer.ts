@@ -10,8 +10,12 @@ export function refusalEvent({ code, message, host, hello, credential }: PeerRef
   if (ERRORS[outcome].retryable) return null;
   const claims = credential?.type === 'accessToken' ? credential.claims : null;
   return {
-    ...{ call: 'connect', outcome, reason: message },
-    ...{ principal: claims?.name ?? null, tokenId: claims?.id ?? null, address: host },
+    call: 'connect',
+    outcome,
+    reason: message,
+    principal: claims?.name ?? null,
+    tokenId: claims?.id ?? null,
+    address: host,
     ...(hello !== null && { [isClient(hello) || isAgent(hello) ? 'client' : 'name']: hello.name }),
   };
 }

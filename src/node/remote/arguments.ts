@@ -210,7 +210,10 @@ export const OPTIONS = {
   dhtPut: { ...QUERY, ttlMs: number },
   token: { ...CALL, ...decodersOf(OPTION_FIELDS.token) },
   locks: {
-    ...{ ...STATE, prefix: text, after: text, limit: number },
+    ...STATE,
+    prefix: text,
+    after: text,
+    limit: number,
     kind: oneOf('lock', 'semaphore', 'election', 'barrier'),
     exclude: oneOf('lock', 'semaphore', 'election', 'barrier'),
     sort: oneOf('name', 'waiting'),

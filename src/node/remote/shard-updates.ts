@@ -23,9 +23,17 @@ function fieldsOf(map: ShardMap | ShardUpdate): unknown[] {
   const { space, shards, version, drainTimeoutMs, stabilizationMs, maxMovingRatio, paused } = map;
   const { since = null, left = null } = map as Partial<ShardUpdate>;
   return trimmed([
-    ...[space, shards, version, drainTimeoutMs, stabilizationMs, maxMovingRatio, paused],
-    ...[map.instances.map(encodeInstance), map.owners.map(encodeOwner)],
-    ...[since, left],
+    space,
+    shards,
+    version,
+    drainTimeoutMs,
+    stabilizationMs,
+    maxMovingRatio,
+    paused,
+    map.instances.map(encodeInstance),
+    map.owners.map(encodeOwner),
+    since,
+    left,
   ]);
 }
 
@@ -53,7 +61,13 @@ export function decodeShardUpdate(bytes: unknown): ShardUpdate {
     ...[unknown[], unknown[], number | null | undefined, readonly string[] | null | undefined],
   ];
   return {
-    ...{ space, shards, version, drainTimeoutMs, stabilizationMs, maxMovingRatio, paused },
+    space,
+    shards,
+    version,
+    drainTimeoutMs,
+    stabilizationMs,
+    maxMovingRatio,
+    paused,
     instances: instances.map(decodeInstance),
     owners: owners.map(decodeOwner),
     since: since ?? null,
@@ -76,8 +90,13 @@ function decodeInstance(fields: unknown): ShardInstance {
     ...[string, string, number, number, string | null | undefined, string | null | undefined, boolean | undefined],
   ];
   return {
-    ...{ lease, name, address: address ?? null, appVersion: appVersion ?? null },
-    ...{ weight, since, leaving: leaving === true },
+    lease,
+    name,
+    address: address ?? null,
+    appVersion: appVersion ?? null,
+    weight,
+    since,
+    leaving: leaving === true,
   };
 }
 
@@ -88,7 +107,12 @@ function decodeOwner(fields: unknown): ShardOwner {
     ...[string | null | undefined, boolean | null | undefined, number | null | undefined],
   ];
   return {
-    ...{ shard, lease: lease ?? null, token: token ?? null, draining: draining === true },
-    ...{ next: next ?? null, pinned: pinned === true, waitUntil: waitUntil ?? null },
+    shard,
+    lease: lease ?? null,
+    token: token ?? null,
+    draining: draining === true,
+    next: next ?? null,
+    pinned: pinned === true,
+    waitUntil: waitUntil ?? null,
   };
 }

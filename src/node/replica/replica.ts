@@ -190,7 +190,11 @@ export class Replica {
     this.#flusher = new StateFlusher(state, maxOverlayBytes);
     this.#longReads = new LongReads(options.budget, maxPending);
     this.#applier = new Applier({
-      ...{ env: options.env, state, flusher: this.#flusher, longReads: this.#longReads, maxOverlayBytes },
+      env: options.env,
+      state,
+      flusher: this.#flusher,
+      longReads: this.#longReads,
+      maxOverlayBytes,
       stepWork: options.slicing?.stepWork,
       entryApplied: (entry, result) => this.#entryApplied(entry, result),
       entriesApplied: (effects, now) => this.#entriesApplied(effects, now),

@@ -89,7 +89,8 @@ export async function readLiveFiles(directory: string): Promise<LiveFiles> {
   if (!end.clean && end.validAfter !== null)
     throw corrupt(`${path} is damaged at offset ${end.offset} (${end.reason})`);
   return {
-    ...{ logNumber, previousLogNumber },
+    logNumber,
+    previousLogNumber,
     tables: new Map(Array.from(tables.values(), ({ number, size }) => [number, size])),
     keys: [...tables.values()],
   };

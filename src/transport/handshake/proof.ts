@@ -64,8 +64,11 @@ export function proofBasis(own: Credential, theirs: PeerClaim): ProofBasis | Cre
     if (claims !== null) return TWO_TOKENS;
     if (theirs === 'agentKey') return AGENT_AND_TOKEN;
     return {
-      ...{ context: TOKEN_CONTEXT, key: own.token.key },
-      ...{ ...NO_TOKENS, isAgentKey: false, otherwise: NOT_THE_CLUSTER },
+      context: TOKEN_CONTEXT,
+      key: own.token.key,
+      ...NO_TOKENS,
+      isAgentKey: false,
+      otherwise: NOT_THE_CLUSTER,
     };
   }
   if (claims === null && ('agentKey' in own || theirs === 'agentKey')) {

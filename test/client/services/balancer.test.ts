@@ -13,8 +13,18 @@ const SEED = 20_240_611;
 
 function instance(id: string, weight = 1, createRevision = 1): ServiceInstance {
   return {
-    ...{ name: 's', instance: id, address: `${id}:1`, version: null, weight, metadata: {}, status: 'passing' },
-    ...{ note: null, node: null, lease: '1', createRevision, modRevision: createRevision },
+    name: 's',
+    instance: id,
+    address: `${id}:1`,
+    version: null,
+    weight,
+    metadata: {},
+    status: 'passing',
+    note: null,
+    node: null,
+    lease: '1',
+    createRevision,
+    modRevision: createRevision,
   };
 }
 

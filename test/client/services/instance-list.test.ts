@@ -8,13 +8,21 @@ import { fails, gives, scene } from '../fake-transport.ts';
 
 function entry(instance: string, modRevision = 7): RawEntry {
   return {
-    ...{ key: instanceKey('payments', instance), value: Buffer.from('{"address":"a:1","status":"passing"}') },
-    ...{ createRevision: modRevision, modRevision, version: 1, lease: '1', contentType: 'application/json' },
+    key: instanceKey('payments', instance),
+    value: Buffer.from('{"address":"a:1","status":"passing"}'),
+    createRevision: modRevision,
+    modRevision,
+    version: 1,
+    lease: '1',
+    contentType: 'application/json',
   };
 }
 
 const page = (revision: number, entries: readonly RawEntry[], nextCursor: string | null): unknown => ({
-  ...{ revision, entries, count: entries.length, nextCursor },
+  revision,
+  entries,
+  count: entries.length,
+  nextCursor,
 });
 
 test('a list whose revision is compacted before its last page is read again, but not for ever', async () => {

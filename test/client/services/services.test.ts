@@ -65,8 +65,8 @@ describe('register', () => {
     const { name, revision, instances } = await cluster.run(client.services.list('payments'));
     expect([name, revision > 0]).toEqual(['payments', true]);
     expect(instances).toMatchObject([
-      { ...{ name: 'payments', instance: 'a/ü%', address: 'https://x', version: null, weight: 1, metadata: {} } },
-      { ...{ instance: 'b', address: ADDRESS, ...more, status: 'passing', note: null } },
+      { name: 'payments', instance: 'a/ü%', address: 'https://x', version: null, weight: 1, metadata: {} },
+      { instance: 'b', address: ADDRESS, ...more, status: 'passing', note: null },
     ]);
     expect(instances[0]!.lease).toBe(me.lease);
     const { owner } = await cluster.run(client.leaseInfo(me.lease));
@@ -95,7 +95,9 @@ describe('register', () => {
       await cluster.advance(10);
     }
     expect(warned.mock.calls.map(([text]) => /only this machine can reach (\S+),/u.exec(String(text))?.[1])).toEqual([
-      ...['127.0.0.1:8080', 'http://[::1]:8080/pay', '0.0.0.0:8080'],
+      '127.0.0.1:8080',
+      'http://[::1]:8080/pay',
+      '0.0.0.0:8080',
     ]);
   });
 
@@ -202,7 +204,9 @@ describe('register', () => {
   test('stores the time of the registration, which makes no other instance of it', async () => {
     let time = 1_800_000_000_000;
     const environment = {
-      ...{ now: () => cluster.time.now, random: () => 0.5, wallNow: () => time++ },
+      now: () => cluster.time.now,
+      random: () => 0.5,
+      wallNow: () => time++,
       after: (delayMs: number, task: () => void) => cluster.time.schedule(delayMs, task),
     };
     const dated = createClient([new SimTransport(cluster.leader!)], text, { environment });
@@ -512,8 +516,11 @@ describe('health', () => {
     await register('10.0.0.7:5432', { tcp: true });
     await register('https://shop.example', { tcp: '[::1]:5432' });
     expect(asked).toEqual([
-      ...['http://10.0.0.7:8080/healthz?deep=1', 'https://shop.example/healthz', 'http://10.0.0.7:9090/live'],
-      ...['10.0.0.7:5432', '[::1]:5432'],
+      'http://10.0.0.7:8080/healthz?deep=1',
+      'https://shop.example/healthz',
+      'http://10.0.0.7:9090/live',
+      '10.0.0.7:5432',
+      '[::1]:5432',
     ]);
   });
 });

@@ -90,8 +90,13 @@ export class FakeCluster {
 
   get map(): ShardMap {
     return {
-      ...{ space: 'orders', shards: SHARDS, version: this.version, paused: false },
-      ...{ drainTimeoutMs: DRAIN_TIMEOUT_MS, stabilizationMs: 3000, maxMovingRatio: 0.1 },
+      space: 'orders',
+      shards: SHARDS,
+      version: this.version,
+      paused: false,
+      drainTimeoutMs: DRAIN_TIMEOUT_MS,
+      stabilizationMs: 3000,
+      maxMovingRatio: 0.1,
       instances: [...this.#members.values()].map(({ info }) => info),
       owners: [...this.#owners],
     };
@@ -113,7 +118,10 @@ export class FakeCluster {
     const since = this.#time.now();
     const member: Member = {
       info: { lease, name, address, appVersion, weight, since, leaving: false },
-      ...{ ttlMs, drainTimeoutMs, seenVersion: 0, cancelExpiry: () => undefined },
+      ttlMs,
+      drainTimeoutMs,
+      seenVersion: 0,
+      cancelExpiry: () => undefined,
     };
     this.#members.set(lease, member);
     this.#renew(member);
@@ -212,8 +220,11 @@ export class FakeCluster {
         .filter((owner) => owner.lease === lease && owner.draining === isDraining)
         .map(({ shard, token }) => ({ shard, token: token! }));
     return {
-      ...{ ttlMs: member.ttlMs, time: this.#time.now(), version: this.version },
-      ...{ owned: of(false), draining: of(true) },
+      ttlMs: member.ttlMs,
+      time: this.#time.now(),
+      version: this.version,
+      owned: of(false),
+      draining: of(true),
     };
   }
 

@@ -77,7 +77,10 @@ test('fastify answers a refusal with status 409 and the header, without code of 
   const response = await pay(first.address, '42');
   expect(response.status).toBe(409);
   expect(parseOwnerHeader(response.headers.get('kvorum-owner')!)).toEqual({
-    ...{ space: 'orders', shard, version: cluster.version, address: second.address },
+    space: 'orders',
+    shard,
+    version: cluster.version,
+    address: second.address,
   });
   expect(await response.json()).toMatchObject({ code: 'ERR_NOT_OWNER', statusCode: 409 });
   expect((await pay(second.address, '42')).status).toBe(200);

@@ -172,7 +172,10 @@ test('the drain timer starts before the version is acknowledged', async () => {
     if (sync.seenVersion >= drainVersion && !shards[0]!.draining.aborted) tooEarly.push(sync.seenVersion);
     acknowledged.push(sync.seenVersion);
     return {
-      ...{ ttlMs: 5000, time: 0, version: drainVersion, owned: [] },
+      ttlMs: 5000,
+      time: 0,
+      version: drainVersion,
+      owned: [],
       draining: [{ shard: 17, token: shards[0]!.token }],
     };
   });

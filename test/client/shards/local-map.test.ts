@@ -8,18 +8,38 @@ import { LocalMap } from '../../../src/client/shards/local-map.ts';
 import type { ShardInstanceInfo, ShardState, ShardUpdate } from '../../../src/client/shards/messages.ts';
 
 const instance = (lease: string): ShardInstanceInfo => ({
-  ...{ lease, name: `shop-${lease}`, address: null, appVersion: null, weight: 1, since: 0, leaving: false },
+  lease,
+  name: `shop-${lease}`,
+  address: null,
+  appVersion: null,
+  weight: 1,
+  since: 0,
+  leaving: false,
 });
 
 const owned = (shard: number, lease: string | null): ShardState => ({
-  ...{ shard, lease, token: lease === null ? null : 1, draining: false, next: null, pinned: false, waitUntil: null },
+  shard,
+  lease,
+  token: lease === null ? null : 1,
+  draining: false,
+  next: null,
+  pinned: false,
+  waitUntil: null,
 });
 
 /** `owners`: leases by shard. */
 function update(version: number, owners: Record<number, string | null>, more: Partial<ShardUpdate> = {}): ShardUpdate {
   return {
-    ...{ space: 'orders', shards: 64, version, paused: false, since: null, left: [], instances: [] },
-    ...{ drainTimeoutMs: 10_000, stabilizationMs: 3000, maxMovingRatio: 0.1 },
+    space: 'orders',
+    shards: 64,
+    version,
+    paused: false,
+    since: null,
+    left: [],
+    instances: [],
+    drainTimeoutMs: 10_000,
+    stabilizationMs: 3000,
+    maxMovingRatio: 0.1,
     owners: Object.entries(owners).map(([shard, lease]) => owned(Number(shard), lease)),
     ...more,
   };

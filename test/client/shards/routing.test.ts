@@ -25,7 +25,10 @@ async function shop(): Promise<Made & { readonly first: string; readonly second:
 }
 
 const hint = (version: number, more: Partial<OwnerHint> = {}): OwnerHint => ({
-  ...{ space: 'orders', shard: SHARD, version, address: null },
+  space: 'orders',
+  shard: SHARD,
+  version,
+  address: null,
   ...more,
 });
 
@@ -35,7 +38,10 @@ test('the owner of a key is read from the local copy of the map, which one strea
   const { client, time, node, cluster, first, second } = await shop();
   const orders = client.shards('orders');
   expect(await time.until(orders.owner('42'))).toEqual({
-    ...{ shard: SHARD, instance: '10.0.0.1:80', lease: first, address: '10.0.0.1:80' },
+    shard: SHARD,
+    instance: '10.0.0.1:80',
+    lease: first,
+    address: '10.0.0.1:80',
     token: cluster.owner(SHARD).token,
   });
   expect(await orders.shardOf('42')).toBe(SHARD);

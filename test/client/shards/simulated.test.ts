@@ -22,7 +22,10 @@ async function serve(sim: SimCluster, name: string): Promise<Service> {
   const client = sim.client();
   const held: Shard[] = [];
   const joining = client.shards('orders').join({
-    ...{ instance: name, address: name, shards: 64, drainTimeout: '2s' },
+    instance: name,
+    address: name,
+    shards: 64,
+    drainTimeout: '2s',
     onAcquire: (shard) => void held.push(shard),
   });
   return { client, held, instance: await sim.run(joining) };

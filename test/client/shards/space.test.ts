@@ -54,8 +54,14 @@ test('a join sends the given options; the name is random by default', async () =
   await time.until(orders.join({ onAcquire }));
   expect(node.of('shardsJoin').map(({ request }) => request)).toEqual([
     {
-      ...{ space: 'orders', name: 'shop-1', address: '10.0.0.7:8080', appVersion: '1.4.2', weight: 2, shards: 64 },
-      ...{ ttlMs: 9000, drainTimeoutMs: 1000 },
+      space: 'orders',
+      name: 'shop-1',
+      address: '10.0.0.7:8080',
+      appVersion: '1.4.2',
+      weight: 2,
+      shards: 64,
+      ttlMs: 9000,
+      drainTimeoutMs: 1000,
     },
     { space: 'orders', name: expect.stringMatching(/^[0-9a-v]{16}$/u) as string, ttlMs: 5000 },
   ]);

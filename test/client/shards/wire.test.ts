@@ -8,8 +8,15 @@ import { failure } from '../fake-time.ts';
 
 const ATTEMPT: Attempt = { timeoutMs: 3000, signal: new AbortController().signal, once: { key: 'k' } };
 const MAP = {
-  ...{ space: 'a/b', shards: 64, version: 9, drainTimeoutMs: 1, stabilizationMs: 2, maxMovingRatio: 0.1 },
-  ...{ paused: false, instances: [], owners: [] },
+  space: 'a/b',
+  shards: 64,
+  version: 9,
+  drainTimeoutMs: 1,
+  stabilizationMs: 2,
+  maxMovingRatio: 0.1,
+  paused: false,
+  instances: [],
+  owners: [],
 };
 const INSTANCE = { space: 'a/b', name: 'shop 1', lease: '7' };
 const SYNCED = { ttlMs: 5000, time: 1, version: 9, owned: [{ shard: 1, token: 8 }], draining: [] };

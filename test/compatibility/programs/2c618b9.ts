@@ -168,8 +168,13 @@ async function sell(client: Client): Promise<void> {
 
   const { succeeded, responses } = await client.txn({
     if: [
-      ...[value('word').is('!abc'), exists('raw'), missing('none'), version('word').is(1), leaseOf('word').is(null)],
-      ...[createRevision('orders/1').is(first.revision), modRevision('orders/1').is(first.revision)],
+      value('word').is('!abc'),
+      exists('raw'),
+      missing('none'),
+      version('word').is(1),
+      leaseOf('word').is(null),
+      createRevision('orders/1').is(first.revision),
+      modRevision('orders/1').is(first.revision),
     ],
     then: [put('word', 'd'), get('word'), range({ prefix: 'orders/' }), del('raw'), delPrefix('none/')],
   });

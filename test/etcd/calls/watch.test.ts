@@ -143,11 +143,18 @@ test('progress_notify reports only for watches without events in the last interv
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   onTestFinished(() => void vi.useRealTimers());
   const [a, b, progressNotify] = [bytes('a'), bytes('b'), true];
-  const stream = await watch(cluster, client, ...[{ key: a, progressNotify }, { key: b, progressNotify }, { key: b }], {
-    key: b,
-    progressNotify,
-    startRevision: 100,
-  });
+  const stream = await watch(
+    cluster,
+    client,
+    { key: a, progressNotify },
+    { key: b, progressNotify },
+    { key: b },
+    {
+      key: b,
+      progressNotify,
+      startRevision: 100,
+    },
+  );
   const revision = await client.put('a');
   await until(cluster, () => stream.responses.length === 1, 'the event');
   const nextProgress = async (): Promise<unknown[]> => {

@@ -56,13 +56,22 @@ export class ControlPlane {
       return plane.processes.at(-1)!;
     };
     const server = run('kube-apiserver', {
-      ...{ 'etcd-servers': urls.join(','), 'etcd-cafile': authority.certFile },
-      ...{ 'etcd-certfile': client.certFile, 'etcd-keyfile': client.keyFile, 'etcd-compaction-interval': COMPACTION },
-      ...{ 'secure-port': port, 'advertise-address': '127.0.0.1', 'endpoint-reconciler-type': 'none' },
-      ...{ 'tls-cert-file': certFile, 'tls-private-key-file': keyFile, 'service-cluster-ip-range': '10.96.0.0/16' },
-      ...{ 'token-auth-file': write('tokens.csv', `${plane.#token},admin,admin,system:masters\n`) },
-      ...{ 'authorization-mode': 'RBAC', 'service-account-issuer': plane.#url },
-      ...{ 'service-account-key-file': certFile, 'service-account-signing-key-file': keyFile },
+      'etcd-servers': urls.join(','),
+      'etcd-cafile': authority.certFile,
+      'etcd-certfile': client.certFile,
+      'etcd-keyfile': client.keyFile,
+      'etcd-compaction-interval': COMPACTION,
+      'secure-port': port,
+      'advertise-address': '127.0.0.1',
+      'endpoint-reconciler-type': 'none',
+      'tls-cert-file': certFile,
+      'tls-private-key-file': keyFile,
+      'service-cluster-ip-range': '10.96.0.0/16',
+      'token-auth-file': write('tokens.csv', `${plane.#token},admin,admin,system:masters\n`),
+      'authorization-mode': 'RBAC',
+      'service-account-issuer': plane.#url,
+      'service-account-key-file': certFile,
+      'service-account-signing-key-file': keyFile,
     });
     const isReady = async (): Promise<boolean> =>
       !server.isRunning || (await plane.send('GET', '/readyz')).status === 200;
@@ -70,15 +79,20 @@ export class ControlPlane {
     await until(isReady, { what: 'the API server is ready', timeoutMs: 300_000, pollMs: 500, explain });
     if (!server.isRunning) throw new Error(`the API server has ended\n${explain()}`);
     const config = {
-      ...{ apiVersion: 'v1', kind: 'Config', 'current-context': 'test' },
+      apiVersion: 'v1',
+      kind: 'Config',
+      'current-context': 'test',
       clusters: [{ name: 'test', cluster: { server: plane.#url, 'certificate-authority': authority.certFile } }],
       users: [{ name: 'admin', user: { token: plane.#token } }],
       contexts: [{ name: 'test', context: { cluster: 'test', user: 'admin' } }],
     };
     // It exits if it cannot renew its own leadership in the store.
     run('kube-controller-manager', {
-      ...{ kubeconfig: write('kubeconfig', JSON.stringify(config)), 'secure-port': 0, 'leader-elect': 'true' },
-      ...{ 'service-account-private-key-file': keyFile, 'flex-volume-plugin-dir': path.join(directory, 'volumes') },
+      kubeconfig: write('kubeconfig', JSON.stringify(config)),
+      'secure-port': 0,
+      'leader-elect': 'true',
+      'service-account-private-key-file': keyFile,
+      'flex-volume-plugin-dir': path.join(directory, 'volumes'),
     });
     return plane;
   }

@@ -132,9 +132,12 @@ function configurationOf(spec: MemberSpec, directory: string, binDir: string): o
     bootstrap: {
       dcs: {
         // A third of the defaults or less, so that a failover takes about 10 s.
-        ...{ ttl: 10, loop_wait: 1, retry_timeout: 4 },
+        ttl: 10,
+        loop_wait: 1,
+        retry_timeout: 4,
         // A commit waits for a standby, and only that standby may become the primary.
-        ...{ synchronous_mode: true, synchronous_mode_strict: true },
+        synchronous_mode: true,
+        synchronous_mode_strict: true,
         postgresql: { use_pg_rewind: true, parameters: { max_connections: 200 } },
       },
       initdb: [{ encoding: 'UTF8' }, { locale: 'C' }, 'no-sync'],

@@ -11,7 +11,8 @@ export async function checkTraefik(trial: Trial, program: string): Promise<strin
   const { certFile, keyFile } = trial.authority.issue('proxy');
   const loadBalancer = {
     servers: trial.secureAddresses.map((each) => ({ url: `https://${each}` })),
-    ...{ serversTransport: 'kvorum', healthCheck: { path: '/readyz', interval: '2s' } },
+    serversTransport: 'kvorum',
+    healthCheck: { path: '/readyz', interval: '2s' },
   };
   const http = {
     routers: { kvorum: { rule: 'PathPrefix(`/`)', service: 'kvorum', tls: {} } },
@@ -20,7 +21,9 @@ export async function checkTraefik(trial: Trial, program: string): Promise<strin
   };
   const tls = { stores: { default: { defaultCertificate: { certFile, keyFile } } } };
   trial.start(
-    ...[program, '--global.checkNewVersion=false', '--global.sendAnonymousUsage=false'],
+    program,
+    '--global.checkNewVersion=false',
+    '--global.sendAnonymousUsage=false',
     `--entryPoints.etcd.address=${address}`,
     '--entryPoints.etcd.transport.respondingTimeouts.readTimeout=0',
     `--providers.file.filename=${trial.write('traefik.yml', JSON.stringify({ http, tls }))}`,

@@ -17,11 +17,15 @@ export async function checkVault(trial: Trial, program: string): Promise<string>
     const [address, clusterAddress] = [`127.0.0.1:${ports[at]}`, `127.0.0.1:${ports[at + 1]}`];
     const etcd = {
       address: secureUrls.join(','),
-      ...{ tls_ca_file: trial.authority.certFile, ha_enabled: 'true' },
+      tls_ca_file: trial.authority.certFile,
+      ha_enabled: 'true',
     };
     const config = {
-      ...{ storage: { etcd }, listener: { tcp: { address, cluster_address: clusterAddress, tls_disable: true } } },
-      ...{ api_addr: `http://${address}`, cluster_addr: `https://${clusterAddress}`, disable_mlock: true },
+      storage: { etcd },
+      listener: { tcp: { address, cluster_address: clusterAddress, tls_disable: true } },
+      api_addr: `http://${address}`,
+      cluster_addr: `https://${clusterAddress}`,
+      disable_mlock: true,
     };
     const file = trial.write(`vault-${at}.json`, JSON.stringify(config));
     return { url: `http://${address}/v1`, process: trial.start(program, 'server', `-config=${file}`) };

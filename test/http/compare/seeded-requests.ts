@@ -68,12 +68,22 @@ const USUAL_NAMES = ['a', 'b', 'orders%2F42'];
 const ODD_NAMES = ['', '..', '%zz', 'x'.repeat(600), 'n#1', 'caf%C3%A9'];
 const IDS = ['41', '42', '43', 'x', '', '41%20'];
 const QUERIES = [
-  ...['?timeout=2s', '?timeout=0', '?timeout=2m', '?timeout=1s&timeout=1s'],
-  ...['?consistency=stale', '?consistency=x', '?token=7', '?create=false', '?a=1'],
+  '?timeout=2s',
+  '?timeout=0',
+  '?timeout=2m',
+  '?timeout=1s&timeout=1s',
+  '?consistency=stale',
+  '?consistency=x',
+  '?token=7',
+  '?create=false',
+  '?a=1',
 ];
 const HEADERS = [
-  ...['Idempotency-Key: k1', 'Idempotency-Key: \u00e9', 'Idempotency-Key: a\r\nIdempotency-Key: b'],
-  ...['Kvorum-Session: 5', 'Kvorum-Session: 5\r\nKvorum-Sequence: 2'],
+  'Idempotency-Key: k1',
+  'Idempotency-Key: \u00e9',
+  'Idempotency-Key: a\r\nIdempotency-Key: b',
+  'Kvorum-Session: 5',
+  'Kvorum-Session: 5\r\nKvorum-Sequence: 2',
 ];
 const MALFORMED_BODIES = ['[]', '{', '7', ''];
 

@@ -44,7 +44,9 @@ async function serve(options: ServeOptions = {}) {
   };
   const auditLog = path.join(temporaryDirectory(), 'audit.log');
   const { node } = await serveNode({
-    ...{ secret: SECRET, auditLog, logger: { debug: () => undefined, info: log, warn: log, error: log } },
+    secret: SECRET,
+    auditLog,
+    logger: { debug: () => undefined, info: log, warn: log, error: log },
     http: { readCertificateEveryMs: 20, tls: { port: 0, certFile, keyFile, clientCaFile }, ...options },
   });
   const as = (client: Issued | null) => ({
@@ -61,7 +63,15 @@ async function serve(options: ServeOptions = {}) {
       request.on('error', () => resolve(REFUSED)).end(body);
     });
   return {
-    ...{ node, authority, certFile, keyFile, clientCaFile, auditLog, lines, send, access: accessOf(node)! },
+    node,
+    authority,
+    certFile,
+    keyFile,
+    clientCaFile,
+    auditLog,
+    lines,
+    send,
+    access: accessOf(node)!,
     /** Resolves with the principal of a request, or with its status if it is refused. */
     async principalOf(client: Issued | null, token?: string): Promise<unknown> {
       const headers = token === undefined ? {} : { authorization: `Bearer ${token}` };

@@ -30,9 +30,18 @@ export const DENO: Runtime = {
   name: 'Deno',
   command: find('deno', '@deno/*'),
   flags: [
-    ...['run', '--no-lock', '--no-remote', '--no-prompt', '--node-modules-dir=manual'],
+    'run',
+    '--no-lock',
+    '--no-remote',
+    '--no-prompt',
+    '--node-modules-dir=manual',
     // The permissions of docs/limits.md.
-    ...['--allow-net=127.0.0.1', '--allow-env', '--allow-read', '--allow-write', '--allow-sys', '--allow-ffi'],
+    '--allow-net=127.0.0.1',
+    '--allow-env',
+    '--allow-read',
+    '--allow-write',
+    '--allow-sys',
+    '--allow-ffi',
   ],
   environment: (folder) => ({ DENO_NO_UPDATE_CHECK: '1', OTEL_DENO: 'false', DENO_DIR: join(folder, 'deno') }),
 };

@@ -30,7 +30,10 @@ test('every position in the middle of a log breaks a batch that valid ones follo
     flipBit(log.file, position, seed % 8);
     const end = readLogFile(readFileSync(log.file), () => undefined);
     expect({ seed, position, clean: end.clean, follows: end.validAfter !== null }).toEqual({
-      ...{ seed, position, clean: false, follows: true },
+      seed,
+      position,
+      clean: false,
+      follows: true,
     });
     flipBit(log.file, position, seed % 8);
   }

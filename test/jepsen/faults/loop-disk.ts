@@ -103,7 +103,8 @@ export class LoopDisk {
     // While the loop device exists, the file system may still be active. Then a mount would replay
     // nothing.
     await until(async () => (await command('losetup', ['--associated', this.#image])).trim() === '', {
-      ...{ timeoutMs: 10_000, what: `the loop device of ${this.#image} goes` },
+      timeoutMs: 10_000,
+      what: `the loop device of ${this.#image} goes`,
     });
     await this.#mount();
   }

@@ -44,7 +44,8 @@ async function isSpare(lab: Lab, node: LabNode): Promise<boolean> {
   const end = Math.max(...(await ends()).map((last) => last ?? 0));
   try {
     await until(async () => (await ends()).every((last) => last !== null && last >= end), {
-      ...{ timeoutMs: SPARE_TIMEOUT_MS, what: `the others have all that ${node.name} had` },
+      timeoutMs: SPARE_TIMEOUT_MS,
+      what: `the others have all that ${node.name} had`,
     });
     return true;
   } catch {

@@ -61,8 +61,17 @@ const LET_IN: ReadonlySet<string> = new Set(['ERR_LOCK_LOST', 'ERR_LEASE_NOT_FOU
 
 /** Error codes of a lock that was not granted. */
 const NOT_GOT: ReadonlySet<string> = new Set([
-  ...['ERR_LOCK_LOST', 'ERR_LEASE_NOT_FOUND', 'ERR_TIMEOUT', 'ERR_UNAVAILABLE', 'ERR_NO_LEADER', 'ERR_OVERLOADED'],
-  ...['ERR_CLOSED', 'ERR_SESSION_EXPIRED', 'ERR_REQUEST_TIMEOUT', 'ERR_STORE_POISONED', 'ERR_CORRUPT'],
+  'ERR_LOCK_LOST',
+  'ERR_LEASE_NOT_FOUND',
+  'ERR_TIMEOUT',
+  'ERR_UNAVAILABLE',
+  'ERR_NO_LEADER',
+  'ERR_OVERLOADED',
+  'ERR_CLOSED',
+  'ERR_SESSION_EXPIRED',
+  'ERR_REQUEST_TIMEOUT',
+  'ERR_STORE_POISONED',
+  'ERR_CORRUPT',
 ]);
 
 export async function playSection(client: Client, task: SectionTask, context: SectionContext): Promise<SectionReport> {
@@ -133,7 +142,9 @@ async function acquire(
   try {
     const lock = await client.lock(task.lock, {
       ...(lease === null ? { ttl } : { lease }),
-      ...{ wait: task.waitMs, owner: task.holder, signal: abort.signal },
+      wait: task.waitMs,
+      owner: task.holder,
+      signal: abort.signal,
     });
     operations.push({ op: 'acquire', input: null, output: lock.token, call, return: nowUs() });
     const end = async (): Promise<void> => {
@@ -148,7 +159,11 @@ async function acquire(
     }
     const certain = KvorumError.is(error) && error.outcome === 'none' && !LET_IN.has(error.code);
     operations.push({
-      ...{ op: 'acquire', input: null, output: null, call, return: held && task.waitMs === 0 ? nowUs() : null },
+      op: 'acquire',
+      input: null,
+      output: null,
+      call,
+      return: held && task.waitMs === 0 ? nowUs() : null,
       ...(held && task.waitMs > 0 ? { waited: true } : {}),
       ...(certain && !held ? { fail: true } : {}),
     });

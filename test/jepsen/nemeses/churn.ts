@@ -69,7 +69,9 @@ async function back(lab: Lab, node: LabNode, before: string, replaces: boolean |
   expectEnds(node, []);
   await startAgain(node, BACK_TIMEOUT_MS);
   await until(async () => await isVoterEverywhere(lab, node, before), {
-    ...{ timeoutMs: BACK_TIMEOUT_MS, what: `${node.name} is a voter again`, pollMs: 100 },
+    timeoutMs: BACK_TIMEOUT_MS,
+    what: `${node.name} is a voter again`,
+    pollMs: 100,
   });
   outOf(lab).delete(node);
 }

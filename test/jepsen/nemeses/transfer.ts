@@ -30,7 +30,10 @@ async function handOver(lab: Lab): Promise<boolean> {
   const [asked, to] = [lab.chance.pick(lab.nodes), lab.chance.pick(lab.nodes)];
   const body = lab.chance.chance(0.3) ? '{}' : JSON.stringify({ to: to.name });
   const answer = await callNode(asked.url, {
-    ...{ method: 'POST', path: '/v1/cluster/transfer-leadership?timeout=2s', body, deadlineMs: DEADLINE_MS },
+    method: 'POST',
+    path: '/v1/cluster/transfer-leadership?timeout=2s',
+    body,
+    deadlineMs: DEADLINE_MS,
     headers: { 'content-type': 'application/json' },
     signal: lab.signal,
   });

@@ -62,8 +62,17 @@ async function playRound(stage: Stage, round: Round): Promise<void> {
   const { how, careful, resource, paused, client, index } = round;
   const name = `round ${index + 1}`;
   const task: SectionTask = {
-    ...{ lock: LOCK, resource: resource.url, holder: 'the paused', ttlMs: TTL_MS, waitMs: 10_000, abortAfterMs: null },
-    ...{ ownLease: false, writes: 2, betweenMs: 0, careful, pauseMs: PAUSE_MS },
+    lock: LOCK,
+    resource: resource.url,
+    holder: 'the paused',
+    ttlMs: TTL_MS,
+    waitMs: 10_000,
+    abortAfterMs: null,
+    ownLease: false,
+    writes: 2,
+    betweenMs: 0,
+    careful,
+    pauseMs: PAUSE_MS,
   };
   const playing = paused.play(task, how, () => Math.floor(performance.now() * 1000));
   await stage.until(async () => (await client.locks.get(LOCK)).holders.length > 0, 'the holder has the lock');

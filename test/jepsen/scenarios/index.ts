@@ -138,7 +138,9 @@ async function play(
 ): Promise<Stage> {
   const { seed, network, seconds = null, defects = [], signal } = options;
   const lab = await startLab({
-    ...{ nodes: scenario.nodes ?? 3, seed, log: say },
+    nodes: scenario.nodes ?? 3,
+    seed,
+    log: say,
     ...(network === undefined ? {} : { network }),
     ...(scenario.args === undefined ? {} : { args: scenario.args }),
     ...(signal === undefined ? {} : { signal }),

@@ -128,7 +128,9 @@ async function listed(
     if (cursor !== null) query.set('cursor', cursor);
     else if (revision !== null) query.set('revision', String(revision));
     const answer = await callNode(node.url, {
-      ...{ method: 'GET', path: `/v1/kv?${query.toString()}`, deadlineMs: READ_DEADLINE_MS },
+      method: 'GET',
+      path: `/v1/kv?${query.toString()}`,
+      deadlineMs: READ_DEADLINE_MS,
     });
     if (answer.type !== 'answer' || answer.status !== 200) return null;
     const page = JSON.parse(answer.body.toString()) as Page;

@@ -95,7 +95,11 @@ export class Stage {
   /** Starts clients that run until the end, through all faults. Once per scenario. */
   startLoad({ rate = 120, clients = 6, workloads = ['register', 'append'] }: LoadSize = {}): void {
     this.#load = new Load({
-      ...{ workloads: chooseWorkloads(this.client, workloads), nodes: this.lab.nodes, clients, rate, seed: this.#seed },
+      workloads: chooseWorkloads(this.client, workloads),
+      nodes: this.lab.nodes,
+      clients,
+      rate,
+      seed: this.#seed,
       fileOf: ({ name }) => path.join(this.out, `history-${name}.jsonl`),
       failed: (error) => this.failed(error),
     });

@@ -40,7 +40,12 @@ export class WatchRecord {
     if (result.type === 'refused') throw new Error('unreachable: there was no condition');
     const revision = result.type === 'written' ? result.revision : null;
     this.#operations.push({
-      ...{ client: `writer ${++this.#clients}`, op: 'put', key, input: value, output: revision, call },
+      client: `writer ${++this.#clients}`,
+      op: 'put',
+      key,
+      input: value,
+      output: revision,
+      call,
       return: revision === null ? null : this.nowUs(),
       ...(result.type === 'fail' ? { fail: true } : {}),
     });
@@ -54,9 +59,13 @@ export class WatchRecord {
    */
   watched(watcher: string, from: number, batches: readonly Told[], upTo: number, callUs: number): void {
     this.#operations.push({
-      ...{ client: `watch ${++this.#clients}`, op: 'watch', key: this.prefix, input: { watcher, from } },
+      client: `watch ${++this.#clients}`,
+      op: 'watch',
+      key: this.prefix,
+      input: { watcher, from },
       output: { batches, ...(upTo >= from ? { upTo } : {}) },
-      ...{ call: callUs, return: this.nowUs() },
+      call: callUs,
+      return: this.nowUs(),
     });
   }
 
@@ -100,7 +109,8 @@ export class Follower {
         this.upTo = batch.revision;
         if (batch.events.length > 0) {
           const events = batch.events.map((event) => ({
-            ...{ type: event.type, key: event.key },
+            type: event.type,
+            key: event.key,
             value: event.type === 'put' ? event.value : null,
           }));
           this.batches.push({ revision: batch.revision, events });

@@ -6,14 +6,22 @@ import type { StoredOrders } from './order-store.ts';
 import type { CallRecord, LogRow, Ownership } from './records.ts';
 
 const owned = (worker: string, token: number, firstUs: number, lastUs: number, shard = 17): Ownership => ({
-  ...{ worker, shard, token, firstUs, lastUs },
+  worker,
+  shard,
+  token,
+  firstUs,
+  lastUs,
 });
 
 type Row = Pick<LogRow, 'token'> & Partial<LogRow>;
 const claim = (token: number): Row => ({ token });
 const write = (token: number, amount: number, balance: number, call: string | null = null): Row => ({
-  ...{ token, amount, balance, call },
-  ...{ worker: `worker-${token}`, name: '42' },
+  token,
+  amount,
+  balance,
+  call,
+  worker: `worker-${token}`,
+  name: '42',
 });
 
 function stored(rows: readonly Row[], balance: number): StoredOrders {

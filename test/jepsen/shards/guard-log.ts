@@ -92,7 +92,10 @@ export function readGuardLog(worker: string, file: string): Ownership[] {
   for (let at = HEADER_BYTES; at + RECORD_BYTES <= bytes.length; at += RECORD_BYTES) {
     const firstUs = bytes.readDoubleLE(at + 16);
     ownerships.push({
-      ...{ worker, shard: bytes.readDoubleLE(at), token: bytes.readDoubleLE(at + 8), firstUs },
+      worker,
+      shard: bytes.readDoubleLE(at),
+      token: bytes.readDoubleLE(at + 8),
+      firstUs,
       lastUs: bytes.readDoubleLE(at + 24) || Math.max(firstUs, allUs),
     });
   }

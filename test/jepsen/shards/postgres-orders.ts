@@ -108,7 +108,8 @@ export async function readPostgresOrders(url: string): Promise<StoredOrders> {
       database: 'PostgreSQL',
       log: log.rows.map((row) => ({
         ...(row as unknown as StoredOrders['log'][number]),
-        ...{ position: number(row.position), token: number(row.token) },
+        position: number(row.position),
+        token: number(row.token),
         balance: row.balance === null ? null : number(row.balance),
       })),
       balances: new Map(orders.rows.map(({ name, balance }) => [name, number(balance)])),

@@ -74,7 +74,9 @@ export class ShardRun {
     this.#sqliteFile = path.join(stage.out, 'orders.sqlite');
     this.#nodes = stage.lab.nodes.map(({ url }) => url);
     this.#fleet = new Fleet({
-      ...{ size: workers, chance: this.#newChance(), directory: stage.out },
+      size: workers,
+      chance: this.#newChance(),
+      directory: stage.out,
       settings: { nodes: this.#nodes, sqliteFile: this.#sqliteFile, postgresUrl, defects },
     });
     this.#history = new MapHistory(client, SPACE);
@@ -144,7 +146,8 @@ export class ShardRun {
     }));
     const play = async (kinds: readonly FaultKind[], maxBetweenMs: number): Promise<void> =>
       await injectFaults(stage, kinds, {
-        ...{ chance: this.#newChance(), durationMs },
+        chance: this.#newChance(),
+        durationMs,
         maxBetweenMs: Math.min(maxBetweenMs, durationMs / 5),
       });
     // Only a paused worker shows the defects.
@@ -180,7 +183,9 @@ export class ShardRun {
     const stored = [readSqliteOrders(this.#sqliteFile)];
     if (postgresUrl !== null) stored.push(await readPostgresOrders(postgresUrl));
     return {
-      ...{ workers, calls, stored },
+      workers,
+      calls,
+      stored,
       ownerships: workers.flatMap((worker) => worker.ownerships()),
       history: this.#history,
       termsUs: this.#termsUs,

@@ -118,7 +118,10 @@ await once(server, 'listening');
 const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
 
 const instance = await client.shards(SPACE).join({
-  ...{ address, version, instance: settings.instance, timeout: JOIN_TIMEOUT },
+  address,
+  version,
+  instance: settings.instance,
+  timeout: JOIN_TIMEOUT,
   onAcquire: acquire,
   onError: (error, { step, shard }) => console.error(`${step} of shard ${shard?.number ?? '-'}:`, error),
 });

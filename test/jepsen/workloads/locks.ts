@@ -114,7 +114,10 @@ class Locks implements ActingWorkload {
 function taskOf(chance: Chance, lock: string, resource: string, holder: string, isPaused: boolean): SectionTask {
   const ttlMs = chance.pick(TTLS_MS);
   return {
-    ...{ lock, resource, holder, ttlMs },
+    lock,
+    resource,
+    holder,
+    ttlMs,
     waitMs: chance.pick(WAITS_MS),
     abortAfterMs: chance.chance(0.1) ? chance.between(50, 1500) : null,
     ownLease: chance.chance(0.3),

@@ -226,7 +226,10 @@ export class MovingShop {
       from: from.map((index) => kill.on(clientOf(given, index))),
       to: to.map((index) => kill.on(clientOf(given, index))),
       databases: new Map(Object.entries({ orders: database, billing: database, search: null })),
-      ...{ toText: `clusters ${to.join()}`, names: null, waitMs: 0, environment: given.environment! },
+      toText: `clusters ${to.join()}`,
+      names: null,
+      waitMs: 0,
+      environment: given.environment!,
       onEvent: () => undefined,
     };
   }

@@ -23,7 +23,8 @@ export function startFlow<Input>(
     const orders = service('orders', options);
     const environment = options.environment!;
     const tools: FlowTools = {
-      ...{ environment, bank: orders.httpClient('bank', { url: 'https://bank.example' }) },
+      environment,
+      bank: orders.httpClient('bank', { url: 'https://bank.example' }),
       delay: (ms) => new Promise((resolve) => void environment.after(ms, resolve)),
     };
     const flow = orders.flow('checkout', (run: Run<Input>, input: Input) => work(run, input, tools));

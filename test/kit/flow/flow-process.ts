@@ -75,7 +75,11 @@ export class FlowProcess {
     const { client, clock } = this.#runtime;
     const { environment } = clock;
     const context: KitContext = {
-      ...{ service: SERVICE, environment, client, database: null, instance: null },
+      service: SERVICE,
+      environment,
+      client,
+      database: null,
+      instance: null,
       keys: new ServiceKeys(SERVICE),
       metrics: new KitMetrics(),
       report: (error) => this.errors.push(error),
@@ -88,8 +92,11 @@ export class FlowProcess {
   async own(shard: Shard): Promise<void> {
     await this.flows.start();
     this.#work = await this.flows.acquire({
-      ...{ space: shard.space, number: shard.number, token: shard.token },
-      ...{ draining: this.#lost.signal, signal: this.#lost.signal },
+      space: shard.space,
+      number: shard.number,
+      token: shard.token,
+      draining: this.#lost.signal,
+      signal: this.#lost.signal,
       guard: () => this.#lost.signal.throwIfAborted(),
       release: () => undefined,
       countWork: () => undefined,

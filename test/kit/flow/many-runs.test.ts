@@ -24,7 +24,9 @@ afterEach(async () => {
 test('no run fails because its calls wait for their turn', async () => {
   // Two calls a second, so that the last run waits for 60 s. The queue has room for 100.
   const bank = orders.httpClient('bank', {
-    ...{ url: 'http://bank.test', concurrency: 1, timeout: '2s' },
+    url: 'http://bank.test',
+    concurrency: 1,
+    timeout: '2s',
     fetch: (_url, init) =>
       new Promise((resolve, reject) => {
         const cancel = cluster.time.schedule(500, () => resolve(new Response('paid')));

@@ -33,12 +33,20 @@ beforeEach(async () => {
   reactions = {};
   const environment = kitEnvironment(world.cluster);
   const breaker = new CircuitBreaker(environment, {
-    ...{ name: 'bank', failures: 1000, resetMs: 1000 },
+    name: 'bank',
+    failures: 1000,
+    resetMs: 1000,
     onChange: () => undefined,
   });
   const context = {
-    ...{ service: 'orders', environment, client: world.cluster.client(), database: null, instance: null },
-    ...{ keys: new ServiceKeys('orders'), metrics: new KitMetrics(), report: () => undefined },
+    service: 'orders',
+    environment,
+    client: world.cluster.client(),
+    database: null,
+    instance: null,
+    keys: new ServiceKeys('orders'),
+    metrics: new KitMetrics(),
+    report: () => undefined,
   };
   const options = { url: 'http://bank.test', timeout: TIMEOUT_MS, retry: { attempts: 1 }, fetch: respond };
   http = new HttpClient(context, 'bank', options, {

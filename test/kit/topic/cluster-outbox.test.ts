@@ -38,8 +38,13 @@ afterEach(() => {
 function publisher(skewMs: number): (type: typeof slow.changed, n: number) => Promise<void> {
   const environment = kitEnvironment(cluster);
   const instance = new ClusterPublisher({
-    ...{ service: 'sensors', database: null, keys: new ServiceKeys('sensors'), client, instance: null },
-    ...{ environment: { ...environment, wallNow: () => environment.wallNow() + skewMs }, metrics: new KitMetrics() },
+    service: 'sensors',
+    database: null,
+    keys: new ServiceKeys('sensors'),
+    client,
+    instance: null,
+    environment: { ...environment, wallNow: () => environment.wallNow() + skewMs },
+    metrics: new KitMetrics(),
     report: (error) => {
       throw error;
     },

@@ -17,7 +17,10 @@ function restored(events: readonly PlacedText[]): PlacedText[] {
     const [key, value] = entryOf(keys, group);
     const place = placeOf(key.slice(keys.allEvents.length));
     return eventsOf(place, new TextEncoder().encode(value)).map(({ position, body }) => ({
-      ...{ topic: 'orders', shard: place.shard, position, body: new TextDecoder().decode(body) },
+      topic: 'orders',
+      shard: place.shard,
+      position,
+      body: new TextDecoder().decode(body),
     }));
   });
 }

@@ -16,12 +16,16 @@ import { orderEvents } from './sqlite-subscriber.ts';
 /** The subscriptions of a service without its other parts. */
 function subscriptionsOf(cluster: SimCluster) {
   const context: KitContext = {
-    ...{ service: 'billing', environment: kitEnvironment(cluster), database: null, keys: new ServiceKeys('billing') },
+    service: 'billing',
+    environment: kitEnvironment(cluster),
+    database: null,
+    keys: new ServiceKeys('billing'),
     client: cluster.client(),
     get instance() {
       return host.instance;
     },
-    ...{ metrics: new KitMetrics(), report: () => undefined },
+    metrics: new KitMetrics(),
+    report: () => undefined,
   };
   const subscriptions = new Subscriptions(context, () => Promise.reject(new Error('there is no database')));
   const host: ShardHost = new ShardHost(context, [subscriptions]);

@@ -98,7 +98,9 @@ test('an entry with several events is deleted when all its keys have newer event
   // Both sensors are in shard 2. The events were published before the topic had its retention.
   const sensors = ['s21', 's166'];
   const events = sensors.map((key, i) => ({
-    ...{ topic: 'states', shard: 2, position: i + 1 },
+    topic: 'states',
+    shard: 2,
+    position: i + 1,
     body: JSON.stringify({ event: 'changed', key, data: { sensor: key, n: 1 }, at: 0 }),
   }));
   const [old, value] = entryOf(new TopicKeys('states'), events);
@@ -127,7 +129,10 @@ test('operators see the lag, replay and drop parked events, and remove a subscri
   const parked = await cluster.run(listParked(client, 'heating'));
   expect(parked).toHaveLength(3);
   expect(parked.find(({ key }) => key === 'a')).toMatchObject({
-    ...{ topic: 'measurements', event: 'added', error: 'valve is stuck', waiting: 2 },
+    topic: 'measurements',
+    event: 'added',
+    error: 'valve is stuck',
+    waiting: 2,
   });
   isBroken = false;
   const request = (action: 'replay' | 'drop', key: string): Promise<boolean> =>

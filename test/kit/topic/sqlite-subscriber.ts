@@ -56,7 +56,8 @@ export class SqliteSubscribers {
       onError: (error) => isAlive && this.errors.push((error as Error).message),
     });
     const subscriber: Subscriber = {
-      ...{ service, process },
+      service,
+      process,
       kill: () => {
         isAlive = false;
         connection.close();

@@ -31,8 +31,13 @@ export async function contextWithDatabase(
     get: (key: string) => Promise.resolve(key in entries ? { value: entries[key] } : null),
   } as unknown as Client;
   return {
-    ...{ service: 'orders', environment, database, keys: new ServiceKeys('orders'), client },
-    ...{ instance: null, metrics: new KitMetrics() },
+    service: 'orders',
+    environment,
+    database,
+    keys: new ServiceKeys('orders'),
+    client,
+    instance: null,
+    metrics: new KitMetrics(),
     report: (error) => {
       throw error;
     },

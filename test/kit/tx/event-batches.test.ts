@@ -46,7 +46,10 @@ async function start(): Promise<Setting> {
   }) as Database;
   const transactions = new Transactions({ ...context, database: seen }, () => undefined);
   return {
-    ...{ time, database, transactions, count: () => count },
+    time,
+    database,
+    transactions,
+    count: () => count,
     publish: (n) => transactions.publish(counted, { order: 'a', n }),
     stored: async () => {
       const { rows } = await time.settle(database.query<{ body: string }>('select body from kit_outbox order by id'));

@@ -19,7 +19,8 @@ test.each([
     const connection = new DatabaseSync(':memory:');
     const errors: unknown[] = [];
     const orders = simService(cluster, 'orders', {
-      ...{ outboxRetention, onError: (error) => errors.push(error) },
+      outboxRetention,
+      onError: (error) => errors.push(error),
       db: sqlite(connection, { environment: kitEnvironment(cluster) }),
     });
     // A subscriber that is down, so that the events stay.

@@ -320,8 +320,13 @@ export class RelayModel {
 
   #context(process: VirtualProcess, database: Database | null, service = SERVICE): KitContext {
     return {
-      ...{ service, environment: this.#environment(process), database, keys: new ServiceKeys(service) },
-      ...{ client: this.#client(process, text) as Client, instance: null, metrics: this.#metrics },
+      service,
+      environment: this.#environment(process),
+      database,
+      keys: new ServiceKeys(service),
+      client: this.#client(process, text) as Client,
+      instance: null,
+      metrics: this.#metrics,
       report: (error) => this.errors.push(error),
     };
   }

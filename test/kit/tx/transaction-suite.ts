@@ -305,7 +305,8 @@ export function transactionSuite({ open, settle }: SuiteDatabase): void {
     expect(await read()).toEqual([2, 2, 2, 2]);
     const foreign = simService(cluster, 'other').cache('prices', () => 1);
     await expect(run(pair[0].tx((tx) => tx.invalidate(foreign, 'a')))).rejects.toMatchObject({
-      ...{ code: 'ERR_INVALID_ARGUMENT', details: { option: 'cache' } },
+      code: 'ERR_INVALID_ARGUMENT',
+      details: { option: 'cache' },
     });
   });
 

@@ -54,8 +54,12 @@ test(`random transactions have the answers and the changes of the model, seed ${
   }
   expect(kinds).toEqual(
     new Set([
-      ...[true, 'a key is written twice', 'ERR_INVALID_ARGUMENT', 'ERR_LEASE_NOT_FOUND'],
-      ...['ERR_FUTURE_REVISION', 'ERR_COMPACTED'],
+      true,
+      'a key is written twice',
+      'ERR_INVALID_ARGUMENT',
+      'ERR_LEASE_NOT_FOUND',
+      'ERR_FUTURE_REVISION',
+      'ERR_COMPACTED',
     ]),
   );
 });

@@ -30,8 +30,16 @@ export function range(keys: KeyRange, more: Partial<NestedRange> = {}): NestedRa
   return {
     type: 'range',
     ...keys,
-    ...{ limit: 0, revision: 0, sortTarget: 'key', sortOrder: 'none', keysOnly: false, countOnly: false },
-    ...{ minModRevision: 0, maxModRevision: 0, minCreateRevision: 0, maxCreateRevision: 0 },
+    limit: 0,
+    revision: 0,
+    sortTarget: 'key',
+    sortOrder: 'none',
+    keysOnly: false,
+    countOnly: false,
+    minModRevision: 0,
+    maxModRevision: 0,
+    minCreateRevision: 0,
+    maxCreateRevision: 0,
     ...more,
   };
 }
@@ -82,8 +90,10 @@ export function randomTxn(random: Random, scene: Scene, isOpen = true, depth = 0
         sortOrder: random.pick(['none', 'ascend', 'descend'] as const),
         keysOnly: random.chance(0.2),
         countOnly: random.chance(0.1),
-        ...{ minModRevision: sometimes(0.1), maxModRevision: sometimes(0.1) },
-        ...{ minCreateRevision: sometimes(0.1), maxCreateRevision: sometimes(0.1) },
+        minModRevision: sometimes(0.1),
+        maxModRevision: sometimes(0.1),
+        minCreateRevision: sometimes(0.1),
+        maxCreateRevision: sometimes(0.1),
       });
     }
     if (choice < 0.63) return del(keys(), random.chance(0.5));

@@ -67,7 +67,10 @@ export function loadFigure(loads: readonly Load[], detections: readonly Detectio
       {
         name: 'messages a member a period',
         points: loads.map(({ members, mean, deviation }) => ({
-          ...{ x: members, y: mean, low: mean - deviation, high: mean + deviation },
+          x: members,
+          y: mean,
+          low: mean - deviation,
+          high: mean + deviation,
         })),
       },
       {

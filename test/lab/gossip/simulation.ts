@@ -106,8 +106,19 @@ export class GossipSimulation {
       this.#ids.set(peerId, id);
       const core = this.#coreOf(index, id, peerId, 1, this.#known, !acquainted);
       const node: SimulatedNode = {
-        ...{ index, id, peerId, core, bootEpoch: 1, mode: 'running', tickAtMs: Infinity, held: {} },
-        ...{ outbox: [], inbox: [], inboxPackets: 0, busy: false, sent: 0 },
+        index,
+        id,
+        peerId,
+        core,
+        bootEpoch: 1,
+        mode: 'running',
+        tickAtMs: Infinity,
+        held: {},
+        outbox: [],
+        inbox: [],
+        inboxPackets: 0,
+        busy: false,
+        sent: 0,
       };
       this.nodes.push(node);
       this.#byPeer.set(peerId, node);

@@ -29,7 +29,11 @@ beforeEach(() => {
   };
   view = new AgentView({
     env: time.process(() => 0),
-    ...{ clusterId: '7', name: 'a1', logger: SILENT, contacts: ['n1:1'], given: [] },
+    clusterId: '7',
+    name: 'a1',
+    logger: SILENT,
+    contacts: ['n1:1'],
+    given: [],
     gossip: { members: () => [], subscribe: () => () => undefined } as unknown as GossipDriver,
     transport: {},
     links: {

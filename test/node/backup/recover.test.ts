@@ -81,7 +81,14 @@ test('a node joins the recovered cluster, and a lost member that returns does no
 describe('refusals', () => {
   const voter = (name: string) => ({ id: name, name, peerId: `peer-${name}`, address: `${name}:1` });
   const survivor: Survivor = {
-    ...{ clusterId: '77', name: 'n3', id: 'n3', term: 1, index: 9, time: 0, address: 'n3:1', isRemoved: false },
+    clusterId: '77',
+    name: 'n3',
+    id: 'n3',
+    term: 1,
+    index: 9,
+    time: 0,
+    address: 'n3:1',
+    isRemoved: false,
     otherVoters: [voter('n1'), voter('n2')],
   };
   const nobody = async (addresses: readonly string[]) => addresses.map(() => null);

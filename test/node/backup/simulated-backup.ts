@@ -61,7 +61,12 @@ export async function begin(
   const wallTime = (): number => clock.wallTime() + FORWARD_MS;
   const creating = openMemoryStore({ disk }).then(async (store) => {
     const founded = await createClusterFrom(store, origin, {
-      ...{ group: 1, name, address: `${name}:1`, above, wallTime, startId: name },
+      group: 1,
+      name,
+      address: `${name}:1`,
+      above,
+      wallTime,
+      startId: name,
       createKey: () => Promise.resolve(seededKey(random.bytes(32))),
     });
     await store.close();

@@ -8,7 +8,9 @@ test('a node that no longer writes its state refuses snapshots in time, again an
   const env = time.process(() => 0.5);
   const { state } = (await openMemoryStore()).group(1);
   const exporter = new SnapshotExporter({
-    ...{ env, clusterId: '77', state },
+    env,
+    clusterId: '77',
+    state,
     replica: { loading: false, machine: { appliedIndex: 5 } } as never,
     confirm: () => Promise.resolve(),
     completed: () => undefined,

@@ -124,7 +124,11 @@ test('other nodes join a restored cluster, and members of the old one cannot', a
 /** Restores this file while the clock shows `wallTime`. */
 async function restoreAt(file: Buffer, wallTime: number, above: number | null): Promise<NewCluster> {
   return await createClusterFrom(await openMemoryStore(), await originOf(file), {
-    ...{ group: 1, name: 'm1', address: 'm1:1', startId: 'm1', above },
+    group: 1,
+    name: 'm1',
+    address: 'm1:1',
+    startId: 'm1',
+    above,
     createKey: () => Promise.resolve(seededKey(new Uint8Array(32).fill(1))),
     wallTime: () => wallTime,
   });

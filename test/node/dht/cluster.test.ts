@@ -156,7 +156,10 @@ describe('an agent whose known members are all gone', () => {
     a2.options = {
       ...a2.options,
       gossip: {
-        ...{ probeIntervalMs: never, gossipIntervalMs: never, pushPullIntervalMs: never, deadRetryIntervalMs: never },
+        probeIntervalMs: never,
+        gossipIntervalMs: never,
+        pushPullIntervalMs: never,
+        deadRetryIntervalMs: never,
       },
     };
     void a2.start();
@@ -174,8 +177,16 @@ describe('a peer that is not a member', () => {
       wallTime: () => 0,
       handlers: {
         hello: () => ({
-          ...{ clusterId: null, id: '77', name: 'x', peerId: 'zz77', bootEpoch: 1, address, http: '', pid: 1 },
-          ...{ protocol: PROTOCOL_VERSION, extra: {} },
+          clusterId: null,
+          id: '77',
+          name: 'x',
+          peerId: 'zz77',
+          bootEpoch: 1,
+          address,
+          http: '',
+          pid: 1,
+          protocol: PROTOCOL_VERSION,
+          extra: {},
           ...hello,
         }),
         admit: () => ({ ok: true }),

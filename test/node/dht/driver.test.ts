@@ -351,7 +351,10 @@ describe('forged messages', () => {
     await peers.run(b.dht.lookup('k'));
     const random = new Random(TEST_SEED);
     const contacts = [c, b].map(({ peerId, name, address }) => ({
-      ...{ id: dhtIdOf(peerId), peerId, name, addresses: [address] },
+      id: dhtIdOf(peerId),
+      peerId,
+      name,
+      addresses: [address],
     }));
     const valid: readonly DhtMessage[] = [
       { type: 'Ping', rpc: 1 },

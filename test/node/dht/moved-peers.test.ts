@@ -30,7 +30,10 @@ function setUp(addresses: readonly string[] | null, agents: readonly string[] = 
   const logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
   const links = { redirect: (...what: unknown[]): boolean => dialled.push(what) > 0 };
   const moved = new MovedPeers({
-    ...{ env: { now: () => scene.nowMs }, driver, links, logger },
+    env: { now: () => scene.nowMs },
+    driver,
+    links,
+    logger,
     isAgent: (id) => agents.includes(id),
     mayLook: () => scene.mayLook,
   });

@@ -23,8 +23,22 @@ describe('names', () => {
   });
 
   test.each([
-    ...['', 'node', 'node/', 'node/01', 'node/x', 'node/123456789012345678901', 'group/0', 'group/01', 'group/1a'],
-    ...['service/', 'user/', 'user/\ud800', `user/${'x'.repeat(513)}`, `user/${'ü'.repeat(257)}`, 'other/x', '/user/x'],
+    '',
+    'node',
+    'node/',
+    'node/01',
+    'node/x',
+    'node/123456789012345678901',
+    'group/0',
+    'group/01',
+    'group/1a',
+    'service/',
+    'user/',
+    'user/\ud800',
+    `user/${'x'.repeat(513)}`,
+    `user/${'ü'.repeat(257)}`,
+    'other/x',
+    '/user/x',
   ])('%j is none', (text) => {
     expect(parseName(text)).toBeNull();
   });

@@ -161,8 +161,12 @@ export class TestPeer {
     const kind: RecordKind = name.startsWith('group/') || name.startsWith('service/') ? 'provider' : 'value';
     const wallMs = this.process!.wallTime();
     const unsigned = {
-      ...{ kind, key: keyOf(name), value: encodeNamedValue({ name, body: Buffer.from(body) }) },
-      ...{ seq: wallMs, notAfter: wallMs + HOUR_MS, peerId: this.peerId },
+      kind,
+      key: keyOf(name),
+      value: encodeNamedValue({ name, body: Buffer.from(body) }),
+      seq: wallMs,
+      notAfter: wallMs + HOUR_MS,
+      peerId: this.peerId,
       ...change,
     };
     return { signature: new Signatures(this.key).sign(recordBytes(CLUSTER, unsigned)), ...unsigned };

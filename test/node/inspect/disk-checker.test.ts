@@ -43,8 +43,11 @@ test('works a tenth of the time, and reports each second', async () => {
   expect(reports.length).toBe(Math.floor(state.now / 1000) + 1);
   expect(reports[0]).toMatchObject({ damage: [], done: false });
   expect(reports.at(-1)).toEqual({
-    ...{ bytes: PARTS * 10, totalBytes: PARTS * 10, records: PARTS * 3 },
-    ...{ damage: ['a file is damaged'], done: true },
+    bytes: PARTS * 10,
+    totalBytes: PARTS * 10,
+    records: PARTS * 3,
+    damage: ['a file is damaged'],
+    done: true,
   });
 });
 

@@ -28,7 +28,10 @@ test('a follower lists them, also without a leader', async () => {
   const stale = { consistency: 'stale' } as const;
   const locks = await on((called) => called.inspect.locks(stale));
   expect(locks.totals).toEqual({
-    ...{ names: 3, held: 3, contended: 1, waiting: 2 },
+    names: 3,
+    held: 3,
+    contended: 1,
+    waiting: 2,
     kinds: { lock: 1, semaphore: 1, election: 1, barrier: 0 },
   });
   expect(locks.locks.map(({ name, held, waiting }) => [name, held, waiting])).toEqual([
@@ -62,7 +65,8 @@ test('a follower lists them, also without a leader', async () => {
       { name: 'x', value: 1 },
       { name: 'x/1', value: 1 },
     ],
-    ...{ next: 'x/1', total: 4 },
+    next: 'x/1',
+    total: 4,
   });
   expect(await on((called) => called.inspect.counters({ ...stale, prefix: 'x', after: 'x/1' }))).toMatchObject({
     counters: [{ name: 'x/2' }],

@@ -130,11 +130,20 @@ test('a frame keeps every field, and a malformed one is refused', async () => {
   const row = Array.from({ length: 12 }, (_, i) => i + 0.5);
   const report: StatsMessage = {
     type: 'report',
-    ...{ endMs: 7, startedMs: 3, appliedIndex: 9, roundTripMs: 0.4, leaderSinceMs: null },
-    ...{ second: row, minute: null, all: { seconds: [row, row], minutes: [], minutesEndMs: 5 } },
+    endMs: 7,
+    startedMs: 3,
+    appliedIndex: 9,
+    roundTripMs: 0.4,
+    leaderSinceMs: null,
+    second: row,
+    minute: null,
+    all: { seconds: [row, row], minutes: [], minutesEndMs: 5 },
     status: {
-      ...{ leader: '12', term: 4, disk: { freeBytes: 2 ** 40, sizeBytes: 2 ** 41 } },
-      ...{ queues: { writes: 1, reads: 2, entries: 3 }, unhealthy: new Map([['7', 'unreachable']]) },
+      leader: '12',
+      term: 4,
+      disk: { freeBytes: 2 ** 40, sizeBytes: 2 ** 41 },
+      queues: { writes: 1, reads: 2, entries: 3 },
+      unhealthy: new Map([['7', 'unreachable']]),
     },
   };
   const joined = (parts: readonly Uint8Array[]): Uint8Array => Buffer.concat(parts);

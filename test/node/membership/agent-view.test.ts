@@ -15,11 +15,18 @@ test('the health of members is that of its own gossip, before the serving member
   ]);
   let ask = (): void => undefined;
   const told = {
-    ...{ clusterId: '7', name: 'n1', leader: 'n1', term: 3, revision: 9 },
+    clusterId: '7',
+    name: 'n1',
+    leader: 'n1',
+    term: 3,
+    revision: 9,
     members: ['1', '2', '3'].map((id) => ({ id, health: 'alive' })),
   };
   const view = new AgentView({
-    ...{ clusterId: '7', name: 'a1', contacts: [], given: [] },
+    clusterId: '7',
+    name: 'a1',
+    contacts: [],
+    given: [],
     env: {
       now: () => 0,
       every: (_: number, task: () => void) => {

@@ -295,8 +295,16 @@ describe('an agent', () => {
         wallTime: () => 0,
         handlers: {
           hello: () => ({
-            ...{ clusterId: null, id: '77', name: 'x', peerId: 'zz77', bootEpoch: 1, address: 'x:1', http: '', pid: 1 },
-            ...{ protocol: PROTOCOL_VERSION, extra },
+            clusterId: null,
+            id: '77',
+            name: 'x',
+            peerId: 'zz77',
+            bootEpoch: 1,
+            address: 'x:1',
+            http: '',
+            pid: 1,
+            protocol: PROTOCOL_VERSION,
+            extra,
           }),
           admit: () => ({ ok: true }),
           frame: () => undefined,

@@ -113,7 +113,14 @@ test('a node with a join token gets no more rights by closing one of two connect
       wallTime: () => 0,
       handlers: {
         hello: (): Hello => ({
-          ...{ clusterId: null, id: '77', name: 'x', peerId: 'zz77', bootEpoch: 1, address, http: '', pid: 1 },
+          clusterId: null,
+          id: '77',
+          name: 'x',
+          peerId: 'zz77',
+          bootEpoch: 1,
+          address,
+          http: '',
+          pid: 1,
           protocol: PROTOCOL_VERSION,
           extra: { ...ownVersions(FEATURE_LEVEL), join: 'learner', role: 'learner', process: 'p' },
         }),

@@ -201,8 +201,14 @@ test('calls of the program that embeds the node leave no line, and a node that j
   await auditOf(node)!.flushed();
   expect(lines().slice(before)).toEqual([
     {
-      ...{ time: expect.any(String), node: 'n1', call: 'join', outcome: 'ok' },
-      ...{ name: 'n2', role: 'learner', replaces: null, address: '127.0.0.1' },
+      time: expect.any(String),
+      node: 'n1',
+      call: 'join',
+      outcome: 'ok',
+      name: 'n2',
+      role: 'learner',
+      replaces: null,
+      address: '127.0.0.1',
     },
   ]);
 });

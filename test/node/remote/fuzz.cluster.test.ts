@@ -142,7 +142,8 @@ test('bytes of any kind, and honest frames with bytes changed, do no harm on eit
   );
   const answers = joined(
     encodeFrame(ANSWERS, [
-      ...[7, 3],
+      7,
+      3,
       [1, 0, 7, true, null, ['k', new Uint8Array(3), 1, 2, 3, null, null]],
       [2, 1, 'ERR_CAS_FAILED', 'no', true, { current: null }],
       [3, 2, 9],

@@ -60,7 +60,9 @@ test('optional arguments can be left out', async () => {
 test('an error of the node arrives with its code, outcome and details', async () => {
   node.error = new KvorumError('ERR_NOT_CAUGHT_UP', 'it lags', { details: { behind: 41 } });
   await expect(wire.remote.members.promote('n2')).rejects.toMatchObject({
-    ...{ code: 'ERR_NOT_CAUGHT_UP', outcome: 'none', message: 'it lags' },
+    code: 'ERR_NOT_CAUGHT_UP',
+    outcome: 'none',
+    message: 'it lags',
     details: { behind: 41 },
   });
   node.error = new KvorumError('ERR_TIMEOUT', 'no answer in time', { outcome: 'unknown' });

@@ -69,7 +69,12 @@ test('a map with every field set and with none arrives as it was', async () => {
   const instance = { lease: '7', name: 'a', address: 'h:1', appVersion: '1', weight: 1000, since: 5, leaving: true };
   const owner = { shard: 0, lease: '7', token: 2 ** 52, draining: true, next: '8', pinned: true, waitUntil: 9 };
   const map = {
-    ...{ space: 'é', shards: 2, version: 2 ** 51, drainTimeoutMs: 1, stabilizationMs: 2, maxMovingRatio: 0.25 },
+    space: 'é',
+    shards: 2,
+    version: 2 ** 51,
+    drainTimeoutMs: 1,
+    stabilizationMs: 2,
+    maxMovingRatio: 0.25,
     paused: true,
     instances: [instance, { ...instance, address: null, appVersion: null, leaving: false }],
     owners: [

@@ -153,8 +153,13 @@ export class Story {
   ): { readonly service: OrderService; readonly joined: Promise<unknown> } {
     const { clockRate = 1, habits = QUIET, acquired, ttl = 2000, drainTimeout = 2000, version } = options;
     const service = new OrderService({
-      ...{ process: this.process(name, { clockRate }), space: SPACE, habits, table: this.table, check: this.check },
-      ...{ random: this.random.fork(), ...(acquired !== undefined && { acquired }) },
+      process: this.process(name, { clockRate }),
+      space: SPACE,
+      habits,
+      table: this.table,
+      check: this.check,
+      random: this.random.fork(),
+      ...(acquired !== undefined && { acquired }),
     });
     const address = `10.0.0.${++this.#processes}:80`;
     this.calls.serve(service, address);

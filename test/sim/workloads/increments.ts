@@ -198,7 +198,13 @@ export class Increments implements Workload {
   #doneAgain({ counter, once, delta, called = 0 }: Increment, rules: LogRules): HistoryOperation[] {
     const executed = once === null ? [] : (rules.executed.get(onceName(once)) ?? []);
     return executed.slice(1).map((index) => ({
-      ...{ client: `again/${index}`, op: 'add', key: counter, input: delta, output: null, call: called, return: null },
+      client: `again/${index}`,
+      op: 'add',
+      key: counter,
+      input: delta,
+      output: null,
+      call: called,
+      return: null,
     }));
   }
 

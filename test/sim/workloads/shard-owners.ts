@@ -136,7 +136,10 @@ export class ShardOwners implements Workload {
     // In a slower network more messages overtake each other.
     const delayMs = random.pick([1, 1, 20, 200]);
     return new ServiceProcess({
-      ...{ name, cluster: asking.cluster, random, clockRate },
+      name,
+      cluster: asking.cluster,
+      random,
+      clockRate,
       delayMs: () => 0.2 + random.float() * delayMs,
       // Short, so that all leases have ended when the run ends.
       sessionTtlMs: 3000,
@@ -164,14 +167,22 @@ export class ShardOwners implements Workload {
     const { ttlMs, drainMs, versions, weights, habits } = this.#settings;
     const process = this.#process(name, rng.fork());
     const service = new OrderService({
-      ...{ process, space: SPACE, habits, table: this.#table, check: this.#check },
+      process,
+      space: SPACE,
+      habits,
+      table: this.#table,
+      check: this.#check,
       random: rng.fork(),
     });
     const address = `${name}:80`;
     this.#calls.serve(service, address);
     this.#log(`${name} starts`);
     const options = {
-      ...{ address, ttl: ttlMs, drainTimeout: drainMs, shards: SHARDS, timeout: 5000 },
+      address,
+      ttl: ttlMs,
+      drainTimeout: drainMs,
+      shards: SHARDS,
+      timeout: 5000,
       version: rng.pick(versions),
       weight: rng.pick(weights),
     };

@@ -31,9 +31,23 @@ export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescrip
     describeEntry(entry, failure !== null),
   );
   return {
-    ...{ flow, id, state: stateOf(run), reason: reasonOf(run) },
-    ...{ input, isInputShortened: false, result: null, error: failure, startedAt: at, endedAt: null },
-    ...{ steps, omittedSteps: 0, undoneSteps: undoneOf(steps), unusedSteps: [], version: null, trace, repairs },
+    flow,
+    id,
+    state: stateOf(run),
+    reason: reasonOf(run),
+    input,
+    isInputShortened: false,
+    result: null,
+    error: failure,
+    startedAt: at,
+    endedAt: null,
+    steps,
+    omittedSteps: 0,
+    undoneSteps: undoneOf(steps),
+    unusedSteps: [],
+    version: null,
+    trace,
+    repairs,
     ...(flowVersion !== 1 && { flowVersion }),
   };
 }
@@ -44,9 +58,23 @@ export function describeFinishedRun({ flow, id }: RunName, record: FinishedRun):
   const { version = null, trace = null, repairs = [] } = record;
   const steps = (record.steps ?? []).map((step) => describeRecordedStep(step, started ?? at));
   return {
-    ...{ flow, id, state: finalState(record), reason: null },
-    ...{ input, isInputShortened: record.isInputShortened === true, result, error, startedAt: started, endedAt: at },
-    ...{ steps, omittedSteps: omitted, undoneSteps: undoneOf(steps), unusedSteps: unused, version, trace, repairs },
+    flow,
+    id,
+    state: finalState(record),
+    reason: null,
+    input,
+    isInputShortened: record.isInputShortened === true,
+    result,
+    error,
+    startedAt: started,
+    endedAt: at,
+    steps,
+    omittedSteps: omitted,
+    undoneSteps: undoneOf(steps),
+    unusedSteps: unused,
+    version,
+    trace,
+    repairs,
   };
 }
 
@@ -104,13 +132,22 @@ function describeEntry([name, entry]: NamedEntry, hasFailed: boolean): StepDescr
   const isUndone = entry.undo === 'done';
   const undo = {
     ...({ state: isUndone ? 'finished' : 'open', startedAt: undoAt, endedAt: entry.undoEnd ?? null } as const),
-    ...{ attempts: undoAttempts + (isUndone ? 1 : 0), error: entry.undoError ?? null },
+    attempts: undoAttempts + (isUndone ? 1 : 0),
+    error: entry.undoError ?? null,
     ...(entry.undo === 'unknown' && ({ isRepeatingStep: true } as const)),
   };
   return {
-    ...{ name: decodeURIComponent(name), type, state, startedAt: at, endedAt: end },
-    ...{ attempts: attemptsOf(type, state, entry.attempts), result, isResultShortened: false, error },
-    ...{ due: isAbandoned ? null : (entry.due ?? null), undo: isUndone || undoAt !== null ? undo : null },
+    name: decodeURIComponent(name),
+    type,
+    state,
+    startedAt: at,
+    endedAt: end,
+    attempts: attemptsOf(type, state, entry.attempts),
+    result,
+    isResultShortened: false,
+    error,
+    due: isAbandoned ? null : (entry.due ?? null),
+    undo: isUndone || undoAt !== null ? undo : null,
   };
 }
 
@@ -125,8 +162,15 @@ function describeRecordedStep(
     endedAt: from === null || took === null ? null : base + from + took,
   });
   return {
-    ...{ name, type, state, ...timesOf(start, ms), attempts: attemptsOf(type, state, more.failures) },
-    ...{ result, isResultShortened: more.isShortened === true, error, due: null },
+    name,
+    type,
+    state,
+    ...timesOf(start, ms),
+    attempts: attemptsOf(type, state, more.failures),
+    result,
+    isResultShortened: more.isShortened === true,
+    error,
+    due: null,
     undo:
       undo === undefined
         ? null

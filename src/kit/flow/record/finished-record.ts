@@ -43,7 +43,9 @@ export function finishedRecord({ record, entries, outcome, at, unused, version }
   const room = Math.max(MIN_ROOM, MAX_RECORD_BYTES - OUTCOME_BYTES - errorBytes);
   const { run, at: started, trace, repairs = [] } = record;
   const fixed: Details = {
-    ...{ run, at, ...(started !== undefined && { started }) },
+    run,
+    at,
+    ...(started !== undefined && { started }),
     ...('error' in outcome && record.isCancelled === true && { isCancelled: true }),
     ...(version !== undefined && { version: cut(version, MAX_LABEL) }),
     ...(trace !== undefined && { trace: cut(trace, MAX_LABEL) }),

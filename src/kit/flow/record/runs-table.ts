@@ -50,7 +50,17 @@ type RowDetails = Partial<
 
 const KEY = ['service', 'flow', 'id', 'revision'];
 const VALUES = [
-  ...['token', 'state', 'started_at', 'ended_at', 'input', 'result', 'error', 'steps', 'version', 'trace', 'details'],
+  'token',
+  'state',
+  'started_at',
+  'ended_at',
+  'input',
+  'result',
+  'error',
+  'steps',
+  'version',
+  'trace',
+  'details',
 ];
 const COLUMNS = [...KEY, ...VALUES];
 /**
@@ -64,8 +74,14 @@ const INSERT_ONE = insertText(1);
 
 /** Values of the fields that a row leaves out. */
 const EMPTY_STEP = {
-  ...{ startedAt: null, endedAt: null, attempts: 0, result: null, isResultShortened: false },
-  ...{ error: null, due: null, undo: null },
+  startedAt: null,
+  endedAt: null,
+  attempts: 0,
+  result: null,
+  isResultShortened: false,
+  error: null,
+  due: null,
+  undo: null,
 } as const;
 
 /** Limits the wait for a lock of PostgreSQL, at the price of three more round trips. */
@@ -125,7 +141,13 @@ function endedRow({ flow, id }: RunName, row: StoredRow): EndedRow {
   const steps = (JSON.parse(row.steps) as StepDescription[]).map((step) => ({ ...EMPTY_STEP, ...step }));
   const description = {
     ...describeFinishedRun({ flow, id }, { run: '', at: Number(row.ended_at) }),
-    ...{ state, input, result, error: error as RunDescription['error'], steps, version, trace },
+    state,
+    input,
+    result,
+    error: error as RunDescription['error'],
+    steps,
+    version,
+    trace,
     startedAt: row.started_at === null ? null : Number(row.started_at),
     ...details,
   };
@@ -177,7 +199,12 @@ function valuesOf(service: string, row: RunRow): readonly unknown[] {
     Object.fromEntries(Object.entries(step).filter(([field, value]) => value !== Reflect.get(EMPTY_STEP, field))),
   );
   return [
-    ...[...[service, row.flow, row.id].map(withoutNul), row.revision, row.token, run.state, run.startedAt, run.endedAt],
+    ...[service, row.flow, row.id].map(withoutNul),
+    row.revision,
+    row.token,
+    run.state,
+    run.startedAt,
+    run.endedAt,
     ...[run.input, run.result, run.error, steps].map((value) => (value === null ? null : JSON.stringify(value))),
     ...[run.version, run.trace].map((text) => (text === null ? null : withoutNul(text))),
     JSON.stringify(details),

@@ -108,7 +108,9 @@ export async function repairRun(
       throw refuse(conflict(`it has ${MAX_REQUESTS} requests without an answer. Start an instance of ${run.service}`));
     }
     const request: RepairRequest = {
-      ...{ ...fields, ...target, run: (JSON.parse(entry.value) as RunRecord | FinishedRun).run },
+      ...fields,
+      ...target,
+      run: (JSON.parse(entry.value) as RunRecord | FinishedRun).run,
       ...(action !== 'restart' && { createRevision: entry.createRevision }),
     };
     const commit =
@@ -191,14 +193,18 @@ async function restartCommit(
   if (found === null) throw refusalError(run, 'restart', conflict('its input is not stored. Give an input'));
   const { input } = found;
   const record: RunRecord = {
-    ...{ run: restartedRunId(finished.run, input), format: RUN_FORMAT, input, at: Math.floor(given.at) },
+    run: restartedRunId(finished.run, input),
+    format: RUN_FORMAT,
+    input,
+    at: Math.floor(given.at),
     mayRepeat: true,
     ...(finished.trace !== undefined && { trace: finished.trace }),
   };
   return {
     if: [modRevision(keys.finished(flow, id)).is(entry.modRevision), missing(keys.run(flow, id))],
     then: [
-      ...[del(keys.finished(flow, id)), del(keys.wholeInput(flow, id))],
+      del(keys.finished(flow, id)),
+      del(keys.wholeInput(flow, id)),
       putJson(keys.run(flow, id), record),
       // Due at once.
       put(keys.timer(0, flow, id, ''), '', { contentType: text.contentType }),

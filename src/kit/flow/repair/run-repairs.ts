@@ -355,7 +355,8 @@ export class RunRepairs {
     const { journal } = this.#run;
     const { action, author, principal, step, note } = request;
     const repair: RunRepair = {
-      ...{ action, at: this.#run.now() },
+      action,
+      at: this.#run.now(),
       ...(principal === null ? { author } : { author: principal, isAuthenticated: true, claimedAuthor: author }),
       ...(step !== undefined && { step }),
       ...(note !== undefined && { note }),

@@ -61,8 +61,10 @@ export class FailingSteps {
     });
     const steps = this.#steps;
     const gauge = new Gauge({
-      ...{ name: 'kvorum_kit_failing_steps', help: 'Steps and undos that have failed for more than 5 s' },
-      ...{ labelNames: ['flow'] as const, registers: [] },
+      name: 'kvorum_kit_failing_steps',
+      help: 'Steps and undos that have failed for more than 5 s',
+      labelNames: ['flow'] as const,
+      registers: [],
       collect() {
         this.reset();
         for (const flow of flows.keys()) this.set({ flow }, 0);

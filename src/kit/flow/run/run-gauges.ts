@@ -19,7 +19,10 @@ export function registerRunGauges(
 ): void {
   const register = (name: string, help: string, collect: (gauge: Gauge<'flow'>) => void): void => {
     const gauge = new Gauge({
-      ...{ name: `kvorum_kit_${name}`, help, labelNames: ['flow'] as const, registers: [] },
+      name: `kvorum_kit_${name}`,
+      help,
+      labelNames: ['flow'] as const,
+      registers: [],
       collect() {
         this.reset();
         for (const flow of flows.keys()) this.set({ flow }, 0);

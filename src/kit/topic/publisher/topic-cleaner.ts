@@ -129,7 +129,8 @@ export class TopicCleaner implements ShardWork {
     if (this.#memory !== null && !(await this.#memory.isCurrent(topic, subscribers))) return null;
     const positions = commonPositions(subscribers, newest?.value.position ?? 0);
     return {
-      ...{ positions, keepsLatest: registration.retention === 'latest' },
+      positions,
+      keepsLatest: registration.retention === 'latest',
       released: positions.map((position, shard) => Math.min(position, released[shard]!)),
     };
   }

@@ -89,7 +89,10 @@ export function registerTopicGauges(
     set: (gauge: Gauge<Label>, topic: string, state: ObservedTopic) => void,
   ): void => {
     const gauge = new Gauge({
-      ...{ name: `kvorum_kit_${name}`, help, labelNames, registers: [] },
+      name: `kvorum_kit_${name}`,
+      help,
+      labelNames,
+      registers: [],
       collect() {
         this.reset();
         for (const { topics } of observers) for (const [topic, state] of topics) set(this, topic, state);

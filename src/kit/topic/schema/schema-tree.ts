@@ -7,12 +7,29 @@ export interface JsonSchema {
 
 /** Keywords that do not change which data is valid. */
 const ANNOTATIONS = new Set([
-  ...['$schema', '$id', '$comment', 'title', 'description', 'examples', 'default', 'deprecated'],
+  '$schema',
+  '$id',
+  '$comment',
+  'title',
+  'description',
+  'examples',
+  'default',
+  'deprecated',
 ]);
 /** Keywords whose value is a schema. Up to draft 7, `items` may also be a list. */
 const SINGLE = new Set([
-  ...['items', 'additionalItems', 'unevaluatedItems', 'contains', 'not', 'if', 'then', 'else'],
-  ...['additionalProperties', 'unevaluatedProperties', 'propertyNames', 'contentSchema'],
+  'items',
+  'additionalItems',
+  'unevaluatedItems',
+  'contains',
+  'not',
+  'if',
+  'then',
+  'else',
+  'additionalProperties',
+  'unevaluatedProperties',
+  'propertyNames',
+  'contentSchema',
 ]);
 /** Keywords whose value is a list of schemas. */
 const LISTED = new Set(['items', 'prefixItems', 'allOf', 'anyOf', 'oneOf']);

@@ -275,7 +275,10 @@ function parkedOf({ position, body, attempts, due, error }: ParkedRow): ParkedEv
   const { refusedBy, isOutdated, ...event } = JSON.parse(body) as StoredEvent &
     Pick<ParkedEvent, 'refusedBy' | 'isOutdated'>;
   return {
-    ...{ position: Number(position), event, refusedBy, isOutdated },
+    position: Number(position),
+    event,
+    refusedBy,
+    isOutdated,
     attempts,
     due: due === null ? null : Number(due),
     error,

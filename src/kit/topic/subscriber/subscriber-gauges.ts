@@ -15,7 +15,10 @@ interface ObservedSubscriber {
 export function registerGauges({ metrics, environment }: KitContext, subscribers: Iterable<ObservedSubscriber>): void {
   const register = (name: string, help: string, collect: (gauge: Gauge<'topic'>) => void): void => {
     const gauge = new Gauge({
-      ...{ name: `kvorum_kit_${name}`, help, labelNames: ['topic'] as const, registers: [] },
+      name: `kvorum_kit_${name}`,
+      help,
+      labelNames: ['topic'] as const,
+      registers: [],
       collect() {
         this.reset();
         collect(this);

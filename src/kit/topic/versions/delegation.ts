@@ -161,8 +161,12 @@ export class Delegation {
       if (signal.aborted || !instance!.isAlive || instance!.lease !== request.to) throw withdrawn();
     };
     const shard: Shard = {
-      ...{ ...request.shard, signal, draining: signal, guard },
-      ...{ release: () => undefined, countWork: () => undefined },
+      ...request.shard,
+      signal,
+      draining: signal,
+      guard,
+      release: () => undefined,
+      countWork: () => undefined,
     };
     const outcome: AttemptOutcome = this.#isDraining
       ? { type: 'interrupted' }

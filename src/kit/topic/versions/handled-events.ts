@@ -305,9 +305,11 @@ export class HandledEvents {
       } else if (entry.key.startsWith(prefix)) {
         const list = value as InstanceEvents;
         this.#instances.set(entry.key, {
-          ...{ ...list, version: list.version ?? versionId(undefined, list.topics) },
+          ...list,
+          version: list.version ?? versionId(undefined, list.topics),
           name: decodeURIComponent(entry.key.slice(prefix.length)),
-          ...{ lease: entry.lease, createRevision: entry.createRevision },
+          lease: entry.lease,
+          createRevision: entry.createRevision,
           firstReadAt: this.#instances.get(entry.key)?.firstReadAt ?? environment.now(),
         });
       }

@@ -121,7 +121,11 @@ export function withStart(
   const earlier = history.versions.find(({ id }) => id === own.version);
   const others = live.filter(({ version }) => version === own.version).map(({ name }) => name);
   const version: Version = {
-    ...{ id: own.version, label, topics: own.topics, joined: earlier?.joined ?? starts, started: starts },
+    id: own.version,
+    label,
+    topics: own.topics,
+    joined: earlier?.joined ?? starts,
+    started: starts,
     resumed: earlier !== undefined && others.length > 0 ? earlier.resumed : starts,
     deployed: earlier !== undefined && earlier.instances.length > 0 ? earlier.deployed : starts,
     survivors: [],
@@ -142,8 +146,16 @@ export function withLive(history: VersionHistory, live: readonly VersionInstance
   const versions = new Map(history.versions.map((version) => [version.id, version]));
   for (const { name, version: id, topics } of live) {
     const version = versions.get(id) ?? {
-      ...{ id, label: null, topics, joined: 0, resumed: history.starts, deployed: 0, started: history.starts },
-      ...{ instances: [name], survivors: [], isSeparate: false },
+      id,
+      label: null,
+      topics,
+      joined: 0,
+      resumed: history.starts,
+      deployed: 0,
+      started: history.starts,
+      instances: [name],
+      survivors: [],
+      isSeparate: false,
     };
     const isSeparate = version.isSeparate || live.some((other) => !overlap(other.topics, topics));
     versions.set(id, { ...version, isSeparate });

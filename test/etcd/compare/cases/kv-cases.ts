@@ -37,23 +37,23 @@ export const KV_CASES: readonly Case[] = [
     async run(side) {
       await side.call('Lease.LeaseGrant', { ID: 7, TTL: LONG_TTL });
       const options = [
-        ...[{ ignore_value: true }, { ignore_lease: true }, { ignore_value: true, lease: 8 }],
-        ...[
-          { value: '1', prev_kv: true },
-          { value: '2', prev_kv: true, lease: 7 },
-          { value: '3', lease: 8 },
-        ],
-        ...[
-          { value: '4', ignore_lease: true, prev_kv: true },
-          { ignore_value: true, ignore_lease: true },
-        ],
-        ...[
-          { ignore_value: true, prev_kv: true },
-          { ignore_value: true, lease: 7 },
-          { ignore_value: true, lease: 8 },
-        ],
-        ...[{ value: 'x', ignore_value: true }, { lease: 7, ignore_lease: true }, { lease: -1 }, {}],
-        ...[{ key: '' }, { key: '', value: 'x', ignore_value: true }],
+        { ignore_value: true },
+        { ignore_lease: true },
+        { ignore_value: true, lease: 8 },
+        { value: '1', prev_kv: true },
+        { value: '2', prev_kv: true, lease: 7 },
+        { value: '3', lease: 8 },
+        { value: '4', ignore_lease: true, prev_kv: true },
+        { ignore_value: true, ignore_lease: true },
+        { ignore_value: true, prev_kv: true },
+        { ignore_value: true, lease: 7 },
+        { ignore_value: true, lease: 8 },
+        { value: 'x', ignore_value: true },
+        { lease: 7, ignore_lease: true },
+        { lease: -1 },
+        {},
+        { key: '' },
+        { key: '', value: 'x', ignore_value: true },
       ];
       for (const option of options) {
         await side.call('KV.Put', { key: 'a', ...option });
@@ -101,7 +101,11 @@ export const KV_CASES: readonly Case[] = [
       const now = await putSample(side);
       await side.call('KV.DeleteRange', { key: 'd' });
       const options = [
-        ...[{}, { keys_only: true }, { count_only: true }, { serializable: true }, { count_only: true, limit: 1 }],
+        {},
+        { keys_only: true },
+        { count_only: true },
+        { serializable: true },
+        { count_only: true, limit: 1 },
         ...[1, 2, 5, -1, MAX_INT64].map((limit) => ({ limit })),
         ...[now - 6, now, now + 1, now + 2, -1, MAX_INT64, MIN_INT64].map((revision) => ({ revision })),
       ];
@@ -134,7 +138,11 @@ export const KV_CASES: readonly Case[] = [
       await putMany(side, 'k', 2100);
       const now = await put(side, 'k00007', 'new');
       const options = [
-        ...[{}, { revision: now - 2 }, { limit: 1000 }, { limit: 2099 }, { limit: 2100, serializable: true }],
+        {},
+        { revision: now - 2 },
+        { limit: 1000 },
+        { limit: 2099 },
+        { limit: 2100, serializable: true },
         { limit: 3, sort_order: 'DESCEND' },
         { limit: 3, sort_target: 'VALUE', sort_order: 'DESCEND', keys_only: true },
         { limit: 1500, sort_target: 'VALUE' },

@@ -111,10 +111,16 @@ function operationOf(step: NestedStep): Message {
   return {
     request_range: {
       ...keysOf(step),
-      ...{ limit: step.limit, revision: step.revision, keys_only: step.keysOnly, count_only: step.countOnly },
-      ...{ sort_target: TARGETS[step.sortTarget], sort_order: ORDERS[step.sortOrder] },
-      ...{ min_mod_revision: step.minModRevision, max_mod_revision: step.maxModRevision },
-      ...{ min_create_revision: step.minCreateRevision, max_create_revision: step.maxCreateRevision },
+      limit: step.limit,
+      revision: step.revision,
+      keys_only: step.keysOnly,
+      count_only: step.countOnly,
+      sort_target: TARGETS[step.sortTarget],
+      sort_order: ORDERS[step.sortOrder],
+      min_mod_revision: step.minModRevision,
+      max_mod_revision: step.maxModRevision,
+      min_create_revision: step.minCreateRevision,
+      max_create_revision: step.maxCreateRevision,
     },
   };
 }

@@ -80,7 +80,10 @@ class Sequence {
   #put(mayKeep: boolean): Message {
     const [ignore_value, ignore_lease] = [mayKeep && this.#chance(0.1), mayKeep && this.#chance(0.1)];
     return {
-      ...{ key: this.#pick(KEYS), prev_kv: this.#chance(0.5), ignore_value, ignore_lease },
+      key: this.#pick(KEYS),
+      prev_kv: this.#chance(0.5),
+      ignore_value,
+      ignore_lease,
       value: ignore_value ? '' : this.#pick(VALUES),
       lease: !ignore_lease && this.#chance(0.2) ? this.#pick(LEASES) : 0,
     };

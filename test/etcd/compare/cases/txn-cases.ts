@@ -22,7 +22,9 @@ export const TXN_CASES: readonly Case[] = [
         ...['', '1'].map((value) => ({ target: 'VALUE', value })),
         ...[0, 7, -7].map((lease) => ({ target: 'LEASE', lease })),
         // Operands of another target, none, and an unknown target.
-        ...[{ target: 'MOD', version: 1 }, { target: 'VALUE' }, { target: 9 }],
+        { target: 'MOD', version: 1 },
+        { target: 'VALUE' },
+        { target: 9 },
       ];
       const spans = [
         { key: 'a' },
@@ -110,7 +112,11 @@ export const TXN_CASES: readonly Case[] = [
         [deleteOp('a', { range_end: 'c' }), putOp('b')],
         [putOp('a'), txnOp({ failure: [putOp('a')] })],
         [txnOp({ success: [deleteOp('a')] }), txnOp({ failure: [putOp('a')] })],
-        ...[[putOp('')], [getOp('')], [deleteOp('')], [{}], [txnOp({ compare: [{}] })]],
+        [putOp('')],
+        [getOp('')],
+        [deleteOp('')],
+        [{}],
+        [txnOp({ compare: [{}] })],
         [putOp('a'), putOp('a'), putOp('')],
         [putOp('a', 'x', { ignore_value: true })],
         [putOp('a', '', { ignore_lease: true, lease: 1 })],

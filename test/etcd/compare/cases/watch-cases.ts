@@ -84,7 +84,10 @@ export const WATCH_CASES: readonly Case[] = [
     async run(side) {
       const stream = side.stream('Watch.Watch');
       const requests = [
-        ...[{ key: '' }, { key: '\0' }, { key: '', range_end: '\0' }, { key: '', range_end: 'b' }],
+        { key: '' },
+        { key: '\0' },
+        { key: '', range_end: '\0' },
+        { key: '', range_end: 'b' },
         ...[['NOPUT'], ['NODELETE'], [7], ['NOPUT', 'NODELETE']].map((filters) => ({ ...ALL, filters })),
       ];
       for (const request of requests) await exchange(side, stream, create(request));

@@ -67,7 +67,12 @@ test('of 1,000 steps, the record has the first, the last and the failed one', ()
 
 test('the record and the journal of an older version are described without times', () => {
   expect(describeFinishedRun(NAME, { run: 'a', result: 7, at: START })).toMatchObject({
-    ...{ state: 'finished', result: 7, input: null, startedAt: null, endedAt: START, steps: [] },
+    state: 'finished',
+    result: 7,
+    input: null,
+    startedAt: null,
+    endedAt: START,
+    steps: [],
   });
   const entries: NamedEntry[] = [
     ['b', { type: 'step', order: 2 }],

@@ -37,8 +37,13 @@ test('the first failure comes at once, with the time of the next attempt and the
   const [first, second] = attempts;
   expect(reports).toEqual([
     {
-      ...{ part: 'flow checkout, step charge', key: '1', attempt: 1, idempotencyKey: first!.key },
-      ...{ error: expect.any(TypeError), at: first!.at, nextAttemptAt: expect.closeTo(second!.at, -1) },
+      part: 'flow checkout, step charge',
+      key: '1',
+      attempt: 1,
+      idempotencyKey: first!.key,
+      error: expect.any(TypeError),
+      at: first!.at,
+      nextAttemptAt: expect.closeTo(second!.at, -1),
     },
   ]);
 });

@@ -53,7 +53,9 @@ test('a run is described while it runs, while it waits, and after its end at ano
   const reserved = { name: 'reserve', state: 'finished', attempts: 3, result: 'done' };
   const common = { flow: 'checkout', id: '1', input: { total: 9 }, trace: TRACE, error: null };
   expect(await lookUp(app, '1')).toMatchObject({
-    ...{ ...common, state: 'running', endedAt: null },
+    ...common,
+    state: 'running',
+    endedAt: null,
     steps: [reserved, { name: 'charge', state: 'open' }],
   });
   await cluster.advance('10s');
@@ -79,7 +81,9 @@ test('a failed run has its whole error, and its undos in their order', async () 
   });
   await cluster.run(outcomeOf(app, '1'));
   expect(await lookUp(app, '1')).toMatchObject({
-    ...{ state: 'failed', result: null, undoneSteps: ['charge', 'reserve'] },
+    state: 'failed',
+    result: null,
+    undoneSteps: ['charge', 'reserve'],
     error: { message: 'x'.repeat(1500), cause: { message: 'closed', fields: { code: 'E7' } } },
     steps: [{ undo: { attempts: 2 } }, { undo: { attempts: 1 } }, { state: 'failed', attempts: 1, undo: null }],
   });

@@ -53,7 +53,9 @@ describe('a service with a database', () => {
 
   async function start(options: ServiceOptions = {}): Promise<{ orders: Service; flow: Flow<unknown, unknown> }> {
     const db: Database = {
-      ...{ dialect: 'sqlite', createTables: () => real.createTables(), claim: (shard) => real.claim(shard) },
+      dialect: 'sqlite',
+      createTables: () => real.createTables(),
+      claim: (shard) => real.claim(shard),
       query: (text, values) => real.query(text, values),
       isUnavailable: (error) => error === outage,
       transaction: async (work, settings) => {

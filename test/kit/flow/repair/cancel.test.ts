@@ -22,7 +22,8 @@ test('a waiting run is undone, its caller gets CancelledError, and its record na
   expect(error).toBeInstanceOf(CancelledError);
   expect(error).toMatchObject({ message: 'the run was cancelled: too slow' });
   expect(await world.order()).toMatchObject({
-    ...{ state: 'cancelled', undoneSteps: ['charge', 'reserve'] },
+    state: 'cancelled',
+    undoneSteps: ['charge', 'reserve'],
     repairs: [{ action: 'cancel', author: 'bob', note: 'too slow' }],
   });
   expect(world.bookings).toEqual(UNDONE);

@@ -140,6 +140,8 @@ export const CHANGED_CODE: Readonly<Record<string, ReplayCase>> = {
   'a wait in removed': change(WAIT, { work: ABC, removed: ['wait/go/1'] }, ['a', 'b', 'c'], GO),
   'a query that decides between steps': {
     work: (tools) => inRow('a', tools.isFirstVersion ? 'express' : 'normal', 'b')(tools),
-    ...{ ...HELD, books: ['a', 'express|normal', 'b'], spanMs: 40 },
+    ...HELD,
+    books: ['a', 'express|normal', 'b'],
+    spanMs: 40,
   },
 };

@@ -20,7 +20,11 @@ function combinations<T>(choices: { readonly [Name in keyof T]: readonly T[Name]
 
 const DECISIONS = combinations<Omit<Decision, 'effect'>>({
   replay: combinations<RunFacts['replay']>({
-    ...{ isComplete: BOTH, takesNewResults: BOTH, isStill: BOTH, owesResults: BOTH, isMisled: BOTH },
+    isComplete: BOTH,
+    takesNewResults: BOTH,
+    isStill: BOTH,
+    owesResults: BOTH,
+    isMisled: BOTH,
     mismatch: [null, 'the code lacks a step'],
   }).filter(
     ({ isComplete, owesResults, isMisled, mismatch }) =>
@@ -29,7 +33,11 @@ const DECISIONS = combinations<Omit<Decision, 'effect'>>({
   outcome: ['none', 'returned', 'bug'],
   failure: [null, 'error', 'cancel'],
   undos: ['none', 'declared', 'missing'],
-  ...{ hasOpenStep: BOTH, hasOpenWait: BOTH, isInterrupted: BOTH, isCancelDue: BOTH, isStopping: BOTH },
+  hasOpenStep: BOTH,
+  hasOpenWait: BOTH,
+  isInterrupted: BOTH,
+  isCancelDue: BOTH,
+  isStopping: BOTH,
 }).map((facts): Decision => {
   const machine = new RunMachine();
   if (facts.outcome !== 'none') machine.returned(facts.outcome === 'bug' ? 'the code has a bug' : null);

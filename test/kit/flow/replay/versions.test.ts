@@ -24,7 +24,9 @@ async function createShop() {
     return result;
   };
   return {
-    ...{ cluster, booked, call },
+    cluster,
+    booked,
+    call,
     book: (run: Run, name: string) =>
       run.step(name, () => booked.push(`${name} ${run.id}`), { undo: () => booked.push(`undo ${name} ${run.id}`) }),
     deploy: async (work: Work, options: FlowOptions = {}) => {

@@ -66,8 +66,12 @@ export class RunEnd {
     const finished =
       recorded ??
       finishedRecord({
-        ...{ record: journal.record, entries: [...journal.entries] },
-        ...{ outcome: value, at: run.now(), unused, version },
+        record: journal.record,
+        entries: [...journal.entries],
+        outcome: value,
+        at: run.now(),
+        unused,
+        version,
       });
     const row = {
       ...name,

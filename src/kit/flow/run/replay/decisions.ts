@@ -77,7 +77,10 @@ export async function continueRun(
       putText(decisionsKey(key), JSON.stringify(decisions)),
       putText(keys.timer(NOW, flow, id, DECISION_CAUSE), ''),
       putJson(`${requestsKey(keys, { flow, id })}continue-${randomId(REAL_ENVIRONMENT)}`, {
-        ...{ action: 'continue', author, run, createRevision: record.createRevision },
+        action: 'continue',
+        author,
+        run,
+        createRevision: record.createRevision,
       }),
     ],
   });
