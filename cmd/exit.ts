@@ -1,5 +1,5 @@
 /** Exit codes, on which scripts can rely, and error reports. */
-import { KvorumError } from '../src/errors.ts';
+import { KvorumError, messageOf } from '../src/errors.ts';
 
 export const EXIT = {
   ok: 0,
@@ -94,7 +94,7 @@ export interface ReportOptions {
 /** Writes one line to standard error: `kvorum: ERR_X: message`, or an object with `json`. */
 export function reportError(error: unknown, options: ReportOptions = {}): void {
   const code = KvorumError.is(error) ? error.code : 'ERR_INTERNAL';
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   const advice = options.advice === true ? adviceFor(error) : null;
   if (options.json) {
     const details = KvorumError.is(error) ? { outcome: error.outcome, ...error.details } : {};

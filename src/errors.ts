@@ -160,3 +160,23 @@ export class KvorumError extends Error {
 export function invariant(condition: unknown, message: string): asserts condition {
   if (!condition) throw new KvorumError('ERR_INVARIANT', message);
 }
+
+/** Returns ERR_INVALID_ARGUMENT. `message` says what is wrong, and what to do. */
+export function invalid(message: string, options?: KvorumErrorOptions): KvorumError {
+  return new KvorumError('ERR_INVALID_ARGUMENT', message, options);
+}
+
+/** Returns ERR_INVALID_ARGUMENT for an option. `problem` continues the sentence after its name. */
+export function invalidOption(option: string, problem: string): KvorumError {
+  return invalid(`${option} ${problem}`, { details: { option } });
+}
+
+/** Returns the message of anything that was thrown. Never throws. */
+export function messageOf(error: unknown): string {
+  try {
+    return String(error instanceof Error ? error.message : error);
+  } catch {
+    // For example an object without a prototype.
+    return 'a value that has no text was thrown';
+  }
+}

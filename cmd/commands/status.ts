@@ -1,6 +1,7 @@
 /**
  * `kvorum status`: asks every endpoint for its view of the cluster, and also shows dead endpoints.
  */
+import { messageOf } from '../../src/errors.ts';
 import { CELLS_OPTION, chosenCells } from '../cells-option.ts';
 import type { Connection } from '../client.ts';
 import type { Cluster, Member } from '../output/cluster-view.ts';
@@ -92,7 +93,7 @@ async function view(
   endpoint: URL,
 ): Promise<{ node: NodeStatus; cluster: Cluster | null; isStalled: boolean }> {
   const { attempt } = await import('../client.ts');
-  const { clusterAt, messageOf } = await import('../output/cluster-view.ts');
+  const { clusterAt } = await import('../output/cluster-view.ts');
   try {
     const cluster = await clusterAt(connection, endpoint);
     const ready = await attempt(connection, endpoint, { method: 'GET', path: '/readyz' });

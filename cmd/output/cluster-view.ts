@@ -1,4 +1,5 @@
 /** Views of the cluster, one from each endpoint. */
+import { messageOf } from '../../src/errors.ts';
 import type { Connection } from '../client.ts';
 import { explainNoResource, noNode } from '../unreachable.ts';
 
@@ -73,8 +74,4 @@ export async function allViews(connection: Connection): Promise<readonly View[]>
   const views = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
   if (views.length > 0) return views;
   throw noNode(answers.map((answer) => (answer.status === 'rejected' ? messageOf(answer.reason) : '')));
-}
-
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

@@ -1,5 +1,5 @@
 /** Parses recorded histories (JSON lines) and checks the rules for every history. */
-import { KvorumError } from '../errors.ts';
+import { KvorumError, messageOf } from '../errors.ts';
 import type { HistoryOperation } from './history.ts';
 
 /** Stable names of errors in a record, for `details.problem` of the ERR_INVALID_ARGUMENT. */
@@ -53,7 +53,7 @@ function parseLine(source: string, line: number): HistoryOperation {
   try {
     value = JSON.parse(source);
   } catch (error) {
-    throw recordError('not-json', error instanceof Error ? error.message : String(error), { line });
+    throw recordError('not-json', messageOf(error), { line });
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
     throw recordError('not-an-object', 'an operation is a JSON object', { line });

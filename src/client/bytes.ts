@@ -1,6 +1,5 @@
 /** Conversions between text and bytes that use only functions of every JavaScript runtime. */
-import { KvorumError } from '../errors.ts';
-import { invalidOption } from './invalid-option.ts';
+import { invalidOption, KvorumError } from '../errors.ts';
 import type { ByteKey, Key, KeySpan } from './transport/api.ts';
 
 const encoder = new TextEncoder();

@@ -1,5 +1,5 @@
 /** The client: the calls that users make, independent of the transport. */
-import { KvorumError } from '../errors.ts';
+import { invalidOption, KvorumError } from '../errors.ts';
 import type {
   ClientTransport,
   ClusterInfo,
@@ -29,7 +29,7 @@ import { entriesOf, entryOf, entryOrNull, keyEntryOf } from './entry.ts';
 import type { Entry, KeyEntry } from './entry.ts';
 import { REAL_ENVIRONMENT } from './environment.ts';
 import type { Host } from './transport/host.ts';
-import { invalidOption, refuseOthers } from './invalid-option.ts';
+import { refuseOthers } from './unknown-options.ts';
 import { openLease } from './locks/lease.ts';
 import { runOptions } from './calls/run-options.ts';
 import type { Lease, LeaseOptions } from './locks/lease.ts';

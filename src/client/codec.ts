@@ -1,5 +1,5 @@
 /** Codecs: how the client converts values to the bytes that nodes store, and back. */
-import { KvorumError } from '../errors.ts';
+import { invalid, KvorumError, messageOf } from '../errors.ts';
 import type { Value } from './transport/api.ts';
 import { textOf, utf8 } from './bytes.ts';
 
@@ -131,7 +131,7 @@ function parsed(stored: Uint8Array): unknown {
   try {
     return JSON.parse(source) as unknown;
   } catch (error) {
-    throw invalid(`the value is not JSON: ${(error as Error).message}`, error);
+    throw invalid(`the value is not JSON: ${(error as Error).message}`, { cause: error });
   }
 }
 
@@ -159,13 +159,9 @@ export async function decoded<V>(codec: Codec<V, never>, stored: Uint8Array, key
 }
 
 function asInvalid(error: unknown, where: string, details: Readonly<Record<string, unknown>>): KvorumError {
-  const message = (error instanceof Error ? error.message : String(error)) + where;
+  const message = messageOf(error) + where;
   const more = KvorumError.is(error) ? error.details : {};
   return new KvorumError('ERR_INVALID_ARGUMENT', message, { cause: error, details: { ...more, ...details } });
-}
-
-function invalid(message: string, cause?: unknown): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message, { cause });
 }
 
 function nameOf(value: unknown): string {

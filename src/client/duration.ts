@@ -1,6 +1,6 @@
 /** Durations in options. */
 import { parseDuration } from '../duration.ts';
-import { invalidOption } from './invalid-option.ts';
+import { invalidOption } from '../errors.ts';
 
 /**
  * Duration: milliseconds, or a number with a unit, such as `250`, `'250ms'`, `'1.5s'`, `'5m'`,

@@ -4,7 +4,7 @@
  * and removes it from every answer. So no other part of the client has to know the scope.
  */
 import { regularSpec } from '../api/regular-calls.ts';
-import { KvorumError } from '../errors.ts';
+import { invalidOption, KvorumError } from '../errors.ts';
 import type {
   Attempt,
   ByteKey,
@@ -24,7 +24,6 @@ import { base64url, byteKeyOf, byteKeyOfText, checkedBound, checkedKey, utf8 } f
 import type { Calls, RunOptions, Send } from './calls/caller.ts';
 import { ClientContext } from './client-context.ts';
 import type { CallKind } from './calls/retry.ts';
-import { invalidOption } from './invalid-option.ts';
 import type { CallName } from './transport/forwarding-transport.ts';
 import { escapeSegment, SERVICES_END, SERVICES_PREFIX } from './services/instance.ts';
 

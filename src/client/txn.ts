@@ -24,8 +24,7 @@ import { encoded } from './codec.ts';
 import type { Codec } from './codec.ts';
 import { entriesOf, entryOrNull, keyEntryOf } from './entry.ts';
 import type { Entry, KeyEntry } from './entry.ts';
-import { KvorumError } from '../errors.ts';
-import { invalidOption } from './invalid-option.ts';
+import { invalidOption, KvorumError } from '../errors.ts';
 import { checkNames } from './calls/unknown-options.ts';
 
 // --- conditions ----------------------------------------------------------------------------------

@@ -2,7 +2,7 @@
  * Watches: the changes of keys by revision, each once and in order, also when nodes and connections
  * fail.
  */
-import { KvorumError } from '../errors.ts';
+import { invalidOption, KvorumError } from '../errors.ts';
 import type { Key, RawBatch, WatchEvent, WatchRequest } from './transport/api.ts';
 import { bytesOfByteKey, checkBounds, checkedSpan, textOfByteKey } from './bytes.ts';
 import type { RunOptions } from './calls/caller.ts';
@@ -12,7 +12,6 @@ import { durationMs } from './duration.ts';
 import type { Duration } from './duration.ts';
 import { entriesOf, entryOf, entryOrNull } from './entry.ts';
 import type { Entry } from './entry.ts';
-import { invalidOption } from './invalid-option.ts';
 import { listAll } from './calls/listing.ts';
 import { DEFAULT_IDLE_MS, follow, Subscription } from './calls/subscription.ts';
 

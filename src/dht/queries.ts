@@ -74,7 +74,7 @@ export class Queries {
       slow.query.slow += 1;
       if (slow.query.phase === 'searching') this.#pump(slow.query);
     }
-    for (const query of [...this.#running.values()]) {
+    for (const query of Array.from(this.#running.values())) {
       if (query.deadlineAtMs > nowMs) continue;
       if (query.phase === 'searching') this.#searched(query, 'deadline');
       else this.#finish(query);
@@ -319,7 +319,7 @@ export class Queries {
   #resumeStarved(): void {
     if (!this.#isStarved || this.#state.requests.isFull) return;
     this.#isStarved = false;
-    for (const query of [...this.#running.values()]) if (query.phase !== 'over') this.#pump(query);
+    for (const query of Array.from(this.#running.values())) if (query.phase !== 'over') this.#pump(query);
   }
 
   #trace(

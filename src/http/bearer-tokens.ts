@@ -5,6 +5,7 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 
 import type { HttpOptions, Logger } from '../api/kvorum-node.ts';
+import { messageOf } from '../errors.ts';
 import { trimText } from '../outside-text.ts';
 
 type TokenOption = NonNullable<HttpOptions['token']>;
@@ -47,7 +48,7 @@ export class BearerTokens {
       this.#logger?.info({ tokens: texts.length }, 'HTTP token read again');
       this.#reloaded();
     } catch (error) {
-      const problem = error instanceof Error ? error.message : String(error);
+      const problem = messageOf(error);
       if (problem === this.#problem) return;
       this.#problem = problem;
       this.#logger?.error({}, `reading the HTTP token again failed, the former one stays valid: ${problem}`);

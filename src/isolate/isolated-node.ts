@@ -4,7 +4,7 @@
  * expiry, peers and the HTTP API run in the worker thread.
  */
 import { Worker } from 'node:worker_threads';
-import { KvorumError } from '../errors.ts';
+import { KvorumError, messageOf } from '../errors.ts';
 import { withInfo } from '../node/platform/audit/audit-log.ts';
 import { METHOD } from '../node/remote/protocol.ts';
 import { RemoteNode } from '../node/remote/remote-node.ts';
@@ -98,7 +98,7 @@ export async function startIsolated({
         }
       });
       worker.on('error', (error: unknown) => {
-        const text = error instanceof Error ? error.message : String(error);
+        const text = messageOf(error);
         stopped(new KvorumError('ERR_INTERNAL', `the worker thread of the node failed: ${text}`, { cause: error }));
       });
       worker.on('exit', (code) => {

@@ -1,5 +1,5 @@
 /** Values of the user that are stored as JSON, and must come back as they were. */
-import { KvorumError } from '../errors.ts';
+import { KvorumError, messageOf } from '../errors.ts';
 
 /** Part of a value whose content JSON drops, such as a `Set`. */
 export interface LostPart {
@@ -123,7 +123,7 @@ function stringify(
   try {
     text = JSON.stringify(value, replace) as string | undefined;
   } catch (error) {
-    throw invalid(what, error instanceof Error ? error.message : String(error), error);
+    throw invalid(what, messageOf(error), error);
   } finally {
     isWriting = wasWriting;
   }

@@ -3,7 +3,7 @@
  * `encodeURIComponent`, so that none of them contains the separator.
  */
 import { shardOfKey } from '../client/shards/key-hash.ts';
-import { KvorumError } from '../errors.ts';
+import { invalidOption } from '../errors.ts';
 
 /**
  * Number of shards of every service and topic. It is the same for all, so that the owner of a shard
@@ -28,16 +28,12 @@ export function shardOf(key: string): number {
 
 /** Validates a name, id or key that becomes a part of a key. `what` names it in the error. */
 export function checkPart(what: string, part: unknown): string {
-  if (typeof part !== 'string' || part === '') throw invalid(what, 'must be a string that is not empty');
-  if (!part.isWellFormed()) throw invalid(what, 'contains half of a surrogate pair');
+  if (typeof part !== 'string' || part === '') throw invalidOption(what, 'must be a string that is not empty');
+  if (!part.isWellFormed()) throw invalidOption(what, 'contains half of a surrogate pair');
   // A character has at most three bytes.
   const isLong = part.length * 3 > MAX_PART_BYTES && encoder.encode(part).length > MAX_PART_BYTES;
-  if (isLong) throw invalid(what, `is longer than ${MAX_PART_BYTES} bytes`);
+  if (isLong) throw invalidOption(what, `is longer than ${MAX_PART_BYTES} bytes`);
   return part;
-}
-
-function invalid(what: string, problem: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', `${what} ${problem}`, { details: { option: what } });
 }
 
 /** Joins parts of the user to a key. */

@@ -1,6 +1,6 @@
 /** Options of a service and of its start, and their validation. */
 import type { CellEndpoints, Cells, Client, ConnectOptions, Duration } from '../client/index.ts';
-import { KvorumError } from '../errors.ts';
+import { invalidOption } from '../errors.ts';
 import type { Database } from './database/types.ts';
 import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';
@@ -133,14 +133,10 @@ export function checkServiceOptions(options: ServiceOptions): void {
   checkOptions('service', options.connect ?? {}, CONNECT_OPTIONS, 'connect');
   const { db, publishes } = options;
   if (publishes !== undefined && !Array.isArray(publishes)) {
-    throw invalid('publishes', 'must be a list of topics, such as [orderEvents]');
+    throw invalidOption('publishes', 'must be a list of topics, such as [orderEvents]');
   }
   const given = (db ?? null) as Partial<Database> | null;
   if (given !== null && typeof given.createTables !== 'function') {
-    throw invalid('db', "must come from sqlite or postgres: pass sqlite(new DatabaseSync('orders.db'))");
+    throw invalidOption('db', "must come from sqlite or postgres: pass sqlite(new DatabaseSync('orders.db'))");
   }
-}
-
-function invalid(option: string, problem: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', `${option} ${problem}`, { details: { option } });
 }

@@ -8,6 +8,7 @@ import type { Registry } from 'prom-client';
 import { durationMs } from '../client/duration.ts';
 import { REAL_ENVIRONMENT } from '../client/environment.ts';
 import { warn } from '../client/warning.ts';
+import { messageOf } from '../errors.ts';
 import { Caches } from './calls/caches.ts';
 import { HttpClients } from './calls/http-clients.ts';
 import { RateLimits } from './calls/rate-limits.ts';
@@ -125,7 +126,7 @@ export class ServiceParts {
       this.#options.onError(error, context);
       return;
     }
-    const text = error instanceof Error ? error.message : String(error);
+    const text = messageOf(error);
     const cell = context.cell === undefined ? '' : ` cell ${context.cell},`;
     const key = context.key === undefined ? '' : ` of ${JSON.stringify(context.key)}`;
     const { attempt, nextAttemptAt } = context;

@@ -6,7 +6,7 @@
  * because the write-ahead file has a torn record in front of them. So the first failure poisons the
  * queue for good.
  */
-import { KvorumError } from '../errors.ts';
+import { KvorumError, messageOf } from '../errors.ts';
 import { nextLink } from './chain.ts';
 import type { ChainLink } from './chain.ts';
 import type { Engine, EngineBatch } from './engine.ts';
@@ -183,7 +183,7 @@ export class WriteQueue {
    */
   poison(cause: unknown): void {
     if (this.#poisoned !== null) return;
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = messageOf(cause);
     this.#poisoned = new KvorumError(
       'ERR_STORE_POISONED',
       `a disk access failed, so this store accepts no more writes: ${reason}`,

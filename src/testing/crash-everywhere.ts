@@ -1,5 +1,5 @@
 /** Runs a scenario once for each point at which a process can crash. */
-import { KvorumError } from '../errors.ts';
+import { KvorumError, messageOf } from '../errors.ts';
 import type { PlannedCrash } from './processes/process-group.ts';
 import { simCluster, type SimCluster, type SimClusterOptions } from './sim-cluster.ts';
 
@@ -54,7 +54,7 @@ export class CrashPointError extends Error {
   readonly crashPoint: number;
 
   constructor(seed: number, { point, crashed }: PlannedCrash, cause: unknown) {
-    const text = cause instanceof Error ? cause.message : String(cause);
+    const text = messageOf(cause);
     const crash = crashed === null ? 'without a crash' : `with a crash of ${crashed}`;
     super(`the scenario fails ${crash} (seed ${seed}, crashPoint ${point}): ${text}`, { cause });
     this.seed = seed;

@@ -13,6 +13,7 @@ import { provideRegistrations } from '../client/services/registration-loader.ts'
 import * as registrations from '../client/services/registration.ts';
 import { provideShardRuntime } from '../client/shards/runtime-loader.ts';
 import * as shardRuntime from '../client/shards/runtime.ts';
+import { messageOf } from '../errors.ts';
 import type { NodePlatform } from '../node/joined-node.ts';
 import type { GossipTiming, Limits, NodeOptions, PartialOptions, StoreOptions, Timing } from '../api/kvorum-node.ts';
 import { MemoryNetwork, type MemoryNetworkOptions } from '../transport/memory-transport.ts';
@@ -302,7 +303,7 @@ export class SimCluster {
     try {
       await this.time.run(condition, limitMs);
     } catch (cause) {
-      throw new Error(`${what}: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
+      throw new Error(`${what}: ${messageOf(cause)}`, { cause });
     }
   }
 

@@ -257,7 +257,7 @@ export class SimNode {
   }
 
   #endCalls(error: Error): void {
-    for (const reject of [...this.#calls]) reject(error);
+    for (const reject of Array.from(this.#calls)) reject(error);
     this.#calls.clear();
   }
 

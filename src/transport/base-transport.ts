@@ -223,11 +223,11 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
   }
 
   hangUp(id: NodeId): void {
-    for (const link of [...(this.#peers.get(id)?.links ?? [])]) link.close();
+    for (const link of Array.from(this.#peers.get(id)?.links ?? [])) link.close();
   }
 
   hangUpTokenLinks(id: NodeId): void {
-    for (const link of [...(this.#peers.get(id)?.links ?? [])]) if (isByToken(link)) link.close();
+    for (const link of Array.from(this.#peers.get(id)?.links ?? [])) if (isByToken(link)) link.close();
   }
 
   hangUpFormerSecret(isKept: (id: NodeId) => boolean, limit: number): number {
@@ -245,7 +245,7 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
   drop(id: NodeId, code: string, message: string): void {
     const { links = [], current = null } = this.#peers.get(id) ?? {};
     // Closing the active connection closes the duplicates without a reason, so it comes last.
-    for (const link of [...links]) if (link !== current) link.dismiss(code, message);
+    for (const link of Array.from(links)) if (link !== current) link.dismiss(code, message);
     current?.dismiss(code, message);
   }
 
@@ -384,7 +384,7 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
   }
 
   #closeDuplicates(state: PeerState<L>): void {
-    for (const link of [...state.links]) if (link !== state.current) link.close();
+    for (const link of Array.from(state.links)) if (link !== state.current) link.close();
   }
 
   /**
@@ -430,7 +430,7 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
     state.framesDropped += link.queuedFrames();
     if (state.current !== link) return;
     state.current = null;
-    for (const duplicate of [...state.links]) duplicate.close();
+    for (const duplicate of Array.from(state.links)) duplicate.close();
     if (state.transient) this.#peers.delete(state.id);
     this.#emit({ type: 'down', peer: state.peer });
     this.reconnector.down(state.id, link.wanted);

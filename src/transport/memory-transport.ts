@@ -126,7 +126,7 @@ export class MemoryNetwork {
     // The side that receives nothing closes its end when the keep-alive timeout has passed.
     this.options.schedule(LINK_TIMEOUT_MS, () => {
       if (this.#cuts.get(key) !== token) return;
-      for (const connection of [...this.#connections]) connection.silent(from, to);
+      for (const connection of Array.from(this.#connections)) connection.silent(from, to);
     });
   }
 
@@ -134,17 +134,17 @@ export class MemoryNetwork {
   heal(a: string, b: string): void {
     this.#cuts.delete(`${a} ${b}`);
     this.#cuts.delete(`${b} ${a}`);
-    for (const connection of [...this.#connections]) connection.healed();
+    for (const connection of Array.from(this.#connections)) connection.healed();
   }
 
   healOneWay(from: string, to: string): void {
     if (!this.#cuts.delete(`${from} ${to}`)) return;
-    for (const connection of [...this.#connections]) connection.healed();
+    for (const connection of Array.from(this.#connections)) connection.healed();
   }
 
   healAll(): void {
     this.#cuts.clear();
-    for (const connection of [...this.#connections]) connection.healed();
+    for (const connection of Array.from(this.#connections)) connection.healed();
   }
 
   /**
@@ -152,7 +152,7 @@ export class MemoryNetwork {
    * flight is lost.
    */
   reset(a: string, b: string): void {
-    for (const connection of [...this.#connections]) connection.reset(a, b);
+    for (const connection of Array.from(this.#connections)) connection.reset(a, b);
   }
 
   isCut(from: string, to: string): boolean {
@@ -527,7 +527,7 @@ class MemoryTransport extends BaseTransport<MemoryLink> {
     if (!this.closing) {
       this.stop();
       this.#network.remove(this.address);
-      for (const link of [...this.#links]) link.close();
+      for (const link of Array.from(this.#links)) link.close();
     }
     return Promise.resolve();
   }
@@ -535,7 +535,7 @@ class MemoryTransport extends BaseTransport<MemoryLink> {
   halt(): void {
     this.stop();
     this.#network.remove(this.address);
-    for (const link of [...this.#links]) link.halt();
+    for (const link of Array.from(this.#links)) link.halt();
     this.#links.clear();
   }
 

@@ -74,6 +74,6 @@ test('arguments that mean nothing are accepted', async () => {
   await client.list({ prefix: '', start: 'a', end: 'b' });
   expect(node.of('list').map(({ request }) => request)).toMatchObject([{ prefix: 'a' }, { start: 'a', end: 'b' }]);
   node.always('txn', gives({ succeeded: true, revision: 1, responses: [] }));
-  await client.txn({ then: [], else: any(null), note: undefined });
+  await client.txn(any({ then: [], else: null, note: undefined }));
   expect(node.of('txn')).toHaveLength(1);
 });

@@ -49,7 +49,8 @@ test('a service closes all the same, and reports unknown options', async () => {
 });
 
 test('a call refuses unknown options', async () => {
-  const bank = orders.httpClient('bank', { url: 'http://bank.example', headers: undefined, other: undefined });
+  const unset = { url: 'http://bank.example', headers: undefined, other: undefined };
+  const bank = orders.httpClient('bank', unset);
   const call = bank.post('/charges', {}, untyped({ idempotencykey: 'a' }));
   await expect(call).rejects.toThrow('post has no option idempotencykey: use idempotencyKey');
   const limit = orders.rateLimit('mails', { limit: 1, interval: '1s' });

@@ -90,7 +90,7 @@ class LoadGenerator {
       const waiting = this.#shuffled(kinds);
       while (waiting.length > 0) {
         const chosen: Kind[] = [];
-        for (const kind of [...waiting]) {
+        for (const kind of Array.from(waiting)) {
           if (chosen.length === STEPS_OF_ROUND) break;
           if (chosen.some((other) => excludes(kind, other) || excludes(other, kind))) continue;
           chosen.push(...waiting.splice(waiting.indexOf(kind), 1));

@@ -20,7 +20,7 @@ function turns(): { readonly env: Environment; end(): void; pass(ms: number): vo
     env,
     pass: (ms) => {
       now += ms;
-      for (const timer of [...timers]) if (timer.at <= now && timers.delete(timer)) timer.task();
+      for (const timer of Array.from(timers)) if (timer.at <= now && timers.delete(timer)) timer.task();
     },
     end: () => {
       const ended = tasks;

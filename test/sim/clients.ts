@@ -200,7 +200,7 @@ export class Clients {
     // A membership change requested in the fault phase may still remove a member. That node stops
     // and no longer belongs to the cluster.
     const gone = (node: SimNode): boolean => !this.#cluster.nodes.includes(node);
-    for (const node of [...this.#cluster.nodes]) {
+    for (const node of Array.from(this.#cluster.nodes)) {
       if (node.state !== 'running') continue;
       for (let k = 1; k <= this.#plan.keys; k++) {
         const key = `k${k}`;

@@ -127,7 +127,7 @@ export class Faults {
     this.#isEnded = true;
     this.#members.endAll();
     this.#full.clear();
-    for (const heal of [...this.#healing]) heal();
+    for (const heal of Array.from(this.#healing)) heal();
     this.#healing.clear();
     this.conditions.loss = 0;
     this.conditions.extraDelayMs = 0;

@@ -2,7 +2,7 @@
  * Runs the calls of a client: chooses the endpoint, numbers writes, retries, and stops at the
  * deadline.
  */
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import type { Outcome } from '../../errors.ts';
 import type { Attempt, ClientTransport, ClusterInfo, Once } from '../transport/api.ts';
 import { Backoff } from './backoff.ts';
@@ -531,6 +531,6 @@ function overloaded({ transport }: Endpoint): KvorumError {
 /** Any other error is a bug of a transport. A write that meets it may have been applied. */
 function asKvorumError(error: unknown): KvorumError {
   if (KvorumError.is(error)) return error;
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   return new KvorumError('ERR_INTERNAL', message, { outcome: 'unknown', cause: error });
 }

@@ -3,14 +3,13 @@
  * the grant by a lease. Each grant has a fencing token.
  */
 import { DEFAULT_TTL_MS, MAX_WAIT_MS } from '../../api/call-table/client-limits.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import type { Attempt, ClientTransport, Grant, GrantRequest } from '../transport/api.ts';
 import { Backoff } from '../calls/backoff.ts';
 import type { RunOptions } from '../calls/caller.ts';
 import type { ClientContext, AddCleanup } from '../client-context.ts';
 import { durationMs } from '../duration.ts';
 import type { Duration } from '../duration.ts';
-import { invalidOption } from '../invalid-option.ts';
 import { KeepAlive } from './keep-alive.ts';
 import type { Renewal } from './keep-alive.ts';
 import { releaseOrExpire, LeaseHandle, openLease, undoUnanswered } from './lease.ts';

@@ -1,5 +1,5 @@
 /** Barriers. */
-import { invalidOption } from '../invalid-option.ts';
+import { invalidOption } from '../../errors.ts';
 import type { BarrierInfo } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';

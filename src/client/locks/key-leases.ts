@@ -3,9 +3,9 @@
  * and they outlive it.
  */
 import { MAX_TTL_MS, MIN_TTL_MS } from '../../api/call-table/client-limits.ts';
+import { invalidOption } from '../../errors.ts';
 import type { Calls, RunOptions } from '../calls/caller.ts';
 import { leaseNow } from '../environment.ts';
-import { invalidOption } from '../invalid-option.ts';
 import { withErrorOutcome } from '../calls/retry.ts';
 import { SharedLeases } from './shared-leases.ts';
 

@@ -2,10 +2,10 @@
  * Health checks, run by the process that registered the instance. So no other process has to reach
  * the instance, and the cluster stores only changes of its status.
  */
+import { invalidOption } from '../../errors.ts';
 import { durationMs } from '../duration.ts';
 import type { Duration } from '../duration.ts';
 import type { ClientEnvironment } from '../environment.ts';
-import { invalidOption } from '../invalid-option.ts';
 import type { InstanceStatus } from './instance.ts';
 
 /**
@@ -189,7 +189,7 @@ class ProbeCheck implements RunningCheck {
       .then(() => this.#probe(controller.signal))
       .then(
         () => done(null),
-        (error: unknown) => done(error instanceof Error ? messageOf(error) : String(error)),
+        (error: unknown) => done(error instanceof Error ? messageWithCause(error) : String(error)),
       );
   }
 
@@ -239,6 +239,6 @@ class ReportCheck implements RunningCheck {
 }
 
 /** Adds the cause to a message, since `fetch failed` alone says little. */
-function messageOf({ message, cause }: Error): string {
+function messageWithCause({ message, cause }: Error): string {
   return cause instanceof Error && cause.message !== '' ? `${message}: ${cause.message}` : message;
 }

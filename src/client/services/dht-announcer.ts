@@ -155,8 +155,8 @@ export class DhtAnnouncer {
   }
 
   #keepOnly(keys: ReadonlySet<string>): void {
-    for (const published of [...this.#published.values()]) {
-      for (const key of [...published]) if (!keys.has(key)) this.#publish(key, null);
+    for (const published of Array.from(this.#published.values())) {
+      for (const key of Array.from(published)) if (!keys.has(key)) this.#publish(key, null);
     }
   }
 

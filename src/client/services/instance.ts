@@ -4,7 +4,7 @@
  * once, and disappear with their lease.
  */
 import { MAX_NAME_BYTES, MAX_WEIGHT } from '../../api/call-table/client-limits.ts';
-import { invalidOption } from '../invalid-option.ts';
+import { invalidOption } from '../../errors.ts';
 import { textOf, utf8 } from '../bytes.ts';
 
 /**

@@ -203,13 +203,13 @@ export class MapFeed implements Closable {
   #failed(thrown: unknown): void {
     const error = asKvorumError(thrown);
     this.#error = error;
-    if (!isTransient(error)) for (const waiter of [...this.#waiters]) waiter.fail(error);
+    if (!isTransient(error)) for (const waiter of Array.from(this.#waiters)) waiter.fail(error);
   }
 
   #apply(update: ShardUpdate): void {
     if (!this.#copy.apply(update)) return;
-    for (const listener of [...this.#listeners]) listener();
-    for (const waiter of [...this.#waiters]) waiter.look(this.map!);
+    for (const listener of Array.from(this.#listeners)) listener();
+    for (const waiter of Array.from(this.#waiters)) waiter.look(this.map!);
   }
 
   async #read(): Promise<void> {
@@ -241,7 +241,7 @@ export class MapFeed implements Closable {
     this.#cancelCheck?.();
     FEEDS.get(this.#context)?.delete(this.space);
     this.#context.untrack(this);
-    for (const waiter of [...this.#waiters]) waiter.fail(error);
+    for (const waiter of Array.from(this.#waiters)) waiter.fail(error);
   }
 }
 

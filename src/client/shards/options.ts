@@ -1,6 +1,6 @@
 /** Options of shard spaces, and their validation. */
 import type { KvorumError } from '../../errors.ts';
-import { invalidOption } from '../invalid-option.ts';
+import { invalidOption } from '../../errors.ts';
 import type { Duration } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClockReading } from './messages.ts';

@@ -2,7 +2,7 @@
  * Endpoints `kvorum://HOST:PEERPORT`. Their code needs parts of Node.js, so the first call loads
  * it.
  */
-import { KvorumError } from '../../errors.ts';
+import { invalid } from '../../errors.ts';
 import type { ClientTransport } from './api.ts';
 import { forwardingTransport } from './forwarding-transport.ts';
 import type { StreamOptions, Streams } from '../stream/open.ts';
@@ -75,8 +75,4 @@ export function peerAddressOf(endpoint: string): string {
   const match = /^(?:\[[0-9a-f:.]+\]|[^\s:/?#@[\]]+):(\d{1,5})$/iu.exec(address);
   if (match !== null && Number(match[1]) > 0 && Number(match[1]) < 65_536) return address;
   throw invalid(`an endpoint such as kvorum://127.0.0.1:7201 names a peer port; ${JSON.stringify(endpoint)} does not`);
-}
-
-function invalid(message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message);
 }

@@ -5,7 +5,7 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 
-import { KvorumError } from '../../errors.ts';
+import { invalid } from '../../errors.ts';
 import type { Condition } from '../../kv/types.ts';
 
 const ETAG = /^"(0|[1-9]\d{0,15})(?:-entry)?"$/u;
@@ -59,8 +59,4 @@ function revisionOfTag(header: string): number {
     throw invalid('If-Match must be * or a single strong ETag of a GET or PUT, such as "7" with its quotes');
   }
   return revision;
-}
-
-function invalid(message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message);
 }

@@ -97,7 +97,7 @@ export class EventStreams {
 
   /** Ends all streams with an error event. */
   close(error: KvorumError): void {
-    for (const slot of this.#slots) for (const stream of [...slot]) stream.fail(error);
+    for (const slot of this.#slots) for (const stream of Array.from(slot)) stream.fail(error);
   }
 
   #pump(): void {
@@ -118,7 +118,7 @@ export class EventStreams {
 
   #beat(): void {
     this.#turn = (this.#turn + 1) % SLOTS;
-    for (const stream of [...this.#slots[this.#turn]!]) stream.sendHeartbeat();
+    for (const stream of Array.from(this.#slots[this.#turn]!)) stream.sendHeartbeat();
   }
 }
 

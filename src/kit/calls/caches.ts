@@ -5,7 +5,7 @@
 import { put } from '../../client/index.ts';
 import type { PutOperation } from '../../client/index.ts';
 import { textOf } from '../../client/bytes.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import type { ServiceKeys } from '../keys.ts';
 import { KeyWatch } from '../key-watch.ts';
@@ -62,8 +62,8 @@ export class Caches implements ServicePart {
 
   create<Value>(name: string, load: (key: string) => Value | Promise<Value>, options: CacheOptions): Cache<Value> {
     checkPart('name', name);
-    if (typeof load !== 'function') throw invalid('load', 'must be a function');
-    if (this.#caches.has(name)) throw invalid('name', `belongs to another cache: ${JSON.stringify(name)}`);
+    if (typeof load !== 'function') throw invalidOption('load', 'must be a function');
+    if (this.#caches.has(name)) throw invalidOption('name', `belongs to another cache: ${JSON.stringify(name)}`);
     const cache = new Cache<Value>(this.#context, name, load, options, {
       isCurrent: () => this.#context.environment.now() - this.#confirmedAt < VALID_MS,
       send: async (key) => {
@@ -149,8 +149,4 @@ function invalidatedBy(value: Uint8Array): readonly string[] | null {
   } catch {
     return null;
   }
-}
-
-function invalid(option: string, problem: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', `${option} ${problem}`, { details: { option } });
 }

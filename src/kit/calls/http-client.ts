@@ -4,7 +4,7 @@ import { reasonOf, sleep } from '../../client/environment.ts';
 import { Backoff } from '../../client/calls/backoff.ts';
 import { withOutcome } from '../../client/calls/retry.ts';
 import type { Duration, Picker } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError, messageOf } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';
 import { NonRetryableError } from '../flow/non-retryable-error.ts';
 import { checkOptions } from '../options.ts';
@@ -130,7 +130,8 @@ export class HttpClient {
     this.#maxResponseBytes = positive('maxResponseBytes', options.maxResponseBytes ?? DEFAULT_RESPONSE_BYTES);
     this.#bulkhead = new Bulkhead(name, positive('concurrency', options.concurrency ?? DEFAULT_CONCURRENCY));
     this.#instanceWait = new InstanceWait(context.environment, Math.min(this.#timeoutMs, this.#attemptMs));
-    if (url !== undefined && !/^https?:\/\/[^?#]+$/iu.test(url)) throw invalid('url', 'must begin with http(s)://');
+    if (url !== undefined && !/^https?:\/\/[^?#]+$/iu.test(url))
+      throw invalidOption('url', 'must begin with http(s)://');
   }
 
   get<Body = unknown>(path: string, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
@@ -350,11 +351,12 @@ function headersOf(
   try {
     headers = new Headers(given);
   } catch (error) {
-    throw invalid('headers', error instanceof Error ? error.message : String(error));
+    throw invalidOption('headers', messageOf(error));
   }
   if (trace !== undefined && !headers.has('traceparent')) headers.set('traceparent', trace);
   if (key === undefined) return headers;
-  if (!/^[\x21-\x7E]{1,4096}$/u.test(key)) throw invalid('idempotencyKey', 'must be printable ASCII without spaces');
+  if (!/^[\x21-\x7E]{1,4096}$/u.test(key))
+    throw invalidOption('idempotencyKey', 'must be printable ASCII without spaces');
   headers.set('idempotency-key', key);
   return headers;
 }
@@ -367,18 +369,14 @@ function encodedBody(body: unknown, headers: Headers): HttpRequest['body'] {
   try {
     json = JSON.stringify(body);
   } catch (error) {
-    throw invalid('body', `cannot be written as JSON: ${error instanceof Error ? error.message : String(error)}`);
+    throw invalidOption('body', `cannot be written as JSON: ${messageOf(error)}`);
   }
-  if (json === undefined) throw invalid('body', 'cannot be written as JSON');
+  if (json === undefined) throw invalidOption('body', 'cannot be written as JSON');
   if (!headers.has('content-type')) headers.set('content-type', 'application/json');
   return json;
 }
 
 function positive(option: string, value: number): number {
   if (Number.isSafeInteger(value) && value >= 1) return value;
-  throw invalid(option, 'must be an integer of at least 1');
-}
-
-function invalid(option: string, problem: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', `${option} ${problem}`, { details: { option } });
+  throw invalidOption(option, 'must be an integer of at least 1');
 }

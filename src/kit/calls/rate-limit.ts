@@ -3,7 +3,7 @@ import { get, missing, modRevision, put } from '../../client/index.ts';
 import type { Duration } from '../../client/index.ts';
 import { Backoff } from '../../client/calls/backoff.ts';
 import { durationMs } from '../../client/duration.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
 import type { KitContext } from '../types.ts';
 import { currentStep } from './open-requests.ts';
@@ -79,8 +79,8 @@ export class RateLimit {
     checkOptions('rateLimit', options, { limit: true, interval: true });
     const { limit, interval } = options;
     const intervalMs = durationMs('interval', interval);
-    if (!Number.isSafeInteger(limit) || limit < 1) throw invalid('limit', 'must be an integer of at least 1');
-    if (intervalMs < 100) throw invalid('interval', 'must be at least 100 ms');
+    if (!Number.isSafeInteger(limit) || limit < 1) throw invalidOption('limit', 'must be an integer of at least 1');
+    if (intervalMs < 100) throw invalidOption('interval', 'must be at least 100 ms');
     this.#limit = limit;
     this.#intervalMs = intervalMs;
   }
@@ -330,8 +330,4 @@ function parsed(text: string): StoredWindow | null {
   const { window, taken, age } = read ?? {};
   const isValid = [window, taken, age].every((value) => Number.isSafeInteger(value) && value! >= 0);
   return isValid ? { window: window!, taken: taken!, age: age! } : null;
-}
-
-function invalid(option: string, problem: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', `${option} ${problem}`, { details: { option } });
 }

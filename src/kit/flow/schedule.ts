@@ -1,7 +1,7 @@
 /** Times of a scheduled flow, from a cron expression. */
 import { Cron } from 'croner';
 
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 
 export interface Schedule {
   /** Returns the first time after `time`, in milliseconds since 1970; null if there is none. */
@@ -26,7 +26,7 @@ export function parseSchedule(cron: string, timeZone = 'UTC'): Schedule {
     times = new Cron(cron.trim(), { timezone: timeZone, paused: true, fixedTimeRule: 'no-wildcard' });
     times.nextRun(new Date(0));
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     throw new KvorumError('ERR_INVALID_ARGUMENT', `cron ${JSON.stringify(cron)} in ${timeZone}: ${reason}`, {
       cause: error,
       details: { option: 'cron' },

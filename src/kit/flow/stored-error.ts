@@ -2,7 +2,7 @@
  * Errors as JSON. A flow gets the stored error, also if it has not crashed: otherwise a replay
  * could take another path.
  */
-import { ERRORS, KvorumError } from '../../errors.ts';
+import { ERRORS, KvorumError, messageOf } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';
 import { ownCopy } from '../own-copy.ts';
 import { NonRetryableError } from './non-retryable-error.ts';
@@ -38,7 +38,7 @@ export function storedError(error: unknown): StoredError {
     return stored(error, MAX_FIELDS, MAX_CAUSES);
   } catch {
     // A field cannot be read.
-    return { name: 'Error', message: messageOf(error) };
+    return { name: 'Error', message: storedMessage(error) };
   }
 }
 
@@ -49,7 +49,7 @@ export function withUnknownOutcome(error: StoredError): StoredError {
 
 /** `room`: longest JSON text of the fields and causes. */
 function stored(error: unknown, room: number, causes: number): StoredError {
-  const message = messageOf(error);
+  const message = storedMessage(error);
   if (!(error instanceof Error)) return { name: 'Error', message };
   const type = NonRetryableError.is(error) ? 'nonRetryable' : KvorumError.is(error) ? 'kvorum' : undefined;
   const { name, message: _message, stack: _stack, cause: _cause, ...own } = error as Error & object;
@@ -66,18 +66,13 @@ function stored(error: unknown, room: number, causes: number): StoredError {
 
 function storedCause({ cause }: Error, room: number, causes: number): StoredError | null {
   if (causes === 0 || !(cause instanceof Error)) return null;
-  const message = messageOf(cause).slice(0, Math.max(room, MAX_KEPT));
+  const message = storedMessage(cause).slice(0, Math.max(room, MAX_KEPT));
   return { ...stored(cause, room - message.length, causes - 1), message };
 }
 
-/** Returns the message of anything that was thrown. Never throws. */
-export function messageOf(error: unknown): string {
-  try {
-    return String(error instanceof Error ? error.message : error).slice(0, MAX_MESSAGE);
-  } catch {
-    // For example an object without a prototype.
-    return 'a value that has no text was thrown';
-  }
+/** Returns the message of anything that was thrown, cut to the length that is stored. */
+export function storedMessage(error: unknown): string {
+  return messageOf(error).slice(0, MAX_MESSAGE);
 }
 
 /**

@@ -5,7 +5,7 @@ import { isIP, isIPv6 } from 'node:net';
 import type { AddressInfo, Server as Listener } from 'node:net';
 import type { Registry } from 'prom-client';
 
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import { isLoopbackHost, isWildcardHost } from '../../hosts.ts';
 import { addressesOf, closeServer, listenFurther } from '../../http/further-addresses.ts';
 import type { Readiness } from './readiness.ts';
@@ -108,7 +108,7 @@ export class HealthServer {
       return { status: 200, type: registry.contentType, body: await registry.metrics() };
     } catch (error) {
       // A metric of the user failed to read its value.
-      return text(500, error instanceof Error ? error.message : String(error));
+      return text(500, messageOf(error));
     }
   }
 }

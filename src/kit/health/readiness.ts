@@ -2,6 +2,7 @@
 import { Gauge } from 'prom-client';
 
 import { within } from '../../client/environment.ts';
+import { messageOf } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
 
 /** Longest time that the database may take to answer. */
@@ -105,7 +106,7 @@ export class Readiness {
       .query('select 1')
       .then(
         () => null,
-        (error: unknown) => `the database does not answer: ${error instanceof Error ? error.message : String(error)}`,
+        (error: unknown) => `the database does not answer: ${messageOf(error)}`,
       )
       .finally(() => {
         this.#asking = null;

@@ -4,7 +4,7 @@ import { textOf, utf8 } from '../../client/bytes.ts';
 import { Backoff } from '../../client/calls/backoff.ts';
 import { isTransient } from '../../client/calls/retry.ts';
 import { pause } from '../../client/environment.ts';
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import { ownCopy } from '../own-copy.ts';
 import type { KitContext } from '../types.ts';
 import type { LiveSetting } from './declarations.ts';
@@ -111,7 +111,7 @@ export class Setting<Value, Input = Value> {
       this.#parse(text);
       return null;
     } catch (error) {
-      return messageOf(error);
+      return problemOf(error);
     }
   }
 
@@ -139,7 +139,7 @@ export class Setting<Value, Input = Value> {
     } catch (error) {
       this.#report(error);
       this.#invalidValue = stored;
-      this.#problem = messageOf(error);
+      this.#problem = problemOf(error);
       this.#onState();
       // During the start, `Settings` waits for the replacement.
       if (this.#store.hasStarted) void this.#searchValid();
@@ -220,8 +220,8 @@ export class Setting<Value, Input = Value> {
   }
 }
 
-function messageOf(error: unknown): string {
-  return (error instanceof Error ? error.message : String(error)).slice(0, MAX_PROBLEM_LENGTH);
+function problemOf(error: unknown): string {
+  return messageOf(error).slice(0, MAX_PROBLEM_LENGTH);
 }
 
 function jsonOf(name: string, value: unknown): string {

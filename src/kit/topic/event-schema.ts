@@ -2,7 +2,7 @@
 import { Compile } from 'typebox/schema';
 
 import type { SchemaInput, SchemaIssue, SchemaOutput, SchemaResult, StandardSchema } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid } from '../../errors.ts';
 import { mistakesOf } from './schema/schema-mistakes.ts';
 import type { JsonSchema } from './schema/schema-tree.ts';
 
@@ -113,8 +113,4 @@ export function approved(what: string, result: SchemaResult<unknown> | Promise<S
 
 function textOfPath(path: NonNullable<SchemaIssue['path']>): string {
   return path.map((piece) => String(typeof piece === 'object' ? piece.key : piece)).join('.');
-}
-
-function invalid(message: string, options: ConstructorParameters<typeof KvorumError>[2] = {}): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message, options);
 }

@@ -1,7 +1,7 @@
 /** Subscriptions of a service: its handlers, and their work on the shards of this instance. */
 import type { Shard } from '../../client/index.ts';
 import { pause } from '../../client/environment.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid } from '../../errors.ts';
 import type { Database } from '../database/types.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
@@ -278,8 +278,4 @@ export class Subscriptions implements ServicePart {
       this.#isChecking = false;
     }
   }
-}
-
-function invalid(message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message);
 }

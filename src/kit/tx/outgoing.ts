@@ -1,5 +1,5 @@
 /** OutgoingTransaction collects what a transaction publishes, starts, sends and invalidates. */
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import { Cache } from '../calls/cache.ts';
 import { currentContext } from '../calls/call-context.ts';
 import { cellOfShard, nameInCell } from '../cells/cell-place.ts';
@@ -78,7 +78,7 @@ export class OutgoingTransaction implements Transaction {
 
   get db(): unknown {
     if (this.#db !== undefined) return this.#db;
-    throw invalid('tx.db', 'needs an ORM: give the service postgres(sharedPool(pool), { orm })');
+    throw invalidOption('tx.db', 'needs an ORM: give the service postgres(sharedPool(pool), { orm })');
   }
 
   query<Row = Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<QueryResult<Row>> {
@@ -108,9 +108,12 @@ export class OutgoingTransaction implements Transaction {
   invalidate(cache: Cache<unknown>, key?: string): void {
     const { service } = this.#envelope;
     if (!(cache instanceof Cache) || cache.service !== service) {
-      throw invalid('cache', `must be a cache of the service ${JSON.stringify(service)}: service.cache returns it`);
+      throw invalidOption(
+        'cache',
+        `must be a cache of the service ${JSON.stringify(service)}: service.cache returns it`,
+      );
     }
-    if (key !== undefined && typeof key !== 'string') throw invalid('key', `must be a string, not ${typeof key}`);
+    if (key !== undefined && typeof key !== 'string') throw invalidOption('key', `must be a string, not ${typeof key}`);
     if (this.#isWritten) throw hasEnded();
     const keys = this.#invalidated.get(cache);
     if (key === undefined) this.#invalidated.set(cache, null);
@@ -197,8 +200,4 @@ function invalidationRow([{ name: cache }, keys]: readonly [Cache<unknown>, Read
   const body = JSON.stringify(item);
   const isTooLong = Buffer.byteLength(body) > MAX_FLOW_ITEM_BYTES;
   return [null, shardOf(cache), isTooLong ? JSON.stringify({ ...item, keys: null }) : body];
-}
-
-function invalid(option: string, problem: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', `${option} ${problem}`, { details: { option } });
 }

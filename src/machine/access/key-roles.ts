@@ -6,9 +6,10 @@
  * "keyRoles": { "shop": [{ "access": "readwrite", "key": "shop/", "end": "shop0" }] }
  * ```
  */
+import { invalid } from '../../errors.ts';
 import { keyToBytes, textToKey } from '../../kv/keys.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
-import { checkNoOthers, invalid, isObject, objectOf } from './policy-fields.ts';
+import { checkNoOthers, isObject, objectOf } from './policy-fields.ts';
 
 /** Unlike `write` of a principal, `write` does not include `read`. */
 export const KEY_ACCESS = ['read', 'write', 'readwrite'] as const;

@@ -1,5 +1,5 @@
 /** Checks of the JSON values in an access policy. */
-import { KvorumError } from '../../errors.ts';
+import { invalid } from '../../errors.ts';
 
 /** Whether the value is a list of texts that have a UTF-8 form. */
 export function isTexts(value: unknown): value is readonly string[] {
@@ -18,8 +18,4 @@ export function objectOf(value: unknown, what: string): Record<string, unknown> 
 export function checkNoOthers(others: object, what: string): void {
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) throw invalid(`${what} has the unknown field ${JSON.stringify(unknown)}`);
-}
-
-export function invalid(message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message);
 }

@@ -7,11 +7,12 @@
  *   "principals": { "orders": { "write": ["orders/"] }, "root": { "roles": ["admin"] } } }
  * ```
  */
+import { invalid } from '../../errors.ts';
 import { prefixEnd, REGISTRY_PREFIX, textToKey } from '../../kv/keys.ts';
 import type { ByteKey } from '../../kv/types.ts';
 import { isKeyRoles, parseKeyRoles, permissionsOf, rangeOf, type KeyPermission, type KeyRoles } from './key-roles.ts';
 import { passwordIdOf, type StoredPassword } from './password-tokens.ts';
-import { checkNoOthers, invalid, isObject, isTexts, objectOf } from './policy-fields.ts';
+import { checkNoOthers, isObject, isTexts, objectOf } from './policy-fields.ts';
 import { PrefixSet } from './prefix-set.ts';
 import { RangeSet } from './range-set.ts';
 

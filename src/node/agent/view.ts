@@ -118,7 +118,7 @@ export class AgentView {
   }
 
   #changed(): void {
-    for (const listener of [...this.#listeners]) listener();
+    for (const listener of Array.from(this.#listeners)) listener();
   }
 
   /** Keeps links to some healthy members, and to those of earlier runs while none is known. */

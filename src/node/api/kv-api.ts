@@ -3,11 +3,11 @@
  * or confirms a read, and maps the result to an answer or a KvorumError.
  */
 import { DEFAULT_PAGE, MAX_PAGE } from '../../api/limits.ts';
+import { invalid } from '../../errors.ts';
 import { atOnce } from '../../kv/slices.ts';
 import type { KeyRange } from '../../kv/types.ts';
 import {
   checkLeaseId,
-  invalid,
   prefixBounds,
   typed,
   unexpected,

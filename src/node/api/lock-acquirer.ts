@@ -6,7 +6,7 @@
  * whatever happens to this node.
  */
 import { MAX_WAIT_MS } from '../../api/limits.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid, KvorumError } from '../../errors.ts';
 import type { LockKind, LockMode } from '../../lock/types.ts';
 import type { Operation } from '../../machine/types.ts';
 import { runAs } from '../platform/caller.ts';
@@ -18,7 +18,6 @@ import {
   checkTtl,
   decodeOwner,
   encodeOwner,
-  invalid,
   typed,
   type RequestHandler,
   type Done,

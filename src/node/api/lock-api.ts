@@ -1,6 +1,6 @@
 /** Calls for locks, read/write locks and semaphores. */
 import { MAX_LOCK_DELAY_MS, MAX_PAGE, MAX_PERMITS } from '../../api/limits.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid, KvorumError } from '../../errors.ts';
 import type { Holder, HolderRef } from '../../lock/types.ts';
 import { runAs } from '../platform/caller.ts';
 import { VisibleDetails } from './access/visible-details.ts';
@@ -12,7 +12,6 @@ import {
   checkName,
   checkTimeout,
   decodeOwner,
-  invalid,
   typed,
   written,
   type RequestHandler,

@@ -12,7 +12,7 @@ import {
   MIN_TTL_MS,
 } from '../../api/limits.ts';
 import type { Budget } from '../../budget.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid, KvorumError } from '../../errors.ts';
 import type { Cost } from '../../kv/cost.ts';
 import { bytesToKey, prefixEnd, textToKey } from '../../kv/keys.ts';
 import { finish, type Sliced } from '../../kv/slices.ts';
@@ -45,10 +45,6 @@ export type ProposeOptions = CallOptions & {
   readonly once?: Once | undefined;
   readonly [IS_ABANDONED]?: () => boolean;
 };
-
-export function invalid(message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message);
-}
 
 export function unexpected(): KvorumError {
   return new KvorumError('ERR_INTERNAL', 'unexpected result type from the state machine', { outcome: 'unknown' });

@@ -14,13 +14,13 @@
  * revision is matched and read in steps, and further watches are woken in steps.
  */
 import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid, KvorumError } from '../../errors.ts';
 import { prefixEnd } from '../../kv/keys.ts';
 import { RangeIndex } from '../../kv/range-index.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import type { Machine } from '../../machine/machine.ts';
 import { STEP_WEIGHT } from '../../outflow.ts';
-import { checkCount, invalid, type RequestHandler } from './request-handler.ts';
+import { checkCount, type RequestHandler } from './request-handler.ts';
 import { BatchReader, KEY_WEIGHT } from './watch/batch-reader.ts';
 import { isLong, WHOLE_BATCH_WEIGHT, type BatchPart, type LazyWatch, type LongBatch } from './watch/long-batch.ts';
 import { WatchGroup, wholeSpan, type ChangeSpan } from './watch/watch-group.ts';

@@ -2,8 +2,8 @@
 import { Buffer } from 'node:buffer';
 import { MAX_PATHS, MAX_RECORD_TTL_MS, MIN_TTL_MS } from '../../api/limits.ts';
 import type { Contact, QueryStep, SignedRecord } from '../../dht/index.ts';
-import { KvorumError } from '../../errors.ts';
-import { checkCount, checkMs, checkName, checkTimeout, invalid } from '../api/request-handler.ts';
+import { invalid, KvorumError } from '../../errors.ts';
+import { checkCount, checkMs, checkName, checkTimeout } from '../api/request-handler.ts';
 import type {
   DhtGetAnswer,
   DhtLookupAnswer,

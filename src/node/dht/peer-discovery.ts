@@ -72,7 +72,7 @@ export class PeerDiscovery {
   changed(): void {
     this.gossip.refresh();
     this.dht.changed();
-    for (const listener of [...this.#listeners]) listener();
+    for (const listener of Array.from(this.#listeners)) listener();
   }
 
   /** Tells the other members that this node leaves. As `GossipDriver.leave`. */

@@ -262,7 +262,7 @@ export class GossipDriver {
     this.#timer.arm();
     if (!changed) return;
     this.#rememberLater();
-    for (const listener of [...this.#listeners]) listener();
+    for (const listener of Array.from(this.#listeners)) listener();
   }
 
   #send({ to, channel, message }: SendEffect): void {

@@ -168,6 +168,9 @@ export class EventRecorder {
   }
 }
 
-function grantOf({ lease, owner, token }: Holder, type: string): { readonly change: string } {
+function grantOf(
+  { lease, owner, token }: Holder,
+  type: string,
+): Readonly<Record<string, unknown>> & { readonly change: string } {
   return { change: 'granted', type, lease, owner: decodeOwner(owner), token };
 }

@@ -1,5 +1,6 @@
 /** `node.inspect`: read-only calls for dashboards. */
 import { DEFAULT_PAGE, MAX_PAGE } from '../../api/limits.ts';
+import { invalid } from '../../errors.ts';
 import type { Space } from '../../shard/space.ts';
 import type { MemberRecord } from '../../machine/types.ts';
 import type { Environment } from '../platform/env.ts';
@@ -7,7 +8,7 @@ import type { Replica } from '../replica/replica.ts';
 import { VisibleDetails } from '../api/access/visible-details.ts';
 import type { Lessor } from '../api/lessor.ts';
 import { ownerOfLease } from '../api/lease-api.ts';
-import { checkCount, checkLeaseId, invalid, type RequestHandler } from '../api/request-handler.ts';
+import { checkCount, checkLeaseId, type RequestHandler } from '../api/request-handler.ts';
 import { checkSpace, noSpace } from '../api/shards/shard-api.ts';
 import type { CallOptions, Key } from '../../api/calls.ts';
 import type {

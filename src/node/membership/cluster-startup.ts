@@ -112,7 +112,8 @@ export class ClusterStartup {
       // Dials at once, and says that it wants to join. Connected first members are dialled again,
       // too: they must not count on this node any more, and may have joined meanwhile.
       for (const address of Object.values(initialCluster)) transport.disconnect(address);
-      for (const { id, name } of [...transport.peers()]) if (Object.hasOwn(initialCluster, name)) transport.hangUp(id);
+      for (const { id, name } of Array.from(transport.peers()))
+        if (Object.hasOwn(initialCluster, name)) transport.hangUp(id);
       try {
         return await this.#join(joining, transport);
       } catch (error) {
@@ -168,7 +169,7 @@ export class ClusterStartup {
  * which the node may have asked too, are dropped.
  */
 export function keepLinksOf(transport: Transport, clusterId: string): void {
-  for (const { id, hello } of [...transport.peers()]) {
+  for (const { id, hello } of Array.from(transport.peers())) {
     if (isOfAnother(hello, clusterId)) dropStranger(transport, id, hello, clusterId);
     else transport.hangUpTokenLinks(id);
   }

@@ -1,10 +1,10 @@
 /** `node.members`: validates arguments and requests membership changes from the leader. */
 import { peerIdFromString } from '@libp2p/peer-id';
 import { DEFAULT_JOIN_TOKEN_MS, MAX_JOIN_TOKEN_MS, MIN_TTL_MS } from '../../api/limits.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid, KvorumError } from '../../errors.ts';
 import { createJoinToken } from '../../transport/handshake/join-token.ts';
 import { memberId } from '../../transport/libp2p/peer-id.ts';
-import { checkTimeout, invalid, unexpected } from '../api/request-handler.ts';
+import { checkTimeout, unexpected } from '../api/request-handler.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import { isJoinRole } from './join-frames.ts';
 import type { Newcomer } from './change-plan.ts';

@@ -5,7 +5,7 @@
  * A call waits for the change in progress, proposes its own, and ends when that is applied. If its
  * time is over before it proposed anything, nothing has changed. Every call can be repeated.
  */
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import { FIRST_FEATURE_LEVEL } from '../../machine/feature-level.ts';
 import { parseMembers } from '../../machine/members.ts';
 import type { ConfigurationChange, ConfigRefusal, NodeId, ProposeConfigResult } from '../../raft/types.ts';
@@ -140,7 +140,7 @@ export class MemberChangeHandler {
 
   /** Ends the calls to a peer whose connection closed: no answer will come. */
   peerDown(peer: NodeId): void {
-    for (const { to, answer } of [...this.#forwarded.values()]) if (to === peer) answer(unanswered(), null);
+    for (const { to, answer } of Array.from(this.#forwarded.values())) if (to === peer) answer(unanswered(), null);
   }
 
   close(error: KvorumError): void {
@@ -150,8 +150,8 @@ export class MemberChangeHandler {
       outcome: 'unknown',
       cause: error,
     });
-    for (const { answer } of [...this.#forwarded.values()]) answer(unknown, null);
-    for (const [reject, stage] of [...this.#waiting]) reject(stage === 'before' ? error : unknown);
+    for (const { answer } of Array.from(this.#forwarded.values())) answer(unknown, null);
+    for (const [reject, stage] of Array.from(this.#waiting)) reject(stage === 'before' ? error : unknown);
   }
 
   // Calls that run on the leader.
@@ -449,7 +449,7 @@ function refused(reason: ConfigRefusal): KvorumError {
 
 function errorOf(error: unknown): KvorumError {
   if (KvorumError.is(error)) return error;
-  return new KvorumError('ERR_INTERNAL', error instanceof Error ? error.message : String(error), {
+  return new KvorumError('ERR_INTERNAL', messageOf(error), {
     outcome: 'unknown',
     cause: error,
   });

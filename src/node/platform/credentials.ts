@@ -2,7 +2,7 @@
  * Credentials of a node or an agent: the cluster secret or the agent key, given at the start or
  * kept since it joined, or else a join token.
  */
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import { cleanText } from '../../outside-text.ts';
 import type { Store } from '../../storage/types.ts';
 import { parseJoinToken } from '../../transport/handshake/join-token.ts';
@@ -133,7 +133,7 @@ export class Credentials {
       this.#log('info', { secrets: this.secrets.length }, 'secret read again');
       this.#notify();
     } catch (error) {
-      const problem = error instanceof Error ? error.message : String(error);
+      const problem = messageOf(error);
       if (problem === this.#problem) return;
       this.#problem = problem;
       this.#log('error', {}, `reading the secret again failed, the former one stays valid: ${problem}`);

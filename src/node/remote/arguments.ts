@@ -5,8 +5,8 @@
  */
 import { ARGUMENT_FIELDS, type Field, type Fields, OPTION_FIELDS } from '../../api/fields.ts';
 import { MAX_CONTENT_TYPE_LENGTH } from '../../api/limits.ts';
+import { invalid } from '../../errors.ts';
 import type { Once } from '../../machine/types.ts';
-import { invalid } from '../api/request-handler.ts';
 import type { HolderOf, KeySpan, TxnCompare, TxnRequest, TxnRequestStep } from '../../api/coordination.ts';
 import type { ArgumentKind, ArgumentTypes, OptionsKind } from '../../api/group-calls.ts';
 import type { ShardOwnership, ShardSyncRequest } from '../../api/shards.ts';

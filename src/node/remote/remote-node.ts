@@ -108,7 +108,8 @@ export class RemoteNode implements CallGroups, EtcdCalls {
       takes.forEach((argument, at) => fields.push(...encodeArgument(argument, args[at])));
       const options = args[takes.length] as (CallOptions & Readonly<Record<string, unknown>>) | undefined;
       if (lifted === undefined) return { fields, options };
-      return { fields: [...fields, options?.[lifted]], options: { ...options, [lifted]: undefined } };
+      const others = { ...options, [lifted]: undefined };
+      return { fields: [...fields, options?.[lifted]], options: others };
     };
     if (kind === 'streams') {
       return (...args) => {

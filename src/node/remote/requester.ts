@@ -2,7 +2,7 @@
  * Caller's end of one connection: numbers calls, sends those of a turn together, and passes the
  * answers on.
  */
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import { pack } from '../../msgpack.ts';
 import { TransientMap } from '../../transient-map.ts';
 import { CallClasses, classOf, type CallClass } from './call-classes.ts';
@@ -309,7 +309,7 @@ function encodeRequest(request: unknown[]): Uint8Array | KvorumError {
     encoded = pack(trimmed(request));
   } catch (cause) {
     // The request holds a value that is no data, such as a cycle.
-    const why = cause instanceof Error ? cause.message : String(cause);
+    const why = messageOf(cause);
     return new KvorumError('ERR_INVALID_ARGUMENT', `this cannot be sent: ${why}`, { cause });
   }
   const length = SINGLE_HEAD_BYTES + encoded.length;

@@ -3,11 +3,11 @@
  * together.
  */
 import { budgetOf, type Budget } from '../../budget.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalid, KvorumError, messageOf } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
 import type { Tracer } from '../../tracing.ts';
 import { TransientMap } from '../../transient-map.ts';
-import { checkCount, invalid } from '../api/request-handler.ts';
+import { checkCount } from '../api/request-handler.ts';
 import { runInSpan } from '../platform/current-span.ts';
 import type { PutOptions, ReadOptions, WriteOptions } from '../../api/kvorum-node.ts';
 import * as args from './arguments.ts';
@@ -386,7 +386,7 @@ export class Session implements Outlet {
   #fail(id: number, thrown: unknown): void {
     const error = KvorumError.is(thrown)
       ? thrown
-      : new KvorumError('ERR_INTERNAL', thrown instanceof Error ? thrown.message : String(thrown), {
+      : new KvorumError('ERR_INTERNAL', messageOf(thrown), {
           outcome: 'unknown',
         });
     this.push(trimmed([id, ANSWER.error, ...encodeError(error)]), ANSWER_BYTES + error.message.length);

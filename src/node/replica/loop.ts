@@ -2,7 +2,7 @@
  * Drives all replicas of a node: one turn in each event-loop iteration, one store batch a turn for
  * all groups, and ticks for time. The simulator runs this loop and the replicas unchanged.
  */
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import type { Store } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
@@ -152,9 +152,7 @@ export class Loop {
    */
   fail(error: unknown): void {
     if (this.#stopped) return;
-    const reason = KvorumError.is(error)
-      ? error
-      : new KvorumError('ERR_INTERNAL', error instanceof Error ? error.message : String(error), { cause: error });
+    const reason = KvorumError.is(error) ? error : new KvorumError('ERR_INTERNAL', messageOf(error), { cause: error });
     this.stop(new KvorumError('ERR_CLOSED', `the node has stopped: ${reason.message}`, { cause: reason }));
     this.#options.failed(reason);
   }

@@ -366,7 +366,7 @@ export class Snapshots {
   /** Called now and then. */
   tick(): void {
     const now = this.#host.now();
-    for (const outgoing of [...this.#outgoing.values()]) {
+    for (const outgoing of Array.from(this.#outgoing.values())) {
       if (!outgoing.reading && now - outgoing.heardAt > this.#times.stalledAfterMs) this.#fail(outgoing);
     }
     for (const [to, kept] of this.#kept) {
@@ -392,7 +392,7 @@ export class Snapshots {
   /** This node no longer leads, so it sends no snapshots. */
   stopSending(): void {
     this.#delivered.clear();
-    for (const outgoing of [...this.#outgoing.values()]) {
+    for (const outgoing of Array.from(this.#outgoing.values())) {
       this.#outgoing.delete(outgoing.to);
       if (!outgoing.reading) this.#keep(outgoing);
     }

@@ -127,7 +127,7 @@ export class Transfer {
 
   /** The link to `peer` closed, so no answer will come. */
   peerDown(peer: NodeId): void {
-    for (const { to, answer } of [...this.#asked.values()]) if (to === peer) answer(timedOut());
+    for (const { to, answer } of Array.from(this.#asked.values())) if (to === peer) answer(timedOut());
   }
 }
 

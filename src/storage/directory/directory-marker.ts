@@ -6,7 +6,7 @@ import { existsSync, fsync } from 'node:fs';
 import { link, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 
 /**
  * Format of a new directory: the kinds of keys and their meaning (keys.ts), and where they are. In
@@ -136,7 +136,7 @@ export async function usable<T>(path: string, task: () => Promise<T>): Promise<T
     return await task();
   } catch (error) {
     if (KvorumError.is(error)) throw error;
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     throw new KvorumError('ERR_CONFIG', `the data directory ${path} cannot be used: ${reason}`, { cause: error });
   }
 }

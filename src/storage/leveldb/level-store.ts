@@ -6,7 +6,7 @@
 import { randomInt } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import { DataDirectory } from '../directory/data-directory.ts';
 import { FIRST_DATA_FORMAT } from '../directory/directory-marker.ts';
 import type { Engine } from '../engine.ts';
@@ -155,7 +155,7 @@ async function explain(error: unknown, directory: DataDirectory): Promise<Kvorum
   const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error;
   const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
   if (code === 'LEVEL_LOCKED') return directory.inUse(await directory.owner());
-  const reason = cause instanceof Error ? cause.message : String(cause);
+  const reason = messageOf(cause);
   if (code === 'LEVEL_IO_ERROR') {
     const message = `the data directory ${directory.path} cannot be used: ${reason}`;
     return new KvorumError('ERR_CONFIG', message, { cause: error });

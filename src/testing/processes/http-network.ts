@@ -2,7 +2,7 @@
  * Simulated HTTP: requests between simulated processes, and to hosts that the test provides. No
  * request leaves the test.
  */
-import { KvorumError } from '../../errors.ts';
+import { invalid, messageOf } from '../../errors.ts';
 import type { Random } from '../random.ts';
 import type { VirtualTime } from '../virtual-time.ts';
 import type { ProcessRuntime } from './process-runtime.ts';
@@ -90,7 +90,7 @@ export class HttpNetwork {
       try {
         response = await handler(request);
       } catch (error) {
-        const text = error instanceof Error ? error.message : String(error);
+        const text = messageOf(error);
         return new Response(text, { status: 500 });
       }
       if (!(response instanceof Response)) throw invalid(`the server of ${request.url} has returned no Response`);
@@ -123,8 +123,4 @@ export class HttpNetwork {
 /** Returns the error of `fetch` for a connection that failed. */
 function broken(code: string, message: string): TypeError {
   return new TypeError('fetch failed', { cause: Object.assign(new Error(message), { code }) });
-}
-
-function invalid(message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message);
 }

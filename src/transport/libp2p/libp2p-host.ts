@@ -9,7 +9,7 @@ import type { ComponentLogger, Libp2p, PrivateKey } from '@libp2p/interface';
 import { tcp } from '@libp2p/tcp';
 import { yamux } from '@libp2p/yamux';
 import { createLibp2p } from 'libp2p';
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import { formatAddress, parseAddress, toMultiaddr } from '../address.ts';
 import type { TransportLogger } from '../base-transport.ts';
 import {
@@ -152,7 +152,7 @@ async function listenAddresses(listen: string, waiting: Parameters<typeof findLi
 
 function listenError(cause: unknown, listen: string): KvorumError {
   // libp2p puts the errors of all its listeners into the text of one error.
-  const text = cause instanceof Error ? cause.message : String(cause);
+  const text = messageOf(cause);
   if (text.includes('EADDRINUSE')) {
     return new KvorumError(
       'ERR_ADDRESS_IN_USE',

@@ -180,8 +180,8 @@ export class NamespaceNetwork implements HostNetwork {
 
   async healAll(): Promise<void> {
     await this.#inTurn(async () => {
-      for (const pair of [...this.#blocks]) await this.#unblock(...indexes(pair));
-      for (const pair of [...this.#shapes.keys()]) await this.#shape(...indexes(pair), null);
+      for (const pair of Array.from(this.#blocks)) await this.#unblock(...indexes(pair));
+      for (const pair of Array.from(this.#shapes.keys())) await this.#shape(...indexes(pair), null);
     });
   }
 

@@ -153,11 +153,11 @@ export const kit = inArea('kit', [
 export const DEAF_RUNS: readonly Edit[] = [
   {
     file: 'src/kit/flow/flows.ts',
-    find: '...{ context: this.#context, shard, flows: this.#flows },',
-    replace: `...{ context: this.#context, flows: this.#flows },
+    find: 'shard,\n      flows: this.#flows,',
+    replace: `flows: this.#flows,
       shard: {
-        ...{ space: shard.space, scope: shard.scope ?? '', number: shard.number, token: shard.token },
-        ...{ draining: new AbortController().signal, signal: new AbortController().signal },
+        space: shard.space, scope: shard.scope ?? '', number: shard.number, token: shard.token,
+        draining: new AbortController().signal, signal: new AbortController().signal,
         ...{ guard: () => undefined, countWork: () => undefined, release: () => shard.release() },
       },`,
   },

@@ -31,8 +31,8 @@ export const shards = inArea('shards', [
     name: 'unseen-version-acknowledged',
     file: LEASE,
     about: 'An instance acknowledges a version only after the drain timers of that version run.',
-    find: 'seenVersion: this.#version, released',
-    replace: 'seenVersion: Number.MAX_SAFE_INTEGER, released',
+    find: 'seenVersion: this.#version,',
+    replace: 'seenVersion: Number.MAX_SAFE_INTEGER,',
   },
   {
     name: 'guard-trusts-timers',
@@ -135,8 +135,8 @@ export const shards = inArea('shards', [
     name: 'route-repeats-after-a-reset',
     file: NO_EFFECT,
     about: 'A connection that breaks after the request proves nothing: the call may have had an effect.',
-    find: "...['ECONNREFUSED', 'ENOTFOUND',",
-    replace: "...['ECONNREFUSED', 'ECONNRESET', 'ENOTFOUND',",
+    find: "  'ECONNREFUSED',",
+    replace: "  'ECONNREFUSED', 'ECONNRESET',",
   },
   // Rule: each successful onAcquire has exactly one end.
   {

@@ -113,7 +113,7 @@ export const transport = inArea('transport', [
     name: 'outranked-link-taken-up-again',
     file: LINKS,
     about: 'A connection is preferred once or never: duplicates end with the preferred one.',
-    find: '    for (const duplicate of [...state.links]) duplicate.close();\n',
+    find: '    for (const duplicate of Array.from(state.links)) duplicate.close();\n',
     replace: `    const next = state.links.at(-1);
     if (next !== undefined) {
       state.current = next;

@@ -227,7 +227,7 @@ describe('a peer that is not a member', () => {
     const hello = { clusterId: a1.node.clusterId, extra: { process: 'p' } };
     const one = stranger('x:1', { token: parseJoinToken(token) }, hello);
     one.connect(a1.address);
-    for (const { name } of [...cluster.nodes]) if (name !== 'a1') cluster.node(name).crash();
+    for (const { name } of Array.from(cluster.nodes)) if (name !== 'a1') cluster.node(name).crash();
     await cluster.until(() => !a1.node.readiness().ready, 'nobody serves it');
     await cluster.advance(10_000);
     expect(one.peers()).toEqual([]);

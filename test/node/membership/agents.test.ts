@@ -83,9 +83,9 @@ describe('an agent', () => {
     await start();
     const one = await agent('a1');
     await cluster.until(() => one.node.cluster().leader !== null, 'a1 knows who leads');
-    for (const { name } of [...cluster.nodes]) if (name !== 'a1') cluster.node(name).pause();
+    for (const { name } of Array.from(cluster.nodes)) if (name !== 'a1') cluster.node(name).pause();
     await cluster.until(() => one.node.cluster().leader === null, 'a1 says nothing that is old', 5000);
-    for (const { name } of [...cluster.nodes]) cluster.node(name).resume();
+    for (const { name } of Array.from(cluster.nodes)) cluster.node(name).resume();
     await cluster.until(() => one.node.cluster().leader !== null, 'a1 knows it again');
   });
 
@@ -173,13 +173,13 @@ describe('an agent', () => {
     const met = (): boolean => ['n1', 'n2', 'n3'].every((name) => health(cluster.node(name), 'a1') === 'alive');
     await cluster.until(met, 'they have met');
     await cluster.advance(2000);
-    for (const { name } of [...cluster.nodes]) if (name !== 'a1') cluster.node(name).pause();
+    for (const { name } of Array.from(cluster.nodes)) if (name !== 'a1') cluster.node(name).pause();
     const put = one.node.put('k', 'v', { timeoutMs: 1000 });
     await expect(cluster.run(put, 2100)).rejects.toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
     // A call with a long time-out ends as well, when gossip declares the member dead.
     const lock = one.node.locks.acquire('l', { waitMs: 60_000 });
     await expect(cluster.run(lock, 120_000)).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE', outcome: 'unknown' });
-    for (const { name } of [...cluster.nodes]) cluster.node(name).resume();
+    for (const { name } of Array.from(cluster.nodes)) cluster.node(name).resume();
     await cluster.until(() => one.node.readiness().ready, 'somebody serves it');
     await cluster.until(() => cluster.leader !== null, 'somebody leads');
     // Both sides dial when they continue. A call on the connection that is closed in favour of

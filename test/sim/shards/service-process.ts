@@ -106,7 +106,7 @@ export class ServiceProcess {
   /** The process dies at once, in the middle of any step. */
   kill(): void {
     this.#process.stop();
-    for (const close of [...this.#sockets]) close();
+    for (const close of Array.from(this.#sockets)) close();
     this.#sockets.clear();
   }
 

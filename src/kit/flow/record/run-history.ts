@@ -17,7 +17,7 @@ import { joined, sortable } from '../../keys.ts';
 import { CLEANING_MS, inBatches } from '../../tx/cleaner.ts';
 import type { KitContext, ServicePart, ShardWork } from '../../types.ts';
 import type { FinishedRun } from '../records.ts';
-import { messageOf } from '../stored-error.ts';
+import { storedMessage } from '../stored-error.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import type { RunName } from './describe-run.ts';
 import { recordedEnd } from './recorded-end.ts';
@@ -288,7 +288,7 @@ export class RunHistory implements ServicePart {
   #tableRefused(cause: unknown): void {
     this.#refusedUntil = this.#context.environment.now() + REFUSED_MS;
     const message =
-      `cannot use the table kit_runs: ${messageOf(cause)}. Apply the statements of \`kvorum kit tables\` and ` +
+      `cannot use the table kit_runs: ${storedMessage(cause)}. Apply the statements of \`kvorum kit tables\` and ` +
       'grant access to the table, or set the option keepRuns to 0';
     this.#report('table', new KvorumError('ERR_CONFIG', message, { cause }));
   }

@@ -17,7 +17,7 @@ import { ownCopy } from '../../own-copy.ts';
 import { HELD } from '../records.ts';
 import type { FinishedRun } from '../records.ts';
 import { RunRepairs } from '../repair/run-repairs.ts';
-import { messageOf, restoredError, storedError } from '../stored-error.ts';
+import { storedMessage, restoredError, storedError } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
 import { outcomeOfRun, RunEnd } from './end/run-end.ts';
 import { missingUndo, undoneSteps, undoSteps } from './end/undo.ts';
@@ -538,7 +538,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   /** An unexpected error of `work` halts only this run. */
   #contain(work: () => Promise<void>): void {
-    work().catch((error: unknown) => this.halt(`unexpected error: ${messageOf(error)}`, error));
+    work().catch((error: unknown) => this.halt(`unexpected error: ${storedMessage(error)}`, error));
   }
 
   #clearReason(): void {

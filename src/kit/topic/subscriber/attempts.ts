@@ -1,7 +1,7 @@
 /** Attempts of parked events: their number, and the time of the next one. */
 import type { Shard } from '../../../client/index.ts';
 import { Backoff } from '../../../client/calls/backoff.ts';
-import { KvorumError } from '../../../errors.ts';
+import { KvorumError, messageOf } from '../../../errors.ts';
 import { MAX_RETRY_AFTER_MS } from '../../calls/http-exchange.ts';
 import { isRefusal } from '../../calls/refusals.ts';
 import type { KitContext, KitEnvironment } from '../../types.ts';
@@ -134,8 +134,8 @@ export function isInterruption(
   return KvorumError.is(error, 'ERR_SHARD_LOST') || KvorumError.is(error, 'ERR_CAS_FAILED');
 }
 
-export function messageOf(error: unknown): string {
-  const text = error instanceof Error ? error.message : String(error);
+export function storedMessage(error: unknown): string {
+  const text = messageOf(error);
   return storable(text.slice(0, MAX_ERROR_LENGTH));
 }
 

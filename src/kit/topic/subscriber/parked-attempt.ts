@@ -5,7 +5,7 @@ import { retryAfterMs } from '../../calls/http-exchange.ts';
 import { refuserOf } from '../../calls/refusals.ts';
 import type { KitContext } from '../../types.ts';
 import type { TopicHandlers } from '../handler.ts';
-import { isInterruption, isNotTried, messageOf } from './attempts.ts';
+import { isInterruption, isNotTried, storedMessage } from './attempts.ts';
 import type { ParkedEvent } from './progress.ts';
 import type { ProgressStore } from './progress-store.ts';
 
@@ -61,7 +61,7 @@ export async function attemptParked(options: AttemptOptions, event: ParkedEvent)
       return { type: 'interrupted' };
     }
     const outcome = {
-      error: messageOf(error),
+      error: storedMessage(error),
       refusedBy: isThrown ? refuserOf(error) : undefined,
       askedMs: retryAfterMs(error, context.environment.wallNow()),
     };

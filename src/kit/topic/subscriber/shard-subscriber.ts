@@ -17,7 +17,15 @@ import type { ParkedAction, ParkedRequest } from './parked-retrier.ts';
 import type { ParkedEvent, PlacedEvent, Step } from './progress.ts';
 import { retryAfterMs } from '../../calls/http-exchange.ts';
 import { refuserOf } from '../../calls/refusals.ts';
-import { afterAskedWait, firstRetry, isInterruption, isNotTried, lastChance, messageOf, postpone } from './attempts.ts';
+import {
+  afterAskedWait,
+  firstRetry,
+  isInterruption,
+  isNotTried,
+  lastChance,
+  storedMessage,
+  postpone,
+} from './attempts.ts';
 
 /** Starts after which an event is parked. That of the first owner does not count. */
 const MAX_STARTS = 3;
@@ -313,8 +321,8 @@ export class ShardSubscriber implements ShardWork {
     const { context, topic, handlers } = this.#options;
     const { environment } = context;
     const parked = isNotTried(error)
-      ? postpone(event, environment, messageOf(error))
-      : firstRetry(event, environment, messageOf(error), handlers.policyOf(event.event.event));
+      ? postpone(event, environment, storedMessage(error))
+      : firstRetry(event, environment, storedMessage(error), handlers.policyOf(event.event.event));
     const askedMs = retryAfterMs(error, environment.wallNow());
     // If the database refuses this too, the event did not cause the error.
     await this.#park({ ...afterAskedWait(parked, environment, askedMs), refusedBy: refuserOf(error) });

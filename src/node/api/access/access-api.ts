@@ -1,5 +1,5 @@
 /** Reads and changes the access policy, and creates, checks and revokes access tokens. */
-import { KvorumError } from '../../../errors.ts';
+import { invalid, KvorumError } from '../../../errors.ts';
 import {
   ACCESS_KEY,
   hasEtcdFields,
@@ -35,7 +35,7 @@ import type { CallOptions } from '../../../api/calls.ts';
 import { MAX_POLICY_BYTES } from '../../../api/limits.ts';
 import type { AccessGate } from './access-gate.ts';
 import { CallerLimiter } from './caller-limiter.ts';
-import { checkMs, invalid, type RequestHandler } from '../request-handler.ts';
+import { checkMs, type RequestHandler } from '../request-handler.ts';
 import { PasswordHasher } from './password-hasher.ts';
 import { TokenUses } from './token-uses.ts';
 

@@ -1,5 +1,5 @@
 /** Restricts an embedded node to the permissions of a principal, for a part of its process. */
-import { KvorumError } from '../../../errors.ts';
+import { invalid } from '../../../errors.ts';
 import { needName } from '../../../machine/access/needs.ts';
 import { PRINCIPAL_NAME } from '../../../machine/access/policy.ts';
 import { runAs } from '../../platform/caller.ts';
@@ -34,8 +34,4 @@ export function restrictNode(node: KvorumNode, name: string): KvorumNode {
     await node.dht.host(service, ...rest);
   };
   return { ...Object.fromEntries(direct), ...groups, name: node.name, dht: { ...groups.dht, host } } as KvorumNode;
-}
-
-function invalid(message: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', message);
 }

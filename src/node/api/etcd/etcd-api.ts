@@ -12,7 +12,7 @@ import type {
 } from '../../../api/etcd-calls.ts';
 import { MAX_TTL_MS, MIN_TTL_MS } from '../../../api/limits.ts';
 import { writableKey } from '../../../api/reserved-keys.ts';
-import { KvorumError } from '../../../errors.ts';
+import { invalid, KvorumError } from '../../../errors.ts';
 import { keyToBytes } from '../../../kv/keys.ts';
 import { faultOfNested, isReadOnly } from '../../../kv/nested/check.ts';
 import { errorOfFault } from '../../../kv/nested/evaluation.ts';
@@ -22,7 +22,7 @@ import { needsOf } from '../../../machine/access/needs.ts';
 import { ETCD_FEATURE_LEVEL } from '../../../machine/feature-level.ts';
 import { faultOf, MAX_CHOSEN_TTL_MS } from '../../../machine/limits.ts';
 import { admitToShared } from '../access/permission.ts';
-import { checkCount, checkLeaseId, invalid, typed, written, type RequestHandler } from '../request-handler.ts';
+import { checkCount, checkLeaseId, typed, written, type RequestHandler } from '../request-handler.ts';
 
 /** Limit on hashes in progress. Each reads the whole store. */
 const MAX_HASHES = 4;

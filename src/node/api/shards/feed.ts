@@ -46,12 +46,12 @@ export class ShardFeed {
   }
 
   changed(space: string): void {
-    for (const changed of [...(this.#followers.get(space) ?? [])]) changed();
+    for (const changed of Array.from(this.#followers.get(space) ?? [])) changed();
   }
 
   /** Called when a snapshot has replaced the state. */
   stateReplaced(): void {
-    for (const space of [...this.#followers.keys()]) this.changed(space);
+    for (const space of Array.from(this.#followers.keys())) this.changed(space);
   }
 
   /** Changes after the version `since`; null: the whole map. */

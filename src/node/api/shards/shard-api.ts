@@ -10,7 +10,7 @@ import {
   MAX_WEIGHT,
   MIN_TTL_MS,
 } from '../../../api/limits.ts';
-import { KvorumError } from '../../../errors.ts';
+import { invalid, KvorumError } from '../../../errors.ts';
 import { DEFAULT_SHARDS, isShardCount, MAX_SHARDS, MIN_SHARDS } from '../../../shard/hash.ts';
 import type { SettingsChange, SyncOfInstance } from '../../../machine/shard-operations.ts';
 import { currentCaller } from '../../platform/caller.ts';
@@ -22,7 +22,6 @@ import {
   checkMs,
   checkName,
   checkTimeout,
-  invalid,
   typed,
   written,
   type RequestHandler,

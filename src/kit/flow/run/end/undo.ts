@@ -2,7 +2,7 @@
 import { KvorumError } from '../../../../errors.ts';
 import type { FailedAttempt, StepOutcome } from '../attempts.ts';
 import type { JournalEntry, StoredValue } from '../../records.ts';
-import { messageOf } from '../../stored-error.ts';
+import { storedMessage } from '../../stored-error.ts';
 import type { StepAttempt, UndoAttempt } from '../../types.ts';
 import { valueOf } from '../call-results.ts';
 import type { DeclaredStep, FailedRun, StepFailure } from '../run-types.ts';
@@ -156,7 +156,7 @@ function stuckAfter(run: FailedRun, what: string): (failure: FailedAttempt) => v
   return ({ error, attempts, isAttempt, isLast }) => {
     if (attempts !== STUCK_AFTER || !isAttempt || isLast) return;
     const { journal } = run;
-    journal.record = { ...journal.record, stuck: `${what}: ${messageOf(error)}` };
+    journal.record = { ...journal.record, stuck: `${what}: ${storedMessage(error)}` };
     run.report(error);
     void run.save();
   };

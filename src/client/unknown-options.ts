@@ -1,9 +1,5 @@
-/** Refuses invalid options, which the error names. */
-import { KvorumError } from '../errors.ts';
-
-export function invalidOption(option: string, reason: string): KvorumError {
-  return new KvorumError('ERR_INVALID_ARGUMENT', `${option} ${reason}`, { details: { option } });
-}
+/** Refuses options that a call does not have, for example misspelled ones. */
+import { invalidOption } from '../errors.ts';
 
 /** Throws ERR_INVALID_ARGUMENT for a value whose name is not in `known`, for example misspelled. */
 export function refuseOthers(given: object, known: readonly string[]): void {
