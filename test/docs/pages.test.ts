@@ -20,19 +20,30 @@ function anchorsOf(markdown: string): Set<string> {
   return anchors;
 }
 
+/** Relative links and pictures of all pages. `file` is relative to the repository. */
+const LINKS = PAGES.flatMap((page) =>
+  Array.from(withoutCode(readPage(page)).matchAll(/(?:\]\(|\bsrc=")(?!https?:)([^)\s"]+)[)"]/gu), ([, target = '']) => {
+    const [file = '', anchor] = target.split('#');
+    const linked = file === '' ? page : path.posix.join(path.posix.dirname(page), file);
+    return { place: `${page}: ${target}`, file: linked, anchor };
+  }),
+);
+
 test('every link between the pages leads to a file, and to a heading in it', () => {
-  const broken: string[] = [];
-  for (const page of PAGES) {
-    for (const [, target = ''] of withoutCode(readPage(page)).matchAll(/\]\((?!https?:)([^)\s]+)\)/gu)) {
-      const [file = '', anchor] = target.split('#');
-      const linked = file === '' ? page : path.posix.join(path.posix.dirname(page), file);
-      const isBroken =
-        !existsSync(path.join(ROOT, linked)) ||
-        (anchor !== undefined && linked.endsWith('.md') && !anchorsOf(readPage(linked)).has(anchor));
-      if (isBroken) broken.push(`${page}: ${target}`);
-    }
-  }
-  expect(broken).toEqual([]);
+  const anchors = new Map(PAGES.map((page) => [page, anchorsOf(readPage(page))]));
+  const broken = LINKS.filter(
+    ({ file, anchor }) =>
+      !existsSync(path.join(ROOT, file)) || (anchor !== undefined && anchors.get(file)?.has(anchor) === false),
+  );
+  expect(broken.map(({ place }) => place)).toEqual([]);
+});
+
+test('the package has every page, and every file that a page links to', () => {
+  const { files } = JSON.parse(readPage('package.json')) as { files: string[] };
+  const isShipped = (file: string): boolean => files.some((entry) => `${file}/`.startsWith(`${entry}/`));
+  expect(PAGES.filter((page) => !isShipped(page))).toEqual([]);
+  const dead = LINKS.filter(({ file }) => !isShipped(file)).map(({ place }) => place);
+  expect(dead, 'name a file outside of the package in backquotes, without a link').toEqual([]);
 });
 
 test('docs/README.md links to every page', () => {

@@ -9,6 +9,7 @@ export const ROOT = path.join(import.meta.dirname, '../..');
 export const PAGES = [
   'README.md',
   'CONTRIBUTING.md',
+  'SECURITY.md',
   ...globSync('{docs,examples}/**/*.md', { cwd: ROOT, exclude: ['**/node_modules'] }),
 ]
   .map((page) => page.replaceAll(path.sep, '/'))

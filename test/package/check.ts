@@ -38,7 +38,8 @@ function check(): void {
     .map(({ path }) => path)
     .filter(
       (path) =>
-        !/^(?:dist\/(?:src|cmd|console)\/|docs\/[\w-]+\.md$|ops\/|package\.json$|README\.md$|LICENSE$)/.test(path),
+        path.includes('node_modules') ||
+        !/^(?:dist\/(?:src|cmd|console)\/|(?:docs|examples|ops)\/|package\.json$|[A-Z]+(?:\.md)?$)/.test(path),
     );
   if (strays.length > 0) throw new Error(`the package has files that it should not: ${strays.join(', ')}`);
   for (const needed of [
@@ -46,6 +47,8 @@ function check(): void {
     'dist/src/index.d.ts',
     'dist/cmd/kvorum.js',
     'docs/operations.md',
+    'docs/images/cluster.svg',
+    'examples/shop/README.md',
     'README.md',
     'LICENSE',
   ]) {
