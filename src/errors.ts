@@ -90,8 +90,10 @@ export const ERRORS = {
   ERR_INVARIANT: { status: 500, title: 'An internal invariant does not hold', retryable: false },
 } as const satisfies Record<string, ErrorRow>;
 
+/** Stable code of a KvorumError, such as ERR_LOCK_HELD. docs/errors.md explains each code. */
 export type ErrorCode = keyof typeof ERRORS;
 
+/** Options of the constructor of KvorumError. */
 export interface KvorumErrorOptions {
   /** Default `none`. */
   outcome?: Outcome | undefined;
@@ -115,7 +117,9 @@ const BRAND = Symbol.for('kvorum.error');
  */
 export class KvorumError extends Error {
   readonly code: ErrorCode;
+  /** Whether the failed call may have taken effect. */
   readonly outcome: Outcome;
+  /** Further fields, which depend on the code: `holder` of ERR_LOCK_HELD, for example. */
   readonly details: Readonly<Record<string, unknown>>;
 
   constructor(code: ErrorCode, message: string, options: KvorumErrorOptions = {}) {
@@ -127,14 +131,17 @@ export class KvorumError extends Error {
     Object.defineProperty(this, BRAND, { value: true });
   }
 
+  /** HTTP status of the code. */
   get status(): number {
     return ERRORS[this.code].status;
   }
 
+  /** Short description of the code. */
   get title(): string {
     return ERRORS[this.code].title;
   }
 
+  /** Whether the same request may succeed if it is sent again. */
   get retryable(): boolean {
     return ERRORS[this.code].retryable;
   }

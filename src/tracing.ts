@@ -19,6 +19,7 @@ export interface Span {
   end(): void;
 }
 
+/** Ids of a span and its trace, as OpenTelemetry has them. */
 export interface SpanContext {
   readonly traceId: string;
   readonly spanId: string;

@@ -40,6 +40,7 @@ export type TxnCompare =
 /** Keys with a prefix, or the keys in [start, end); `end` null or empty: no upper bound. */
 export type KeySpan = { readonly prefix: Key } | { readonly start: Key; readonly end: Key | null };
 
+/** One write or read in a branch of a transaction. */
 export type TxnRequestStep =
   | {
       readonly put: {
@@ -62,12 +63,14 @@ export interface TxnRequest {
   readonly else?: readonly TxnRequestStep[] | undefined;
 }
 
+/** Result of one step of a transaction, under the name of its kind. */
 export type TxnAnswerStep =
   | { readonly put: { readonly prev?: KvEntry | null } }
   | { readonly delete: { readonly deleted: number; readonly prev?: KvEntry | null } }
   | { readonly get: KvEntry | null }
   | { readonly range: { readonly entries: readonly (KvEntry | KeyEntry)[]; readonly count: number } };
 
+/** Result of `txn`. `succeeded` is true if all conditions held and `then` ran. */
 export interface TxnAnswer extends Written {
   readonly succeeded: boolean;
   /** One response for each step of the branch that ran, in order. */
@@ -76,6 +79,7 @@ export interface TxnAnswer extends Written {
 
 // Watches.
 
+/** Options of `node.watch`: which keys, from which revision, and which changes. */
 export interface WatchOptions {
   /** Keys to watch: one key, or a range. Default: all keys. */
   readonly key?: Key | undefined;
@@ -94,6 +98,7 @@ export interface WatchOptions {
   readonly timeoutMs?: number | undefined;
 }
 
+/** The change of one key. */
 export interface WatchEvent {
   readonly type: 'put' | 'delete';
   /**
@@ -134,11 +139,13 @@ export interface Watch extends AsyncIterableIterator<WatchBatch> {
 
 // Leases.
 
+/** A lease that was granted or renewed. */
 export interface LeaseAnswer extends Written {
   readonly id: string;
   readonly ttlMs: number;
 }
 
+/** State of a lease, with the keys and locks that end with it. */
 export interface LeaseInfo {
   readonly id: string;
   readonly ttlMs: number;
@@ -158,6 +165,10 @@ export interface GrantOptions extends MutationOptions {
   readonly owner?: unknown;
 }
 
+/**
+ * Leases of a node: `node.leases`. A lease ends unless it is renewed, and its keys and locks with
+ * it.
+ */
 export interface Leases {
   /** Grants a lease. */
   grant(options?: GrantOptions): Promise<LeaseAnswer>;
@@ -177,6 +188,7 @@ export interface Leases {
 
 // Locks, semaphores, elections, barriers.
 
+/** Options of the calls that wait in a queue: for a lock, an election or a barrier. */
 export interface AcquireOptions extends MutationOptions {
   /**
    * Existing lease that is to hold the lock. Default: a new lease of `ttlMs` (default 15,000),
@@ -198,6 +210,7 @@ export interface AcquireOptions extends MutationOptions {
   readonly owner?: unknown;
 }
 
+/** Options of `locks.acquire`. */
 export interface LockOptions extends AcquireOptions {
   /** `read` shares the lock with other readers. Default `exclusive`, the same as `write`. */
   readonly mode?: 'exclusive' | LockMode | undefined;
@@ -210,6 +223,7 @@ export interface LockOptions extends AcquireOptions {
   readonly delayMs?: number | undefined;
 }
 
+/** A granted lock, leadership or passage of a barrier. */
 export interface LockAnswer extends Written {
   readonly name: string;
   /** Fencing token: larger than that of every earlier holder of the name. */
@@ -218,6 +232,7 @@ export interface LockAnswer extends Written {
   readonly ttlMs: number;
 }
 
+/** A holder of a lock, with its fencing token. */
 export interface LockHolder {
   readonly token: number;
   readonly lease: string;
@@ -227,6 +242,7 @@ export interface LockHolder {
   readonly since: number;
 }
 
+/** Holders and queue of a lock, semaphore, election or barrier. */
 export interface LockInfo {
   readonly name: string;
   readonly kind: LockKind;
@@ -237,8 +253,10 @@ export interface LockInfo {
   readonly queue: readonly { readonly lease: string; readonly mode: LockMode; readonly owner: unknown }[];
 }
 
+/** Identifies the holder of a lock, by its lease or by its fencing token. */
 export type HolderOf = { readonly lease: string } | { readonly token: number };
 
+/** Locks and semaphores of a node: `node.locks`. The caller renews their leases itself. */
 export interface Locks {
   /**
    * Acquires the lock, and waits for it up to `waitMs`. Repeating the call with the lease that
@@ -274,11 +292,13 @@ export interface Locks {
   ): Promise<Written & { readonly broken: number }>;
 }
 
+/** Options of `elections.campaign`. */
 export interface CampaignOptions extends AcquireOptions {
   /** Value that observers see once the candidate is elected. Text up to 4 KiB. */
   readonly value?: string | undefined;
 }
 
+/** State of an election. Without a leader, `leader`, `value` and `token` are null. */
 export interface ElectionInfo {
   readonly name: string;
   readonly leader: { readonly lease: string; readonly owner: unknown } | null;
@@ -287,6 +307,7 @@ export interface ElectionInfo {
   readonly token: number | null;
 }
 
+/** Elections of a node: `node.elections`. An election is a lock whose holder publishes a value. */
 export interface Elections {
   /** Resolves once the caller is elected. Rejects as `Locks.acquire`. */
   campaign(name: string, options?: CampaignOptions): Promise<LockAnswer>;
@@ -317,12 +338,14 @@ export interface EnterOptions extends AcquireOptions {
   readonly parties: number;
 }
 
+/** State of a barrier: `entered` of its `parties` callers have arrived. */
 export interface BarrierInfo {
   readonly name: string;
   readonly parties: number;
   readonly entered: number;
 }
 
+/** Barriers of a node: `node.barriers`. A barrier lets a number of callers continue together. */
 export interface Barriers {
   /**
    * Waits until `parties` callers have entered. All of them then pass with the same token, and the
@@ -332,11 +355,13 @@ export interface Barriers {
   get(name: string, options?: CallOptions): Promise<BarrierInfo>;
 }
 
+/** Value of a counter, after the addition if the call has made one. */
 export interface CounterAnswer extends Written {
   readonly name: string;
   readonly value: number;
 }
 
+/** Counters of a node: `node.counters`. A counter is a whole number that changes atomically. */
 export interface Counters {
   /**
    * Adds `delta`, a safe integer, default 1. Rejects ERR_INVALID_ARGUMENT if the sum would not be a

@@ -3,7 +3,9 @@ import type { Outcome, QueryCost, QueryStep, StoreRefusal } from '../dht/index.t
 import type { MemberRole } from '../gossip/index.ts';
 import type { CallOptions, Value } from './calls.ts';
 
+/** The reason for which a search in the DHT has ended. */
 export type DhtOutcome = Outcome;
+/** Requests, hops and time of a search in the DHT. */
 export type DhtCost = QueryCost;
 
 /** Description that a node publishes about itself. */
@@ -30,6 +32,7 @@ export interface DhtQueryOptions extends CallOptions {
   readonly trace?: boolean | undefined;
 }
 
+/** Options of `dht.put`. */
 export interface DhtPutOptions extends DhtQueryOptions {
   /**
    * Time for which the value is kept: 1,000 to 172,800,000 (48 h), default 24 h. No node renews it,
@@ -38,6 +41,7 @@ export interface DhtPutOptions extends DhtQueryOptions {
   readonly ttlMs?: number | undefined;
 }
 
+/** A node that has answered in a search. */
 export interface DhtPeer {
   /** Id of the node; null for a peer id that no node can have. */
   readonly id: string | null;
@@ -82,11 +86,13 @@ export interface DhtRecord {
   readonly id: string;
 }
 
+/** Result of `dht.get`. */
 export interface DhtGetAnswer extends DhtReport {
   /** Null if no queried node returned a record. */
   readonly record: DhtRecord | null;
 }
 
+/** Result of `dht.put`. */
 export interface DhtPutAnswer extends DhtReport {
   readonly seq: number;
   /** Number of nodes that store the record, this node included if it is one of them. */
@@ -95,11 +101,13 @@ export interface DhtPutAnswer extends DhtReport {
   readonly refused: Readonly<Partial<Record<StoreRefusal, number>>>;
 }
 
+/** Result of a search for the providers of a name. */
 export interface DhtProvidersAnswer extends DhtReport {
   /** One record for each provider. */
   readonly records: readonly DhtRecord[];
 }
 
+/** Result of `dht.lookup`. */
 export interface DhtLookupAnswer extends DhtReport {
   /**
    * For `{ node }`: the description of that node, null if no queried node knows it. For a key:

@@ -76,6 +76,7 @@ export interface MemberStats {
   readonly minutes?: StatsSeries;
 }
 
+/** Load and state of all members, for dashboards. */
 export interface ClusterStats {
   /** Time of this answer, milliseconds since the epoch. */
   readonly timeMs: number;
@@ -94,6 +95,7 @@ export interface StatsOptions extends CallOptions {
 
 export type EventKind = 'leader' | 'member' | 'service' | 'lock';
 
+/** A change of the leader, a member, a service or a lock, as one node has seen it. */
 export interface ClusterEvent {
   /** Grows with each event of a node: about the time in microseconds. */
   readonly id: number;

@@ -307,11 +307,13 @@ export interface WriteOptions extends MutationOptions {
   readonly prev?: boolean | undefined;
 }
 
+/** Options of `node.put`. */
 export interface PutOptions extends WriteOptions {
   readonly contentType?: string | undefined;
   readonly lease?: string | undefined;
 }
 
+/** Options of the calls that read keys. */
 export interface ReadOptions extends CallOptions {
   /**
    * Default `linearizable`. `stale` returns at once what this node has applied, with or without a
@@ -326,6 +328,7 @@ export interface ReadOptions extends CallOptions {
   readonly revision?: number | undefined;
 }
 
+/** Options of `node.list`: the keys with `prefix`, or those in [start, end). */
 export interface ListOptions extends ReadOptions {
   readonly prefix?: Key | undefined;
   readonly start?: Key | undefined;
@@ -353,6 +356,7 @@ export interface AnswerHead {
   readonly servedBy: string;
 }
 
+/** Result of `node.put`. `created` is true if the key did not exist before. */
 export interface PutAnswer extends Written {
   readonly created: boolean;
   /** With `prev: true`: the replaced entry, null if there was none. */
@@ -365,12 +369,14 @@ export interface DeleteAnswer extends Written {
   readonly prev?: KvEntry | null;
 }
 
+/** Result of `node.get`. `entry` is null if the key does not exist. */
 export interface GetAnswer {
   /** Revision of the store at the time of the read. */
   readonly revision: number;
   readonly entry: KvEntry | null;
 }
 
+/** One page of `node.list`. `count` is the number of keys on all pages. */
 export interface ListAnswer {
   readonly revision: number;
   readonly entries: readonly (KvEntry | KeyEntry)[];
@@ -380,6 +386,7 @@ export interface ListAnswer {
   readonly folders?: readonly Folder[];
 }
 
+/** Leader and members of the cluster, as the responding node knows them. */
 export interface ClusterInfo {
   readonly clusterId: string;
   /** Name of the responding node. */
@@ -398,6 +405,7 @@ export interface ClusterInfo {
   readonly leaderSinceMs?: number | null;
 }
 
+/** Whether a node can serve calls, with the checks of `/readyz`. */
 export interface Readiness {
   readonly ready: boolean;
   /** One entry for each check; the HTTP API returns them with `?verbose`. */

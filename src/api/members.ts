@@ -1,6 +1,7 @@
 /** Members of the cluster: types of the calls that list and change them. */
 import type { CallOptions } from './calls.ts';
 
+/** A member or an agent, as the responding node knows it. */
 export interface MemberInfo {
   readonly id: string;
   readonly name: string;
@@ -75,12 +76,14 @@ export interface NewMember {
   readonly replaces?: string | undefined;
 }
 
+/** A member, with its role after a change of the members. */
 export interface MemberAnswer {
   readonly id: string;
   readonly name: string;
   readonly role: 'voter' | 'learner';
 }
 
+/** Result of finishing a rolling upgrade. */
 export interface UpgradeAnswer {
   /** Current feature level of the cluster. */
   readonly featureLevel: number;
@@ -88,6 +91,7 @@ export interface UpgradeAnswer {
   readonly changed: boolean;
 }
 
+/** Lifetime and role of a new join token. */
 export interface JoinTokenOptions extends CallOptions {
   /** Lifetime of the token: one second to 30 days, default one hour. */
   readonly ttlMs?: number | undefined;
@@ -95,6 +99,7 @@ export interface JoinTokenOptions extends CallOptions {
   readonly role?: 'voter' | 'learner' | 'agent' | undefined;
 }
 
+/** A token with which a node joins the cluster without the cluster secret. */
 export interface JoinToken {
   /** Text for the option `joinToken`. Its bearer can join the cluster until the token expires. */
   readonly token: string;

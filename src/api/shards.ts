@@ -7,6 +7,7 @@
  */
 import type { CallOptions, MutationOptions, Written } from './calls.ts';
 
+/** Settings of a shard space, which control how shards move between its instances. */
 export interface ShardSpaceSettings {
   /** Longest time for the release of a shard. Default 10,000. */
   readonly drainTimeoutMs: number;
@@ -32,6 +33,7 @@ export interface ShardCreateOptions extends MutationOptions, ShardSpaceOptions {
   readonly shards?: number | undefined;
 }
 
+/** Name, size and settings of a shard space. */
 export interface ShardSpaceInfo extends ShardSpaceSettings {
   readonly space: string;
   /** Number of shards; 0: there is no such space. */
@@ -40,6 +42,7 @@ export interface ShardSpaceInfo extends ShardSpaceSettings {
   readonly version: number;
 }
 
+/** An instance in the map of a shard space. */
 export interface ShardInstance {
   /** Identifies the instance: a process that starts again under the same name is a new instance. */
   readonly lease: string;
@@ -54,6 +57,7 @@ export interface ShardInstance {
   readonly leaving: boolean;
 }
 
+/** The state of one shard in the map of its space. */
 export interface ShardOwner {
   readonly shard: number;
   /** Lease of the owner, null for none. */
@@ -73,6 +77,7 @@ export interface ShardOwner {
   readonly waitUntil: number | null;
 }
 
+/** A shard space with its instances, and the owner of each shard. */
 export interface ShardMap extends ShardSpaceInfo {
   /** In the order in which they joined. */
   readonly instances: readonly ShardInstance[];

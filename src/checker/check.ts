@@ -8,6 +8,7 @@ import { Budget, type BudgetOptions, type Model, type Order, type Verdict } from
 import { MODELS, type ModelName } from './models.ts';
 import { checkRecord, recordError } from './record.ts';
 
+/** Options of `check`. */
 export interface CheckOptions {
   /** Name of a model in MODELS, or a model of your own. */
   readonly model: ModelName | Model;
@@ -33,6 +34,7 @@ export interface FailedPart {
   readonly orders: readonly Order[];
 }
 
+/** Verdict of `check` on a whole history, with the parts that have failed. */
 export interface CheckResult {
   /** `bad` if a part is bad, otherwise `unknown` if one is. Only `ok` has passed. */
   readonly verdict: Verdict;
@@ -77,6 +79,7 @@ export function check(history: readonly HistoryOperation[], options: CheckOption
   };
 }
 
+/** Returns whether `MODELS` has a model of this name. */
 export function isModelName(name: string): name is ModelName {
   return Object.hasOwn(MODELS, name);
 }

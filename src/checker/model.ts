@@ -10,6 +10,7 @@ export interface Order {
   readonly state: string;
 }
 
+/** Verdict of a model on one part of a history, with the operations that explain it. */
 export interface Finding {
   readonly verdict: Verdict;
   /** A sentence for people; null if ok. */
@@ -29,6 +30,7 @@ export function bad(reason: string, culprits: readonly HistoryOperation[], order
   return { verdict: 'bad', reason, culprits, orders };
 }
 
+/** The behaviour that a history is checked against, such as that of a register or a lock. */
 export interface Model {
   readonly name: string;
   /**
@@ -51,6 +53,7 @@ export interface Model {
   check(operations: readonly HistoryOperation[], init: unknown, budget: Budget): Finding;
 }
 
+/** Limits of the search for an order. A check that reaches a limit has the verdict `unknown`. */
 export interface BudgetOptions {
   /**
    * Maximum number of configurations visited, for all parts together. Default 10,000,000, which

@@ -10,6 +10,7 @@ import { set } from './models/set.ts';
 import { txn } from './models/txn.ts';
 import { watch } from './models/watch.ts';
 
+/** The built-in models, by name. */
 export const MODELS = {
   kv,
   register,
@@ -22,4 +23,5 @@ export const MODELS = {
   watch,
 } as const satisfies Record<string, Model>;
 
+/** Name of a built-in model. */
 export type ModelName = keyof typeof MODELS;

@@ -60,6 +60,7 @@ import type { ResyncBatch, Watch, WatchBatch, WatchOptions } from './watch.ts';
 
 type WithHold<O, H, T> = [work: (held: H) => T | Promise<T>] | [options: O, work: (held: H) => T | Promise<T>];
 
+/** Result of `client.put`. */
 export interface PutResult<V = string> {
   /** Revision of this put. */
   readonly revision: number;
@@ -69,6 +70,7 @@ export interface PutResult<V = string> {
   readonly prev?: Entry<V> | null;
 }
 
+/** Result of `client.delete`. */
 export interface DeleteResult<V = string> {
   /** Revision of the deletion; the current revision if no key was deleted. */
   readonly revision: number;
@@ -77,6 +79,7 @@ export interface DeleteResult<V = string> {
   readonly prev?: Entry<V> | null;
 }
 
+/** One page of `client.list` or `client.keys`. */
 export interface Page<E> {
   /** Revision of the list; the same on all its pages. */
   readonly revision: number;
@@ -410,14 +413,17 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     return acquireLock(this.#context, name, options, permits);
   }
 
+  /** Returns an election, to campaign in it or to observe its leader. Sends nothing. */
   election(name: string): Election {
     return new Election(this.#context, name);
   }
 
+  /** Returns a barrier that opens when `parties` callers have entered. Sends nothing. */
   barrier(name: string, parties: number): Barrier {
     return new Barrier(this.#context, name, parties);
   }
 
+  /** Returns a counter, whose additions take effect exactly once. Sends nothing. */
   counter(name: string): Counter {
     return new Counter(this.#context, name);
   }

@@ -73,16 +73,20 @@ export interface StandardSchema<Input = unknown, Output = Input> {
   };
 }
 
+/** Result of a validation: the value, or the reasons for its refusal. */
 export type SchemaResult<Output> =
   | { readonly value: Output; readonly issues?: undefined }
   | { readonly issues: readonly SchemaIssue[] };
 
+/** A reason for which a schema refuses a value, with the path of the field. */
 export interface SchemaIssue {
   readonly message: string;
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
+/** Type of the values that a schema accepts. */
 export type SchemaInput<S extends StandardSchema> = NonNullable<S['~standard']['types']>['input'];
+/** Type of the values that a schema returns, after its defaults and transformations. */
 export type SchemaOutput<S extends StandardSchema> = NonNullable<S['~standard']['types']>['output'];
 
 /**

@@ -4,6 +4,7 @@ import { bytesOfByteKey, textOfByteKey } from './bytes.ts';
 import { decoded } from './codec.ts';
 import type { Codec } from './codec.ts';
 
+/** A key with its revisions and its lease, without its value. */
 export interface KeyEntry {
   /**
    * Key as text. Empty if the key is not UTF-8; then only `keyBytes` identifies it. Calls refuse an
@@ -21,6 +22,7 @@ export interface KeyEntry {
   readonly lease: string | null;
 }
 
+/** A key with its decoded value. */
 export interface Entry<V = string> extends KeyEntry {
   readonly value: V;
   /** Media type of the value, as given with the put. */

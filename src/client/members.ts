@@ -6,6 +6,7 @@ import { observe } from './calls/subscription.ts';
 import type { ObserveOptions, Subscription } from './calls/subscription.ts';
 import { CALL, checkCalls, OBSERVE } from './calls/unknown-options.ts';
 
+/** Members of the cluster: `client.members`. */
 export class Members {
   readonly #context: ClientContext;
 

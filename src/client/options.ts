@@ -50,6 +50,7 @@ export interface ConnectOptions {
    * none.
    */
   readonly owner?: unknown;
+  /** Delays between the attempts of a call. */
   readonly backoff?: BackoffOptions | undefined;
   /** TTL of the session that lets the cluster apply a retried write once. Default '60s'. */
   readonly sessionTtl?: Duration | undefined;
@@ -117,6 +118,7 @@ export interface CallOptions {
   readonly once?: { readonly key: string } | false | undefined;
 }
 
+/** Options of the calls that read keys. */
 export interface ReadOptions extends Omit<CallOptions, 'once'> {
   /**
    * `linearizable` (default), or `stale`: the state of the responding node, without asking the
@@ -136,12 +138,15 @@ export interface ReadOptions extends Omit<CallOptions, 'once'> {
  */
 export type WriteCondition = 'absent' | 'exists' | number;
 
+/** Options of the calls that write or delete one key. */
 export interface WriteOptions extends CallOptions {
+  /** The write takes effect only if this holds, and otherwise rejects with ERR_CAS_FAILED. */
   readonly condition?: WriteCondition | undefined;
   /** Returns the previous entry. */
   readonly prev?: boolean | undefined;
 }
 
+/** Options of `client.put`. */
 export interface PutOptions extends WriteOptions {
   /** Lease that the key is attached to, or its id. The key is deleted when the lease ends. */
   readonly lease?: string | { readonly id: string } | undefined;
@@ -163,6 +168,7 @@ export interface SpanOptions {
   readonly end?: Key | undefined;
 }
 
+/** Options of `client.list` and `client.keys`. */
 export interface ListOptions extends ReadOptions, SpanOptions {
   /** Maximum number of entries on a page: 1 to 1000, default 100. */
   readonly limit?: number | undefined;

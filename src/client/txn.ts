@@ -48,6 +48,7 @@ export function value(key: Key): {
   return numbers((operator, other) => ({ target: 'value', key, operator, value: other as never })) as never;
 }
 
+/** Comparisons of a number, such as the version of a key. Each returns a condition for `if`. */
 export interface NumberGuards {
   is(other: number): Guard<never>;
   isNot(other: number): Guard<never>;
@@ -87,10 +88,12 @@ export function lease(key: Key): { is(id: string | null): Guard<never>; isNot(id
   return { is: make('='), isNot: make('!=') };
 }
 
+/** Condition that holds if the key exists. */
 export function exists(key: Key): Guard<never> {
   return version(key).greaterThan(0);
 }
 
+/** Condition that holds if the key does not exist. */
 export function missing(key: Key): Guard<never> {
   return version(key).is(0);
 }
@@ -121,6 +124,7 @@ export function owned(shard: {
 
 // --- operations ----------------------------------------------------------------------------------
 
+/** The write of a key in a transaction, from `put`. */
 export interface PutOperation<I = string> {
   readonly type: 'put';
   readonly key: Key;
@@ -133,12 +137,14 @@ export interface PutOperation<I = string> {
   readonly contentType?: string | undefined;
 }
 
+/** The deletion of a key in a transaction, from `del`. */
 export interface DeleteOperation {
   readonly type: 'delete';
   readonly key: Key;
   readonly prev?: boolean | undefined;
 }
 
+/** The deletion of all keys with a prefix in a transaction, from `delPrefix`. */
 export interface DeletePrefixOperation {
   readonly type: 'deletePrefix';
   readonly prefix: Key;
@@ -151,11 +157,13 @@ export interface DeleteRangeOperation {
   readonly end: Key;
 }
 
+/** The read of a key in a transaction, from `get`. */
 export interface GetOperation {
   readonly type: 'get';
   readonly key: Key;
 }
 
+/** The read of several keys in a transaction, from `range`. */
 export interface RangeOperation<KeysOnly extends boolean = boolean> {
   readonly type: 'range';
   readonly span: KeySpan;
@@ -163,6 +171,7 @@ export interface RangeOperation<KeysOnly extends boolean = boolean> {
   readonly keysOnly: KeysOnly;
 }
 
+/** A write or a read in `then` or `else` of a transaction. */
 export type Operation<I = string> =
   | PutOperation<I>
   | DeleteOperation
@@ -171,6 +180,7 @@ export type Operation<I = string> =
   | GetOperation
   | RangeOperation;
 
+/** Operation that writes a key. */
 export function put<I>(
   key: Key,
   written: I,
@@ -180,6 +190,7 @@ export function put<I>(
   return { type: 'put', key, value: written, ...options };
 }
 
+/** Operation that deletes a key. A missing key is no error. */
 export function del(key: Key, options: Pick<DeleteOperation, 'prev'> = {}): DeleteOperation {
   checkNames('txn.del', options, { prev: 1 });
   return { type: 'delete', key, ...options };
@@ -220,12 +231,14 @@ export function range(
 
 // --- answers -------------------------------------------------------------------------------------
 
+/** Response to `put` in a transaction. */
 export interface PutResponse<V = string> {
   readonly type: 'put';
   /** Previous entry, null if there was none. Only with the option `prev`. */
   readonly prev?: Entry<V> | null;
 }
 
+/** Response to `del`, `delPrefix` or `delRange` in a transaction. */
 export interface DeleteResponse<V = string> {
   readonly type: 'delete';
   /** Number of deleted keys. */
@@ -233,11 +246,13 @@ export interface DeleteResponse<V = string> {
   readonly prev?: Entry<V> | null;
 }
 
+/** Response to `get` in a transaction. `entry` is null if the key does not exist. */
 export interface GetResponse<V = string> {
   readonly type: 'get';
   readonly entry: Entry<V> | null;
 }
 
+/** Response to `range` in a transaction. */
 export interface RangeResponse<E = Entry> {
   readonly type: 'range';
   readonly entries: readonly E[];
@@ -245,6 +260,7 @@ export interface RangeResponse<E = Entry> {
   readonly count: number;
 }
 
+/** Type of the response to the operation `O`, with values of type `V`. */
 export type ResponseOf<O, V> = O extends { readonly type: 'put' }
   ? PutResponse<V>
   : O extends { readonly type: 'delete' | 'deletePrefix' | 'deleteRange' }
@@ -272,6 +288,9 @@ export interface Transaction<
   readonly else?: E | undefined;
 }
 
+/**
+ * Result of `client.txn`. `responses` has one response for each operation of the branch that ran.
+ */
 export type TransactionResult<V, T extends readonly unknown[], E extends readonly unknown[]> =
   | {
       /** All conditions held, and `then` was applied. */

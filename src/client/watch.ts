@@ -15,6 +15,7 @@ import type { Entry } from './entry.ts';
 import { listAll } from './calls/listing.ts';
 import { DEFAULT_IDLE_MS, follow, Subscription } from './calls/subscription.ts';
 
+/** Options of `client.watch`: which keys, from which revision, and which changes. */
 export interface WatchOptions {
   /** Watches this key only. */
   readonly key?: Key | undefined;
@@ -60,12 +61,14 @@ export interface WatchOptions {
   readonly idleTimeout?: Duration | undefined;
 }
 
+/** The write of a watched key, with its new entry. */
 export interface PutEvent<V = string> extends Entry<V> {
   readonly type: 'put';
   /** Previous entry, null if there was none. Only with the option `prev`. */
   readonly prev?: Entry<V> | null;
 }
 
+/** The deletion of a watched key, also by the end of its lease. */
 export interface DeleteEvent<V = string> {
   readonly type: 'delete';
   /** Key as text. Empty if the key is not UTF-8; then only `keyBytes` identifies it. */
@@ -93,6 +96,9 @@ export interface ResyncBatch<V = string> {
   readonly entries: readonly Entry<V>[];
 }
 
+/**
+ * Changes of keys in the order of their revisions, from `client.watch`. Read it with `for await`.
+ */
 export class Watch<B> extends Subscription<B> {
   readonly #ready: Promise<number>;
 

@@ -7,6 +7,7 @@ import type { OptionNames } from './options.ts';
 import type { AnyTopic } from './topic/catalogue.ts';
 import type { KitEnvironment, KitErrorContext } from './types.ts';
 
+/** Options of `service`. */
 export interface ServiceOptions<Db = unknown> {
   /**
    * Endpoints of the cluster, or a client of it, which the service does not close. Default: the
@@ -56,6 +57,7 @@ export interface ServiceOptions<Db = unknown> {
   readonly environment?: KitEnvironment | undefined;
 }
 
+/** Options of `service.start`. */
 export interface StartOptions {
   /**
    * True: this process only gives work to the service, for example as a serverless function. It

@@ -32,6 +32,7 @@ export const DEFAULT_KEEP_REVISIONS = 100_000;
 export const DEFAULT_KEEP_MS = 24 * 60 * 60 * 1000;
 export const DEFAULT_QUOTA_BYTES = 2 * 1024 ** 3;
 
+/** Limits of the store and of its history. */
 export interface StoreSettings {
   /**
    * Versions that were superseded more than this many revisions ago are dropped. Default 100,000.

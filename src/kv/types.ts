@@ -29,6 +29,7 @@ export interface KeyMeta {
   readonly size: number;
 }
 
+/** A key with its value as bytes, its revisions and its lease. */
 export interface KvEntry {
   readonly key: ByteKey;
   readonly value: Uint8Array;

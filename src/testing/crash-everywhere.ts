@@ -3,6 +3,7 @@ import { KvorumError, messageOf } from '../errors.ts';
 import type { PlannedCrash } from './processes/process-group.ts';
 import { simCluster, type SimCluster, type SimClusterOptions } from './sim-cluster.ts';
 
+/** Options of `crashEverywhere`. */
 export interface CrashEverywhereOptions extends SimClusterOptions {
   /** Runs the scenario only with the crash at this point, to repeat a failure. 0: no crash. */
   readonly crashPoint?: number | undefined;

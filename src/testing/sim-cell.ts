@@ -19,6 +19,7 @@ interface CellSurroundings {
   until(condition: () => boolean, what: string): Promise<void>;
 }
 
+/** The nodes of one cell in a simulated cluster, from `cluster.cell`. */
 export class SimCell {
   readonly index: number;
   readonly #cluster: CellSurroundings;

@@ -26,6 +26,7 @@ import { SimCell, startNodes, type SimClientOptions } from './sim-cell.ts';
 import { SimNode } from './sim-node.ts';
 import { VirtualTime } from './virtual-time.ts';
 
+/** Options of `simCluster`. */
 export interface SimClusterOptions {
   /** Seed of all randomness: timeouts, delays, keys. Default 1. */
   readonly seed?: number | undefined;
@@ -76,6 +77,7 @@ const BEFORE_SKIP_MS = 4500;
 /** Part after the jump, in which the members tell each other their new time. */
 const AFTER_SKIP_MS = 500;
 
+/** Nodes on virtual time, disks and network. `simCluster` creates and starts such a cluster. */
 export class SimCluster {
   readonly time = new VirtualTime();
   readonly network: MemoryNetwork;
@@ -162,12 +164,14 @@ export class SimCluster {
     return this.time.now;
   }
 
+  /** Returns the cell with this index. Throws if there is none. */
   cell(index: number): SimCell {
     const found = this.cells[index];
     if (found === undefined) throw new Error(`no cell ${index}: the option cells is ${this.cells.length}`);
     return found;
   }
 
+  /** Returns the node with this name, such as `n1`. Throws if there is none. */
   node(name: string): SimNode {
     const found = this.nodes.find((node) => node.name === name);
     if (found === undefined) throw new Error(`no node named ${name}`);

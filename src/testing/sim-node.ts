@@ -38,6 +38,7 @@ export interface SimNodeSpec {
   readonly ended?: ((node: SimNode) => void) | undefined;
 }
 
+/** State of a simulated node. */
 export type SimNodeState =
   /** It has no process. */
   | 'down'
@@ -48,6 +49,7 @@ export type SimNodeState =
   /** It stopped itself, or could not start; `failure` has the reason. */
   | 'failed';
 
+/** A node of a simulated cluster, from `cluster.node`. It can crash and start again. */
 export class SimNode {
   readonly name: string;
   readonly address: string;
@@ -169,6 +171,7 @@ export class SimNode {
     this.#process?.pause();
   }
 
+  /** Continues its process after `pause`. */
   resume(): void {
     this.#process?.resume();
   }

@@ -20,6 +20,7 @@ const CALLBACK_TURNS = 3;
 /** Number of times that the queue must be empty before the simulation counts as finished. */
 const MAX_IDLE = 16;
 
+/** Clock and timers of a simulation. Time passes only by running the next event. */
 export class VirtualTime {
   readonly #events = new EventQueue();
   #executed = 0;
@@ -91,6 +92,7 @@ export class VirtualTime {
     }
   }
 
+  /** Runs all events of the next `ms` virtual milliseconds. */
   async pass(ms: number): Promise<void> {
     let over = false;
     this.schedule(ms, () => {

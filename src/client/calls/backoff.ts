@@ -5,6 +5,7 @@
  */
 import type { ClientEnvironment } from '../environment.ts';
 
+/** Exponential back-off between the attempts of a call. Each delay is random, up to its bound. */
 export interface BackoffOptions {
   /** Bound of the first delay. Milliseconds, default 50. */
   readonly baseMs?: number | undefined;

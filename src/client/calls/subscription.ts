@@ -11,6 +11,7 @@ import { isTransient } from './retry.ts';
 /** Longest silence of a connection. Nodes send something every 10 s. */
 export const DEFAULT_IDLE_MS = 25_000;
 
+/** Options of the calls that follow a state, such as `election.observe`. */
 export interface ObserveOptions {
   /** Ends the iteration. */
   readonly signal?: AbortSignal | undefined;
@@ -138,6 +139,7 @@ export class Subscription<T> implements AsyncIterableIterator<T, undefined>, Asy
     return { done: true, value: undefined };
   }
 
+  /** Ends the iteration, and closes its connection. */
   async close(): Promise<void> {
     this.#controller.abort();
     this.#end();

@@ -18,6 +18,7 @@ import type { Lease } from './lease.ts';
 import type { CallOptions } from '../options.ts';
 import { isTransient } from '../calls/retry.ts';
 
+/** Options of the calls that wait in a queue: for a lock, a semaphore or an election. */
 export interface AcquireOptions extends CallOptions {
   /**
    * TTL of the lease that holds the lock: 1 s to 24 h. The client renews it after a third of the

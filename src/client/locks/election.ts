@@ -9,6 +9,7 @@ import type { AcquireOptions, Hold, HoldCalls } from './acquire.ts';
 import { observe } from '../calls/subscription.ts';
 import type { ObserveOptions, Subscription } from '../calls/subscription.ts';
 
+/** Options of `election.campaign`. */
 export interface CampaignOptions extends AcquireOptions {
   /** Value that observers see once this client is elected, up to 4 KiB. Default: none. */
   readonly value?: string | undefined;
@@ -46,6 +47,7 @@ class TermHandle extends HoldHandle implements Term {
 
 checkCalls(TermHandle.prototype, { proclaim: [1, CALL] });
 
+/** Leader election under a name, from `client.election`. At most one candidate leads at a time. */
 export class Election {
   readonly name: string;
   readonly #context: ClientContext;

@@ -12,6 +12,7 @@ import type { CallOptions } from '../options.ts';
 import { runOptions } from '../calls/run-options.ts';
 import { isTransient } from '../calls/retry.ts';
 
+/** Options of `client.lease`. */
 export interface LeaseOptions extends CallOptions {
   /** How long the lease lasts without a renewal: 1 s to 24 h. Default '15s'. */
   readonly ttl?: Duration | undefined;

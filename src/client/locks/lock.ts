@@ -8,6 +8,7 @@ import { CALL, checkCalls } from '../calls/unknown-options.ts';
 import { acquire, HoldHandle } from './acquire.ts';
 import type { AcquireOptions, Hold, HoldCalls } from './acquire.ts';
 
+/** Options of `client.lock` and `client.withLock`. */
 export interface LockOptions extends AcquireOptions {
   /** `read`: shared with other readers. `write`: the same as `exclusive`. Default `exclusive`. */
   readonly mode?: LockMode | undefined;
@@ -18,6 +19,7 @@ export interface LockOptions extends AcquireOptions {
   readonly delay?: Duration | undefined;
 }
 
+/** Options of `client.semaphore`. */
 export type SemaphoreOptions = Omit<LockOptions, 'mode'>;
 
 /**

@@ -18,6 +18,7 @@ export interface Checker {
   tcp(address: string, signal: AbortSignal): Promise<void>;
 }
 
+/** How often a health check runs, and when its failures make the instance critical. */
 export interface CheckTiming {
   /** Time from the end of one check to the next, at least 100 ms. Default '5s'. */
   readonly interval?: Duration | undefined;

@@ -55,6 +55,7 @@ export interface InstanceRecord {
   readonly since?: number | undefined;
 }
 
+/** A registered instance of a service. */
 export interface ServiceInstance extends InstanceRecord {
   /** Name of the service. */
   readonly name: string;

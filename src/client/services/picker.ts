@@ -24,6 +24,7 @@ import type { InstanceCache } from './instance-cache.ts';
  */
 export type HealthHint = Health | null;
 
+/** When a picker stops choosing an instance whose requests fail, and for how long. */
 export interface EjectionOptions {
   /** Ejects an instance after this many failures in a row. Default 5. */
   readonly consecutiveFailures?: number | undefined;
@@ -46,6 +47,7 @@ export interface EjectionOptions {
   readonly maxTime?: Duration | undefined;
 }
 
+/** Options of `services.pick`. */
 export interface PickOptions {
   /** Closes the picker. */
   readonly signal?: AbortSignal | undefined;

@@ -30,6 +30,7 @@ import {
 import type { InstanceRecord, InstanceStatus } from './instance.ts';
 import { warnOfLoopback } from './loopback-warning.ts';
 
+/** Options of `services.register`. */
 export interface RegisterOptions extends Omit<CallOptions, 'once'> {
   /** Address for callers: HOST:PORT, or a URL. Up to 512 bytes. */
   readonly address: string;

@@ -3,6 +3,7 @@ import { instanceOf } from './instance.ts';
 import type { StoredInstance } from './instance.ts';
 import { isPassing } from './instance-cache.ts';
 
+/** A service in the list of all services, with the number of its instances. */
 export interface ServiceSummary {
   readonly name: string;
   /** Number of registered instances. */

@@ -16,6 +16,7 @@ import { loadRegistrations } from './registration-loader.ts';
 import type { Registration, RegisterOptions } from './registration.ts';
 import { listServices, listInstances, watchInstances } from './instance-list.ts';
 
+/** Options of `services.list`. */
 export interface ServiceListOptions extends Omit<CallOptions, 'once'> {
   /**
    * `linearizable` (default), or `stale`: the state of the responding node, without asking the
@@ -26,6 +27,7 @@ export interface ServiceListOptions extends Omit<CallOptions, 'once'> {
   readonly passing?: boolean | undefined;
 }
 
+/** Options of `services.watch`. */
 export interface ServiceWatchOptions {
   /** Ends the iteration. */
   readonly signal?: AbortSignal | undefined;

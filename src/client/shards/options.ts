@@ -50,6 +50,7 @@ interface WorkOnShards {
   readonly onAcquire?: undefined;
 }
 
+/** Options of `space.join`: the settings of the instance, and the code that works on its shards. */
 export type ShardJoinOptions = JoinSettings & (AcquireShards | WorkOnShards);
 
 /** Settings of a space. An absent setting has its default, or stays as it is. */

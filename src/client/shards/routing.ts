@@ -14,6 +14,7 @@ import { checkFunction, checkKey } from './runtime-options.ts';
 
 export type LookupOptions = Omit<CallOptions, 'once'>;
 
+/** The instance that owns a shard. */
 export interface ShardOwner {
   readonly shard: number;
   /** Name of the owner. */

@@ -38,6 +38,7 @@ export type EndOfShard = () => unknown;
 /** Step in which a function of the user failed. */
 export type ShardStep = 'onAcquire' | 'end' | 'worker' | 'join';
 
+/** Where an error of an instance in a shard space has occurred, for `onError`. */
 export interface ShardErrorContext {
   readonly space: string;
   readonly step: ShardStep;

@@ -13,6 +13,7 @@ import type { ShardJoinOptions, ShardSpaceOptions } from './options.ts';
 import type { LookupOptions, RouteTarget, ShardOwner } from './routing.ts';
 import { shardRuntime } from './runtime-loader.ts';
 
+/** Options of `space.watch`. */
 export interface ShardWatchOptions {
   /** Ends the iteration. */
   readonly signal?: AbortSignal | undefined;

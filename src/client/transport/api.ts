@@ -139,6 +139,7 @@ export type LeaseAnswer = Omit<NodeLeaseAnswer, keyof Written>;
 /** Options that locks, elections and barriers have in common. */
 export type GrantRequest = OwnOptions<AcquireOptions>;
 
+/** `read` shares a lock with other readers. `exclusive` and `write` both admit one holder. */
 export type LockMode = NonNullable<LockOptions['mode']>;
 
 export type Grant = Omit<LockAnswer, keyof Written>;

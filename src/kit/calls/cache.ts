@@ -7,6 +7,7 @@ import { checkOptions } from '../options.ts';
 import { ownCopy } from '../own-copy.ts';
 import type { KitContext } from '../types.ts';
 
+/** Options of `service.cache`. */
 export interface CacheOptions {
   /** Largest number of keys. The least recently used one leaves. Default 10,000. */
   readonly max?: number | undefined;

@@ -5,6 +5,7 @@ import { createHash } from 'node:crypto';
 import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
 
+/** Values that outgoing calls take from the code around them. `runInContext` sets them. */
 export interface CallContext {
   /**
    * Key under which a receiver recognizes a repeated request, for example that of a step. Printable

@@ -18,6 +18,7 @@ import type { HttpAnswer, HttpRequest } from './http-exchange.ts';
 import { InstanceWait } from './instance-wait.ts';
 import { sendTracked, statusOf } from './open-requests.ts';
 
+/** Options of `service.httpClient`: time limit, retries, circuit breaker and concurrency. */
 export interface HttpClientOptions {
   /**
    * Base URL of a host that is not in the service registry. Default: each request goes to an
@@ -56,6 +57,7 @@ export interface HttpClientOptions {
   readonly fetch?: typeof fetch | undefined;
 }
 
+/** Options of one request of an HttpClient. */
 export interface HttpRequestOptions {
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /**
@@ -134,22 +136,27 @@ export class HttpClient {
       throw invalidOption('url', 'must begin with http(s)://');
   }
 
+  /** Sends a GET request, which is retried after a failure. */
   get<Body = unknown>(path: string, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
     return this.#call<Body>('GET', path, undefined, options);
   }
 
+  /** Sends a POST request, which is retried only if it has an idempotency key. */
   post<Body = unknown>(path: string, body?: HttpBody, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
     return this.#call<Body>('POST', path, body, options);
   }
 
+  /** Sends a PUT request, which is retried only if it has an idempotency key. */
   put<Body = unknown>(path: string, body?: HttpBody, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
     return this.#call<Body>('PUT', path, body, options);
   }
 
+  /** Sends a PATCH request, which is retried only if it has an idempotency key. */
   patch<Body = unknown>(path: string, body?: HttpBody, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
     return this.#call<Body>('PATCH', path, body, options);
   }
 
+  /** Sends a DELETE request, which is retried only if it has an idempotency key. */
   delete<Body = unknown>(path: string, body?: HttpBody, options?: HttpRequestOptions): Promise<HttpAnswer<Body>> {
     return this.#call<Body>('DELETE', path, body, options);
   }

@@ -10,12 +10,14 @@ import { currentStep } from './open-requests.ts';
 import { RateWindow } from './rate-window.ts';
 import type { StoredWindow } from './rate-window.ts';
 
+/** Options of `service.rateLimit`. */
 export interface RateLimitOptions {
   /** Number of permits in each interval. */
   readonly limit: number;
   readonly interval: Duration;
 }
 
+/** Options of the wait for a permit of a rate limit. */
 export interface AcquireOptions {
   /** Longest wait. Default '10s'. */
   readonly timeout?: Duration | undefined;

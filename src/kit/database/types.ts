@@ -2,6 +2,7 @@
 import type { Shard } from '../../client/index.ts';
 import type { ClientEnvironment } from '../../client/environment.ts';
 
+/** Result of an SQL statement. */
 export interface QueryResult<Row> {
   readonly rows: readonly Row[];
   /** Number of rows that the statement returned or changed. */
@@ -10,6 +11,7 @@ export interface QueryResult<Row> {
 
 /** Runs statements. The parameters are `$1`, `$2` and so on, in every database. */
 export interface Sql {
+  /** Runs one statement, with `values` for its parameters. */
   query<Row = Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<QueryResult<Row>>;
 }
 
@@ -61,6 +63,7 @@ export interface Database<Db = unknown> extends Sql {
   isUnavailable(error: unknown): boolean;
 }
 
+/** Options that `postgres` and `sqlite` share. */
 export interface DatabaseOptions {
   /** Clock, timers and random numbers, for tests. Default: the real ones. */
   readonly environment?: ClientEnvironment | undefined;

@@ -18,6 +18,7 @@ export interface Flow<Input, Output> extends StartableFlow<Input> {
   readonly output?: Output;
 }
 
+/** Options of `service.flow`: its schedule, its versions, and what a bug does to a run. */
 export interface FlowOptions<Db = unknown> {
   /**
    * Times at which the service starts a run, as a cron expression of five or six fields. The id of
@@ -51,6 +52,7 @@ export interface FlowOptions<Db = unknown> {
 /** Function of a flow. It runs again from its start after a crash. */
 export type FlowFunction<Input, Output, Db = unknown> = (run: Run<Input, Db>, input: Input) => Output | Promise<Output>;
 
+/** Options of `service.send`. */
 export interface SendOptions {
   /**
    * Idempotency key, for example the id of a webhook. The run gets one message of this name for
@@ -59,6 +61,7 @@ export interface SendOptions {
   readonly once?: string | undefined;
 }
 
+/** Options of `service.execute`. */
 export interface ExecuteOptions {
   /** Ends the wait for the result. The run continues. */
   readonly signal?: AbortSignal | undefined;
@@ -98,6 +101,7 @@ export interface UndoAttempt<T = unknown> extends StepAttempt {
   readonly result: T | undefined;
 }
 
+/** Options of `run.step`. */
 export interface StepOptions<T = unknown> extends StepChanges {
   /**
    * Reverses the step if the run fails, also if the step has failed. It is repeated until it
@@ -108,6 +112,7 @@ export interface StepOptions<T = unknown> extends StepChanges {
   readonly attempts?: number | undefined;
 }
 
+/** Options of `run.tx`. */
 export interface TxStepOptions<T = unknown, Db = unknown> extends StepChanges, IsolationOptions {
   /**
    * Reverses the transaction if the run fails. It is a transaction, too, and takes effect exactly
@@ -116,6 +121,7 @@ export interface TxStepOptions<T = unknown, Db = unknown> extends StepChanges, I
   readonly undo?: ((tx: Transaction<Db>, step: { readonly result: T }) => unknown) | undefined;
 }
 
+/** Options of `run.sleep`. */
 export interface SleepOptions extends StepChanges {
   /**
    * Identifies the sleep or wait in the journal, in place of a number: `sleep/NAME`, or
@@ -124,6 +130,7 @@ export interface SleepOptions extends StepChanges {
   readonly name?: string | undefined;
 }
 
+/** Options of `run.waitFor`. */
 export interface WaitOptions extends SleepOptions {
   /** Time after which the wait returns null. Default: none. */
   readonly timeout?: Duration | undefined;

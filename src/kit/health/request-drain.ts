@@ -22,6 +22,7 @@ interface ConnectionList {
   all?(): readonly { readonly socket?: Socket | null }[];
 }
 
+/** Options of `service.close`, for a shutdown that loses no request. */
 export interface CloseOptions {
   /**
    * HTTP server of the program. It serves requests for `delay`, then refuses connections, and ends

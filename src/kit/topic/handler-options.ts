@@ -3,6 +3,7 @@ import { durationMs } from '../../client/duration.ts';
 import type { Duration } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 
+/** Options of `service.on`: how an event is retried if its handler throws. */
 export interface HandlerOptions {
   /**
    * Largest number of attempts. After the last one, the event is dead: its key waits for

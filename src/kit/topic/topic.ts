@@ -13,6 +13,7 @@ export const MAX_EVENT_BYTES = 64 * 1024;
 /** Events that a topic keeps; see `TopicOptions.retention`. */
 export type Retention = 'processed' | 'latest';
 
+/** Options of `topic`. */
 export interface TopicOptions<Key extends string = string> {
   /**
    * Field that every event has, for example the id of the order: a string or a whole number. Events

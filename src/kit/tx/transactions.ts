@@ -17,6 +17,7 @@ import { OutgoingTransaction } from './outgoing.ts';
 import type { OnOutgoing, OutgoingRow } from './outgoing.ts';
 import type { RunTransactionOptions, Transaction } from './types.ts';
 
+/** Options of `service.tx`. */
 export interface TransactionOptions extends IsolationOptions {
   /**
    * Idempotency key, for example the header `Idempotency-Key` of the request. The transaction takes

@@ -12,6 +12,7 @@ import type { ProcessGroup } from './process-group.ts';
 import type { Pglite, SimPoolOptions } from './process-postgres.ts';
 import { ProcessRuntime } from './process-runtime.ts';
 
+/** Options of `cluster.startProcess`. */
 export interface SimProcessOptions {
   /** Name in error messages. Default: `process 1` and so on. */
   readonly name?: string | undefined;
@@ -45,6 +46,7 @@ export interface SimProcessNetwork {
  */
 export type SimProcessMain<App> = (options: ServiceOptions, network: SimProcessNetwork) => App | Promise<App>;
 
+/** State of a simulated process. */
 export type SimProcessState =
   /** It has crashed, or was not started. */
   | 'down'
@@ -54,6 +56,7 @@ export type SimProcessState =
   /** Its main function has thrown an error, which `failure` has. */
   | 'failed';
 
+/** Options of a call into a simulated process. */
 export interface SimCallOptions {
   /**
    * If the process crashes during the call, the call is made again when the process has started
@@ -69,6 +72,10 @@ interface OpenCall<App> {
   readonly reject: (error: Error) => void;
 }
 
+/**
+ * A simulated process of your own services, from `cluster.startProcess`. It can crash and start
+ * again.
+ */
 export class SimProcess<App> {
   readonly name: string;
   /** Errors that the services have reported to `onError`. */
@@ -161,6 +168,7 @@ export class SimProcess<App> {
     this.#runtime?.pause();
   }
 
+  /** Continues the process after `pause`. */
   resume(): void {
     this.#runtime?.resume();
   }

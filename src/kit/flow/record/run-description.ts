@@ -14,6 +14,7 @@ export type RunState = 'running' | 'waiting' | 'held' | 'stuck' | 'undoing' | 'f
 /** An error with its name, message, further fields and causes. */
 export type RunError = StoredError;
 
+/** State, input, steps and outcome of a run, from `service.run`. */
 export interface RunDescription<Output = unknown> {
   readonly flow: string;
   readonly id: string;
@@ -51,6 +52,7 @@ export interface RunDescription<Output = unknown> {
   readonly requestedRepairs?: readonly RunRepair['action'][];
 }
 
+/** A step, transaction or wait in the description of a run. */
 export interface StepDescription {
   /** A wait has a name such as `wait/packed/1` or `sleep/1`. */
   readonly name: string;
@@ -76,6 +78,7 @@ export interface StepDescription {
   readonly undo: UndoDescription | null;
 }
 
+/** Progress of the undo of a step. */
 export interface UndoDescription {
   readonly state: 'open' | 'finished';
   readonly startedAt: number | null;

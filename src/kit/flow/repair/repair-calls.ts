@@ -47,6 +47,7 @@ export interface RepairSettings {
   readonly environment?: ClientEnvironment | undefined;
 }
 
+/** Result of `cancel`, `retry`, `settle` and `restart`. */
 export interface RepairResult {
   /** False: the request is stored, and takes effect as soon as an instance can perform it. */
   readonly isApplied: boolean;

@@ -7,6 +7,7 @@ import { repairRun } from './repair-calls.ts';
 import type { RepairResult } from './repair-calls.ts';
 import type { Repair, RepairAction } from './repair-request.ts';
 
+/** Options that all repairs of a run share. */
 export interface RepairOptions {
   /**
    * Name for the record of the run, for example that of the customer or the clerk. Default: the
@@ -15,11 +16,13 @@ export interface RepairOptions {
   readonly author?: string | undefined;
 }
 
+/** Options of `service.cancel`. */
 export interface CancelOptions extends RepairOptions {
   /** For the record and the message of the error. Up to 500 bytes. */
   readonly reason?: string | undefined;
 }
 
+/** Options of `service.settle`, which declares a step or its undo as done by hand. */
 export interface SettleOptions extends RepairOptions {
   /** Name of the step, as `run` shows it. If the run has failed, its undo is settled. */
   readonly step: string;
@@ -29,6 +32,7 @@ export interface SettleOptions extends RepairOptions {
   readonly note: string;
 }
 
+/** Options of `service.restart`. */
 export interface RestartOptions<Input> extends RepairOptions {
   /** Default: the input of the run. */
   readonly input?: Input | undefined;
