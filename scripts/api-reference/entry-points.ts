@@ -1,0 +1,91 @@
+/** The entry points of the package, and the topics by which their pages are divided. */
+
+export interface Topic {
+  readonly title: string;
+  /** Page of the manual that explains the topic, in docs/. */
+  readonly guide: string;
+  /** Matches `FILE#NAME` of the declarations. The first topic that matches gets a name. */
+  readonly pattern: RegExp;
+}
+
+export interface EntryPoint {
+  readonly specifier: string;
+  readonly file: string;
+  /** In docs/api/. */
+  readonly page: string;
+  readonly summary: string;
+  /** Names that no topic matches go to the first one. */
+  readonly topics: readonly Topic[];
+}
+
+const topic = (title: string, guide: string, pattern: RegExp): Topic => ({ title, guide, pattern });
+
+const ERRORS = topic('Error handling', 'errors.md', /^src\/errors\.ts/u);
+
+export const ENTRY_POINTS: readonly EntryPoint[] = [
+  {
+    specifier: 'kvorum/client',
+    file: 'src/client/index.ts',
+    page: 'client.md',
+    summary: 'calls a cluster: keys, watches, locks, elections, services and shards',
+    topics: [
+      topic('Connecting', 'client.md', /#(?:connect|Client|ConnectOptions|CallOptions)$/u),
+      topic('Keys and values', 'client.md', /client\/(?:client|options|entry)\.ts|#(?:Key|Consistency)$/u),
+      topic('Codecs and schemas', 'client.md', /codec\.ts/u),
+      topic('Transactions', 'client.md', /txn\.ts/u),
+      topic('Watches', 'client.md', /(?:watch|subscription)\.ts/u),
+      topic('Locks, leases and elections', 'locks.md', /\/locks\/|(?:coordination|counter)\.ts|#LockMode$/u),
+      topic('Service registry', 'services.md', /\/services\//u),
+      topic('Sharding', 'sharding.md', /\/shards\b/u),
+      topic('Members and cells', 'cells.md', /members\.ts|\/cells\/|#ClusterInfo$/u),
+      ERRORS,
+    ],
+  },
+  {
+    specifier: 'kvorum/kit',
+    file: 'src/kit/index.ts',
+    page: 'kit.md',
+    summary: 'builds services: durable flows, transactions with an outbox, events, calls and settings',
+    topics: [
+      topic('Services', 'kit-services.md', /kit\/service\b/u),
+      topic('Flows', 'kit-flows.md', /\/flow\/(?!record|repair)/u),
+      topic('Look-up and repair of runs', 'kit-operation.md', /\/flow\//u),
+      topic('Transactions and databases', 'kit-events.md', /\/(?:tx|database)\//u),
+      topic('Events', 'kit-events.md', /\/topic\//u),
+      topic('Calls, rate limits, caches and settings', 'kit-services.md', /\/(?:calls|setting)\//u),
+      ERRORS,
+    ],
+  },
+  {
+    specifier: 'kvorum',
+    file: 'src/index.ts',
+    page: 'node.md',
+    summary: 'runs a node inside your process',
+    topics: [
+      topic(
+        'Starting a node',
+        'embedding.md',
+        /^src\/index\.ts|#(?:KvorumNode|(?:Http|Store)Options|StoreSettings|Limits|Timing|Logger|Readiness)$/u,
+      ),
+      topic('Keys and values', 'embedding.md', /(?:kvorum-node|calls|types)\.ts#(?!ClusterInfo)|#KeySpan$/u),
+      topic('Transactions and watches', 'embedding.md', /#(?:Txn|Watch)/u),
+      topic('Locks, leases and elections', 'locks.md', /coordination\.ts/u),
+      topic('The cluster and its members', 'operations.md', /(?:members|inspect)\.ts|#ClusterInfo$/u),
+      topic('The DHT', 'dht.md', /dht\.ts/u),
+      topic('Tracing', 'operations.md', /tracing\.ts/u),
+      ERRORS,
+    ],
+  },
+  {
+    specifier: 'kvorum/testing',
+    file: 'src/testing/index.ts',
+    page: 'testing.md',
+    summary: 'tests your services on a simulated cluster, with crashes at every point',
+    topics: [
+      topic('Simulated clusters', 'simulator.md', /testing\/sim-/u),
+      topic('Simulated processes', 'simulator.md', /\/processes\//u),
+      topic('Crash tests and replays', 'kit.md', /(?:crash-everywhere|check-replay)\.ts/u),
+      topic('Checking histories', 'checker.md', /\/checker\//u),
+    ],
+  },
+];
