@@ -160,7 +160,7 @@ async function runCommand(holding: Holding, held: Held, signals: Signals): Promi
   signals.setHandler((signal) => {
     // Ctrl-C reaches all processes in the foreground by itself. Passed on, it would reach the
     // command twice.
-    if (!hasTerminal || (signal !== 'SIGINT' && signal !== 'SIGQUIT')) tree.child.kill(signal);
+    if (!hasTerminal || (signal !== 'SIGINT' && signal !== 'SIGQUIT')) tree.signalCommand(signal);
   });
   let ending: Promise<void> | undefined;
   const stop = (): void => void (ending ??= tree.end(holding.killAfterMs));

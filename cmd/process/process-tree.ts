@@ -10,17 +10,18 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { EXIT, type ExitCode } from '../exit.ts';
 import { listProcesses, readProcess, type ProcessInfo } from './process-list.ts';
 import { exitCodeOfSignal } from './signals.ts';
+import { killTreeOnWindows, launchOnWindows, type Environment } from './windows.ts';
 
 export interface ProcessTreeOptions {
   readonly command: readonly string[];
-  readonly environment: Readonly<Record<string, string | undefined>>;
+  readonly environment: Environment;
   readonly stdio: StdioOptions;
   /**
    * Starts the command in a session and a process group of its own. Signals of the terminal do not
-   * reach it then, and it cannot open `/dev/tty`.
+   * reach it then, and it cannot open `/dev/tty`. Windows ignores this option.
    */
   readonly hasOwnGroup: boolean;
-  /** Reports that the command could not be started. */
+  /** Reports that the command could not be started, or that some of its processes may go on. */
   readonly report: (message: string) => void;
 }
 
@@ -32,6 +33,7 @@ export const COMMAND_NOT_STARTED = 126;
  * Variable that all descendants inherit, even after they have left the group and lost their parent.
  */
 const MARK = 'KVORUM_COMMAND_ID';
+const IS_WINDOWS = process.platform === 'win32';
 const POLL_MS = 50;
 /** A process that has not ended this long after SIGKILL hangs in the kernel. */
 const KILLED_MS = 1000;
@@ -44,26 +46,42 @@ export class ProcessTree {
   readonly #hasOwnGroup: boolean;
   /** Start time of the command. None of its descendants is older. */
   readonly #startedAt: number;
+  readonly #report: (message: string) => void;
   #hasExited = false;
+  #isKilled = false;
 
   constructor({ command, environment, stdio, hasOwnGroup, report }: ProcessTreeOptions) {
     const [program = '', ...args] = command;
-    this.#hasOwnGroup = hasOwnGroup && process.platform !== 'win32';
-    this.child = spawn(program, args, {
+    const launch = IS_WINDOWS
+      ? launchOnWindows(command, environment)
+      : { program, args, environment, isVerbatim: false };
+    this.#hasOwnGroup = hasOwnGroup && !IS_WINDOWS;
+    this.#report = report;
+    this.child = spawn(launch.program, launch.args, {
       stdio,
-      env: { ...environment, [MARK]: this.#mark.slice(MARK.length + 1) },
+      env: { ...launch.environment, [MARK]: this.#mark.slice(MARK.length + 1) },
       detached: this.#hasOwnGroup,
+      windowsVerbatimArguments: launch.isVerbatim,
     });
     this.#startedAt = this.child.pid === undefined ? 0 : (readProcess(this.child.pid)?.startedAt ?? 0);
-    this.exited = this.#waitForExit(program, report);
+    this.exited = this.#waitForExit(program);
   }
 
-  /** Sends a signal to every process. */
+  /**
+   * Sends a signal to the command, which decides about its own children. On Windows every signal
+   * kills, so the command cannot do that, and all its processes are killed.
+   */
+  signalCommand(signal: NodeJS.Signals): void {
+    if (IS_WINDOWS) this.signal(signal);
+    else this.child.kill(signal);
+  }
+
+  /** Sends a signal to every process. On Windows every signal kills. */
   signal(signal: NodeJS.Signals): void {
     const { pid } = this.child;
     if (pid === undefined) return;
-    if (process.platform === 'win32') {
-      this.child.kill(signal);
+    if (IS_WINDOWS) {
+      this.#killOnWindows(pid);
       return;
     }
     // The group at once: a process that starts another one meanwhile cannot escape.
@@ -87,6 +105,14 @@ export class ProcessTree {
     await this.#hasEndedWithin(KILLED_MS);
   }
 
+  #killOnWindows(pid: number): void {
+    if (this.#hasExited || this.#isKilled) return;
+    this.#isKilled = true;
+    if (!killTreeOnWindows(pid)) this.#report(`taskkill failed: processes that pid ${pid} has started may go on`);
+    // The command itself ends even without taskkill.
+    this.child.kill('SIGKILL');
+  }
+
   async #hasEndedWithin(ms: number): Promise<boolean> {
     const startedAt = performance.now();
     while (this.#isRunning()) {
@@ -98,7 +124,7 @@ export class ProcessTree {
   }
 
   #isRunning(): boolean {
-    return !this.#hasExited || this.#members().length > 0;
+    return !this.#hasExited || (!IS_WINDOWS && this.#members().length > 0);
   }
 
   #members(): readonly ProcessInfo[] {
@@ -127,13 +153,13 @@ export class ProcessTree {
     }
   }
 
-  async #waitForExit(program: string, report: (message: string) => void): Promise<ExitCode> {
+  async #waitForExit(program: string): Promise<ExitCode> {
     const { child } = this;
     const code = await new Promise<ExitCode>((resolve) => {
       child.once('error', (error: NodeJS.ErrnoException) => {
         if (child.pid !== undefined) return;
         const isMissing = error.code === 'ENOENT';
-        report(`${program}: ${isMissing ? 'command not found' : error.message}`);
+        this.#report(`${program}: ${isMissing ? 'command not found' : error.message}`);
         resolve(isMissing ? COMMAND_NOT_FOUND : COMMAND_NOT_STARTED);
       });
       child.once('exit', (exitCode, signal) => {
