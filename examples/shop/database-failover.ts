@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { connect, json } from '../../src/client/index.ts';
+import type { Client } from '../../src/client/index.ts';
 import { deploy, openCheckouts, until } from './operations.ts';
 import type { Stage } from './stage.ts';
 import type { Shop } from './shop.ts';
@@ -35,11 +36,19 @@ interface Findings {
   readonly tasks: readonly string[];
 }
 
-export async function databaseFailover({ shop, regulars, log, server, leave }: Stage): Promise<readonly string[]> {
+export async function databaseFailover(stage: Stage): Promise<readonly string[]> {
+  const clients = stage.shop.cellUrls.map((urls) => connect(urls));
+  try {
+    return await failOver(stage, clients);
+  } finally {
+    await Promise.all(clients.map((client) => client.close()));
+  }
+}
+
+async function failOver(stage: Stage, clients: readonly Client[]): Promise<readonly string[]> {
+  const { shop, regulars, log, server, leave } = stage;
   if (server === null) throw new Error('this scenario needs a PostgreSQL server that it can kill');
   await deploy(shop, 'orders', { SHOP_PACKING_TIMEOUT: PACKING });
-  await using closing = new AsyncDisposableStack();
-  const clients = shop.cellUrls.map((urls) => closing.use(connect(urls)));
   const events: PublishedEvent[] = [];
   const end = new AbortController();
   const watches = clients.map((client) =>

@@ -46,12 +46,16 @@ export async function killPrimaryHalfway(shop: Shop, orders: number): Promise<vo
 }
 
 async function leaderOf(shop: Shop): Promise<ShopProcess | null> {
-  await using client = connect(shop.homeUrls);
+  const client = connect(shop.homeUrls);
   let found: ShopProcess | null = null;
-  await until(async () => {
-    const { leader } = await client.cluster();
-    found = shop.nodes.find(({ name }) => name === leader) ?? null;
-    return found !== null;
-  }, 'a leader');
+  try {
+    await until(async () => {
+      const { leader } = await client.cluster();
+      found = shop.nodes.find(({ name }) => name === leader) ?? null;
+      return found !== null;
+    }, 'a leader');
+  } finally {
+    await client.close();
+  }
   return found;
 }

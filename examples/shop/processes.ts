@@ -4,6 +4,7 @@ import type { ChildProcess } from 'node:child_process';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 
 import type { Link } from './proxy.ts';
+import type { SignalMessage } from './signal-messages.ts';
 
 export type ProcessState = 'running' | 'starting' | 'paused' | 'cut off' | 'down';
 
@@ -24,6 +25,9 @@ export interface ProcessOptions {
 const RESTART_MS = 500;
 /** Long, because nine processes start at the same time, and the machine may be busy. */
 const START_TIMEOUT_MS = 180_000;
+
+const HAS_SIGNALS = process.platform !== 'win32';
+const NODE_FLAGS = HAS_SIGNALS ? [] : ['--import', new URL('signal-messages.ts', import.meta.url).href];
 
 const children = new Set<ChildProcess>();
 process.on('exit', () => {
@@ -60,12 +64,13 @@ export class ShopProcess {
     this.#state = 'starting';
     const { file, env, log } = this.#options;
     const output = openSync(log, 'a');
-    const child = spawn(process.execPath, [file, ...this.args], {
+    const child = spawn(process.execPath, [...NODE_FLAGS, file, ...this.args], {
       env: { ...process.env, ...env, ...this.#env },
       // The end of the pipe stops a node, and the end of the channel an instance: no process stays.
       stdio: ['pipe', 'pipe', output, 'ipc'],
       // Ctrl-C reaches only the shop, which stops the instances before the nodes that they need.
       detached: true,
+      windowsHide: true,
     });
     closeSync(output);
     this.#child = child;
@@ -99,17 +104,18 @@ export class ShopProcess {
 
   /** Lets an instance close its service. Its HTTP server goes on. */
   stopWork(): void {
-    this.#child?.kill('SIGUSR2');
+    if (this.#child !== null) sendSignal(this.#child, 'SIGUSR2');
   }
 
   /** Stops the process for a while, as a long garbage collection or a full host does. */
   async pause(ms: number): Promise<void> {
     const child = this.#child;
     if (this.#state !== 'running' || child === null) return;
-    child.kill('SIGSTOP');
+    if (HAS_SIGNALS) child.kill('SIGSTOP');
+    else sendMessage(child, { pauseMs: ms });
     this.#state = 'paused';
     await new Promise((resolve) => setTimeout(resolve, ms));
-    child.kill('SIGCONT');
+    if (HAS_SIGNALS) child.kill('SIGCONT');
     if (this.#child === child && this.#state === 'paused') this.#state = 'running';
   }
 
@@ -156,8 +162,8 @@ export class ShopProcess {
     const child = this.#child;
     if (child === null || child.exitCode !== null || child.signalCode !== null) return;
     const ended = new Promise((resolve) => child.once('exit', resolve));
-    child.kill('SIGCONT');
-    child.kill(signal);
+    if (HAS_SIGNALS) child.kill('SIGCONT');
+    sendSignal(child, signal);
     await ended;
   }
 
@@ -170,4 +176,14 @@ export class ShopProcess {
       console.error((error as Error).message);
     }
   }
+}
+
+function sendSignal(child: ChildProcess, signal: 'SIGTERM' | 'SIGUSR2' | 'SIGKILL'): void {
+  if (HAS_SIGNALS || signal === 'SIGKILL') child.kill(signal);
+  else sendMessage(child, { signal });
+}
+
+function sendMessage(child: ChildProcess, message: SignalMessage): void {
+  // Sending fails only if the process has ended, and then a signal has no effect either.
+  child.send(message, () => undefined);
 }
