@@ -2,7 +2,7 @@
  * Files of `kvorum local` beside the data of the nodes: the layout of the cluster and its secret.
  */
 import { randomBytes } from 'node:crypto';
-import { existsSync, linkSync, mkdirSync, readFileSync, renameSync, rmSync, unlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, linkSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 
@@ -123,10 +123,11 @@ export function claimCluster(cluster: LocalCluster): void {
     // A link does not overwrite: if two processes start at the same time, both use the first
     // secret.
     linkSync(fresh, cluster.secretFile);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
+  } catch {
+    // Some file systems have no links, such as exFAT and the shared folders of virtual machines.
+    if (!existsSync(cluster.secretFile)) renameSync(fresh, cluster.secretFile);
   } finally {
-    unlinkSync(fresh);
+    rmSync(fresh, { force: true });
   }
 }
 

@@ -52,8 +52,7 @@ export async function startIsolated({
   const auditLogger = logger && withInfo(logger);
   let worker: Worker;
   try {
-    const file = import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js';
-    worker = new Worker(new URL(file, import.meta.url), { workerData, name: `kvorum ${options.name ?? 'n1'}` });
+    worker = new Worker(workerEntry(), { workerData, name: `kvorum ${options.name ?? 'n1'}` });
   } catch (cause) {
     throw new KvorumError('ERR_CONFIG', `cannot start the worker thread of the node: ${String(cause)}`, { cause });
   }
@@ -263,4 +262,15 @@ class IsolatedNode implements KvorumNode {
       clearTimeout(timer);
     }
   }
+}
+
+/**
+ * Returns the first module of the worker. A worker inherits the options of the process, and with
+ * `--input-type` Node.js refuses a file as the first module. An inline module then imports it.
+ */
+function workerEntry(): URL {
+  const file = new URL(import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js', import.meta.url);
+  const flags = `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`;
+  if (!/--input[-_]type/.test(flags)) return file;
+  return new URL(`data:text/javascript,${encodeURIComponent(`import ${JSON.stringify(file.href)};`)}`);
 }

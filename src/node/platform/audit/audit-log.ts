@@ -109,6 +109,7 @@ export class AuditLog implements AuditTrail {
 
   /** An existing file keeps its mode, because a program that collects logs may need it. */
   async #checkMode(): Promise<void> {
+    if (process.platform === 'win32') return; // the mode says nothing about access there
     const { file, logger, node } = this.#options;
     const stats = await statOf(file);
     if (stats === null || !stats.isFile() || (stats.mode & OTHERS) === 0) return;
