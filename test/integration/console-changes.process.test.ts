@@ -72,7 +72,6 @@ async function confirm(page: Page, title: string, { says, types, then }: Expecte
 
 test('each dialog names the consequences, and does what it says', async () => {
   const { open } = browser;
-  if (open === null) return;
   const cluster = await Cluster.start();
   const old = await cluster.leader();
   const [home, next] = cluster.nodes.filter((node) => node !== old);
@@ -187,7 +186,6 @@ test('each dialog names the consequences, and does what it says', async () => {
 
 test('runs are found, retried, settled, restarted and cancelled, and parked events retried and dropped', async () => {
   const { open } = browser;
-  if (open === null) return;
   const { url } = (await Cluster.start({ nodes: 1 })).nodes[0]!;
   const markup = '<img src=x onerror=alert(1)>';
   const sales = topic('sales', { paid: { type: 'object', properties: { id: { type: 'string' } } } }, { key: 'id' });
@@ -250,7 +248,6 @@ test('runs are found, retried, settled, restarted and cancelled, and parked even
 
 test('a caller without the permission to change anything finds a read-only page', async () => {
   const { open } = browser;
-  if (open === null) return;
   const cluster = await Cluster.start({ nodes: 1 });
   const { api, url } = cluster.nodes[0]!;
   const clerk = { read: ['shop/'], roles: ['monitor'] };

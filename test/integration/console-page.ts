@@ -1,7 +1,7 @@
 /** Opens the web console in Chromium, and collects what is wrong with it. */
 import axe from 'axe-core';
 import type { Browser, Page } from 'playwright-core';
-import { afterAll, beforeAll, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, beforeEach, onTestFinished } from 'vitest';
 
 import { startBrowser } from '../../bench/browser.ts';
 import type { NodeAccess } from '../../src/api/access.ts';
@@ -32,19 +32,15 @@ export interface Opened {
 
 export type Open = (url: string) => Promise<Opened>;
 
-/** Starts Chromium for the tests of a file. `open` is null without it. */
-export function useBrowser(): { readonly open: Open | null } {
+/** Starts Chromium for the tests of a file. Without Chromium, all of them are skipped. */
+export function useBrowser(): { readonly open: Open } {
   let browser: Browser | null = null;
   beforeAll(async () => {
     browser = await startBrowser();
   });
   afterAll(() => browser?.close());
-  return {
-    get open(): Open | null {
-      const running = browser;
-      return running === null ? null : (url) => openPage(running, url);
-    },
-  };
+  beforeEach(({ skip }) => skip(browser === null, 'there is no Chromium'));
+  return { open: (url) => openPage(browser!, url) };
 }
 
 async function openPage(browser: Browser, url: string): Promise<Opened> {

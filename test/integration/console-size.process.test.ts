@@ -61,7 +61,6 @@ async function workOf(page: Page, address: string, text: string): Promise<Work> 
 
 test('a million keys, 10,000 locks and 200 instances: each page loads and draws only a part', async () => {
   const { open } = browser;
-  if (open === null) return;
   const { server } = await serveMember(largeNode({ keys: 1_000_000, locks: 10_000, instances: 200 }));
   const { page, errors } = await open(server.url);
   await page.getByText('Connected to n1').waitFor();

@@ -54,7 +54,6 @@ test.each([
   [3, 'No leader: 2 of 5 voters reachable', '2 of 5 voters reachable, quorum of 3, quorum lost', THREE_DOWN],
 ])('the overview with %d of 5 voters unreachable: %s', async (down, heading, quorum, colours) => {
   const { open } = browser;
-  if (open === null) return;
   const { server } = await clusterWith(down);
   const { page, errors } = await open(server.url);
   await page.getByRole('heading', { name: heading }).waitFor();
@@ -76,7 +75,6 @@ test.each([
 
 test('a node that refuses requests is not ready, and not called unreachable', async () => {
   const { open } = browser;
-  if (open === null) return;
   const { node, server } = await serveMember();
   const { page } = await open(server.url);
   const state = page.getByRole('status');
@@ -91,7 +89,6 @@ test('a node that refuses requests is not ready, and not called unreachable', as
 
 test('links stay under the pointer: the mark of an election, and an event', async () => {
   const { open } = browser;
-  if (open === null) return;
   const { server, node } = await serveMember();
   const times = [Date.now() - 60_000];
   node.script.set('inspect.events', (...args) => {
@@ -129,7 +126,6 @@ test.each([
   ['key/shop/name', 'inspect.versions', 'History'],
 ])('%s: a card shows the age of data that could not be refreshed', async (address, method, text) => {
   const { open } = browser;
-  if (open === null) return;
   const { server, node, put } = await serveMember();
   await put('/v1/kv/shop/name', 'Corner Shop');
   let appliedIndex = 9;
@@ -153,7 +149,6 @@ test.each([
 
 test('a key that is closed leaves its list in place', async () => {
   const { open } = browser;
-  if (open === null) return;
   const { put, server } = await serveMember();
   for (const name of ['old', 'order-1', 'order-2']) await put(`/v1/kv/shop/${name}`, 'x');
   const { page } = await open(`${server.url}/#/keys/shop/?find=or&rows=200`);
@@ -166,7 +161,6 @@ test('a key that is closed leaves its list in place', async () => {
 
 test('a change that needs an upgrade says how to finish it', async () => {
   const { open } = browser;
-  if (open === null) return;
   const { node, post, server } = await serveMember();
   const info = node.cluster();
   let featureLevel = 2;
@@ -207,7 +201,6 @@ async function putRun({ node, put }: Served, id: string, record: object, steps: 
 
 test('a run has its steps on one time axis, and an owner', async () => {
   const { open } = browser;
-  if (open === null) return;
   const served = await serveMember();
   const { node, post, server } = served;
   await post('/v1/shards/orders/instances', { name: 'shop-1' });
@@ -263,7 +256,6 @@ test('a run has its steps on one time axis, and an owner', async () => {
 
 test('held and stuck runs show on the overview, and Flows opens on their service', async () => {
   const { open } = browser;
-  if (open === null) return;
   const served = await clusterWith(0);
   await putRun(served, '1', { stuck: 'held: the step is renamed' }, {});
   await putRun(served, '2', { stuck: 'the undo fails' }, {});
@@ -278,7 +270,6 @@ test('held and stuck runs show on the overview, and Flows opens on their service
 
 test('a service counts the instances that drain, and dates each of them', async () => {
   const { open } = browser;
-  if (open === null) return;
   const { put, server } = await serveMember();
   const json = { 'content-type': 'application/json' };
   await put('/v1/services/pay/a', '{"address":"h:1","status":"warning","note":"draining"}', json);
@@ -294,7 +285,6 @@ test('a service counts the instances that drain, and dates each of them', async 
 
 test.each([401, 302] as const)('the page works behind a sign-in proxy that refuses with %d', async (refusal) => {
   const { open } = browser;
-  if (open === null) return;
   const { port, put, send } = await serveMember();
   await put('/v1/kv/shop/name', 'Corner Shop');
   const proxy = await startSignInProxy(port, refusal);
@@ -315,7 +305,6 @@ test.each([401, 302] as const)('the page works behind a sign-in proxy that refus
 
 test('the page continues at a member with an IPv6 address', async ({ skip }) => {
   const { open } = browser;
-  if (open === null) return;
   const addresses = Object.values(networkInterfaces()).flat();
   if (!addresses.some((each) => each?.address === '::1')) {
     process.stdout.write('skipped: this machine has no IPv6\n');
@@ -337,7 +326,6 @@ test('the page continues at a member with an IPv6 address', async ({ skip }) => 
 
 test('lists show no waiter of a lock without one, and no activity of a space without instances', async () => {
   const { open } = browser;
-  if (open === null) return;
   const { node, put, post, server } = await serveMember();
   const answer = await node.inspect.locks();
   const locks = [0, 2].map((waiting) => ({ ...answer.locks[0]!, name: `lock-${waiting}`, waiting }));
@@ -356,7 +344,6 @@ test('lists show no waiter of a lock without one, and no activity of a space wit
 
 test('a line of hex fits its card, and the API docs break no word on a phone', async () => {
   const { open } = browser;
-  if (open === null) return;
   const { put, server } = await serveMember();
   await put('/v1/kv/blob/image', new Uint8Array(32).fill(0xfe));
   const { page } = await open(`${server.url}/#/key/blob/image`);
@@ -405,7 +392,6 @@ const ADDRESSES = {
 
 test('each address opens directly, without an error', async () => {
   const { open } = browser;
-  if (open === null) return;
   const served = await serveMember();
   const { put, server, post } = served;
   await put('/v1/kv/shop/name', 'Corner Shop');
@@ -452,7 +438,6 @@ test('each address opens directly, without an error', async () => {
 
 test('the overview lists the cells, the worst first, and other pages link to the other cells', async () => {
   const { open } = browser;
-  if (open === null) return;
   const { server } = await clusterWith(0);
   const { page, errors } = await open('about:blank');
   const cells = [

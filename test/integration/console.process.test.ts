@@ -9,7 +9,6 @@ const browser = useBrowser();
 
 test('keys of others stay text, on every page, without an error', async () => {
   const { open } = browser;
-  if (open === null) return;
   const cluster = await Cluster.start({ nodes: 1 });
   const { url } = cluster.nodes[0]!;
   const script = '<img src=x onerror="document.title=1">';
@@ -53,7 +52,6 @@ test('keys of others stay text, on every page, without an error', async () => {
 
 test('changes are guarded, and can be undone', async () => {
   const { open } = browser;
-  if (open === null) return;
   const cluster = await Cluster.start({ nodes: 1 });
   const { url } = cluster.nodes[0]!;
   const key = `${url}/v1/kv/shop/orders/7`;
@@ -132,7 +130,6 @@ test('changes are guarded, and can be undone', async () => {
 
 test('an old version of a rarely changed key is shown after a compaction', async () => {
   const { open } = browser;
-  if (open === null) return;
   const cluster = await Cluster.start({ nodes: 1 });
   const { url } = cluster.nodes[0]!;
   const put = (key: string, body: string) => retryingFetch(`${url}/v1/kv/${key}`, { method: 'PUT', body });
@@ -153,7 +150,6 @@ test('an old version of a rarely changed key is shown after a compaction', async
 
 test('a node with a token: the page asks for it, and refuses a wrong one', async () => {
   const { open } = browser;
-  if (open === null) return;
   const token = 'a-token-that-nobody-knows';
   const cluster = await Cluster.prepare({ nodes: 1 });
   const [node] = cluster.nodes;
@@ -177,7 +173,6 @@ test('a node with a token: the page asks for it, and refuses a wrong one', async
 
 test('everything can be reached by the keyboard', async () => {
   const { open } = browser;
-  if (open === null) return;
   const cluster = await Cluster.start({ nodes: 1 });
   const { url } = cluster.nodes[0]!;
   await retryingFetch(`${url}/v1/kv/shop/name`, { method: 'PUT', body: 'Corner Shop' });
@@ -212,7 +207,6 @@ test('everything can be reached by the keyboard', async () => {
 
 test('the page goes on at another member when its node is killed', async () => {
   const { open } = browser;
-  if (open === null) return;
   const cluster = await Cluster.start();
   const [first, second] = cluster.nodes;
   const { page } = await open(first!.url);

@@ -29,9 +29,9 @@ async function openShop(): Promise<string> {
 test(
   'the page fits a phone, and an order is paid although a node is cut off and an instance of each service is killed',
   { timeout: 240_000 },
-  async () => {
+  async ({ skip }) => {
     const browser = await startBrowser();
-    if (browser === null) return;
+    if (browser === null) return skip('there is no Chromium');
     onTestFinished(() => browser.close());
     const page = await browser.newPage();
     const errors: string[] = [];
