@@ -33,13 +33,24 @@ const SLOW = [
   'test/storage/wal-scanner.test.ts',
 ];
 
+/** Sizes of the long runs, by `--mode`. A script of package.json cannot set variables on Windows. */
+const SIZES: Readonly<Record<string, Record<string, string>>> = {
+  durability: { KVORUM_TEST_ROUNDS: '50', KVORUM_TEST_RETRY_SECONDS: '60' },
+  million: { KVORUM_TEST_ROUNDS: '10', KVORUM_TEST_WRITES: '1000000' },
+};
+
 const REPLACES_MODULES = /\bvi\.(?:mock|doMock|resetModules)\(/;
 const OBSERVES_PROCESS = /getHeapStatistics|oldBytesOf|memoryUsage|WeakRef|emitWarning|\('warning'/;
+
+/** `using` is a syntax error on the Node.js 22 that runs under Wine, and Wine has no tar. */
+const NOT_UNDER_WINE = /^ *(?:await )?using \w+ =|execFileSync\('tar'/m;
+
+const sourceOf = (file: string): string => readFileSync(join(import.meta.dirname, file), 'utf8');
 
 function projectOf(file: string): string {
   if (/^test\/(?:sim|fuzz)\//.test(file)) return 'sim';
   if (file.startsWith('test/integration/')) return 'integration';
-  const source = readFileSync(join(import.meta.dirname, file), 'utf8');
+  const source = sourceOf(file);
   if (REPLACES_MODULES.test(source)) return 'mocked';
   return OBSERVES_PROCESS.test(source) ? 'isolated' : 'unit';
 }
@@ -49,9 +60,15 @@ function isQuick(file: string): boolean {
   return QUICK.has(file) || !/^test\/(?:sim|fuzz|integration)\/|\.(?:cluster|process)\.test\.ts$/.test(file);
 }
 
+function isSelected(file: string, mode: string): boolean {
+  if (mode === 'wine')
+    return file.startsWith('test/platforms/') || (isQuick(file) && !NOT_UNDER_WINE.test(sourceOf(file)));
+  return mode !== (isQuick(file) ? 'rest' : 'quick');
+}
+
 /**
- * Five projects. `--mode quick` selects the files of `npm test` from all of them, and
- * `--mode rest` the others.
+ * Five projects. `--mode quick` selects the files of `npm test` from all of them, `--mode rest` the
+ * others, and `--mode wine` those of `npm run test:windows`.
  * - unit: one module, or a few nodes in this process. A worker loads each module once for all its
  *   files, with the loader of Node.js, so a test must restore every global that it changes.
  * - isolated: unit tests that observe the heap or the warnings. Each file gets its own worker.
@@ -62,7 +79,7 @@ function isQuick(file: string): boolean {
 export default defineConfig(({ mode }) => {
   const found = globSync('test/**/*.test.ts', { cwd: import.meta.dirname, exclude: ['test/orm'] });
   const all = found.map((file) => file.replaceAll('\\', '/'));
-  const files = all.filter((file) => mode !== (isQuick(file) ? 'rest' : 'quick'));
+  const files = all.filter((file) => isSelected(file, mode));
   const gone = [...QUICK].filter((file) => !all.includes(file));
   if (gone.length > 0) throw new Error(`QUICK in vitest.config.ts names missing files: ${gone.join(', ')}`);
   const project = (name: string, options: object) => ({
@@ -73,6 +90,7 @@ export default defineConfig(({ mode }) => {
     test: {
       globalSetup: 'test/global-setup.ts',
       setupFiles: 'test/own-options.ts',
+      env: SIZES[mode] ?? {},
       restoreMocks: true,
       unstubEnvs: true,
       unstubGlobals: true,

@@ -77,8 +77,12 @@ async function firstRequest(act: (options: ConnectOptions) => Promise<unknown>):
 }
 
 async function read(endpoints: string | readonly string[] | undefined, options: ConnectOptions): Promise<void> {
-  await using client = connect(endpoints, options);
-  await client.get('a');
+  const client = connect(endpoints, options);
+  try {
+    await client.get('a');
+  } finally {
+    await client.close();
+  }
 }
 
 function tokenFile(content: string | Uint8Array): string {

@@ -1,7 +1,7 @@
 /** `kvorum/client` loads few files beside its own, and stays small. */
 import { readFileSync } from 'node:fs';
 import { stripTypeScriptTypes } from 'node:module';
-import { dirname, join, relative } from 'node:path';
+import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 
@@ -9,6 +9,7 @@ import { parseSync } from 'oxc-parser';
 import { expect, test } from 'vitest';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+const nameOf = (file: string): string => relative(ROOT, file).replaceAll(sep, '/');
 
 /**
  * Bytes of all files together, without types, comments and indentation, with long names; and the
@@ -42,7 +43,7 @@ function loadedBy(file: string): string[] {
   expect(program.body.length).toBeGreaterThan(0);
   for (const { moduleRequest } of module.dynamicImports) {
     const written = source.slice(moduleRequest.start, moduleRequest.end);
-    expect([...LAZY], 'loads something while it runs').toContain(`${relative(ROOT, file)} ${written}`);
+    expect([...LAZY], 'loads something while it runs').toContain(`${nameOf(file)} ${written}`);
   }
   return [
     ...module.staticImports.map(({ moduleRequest }) => moduleRequest.value),
@@ -67,9 +68,7 @@ function graph(): Map<string, string> {
 }
 
 test('outside of src/client only the call table, limits and five small modules are loaded', () => {
-  const outside = [...graph().keys()]
-    .map((file) => relative(ROOT, file))
-    .filter((file) => !file.startsWith('src/client/'));
+  const outside = [...graph().keys()].map((file) => nameOf(file)).filter((file) => !file.startsWith('src/client/'));
   // Not src/api/fields.ts, which has the texts of the OpenAPI document.
   expect(outside.toSorted()).toEqual([
     'src/api/call-table/client-limits.ts',
@@ -101,7 +100,7 @@ test('no global of Node is needed', () => {
       return node;
     });
     for (const name of ['process', 'Buffer', 'require', 'setImmediate', 'global', '__dirname']) {
-      if (OPTIONAL_GLOBALS[relative(ROOT, file)] === name) continue;
+      if (OPTIONAL_GLOBALS[nameOf(file)] === name) continue;
       expect(names.has(name), `${file} names ${name}`).toBe(false);
     }
   }

@@ -4,13 +4,16 @@
  */
 import { PassThrough } from 'node:stream';
 
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 
 import { COMMAND_NOT_FOUND, COMMAND_NOT_STARTED } from '../../cmd/process/process-tree.ts';
 import { ShardWorker, type WorkerShard } from '../../cmd/process/shard-worker.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
+
+// test/platforms has a worker that runs there.
+beforeEach(({ skip }) => skip(process.platform === 'win32', 'Windows has neither sh nor signals'));
 
 class FakeShard implements WorkerShard {
   readonly number: number;

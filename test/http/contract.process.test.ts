@@ -470,11 +470,11 @@ test('every error in the document has the status of its code', () => {
 
 describe('the examples of docs/http-api.md', async () => {
   const run = promisify(execFile);
-  const curl = await run('curl', ['--version']).then(
+  const curl = await run('sh', ['-c', 'curl --version']).then(
     () => true,
     () => false,
   );
-  if (!curl) console.warn('there is no curl here: the examples of docs/http-api.md are not run');
+  if (!curl) console.warn('there is no sh with curl here: the examples of docs/http-api.md are not run');
 
   test.runIf(curl)(
     'give the documented answers, in their order',

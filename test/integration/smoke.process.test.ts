@@ -13,6 +13,6 @@ test('a write to three processes is still there after the leader is killed', asy
   await leader.kill('SIGKILL');
   expect(await cluster.leader()).not.toBe(leader);
   expect(await kvorum(['get', 'orders/1'], { env })).toMatchObject({ code: 0, stdout: 'paid' });
-  const locked = await kvorum(['lock', 'orders/1', '--', 'sh', '-c', 'echo "$KVORUM_FENCE"'], { env });
+  const locked = await kvorum(['lock', 'orders/1', '--', process.execPath, '-p', 'process.env.KVORUM_FENCE'], { env });
   expect(locked).toMatchObject({ code: 0, stdout: expect.stringMatching(/^\d+\n$/u) });
 });

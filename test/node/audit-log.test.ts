@@ -52,7 +52,7 @@ test('only its owner can read the file, which may be moved away at any time', as
   const { log, file, lines } = open();
   log.record({ call: 'reloadSecret' });
   await log.flushed();
-  expect(statSync(file).mode & 0o777).toBe(0o600);
+  if (process.platform !== 'win32') expect(statSync(file).mode & 0o777).toBe(0o600);
   expect(lines()).toEqual([{ time: expect.any(String), node: 'n1', call: 'reloadSecret' }]);
   renameSync(file, `${file}.1`);
   log.record({ call: 'reloadCertificate' });
@@ -186,7 +186,8 @@ test('a line that a full disk or a crash has cut does not merge with the next on
   expect([log.lost, logged.length]).toEqual([1, 1]);
 });
 
-test('a file that others can read keeps its mode, and the node says so', async () => {
+test('a file that others can read keeps its mode, and the node says so', async ({ skip }) => {
+  skip(process.platform === 'win32', 'Windows has no file modes');
   const { file, log, logged } = open();
   await log.flushed();
   expect(logged).toEqual([]);

@@ -211,7 +211,7 @@ export class NodeProcess {
   async stop(): Promise<void> {
     const child = this.#child;
     if (child === null) return;
-    child.kill('SIGCONT');
+    if (process.platform !== 'win32') child.kill('SIGCONT');
     child.stdin?.end();
     const timer = setTimeout(() => child.kill('SIGKILL'), STOP_TIMEOUT_MS);
     await this.#exit;

@@ -42,7 +42,7 @@ describe('an empty directory', () => {
     await replacement.finish();
     await replacement.close();
     expect(await read(join(directory, 'deep'))).toBe('new');
-    expect((await stat(join(directory, 'deep'))).mode & 0o777).toBe(0o700);
+    if (process.platform !== 'win32') expect((await stat(join(directory, 'deep'))).mode & 0o777).toBe(0o700);
     expect(await readdir(join(directory, 'deep'))).toEqual(['db', 'kvorum.json', 'log']);
   });
 

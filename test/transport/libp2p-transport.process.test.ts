@@ -4,6 +4,7 @@ import dns from 'node:dns';
 import { once } from 'node:events';
 import { connect, Server } from 'node:net';
 import type { Socket } from 'node:net';
+import { join } from 'node:path';
 import { generateKeyPair } from '@libp2p/crypto/keys';
 import { noise } from '@libp2p/noise';
 import { tcp } from '@libp2p/tcp';
@@ -22,6 +23,8 @@ import { Libp2pHarness } from './libp2p-harness.ts';
 vi.setConfig({ testTimeout: 40_000 });
 
 transportConformance('libp2p', () => new Libp2pHarness());
+
+const PEER_PROCESS = join(import.meta.dirname, 'peer-process.ts');
 
 const harnesses: Libp2pHarness[] = [];
 const sockets: Socket[] = [];
@@ -198,7 +201,7 @@ describe('bytes from strangers on the peer port', () => {
 describe('libp2p', () => {
   test('reports within milliseconds that the process of a peer was killed', async () => {
     const h = start();
-    const child = spawn(process.execPath, [new URL('peer-process.ts', import.meta.url).pathname, SECRET], {
+    const child = spawn(process.execPath, [PEER_PROCESS, SECRET], {
       stdio: ['pipe', 'pipe', 'inherit'],
     });
     children.push(child);
@@ -215,7 +218,7 @@ describe('libp2p', () => {
 
   test('does not take a paused process for dead', async () => {
     const h = start();
-    const child = spawn(process.execPath, [new URL('peer-process.ts', import.meta.url).pathname, SECRET], {
+    const child = spawn(process.execPath, [PEER_PROCESS, SECRET], {
       stdio: ['pipe', 'pipe', 'inherit'],
     });
     children.push(child);
