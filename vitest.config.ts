@@ -14,8 +14,9 @@ const QUICK = new Set([
   'test/sim/few-seeds.test.ts',
 ]);
 
-/** Plain tests that `npm test` leaves out: long fault runs on simulated nodes and on the disk. */
+/** Plain tests that `npm test` leaves out: long fault runs, and a run of the type checker. */
 const SLOW = [
+  'test/docs/code-blocks.test.ts',
   'test/kit/cells/move-kills.test.ts',
   'test/kit/cells/move.test.ts',
   'test/kit/cells/outage.test.ts',

@@ -316,7 +316,8 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    *
    * @example
    * for await (const batch of client.watch({ prefix: 'jobs/', initial: true })) {
-   *   for (const { key, value } of batch.resync ? batch.entries : batch.events.filter(isPut)) …
+   *   const jobs = batch.resync ? batch.entries : batch.events.filter((e) => e.type === 'put');
+   *   for (const { key } of jobs) console.log(key);
    * }
    */
   watch(

@@ -32,7 +32,7 @@ async function run(
   return { code: exit, output };
 }
 
-test('every block of TypeScript in the documents runs, with the output in its comments', async () => {
+test(`the TypeScript blocks of ${PAGES.join(', ')} run, with the output in their comments`, async () => {
   const cluster = await Cluster.start();
   const { directory, remove } = await exampleDirectory();
   onTestFinished(remove);

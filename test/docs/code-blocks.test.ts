@@ -1,0 +1,107 @@
+/**
+ * Checks the types of the TypeScript and JavaScript blocks of all pages, and of the examples in doc
+ * comments. Most blocks are fragments. So the usual names have their types from `CONTEXT`, and any
+ * other undeclared name stands for code of the reader.
+ */
+import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { API } from 'typescript/unstable/sync';
+import { expect, onTestFinished, test } from 'vitest';
+
+import { ENTRY_POINTS } from '../../scripts/api-reference/entry-points.ts';
+import { PAGES, readPage, ROOT } from './pages.ts';
+
+const CONTEXT = `
+declare const client: import('kvorum/client').Client;
+declare const lock: import('kvorum/client').Lock;
+declare const instance: import('kvorum/client').ShardInstance;
+declare const node: import('kvorum').EmbeddedNode;
+declare const orders: import('kvorum/kit').Service;
+declare const run: import('kvorum/kit').Run;
+declare const tx: import('kvorum/kit').Transaction<any>;
+declare const startOrders: import('kvorum/testing').SimProcessMain<any>;
+declare const { startNode, KvorumError }: typeof import('kvorum');
+declare const { connect, connectCells, get, put, del, json, checkFence, claimFence }: typeof import('kvorum/client');
+declare const { service, topic, percent, postgres, sqlite, NonRetryableError }: typeof import('kvorum/kit');
+declare const { simCluster, crashEverywhere, checkReplay }: typeof import('kvorum/testing');
+declare const z: typeof import('zod').z;
+`;
+
+/** Errors that a fragment may have: `return`, undeclared names, and names declared twice. */
+const OF_FRAGMENTS = new Set([1108, 2304, 2451, 2503, 2552, 2582, 2593, 18_004]);
+const MISSING_MODULE = 2307;
+
+interface Block {
+  readonly page: string;
+  /** Of the first line of the code. */
+  readonly line: number;
+  readonly code: string;
+}
+
+function blocksOf(page: string): Block[] {
+  const text = readPage(page);
+  // The other blocks of the reference are signatures.
+  const before = page.startsWith('docs/api/') ? '(?<=^Example.*:\\n\\n)' : '';
+  const found = text.matchAll(new RegExp(`${before}^ *\`\`\`[jt]s(?: .*)?\\n([^]*?)^ *\`\`\`$`, 'gmu'));
+  return Array.from(found, ({ 1: code = '', index }) => ({
+    page,
+    line: text.slice(0, index).split('\n').length + 1,
+    code,
+  }));
+}
+
+/** Returns the errors of the type checker, each with its place on the page. */
+function errorsIn(blocks: readonly Block[]): string[] {
+  const folder = mkdtempSync(path.join(os.tmpdir(), 'kvorum-blocks-'));
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  const write = (name: string, content: string): string => {
+    writeFileSync(path.join(folder, name), content);
+    return path.join(folder, name);
+  };
+  symlinkSync(path.join(ROOT, 'node_modules'), path.join(folder, 'node_modules'), 'junction');
+  const checked = [{ page: 'CONTEXT', line: 1, code: CONTEXT }, ...blocks].map((block, at) => {
+    const code = block.code.replaceAll('…', 'omitted()');
+    return { ...block, code, file: write(at === 0 ? 'context.d.ts' : `${at}.mts`, code) };
+  });
+  const compilerOptions = {
+    paths: Object.fromEntries(ENTRY_POINTS.map(({ specifier, file }) => [specifier, [path.join(ROOT, file)]])),
+    strict: true,
+    noImplicitAny: false,
+    useUnknownInCatchVariables: false,
+    target: 'esnext',
+    lib: ['esnext'],
+    module: 'nodenext',
+    types: ['node'],
+    allowImportingTsExtensions: true,
+    resolveJsonModule: true,
+    noEmit: true,
+  };
+  const config = write('tsconfig.json', JSON.stringify({ compilerOptions, files: checked.map(({ file }) => file) }));
+  const api = new API({ cwd: folder });
+  try {
+    const { program } = api.updateSnapshot({ openProjects: [config] }).getProject(config)!;
+    return checked.flatMap(({ page, line, code, file }) =>
+      [...program.getSyntacticDiagnostics(file), ...program.getSemanticDiagnostics(file)]
+        .filter((error) => !OF_FRAGMENTS.has(error.code))
+        // Pages also show packages that this project does not install.
+        .filter((error) => error.code !== MISSING_MODULE || error.text.includes("'kvorum"))
+        .map(({ pos, text }) => `${page}:${line + code.slice(0, pos).split('\n').length - 1}: ${text}`),
+    );
+  } finally {
+    api.close();
+  }
+}
+
+test('the code on all pages has no type error, and wrong calls would be noticed', () => {
+  const blocks = PAGES.flatMap(blocksOf);
+  expect(blocks.length).toBeGreaterThan(100);
+  const wrong = [
+    "await client.put('a', 'b', { tll: '1s' });",
+    "import { nothing } from 'kvorum/kit';",
+    "import * as x from 'kvorum/x';",
+  ];
+  const errors = errorsIn([...blocks, ...wrong.map((code, line) => ({ page: 'wrong', line, code }))]);
+  expect(errors.filter((error) => !error.startsWith('wrong:'))).toEqual([]);
+  expect(errors.map((error) => error.split(': ')[0])).toEqual(['wrong:0', 'wrong:1', 'wrong:2']);
+}, 120_000);
