@@ -6,18 +6,23 @@
 import { execFileSync } from 'node:child_process';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { CASES, type CaseName, type CaseOptions, type Round } from './cases.ts';
+import { messageOf } from '../src/errors.ts';
+import { CASES, type CaseName, type CaseOptions } from './cases.ts';
 import { CELL_FIGURES } from './cells.ts';
-import { whyNoEtcd } from './etcd-cluster.ts';
-import { whyNoPrograms } from './etcd-load.ts';
+import { provideEtcd, provideLoadPrograms, type EtcdTools, type LoadProgram } from './etcd-tools.ts';
 import type { Via } from './cluster.ts';
 import { isMemoryFileSystem, machineInfo } from './machine.ts';
 import { PEER_CASES, preparePeer, type MeasurePeer, type PeerName } from './peers.ts';
 import { medians, ratios, ratioTable, table } from './report.ts';
+import type { Round } from './result.ts';
 import { ProcessSandbox } from './process-sandbox.ts';
+import { shapeTable, summarizeShapes } from './shape-report.ts';
+import { planShapes, SHAPES, type ShapePlan } from './shape-table.ts';
 
 const ROUNDS: Readonly<Record<CaseName, number>> = {
+  shapes: 3,
   put: 3,
   get: 3,
   lock: 3,
@@ -37,6 +42,7 @@ const ROUNDS: Readonly<Record<CaseName, number>> = {
   access: 6,
 };
 const KEYS: Readonly<Record<CaseName, number>> = {
+  shapes: 0,
   put: 0,
   get: 0,
   lock: 0,
@@ -55,6 +61,32 @@ const KEYS: Readonly<Record<CaseName, number>> = {
   stages: 50_000,
   access: 0,
 };
+/** Ways in which a case can use Kvorum, the default first. The other cases use HTTP. */
+const WAYS: Readonly<Partial<Record<CaseName, readonly [Via, ...Via[]]>>> = {
+  shapes: ['etcd', 'stream', 'embedded'],
+  put: ['http', 'stream', 'etcd', 'embedded'],
+  get: ['http', 'stream', 'etcd', 'embedded'],
+  lock: ['http', 'stream', 'etcd'],
+  events: ['http', 'stream'],
+  flows: ['http', 'stream'],
+};
+/** Reasons why a case is not compared with etcd. */
+const NOT_ON_ETCD: Readonly<Partial<Record<CaseName, string>>> = {
+  stages: 'stages are measured in one process',
+  access: 'a node without a policy is measured beside it',
+  agents: 'it has no agents',
+  shards: 'it has no shards',
+  console: 'it has no web console',
+  events: 'it has no events',
+  flows: 'it has no flows',
+  snapshot: 'its snapshots are not measured',
+  links: 'links are measured in one process',
+  watch: 'its watchers are measured by the shape watch-100',
+};
+const MIB = 1024 * 1024;
+const UNIT_BYTES: Readonly<Record<string, number>> = { b: 1, kib: 1024, mib: MIB, gib: 1024 * MIB };
+const WATCHERS = 1000;
+const SNAPSHOT_BYTES = 256 * MIB;
 const WARMUP_SECONDS = 3;
 /** A process compiles and collects for some time after its start, also without requests. */
 const REST_WARMUP_SECONDS = 30;
@@ -63,7 +95,7 @@ interface Flags {
   readonly clients: number;
   readonly workers: number;
   readonly same: boolean;
-  readonly watchers: number;
+  readonly watchers?: number;
   readonly agents: number;
   readonly instances: number;
   readonly shards: number;
@@ -71,10 +103,12 @@ interface Flags {
   readonly warmup?: number;
   readonly rounds?: number;
   readonly keys?: number;
-  readonly size: number;
+  /** In bytes. */
+  readonly size?: number;
+  readonly shape?: readonly string[];
   readonly rate?: number;
   readonly stale: boolean;
-  readonly via: Via;
+  readonly via?: Via;
   readonly db?: string;
   readonly cells?: string;
   readonly vs?: 'etcd' | PeerName;
@@ -93,10 +127,11 @@ function number(from: number, to: number, whole = true) {
   };
 }
 
-function mebibytes(text: string): number {
-  const [, count, unit] = /^(\d{1,4})\s*([MG])iB$/iu.exec(text.trim()) ?? [];
-  if (count === undefined) throw new InvalidArgumentError('a size such as 256MiB or 2GiB is needed.');
-  return Number(count) * (unit?.toUpperCase() === 'G' ? 1024 : 1);
+function byteSize(text: string): number {
+  const [, count, unit = ''] = /^(\d{1,7})\s*([a-z]+)$/iu.exec(text.trim()) ?? [];
+  const size = Number(count) * (UNIT_BYTES[unit.toLowerCase()] ?? 0);
+  if (!(size > 0)) throw new InvalidArgumentError('a size such as 100B, 32KiB, 256MiB or 2GiB is needed.');
+  return size;
 }
 
 const program = new Command('npm run bench --')
@@ -105,6 +140,7 @@ const program = new Command('npm run bench --')
     'after',
     `
 Cases:
+  shapes     CPU and latency of ${SHAPES.length} shapes of load: small and large values, lists, watchers, rates
   put, get   throughput and latency of writes, of linearizable reads
   lock       lock and unlock, a lock for each worker or one for all (--same)
   watch      events delivered to many watchers of the same keys
@@ -122,8 +158,22 @@ Cases:
   stages     cost of a put on the main thread of a node, by stage, in one process
   access     cost of a get and a put with an enforced access policy, beside a node without one
 
+Shapes:
+  put-256, put-8k, put-128k, put-900k   puts of values of this size
+  update, lease                         conditional puts; grant, put and revoke
+  get, list-500, list-10000, count      reads of 10,000 keys of 2 KiB
+  watch-100                             puts with 100 watchers
+  rate-200, rate-1000                   puts a second, at random times
+
+--vs etcd and --via etcd build load programs, which need Go and etcd's Go client. On Debian 12:
+  apt-get install golang-go golang-etcd-server-dev
+--vs etcd uses etcd 3.5 from the PATH, or fetches it from Debian into node_modules/.cache/etcd.
+
 Examples:
-  npm run bench -- put --clients 64 --vs etcd --load-program DIR
+  npm run bench -- shapes --vs etcd                    etcd's Go client on both servers
+  npm run bench -- shapes --vs etcd --via stream       Kvorum's own client; or --via embedded
+  npm run bench -- shapes --vs etcd --shape put-8k --size 32KiB
+  npm run bench -- put --clients 64 --vs etcd
   npm run bench -- flows --vs dbos                     and events --vs bullmq
   npm run bench -- put --clients 64 --via stream       the client library over kvorum://
   npm run bench -- put --via etcd --vs etcd            etcd's Go client on both servers
@@ -133,16 +183,17 @@ Examples:
   .showHelpAfterError('(see --help)')
   .argument(
     '<case>',
-    'put, get, lock, watch, load, failover, restart, rest, agents, shards, console, events, flows, links, snapshot, stages or access',
+    'shapes, put, get, lock, watch, load, failover, restart, rest, agents, shards, console, events, flows, links, snapshot, stages or access',
     (text: string): CaseName => {
       if (!Object.hasOwn(CASES, text)) throw new InvalidArgumentError(`Cases are ${Object.keys(CASES).join(', ')}.`);
       return text as CaseName;
     },
   )
+  .option('--shape <names>', 'shapes: only these shapes, separated by commas', (text) => [...new Set(text.split(','))])
   .option('--clients <n>', 'clients, one request in flight each', number(1, 10_000), 64)
   .option('--workers <n>', 'lock: workers, one lock or unlock in flight each', number(1, 10_000), 32)
   .option('--same', 'lock: one lock for all', false)
-  .option('--watchers <n>', 'watch: watchers', number(1, 10_000), 1000)
+  .option('--watchers <n>', 'watchers of watch and of the shape watch-100 (default: 1000, 100)', number(1, 10_000))
   .option(
     '--agents <n>',
     'agents: number of agents, rounded to one more than a multiple of nine',
@@ -159,7 +210,7 @@ Examples:
   .option('--seconds <s>', 'duration of each measurement', number(1, 3600), 10)
   .option(
     '--warmup <s>',
-    'shortest warm-up; it lasts until the throughput is steady. 0 measures the cold start (default: 3; rest 30)',
+    'shortest warm-up; it lasts until the throughput is steady. 0 measures the cold start (default: 3; rest 30; shapes: one pair)',
     number(0, 600),
   )
   .option(
@@ -169,10 +220,14 @@ Examples:
   )
   .option(
     '--keys <n>',
-    'keys of load and restart, puts of stages (default: 500000, 100000, 50000)',
-    number(100, 100_000_000),
+    'keys of load and restart, puts of stages (default: 500000, 100000, 50000); shapes: keys that a shape writes or reads',
+    number(1, 100_000_000),
   )
-  .option('--size <size>', 'snapshot: size of the values, such as 2GiB', mebibytes, 256)
+  .option(
+    '--size <size>',
+    'shapes: size of each value, such as 32KiB; snapshot: of all values (default: 256MiB)',
+    byteSize,
+  )
   .option(
     '--rate <n>',
     'put and get: requests per second of an open loop, instead of a closed loop; console: writes per second',
@@ -181,10 +236,8 @@ Examples:
   .addOption(
     new Option(
       '--via <way>',
-      'put, get, lock, events and flows: how Kvorum is used (etcd: only put, get and lock; embedded: only put and get)',
-    )
-      .choices(['http', 'stream', 'etcd', 'embedded'])
-      .default('http'),
+      'how Kvorum is used. stream: shapes, put, get, lock, events, flows; etcd: shapes, put, get, lock; embedded: shapes, put, get (default: http; shapes: etcd)',
+    ).choices(['http', 'stream', 'etcd', 'embedded']),
   )
   .option('--stale', 'get: reads that skip the round of heartbeats (etcd: serializable)', false)
   .option('--db <url>', 'events: URL of an empty PostgreSQL database (default: a SQLite file)')
@@ -194,7 +247,11 @@ Examples:
       .conflicts(['vs', 'db']),
   )
   .addOption(new Option('--vs <system>', 'also measure this system, in pairs').choices(['etcd', 'dbos', 'bullmq']))
-  .addOption(new Option('--load-program <dir>', "folder of etcd's load programs").env('KVORUM_ETCD_LOAD'))
+  .addOption(
+    new Option('--load-program <dir>', 'folder of built load programs, instead of a build with Go').env(
+      'KVORUM_ETCD_LOAD',
+    ),
+  )
   .option('--dir <dir>', 'folder for the data during the run, on a real disk', tmpdir())
   .addOption(new Option('-o, --output <format>', 'text or json').choices(['text', 'json']).default('text'))
   .action(async (name: CaseName, flags: Flags) => await main(name, flags));
@@ -203,17 +260,31 @@ function say(text: string): void {
   console.error(text);
 }
 
-async function main(name: CaseName, flags: Flags): Promise<void> {
-  const json = flags.output === 'json';
-  if (isMemoryFileSystem(flags.dir)) say(`warning: ${flags.dir} is in memory, where a sync costs nothing; see --dir`);
+/** Returns the result of `prepare`. If it throws, the run ends with the reason. */
+function orExit<T>(prepare: () => T): T {
+  try {
+    return prepare();
+  } catch (error) {
+    return program.error(`error: ${messageOf(error)}`);
+  }
+}
 
-  const options: CaseOptions = {
-    via: flags.via,
-    loadPrograms: flags.loadProgram ?? null,
+function optionsOf(name: CaseName, flags: Flags): Omit<CaseOptions, 'loadPrograms'> {
+  const ways = WAYS[name] ?? ['http'];
+  const { via = ways[0], shape: names, size, keys, watchers } = flags;
+  if (!ways.includes(via)) throw new Error(`${name} is not measured via ${via}: use ${ways.join(', ')}`);
+  if (via !== 'http' && flags.rate !== undefined) throw new Error('--rate is measured via http only');
+  if (flags.cells !== undefined && name !== 'events' && name !== 'flows')
+    throw new Error(`${name} is not measured on cells`);
+  if (names !== undefined && name !== 'shapes') throw new Error(`${name} has no shapes: use the case shapes`);
+  if (name === 'snapshot' && (size ?? 0) % MIB !== 0) throw new Error('snapshot needs a --size in whole MiB');
+  return {
+    via,
+    plan: name === 'shapes' ? planShapes({ names, valueBytes: size, keys, watchers }) : null,
     clients: flags.clients,
     workers: flags.workers,
     same: flags.same,
-    watchers: flags.watchers,
+    watchers: watchers ?? WATCHERS,
     agents: Math.round((flags.agents - 1) / 9) * 9 + 1,
     instances: Math.round((flags.instances - 1) / 9) * 9 + 1,
     shards: flags.shards,
@@ -221,40 +292,32 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
     warmupSeconds: flags.warmup ?? (name === 'rest' ? REST_WARMUP_SECONDS : WARMUP_SECONDS),
     rounds: flags.rounds ?? ROUNDS[name],
     // The bulk program writes batches of a hundred keys.
-    keys: Math.ceil((flags.keys ?? KEYS[name]) / 100) * 100,
-    sizeMiB: flags.size,
+    keys: Math.ceil((keys ?? KEYS[name]) / 100) * 100,
+    sizeMiB: (size ?? SNAPSHOT_BYTES) / MIB,
     stale: flags.stale,
     rate: flags.rate ?? null,
     database: flags.db ?? null,
     cells: flags.cells === undefined ? null : Number(flags.cells),
   };
-  const ways: Readonly<Partial<Record<CaseName, readonly Via[]>>> = {
-    put: ['http', 'stream', 'etcd', 'embedded'],
-    get: ['http', 'stream', 'etcd', 'embedded'],
-    lock: ['http', 'stream', 'etcd'],
-    events: ['http', 'stream'],
-    flows: ['http', 'stream'],
-  };
-  if (!(ways[name] ?? ['http']).includes(flags.via)) throw new Error(`${name} is not measured via ${flags.via}`);
-  if (flags.via !== 'http' && flags.rate !== undefined) throw new Error('an open loop is measured via http only');
-  if (options.cells !== null && name !== 'events' && name !== 'flows')
-    throw new Error(`${name} is not measured on cells`);
-  const missing = flags.via === 'etcd' ? whyNoPrograms(flags.loadProgram) : null;
-  if (missing !== null) throw new Error(missing);
+}
+
+async function main(name: CaseName, flags: Flags): Promise<void> {
+  const json = flags.output === 'json';
+  if (isMemoryFileSystem(flags.dir)) say(`warning: ${flags.dir} is in memory, where a sync costs nothing; see --dir`);
+
+  const chosen = orExit(() => optionsOf(name, flags));
+  const needed: readonly LoadProgram[] = name === 'shapes' ? ['shape'] : ['kv', 'bulk', 'failover', 'lock'];
+  const providePrograms = (): string => provideLoadPrograms(needed, flags.loadProgram, say);
+  const options: CaseOptions = { ...chosen, loadPrograms: chosen.via === 'etcd' ? orExit(providePrograms) : null };
   let skipped: string | null = null;
+  let etcd: EtcdTools | null = null;
   if (flags.vs === 'etcd') {
-    skipped = whyNoEtcd(flags.loadProgram);
-    if (skipped === null && name === 'stages') skipped = 'stages are measured in one process';
-    if (skipped === null && name === 'access') skipped = 'a node without a policy is measured beside it';
-    if (skipped === null && name === 'agents') skipped = 'it has no agents';
-    if (skipped === null && name === 'shards') skipped = 'it has no shards';
-    if (skipped === null && name === 'console') skipped = 'it has no web console';
-    if (skipped === null && name === 'events') skipped = 'it has no events';
-    if (skipped === null && name === 'flows') skipped = 'it has no flows';
-    if (skipped === null && name === 'snapshot') skipped = 'its snapshots are not measured';
-    if (skipped === null && name === 'links') skipped = 'links are measured in one process';
-    if (skipped === null && name === 'watch') skipped = 'it has no load program for watches';
-    if (skipped === null && options.rate !== null) skipped = "etcd's load program has a closed loop only";
+    skipped = NOT_ON_ETCD[name] ?? (options.rate === null ? null : "etcd's load program has a closed loop only");
+    try {
+      if (skipped === null) etcd = { programs: options.loadPrograms ?? providePrograms(), server: provideEtcd(say) };
+    } catch (error) {
+      skipped = messageOf(error);
+    }
   }
   const sandbox = new ProcessSandbox(flags.dir);
   let measurePeer: MeasurePeer | null = null;
@@ -268,13 +331,12 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
       }
     }
   }
-  const etcdPrograms = flags.vs === 'etcd' && skipped === null ? (flags.loadProgram ?? null) : null;
-  const machine = machineInfo();
+  const machine = machineInfo(etcd?.server);
   if (!json) {
     console.log(`${name}: ${options.cells === null ? '' : `${options.cells} cells, `}${describe(name, options)}`);
-    const { cpu, cores, memoryGiB, system, node, commit, etcd } = machine;
+    const { cpu, cores, memoryGiB, system, node, commit } = machine;
     console.log(
-      `on ${cores} × ${cpu}, ${memoryGiB} GiB, ${system}, node ${node}, kvorum ${commit ?? 'unknown'}, etcd ${etcd ?? 'none'}`,
+      `on ${cores} × ${cpu}, ${memoryGiB} GiB, ${system}, node ${node}, kvorum ${commit ?? 'unknown'}, etcd ${machine.etcd ?? 'none'}`,
     );
     if (skipped !== null) console.log(`${flags.vs} skipped: ${skipped}`);
   }
@@ -284,21 +346,19 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
   const { run } = CASES[name];
   const figures = [...CASES[name].figures, ...(options.cells === null ? [] : CELL_FIGURES)];
   const rounds: Round[] = [];
-  for await (const round of run({ sandbox, etcdPrograms, measurePeer, options, say })) rounds.push(round);
+  for await (const round of run({ sandbox, etcd, measurePeer, options, say })) rounds.push(round);
 
   if (json) {
-    console.log(
-      JSON.stringify({
-        case: name,
-        options,
-        machine,
-        skipped,
-        rounds,
-        vs: flags.vs ?? null,
-        medians: { kvorum: medians(rounds, figures, 'kvorum'), other: medians(rounds, figures, 'other') },
-        ratios: ratios(rounds, figures),
-      }),
-    );
+    const summary =
+      name === 'shapes'
+        ? summarizeShapes(rounds)
+        : {
+            medians: { kvorum: medians(rounds, figures, 'kvorum'), other: medians(rounds, figures, 'other') },
+            ratios: ratios(rounds, figures),
+          };
+    console.log(JSON.stringify({ case: name, options, machine, skipped, rounds, vs: flags.vs ?? null, ...summary }));
+  } else if (name === 'shapes') {
+    console.log(`\n${shapeTable(summarizeShapes(rounds))}`);
   } else {
     const beside = name === 'access' ? 'no policy' : options.cells === null ? flags.vs : 'one cluster';
     console.log(`\n${table(rounds, figures, beside)}`);
@@ -309,6 +369,10 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
 
 function describe(name: CaseName, options: CaseOptions): string {
   const { clients, seconds, warmupSeconds, rounds, keys, rate, stale } = options;
+  if (options.plan !== null) {
+    const warmUp = warmupSeconds === 0 ? 'without a warm-up' : 'after a warm-up';
+    return [`via ${options.via}, ${rounds} rounds ${warmUp}`, ...describeResized(options.plan)].join('\n');
+  }
   if (name === 'load' || name === 'restart') return `${keys} keys of 256 bytes, ${rounds} rounds`;
   if (name === 'stages') return `${keys} numbered puts of 256 bytes, ${clients} clients, ${rounds} rounds`;
   if (name === 'links') return `40 links after 20, ${rounds} rounds`;
@@ -333,6 +397,16 @@ function describe(name: CaseName, options: CaseOptions): string {
   const loop = rate === null ? 'closed loop' : `open loop, ${rate} a second`;
   const kind = stale ? `${loop}, stale reads` : loop;
   return `${clients} clients, 256-byte values, ${kind}${via}, ${time}`;
+}
+
+/** Returns a line for each shape that differs from the table, since its name tells other sizes. */
+function describeResized({ shapes }: ShapePlan): string[] {
+  return shapes
+    .filter((shape) => !SHAPES.some((original) => isDeepStrictEqual(original, shape)))
+    .map(({ name, calls, keys, valueBytes, watchers }) => {
+      const watched = watchers === undefined ? '' : `, ${watchers} watchers`;
+      return `  ${name}: ${calls} calls, ${keys} keys of ${valueBytes} bytes${watched}`;
+    });
 }
 
 try {

@@ -8,17 +8,22 @@ import { measureConsole } from './console.ts';
 import type { Cluster, Messages, Via } from './cluster.ts';
 import type { Writes } from './machine.ts';
 import { EtcdCluster } from './etcd-cluster.ts';
+import type { EtcdTools } from './etcd-tools.ts';
 import { KvorumCluster, LOAD_KEYS } from './kvorum-cluster.ts';
 import { measureLinks } from './links.ts';
-import { highest, type Figures, type LoadResult } from './result.ts';
+import { highest, type FigureName, type Figures, type LoadResult, type Round } from './result.ts';
 import type { MeasurePeer } from './peers.ts';
 import { measureRest } from './rest.ts';
+import { SHAPE_FIGURES } from './shape-report.ts';
+import type { ShapePlan } from './shape-table.ts';
+import { measureShapes } from './shapes.ts';
 import { measureShards } from './shards.ts';
 import { measureSnapshot } from './snapshot.ts';
 import { measureStages } from './stages.ts';
 import type { ProcessSandbox } from './process-sandbox.ts';
 
 export type CaseName =
+  | 'shapes'
   | 'put'
   | 'get'
   | 'lock'
@@ -39,7 +44,7 @@ export type CaseName =
 
 export interface CaseOptions {
   readonly via: Via;
-  /** Folder of the load programs for etcd's API; null if none is given. */
+  /** Folder of the load programs for etcd's API; null if the run needs none. */
   readonly loadPrograms: string | null;
   readonly clients: number;
   /** `lock`: number of workers, and whether they all use the same lock. */
@@ -61,26 +66,14 @@ export interface CaseOptions {
   readonly database: string | null;
   /** `events` and `flows`: number of cells, which are compared with one cluster. */
   readonly cells: number | null;
-}
-
-export interface Round {
-  readonly kvorum: Figures;
-  /** etcd, or another system that the case is compared with. */
-  readonly other: Figures | null;
-}
-
-/** Title and format of a figure, and whether more is better. */
-export interface FigureName {
-  readonly key: string;
-  readonly title: string;
-  readonly digits: number;
-  readonly better: 'more' | 'less';
+  /** `shapes`: the work. Null in other cases. */
+  readonly plan: ShapePlan | null;
 }
 
 export interface Bench {
   readonly sandbox: ProcessSandbox;
-  /** Folder of the load programs for etcd. Null: etcd is not measured. */
-  readonly etcdPrograms: string | null;
+  /** Null: etcd is not measured. */
+  readonly etcd: EtcdTools | null;
   /** Measures DBOS or BullMQ. Null: they are not measured. */
   readonly measurePeer: MeasurePeer | null;
   readonly options: CaseOptions;
@@ -117,6 +110,7 @@ const throughput: readonly FigureName[] = [
 ];
 
 export const CASES: Readonly<Record<CaseName, Case>> = {
+  shapes: { figures: SHAPE_FIGURES, run: shapes },
   put: {
     figures: throughput,
     run: (bench) => paired(bench, async (cluster) => await closedLoop(cluster, bench, 'put')),
@@ -138,7 +132,7 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
       { key: 'cpuMicrosecondsPerOp', title: 'CPU µs/event', digits: 2, better: 'less' },
       { key: 'peakRssMiB', title: 'peak RSS MiB', digits: 0, better: 'less' },
     ],
-    run: (bench) => paired({ ...bench, etcdPrograms: null }, async (cluster) => await watches(cluster, bench)),
+    run: (bench) => paired({ ...bench, etcd: null }, async (cluster) => await watches(cluster, bench)),
   },
   load: {
     figures: [
@@ -185,7 +179,7 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
       { key: 'deathFirstMs', title: 'death known to one ms', digits: 0, better: 'less' },
       { key: 'deathAllMs', title: 'to all ms', digits: 0, better: 'less' },
     ],
-    run: (bench) => paired({ ...bench, etcdPrograms: null }, async (cluster) => await agents(cluster, bench)),
+    run: (bench) => paired({ ...bench, etcd: null }, async (cluster) => await agents(cluster, bench)),
   },
   shards: {
     figures: [
@@ -195,7 +189,7 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
       { key: 'memberCpuPercent', title: 'CPU % a member', digits: 2, better: 'less' },
       { key: 'memberAloneCpuPercent', title: 'without instances', digits: 2, better: 'less' },
     ],
-    run: (bench) => paired({ ...bench, etcdPrograms: null }, async (cluster) => await shards(cluster, bench)),
+    run: (bench) => paired({ ...bench, etcd: null }, async (cluster) => await shards(cluster, bench)),
   },
   console: {
     figures: [
@@ -277,7 +271,7 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
 async function* paired(bench: Bench, measure: (cluster: Cluster) => Promise<Figures>): AsyncGenerator<Round> {
   for (let round = 1; round <= bench.options.rounds; round++) {
     const kvorum = await fresh(bench, 'kvorum', round, measure);
-    const etcd = bench.etcdPrograms === null ? null : await fresh(bench, 'etcd', round, measure);
+    const etcd = bench.etcd === null ? null : await fresh(bench, 'etcd', round, measure);
     yield { kvorum, other: etcd };
   }
 }
@@ -321,14 +315,10 @@ async function fresh(
   return figures;
 }
 
-async function create(
-  { sandbox, etcdPrograms, options }: Bench,
-  kind: 'kvorum' | 'etcd',
-  name: string,
-): Promise<Cluster> {
+async function create({ sandbox, etcd, options }: Bench, kind: 'kvorum' | 'etcd', name: string): Promise<Cluster> {
   if (kind === 'kvorum') return await KvorumCluster.create(sandbox, name, options.via, options.loadPrograms);
-  if (etcdPrograms === null) throw new Error('etcd without its load programs');
-  return await EtcdCluster.create(sandbox, name, etcdPrograms);
+  if (etcd === null) throw new Error('etcd without its programs');
+  return await EtcdCluster.create(sandbox, name, etcd);
 }
 
 async function closedLoop(cluster: Cluster, { options }: Bench, op: 'put' | 'get'): Promise<Figures> {
@@ -475,7 +465,7 @@ async function killAndStart(cluster: Cluster, keys: number): Promise<{ restartFi
  */
 async function* sideBySide(bench: Bench, measure: (cluster: Cluster) => Promise<Figures>): AsyncGenerator<Round> {
   const kvorum = await create(bench, 'kvorum', 'kvorum');
-  const etcd = bench.etcdPrograms === null ? null : await create(bench, 'etcd', 'etcd');
+  const etcd = bench.etcd === null ? null : await create(bench, 'etcd', 'etcd');
   await kvorum.start();
   await etcd?.start();
   await sleep(SETTLE_MS);
@@ -487,6 +477,18 @@ async function* sideBySide(bench: Bench, measure: (cluster: Cluster) => Promise<
     );
     yield { kvorum: ours, other: theirs };
   }
+  await kvorum.remove();
+  await etcd?.remove();
+}
+
+async function* shapes(bench: Bench): AsyncGenerator<Round> {
+  const { plan, rounds, warmupSeconds } = bench.options;
+  if (plan === null) throw new Error('shapes without a plan');
+  const kvorum = await create(bench, 'kvorum', 'kvorum');
+  await kvorum.start();
+  const etcd = bench.etcd === null ? null : await create(bench, 'etcd', 'etcd');
+  await etcd?.start();
+  yield* measureShapes(kvorum, etcd, { plan, rounds, hasWarmUp: warmupSeconds > 0, say: bench.say });
   await kvorum.remove();
   await etcd?.remove();
 }

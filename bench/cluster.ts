@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { cpuSeconds, diskMiB, residentMiB, writesOf, type Writes } from './machine.ts';
 import type { LoadResult } from './result.ts';
 import { until, type ServerProcess, type ProcessSandbox } from './process-sandbox.ts';
+import type { Shape, ShapeResult } from './shape-table.ts';
 
 export const NODES = 3;
 const START_TIMEOUT_MS = 60_000;
@@ -62,6 +63,8 @@ export abstract class Cluster {
    */
   abstract fill(which: 'load' | 'bulk', count: number): Promise<{ seconds: number }>;
   abstract load(request: LoadRequest): Promise<LoadResult>;
+  /** Sends the work of a shape once. */
+  abstract runShape(shape: Shape): Promise<ShapeResult>;
   /** Runs workers that lock and unlock. */
   abstract lock(request: LockRequest): Promise<LoadResult>;
   /**

@@ -1,13 +1,14 @@
 /**
- * Node of the cluster that is embedded in the load program:
- * `node bench/embedded-load.ts '{"name":"n1",…}'`. A POST of `CallerOptions` to the control address
- * makes it the leader, and runs the load of `client-load.ts` on `node.client()`. The answer has the
- * same lines.
+ * Node that is embedded in a load program, and sets no flags of V8:
+ * `node bench/embedded-load.ts '{"name":"n1",…}'`. A request to the control address makes the node
+ * the leader, and runs the load of `client-load.ts` or `shape-load.ts` on `node.client()`.
  */
-import { createServer } from 'node:http';
-import { bytes } from '../src/client/index.ts';
+import { bytes, type Client } from '../src/client/index.ts';
 import { startNode } from '../src/index.ts';
 import { callersOf, type CallerOptions } from './client-load.ts';
+import { addressOf, serveControl } from './control-server.ts';
+import { runShape } from './shape-load.ts';
+import type { Shape } from './shape-table.ts';
 
 export interface EmbeddedLoadOptions {
   readonly name: string;
@@ -17,29 +18,25 @@ export interface EmbeddedLoadOptions {
   readonly secret: string;
   /** HOST:PORT of the HTTP API. */
   readonly http: string;
-  /** HOST:PORT of the control address. */
-  readonly control: string;
+  /** HOST:PORT of the control address; null for a node that runs no load. */
+  readonly control: string | null;
 }
 
 const { http, control, ...options } = JSON.parse(process.argv[2] ?? '') as EmbeddedLoadOptions;
 const node = await startNode({ ...options, http: addressOf(http) });
 
-createServer((request, response) => {
-  void (async () => {
-    let body = '';
-    for await (const chunk of request.setEncoding('utf8')) body += String(chunk);
-    // Users who need speed would do the same, because a local leader is the fastest.
-    if (node.cluster().leader !== node.name) await node.transferLeadership(node.name);
-    const client = node.client().with(bytes);
-    const result = await callersOf(client, JSON.parse(body) as CallerOptions, () => {
-      response.write(`${JSON.stringify({ event: 'measuring' })}\n`);
-    });
-    await client.close();
-    response.end(`${JSON.stringify(result)}\n`);
-  })();
-}).listen(addressOf(control));
+async function asLeader(run: (client: Client<Uint8Array>) => Promise<object>): Promise<object> {
+  // Users who need speed would do the same, because a local leader is the fastest.
+  if (node.cluster().leader !== node.name) await node.transferLeadership(node.name);
+  const client = node.client().with(bytes);
+  const result = await run(client);
+  await client.close();
+  return result;
+}
 
-function addressOf(address: string): { host: string; port: number } {
-  const colon = address.lastIndexOf(':');
-  return { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) };
+if (control !== null) {
+  serveControl(control, {
+    '/load': (callers, measuring) => asLeader((client) => callersOf(client, callers as CallerOptions, measuring)),
+    '/shape': (shape) => asLeader((client) => runShape(client, shape as Shape)),
+  });
 }

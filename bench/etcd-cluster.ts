@@ -1,35 +1,33 @@
 /** etcd cluster with defaults. */
 import { mkdirSync } from 'node:fs';
 import { askJson, Cluster, NODES, type LoadRequest, type LockRequest } from './cluster.ts';
-import { EtcdLoad, whyNoPrograms } from './etcd-load.ts';
-import { etcdVersion } from './machine.ts';
+import { EtcdLoad } from './etcd-load.ts';
+import type { EtcdTools } from './etcd-tools.ts';
 import type { LoadResult } from './result.ts';
 import { freeAddresses, type ServerProcess, type ProcessSandbox } from './process-sandbox.ts';
+import type { Shape, ShapeResult } from './shape-table.ts';
 
 const BULK = 100;
-
-/** Returns why etcd cannot be measured here, null if it can. */
-export function whyNoEtcd(programs: string | undefined): string | null {
-  return etcdVersion() === null ? 'etcd is not on PATH' : whyNoPrograms(programs);
-}
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
 
 export class EtcdCluster extends Cluster {
   readonly kind = 'etcd';
+  readonly #server: string;
   readonly #load: EtcdLoad;
   readonly #clientAddresses: readonly string[];
   readonly #peerAddresses: readonly string[];
 
-  private constructor(sandbox: ProcessSandbox, name: string, programs: string, addresses: readonly string[]) {
+  private constructor(sandbox: ProcessSandbox, name: string, tools: EtcdTools, addresses: readonly string[]) {
     super(sandbox, name);
-    this.#load = new EtcdLoad(sandbox, programs, addresses.slice(0, NODES));
+    this.#server = tools.server;
+    this.#load = new EtcdLoad(sandbox, tools.programs, addresses.slice(0, NODES));
     this.#clientAddresses = addresses.slice(0, NODES);
     this.#peerAddresses = addresses.slice(NODES);
   }
 
-  static async create(sandbox: ProcessSandbox, name: string, programs: string): Promise<EtcdCluster> {
-    const cluster = new EtcdCluster(sandbox, name, programs, await freeAddresses(2 * NODES));
+  static async create(sandbox: ProcessSandbox, name: string, tools: EtcdTools): Promise<EtcdCluster> {
+    const cluster = new EtcdCluster(sandbox, name, tools, await freeAddresses(2 * NODES));
     mkdirSync(cluster.folder);
     return cluster;
   }
@@ -37,7 +35,7 @@ export class EtcdCluster extends Cluster {
   protected spawn(node: number): ServerProcess {
     const client = `http://${this.#clientAddresses[node]}`;
     const peer = `http://${this.#peerAddresses[node]}`;
-    return this.sandbox.start('etcd', [
+    return this.sandbox.start(this.#server, [
       '--name',
       `n${node + 1}`,
       '--data-dir',
@@ -101,6 +99,10 @@ export class EtcdCluster extends Cluster {
 
   async load(request: LoadRequest): Promise<LoadResult> {
     return await this.#load.load(request);
+  }
+
+  async runShape(shape: Shape): Promise<ShapeResult> {
+    return await this.#load.runShape(shape);
   }
 
   async lock(request: LockRequest): Promise<LoadResult> {

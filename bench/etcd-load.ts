@@ -1,42 +1,19 @@
 /**
- * Runs the load programs for etcd's API. They are written in Go and use the client of etcd. The
- * user provides their folder. Each program prints a line of JSON. See docs/benchmarks.md.
- * - `kv put|get|sget ENDPOINTS CONNECTIONS CLIENTS SECONDS`
- * - `bulk ENDPOINTS N`
- * - `lock own|same ENDPOINTS WORKERS SECONDS`
- * - `failover ENDPOINTS PID PID PID`
+ * Runs the load programs for etcd's API, which are written in Go and use the client of etcd. The
+ * source of each program, in `etcd-load/`, describes its arguments and its line of JSON.
  */
-import { accessSync, constants, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { askJson, type LoadRequest, type LockRequest } from './cluster.ts';
+import type { LoadProgram } from './etcd-tools.ts';
 import type { LoadResult } from './result.ts';
 import type { ProcessSandbox } from './process-sandbox.ts';
+import type { Shape, ShapeResult } from './shape-table.ts';
 import { warmUpInRuns } from './warm-up.ts';
 
-const PROGRAMS = ['kv', 'bulk', 'failover', 'lock'] as const;
 /** Of 3, 6, 16 and 64 connections for 64 clients, 6 gave the most puts. Gets did not differ. */
 const MAX_CONNECTIONS = 6;
 /** Range of the keys of the `lock` program: the prefix `/lock/`. */
 const LOCK_KEYS = { key: btoa('/lock/'), range_end: btoa('/lock0') };
-
-/** Returns why the load programs cannot run, null if they can. */
-export function whyNoPrograms(programs: string | undefined): string | null {
-  if (programs === undefined) return 'no load programs for etcd: --load-program DIR or KVORUM_ETCD_LOAD';
-  for (const program of PROGRAMS) {
-    if (!isProgram(join(programs, program))) return `no load program ${join(programs, program)}`;
-  }
-  return null;
-}
-
-/** Folders are executable too, and the folder of the sources may have the same name. */
-function isProgram(file: string): boolean {
-  try {
-    accessSync(file, constants.X_OK);
-    return statSync(file).isFile();
-  } catch {
-    return false;
-  }
-}
 
 export class EtcdLoad {
   readonly #sandbox: ProcessSandbox;
@@ -63,6 +40,10 @@ export class EtcdLoad {
     await warmUpInRuns(request.warmupSeconds, async (seconds) => (await run(seconds)).perSecond);
     request.measuring();
     return await run(request.seconds);
+  }
+
+  async runShape(shape: Shape): Promise<ShapeResult> {
+    return JSON.parse(await this.run('shape', [this.#endpoints, JSON.stringify(shape)])) as ShapeResult;
   }
 
   async lock({ mode, workers, seconds, warmupSeconds, measuring }: LockRequest): Promise<LoadResult> {
@@ -96,7 +77,7 @@ export class EtcdLoad {
     if (answer === null) throw new Error(`${endpoint} did not delete the locks of the last run`);
   }
 
-  async run(program: (typeof PROGRAMS)[number], args: readonly string[]): Promise<string> {
+  async run(program: LoadProgram, args: readonly string[]): Promise<string> {
     return await this.#sandbox.run(join(this.#programs, program), args);
   }
 }

@@ -13,6 +13,7 @@ import {
   type Via,
 } from './cluster.ts';
 import type { CallerOptions, ClientLoadOptions } from './client-load.ts';
+import { requestRun } from './control-server.ts';
 import { EtcdLoad } from './etcd-load.ts';
 import type { EventLoadOptions } from './event-load.ts';
 import type { EventResult } from './event-phases.ts';
@@ -25,6 +26,8 @@ import type { WatchLoadOptions } from './watch-load.ts';
 import { HttpConnection, requestBytes, type Answer } from './http-connection.ts';
 import type { LoadResult } from './result.ts';
 import { freeAddresses, type ServerProcess, type ProcessSandbox } from './process-sandbox.ts';
+import type { ShapeLoadOptions } from './shape-load.ts';
+import type { Shape, ShapeResult } from './shape-table.ts';
 
 const COMMAND = join(import.meta.dirname, '..', 'dist', 'cmd', 'kvorum.js');
 const GENERATOR = join(import.meta.dirname, 'generator.ts');
@@ -33,6 +36,7 @@ const EMBEDDED_LOAD = join(import.meta.dirname, 'embedded-load.ts');
 const FLOW_LOAD = join(import.meta.dirname, 'flow-load.ts');
 const LOCK_LOAD = join(import.meta.dirname, 'lock-load.ts');
 const EVENT_LOAD = join(import.meta.dirname, 'event-load.ts');
+const SHAPE_LOAD = join(import.meta.dirname, 'shape-load.ts');
 const WATCH_LOAD = join(import.meta.dirname, 'watch-load.ts');
 const VALUE_BYTES = 256;
 /** Number of keys of the load, the same as in the program for etcd. */
@@ -43,13 +47,17 @@ const FILL_CLIENTS = 256;
 const ATTEMPT_MS = 100;
 const WRITES_BEFORE_KILL = 50;
 const FAILOVER_TIMEOUT_MS = 60_000;
+/** Time for one run of a shape, the same as in the program for etcd. */
+const SHAPE_TIMEOUT_MS = 240_000;
 
 export class KvorumCluster extends Cluster {
   readonly kind = 'kvorum';
   readonly #httpAddresses: readonly string[];
   readonly #peerAddresses: readonly string[];
-  /** Control address of the embedded load. */
+  /** Control address of `#loadProgram`. */
   readonly #control: string;
+  /** Load program that lasts for several runs: the first embedded node, or the client of shapes. */
+  #loadProgram: ServerProcess | null = null;
   readonly #via: Via;
   /** Null unless the load uses etcd's API. */
   readonly #etcdLoad: EtcdLoad | null;
@@ -101,8 +109,7 @@ export class KvorumCluster extends Cluster {
   }
 
   protected spawn(node: number): ServerProcess {
-    // The first node is embedded in the load program.
-    if (this.#via === 'embedded' && node === 0) return this.#spawnEmbedded();
+    if (this.#via === 'embedded') return this.#spawnEmbedded(node);
     return this.sandbox.start(process.execPath, [
       COMMAND,
       'start',
@@ -121,17 +128,25 @@ export class KvorumCluster extends Cluster {
     ]);
   }
 
-  #spawnEmbedded(): ServerProcess {
+  /** All nodes are embedded, and the first node runs the load. */
+  #spawnEmbedded(node: number): ServerProcess {
     const options: EmbeddedLoadOptions = {
-      name: 'n1',
-      dataDir: this.dataFolder(0),
-      listen: String(this.#peerAddresses[0]),
+      name: `n${node + 1}`,
+      dataDir: this.dataFolder(node),
+      listen: String(this.#peerAddresses[node]),
       initialCluster: Object.fromEntries(this.#peerAddresses.map((address, i) => [`n${i + 1}`, address])),
       secret: this.#secret,
-      http: String(this.#httpAddresses[0]),
-      control: this.#control,
+      http: String(this.#httpAddresses[node]),
+      control: node === 0 ? this.#control : null,
     };
-    return this.sandbox.start(process.execPath, [EMBEDDED_LOAD, JSON.stringify(options)]);
+    const server = this.sandbox.start(process.execPath, [EMBEDDED_LOAD, JSON.stringify(options)]);
+    if (node === 0) this.#loadProgram = server;
+    return server;
+  }
+
+  override async remove(): Promise<void> {
+    await this.#loadProgram?.kill();
+    await super.remove();
   }
 
   /** Returns the options with which a node can join. */
@@ -199,6 +214,14 @@ export class KvorumCluster extends Cluster {
     );
   }
 
+  async runShape(shape: Shape): Promise<ShapeResult> {
+    if (this.#etcdLoad !== null) return await this.#etcdLoad.runShape(shape);
+    const options: ShapeLoadOptions = { ...this.#access(), control: this.#control };
+    this.#loadProgram ??= this.sandbox.start(process.execPath, [SHAPE_LOAD, JSON.stringify(options)]);
+    const signal = AbortSignal.timeout(SHAPE_TIMEOUT_MS);
+    return await requestRun(this.#loadProgram, this.#control, { path: '/shape', body: shape, signal });
+  }
+
   async #generate(
     options: Omit<GeneratorOptions, 'endpoints'>,
     measuring: () => void = () => undefined,
@@ -254,17 +277,8 @@ export class KvorumCluster extends Cluster {
   }
 
   async #loadEmbedded(options: CallerOptions, measuring: () => void): Promise<LoadResult> {
-    const response = await fetch(`http://${this.#control}`, { method: 'POST', body: JSON.stringify(options) });
-    if (response.body === null) throw new Error('the embedded load gave no result');
-    let text = '';
-    for await (const chunk of response.body.pipeThrough(new TextDecoderStream())) {
-      text += chunk;
-      if (text.includes('"event"')) {
-        measuring();
-        text = text.slice(text.indexOf('\n') + 1);
-      }
-    }
-    return JSON.parse(text) as LoadResult;
+    if (this.#loadProgram === null) throw new Error('the cluster has not been started');
+    return await requestRun(this.#loadProgram, this.#control, { path: '/load', body: options, measuring });
   }
 
   async #runLoad<R extends LoadResult>(program: string, options: object, measuring: () => void): Promise<R> {

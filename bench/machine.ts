@@ -94,7 +94,8 @@ export interface MachineInfo {
   readonly etcd: string | null;
 }
 
-export function machineInfo(): MachineInfo {
+/** `etcd`: program of the etcd that is measured, if any. */
+export function machineInfo(etcd?: string): MachineInfo {
   const all = cpus();
   const commit = output('git', ['-C', import.meta.dirname, 'describe', '--always', '--dirty']);
   return {
@@ -104,13 +105,13 @@ export function machineInfo(): MachineInfo {
     system: `${process.platform} ${release()}`,
     node: process.version,
     commit,
-    etcd: etcdVersion(),
+    etcd: etcd === undefined ? null : etcdVersion(etcd),
   };
 }
 
-/** Returns the version of etcd, null if it is not on PATH. */
-export function etcdVersion(): string | null {
-  return /etcd Version: (\S+)/.exec(output('etcd', ['--version']) ?? '')?.[1] ?? null;
+/** Returns the version of an etcd, null if the program does not run. */
+export function etcdVersion(program: string): string | null {
+  return /etcd Version: (\S+)/.exec(output(program, ['--version']) ?? '')?.[1] ?? null;
 }
 
 /** Measures the CPU of all these processes together, as a percentage of one core. */

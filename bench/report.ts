@@ -1,6 +1,5 @@
 /** Tables and ratios of the figures of a run. */
-import type { FigureName, Round } from './cases.ts';
-import { median, type Figures } from './result.ts';
+import { median, type FigureName, type Figures, type Round } from './result.ts';
 
 /** Maximum number of pairs in columns. More pairs are shown in rows. */
 const WIDE = 6;
@@ -80,12 +79,15 @@ function show(ratio: number | null): string {
   return ratio?.toFixed(2) ?? '-';
 }
 
-function align(rows: readonly (readonly string[])[]): string {
+/** Aligns the first `textColumns` columns to the left, and the other columns to the right. */
+export function align(rows: readonly (readonly string[])[], textColumns = 2): string {
   const widths = (rows[0] ?? []).map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)));
   return rows
     .map((row) =>
       row
-        .map((cell, column) => (column < 2 ? cell.padEnd(widths[column] ?? 0) : cell.padStart(widths[column] ?? 0)))
+        .map((cell, column) =>
+          column < textColumns ? cell.padEnd(widths[column] ?? 0) : cell.padStart(widths[column] ?? 0),
+        )
         .join('  ')
         .trimEnd(),
     )

@@ -1,6 +1,22 @@
 /** Figures by name, null if the system does not report them. */
 export type Figures = Readonly<Record<string, number | null>>;
 
+export interface Round {
+  /** `shapes`: name of the measured shape. */
+  readonly shape?: string;
+  readonly kvorum: Figures;
+  /** etcd, or another system that the case is compared with. */
+  readonly other: Figures | null;
+}
+
+/** Title and format of a figure, and whether more is better. */
+export interface FigureName {
+  readonly key: string;
+  readonly title: string;
+  readonly digits: number;
+  readonly better: 'more' | 'less';
+}
+
 /** Result of a load, in the same form for Kvorum and etcd. */
 export interface LoadResult {
   /** Operations acknowledged within the measured time. */

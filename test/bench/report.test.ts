@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { FigureName, Round } from '../../bench/cases.ts';
 import { medians, ratios, ratioTable, table } from '../../bench/report.ts';
-import { median } from '../../bench/result.ts';
+import { median, type FigureName, type Round } from '../../bench/result.ts';
 
 const names: FigureName[] = [
   { key: 'perSecond', title: 'ops/s', digits: 0, better: 'more' },
