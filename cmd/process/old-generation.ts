@@ -1,4 +1,7 @@
-/** Limit for the old generation of V8's heap, in a process that only runs a node. */
+/** Limits for the old generation of V8's heap, in a process that only runs a node. */
+import { PerformanceObserver } from 'node:perf_hooks';
+import { getHeapSpaceStatistics } from 'node:v8';
+
 import { setV8Flag } from './v8-flags.ts';
 
 /**
@@ -8,9 +11,34 @@ import { setV8Flag } from './v8-flags.ts';
 const GROWTH_PERCENT = 40;
 
 /**
+ * Least growth. V8 counts new buffers as growth, so a small heap would otherwise be collected after
+ * every few large values.
+ */
+const MIN_GROWTH_BYTES = 64 * 2 ** 20;
+
+/**
+ * V8 collects the young generation when its buffers have four times this many MiB. At the default
+ * of 32, short-lived buffers start a full collection first, which takes fifty times as long.
+ */
+const YOUNG_CAPACITY_MB = 4;
+
+/**
  * Call it once, when the node has loaded its keys and before it catches up. Loading builds live
  * objects, and would only collect more often.
  */
 export function limitOldGeneration(): void {
-  setV8Flag('heap-growing-percent', GROWTH_PERCENT, 0);
+  // Other versions have another default, or lack the flag.
+  if (process.version.startsWith('v24.')) setV8Flag('scavenger-max-new-space-capacity-mb', YOUNG_CAPACITY_MB, 32);
+  let percent = 0;
+  const adjust = (): void => {
+    const wanted = Math.max(GROWTH_PERCENT, 10 * Math.round((10 * MIN_GROWTH_BYTES) / oldGenerationBytes()));
+    if (wanted !== percent) setV8Flag('heap-growing-percent', (percent = wanted), 0);
+  };
+  adjust();
+  new PerformanceObserver(adjust).observe({ entryTypes: ['gc'] });
+}
+
+function oldGenerationBytes(): number {
+  const spaces = getHeapSpaceStatistics().filter(({ space_name: name }) => !name.startsWith('new_'));
+  return spaces.reduce((sum, space) => sum + space.space_used_size, 0);
 }

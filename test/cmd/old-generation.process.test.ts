@@ -18,17 +18,46 @@ async function run(program: string, flags: readonly string[] = []): Promise<stri
   return stdout;
 }
 
+/** Returns the size of a heap with this many MiB of live objects, and its limit, in MiB. */
+async function heapWith(liveMiB: number): Promise<{ size: number; limit: number }> {
+  const program = `
+    import { limitOldGeneration } from ${MODULE};
+    globalThis.live = Array.from({ length: ${liveMiB * 128} }, () => new Array(1024).fill(0.5));
+    gc();
+    limitOldGeneration();
+    gc();
+  `;
+  const trace = await run(program, ['--expose-gc', '--trace-gc-verbose', '--max-semi-space-size=1']);
+  const [, size, limit] = [...trace.matchAll(/HeapController.*old size: (\d+) KB, new limit: (\d+) KB/g)].at(-1)!;
+  return { size: Number(size) / 1024, limit: Number(limit) / 1024 };
+}
+
+// The size that a heap reaches depends on the speed of the collector. Its limit does not.
 describe('the old generation of the heap', () => {
-  // The size that a heap reaches depends on the speed of the collector. Its limit does not.
-  it('has a limit of less than twice its live objects', async () => {
+  it('may grow by about 64 MiB if it is small', async () => {
+    const { size, limit } = await heapWith(24);
+    expect(limit - size).toBeGreaterThan(56);
+    expect(limit - size).toBeLessThan(72);
+  });
+
+  it('is not collected for buffers that die young', async () => {
     const program = `
       import { limitOldGeneration } from ${MODULE};
       limitOldGeneration();
-      globalThis.live = Array.from({ length: 6144 }, () => new Array(1024).fill(0.5));
       gc();
+      for (let count = 0; count < 2000; count++) {
+        new Uint8Array(256 * 1024);
+        await new Promise(setImmediate);
+      }
     `;
-    const trace = await run(program, ['--expose-gc', '--trace-gc-verbose', '--max-semi-space-size=1']);
-    const [, size, limit] = [...trace.matchAll(/HeapController.*old size: (\d+) KB, new limit: (\d+) KB/g)].at(-1)!;
-    expect(Number(limit) / Number(size)).toBeLessThan(1.6);
+    // The sweeper frees buffers on another thread, which a busy machine would delay.
+    const trace = await run(program, ['--expose-gc', '--trace-gc', '--no-concurrent-array-buffer-sweeping']);
+    // One is the call of `gc`, and V8 may shrink the heap of a new process once or twice.
+    expect(trace.split('Mark-Compact').length - 1).toBeLessThanOrEqual(3);
+  });
+
+  it('has a limit of less than twice its live objects if it is large', async () => {
+    const { size, limit } = await heapWith(160);
+    expect(limit / size).toBeLessThan(1.6);
   });
 });
