@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, createServer, Socket } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { encodeMessages, MessageReader } from '../../src/transport/libp2p/noise-framing.ts';
+import { encodeInPieces, encodeMessages, MessageReader } from '../../src/transport/libp2p/noise-framing.ts';
 import * as fc from '../property.ts';
 import { linked } from './conformance.ts';
 import { Libp2pHarness } from './libp2p-harness.ts';
@@ -36,6 +36,18 @@ describe('messages of noise', () => {
     const messages = new MessageReader().decode(encodeMessages(text, seal));
     expect(messages.map(({ length }) => length)).toEqual([65_535, 65_535, 18_962 + 16]);
     expect(Buffer.concat(messages.map((message) => message.subarray(0, -16)))).toEqual(text);
+  });
+
+  test.each([1, 65_519, 65_520, 150_000])('of %i bytes are the same in pieces as in one buffer', (length) => {
+    const text = Buffer.alloc(length, 'kvorum');
+    expect(Buffer.concat(encodeInPieces(text, seal)).equals(encodeMessages(text, seal))).toBe(true);
+  });
+
+  test('are copied only if a cut goes through them', () => {
+    const wire = encodeMessages(Buffer.alloc(150_000), seal);
+    const reader = new MessageReader();
+    const messages = [wire.subarray(0, 70_000), wire.subarray(70_000)].flatMap((chunk) => reader.decode(chunk));
+    expect(messages.map(({ buffer }) => buffer === wire.buffer)).toEqual([true, false, true]);
   });
 });
 

@@ -12,37 +12,36 @@ const LENGTH_BYTES = 2;
 const TAG_BYTES = 16;
 const MAX_PLAINTEXT_BYTES = 65_535 - TAG_BYTES;
 
-/** Cuts the bytes of a socket into messages of noise. */
+/** Cuts the bytes of a socket into messages of noise. It copies only the messages that are cut. */
 export class MessageReader {
-  /** Received parts of the next message, and their length. */
+  /** First byte of a length whose second byte has not arrived. */
+  #highByte: number | null = null;
+  /** Received parts of a message that is cut, and the bytes that it still lacks. */
   #pieces: Uint8Array[] = [];
-  #bytes = 0;
-  /** Bytes that must be there before it is worth looking again. */
-  #needed = LENGTH_BYTES;
+  #missing = 0;
 
   /** Returns the messages that are complete with `data`, without their lengths. */
   decode(data: Bytes): Uint8Array[] {
-    for (const piece of data instanceof Uint8Array ? [data] : data) {
-      this.#pieces.push(piece);
-      this.#bytes += piece.byteLength;
-    }
-    if (this.#bytes < this.#needed) return [];
-    const whole = this.#pieces.length === 1 ? this.#pieces[0]! : Buffer.concat(this.#pieces, this.#bytes);
     const messages: Uint8Array[] = [];
-    let at = 0;
-    this.#needed = LENGTH_BYTES;
-    while (whole.byteLength - at >= LENGTH_BYTES) {
-      const end = at + LENGTH_BYTES + ((whole[at]! << 8) | whole[at + 1]!);
-      if (end > whole.byteLength) {
-        this.#needed = end - at;
-        break;
-      }
-      if (end > at + LENGTH_BYTES) messages.push(whole.subarray(at + LENGTH_BYTES, end));
-      at = end;
-    }
-    this.#bytes = whole.byteLength - at;
-    this.#pieces = this.#bytes === 0 ? [] : [whole.subarray(at)];
+    for (const chunk of data instanceof Uint8Array ? [data] : data) this.#read(chunk, messages);
     return messages;
+  }
+
+  #read(chunk: Uint8Array, messages: Uint8Array[]): void {
+    for (let at = 0; at < chunk.length;) {
+      if (this.#missing > 0) {
+        const piece = chunk.subarray(at, at + this.#missing);
+        at += piece.length;
+        this.#missing -= piece.length;
+        if (this.#missing > 0) this.#pieces.push(piece);
+        else messages.push(this.#pieces.length === 0 ? piece : Buffer.concat([...this.#pieces.splice(0), piece]));
+      } else if (this.#highByte === null) {
+        this.#highByte = chunk[at++]!;
+      } else {
+        this.#missing = (this.#highByte << 8) | chunk[at++]!;
+        this.#highByte = null;
+      }
+    }
   }
 }
 
@@ -60,4 +59,14 @@ export function encodeMessages(data: Bytes, encrypt: (plaintext: Uint8Array) => 
     at += LENGTH_BYTES + message.byteLength;
   }
   return encoded;
+}
+
+/** Like `encodeMessages`, but leaves each message in the buffer that `encrypt` has returned. */
+export function encodeInPieces(data: Bytes, encrypt: (plaintext: Uint8Array) => Bytes): Uint8Array[] {
+  const pieces: Uint8Array[] = [];
+  for (let from = 0; from < data.byteLength; from += MAX_PLAINTEXT_BYTES) {
+    const message = encrypt(data.subarray(from, Math.min(from + MAX_PLAINTEXT_BYTES, data.byteLength))).subarray();
+    pieces.push(Buffer.from([message.byteLength >>> 8, message.byteLength & 0xff]), message);
+  }
+  return pieces;
 }

@@ -6,10 +6,13 @@
 import { noise } from '@libp2p/noise';
 import type { NoiseComponents } from '@libp2p/noise';
 import { noiseCrypto } from './noise-crypto.ts';
-import { encodeMessages, MessageReader } from './noise-framing.ts';
+import { encodeInPieces, encodeMessages, MessageReader } from './noise-framing.ts';
 import { SendJoiner } from './send-joiner.ts';
 import { isEncrypted, isWritable, type Bytes, type EncryptedStream } from './stream-internals.ts';
 import type { ConnectionEncrypter, SecuredConnection } from '@libp2p/interface';
+
+/** Size from which a write of several pieces costs less than a copy into one buffer. */
+const IN_PIECES_BYTES = 32 * 1024;
 
 export function quietNoise(): (components: NoiseComponents) => ConnectionEncrypter {
   return (components) => {
@@ -48,7 +51,16 @@ function quiet<T extends SecuredConnection>(secured: T): T {
 /** Does the same as `send` of a writable connection, without the buffer lists of two streams. */
 function writeDirectly(connection: EncryptedStream, data: Bytes): boolean {
   const { stream } = connection;
-  if (stream.socket.write(connection.encrypt(data))) return true;
+  const { socket } = stream;
+  if (data.byteLength < IN_PIECES_BYTES) {
+    socket.write(connection.encrypt(data));
+  } else {
+    socket.cork();
+    for (const piece of encodeInPieces(data, connection.handshake.encrypt)) socket.write(piece);
+    socket.uncork();
+  }
+  // A write that the system has taken at once needs no wait, whatever `write` has returned.
+  if (!socket.writableNeedDrain || socket.writableLength === 0) return true;
   // The event `drain` of the socket resets both.
   stream.writableNeedsDrain = true;
   connection.writableNeedsDrain = true;

@@ -40,10 +40,11 @@ export class SendJoiner {
     if (held.length === 0) return true;
     this.#held = [];
     this.#heldBytes = 0;
-    if (bytes < PASS_ON_BYTES) return this.#write(join(held, bytes));
-    let hasRoom = true;
-    for (const data of held) hasRoom = this.#write(data);
-    return hasRoom;
+    const last = held.at(-1)!;
+    if (last.byteLength < PASS_ON_BYTES) return this.#write(join(held, bytes));
+    // Only the last piece can be large, and it is not copied.
+    if (held.length > 1) this.#write(join(held.slice(0, -1), bytes - last.byteLength));
+    return this.#write(last);
   }
 }
 
