@@ -42,6 +42,8 @@ const MAX_HEAD_BYTES = 6 + 2 * 8 + 4 * 5;
  * as a view of a slab (1.2 µs against 0.1 µs).
  */
 const SLAB_BYTES = 16 * 1024;
+/** Limits the memory that a writer keeps for the next large record. */
+const MAX_SPARE_BYTES = 2 * 1024 * 1024;
 const EMPTY: Uint8Array = new Uint8Array(0);
 const EMPTY_VIEW: DataView = new DataView(EMPTY.buffer);
 
@@ -110,6 +112,9 @@ export class RecordWriter {
   #used = 0;
   /** Start of the last record in the slab; `#used` if the last record has memory of its own. */
   #lastStart = 0;
+  /** Memory of the last record if that is its own, and such memory that `reuseLast` has freed. */
+  #last: Uint8Array = EMPTY;
+  #spare: Uint8Array = EMPTY;
   readonly #leases = new RepeatedText();
   readonly #contentTypes = new RepeatedText();
   readonly #authors = new RepeatedText();
@@ -125,8 +130,10 @@ export class RecordWriter {
     let bytes = this.#slab;
     let view = this.#view;
     let start = this.#used;
+    this.#last = EMPTY;
     if (bound > SLAB_BYTES / 4) {
-      bytes = new Uint8Array(bound);
+      bytes = this.#last = bound <= this.#spare.length ? this.#spare : new Uint8Array(bound);
+      this.#spare = EMPTY;
       view = new DataView(bytes.buffer);
       start = 0;
     } else if (start + bound > bytes.length) {
@@ -175,6 +182,8 @@ export class RecordWriter {
   /** Lets the next record overwrite the last one, which the caller has copied. */
   reuseLast(): void {
     this.#used = this.#lastStart;
+    if (this.#last !== EMPTY && this.#last.length <= MAX_SPARE_BYTES) this.#spare = this.#last;
+    this.#last = EMPTY;
   }
 }
 

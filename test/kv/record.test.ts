@@ -161,3 +161,18 @@ describe('history records', () => {
     expect(isHistoryKey(bytes('m'))).toBe(false);
   });
 });
+
+it('a large record takes the memory of an earlier one only after `reuseLast`', () => {
+  const writer = new RecordWriter();
+  const head = { subOperation: 0, key: 'k', createRevision: 1, lease: null, contentType: null, author: null };
+  const encode = (revision: number) =>
+    writer.encode({ ...head, revision, version: revision, value: new Uint8Array(100_000 - revision).fill(revision) });
+  const copied = encode(1);
+  writer.reuseLast();
+  const [kept, next] = [encode(2), encode(3)];
+
+  expect([kept.buffer === copied.buffer, next.buffer === kept.buffer]).toEqual([true, false]);
+  const reader = new RecordReader();
+  reader.read(2, 0, kept);
+  expect(Buffer.compare(reader.value, new Uint8Array(99_998).fill(2))).toBe(0);
+});
