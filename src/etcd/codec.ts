@@ -23,12 +23,34 @@ type Reader = protobuf.Reader & { itemsLeft: number };
 const VARINT = 0;
 const DELIMITED = 2;
 
+/** A writer with a larger buffer is not used again. The parts of a long response are smaller. */
+const MAX_SPARE_BYTES = 1024 * 1024;
+
+/** Writer of the last message. A new one would copy its bytes each time that its buffer doubles. */
+let spare: protobuf.Writer | null = null;
+
+function written(write: (writer: protobuf.Writer) => void): Uint8Array {
+  const writer = spare ?? protobuf.Writer.create();
+  spare = null;
+  write(writer);
+  const bytes = writer.finish();
+  if (writer.buf.length <= MAX_SPARE_BYTES) spare = writer.reset();
+  return bytes;
+}
+
+const ENCODING = Symbol('encoding');
+
+/** Marks a nested message that many responses contain. It keeps its bytes, and must not change. */
+export function encodedOnce<T extends object>(message: T): T {
+  return Object.assign(message, { [ENCODING]: null });
+}
+
 /** Returns the bytes of a message, behind `reserved` bytes that the caller fills. */
 export function encode<N extends MessageName>(name: N, message: MessageInit<N>, reserved = 0): Uint8Array {
-  const writer = protobuf.Writer.create();
-  for (let index = 0; index < reserved; index++) writer.bool(false);
-  writeMessage(writer, layoutOf(name), message);
-  return writer.finish();
+  return written((writer) => {
+    for (let index = 0; index < reserved; index++) writer.bool(false);
+    writeMessage(writer, layoutOf(name), message);
+  });
 }
 
 /**
@@ -43,9 +65,9 @@ export function decode<N extends MessageName>(name: N, bytes: Uint8Array, isRequ
 
 /** Returns the bytes of the items of a field. Fields in a row are a message. */
 export function encodeField(field: Field, items: readonly unknown[]): Uint8Array {
-  const writer = protobuf.Writer.create();
-  for (const item of items) writeValue(writer.uint32(tagOf(field)), field, item);
-  return writer.finish();
+  return written((writer) => {
+    for (const item of items) writeValue(writer.uint32(tagOf(field)), field, item);
+  });
 }
 
 /** Returns the bytes that precede a message or bytes of this length in a field. */
@@ -88,8 +110,7 @@ function writeValue(writer: protobuf.Writer, field: Field, value: unknown): prot
     case 'bytes':
       return writer.bytes(value as Uint8Array);
     case 'message':
-      writeMessage(writer.fork(), nestedLayout(field), value as Fields);
-      return writer.ldelim();
+      return writeNested(writer, nestedLayout(field), value as Fields);
     case 'int64':
     case 'uint64':
       return (value as number) >>> 0 === value ? writer.uint32(value) : writer.int64(value as number);
@@ -105,6 +126,21 @@ function writeValue(writer: protobuf.Writer, field: Field, value: unknown): prot
     case 'uint32':
       return writer.uint32(value as number);
   }
+}
+
+function writeNested(
+  writer: protobuf.Writer,
+  layout: Layout,
+  message: Fields & { [ENCODING]?: Uint8Array | null },
+): protobuf.Writer {
+  const known = message[ENCODING];
+  if (known !== undefined && known !== null) return writer.raw(known);
+  const start = writer.pos;
+  writeMessage(writer.fork(), layout, message);
+  writer.ldelim();
+  // Not from the pool of Node.js, where the bytes would keep all that shares their memory.
+  if (known === null) message[ENCODING] = new Uint8Array(writer.buf.subarray(start, writer.pos));
+  return writer;
 }
 
 /** Reads fields up to `reader.len`. */

@@ -220,7 +220,7 @@ function joinSmall(chunks: readonly Uint8Array[]): Uint8Array[] {
   let from = 0;
   for (let at = 0; at <= chunks.length; at++) {
     if (at < chunks.length && chunks[at]!.length < OWN_CHUNK_BYTES) continue;
-    if (at > from) joined.push(Buffer.concat(chunks.slice(from, at)));
+    if (at > from) joined.push(at === from + 1 ? chunks[from]! : Buffer.concat(chunks.slice(from, at)));
     if (at < chunks.length) joined.push(chunks[at]!);
     from = at + 1;
   }

@@ -3,6 +3,7 @@ import type { WatchEvent } from '../../api/coordination.ts';
 import { budgetOf, type Budget, type Hold } from '../../budget.ts';
 import type { BatchPart, LongBatch } from '../../node/api/watch/long-batch.ts';
 import { STEP_WEIGHT } from '../../outflow.ts';
+import { encodedOnce } from '../codec.ts';
 import type { ResponseOf, StreamCall } from '../handler.ts';
 import { ListPart, longList, type LongList, type LongMessage } from '../long-message.ts';
 import type { MessageInit } from '../messages.ts';
@@ -20,7 +21,16 @@ type Event = MessageInit<'Event'>;
 /** Encodings of parts, for as long as the node keeps them: many watchers cost one encoding. */
 const listParts = new WeakMap<BatchPart, ListPart<Event>>();
 
-export function eventOf({ type, entry, prev }: WatchEvent): Event {
+/** The same for the events of small batches. */
+const sharedEvents = new WeakMap<WatchEvent, Event>();
+
+export function sharedEventOf(event: WatchEvent): Event {
+  let message = sharedEvents.get(event);
+  if (message === undefined) sharedEvents.set(event, (message = encodedOnce(eventOf(event))));
+  return message;
+}
+
+function eventOf({ type, entry, prev }: WatchEvent): Event {
   return { type: type === 'put' ? 'PUT' : 'DELETE', kv: keyValueOf(entry), prevKv: optionalKeyValueOf(prev) };
 }
 

@@ -16,7 +16,7 @@ import type { Message } from '../messages.ts';
 import { answeredRevision } from './own-writes.ts';
 import { cancelReasonOf } from './refusals.ts';
 import { compactRevisionOf, type OpenedWatch } from './watch-opener.ts';
-import { eventOf, sendLongBatch, type WatchCall } from './watch-responses.ts';
+import { sendLongBatch, sharedEventOf, type WatchCall } from './watch-responses.ts';
 
 /** Id of a response that belongs to no watch. */
 export const NO_WATCH = -1n;
@@ -287,7 +287,7 @@ export class WatchSender {
   #sendEvents(watcher: Watcher, events: readonly WatchEvent[], revision: number): void {
     if (events.length === 0 || watcher.isMuted) return;
     this.#noteEvents(watcher, revision);
-    this.send({ header: this.#call.header(revision), watchId: watcher.id, events: events.map(eventOf) });
+    this.send({ header: this.#call.header(revision), watchId: watcher.id, events: events.map(sharedEventOf) });
   }
 
   #noteEvents(watcher: Watcher, revision: number): void {

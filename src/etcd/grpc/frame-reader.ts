@@ -36,7 +36,7 @@ export class FrameReader implements RequestReader {
   }
 
   push(chunk: Buffer): void {
-    this.#received.push(chunk);
+    this.#received.push(chunk, this.#isStream ? 0 : this.expectedBytes);
   }
 
   read(isLast: boolean): object | null {

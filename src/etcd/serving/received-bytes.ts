@@ -11,13 +11,16 @@ export class ReceivedBytes {
   bytes = EMPTY;
   length = 0;
 
-  push(chunk: Buffer): void {
+  /** `expected`: announced length. Up to it, the buffer grows eightfold, which saves copies. */
+  push(chunk: Buffer, expected = 0): void {
     const total = this.length + chunk.length;
     if (this.length === 0) {
       this.bytes = chunk;
     } else {
       if (total > this.bytes.length) {
-        const larger = Buffer.allocUnsafe(Math.max(total, 2 * this.length));
+        const larger = Buffer.allocUnsafe(
+          total <= expected ? Math.min(expected, 8 * total) : Math.max(total, 2 * this.length),
+        );
         this.bytes.copy(larger, 0, 0, this.length);
         this.bytes = larger;
       }

@@ -4,7 +4,7 @@ import { createRequire } from 'node:module';
 import protobuf from 'protobufjs';
 import { expect, test } from 'vitest';
 
-import { decode, encode, MAX_REQUEST_ITEMS } from '../../../src/etcd/codec.ts';
+import { decode, encode, encodedOnce, MAX_REQUEST_ITEMS } from '../../../src/etcd/codec.ts';
 import { EtcdError } from '../../../src/etcd/errors.ts';
 import { JsonReader } from '../../../src/etcd/gateway/json-reader.ts';
 import { fromJson, toJson } from '../../../src/etcd/gateway/json.ts';
@@ -223,4 +223,29 @@ test('grpc-timeout has at most eight digits and a unit', () => {
 test('the text of an error is percent-encoded, and cannot add a header', () => {
   const trailers = trailersOf(new EtcdError('NOT_FOUND', 'ä 5%\r\nx: \ud800'));
   expect(trailers).toEqual({ 'grpc-status': '5', 'grpc-message': '%C3%A4 5%25%0D%0Ax: %EF%BF%BD' });
+});
+
+test('an event that many responses share is encoded once, to the same bytes', () => {
+  let reads = 0;
+  const kv = { key: Buffer.from('k'), value: Buffer.alloc(300, 'v'), modRevision: 7 };
+  const shared = encodedOnce({
+    get kv() {
+      reads++;
+      return kv;
+    },
+  });
+  for (const watchId of [1n, 300n, 70_000n]) {
+    const plain = encode('WatchResponse', { watchId, events: [{ kv }, { kv }] });
+    expect(encode('WatchResponse', { watchId, events: [shared, shared] })).toEqual(plain);
+  }
+  expect(reads).toBe(1);
+});
+
+test('the bytes of a message stay as they are, also after a message that fails half way', () => {
+  const request = { key: Buffer.from('a'), value: Buffer.alloc(20_000, 'x') };
+  const first = encode('PutRequest', request);
+  const copy = Buffer.from(first);
+  expect(() => encode('WatchResponse', { events: [{ kv: { lease: 0.5 as unknown as bigint } }] })).toThrow(TypeError);
+  encode('PutRequest', { key: Buffer.from('b'), value: Buffer.alloc(30_000, 'y') });
+  expect([first, encode('PutRequest', request)].map((bytes) => copy.equals(bytes))).toEqual([true, true]);
 });
