@@ -1,7 +1,7 @@
 /** The flow of an order: charge, book, wait for the parcel. A failure or a cancel refunds. */
 import { eq } from 'drizzle-orm';
 import { NonRetryableError } from 'kvorum/kit';
-import Stripe from 'stripe';
+import { Stripe } from 'stripe';
 
 import { checkout, ledger, openShop, orders } from './shop.ts';
 import type { Config } from './shop.ts';

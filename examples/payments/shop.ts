@@ -4,7 +4,7 @@ import { integer, pgTable, serial, text } from 'drizzle-orm/pg-core';
 import { postgres, service, sharedPool } from 'kvorum/kit';
 import type { Flow, ServiceOptions } from 'kvorum/kit';
 import pg from 'pg';
-import Stripe from 'stripe';
+import { Stripe } from 'stripe';
 import { z } from 'zod';
 
 export const orders = pgTable('orders', {

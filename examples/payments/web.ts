@@ -1,7 +1,8 @@
 /** The web process: `node web.ts`. It has no login, so it listens only on this machine. */
+import { once } from 'node:events';
 import fastify from 'fastify';
 import { KvorumError } from 'kvorum/kit';
-import Stripe from 'stripe';
+import { Stripe } from 'stripe';
 import { z } from 'zod';
 
 import { startRequests } from './requests.ts';
@@ -42,7 +43,6 @@ await app.register(async (webhooks) => {
 await app.listen({ host: '127.0.0.1', port: Number(variable('PORT')) });
 console.log('the web process has started');
 
-process.once('SIGTERM', async () => {
-  await requests.shop.close({ server: app });
-  await requests.pool.end();
-});
+await once(process, 'SIGTERM');
+await requests.shop.close({ server: app });
+await requests.pool.end();

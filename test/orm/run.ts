@@ -1,6 +1,6 @@
 /**
- * `npm run test:orm`: installs the ORMs into this folder, checks the types, and runs the tests.
- * Arguments go to vitest. It needs no host but the npm registry.
+ * `npm run test:orm`: installs the ORMs into this folder, checks types and lint rules, and runs the
+ * tests. Arguments go to vitest. It needs no host but the npm registry.
  */
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
@@ -8,9 +8,9 @@ import { join } from 'node:path';
 
 const FOLDER = import.meta.dirname;
 
-function run(program: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): void {
+function run(program: string, args: readonly string[], { cwd = FOLDER, env = {} } = {}): void {
   const { status, error } = spawnSync(program, args, {
-    cwd: FOLDER,
+    cwd,
     stdio: 'inherit',
     env: { ...process.env, ...env },
   });
@@ -24,9 +24,9 @@ run('npm', ['install', '--ignore-scripts', '--no-package-lock', '--no-audit', '-
 const engine = join(FOLDER, 'node_modules/unused-schema-engine');
 writeFileSync(engine, '', { mode: 0o755 });
 run(process.execPath, ['node_modules/prisma/build/index.js', 'generate', '--no-hints'], {
-  PRISMA_SCHEMA_ENGINE_BINARY: engine,
-  CHECKPOINT_DISABLE: '1',
+  env: { PRISMA_SCHEMA_ENGINE_BINARY: engine, CHECKPOINT_DISABLE: '1' },
 });
 
 run('tsc', ['--project', '.']);
+run('oxlint', ['--deny-warnings', '--no-ignore', 'test/orm'], { cwd: join(FOLDER, '../..') });
 run('vitest', ['run', ...process.argv.slice(2)]);

@@ -1,6 +1,7 @@
 /**
- * `npm run test:payments`: installs examples/payments with the packed package, as a user does. Runs
- * its type check, its crash tests, and its drill with real processes. Arguments select scripts.
+ * `npm run test:payments`: installs examples/payments with the packed package, as a user does.
+ * Lints it, and runs its type check, its crash tests, and its drill with real processes. Arguments
+ * select scripts.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -12,7 +13,8 @@ import { PostgresServer } from '../integration/postgres.ts';
 import { folder, root, run, step } from './workspace.ts';
 
 const scripts = process.argv.length > 2 ? process.argv.slice(2) : ['types', 'test', 'drill'];
-const project = join(folder, 'payments');
+// The same path as in the checkout, because the lint rules depend on it.
+const project = join(folder, 'examples/payments');
 
 await using ends = new AsyncDisposableStack();
 ends.defer(() => rmSync(folder, { recursive: true, force: true }));
@@ -24,6 +26,10 @@ cpSync(join(root, 'examples/payments'), project, {
   filter: (path) => basename(path) !== 'node_modules',
 });
 run('npm', ['install', '--no-audit', '--no-fund', '--ignore-scripts', ...globSync(join(folder, '*.tgz'))], project);
+
+step('lint');
+cpSync(join(root, '.oxlintrc.json'), join(folder, '.oxlintrc.json'));
+run('oxlint', ['--deny-warnings', 'examples/payments'], folder);
 
 const server = await PostgresServer.start();
 ends.defer(server.stop);

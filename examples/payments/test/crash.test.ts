@@ -27,7 +27,7 @@ async function openWorld(cluster: SimCluster) {
   });
   const web = await cluster.startProcess((...args) => startRequests(configOf(...args)), { name: 'web' });
   await cluster.startProcess((...args) => startWorker(configOf(...args)), { name: 'worker' });
-  const provider = new Provider((body, signature) => web.call(({ webhook }) => webhook(body, signature)));
+  const provider = new Provider((body, signature) => web.call((requests) => requests.webhook(body, signature)));
   cluster.serve('provider.example', provider.handle);
 
   /** Waits until the order and its run have these states. */
@@ -43,7 +43,7 @@ async function openWorld(cluster: SimCluster) {
     provider,
     reach,
     place: (paymentMethod: string) => web.run(({ place }) => place({ id: '42', total: 900, paymentMethod }, 'click')),
-    async check() {
+    check: async () => {
       await cluster.run(provider.repeatWebhooks());
       await web.run(({ pool }) => provider.checkBooks(pool));
     },

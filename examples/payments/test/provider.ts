@@ -1,7 +1,7 @@
 /** Provider is a mock of the two calls of Stripe's API that the shop makes. */
 import assert from 'node:assert/strict';
 import type pg from 'pg';
-import Stripe from 'stripe';
+import { Stripe } from 'stripe';
 
 export const SECRETS = { key: 'sk_test_mock', webhookSecret: 'whsec_mock' };
 export const DECLINED = 'pm_card_chargeDeclined';
