@@ -3,9 +3,9 @@ import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError } from '../exit.ts';
 import { checkFlowName, KIT_OPTIONS, printList, withKit } from '../kit-client.ts';
 import { option, type Option, type Options } from '../options.ts';
-import { showRuns, showVersions } from '../output/kit-output.ts';
+import { showEndedRuns, showRuns, showVersions } from '../output/kit-output.ts';
 import { printAnswer, write } from '../output/output.ts';
-import { flag, integer, text, texts } from '../parse.ts';
+import { flag, integer, oneOf, text, texts } from '../parse.ts';
 import { localUser } from './kit-repair.ts';
 
 const SERVICE: readonly [string, string] = ['<SERVICE>', 'name of the service'];
@@ -15,6 +15,13 @@ const RUNS_OPTIONS = {
     flags: '--flow <name>',
     description: 'show only the runs of this flow',
     parse: text,
+    fallback: undefined,
+    callOnly: true,
+  }),
+  state: option({
+    flags: '--state <state>',
+    description: 'show only the runs in this state; the last three states are those of ended runs',
+    parse: oneOf('running', 'waiting', 'held', 'stuck', 'undoing', 'finished', 'failed', 'cancelled'),
     fallback: undefined,
     callOnly: true,
   }),
@@ -37,22 +44,25 @@ const RUNS_OPTIONS = {
 
 export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
   name: 'runs',
-  summary: 'show the unfinished runs of flows',
+  summary: 'list the runs of flows, unfinished or ended',
   description:
     'Show the unfinished runs of the flows of a service, the held and stuck ones first.\n' +
     'A held run does not fit the code: see `kvorum kit continue`.\n' +
     'A stuck run needs help: REASON says which. It continues when the cause is removed.\n' +
-    'REASON also shows a step that has failed for more than 5 s. It is tried again.',
+    'REASON also shows a step that has failed for more than 5 s. It is tried again.\n' +
+    'With --state finished, failed or cancelled: the runs that have ended within a day, the newest first.',
   args: [SERVICE],
   options: RUNS_OPTIONS,
   examples: [
     ['kvorum kit runs orders', ''],
     ['kvorum kit runs orders --flow checkout', ''],
+    ['kvorum kit runs orders --state failed', ''],
     ['kvorum kit runs orders --versions', ''],
   ],
   run: async ({ args: [service = ''], values, given }) => {
-    const { countVersions, listRuns, mostUrgentFirst } = await import('../../src/kit/flow/inspection.ts');
     if (values.versions) {
+      if (values.state !== undefined) throw new UsageError('--versions counts all unfinished runs: leave out --state');
+      const { countVersions } = await import('../../src/kit/flow/inspection.ts');
       // Needs all cells: a missing count would let a function go that runs still need.
       return await withKit({ values, given }, { service }, async (cells) => {
         const versions = await countVersions(cells.all, service, values.flow);
@@ -61,16 +71,18 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
         return EXIT.ok;
       });
     }
+    const { isFinal, listRuns, mostUrgentFirst } = await import('../../src/kit/flow/record/run-list.ts');
     return await withKit({ values, given }, { service, isList: true }, async (cells) => {
       const now = Date.now();
-      const { flow, limit } = values;
-      const lists = await cells.list((client) => listRuns(client, service, { flow, limit, now }));
+      const { flow, state, limit } = values;
+      const lists = await cells.list((client) => listRuns(client, service, { flow, state, limit, now }));
       const all = mostUrgentFirst(lists.flatMap((list) => list.runs));
       const found = { runs: all.slice(0, limit), hasMore: all.length > limit || lists.some((list) => list.hasMore) };
       if (found.runs.length === 0) await checkFlowName(cells, service, flow);
-      const code = await printList({ values, given }, cells, found, showRuns(found.runs, now));
+      const table = isFinal(state) ? showEndedRuns(found.runs) : showRuns(found.runs, now);
+      const code = await printList({ values, given }, cells, found, table);
       if (found.hasMore && values.output === 'text') {
-        console.error(`there are more than ${values.limit} runs: see --limit and --flow`);
+        console.error(`there are more than ${values.limit} runs: see --limit, --flow and --state`);
       }
       return code;
     });

@@ -1,7 +1,9 @@
 /** Topics, subscribers, parked events and runs as text. */
-import type { RunInfo, VersionCount } from '../../src/kit/flow/inspection.ts';
+import type { VersionCount } from '../../src/kit/flow/inspection.ts';
+import type { RunInfo } from '../../src/kit/flow/record/run-list.ts';
 import type { ParkedInfo, SubscriberInfo } from '../../src/kit/topic/inspection.ts';
 import { printable, table } from './output.ts';
+import { durationOf } from './run-output.ts';
 
 export interface TopicRow {
   readonly topic: string;
@@ -69,6 +71,21 @@ export function showRuns(runs: readonly RunInfo[], now: number): string {
       ...[run.placeSince, run.startedAt].map((time) => (time === null ? '-' : ageOf(now - time))),
       run.due === null ? '-' : new Date(run.due).toISOString(),
       printable(run.reason ?? '-'),
+    ]),
+  );
+}
+
+export function showEndedRuns(runs: readonly RunInfo[]): string {
+  return table(
+    ['FLOW', 'ID', 'STATE', 'ENDED', 'TOOK', 'LAST STEP', 'ERROR'],
+    runs.map(({ flow, id, state, startedAt, endedAt, lastStep, reason }) => [
+      printable(flow),
+      printable(id),
+      state,
+      endedAt === null ? '-' : new Date(endedAt).toISOString(),
+      endedAt === null || startedAt === null ? '-' : durationOf(endedAt - startedAt),
+      printable(lastStep ?? '-'),
+      printable(reason ?? '-'),
     ]),
   );
 }

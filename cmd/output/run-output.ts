@@ -1,4 +1,5 @@
 /** One run of a flow as text. */
+import { foldFields } from '../../src/kit/flow/record/error-fields.ts';
 import type {
   RunDescription,
   RunError,
@@ -53,8 +54,12 @@ function factsOf(run: RunDescription): readonly Fact[] {
 
 function errorFacts(name: string, error: RunError | null | undefined): readonly Fact[] {
   if (error === null || error === undefined) return [];
-  const fields = error.fields === undefined ? '' : ` ${JSON.stringify(error.fields)}`;
-  return [[name, errorText(error) + fields], ...errorFacts('cause', error.cause)];
+  const { shown, folded } = foldFields(error);
+  return [
+    [name, `${errorText(error)} ${shown}`.trimEnd()],
+    ['', folded === 0 ? null : `further fields: ${folded}, see -o json`],
+    ...errorFacts('cause', error.cause),
+  ];
 }
 
 function stepRow(step: StepDescription): readonly string[] {
@@ -106,7 +111,7 @@ function timeOf(time: number): string {
 }
 
 /** Duration in its largest unit, for example `1.5s`. */
-function durationOf(ms: number): string {
+export function durationOf(ms: number): string {
   const units = [
     ['d', 86_400_000],
     ['h', 3_600_000],

@@ -4,7 +4,7 @@ import type { JSX } from 'preact';
 import type { RunState as State } from '../../src/kit/flow/record/run-description.ts';
 import { SHARDS } from '../../src/kit/keys.ts';
 import type { ShardMap } from '../state/types.ts';
-import { Name } from './basics.tsx';
+import { Name, Time } from './basics.tsx';
 import { useLoad } from './use-load.ts';
 
 export const STATES = {
@@ -31,21 +31,29 @@ const CLASSES: Readonly<Record<State, string>> = {
 
 interface Props {
   readonly state: State;
-  /** Message that the run waits for. */
-  readonly message?: string | null;
+  /** Messages that the run waits for. */
+  readonly messages?: readonly string[];
+  /** Time at which its next wait ends. */
+  readonly due?: number | null;
   /** Why the run is held or stuck, or has failed. */
   readonly reason?: string | null;
 }
 
-export function RunState({ state, message = null, reason = null }: Props): JSX.Element {
+export function RunState({ state, messages = [], due = null, reason = null }: Props): JSX.Element {
   return (
     <span class="run-state">
       <span class={CLASSES[state]}>
         {STATES[state]}
-        {state === 'waiting' && message !== null && (
+        {state === 'waiting' && messages.length > 0 && (
           <>
             {' for "'}
-            <Name text={message} />"
+            <Name text={messages.join('", "')} />"
+          </>
+        )}
+        {state === 'waiting' && due !== null && (
+          <>
+            {' until '}
+            <Time ms={due} />
           </>
         )}
       </span>

@@ -1,7 +1,8 @@
 /** Problems of the services that use `kvorum/kit`: held and stuck runs, and parked events. */
+import { HELD } from '../../src/kit/flow/records.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import { count, counted } from './format.ts';
-import { searchRuns, SERVICES_QUERY, servicesOf } from './runs.ts';
+import { parsedRecord, SERVICES_QUERY, servicesOf, visitRecords } from './run-records.ts';
 import type { ListKeys } from './types.ts';
 
 export interface ServiceProblems {
@@ -15,6 +16,8 @@ export interface ServiceProblems {
 
 /** Limits the requests of one read. */
 export const MOST_SERVICES = 50;
+/** Limits the search in one service. This is enough for 10,000 unfinished runs. */
+const MOST_PAGES = 20;
 
 export async function readProblems(list: ListKeys): Promise<readonly ServiceProblems[]> {
   const services = servicesOf(await list(SERVICES_QUERY)).slice(0, MOST_SERVICES);
@@ -26,9 +29,13 @@ async function problemsOf(list: ListKeys, service: string): Promise<ServiceProbl
   const countOf = async (prefix: string): Promise<number> => (await list({ prefix, countOnly: 'true' })).count;
   // A run that works or waits until a time has one timer, and so has a held or stuck run.
   const [active, parked] = await Promise.all([countOf(keys.allTimers), countOf(keys.allParked)]);
-  const { troubled } = active === 0 ? { troubled: [] } : await searchRuns(keys.allRuns, list);
-  const runsIn = (state: string): number => troubled.filter((run) => run.state === state).length;
-  return { service, active, parked, held: runsIn('held'), stuck: runsIn('stuck') };
+  const problems = { service, active, parked, held: 0, stuck: 0 };
+  if (active === 0) return problems;
+  await visitRecords(list, keys.allRuns, { keysOnly: false, maxPages: MOST_PAGES }, ({ value }) => {
+    const { stuck }: { readonly stuck?: unknown } = parsedRecord(value) ?? {};
+    if (typeof stuck === 'string') problems[stuck.startsWith(HELD) ? 'held' : 'stuck']++;
+  });
+  return problems;
 }
 
 export function sumOf(

@@ -1,6 +1,6 @@
 /** Parked events of a service, from their keys: `PREFIX SHARD/TOPIC/KEY/POSITION`. */
 import { decodeText } from './address.ts';
-import { parsedRecord } from './runs.ts';
+import { parsedRecord } from './run-records.ts';
 import type { Entry } from './types.ts';
 
 /** First parked event of a key. Only that event can be tried again or dropped. */

@@ -1,4 +1,5 @@
 /** Texts for the values and errors of a run. */
+import { foldFields } from '../../src/kit/flow/record/error-fields.ts';
 import type { RunError, RunRepair, StepDescription } from '../../src/kit/flow/record/run-description.ts';
 
 /** Longest result of a step in its row, in characters. */
@@ -9,12 +10,20 @@ export function jsonText(value: unknown, isShortened: boolean): string {
   return isShortened ? String(value) : JSON.stringify(value);
 }
 
-/** Returns the error and each of its causes, with their fields. */
-export function errorLines(error: RunError | null | undefined): readonly string[] {
+export interface ErrorPart {
+  /** Name, message, and the fields that say which error it is. */
+  readonly line: string;
+  /** All fields, if the line lacks some. */
+  readonly fields: object | null;
+}
+
+/** Returns the error and each of its causes. */
+export function errorParts(error: RunError | null | undefined): readonly ErrorPart[] {
   if (error === null || error === undefined) return [];
-  const { name, message, fields, cause } = error;
+  const { name, message, fields = null, cause } = error;
   const kind = typeof name === 'string' && name !== 'Error' ? `${name}: ` : '';
-  return [`${kind}${message}${fields === undefined ? '' : ` ${JSON.stringify(fields)}`}`, ...errorLines(cause)];
+  const { shown, folded } = foldFields(error);
+  return [{ line: `${kind}${message} ${shown}`.trimEnd(), fields: folded === 0 ? null : fields }, ...errorParts(cause)];
 }
 
 /** Returns null for a step without a result. */

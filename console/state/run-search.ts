@@ -2,7 +2,7 @@
 import { ServiceKeys, shardOf } from '../../src/kit/keys.ts';
 import { decodeText } from './address.ts';
 import { MOST_SERVICES } from './flow-problems.ts';
-import { SERVICES_QUERY, servicesOf } from './runs.ts';
+import { SERVICES_QUERY, servicesOf } from './run-records.ts';
 import type { ListKeys } from './types.ts';
 
 export interface FoundRun {

@@ -1,13 +1,14 @@
 /** Steps, waits and undos of a run on one time axis. */
 import type { JSX } from 'preact';
 
-import type { RunDescription, StepDescription } from '../../src/kit/flow/record/run-description.ts';
+import type { RunDescription, RunError, StepDescription } from '../../src/kit/flow/record/run-description.ts';
 import { address } from '../address-bar.ts';
 import { clusterNow } from '../live.ts';
 import { Name, Time } from '../parts/basics.tsx';
+import { ErrorText } from '../parts/error-text.tsx';
 import { useNow } from '../parts/use-now.ts';
 import { clockSeconds, count, counted, elapsed, moment, utc } from '../state/format.ts';
-import { errorLines, resultText } from '../state/run-facts.ts';
+import { resultText } from '../state/run-facts.ts';
 import { timelineOf } from '../state/timeline.ts';
 import type { Row, Timeline } from '../state/timeline.ts';
 
@@ -89,7 +90,6 @@ function Outcome({ step }: { readonly step: StepDescription }): JSX.Element {
     <>
       <small>
         {attempts > 1 && <span>{counted(attempts, 'attempt')}</span>}
-        {error !== null && <Failure lines={errorLines(error)} />}
         {result !== null && <Name text={result} mono />}
         {state === 'open' && due !== null && (
           <span>
@@ -97,23 +97,25 @@ function Outcome({ step }: { readonly step: StepDescription }): JSX.Element {
           </span>
         )}
       </small>
+      <Failure error={error} />
       {undo !== null && (
         <small>
           <span class="chip warn">
             {undo.state === 'finished' ? 'Undone' : undo.isRepeatingStep === true ? 'Repeated before its undo' : 'Undo'}
           </span>
           {undo.attempts > 1 && <span>{counted(undo.attempts, 'attempt')}</span>}
-          {undo.error !== null && <Failure lines={errorLines(undo.error)} />}
         </small>
       )}
+      <Failure error={undo?.error ?? null} />
     </>
   );
 }
 
-function Failure({ lines }: { readonly lines: readonly string[] }): JSX.Element {
+function Failure({ error }: { readonly error: RunError | null }): JSX.Element | null {
+  if (error === null) return null;
   return (
-    <span class="bad">
-      <Name text={lines.join('. Cause: ')} />
-    </span>
+    <div class="failure">
+      <ErrorText error={error} />
+    </div>
   );
 }

@@ -10,12 +10,13 @@ import { readerOf, staleList } from '../net/kit-client.ts';
 import { Age, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { CellLink, cellList } from '../parts/cells.tsx';
 import { CommandLine } from '../parts/change-button.tsx';
+import { ErrorText } from '../parts/error-text.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
 import { RunState, useOwners } from '../parts/run-state.tsx';
 import { useLoad } from '../parts/use-load.ts';
 import { addressOfParts } from '../state/address.ts';
 import { kitCommand } from '../state/repair-form.ts';
-import { errorLines, jsonText, repairText } from '../state/run-facts.ts';
+import { jsonText, repairText } from '../state/run-facts.ts';
 import type { FoundRun } from '../state/run-search.ts';
 import { showValue } from '../state/value.ts';
 import { RunActions } from './run-actions.tsx';
@@ -113,9 +114,11 @@ function Details({ service, run }: { readonly service: string; readonly run: Run
           <CommandLine title="Command" text={kitCommand('continue', [service, flow, id], ['--step', 'NEW=OLD'])} />
         </Fact>
       )}
-      {errorLines(error).map((line, at) => (
-        <Text key={at} name={at === 0 ? 'Error' : 'Cause'} text={line} />
-      ))}
+      {error !== null && (
+        <Fact name="Error">
+          <ErrorText error={error} />
+        </Fact>
+      )}
       <Text name="Requested, not done yet" text={run.requestedRepairs?.join(', ') ?? null} />
       {repairs.length > 0 && (
         <Fact name="Repairs">

@@ -111,6 +111,10 @@ test('each repair needs write, stands in the audit log, and names its principal 
 test('several runs are listed, and changed only after --yes', async () => {
   for (const id of ['a', 'b']) await expect(orders.execute(checkout, id, 'sold out')).rejects.toThrow('sold out');
   isSoldOut = false;
+  expect((await kit('runs orders --state failed', 'viewer')).stdout).toMatch(
+    /^FLOW +ID +STATE +ENDED +TOOK +LAST STEP +ERROR\n(?:checkout +[ab] +failed +\S+Z +\S+s +charge +sold out\n){2}$/u,
+  );
+  expect(await kit('runs orders --state failed --versions')).toMatchObject({ code: 2 });
   const line = 'restart orders --flow checkout --failed --since 1h';
   const asked = await kit(line);
   expect([asked.code, asked.stderr]).toEqual([2, expect.stringMatching(/checkout +a +failed +sold out\n.*--yes/su)]);

@@ -1,10 +1,11 @@
 /** Tests what the console derives from the keys of the kit: problems, search and repairs. */
 import { describe, expect, test } from 'vitest';
 
+import { showRun } from '../../cmd/output/run-output.ts';
 import { mostUrgent, problemsHeading, problemsText, readProblems } from '../../console/state/flow-problems.ts';
 import { parkedHeads } from '../../console/state/parked-events.ts';
 import { actionsOf, repairCommand, repairOf } from '../../console/state/repair-form.ts';
-import { errorLines } from '../../console/state/run-facts.ts';
+import { errorParts } from '../../console/state/run-facts.ts';
 import { findRuns } from '../../console/state/run-search.ts';
 import { describeFinishedRun, describeOpenRun } from '../../src/kit/flow/record/describe-run.ts';
 import type { FinishedRun, JournalEntry, RunRecord } from '../../src/kit/flow/records.ts';
@@ -70,7 +71,27 @@ test('only the first parked event of a key is listed, with the number of those b
 
 test('an error is shown with its fields and causes', () => {
   const cause = { name: 'TypeError', message: 'fetch failed', fields: { code: 'ECONNRESET' } };
-  expect(errorLines({ ...error, cause })).toEqual(['declined', 'TypeError: fetch failed {"code":"ECONNRESET"}']);
+  expect(errorParts({ ...error, cause })).toEqual([
+    { line: 'declined', fields: null },
+    { line: 'TypeError: fetch failed {"code":"ECONNRESET"}', fields: null },
+  ]);
+});
+
+test('the error of an SDK shows its message, type and code, and its other fields are folded', () => {
+  const fields = {
+    type: 'CardError',
+    raw: { message: 'x'.repeat(200) },
+    headers: {},
+    statusCode: 402,
+    status: ['x'.repeat(200)],
+  };
+  expect(errorParts({ ...error, fields })).toEqual([
+    { line: 'declined {"type":"CardError","statusCode":402}', fields },
+  ]);
+  const run = describeFinishedRun({ flow: 'checkout', id: '7' }, { run: 'r', at: 1, error: { ...error, fields } });
+  expect(showRun(run)).toContain(
+    'error  Error: declined {"type":"CardError","statusCode":402}\n       further fields: 3, see -o json\n',
+  );
 });
 
 describe('repairs', () => {

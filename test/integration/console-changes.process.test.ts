@@ -238,6 +238,9 @@ test('runs are found, retried, settled, restarted and cancelled, and parked even
   expect(await violations(page)).toEqual([]);
 
   await page.getByRole('link', { name: 'orders', exact: true }).click();
+  await page.getByRole('heading', { name: 'No unfinished runs' }).waitFor();
+  await page.getByRole('link', { name: 'Cancelled', exact: true }).click();
+  await page.getByRole('row', { name: /checkout a\/7 Cancelled .*customer has called/u }).waitFor();
   await page.locator('.parked').getByText(markup).waitFor();
   await submit('Retry now', {});
   await expect.poll(() => events, { timeout: 30_000 }).toBe(2);

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
-import type { RunInfo } from '../../src/kit/flow/inspection.ts';
+import type { RunInfo } from '../../src/kit/flow/record/run-list.ts';
 import { sendMessage, startRun } from '../../src/kit/flow/requests.ts';
 import { KitMetrics } from '../../src/kit/health/metrics.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';

@@ -2,8 +2,8 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { KvorumError } from '../../../src/errors.ts';
-import { listRuns } from '../../../src/kit/flow/inspection.ts';
-import type { RunInfo } from '../../../src/kit/flow/inspection.ts';
+import { listRuns } from '../../../src/kit/flow/record/run-list.ts';
+import type { RunInfo } from '../../../src/kit/flow/record/run-list.ts';
 import type { Service } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { showRuns } from '../../../cmd/output/kit-output.ts';
-import { listRuns } from '../../../src/kit/flow/inspection.ts';
-import type { RunInfo } from '../../../src/kit/flow/inspection.ts';
+import { listRuns } from '../../../src/kit/flow/record/run-list.ts';
+import type { RunInfo } from '../../../src/kit/flow/record/run-list.ts';
 import type { Service } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
@@ -81,7 +81,7 @@ test('unfinished runs are listed with their place, the stuck ones first', async 
   expect(await list(2)).toMatchObject({ runs: [{ state: 'stuck' }, {}], hasMore: true });
   expect((await list(10, 'checkout')).runs.map(({ id }) => id).toSorted()).toEqual(['1', '1-a', '10']);
   expect(await list(3, 'checkout')).toMatchObject({ hasMore: false });
-  expect(await list(10, 'unknown')).toEqual({ runs: [], hasMore: false });
+  expect(await list(10, 'unknown')).toEqual({ runs: [], hasMore: false, counts: {}, uncounted: 'none' });
 
   const lines = showRuns(
     [runs[0]!, { ...first, placeSince: first.placeSince! + 3_600_000, due: Date.UTC(2026, 0, 3) }],

@@ -1,8 +1,8 @@
 /** Tests steps and undos that end their process. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import { listRuns } from '../../../src/kit/flow/inspection.ts';
-import type { RunInfo } from '../../../src/kit/flow/inspection.ts';
+import { listRuns } from '../../../src/kit/flow/record/run-list.ts';
+import type { RunInfo } from '../../../src/kit/flow/record/run-list.ts';
 import type { FlowFunction, Service } from '../../../src/kit/index.ts';
 import { shardOf } from '../../../src/kit/keys.ts';
 import { simCluster } from '../../../src/testing/index.ts';

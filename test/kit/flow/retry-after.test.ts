@@ -1,7 +1,7 @@
 /** Tests steps whose receiver answers with the header Retry-After. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import { listRuns } from '../../../src/kit/flow/inspection.ts';
+import { listRuns } from '../../../src/kit/flow/record/run-list.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 import { outcomeOf, startFlow } from './flow-app.ts';

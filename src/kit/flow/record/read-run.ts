@@ -4,7 +4,7 @@ import { parseEntry } from '../records.ts';
 import type { FinishedRun, RunRecord, WholeInput } from '../records.ts';
 import { actionOf, requestsKey } from '../repair/repair-request.ts';
 import { describeFinishedRun, describeOpenRun } from './describe-run.ts';
-import type { NamedEntry, RunName } from './describe-run.ts';
+import type { NamedEntry, OpenRun, RunName } from './describe-run.ts';
 import type { RunDescription } from './run-description.ts';
 
 interface StoredEntry {
@@ -73,11 +73,13 @@ async function readOpenRun(reader: RunReader, name: RunName, key: string): Promi
     cursor = page.nextCursor;
   } while (cursor !== null);
   // Messages may wait for a run that has not started.
-  const record = values.get('');
-  if (record === undefined) return null;
+  return values.has('') ? describeOpenRun(name, openRunOf(values)) : null;
+}
+
+/** `values`: of the keys of a run, by the rest behind the key of its record. */
+export function openRunOf(values: ReadonlyMap<string, string>): OpenRun {
   const entries = [...values].flatMap(([part, value]): NamedEntry[] =>
     part.startsWith('s/') ? [[part.slice('s/'.length), parseEntry(value)]] : [],
   );
-  const losses = Number(values.get('losses') ?? 0);
-  return describeOpenRun(name, { record: JSON.parse(record) as RunRecord, entries, losses });
+  return { record: JSON.parse(values.get('')!) as RunRecord, entries, losses: Number(values.get('losses') ?? 0) };
 }

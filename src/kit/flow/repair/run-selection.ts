@@ -2,10 +2,10 @@
 import type { Client } from '../../../client/index.ts';
 import { inParallel } from '../../in-parallel.ts';
 import { ServiceKeys } from '../../keys.ts';
-import { listRuns } from '../inspection.ts';
 import { finalState } from '../record/describe-run.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { RunState } from '../record/run-description.ts';
+import { listRuns } from '../record/run-list.ts';
 import type { FinishedRun, RunRecord } from '../records.ts';
 
 export interface RunFilter {
@@ -50,9 +50,8 @@ export async function selectOpenRuns(
   filter: RunFilter,
   now: number,
 ): Promise<SelectedRun[]> {
-  const { runs } = await listRuns(client, service, { flow: filter.flow, limit: Infinity, now });
+  const { runs } = await listRuns(client, service, { flow: filter.flow, state: filter.state, limit: Infinity, now });
   const selected = runs
-    .filter(({ state }) => state === (filter.state ?? state))
     .filter(({ state, reason }) => !filter.isFailed || (reason !== null && state !== 'held'))
     .filter(({ startedAt }) => (startedAt ?? 0) >= (filter.since ?? 0));
   return await inParallel(selected, async ({ flow, id, state, startedAt, reason }) => {

@@ -6,7 +6,7 @@ import type { DatabaseSync } from 'node:sqlite';
 
 import { put } from '../../../../src/client/index.ts';
 import type { Client, Entry } from '../../../../src/client/index.ts';
-import { listRuns } from '../../../../src/kit/flow/inspection.ts';
+import { listRuns } from '../../../../src/kit/flow/record/run-list.ts';
 import { readRun } from '../../../../src/kit/flow/record/read-run.ts';
 import { repairRun } from '../../../../src/kit/flow/repair/repair-calls.ts';
 import type { Repair } from '../../../../src/kit/flow/repair/repair-request.ts';

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 
 import { put } from '../../../../src/client/index.ts';
 import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
-import { listRuns } from '../../../../src/kit/flow/inspection.ts';
+import { listRuns } from '../../../../src/kit/flow/record/run-list.ts';
 import { CancelledError, NonRetryableError, service } from '../../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../../src/kit/keys.ts';
 import { keysOf, outcomeOf, restart } from '../flow-app.ts';

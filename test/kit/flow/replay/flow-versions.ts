@@ -2,8 +2,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import { exportRuns, listRuns } from '../../../../src/kit/flow/inspection.ts';
-import type { RunInfo } from '../../../../src/kit/flow/inspection.ts';
+import { exportRuns } from '../../../../src/kit/flow/inspection.ts';
+import { listRuns } from '../../../../src/kit/flow/record/run-list.ts';
+import type { RunInfo } from '../../../../src/kit/flow/record/run-list.ts';
 import { NonRetryableError, service } from '../../../../src/kit/index.ts';
 import type { Flow, Run, Service, ServiceOptions, StepChanges } from '../../../../src/kit/index.ts';
 import type { SimCluster } from '../../../../src/testing/index.ts';

@@ -1,0 +1,151 @@
+/** Runs of a service in one state, with the numbers of the runs in the others. */
+import { useState } from 'preact/hooks';
+import type { JSX } from 'preact';
+
+import type { RunState as State } from '../../src/kit/flow/record/run-description.ts';
+import { FINAL_STATES, isFinal, OPEN_STATES } from '../../src/kit/flow/record/run-list.ts';
+import type { RunInfo } from '../../src/kit/flow/record/run-list.ts';
+import { shardOf } from '../../src/kit/keys.ts';
+import { address } from '../address-bar.ts';
+import { clusterNow } from '../live.ts';
+import { staleList } from '../net/kit-client.ts';
+import { Age, isCurrent, Loading, Name, Problem, Time } from '../parts/basics.tsx';
+import { HeldTable } from '../parts/held-table.tsx';
+import { RunState, STATES, useOwners } from '../parts/run-state.tsx';
+import { useLoad } from '../parts/use-load.ts';
+import { addressOfParts } from '../state/address.ts';
+import { count, counted } from '../state/format.ts';
+import { readRuns, totalOf } from '../state/runs.ts';
+import type { CountedRuns } from '../state/runs.ts';
+
+const FIRST_ROWS = 100;
+const MOST_ROWS = 1000;
+
+interface Choice {
+  readonly service: string;
+  /** Undefined for all unfinished runs. */
+  readonly state: State | undefined;
+}
+
+export function RunTable({ service }: { readonly service: string }): JSX.Element {
+  const { options } = address.value;
+  const state = [...OPEN_STATES, ...FINAL_STATES].find((each) => each === options['state']);
+  const limit = options['rows'] === String(MOST_ROWS) ? MOST_ROWS : FIRST_ROWS;
+  const hasEnded = isFinal(state);
+  const [reads, setReads] = useState(0);
+  // A list of ended runs reads all their records, so it is read again only on request.
+  const loaded = useLoad(addressOfParts('flows', [service], { state, rows: limit }), {
+    read: (signal) => readRuns(staleList(signal), service, { state, limit, now: clusterNow() }),
+    stamp: hasEnded ? reads : undefined,
+  });
+  const { data, error } = loaded;
+  const ownerOf = useOwners(service, hasEnded ? 0 : loaded.at);
+  const total = data === null ? 0 : state === undefined ? totalOf(data.counts) : (data.counts[state] ?? 0);
+  return (
+    <section class="card span-12">
+      <div class="filters">
+        <Tabs service={service} state={state} />
+        {hasEnded && (
+          <button type="button" class="button" onClick={() => setReads(reads + 1)}>
+            Refresh
+          </button>
+        )}
+      </div>
+      {data === null && (error === null ? <Loading rows={8} /> : <Problem error={error} />)}
+      {data !== null && (
+        <>
+          <header class="wraps">
+            <h2>{headingOf(state, total, data)}</h2>
+            <Counts service={service} state={state} found={data} />
+          </header>
+          <Age {...loaded} />
+          {data.runs.length > 0 && (
+            <HeldTable<RunInfo>
+              label="Runs"
+              scope={String(state)}
+              columns={[
+                { title: 'Run' },
+                { title: 'State', width: 'text' },
+                { title: 'Owner', isOptional: true },
+                { title: 'Last step', isOptional: true },
+                { title: 'Started', isOptional: true, width: 'time' },
+                { title: 'Ended', isOptional: true, width: 'time' },
+              ]}
+              rows={data.runs}
+              keyOf={({ flow, id }) => `${flow} ${id}`}
+              cellsOf={(run) => [
+                <a class="run-state" href={addressOfParts('flows', [service, run.flow, run.id])}>
+                  <span class="link">
+                    <Name text={`${run.flow} ${run.id}`} />
+                  </span>
+                </a>,
+                <RunState {...run} />,
+                hasEnded ? '' : <Cell text={ownerOf(shardOf(run.id))} />,
+                <Cell text={run.lastStep} />,
+                run.startedAt === null ? '' : <Time ms={run.startedAt} />,
+                run.endedAt === null ? '' : <Time ms={run.endedAt} />,
+              ]}
+            />
+          )}
+          <p class="soft run-note">
+            {data.runs.length < total && `The ${hasEnded ? 'newest' : 'first'} ${count(data.runs.length)} are shown. `}
+            {hasEnded && 'The cluster keeps ended runs for up to a day. '}
+            The search finds a run by its id.
+          </p>
+          {data.runs.length === FIRST_ROWS && total > FIRST_ROWS && (
+            <a class="button" href={addressOfParts('flows', [service], { state, rows: MOST_ROWS })}>
+              Show more
+            </a>
+          )}
+        </>
+      )}
+    </section>
+  );
+}
+
+function Tabs({ service, state }: Choice): JSX.Element {
+  const tab = isFinal(state) ? state : undefined;
+  return (
+    <nav class="tabs" aria-label="State">
+      {[undefined, ...FINAL_STATES].map((each) => (
+        <a key={each} href={addressOfParts('flows', [service], { state: each })} aria-current={isCurrent(each === tab)}>
+          {each === undefined ? 'Unfinished' : STATES[each]}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+/** `10,000 waiting runs` */
+function headingOf(state: State | undefined, total: number, { isComplete }: CountedRuns): string {
+  const name = `${state ?? 'unfinished'} run`;
+  if (!isComplete) return `At least ${counted(total, name)}`;
+  return total === 0 ? `No ${name}s` : counted(total, name);
+}
+
+/** `8 running, 4 waiting`, each a link to these runs. */
+function Counts({ service, state, found }: Choice & { readonly found: CountedRuns }): JSX.Element {
+  const { counts, isComplete } = found;
+  const states = (isFinal(state) ? FINAL_STATES : OPEN_STATES).filter((each) => (counts[each] ?? 0) > 0);
+  return (
+    <span class="more">
+      {!isComplete && `Of ${counted(totalOf(counts), 'run')} that were read: `}
+      {states.map((each, at) => (
+        <span key={each}>
+          {at > 0 && ', '}
+          <a href={addressOfParts('flows', [service], { state: each })}>
+            {count(counts[each]!)} {each}
+          </a>
+        </span>
+      ))}
+    </span>
+  );
+}
+
+function Cell({ text }: { readonly text: string | null }): JSX.Element {
+  return (
+    <span class="cut block">
+      <Name text={text ?? ''} />
+    </span>
+  );
+}

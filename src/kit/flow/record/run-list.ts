@@ -1,0 +1,182 @@
+/** Lists and counts the runs of a service, for the command line and the console. */
+import { messageOf } from '../../../errors.ts';
+import type { FinishedRun } from '../records.ts';
+import { describeFinishedRun, isOpenWait, reasonOf, stateOf } from './describe-run.ts';
+import type { NamedEntry, OpenRun, RunName } from './describe-run.ts';
+import { openRunOf } from './read-run.ts';
+import type { RunState } from './run-description.ts';
+import { RunScan } from './run-scan.ts';
+import type { ScannedRun, SpanReader } from './run-scan.ts';
+
+export interface RunInfo extends RunName {
+  readonly state: RunState;
+  /** Messages that the run waits for. */
+  readonly messages: readonly string[];
+  /** Step that finished last. Null if there is none. */
+  readonly lastStep: string | null;
+  /**
+   * Time at which an unfinished run reached its place: the last step ended, or the first of its
+   * waits began. Milliseconds since 1970. Null if it is not known.
+   */
+  readonly placeSince: number | null;
+  /** Time at which the run was started, in milliseconds since 1970. Null if it is not known. */
+  readonly startedAt: number | null;
+  /** Time of the end, in milliseconds since 1970. Null for an unfinished run. */
+  readonly endedAt: number | null;
+  /** Time at which the next wait ends, in milliseconds since 1970. Null if no wait has a time. */
+  readonly due: number | null;
+  /**
+   * Why the run is held or stuck, which of its steps or undos has failed for more than 5 s, or why
+   * the run has failed.
+   */
+  readonly reason: string | null;
+}
+
+export interface ListRunsOptions {
+  /** Only runs of this flow. */
+  readonly flow?: string | undefined;
+  /** Only runs in this state. Default: all unfinished runs. */
+  readonly state?: RunState | undefined;
+  /** Largest number of runs. */
+  readonly limit: number;
+  /** Milliseconds since 1970. */
+  readonly now: number;
+  /** Limits the work: see `RunScan`. Default: no limit. */
+  readonly maxKeys?: number;
+}
+
+export interface RunList {
+  /** In the order of `mostUrgentFirst`. */
+  readonly runs: readonly RunInfo[];
+  /** There are more than `limit` runs. */
+  readonly hasMore: boolean;
+  /** Numbers of the unfinished runs, or else of the ended runs, whatever state was wanted. */
+  readonly counts: Readonly<Partial<Record<RunState, number>>>;
+  /** Runs that `counts` lacks: none, only runs that wait, or any because of `maxKeys`. */
+  readonly uncounted: 'none' | 'waiting' | 'any';
+}
+
+export const OPEN_STATES = ['held', 'stuck', 'undoing', 'running', 'waiting'] as const;
+export const FINAL_STATES = ['finished', 'failed', 'cancelled'] as const;
+
+/** The clocks of the owner and of the caller may differ. */
+const CLOCK_MARGIN_MS = 60_000;
+const EMPTY = {
+  messages: [],
+  lastStep: null,
+  placeSince: null,
+  startedAt: null,
+  endedAt: null,
+  due: null,
+  reason: null,
+} as const;
+
+export function isFinal(state: RunState | undefined): boolean {
+  return FINAL_STATES.some((each) => each === state);
+}
+
+/**
+ * Reads the first `limit` runs, and keeps no more than twice as many in memory. If most runs only
+ * wait, it reads of those just enough to fill the list.
+ */
+export async function listRuns(
+  reader: SpanReader,
+  service: string,
+  { flow, state, limit, now, maxKeys }: ListRunsOptions,
+): Promise<RunList> {
+  const scan = new RunScan(reader, service, flow, maxKeys);
+  const counts: Partial<Record<RunState, number>> = {};
+  let runs: RunInfo[] = [];
+  const keep = (run: RunInfo): void => {
+    if (run.state === (state ?? run.state)) runs.push(run);
+    // One more than the limit, to know whether there are more.
+    if (runs.length > 2 * limit) runs = mostUrgentFirst(runs).slice(0, limit + 1);
+  };
+  const add = (run: RunInfo): void => {
+    counts[run.state] = (counts[run.state] ?? 0) + 1;
+    keep(run);
+  };
+  let hasReadAll = true;
+  if (isFinal(state)) await scan.ended((name, record) => add(endedInfo(name, record)));
+  else hasReadAll = await scan.busy(now + CLOCK_MARGIN_MS, (run) => add(openInfo(run)));
+  const uncounted = scan.isCut ? 'any' : hasReadAll ? 'none' : 'waiting';
+  if (!hasReadAll && runs.length <= limit && (state ?? 'waiting') === 'waiting') {
+    const listed = new Set(runs.map(nameOf));
+    await scan.open((run) => {
+      if (!listed.has(nameOf(run))) keep(openInfo(run));
+      return runs.length <= limit;
+    });
+  }
+  return { runs: mostUrgentFirst(runs).slice(0, limit), hasMore: runs.length > limit, counts, uncounted };
+}
+
+/**
+ * Sorts unfinished runs: first the held and stuck ones, then those with another reason, and those
+ * that only wait last. Of ended runs, the newest comes first.
+ */
+export function mostUrgentFirst(runs: readonly RunInfo[]): RunInfo[] {
+  const rankOf = ({ state, reason }: RunInfo): number =>
+    state === 'held' ? 0 : state === 'stuck' ? 1 : reason !== null ? 2 : state === 'waiting' ? 4 : 3;
+  return runs.toSorted((a, b) => (b.endedAt ?? 0) - (a.endedAt ?? 0) || rankOf(a) - rankOf(b));
+}
+
+function nameOf({ flow, id }: RunName): string {
+  return JSON.stringify([flow, id]);
+}
+
+function openInfo({ flow, id, values }: ScannedRun): RunInfo {
+  try {
+    return { flow, id, ...placeOf(openRunOf(values)) };
+  } catch (error) {
+    return unreadable({ flow, id }, 'stuck', error);
+  }
+}
+
+function placeOf(run: OpenRun): Omit<RunInfo, keyof RunName> {
+  const { record, entries } = run;
+  // A run that has failed or is cancelled has given up its waits.
+  const waits = record.failure === undefined ? entries.filter(([, entry]) => isOpenWait(entry)) : [];
+  const dues = waits.flatMap(([, { due }]) => due ?? []);
+  const last = lastStep(entries);
+  const state = stateOf(run);
+  const reached = state === 'waiting' ? waits.map(([, wait]) => wait.at) : [last === null ? record.at : last[1].end];
+  return {
+    state,
+    // The name of a wait is `wait/MESSAGE/NUMBER`.
+    messages: waits.flatMap(([name, { type }]) => (type === 'message' ? decodeURIComponent(name.split('/')[1]!) : [])),
+    lastStep: last === null ? null : decodeURIComponent(last[0]),
+    placeSince: reached.includes(undefined) ? null : Math.min(...reached.map(Number)),
+    startedAt: record.at ?? null,
+    endedAt: null,
+    due: dues.length === 0 ? null : Math.min(...dues),
+    reason: reasonOf(run),
+  };
+}
+
+function lastStep(entries: readonly NamedEntry[]): NamedEntry | null {
+  const steps = entries.filter(([, { type, order }]) => (type === 'step' || type === 'tx') && order !== undefined);
+  return steps.toSorted(([, a], [, b]) => (b.order ?? 0) - (a.order ?? 0))[0] ?? null;
+}
+
+function endedInfo(name: RunName, record: string): RunInfo {
+  try {
+    const { state, startedAt, endedAt, error, steps } = describeFinishedRun(name, JSON.parse(record) as FinishedRun);
+    const last = steps.findLast((step) => (step.type === 'step' || step.type === 'tx') && step.state !== 'abandoned');
+    return {
+      ...name,
+      state,
+      ...EMPTY,
+      lastStep: last?.name ?? null,
+      startedAt,
+      endedAt,
+      reason: error?.message ?? null,
+    };
+  } catch (error) {
+    return unreadable(name, 'failed', error);
+  }
+}
+
+/** One damaged run must not hide the others. */
+function unreadable(name: RunName, state: RunState, error: unknown): RunInfo {
+  return { ...name, state, ...EMPTY, reason: `its keys have values that the kit has not written: ${messageOf(error)}` };
+}
