@@ -66,6 +66,19 @@ export type ReportLoads = (lease: number, loads: ReadonlyMap<number, number>) =>
 
 type Synced = { readonly ttlMs: number; readonly version: number; readonly time: number } | null;
 
+/**
+ * A move closes a service with a space of 16 or 32 shards, and version 0.2.0 of the kit only prints
+ * the refusal of its join. The state machine stores its own message, so that text cannot change.
+ */
+function withRemedy(error: unknown): unknown {
+  if (!KvorumError.is(error, 'ERR_INVALID_ARGUMENT') || !/ has (?:16|32) shards, not /u.test(error.message))
+    return error;
+  const message =
+    `${error.message}. If this is a service that \`kvorum cells move\` has closed here, keep the space: ` +
+    'complete the move, and pass the new endpoints in the option `cluster`';
+  return new KvorumError(error.code, message, { details: error.details, outcome: error.outcome, cause: error });
+}
+
 export class ShardApi implements Shards {
   readonly #calls: RequestHandler;
   readonly #clock: StateClock;
@@ -180,7 +193,10 @@ export class ShardApi implements Shards {
         `name, address and appVersion of an instance have ${bytes} bytes together, ${MAX_INSTANCE_BYTES} are allowed`,
       );
     }
-    const result = typed(await this.#calls.propose(operation, options), 'shardsJoined');
+    const answer = await this.#calls.propose(operation, options).catch((error: unknown) => {
+      throw withRemedy(error);
+    });
+    const result = typed(answer, 'shardsJoined');
     return {
       ...written(result),
       lease: result.lease,
