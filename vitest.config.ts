@@ -18,6 +18,7 @@ const QUICK = new Set([
 const SLOW = [
   'test/docs/code-blocks.test.ts',
   'test/kit/cells/move-kills.test.ts',
+  'test/kit/cells/move-races.test.ts',
   'test/kit/cells/move.test.ts',
   'test/kit/cells/outage.test.ts',
   'test/kit/cells/set-move.test.ts',

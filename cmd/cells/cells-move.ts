@@ -20,6 +20,7 @@ import { answeringEndpoints, withClients } from './cells-changes.ts';
 import { survey, type CellValues } from './cells-client.ts';
 
 const BAR_WIDTH = 30;
+const ENVIRONMENT = { ...REAL_ENVIRONMENT, wallNow: () => Date.now() };
 
 export interface MoveValues extends CellValues {
   readonly from: CellList;
@@ -49,7 +50,7 @@ export async function move(values: MoveValues & { readonly to: CellList }): Prom
         waitMs: values.wait,
         onEvent: show,
         names: nameOf === null ? null : { nameOf, countersOf },
-        environment: { ...REAL_ENVIRONMENT, wallNow: () => Date.now() },
+        environment: ENVIRONMENT,
       }),
     );
     const moved = services.map(({ name }) => name);
@@ -68,7 +69,7 @@ export async function move(values: MoveValues & { readonly to: CellList }): Prom
 }
 
 export async function abort(values: MoveValues): Promise<void> {
-  const emptied = await withSets(values, abortMove);
+  const emptied = await withSets(values, (sets) => abortMove({ ...sets, environment: ENVIRONMENT }));
   const aborted = emptied !== null;
   const rest =
     emptied === values.to?.length ? 'The new set is empty' : 'Delete the data of the new set before you use it';

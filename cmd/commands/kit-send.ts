@@ -96,7 +96,7 @@ async function withRun<T>(
 ): Promise<T> {
   const { findRun } = await import('../../src/kit/flow/requests.ts');
   return await withKit(invocation, { service }, async (cells) => {
-    const context = await contextOf(await cells.of(service, id), service);
+    const context = await contextOf(await cells.of(service, id), service, cells.all.length > 1);
     if ((await findRun(context, { flow, id })) === null) await checkFlowName(cells, service, flow);
     const { instancesOf, unlessForbidden } = await import('../../src/kit/names/known-names.ts');
     if ((await unlessForbidden(instancesOf(context.client, service)))?.length === 0) {
@@ -106,9 +106,9 @@ async function withRun<T>(
   });
 }
 
-async function contextOf(client: Client, service: string): Promise<RequestContext> {
+async function contextOf(client: Client, service: string, isInCell: boolean): Promise<RequestContext> {
   const { REAL_ENVIRONMENT } = await import('../../src/client/environment.ts');
   const { ServiceKeys } = await import('../../src/kit/keys.ts');
   const environment = { ...REAL_ENVIRONMENT, wallNow: () => Date.now() };
-  return { client, keys: new ServiceKeys(service), environment, instance: null };
+  return { client, keys: new ServiceKeys(service, isInCell), environment, instance: null };
 }

@@ -49,12 +49,12 @@ export function sortable(position: number): string {
 /** Keys of one service. All begin with `kit/s/SERVICE/`. */
 export class ServiceKeys {
   readonly prefix: string;
-  readonly #isInCell: boolean;
+  /** The service runs on several cells. `published` and the marks of moves depend on it. */
+  readonly isInCell: boolean;
 
-  /** `isInCell`: the service runs on several cells. Only `published` depends on it. */
   constructor(service: string, isInCell = false) {
     this.prefix = `kit/s/${encodeURIComponent(service)}/`;
-    this.#isInCell = isInCell;
+    this.isInCell = isInCell;
   }
 
   /** Unfinished runs of all shards. */
@@ -123,7 +123,7 @@ export class ServiceKeys {
    * the only cluster of the service before.
    */
   get published(): string {
-    return this.#isInCell ? `${this.prefix}cell/o` : `${this.prefix}o`;
+    return this.isInCell ? `${this.prefix}cell/o` : `${this.prefix}o`;
   }
 
   /** Topics with which the service has started in all of its cells, and the place of this cell. */
@@ -134,6 +134,11 @@ export class ServiceKeys {
   /** Exists if the service must not start in this cluster: see moved-mark.ts. */
   get moved(): string {
     return `${this.prefix}moved`;
+  }
+
+  /** Exists if this cluster takes no work from processes that use it as their only cluster. */
+  get movedToCells(): string {
+    return `${this.prefix}moved-to-cells`;
   }
 
   /** Copies of the settings that the service reads, in each cell except the home cell. */

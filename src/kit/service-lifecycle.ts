@@ -6,7 +6,7 @@ import { randomId } from '../client/random-id.ts';
 import { KvorumError } from '../errors.ts';
 import { CellsStart } from './cells/cells-start.ts';
 import { checkDatabaseLayout } from './cells/database-layout.ts';
-import { checkNotMoved } from './cells/moved-mark.ts';
+import { checkStartOnCluster } from './cells/moved-mark.ts';
 import { HealthServer } from './health/health-server.ts';
 import { Readiness } from './health/readiness.ts';
 import { drainRequests } from './health/request-drain.ts';
@@ -90,11 +90,13 @@ export class ServiceLifecycle {
   async #startOnCluster(options: ShardHostOptions, repeat: Repeat): Promise<void> {
     const { home, topicCheck } = this.#parts;
     const { context, catalogue } = home;
-    await repeat(() => checkNotMoved(context));
+    const hasLeftMark = await repeat(() => checkStartOnCluster(context));
     await repeat(() => topicCheck.start(context, catalogue.names));
     await context.database?.createTables();
     await checkDatabaseLayout(context);
     await this.#startCell(home, options, repeat);
+    // From its join on, this instance keeps the service from moving.
+    if (hasLeftMark) await repeat(() => context.client.delete(context.keys.movedToCells));
   }
 
   async #startOnCells(options: ShardHostOptions): Promise<void> {

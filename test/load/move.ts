@@ -21,6 +21,8 @@ import { Cluster, STABLE } from '../integration/cluster.ts';
 const COMMAND = path.join(import.meta.dirname, '../../cmd/kvorum.ts');
 /** Heap in which the command has to finish, whatever the number of runs. */
 const HEAP_MIB = 64;
+/** If the young generation outgrows the free heap, V8 collects the whole heap each time. */
+const SEMI_SPACE_MIB = 8;
 const MAX_PAUSE_MS = 60_000;
 const RUNS_OF_A_WRITE = 32;
 const KEYS = new ServiceKeys('orders');
@@ -51,15 +53,17 @@ async function copyFirstRun(client: Client, runs: number): Promise<void> {
 
 /** Resolves with the largest resident memory of the command, in MiB. */
 async function runMove(args: readonly string[], onStop: () => Promise<void>): Promise<number> {
-  const child = spawn(process.execPath, [`--max-old-space-size=${HEAP_MIB}`, COMMAND, 'cells', 'move', ...args]);
+  const flags = [`--max-old-space-size=${HEAP_MIB}`, `--max-semi-space-size=${SEMI_SPACE_MIB}`];
+  const child = spawn(process.execPath, [...flags, COMMAND, 'cells', 'move', ...args]);
   const closed = once(child, 'close');
+  const began = performance.now();
   let kib = 0;
   const timer = setInterval(() => {
     kib = Number(/VmHWM:\s*(\d+)/u.exec(readFileSync(`/proc/${child.pid}/status`, 'utf8'))?.[1] ?? kib);
   }, 100);
   child.once('exit', () => clearInterval(timer));
   for await (const line of createInterface({ input: child.stderr })) {
-    console.log(`  ${line}`);
+    console.log(`${((performance.now() - began) / 1000).toFixed(1).padStart(7)} s  ${line}`);
     if (line.startsWith('stop now')) await onStop();
   }
   const [code] = (await closed) as [number | null];

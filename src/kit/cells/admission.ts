@@ -12,7 +12,7 @@ import { unlessForbidden } from '../names/known-names.ts';
 import type { KitContext } from '../types.ts';
 import { copyToCells, deleteOtherShards } from './cluster-copy.ts';
 import { checkDatabaseLayout, countUnpublished, hasClusterRows, moveDatabase } from './database-layout.ts';
-import { counted, notDrained, topicsOfService, workLeft } from './drain-check.ts';
+import { counted, notDrained, topicsOfService, workLeft, workOfService } from './drain-check.ts';
 import { closeSpace } from './moved-mark.ts';
 import type { MovedMark } from './moved-mark.ts';
 import { isOnCluster } from './service-space.ts';
@@ -52,6 +52,7 @@ export async function admitService(admission: Admission): Promise<void> {
     // Another instance may have moved the service between two reads.
     return checkOldClusters(admission);
   });
+  for (const cluster of old) await shutOutProducers(cluster, home);
   for (const { client, context, topics: known } of old) {
     const targets = contexts.filter((each) => each !== context);
     await copyToCells(client, targets, known.published);
@@ -122,7 +123,20 @@ async function hasMovedNeighbour({ client: old, context, topics }: OldCluster, h
   return false;
 }
 
-/** Work that the previous cluster accepts from now on would never reach the cells. */
+/**
+ * A producer has no lease, so no check sees it. Its work would never reach the cells: the mark
+ * refuses further work, and a second check finds the work that has come since the first check.
+ */
+async function shutOutProducers({ client, name }: Cluster, { cell, keys, service }: KitContext): Promise<void> {
+  await client.with(json<MovedMark>()).put(keys.movedToCells, { to: `${cell!.count} cells` });
+  const work = await workOfService(client, service);
+  // Another instance may have moved the service, and may work in this cell already.
+  if (work.length === 0 || !(await isOnCluster(client, service))) return;
+  await client.delete(keys.movedToCells);
+  throw notDrained(service, name, work);
+}
+
+/** Keeps instances from returning to the previous cluster. */
 async function closePrevious(client: Client, { cell, keys, service }: KitContext): Promise<void> {
   await client.with(json<MovedMark>()).put(keys.moved, { to: `${cell!.count} cells` });
   // Without the permission to delete spaces, the mark alone keeps the service out.

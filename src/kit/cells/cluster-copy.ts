@@ -92,7 +92,9 @@ async function copyKeys(
   for (let start = prefix; ;) {
     // Without a cursor, which fails if its revision is compacted meanwhile.
     const { entries, nextCursor } = await source.with(bytes).list({ start, end, limit: PAGE });
-    await inParallel(entries, async (entry) => {
+    // A full store deletes results in the order of their revisions.
+    const oldestFirst = entries.toSorted((one, other) => one.modRevision - other.modRevision);
+    await inParallel(oldestFirst, async (entry) => {
       const target = targetOf(entry.key.slice(prefix.length));
       if (target !== undefined) await putIfAbsent(target.client, entry, ttl);
     });

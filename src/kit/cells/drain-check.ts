@@ -52,7 +52,8 @@ export async function topicsOfService(client: Client, service: string): Promise<
   return { published, subscribed };
 }
 
-async function workOfService(client: Client, service: string): Promise<string[]> {
+/** Like `workLeft`, for the keys and instances of one service. */
+export async function workOfService(client: Client, service: string): Promise<string[]> {
   const keys = new ServiceKeys(service);
   const has = async (prefix: string): Promise<boolean> => (await client.keys({ prefix, limit: 1 })).entries.length > 0;
   const found: string[] = [];

@@ -3,15 +3,18 @@
  * mark refuses the start of an instance, and each start, message or event of a process without a
  * shard. Earlier releases do not read the mark, so the shard space of a closed service has a size
  * that no instance can join.
+ *
+ * A start on cells sets a second mark in the single cluster of the service, which may be one of the
+ * cells. That mark only refuses the work of processes that still use the cluster alone.
  */
-import { json } from '../../client/index.ts';
-import type { Client, Entry, ReadOptions } from '../../client/index.ts';
+import { get, json, missing } from '../../client/index.ts';
+import type { Client, Entry, GetOperation, Guard, ReadOptions } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { ServiceKeys, SHARDS } from '../keys.ts';
 import { shardCountOf } from '../names/known-names.ts';
 import type { RequestContext } from '../types.ts';
 
-/** Value of `ServiceKeys.moved`. */
+/** Value of `ServiceKeys.moved` and `ServiceKeys.movedToCells`. */
 export interface MovedMark {
   /** Id of the move of `kvorum cells move`. Absent after a start with `previousCluster`. */
   readonly move?: string;
@@ -25,12 +28,37 @@ export async function readMovedMark(client: Client, service: string): Promise<Mo
 
 /** Rejects with ERR_CONFIG if the service is closed in the cluster. */
 export async function checkNotMoved({ client, keys }: RequestContext, options?: ReadOptions): Promise<void> {
-  throwIfMoved(await client.get(keys.moved, options));
+  throwIfMoved([{ entry: await client.get(keys.moved, options) }]);
 }
 
-/** `entry`: of `ServiceKeys.moved`. */
-export function throwIfMoved(entry: Entry | null): void {
-  if (entry === null) return;
+/**
+ * Like `checkNotMoved`, for an instance on one cluster. Resolves with true if an interrupted start
+ * on cells has left its mark, which the instance deletes when it has joined.
+ */
+export async function checkStartOnCluster({ client, keys }: RequestContext): Promise<boolean> {
+  const { entries } = await client.list({ prefix: keys.moved });
+  throwIfMoved(entries.filter(({ key }) => key === keys.moved).map((entry) => ({ entry })));
+  return entries.some(({ key }) => key === keys.movedToCells);
+}
+
+/** Conditions of each start, message or event that a process writes without a shard. */
+export function notMoved(keys: ServiceKeys): Guard<never>[] {
+  return marksOf(keys).map((key) => missing(key));
+}
+
+/** Reads for `throwIfMoved`. */
+export function getMarks(keys: ServiceKeys): GetOperation[] {
+  return marksOf(keys).map((key) => get(key));
+}
+
+function marksOf(keys: ServiceKeys): string[] {
+  return keys.isInCell ? [keys.moved] : [keys.moved, keys.movedToCells];
+}
+
+/** Throws ERR_CONFIG if a response to `getMarks` has a mark. */
+export function throwIfMoved(responses: readonly { readonly entry: Entry | null }[]): void {
+  const [entry] = responses.flatMap((response) => response.entry ?? []);
+  if (entry === undefined) return;
   const service = decodeURIComponent(entry.key.split('/').at(-2)!);
   const mark = JSON.parse(entry.value) as MovedMark;
   const repeat = 'repeat `kvorum cells move`, or give the move up with `--abort`';

@@ -6,7 +6,7 @@ import { randomId } from '../../client/random-id.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
 import { currentStep } from '../calls/open-requests.ts';
-import { throwIfMoved } from '../cells/moved-mark.ts';
+import { getMarks, notMoved, throwIfMoved } from '../cells/moved-mark.ts';
 import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
 import type { RequestContext } from '../types.ts';
@@ -107,14 +107,14 @@ function messageWrite(
  */
 export async function startRun(context: RequestContext, start: RunStart, given?: string): Promise<FoundRun> {
   const write = startWrite(context, start, given);
-  const finished = context.keys.finished(start.flow, start.id);
-  const { moved } = context.keys;
+  const { keys } = context;
+  const finished = keys.finished(start.flow, start.id);
   const { succeeded, responses, revision } = await context.client.txn(
-    { if: [...write.if, missing(moved)], then: write.then, else: [get(finished), get(moved)] },
+    { if: [...write.if, ...notMoved(keys)], then: write.then, else: [get(finished), ...getMarks(keys)] },
     { signal: start.signal },
   );
   if (succeeded) return { isNew: true, result: null, revision };
-  throwIfMoved(responses[1].entry);
+  throwIfMoved(responses.slice(1));
   const { entry } = responses[0];
   return { isNew: false, result: entry === null ? null : (JSON.parse(entry.value) as FinishedRun), revision };
 }
@@ -165,12 +165,12 @@ export async function sendMessage(
   for (;;) {
     // A repetition leaves the first message as it is. If the run has taken that, it drops this one.
     const { succeeded, responses } = await client.txn({
-      if: [...write.if, missing(key), missing(keys.moved)],
+      if: [...write.if, missing(key), ...notMoved(keys)],
       then: write.then,
-      else: [get(keys.finished(flow, id)), get(key), get(keys.moved)],
+      else: [get(keys.finished(flow, id)), get(key), ...getMarks(keys)],
     });
     if (succeeded) return;
-    throwIfMoved(responses[2].entry);
+    throwIfMoved(responses.slice(2));
     if (responses[0].entry !== null) break;
     if (responses[1].entry !== null) return;
     // Fails only if one of the three keys has come meanwhile, or the run.

@@ -16,6 +16,7 @@ import { isRefusal } from '../tx/placed-items.ts';
 import type { FlowItem, InvalidationItem } from '../tx/types.ts';
 import type { KitContext, KitEnvironment, RequestContext } from '../types.ts';
 import { endOf } from './key-sync.ts';
+import type { UnguardedWrites } from './unguarded-writes.ts';
 
 /** State of the outbox of an old cell, after its relay has stopped. */
 export interface OutboxState {
@@ -97,10 +98,14 @@ async function numberAt(client: Client, key: string): Promise<number> {
   return Number((await client.get(key))?.value ?? 0);
 }
 
-/** Keys for the move's own writes to a closed set. They look for the mark where it never is. */
+/** Keys for the move's own writes to a closed set. They look for the marks where none is. */
 class UnmarkedKeys extends ServiceKeys {
   override get moved(): string {
     return `${super.moved}/never`;
+  }
+
+  override get movedToCells(): string {
+    return this.moved;
   }
 }
 
@@ -111,6 +116,7 @@ class UnmarkedKeys extends ServiceKeys {
 export async function finishOutboxes(
   old: Pick<KitContext, 'service' | 'database' | 'environment' | 'report'>,
   from: readonly Client[],
+  writes: UnguardedWrites,
 ): Promise<OutboxState[]> {
   const { service, database } = old;
   const keys = new UnmarkedKeys(service, from.length > 1);
@@ -123,7 +129,7 @@ export async function finishOutboxes(
     let performed = published;
     for (let rows = await outbox?.rowsAfter(performed); rows?.length; rows = await outbox!.rowsAfter(performed)) {
       for (const { topic, body, position } of rows) {
-        if (topic === null) await perform(context, JSON.parse(body) as FlowItem | InvalidationItem, position);
+        if (topic === null) await perform(context, JSON.parse(body) as FlowItem | InvalidationItem, position, writes);
         performed = position;
       }
     }
@@ -136,6 +142,7 @@ async function perform(
   context: RequestContext & Pick<KitContext, 'report'>,
   item: FlowItem | InvalidationItem,
   position: number,
+  writes: UnguardedWrites,
 ): Promise<void> {
   // Instances of the new set begin with empty caches.
   if (item.type === 'invalidation') return;
@@ -149,7 +156,9 @@ async function perform(
     after: (delayMs, task, background) => own.after(delayMs, task, background),
   };
   try {
-    await performFlowItem({ ...context, environment }, item, position.toString(36), sentAt);
+    const write = (): Promise<void> =>
+      performFlowItem({ ...context, environment }, item, position.toString(36), sentAt);
+    await writes.run(`repeated a ${item.type} for the run ${item.id} of ${item.flow}`, write, 'Check that run');
   } catch (error) {
     if (!isRefusal(error)) throw error;
     context.report(error, { part: `${item.type} for flow ${item.flow}`, key: item.id });

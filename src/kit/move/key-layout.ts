@@ -11,7 +11,10 @@ import { wantedVersions } from '../topic/versions/version-history.ts';
 import type { VersionHistory } from '../topic/versions/version-history.ts';
 
 export type Placement =
-  /** The key is in a range that one shard has for itself. `range` is the prefix of that range. */
+  /**
+   * The key belongs to a shard. `range` is a prefix of the key that ends with the first digit of
+   * the shard: ten ranges can be copied side by side, and need far fewer requests than 256.
+   */
   | { readonly kind: 'range'; readonly shard: number; readonly range: string }
   /**
    * One cell of each set has the key. A copy in another cell is a remainder of a start with
@@ -21,7 +24,7 @@ export type Placement =
   /** Each cell has the key. `merge` gets the values of the old cells, that of cell 0 first. */
   | { readonly kind: 'all'; readonly merge: (values: readonly string[], key: string) => string }
   /** Event in the outbox of a service without a database. Its value names its cell. */
-  | { readonly kind: 'outbox'; readonly prefix: string }
+  | { readonly kind: 'outbox'; readonly range: string }
   /** The key belongs to a running instance, or the kit or the move writes it anew. */
   | { readonly kind: 'none' }
   /** The key belongs to the move itself, which neither copies nor deletes it with the others. */
@@ -41,15 +44,15 @@ const SERVICE_RULES: readonly Rule[] = [
   [/^(f|w|d|input|p|q)\/(0|[1-9]\d*)\//u, inRange],
   [/^rows\/[^/]+\/([^/]+)\/\d+$/u, ([id]) => byName(id!, { isAnywhere: true })],
   [/^c\/([^/]+)$/u, ([flow]) => byName(flow!)],
-  [/^i\/[^/]+$/u, (_, owner) => ({ kind: 'outbox', prefix: `${owner}i/` })],
+  [/^i\/[^/]+$/u, (_, owner) => ({ kind: 'outbox', range: `${owner}i/` })],
   // Settings, their last valid values, rate limits, and the declaration.
   [/^(?:s\/[^/]+|fallback\/[^/]+\/[^/]+|r\/[^/]+|declared)$/u, HOME],
   [/^t\/[^/]*$/u, () => ({ kind: 'all', merge: ([first]) => first! })],
   [/^handlers$/u, () => ({ kind: 'all', merge: mergeHistories })],
   // The move writes these for the new cells.
   [/^(?:o|cell\/o|cell\/admitted)$/u, NONE],
-  // These describe the relay of an old cell, or copy what the home cell has.
-  [/^(?:without-database$|published\/|cell\/settings\/)/u, NONE],
+  // These describe an old cell or its relay, or copy what the home cell has.
+  [/^(?:without-database$|moved-to-cells$|published\/|cell\/settings\/)/u, NONE],
   // These concern running instances only: breakers, caches, leases, handlers, answers, proposals.
   [/^(?:(?:b|v|l|h|delegated|declared|refused)\/|s\/[^/]+\/proposal$)/u, NONE],
   [/^moved$/u, () => ({ kind: 'own' })],
@@ -86,8 +89,15 @@ export function messagesOf(key: string): string | null {
   return /^kit\/s\/[^/]+\/f\/\d+\/[^/]+\/[^/]+\/m\//u.exec(key)?.[0] ?? null;
 }
 
+/** Whether a range has results, of which a full store deletes those with the lowest revisions. */
+export function isRangeOfResults(range: string): boolean {
+  return /^kit\/s\/[^/]+\/d\//u.test(range);
+}
+
 function inRange([folder, shard]: readonly string[], owner: string): Placement | null {
-  return Number(shard) < SHARDS ? { kind: 'range', shard: Number(shard), range: `${owner}${folder}/${shard}/` } : null;
+  return Number(shard) < SHARDS
+    ? { kind: 'range', shard: Number(shard), range: `${owner}${folder}/${shard![0]}` }
+    : null;
 }
 
 function byName(part: string, more: { readonly isAnywhere?: true } = {}): Placement | null {

@@ -3,15 +3,19 @@
  * differences, so the first copy, the copy of changes and the repetition after a crash are one
  * operation. Its memory is a few pages.
  */
-import { bytes, del, put } from '../../client/index.ts';
+import { bytes, del, delPrefix, put } from '../../client/index.ts';
 import type { Client, Entry, Guard, Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 
-/** Entries of a list. */
-const PAGE = 1000;
+/** Most entries of a list. */
+export const PAGE = 1000;
 const MAX_OPERATIONS = 128;
 /** Size of a transaction, unless a single value is larger. */
 const MAX_BYTES = 512 * 1024;
+/** Size of the keys that are sorted by age together. Twice as much keeps their last shard whole. */
+const SORTED_BYTES = 1024 * 1024;
+/** Memory of an entry beside its value. */
+const ENTRY_BYTES = 500;
 /** Longest TTL of a put. The client adds an eighth, and a lease lasts 24 h at most. */
 const MAX_TTL_MS = (24 * 3_600_000 * 8) / 9;
 /** Time by which a copy outlasts its key, so that its lease exists when its batch is written. */
@@ -56,9 +60,14 @@ export class KeySync {
     this.#cells = cells;
   }
 
-  /** Both streams are sorted by `compareGroups`. Resolves with the number of wanted keys. */
-  async run(wanted: Groups, present: AsyncIterable<KeyGroup>): Promise<number> {
+  /**
+   * Both streams are sorted by `compareGroups`. Resolves with the number of wanted keys. With
+   * `shardOf`, the revisions of the keys of each shard keep their order: see `#putByAge`.
+   */
+  async run(wanted: Groups, present: AsyncIterable<KeyGroup>, shardOf?: (key: string) => number): Promise<number> {
     const batches = this.#cells.map((cell) => new Batch(cell));
+    const unsorted: KeyGroup[] = [];
+    let unsortedBytes = 0;
     const remove = async ({ cell, entries }: KeyGroup): Promise<void> => {
       if (entries[0]!.lease === null) this.changedLasting++;
       for (const { key } of entries) await batches[cell]!.add(del(key), 0);
@@ -81,14 +90,58 @@ export class KeySync {
         await remove(copy);
         await batch.flush();
       }
-      await this.#put(group, batch);
+      if (shardOf === undefined) {
+        await this.#put(group, batch);
+        continue;
+      }
+      const isSameShard = unsorted.length > 0 && shardOf(unsorted.at(-1)!.name) === shardOf(group.name);
+      if (unsortedBytes >= (isSameShard ? 2 : 1) * SORTED_BYTES) {
+        await this.#putByAge(unsorted.splice(0), batches);
+        unsortedBytes = 0;
+      }
+      unsorted.push(group);
+      unsortedBytes += group.entries[0]!.value.length + ENTRY_BYTES;
     }
     for (; next.done !== true; next = await found.next()) await remove(next.value);
+    await this.#putByAge(unsorted, batches);
+    await this.#finish(batches);
+    return count;
+  }
+
+  /** Replaces the keys with a prefix in all cells. They are created in the order of `wanted`. */
+  async replace(prefix: string, wanted: AsyncIterable<KeyGroup>): Promise<number> {
+    for (const cell of this.#cells) await writeGuarded(cell, [delPrefix(prefix)]);
+    const batches = this.#cells.map((cell) => new Batch(cell));
+    const lastNames = batches.map(() => '');
+    let count = 0;
+    for await (const group of wanted) {
+      const { name, cell } = group;
+      if (name < lastNames[cell]!) await batches[cell]!.flush();
+      lastNames[cell] = name;
+      await this.#put(group, batches[cell]!);
+      count++;
+    }
+    await this.#finish(batches);
+    return count;
+  }
+
+  async #finish(batches: readonly Batch[]): Promise<void> {
     for (const batch of batches) {
       await batch.flush();
       this.written += batch.written;
     }
-    return count;
+  }
+
+  /**
+   * Writes the older half of the keys first, then the older half of the rest, and so on. The exact
+   * order would need a transaction for every second key.
+   */
+  async #putByAge(groups: readonly KeyGroup[], batches: readonly Batch[]): Promise<void> {
+    const rest = groups.toSorted((one, other) => one.entries[0]!.createRevision - other.entries[0]!.createRevision);
+    while (rest.length > 0) {
+      for (const group of rest.splice(0, Math.ceil(rest.length / 2))) await this.#put(group, batches[group.cell]!);
+      for (const batch of batches) await batch.flush();
+    }
   }
 
   async #put({ cell, entries, source }: KeyGroup, batch: Batch): Promise<void> {
@@ -167,18 +220,23 @@ export async function writeGuarded(
   throw new KvorumError('ERR_CAS_FAILED', 'another `kvorum cells move` has taken this move over: let only one run');
 }
 
-/** Returns the first key after all keys with a prefix that ends with a slash. */
+/** Returns the first key after all keys with a prefix that ends with a slash or a digit. */
 export function endOf(prefix: string): string {
-  return `${prefix.slice(0, -1)}0`;
+  return prefix.slice(0, -1) + String.fromCodePoint(prefix.codePointAt(prefix.length - 1)! + 1);
 }
 
 /**
  * Yields the entries of a range. Its pages are not of one revision, which a cluster may compact
  * during a long copy.
  */
-export async function* entriesOf(client: Client, start: string, end?: string): AsyncGenerator<Entry<Uint8Array>> {
+export async function* entriesOf(
+  client: Client,
+  start: string,
+  end?: string,
+  limit = PAGE,
+): AsyncGenerator<Entry<Uint8Array>> {
   for (let from = start; ;) {
-    const { entries, nextCursor } = await client.with(bytes).list({ start: from, end, limit: PAGE });
+    const { entries, nextCursor } = await client.with(bytes).list({ start: from, end, limit });
     for (const entry of entries) {
       if (entry.key === '') throw new KvorumError('ERR_CONFIG', 'cannot move a key that is not UTF-8: delete it first');
       yield entry;
@@ -210,7 +268,7 @@ export async function* grouped(
   if (name !== null) yield { name, cell, source, entries: oldestFirst(members) };
 }
 
-export function oldestFirst(entries: readonly StoredEntry[]): StoredEntry[] {
+function oldestFirst(entries: readonly StoredEntry[]): StoredEntry[] {
   return entries.toSorted((one, other) => one.createRevision - other.createRevision);
 }
 

@@ -1,5 +1,5 @@
 /** Copies the keys of all services and topics to the cells of their shards. */
-import { bytes, json } from '../../client/index.ts';
+import { bytes, get, json } from '../../client/index.ts';
 import type { Client, Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { cellOfKey, cellOfShard } from '../cells/cell-place.ts';
@@ -7,16 +7,20 @@ import { inParallel } from '../in-parallel.ts';
 import { ServiceKeys, TopicKeys } from '../keys.ts';
 import { listTopicNames, servicesOfTopic } from '../names/known-names.ts';
 import type { StoredEvent } from '../types.ts';
-import { KIT_PREFIX, messagesOf, placementOf } from './key-layout.ts';
+import { isRangeOfResults, KIT_PREFIX, messagesOf, placementOf } from './key-layout.ts';
 import type { Placement } from './key-layout.ts';
-import { compareGroups, endOf, entriesOf, grouped, merged, oldestFirst, writeGuarded } from './key-sync.ts';
+import { compareGroups, endOf, entriesOf, grouped, merged, PAGE, writeGuarded } from './key-sync.ts';
 import type { KeyGroup, KeySync, StoredEntry, TargetCell } from './key-sync.ts';
 import { putJson } from './move-record.ts';
 
 /** Entries of a list that looks for ranges. Most of a page is skipped if it meets a large range. */
 const SURVEY_PAGE = 16;
-/** Ranges that are copied at the same time. Each has a page of both sets in memory. */
+/** Ranges that are copied at the same time. Each has a page of every cell in memory. */
 const RANGES_AT_ONCE = 4;
+/** Entries of these pages together, for one range. */
+const RANGE_ENTRIES = 3000;
+/** Events of an outbox that are read at a time. Each has up to 64 KiB. */
+const EVENTS_AT_ONCE = 64;
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
@@ -30,10 +34,12 @@ export interface KitCopy {
   readonly onProgress: (done: number, total: number) => void;
 }
 
-/** Keys of a cluster: the ranges of its shards, and all other keys with their values. */
+/** Keys of a cluster: the ranges of its shards, its outboxes, and all other keys with values. */
 interface Survey {
-  /** Shard by prefix. */
-  readonly ranges: ReadonlyMap<string, number>;
+  /** See `Placement`. */
+  readonly ranges: ReadonlySet<string>;
+  /** Prefixes of the events that services without a database have not published. */
+  readonly outboxes: ReadonlySet<string>;
   readonly others: readonly (readonly [Entry<Uint8Array>, Placement])[];
 }
 
@@ -41,13 +47,13 @@ interface Survey {
 export async function copyKit(copy: KitCopy): Promise<number> {
   const { from, to, sync, onProgress } = copy;
   const [sources, targets] = await Promise.all([Promise.all(from.map(survey)), Promise.all(to.map(survey))]);
-  const ranges = [...new Map([...sources, ...targets].flatMap((each) => [...each.ranges]))];
+  const ranges = [...new Set([...sources, ...targets].flatMap((each) => [...each.ranges]))];
   const queue = ranges.values();
   let count = 0;
   let done = 0;
   const work = async (): Promise<void> => {
-    for (const [range, shard] of queue) {
-      const keys = await copyRange(copy, range, shard);
+    for (const range of queue) {
+      const keys = await copyRange(copy, range);
       count += keys;
       onProgress(++done, ranges.length);
     }
@@ -55,8 +61,11 @@ export async function copyKit(copy: KitCopy): Promise<number> {
   // No write may follow the error that ends the command.
   const results = await Promise.allSettled(Array.from({ length: RANGES_AT_ONCE }, work));
   for (const result of results) if (result.status === 'rejected') throw result.reason;
+  // While the services run, their relays empty the outboxes.
+  const outboxes = copy.published === null ? [] : [...sources, ...targets].flatMap((each) => [...each.outboxes]);
+  for (const prefix of new Set(outboxes)) count += await sync.replace(prefix, eventsOf(copy, prefix));
   const wanted = [...placed(copy, sources), ...(await written(copy))].toSorted(compareGroups);
-  const present = targets.map(({ others }, cell) => grouped(withoutOwn(others), { cell }, outboxOf));
+  const present = targets.map(({ others }, cell) => grouped(withoutOwn(others), { cell }));
   return count + (await sync.run(wanted, merged(present)));
 }
 
@@ -74,40 +83,83 @@ export async function copyFallbacks(source: Client, target: TargetCell, services
   }
 }
 
-async function copyRange({ from, to, sync, published }: KitCopy, range: string, shard: number): Promise<number> {
-  const source = from[cellOfShard(shard, from.length)]!;
-  const cell = cellOfShard(shard, to.length);
+async function copyRange({ from, to, sync, published }: KitCopy, range: string): Promise<number> {
+  const limit = Math.min(PAGE, Math.ceil(RANGE_ENTRIES / (from.length + to.length)));
+  const groupsOf = (client: Client, cell: number): AsyncGenerator<KeyGroup> =>
+    grouped(entriesOf(client, range, endOf(range), limit), { cell, source: client }, messagesOf);
+  const shardOf = (key: string): number => (placementOf(key) as Extract<Placement, { kind: 'range' }>).shard;
+  // Number of keys that each old cell and then each new cell must have.
+  const counts = [...from, ...to].map(() => 0);
   let hasLeases = false;
-  const groupsOf = async function* (client: Client): AsyncGenerator<KeyGroup> {
-    for await (const group of grouped(entriesOf(client, range, endOf(range)), { cell, source }, messagesOf)) {
-      hasLeases ||= group.entries.some(({ lease }) => lease !== null);
-      yield group;
+  const wanted = async function* (source: Client, index: number): AsyncGenerator<KeyGroup> {
+    for await (const { name, entries } of groupsOf(source, index)) {
+      hasLeases ||= entries.some(({ lease }) => lease !== null);
+      counts[index]! += entries.length;
+      const shard = shardOf(name);
+      // A start on cells leaves copies in the cell that was the single cluster.
+      if (cellOfShard(shard, from.length) !== index) continue;
+      const cell = cellOfShard(shard, to.length);
+      counts[from.length + cell]! += entries.length;
+      yield { name, cell, entries, source };
     }
   };
-  const count = await sync.run(groupsOf(source), groupsOf(to[cell]!));
+  const byAge = isRangeOfResults(range) ? shardOf : undefined;
+  const total = await sync.run(merged(from.map(wanted)), merged(to.map(groupsOf)), byAge);
   // Each value was compared, or its write was confirmed. Keys with a lease may end at any time.
-  if (published === null || hasLeases) return count;
-  const counts = await Promise.all([source, to[cell]!].map((client) => client.count({ prefix: range })));
-  if (counts.every((each) => each === count)) return count;
-  const message =
-    `the keys ${range} have changed during the copy: the old set has ${counts[0]}, and the new set ${counts[1]}. ` +
-    'Stop the program that writes them, and repeat the command';
-  throw new KvorumError('ERR_CONFIG', message, { details: { key: range } });
+  if (published === null || hasLeases) return total;
+  await Promise.all([...from, ...to].map((client, at) => checkCount(client, range, counts[at]!)));
+  return total;
 }
 
-/** Reads one page of each range. Rejects for an unknown key. */
+/**
+ * Yields the events of an outbox in the order of their commits. Like a relay, it has the keys of
+ * one cell in memory, and few of the events. The events of a key are in one old cell.
+ */
+async function* eventsOf({ from, to }: KitCopy, prefix: string): AsyncGenerator<KeyGroup> {
+  for (const client of from) {
+    const listed: { readonly key: string; readonly createRevision: number }[] = [];
+    for (let start = prefix, hasMore = true; hasMore; start = `${listed.at(-1)?.key}\0`) {
+      const { entries, nextCursor } = await client.keys({ start, end: endOf(prefix), limit: PAGE });
+      listed.push(...entries.map(({ key, createRevision }) => ({ key, createRevision })));
+      hasMore = nextCursor !== null;
+    }
+    listed.sort((one, other) => one.createRevision - other.createRevision);
+    for (let at = 0; at < listed.length; at += EVENTS_AT_ONCE) {
+      const then = listed.slice(at, at + EVENTS_AT_ONCE).map(({ key }) => get(key));
+      for (const { entry } of (await client.with(bytes).txn({ then })).responses) {
+        if (entry === null) continue;
+        const { event } = JSON.parse(decoder.decode(entry.value)) as { readonly event: StoredEvent };
+        yield { name: entry.key, cell: cellOfKey(event.key, to.length), entries: [entry], source: client };
+      }
+    }
+    await checkCount(client, prefix, listed.length);
+  }
+}
+
+async function checkCount(client: Client, prefix: string, expected: number): Promise<void> {
+  const count = await client.count({ prefix });
+  if (count === expected) return;
+  const message =
+    `the keys that begin with ${prefix} have changed during the copy: a cell has ${count}, not ${expected}. ` +
+    'Stop the program that writes them, and repeat the command';
+  throw new KvorumError('ERR_CONFIG', message, { details: { key: prefix } });
+}
+
+/** Reads one page of each range and outbox. Rejects for an unknown key. */
 export async function survey(client: Client): Promise<Survey> {
-  const ranges = new Map<string, number>();
+  const ranges = new Set<string>();
+  const outboxes = new Set<string>();
   const others: (readonly [Entry<Uint8Array>, Placement])[] = [];
   for (let start = KIT_PREFIX, limit = SURVEY_PAGE; ;) {
     const { entries, nextCursor } = await client.with(bytes).list({ start, end: endOf(KIT_PREFIX), limit });
     for (const entry of entries) {
       const placement = placementOf(entry.key);
-      if (placement.kind === 'range') ranges.set(placement.range, placement.shard);
+      if (placement.kind === 'range') ranges.add(placement.range);
+      else if (placement.kind === 'outbox') outboxes.add(placement.range);
       else others.push([entry, placement]);
-      start = placement.kind === 'range' ? endOf(placement.range) : `${entry.key}\0`;
+      start = 'range' in placement ? endOf(placement.range) : `${entry.key}\0`;
     }
-    if (nextCursor === null) return { ranges, others };
+    if (nextCursor === null) return { ranges, outboxes, others };
     limit = start.endsWith('\0') ? 16 * SURVEY_PAGE : SURVEY_PAGE;
   }
 }
@@ -116,7 +168,6 @@ export async function survey(client: Client): Promise<Survey> {
 function placed({ from, to }: KitCopy, sources: readonly Survey[]): KeyGroup[] {
   const single = new Map<string, KeyGroup>();
   const shared = new Map<string, StoredEntry[]>();
-  const outboxes = new Map<string, KeyGroup & { readonly entries: StoredEntry[] }>();
   for (const [index, { others }] of sources.entries()) {
     for (const [entry, placement] of others) {
       const { key } = entry;
@@ -124,12 +175,6 @@ function placed({ from, to }: KitCopy, sources: readonly Survey[]): KeyGroup[] {
         single.set(key, { name: key, cell: placement.cellIn(to.length), entries: [entry], source: from[index] });
       } else if (placement.kind === 'all') {
         shared.set(key, [...(shared.get(key) ?? []), entry]);
-      } else if (placement.kind === 'outbox') {
-        const { event } = JSON.parse(decoder.decode(entry.value)) as { readonly event: StoredEvent };
-        const cell = cellOfKey(event.key, to.length);
-        const name = `${cell} ${placement.prefix}`;
-        if (!outboxes.has(name)) outboxes.set(name, { name: placement.prefix, cell, entries: [] });
-        outboxes.get(name)!.entries.push(entry);
       }
     }
   }
@@ -138,9 +183,7 @@ function placed({ from, to }: KitCopy, sources: readonly Survey[]): KeyGroup[] {
     const values = entries.map(({ value }) => decoder.decode(value));
     return to.map((_, cell) => groupOf(key, cell, merge(values, key), entries[0]!.contentType));
   });
-  // The events of a key are in one old cell, so revisions of different cells may mix.
-  const waiting = Array.from(outboxes.values(), (group) => ({ ...group, entries: oldestFirst(group.entries) }));
-  return [...single.values(), ...mergedGroups, ...waiting];
+  return [...single.values(), ...mergedGroups];
 }
 
 /** Returns the keys that describe the new set. */
@@ -167,11 +210,6 @@ async function written({ from, to, published }: KitCopy): Promise<KeyGroup[]> {
 function groupOf(key: string, cell: number, text: string, contentType: string): KeyGroup {
   const entry = { key, value: encoder.encode(text), contentType, lease: null, createRevision: 0 };
   return { name: key, cell, entries: [entry] };
-}
-
-function outboxOf(key: string): string | null {
-  const placement = placementOf(key);
-  return placement.kind === 'outbox' ? placement.prefix : null;
 }
 
 function withoutOwn(others: Survey['others']): StoredEntry[] {

@@ -7,7 +7,6 @@ import { closedSize, readMovedMark } from '../cells/moved-mark.ts';
 import { spaceOf } from '../cells/service-space.ts';
 import type { Database } from '../database/types.ts';
 import { NEVER } from '../flow/repair/repair-request.ts';
-import { inParallel } from '../in-parallel.ts';
 import { ServiceKeys, SHARDS } from '../keys.ts';
 import { foldersOf, listTopicNames, servicesOfTopic, shardCountOf } from '../names/known-names.ts';
 import { checkDatabase } from './database-move.ts';
@@ -15,6 +14,9 @@ import { KIT_PREFIX } from './key-layout.ts';
 import { endOf } from './key-sync.ts';
 import { countNamedKeys } from './named-copy.ts';
 import type { Names } from './named-copy.ts';
+
+/** Timers of a list that looks for repairs. The list skips the rest of its last shard. */
+const TIMER_PAGE = 32;
 
 export function refusal(message: string): KvorumError {
   return new KvorumError('ERR_CONFIG', message);
@@ -128,18 +130,26 @@ export async function checkNoRepairs(from: readonly Client[], services: readonly
   for (const service of services) {
     const keys = new ServiceKeys(service);
     for (const client of from) {
-      await inParallel(await foldersOf(client, keys.allTimers), async (shard) => {
-        const prefix = `${keys.timers(Number(shard))}${NEVER}/`;
-        const [request] = (await client.keys({ prefix, limit: 1 })).entries;
-        if (request === undefined) return;
-        const [flow, id] = request.key.slice(prefix.length).split('/').map(decodeURIComponent);
-        throw refusal(
-          `a repair of the run ${id} of ${flow} waits: let ${service} run on the old set until ` +
-            `\`kvorum kit run ${service} ${flow} ${id}\` shows no requested repair, and repeat the command. If the ` +
-            'service cannot start there, give the move up with --abort first',
-        );
-      });
+      const request = await firstRepair(client, keys.allTimers);
+      if (request === null) continue;
+      const [flow, id] = request.map(decodeURIComponent);
+      throw refusal(
+        `a repair of the run ${id} of ${flow} waits: let ${service} run on the old set until ` +
+          `\`kvorum kit run ${service} ${flow} ${id}\` shows no requested repair, and repeat the command. If the ` +
+          'service cannot start there, give the move up with --abort first',
+      );
     }
+  }
+}
+
+/** Returns the flow and the id of a request, as in its key. Requests sort first in their shard. */
+async function firstRepair(client: Client, prefix: string): Promise<string[] | null> {
+  for (let start = prefix; ;) {
+    const { entries, nextCursor } = await client.keys({ start, end: endOf(prefix), limit: TIMER_PAGE });
+    const timers = entries.map(({ key }) => key.slice(prefix.length).split('/'));
+    const request = timers.find(([, due]) => due === NEVER);
+    if (request !== undefined || nextCursor === null) return request?.slice(2, 4) ?? null;
+    start = endOf(`${prefix}${timers.at(-1)![0]}/`);
   }
 }
 

@@ -2,13 +2,15 @@
 import { cellOfName } from '../../client/cells/cell-hash.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { inParallel } from '../in-parallel.ts';
 import { KIT_PREFIX } from './key-layout.ts';
 import { endOf, entriesOf, grouped, merged } from './key-sync.ts';
 import type { KeyGroup, KeySync } from './key-sync.ts';
+import type { UnguardedWrites } from './unguarded-writes.ts';
 
 /** Prefix of the keys of Kvorum itself, such as the cell record. */
 const RESERVED_PREFIX = '_kvorum/';
+/** Counters that are written at the same time. */
+const COUNTERS_AT_ONCE = 16;
 
 /** Ranges of all keys that belong neither to the kit nor to Kvorum. */
 export const NAMED_RANGES: readonly { readonly start: string; readonly end?: string }[] = [
@@ -45,8 +47,8 @@ export async function copyNamedKeys(copy: NamedCopy, sync: KeySync, isLast: bool
   return await sync.run(merged(copy.from.map(wanted)), merged(present));
 }
 
-/** Resolves with the number of counters. `beforeWrite` rejects if the move was taken over. */
-export async function copyCounters(copy: NamedCopy, beforeWrite: () => Promise<unknown>): Promise<number> {
+/** Resolves with the number of counters. `writes`: one for each new cell. */
+export async function copyCounters(copy: NamedCopy, writes: readonly UnguardedWrites[]): Promise<number> {
   const { from, to, names } = copy;
   const wanted = to.map(() => new Map<string, number>());
   for (const [index, client] of from.entries()) {
@@ -56,22 +58,39 @@ export async function copyCounters(copy: NamedCopy, beforeWrite: () => Promise<u
     }
   }
   for (const [cell, client] of to.entries()) {
-    const present = await names.countersOf(client);
-    await inParallel([...new Set([...present.keys(), ...wanted[cell]!.keys()])], async (name) => {
-      const value = wanted[cell]!.get(name);
-      if (value === present.get(name)) return;
-      await beforeWrite();
-      // The difference of two safe integers may be none.
-      if (present.has(name)) await client.counter(name).delete();
-      const sum = value === undefined ? value : await client.counter(name).add(value);
-      if (sum === value) return;
-      throw new KvorumError(
-        'ERR_CAS_FAILED',
-        `the counter ${name} is ${sum} in the new set, not ${value}: stop other commands and programs, and correct it`,
-      );
-    });
+    await setCounters(client, await names.countersOf(client), wanted[cell]!, writes[cell]!);
   }
   return wanted.reduce((sum, { size }) => sum + size, 0);
+}
+
+/** Adds the differences: unlike a deletion, a late addition can be taken back. */
+export async function setCounters(
+  client: Client,
+  present: ReadonlyMap<string, number>,
+  wanted: ReadonlyMap<string, number>,
+  writes: UnguardedWrites,
+): Promise<void> {
+  const differenceOf = (name: string): bigint => BigInt(wanted.get(name)!) - BigInt(present.get(name) ?? 0);
+  const effectOn = (name: string): string =>
+    `${wanted.has(name) ? `added ${differenceOf(name)} to` : 'deleted'} the counter ${JSON.stringify(name)}`;
+  const set = async (name: string): Promise<void> => {
+    const [counter, value] = [client.counter(name), wanted.get(name)];
+    if (value === undefined) return void (await counter.delete());
+    const difference = Number(differenceOf(name));
+    // The difference of two safe integers may be none.
+    if (!Number.isSafeInteger(difference)) await counter.add(-present.get(name)!);
+    const sum = await counter.add(Number.isSafeInteger(difference) ? difference : value);
+    if (sum === value) return;
+    const message = `the counter ${name} is ${sum} in the new set, not ${value}: stop its writers, and repeat the command`;
+    throw new KvorumError('ERR_CAS_FAILED', message);
+  };
+  const names = [...new Set([...present.keys(), ...wanted.keys()])];
+  const changed = names.filter((name) => wanted.get(name) !== present.get(name));
+  for (let at = 0; at < changed.length; at += COUNTERS_AT_ONCE) {
+    const part = changed.slice(at, at + COUNTERS_AT_ONCE);
+    const remedy = 'Compare the counters with those of the old set';
+    await writes.run(part.map(effectOn).join(', '), () => Promise.all(part.map(set)), remedy);
+  }
 }
 
 export async function countNamedKeys(clients: readonly Client[]): Promise<number> {

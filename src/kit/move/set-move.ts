@@ -9,14 +9,13 @@
  */
 import { CELL_KEY } from '../../client/cells/cell-record.ts';
 import { sleep } from '../../client/environment.ts';
-import { bytes, del, delPrefix, delRange } from '../../client/index.ts';
+import { bytes, del, delPrefix, delRange, missing } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
 import { randomId } from '../../client/random-id.ts';
 import { counted } from '../cells/drain-check.ts';
-import { closedSize, closeSpace } from '../cells/moved-mark.ts';
+import { closedSize, closeSpace, readMovedMark } from '../cells/moved-mark.ts';
 import type { MovedMark } from '../cells/moved-mark.ts';
 import type { Database } from '../database/types.ts';
-import { inParallel } from '../in-parallel.ts';
 import { ServiceKeys, SHARDS } from '../keys.ts';
 import { shardCountOf } from '../names/known-names.ts';
 import { DRAIN_TIMEOUT } from '../shard-host.ts';
@@ -34,8 +33,10 @@ import {
   checkServices,
   refusal,
   runningOn,
+  servicesOf,
+  stillRunning,
+  tokenBetween,
 } from './move-checks.ts';
-import { servicesOf, stillRunning, tokenBetween } from './move-checks.ts';
 import {
   IN_KEY,
   inOrder,
@@ -47,13 +48,17 @@ import {
   writeRecord,
 } from './move-record.ts';
 import type { Decision, InRecord, MovedService, OutRecord } from './move-record.ts';
-import { copyCounters, copyNamedKeys, countNamedKeys, namedEntries } from './named-copy.ts';
+import { copyCounters, copyNamedKeys, countNamedKeys, namedEntries, setCounters } from './named-copy.ts';
 import type { NamedCopy, Names } from './named-copy.ts';
+import { UnguardedWrites } from './unguarded-writes.ts';
 
 /** Interval at which the command looks whether the instances have stopped. */
 const LOOK_MS = 250;
 /** Clients check the cell record at least every 10 s while they call. */
 const SHUT_OUT_MS = 15_000;
+/** See `layoutName`. */
+const UPGRADE_WARNING =
+  'after this move, services with a database cannot start with version 0.2.0 of the kit: upgrade them before you stop them';
 
 export type MoveEvent =
   | { readonly type: 'copying'; readonly isLast: boolean; readonly done: number; readonly total: number }
@@ -97,7 +102,7 @@ class SetMove {
   }
 
   async run(): Promise<Decision> {
-    const { from, to, toText, names, environment } = this.#options;
+    const { from, to, toText, databases, names, environment } = this.#options;
     const stored = await readOutRecord(from);
     if (stored?.value.phase === 'aborting') throw refusal('a move is being given up: repeat the command with --abort');
     if (stored?.value.decision !== undefined && names !== null && !stored.value.hasNames) {
@@ -120,6 +125,9 @@ class SetMove {
     const others = names === null ? await countNamedKeys(from) : 0;
     const warning = `without --names, ${counted(others, 'key')} outside of the kit will stay in the old set`;
     if (others > 0) this.#options.onEvent({ type: 'warning', message: warning });
+    if (![1, to.length].includes(from.length) && [...databases.values()].some((each) => each !== null)) {
+      this.#options.onEvent({ type: 'warning', message: UPGRADE_WARNING });
+    }
     await this.#closeNew(targets, id, services);
     // Programs of `cells.of` may run without a trace.
     if (names !== null || (await runningOn(from, services, false)).length > 0) await this.#copy(targets, null);
@@ -137,6 +145,10 @@ class SetMove {
     return checkServices({ move, hasBegun, from, count: to.length, databases });
   }
 
+  #writesWhile(cell: TargetCell): UnguardedWrites {
+    return new UnguardedWrites(cell, this.#options.environment);
+  }
+
   /** Returns the revision of the cell's record, or 0 for an empty cell. */
   async #checkTarget(client: Client, id: string, index: number): Promise<number> {
     const stored = await readRecord<InRecord>(client, IN_KEY);
@@ -149,7 +161,7 @@ class SetMove {
     for (const service of services) {
       for (const target of targets) {
         await writeGuarded(target, [putJson(new ServiceKeys(service).moved, { move, to: null } satisfies MovedMark)]);
-        if (await closeSpace(target.client, service, targets.length)) continue;
+        if (await close(target.client, service, targets.length, this.#writesWhile(target))) continue;
         throw refusal(`an instance of ${service} has started on the new set: stop it, and repeat the command`);
       }
     }
@@ -176,9 +188,8 @@ class SetMove {
     await Promise.all(from.map(survey));
     for (const service of services) {
       for (const client of from) {
-        await writeGuarded(home, []);
-        if (await closeSpace(client, service, from.length)) continue;
-        await openAll(from, move);
+        if (await close(client, service, from.length, this.#writesWhile(home))) continue;
+        await openAll(from, move, this.#writesWhile(home));
         await sleep(environment, LOOK_MS);
         return false;
       }
@@ -197,7 +208,7 @@ class SetMove {
       const database = databases.get(service) ?? null;
       const report = (error: unknown, { part }: { readonly part: string }): void =>
         onEvent({ type: 'warning', message: `${service}, ${part}: ${(error as Error).message}` });
-      const outboxes = await finishOutboxes({ service, database, environment, report }, from);
+      const outboxes = await finishOutboxes({ service, database, environment, report }, from, this.#writesWhile(home));
       services.push({ name: service, hasDatabase: database !== null, outboxes });
     }
     const published = new Map(services.map(({ name, outboxes }) => [name, firstPositionAfter(outboxes)]));
@@ -216,16 +227,17 @@ class SetMove {
   async #markOld(home: TargetCell, move: string, services: readonly string[]): Promise<void> {
     const { from, toText, names, environment } = this.#options;
     const mark: MovedMark = { move, to: toText };
+    const writes = this.#writesWhile(home);
     for (const service of services) {
       for (const client of from) {
-        const close = [putJson(new ServiceKeys(service).moved, mark)];
+        const then = [putJson(new ServiceKeys(service).moved, mark)];
         // Only the first cell has the record.
-        await writeGuarded(home, client === home.client ? close : []);
-        if (client !== home.client) await client.with(bytes).txn({ then: close });
+        if (client === home.client) await writeGuarded(home, then);
+        else await writes.run(`closed an old cell for ${service}`, () => client.with(bytes).txn({ then }));
       }
     }
     if (names === null || from.length === 1) return;
-    for (const client of from) await hideCellRecord(client);
+    for (const client of from) await writes.run('removed a cell record', () => hideCellRecord(client));
     await sleep(environment, SHUT_OUT_MS);
   }
 
@@ -248,7 +260,10 @@ class SetMove {
     const countersOfAll = async (): Promise<string> =>
       JSON.stringify(await Promise.all(from.map(async (client) => [...(await names.countersOf(client))])));
     const before = await countersOfAll();
-    const counters = await copyCounters(copy, () => writeGuarded(targets[0]!, []));
+    const counters = await copyCounters(
+      copy,
+      targets.map((target) => this.#writesWhile(target)),
+    );
     const sync = new KeySync(targets);
     await copyNamedKeys(copy, sync, true);
     const running = await runningOn(from, [], true);
@@ -267,9 +282,11 @@ class SetMove {
       throw refusal(`the old set has moved to ${record.to}, and --to names other clusters`);
     }
     // An earlier command must not write into an open set.
+    const targets: TargetCell[] = [];
     for (const [index, client] of to.entries()) {
-      await writeRecord(client, IN_KEY, stored[index]!.modRevision, stored[index]!.value);
+      targets.push(await writeRecord(client, IN_KEY, stored[index]!.modRevision, stored[index]!.value));
     }
+    for (const { name } of services) for (const client of from) await closeAgain(client, name, record.id, from.length);
     for (const { name: service, hasDatabase, outboxes } of services) {
       const database = databases.get(service) ?? null;
       if (database === null && !hasDatabase) continue;
@@ -279,7 +296,9 @@ class SetMove {
       await checkDatabase(service, database, from);
       await switchDatabase(database, change);
     }
-    for (const { name } of services) for (const client of to) await open(client, name, record.id, count);
+    for (const { name } of services) {
+      for (const target of targets) await open(target.client, name, record.id, count, this.#writesWhile(target));
+    }
     return decision;
   }
 }
@@ -289,15 +308,17 @@ class SetMove {
  * given. Resolves with the number of emptied cells, or with null if there is no move.
  */
 export async function abortMove(
-  options: Pick<MoveOptions, 'from'> & { readonly to: readonly Client[] } & Pick<Names, 'countersOf'>,
+  options: Pick<MoveOptions, 'from' | 'to' | 'environment'> & Pick<Names, 'countersOf'>,
 ): Promise<number | null> {
   const from = await inOrder(options.from, '--from', true);
   const stored = await readOutRecord(from);
+  const writesWhile = (cell: TargetCell): UnguardedWrites => new UnguardedWrites(cell, options.environment);
   if (stored === null) {
     // A slow command may have closed a cell after its move was given up. One cell of a set does not
     // show whether there is a move.
     const isCell = (await from[0]!.get(CELL_KEY)) !== null || (await from[0]!.get(SAVED_CELL_KEY)) !== null;
-    if (from.length > 1 || !isCell) await openAll(from, null);
+    if (from.length > 1 || !isCell)
+      await openSet(from, null, writesWhile({ client: from[0]!, guard: missing(OUT_KEY) }));
     return null;
   }
   const { id, to, decision, hasNames } = stored.value;
@@ -308,8 +329,7 @@ export async function abortMove(
     );
   }
   const home = await writeRecord(from[0]!, OUT_KEY, stored.modRevision, { ...stored.value, phase: 'aborting' });
-  await openAll(from, id);
-  for (const client of from) await restoreCellRecord(client);
+  await openSet(from, id, writesWhile(home));
   let emptied = 0;
   for (const client of options.to) {
     const entry = await readRecord<InRecord>(client, IN_KEY);
@@ -318,9 +338,9 @@ export async function abortMove(
     const target = await writeRecord(client, IN_KEY, entry.modRevision, entry.value);
     if (hasNames) {
       await new KeySync([target]).run([], grouped(namedEntries(client), { cell: 0 }));
-      await inParallel([...(await options.countersOf(client)).keys()], (name) => client.counter(name).delete());
+      await setCounters(client, await options.countersOf(client), new Map(), writesWhile(target));
     }
-    await empty(target);
+    await empty(target, writesWhile(target));
     emptied++;
   }
   await writeGuarded(home, [del(OUT_KEY)]);
@@ -328,36 +348,62 @@ export async function abortMove(
 }
 
 /** Deletes the keys of the kit and the closed spaces, and the record last. */
-async function empty(target: TargetCell): Promise<void> {
+async function empty(target: TargetCell, writes: UnguardedWrites): Promise<void> {
   const { client } = target;
   await writeGuarded(target, [delPrefix('kit/t/')]);
   for (const service of await servicesOf([client])) {
     const { prefix, moved } = new ServiceKeys(service);
     await writeGuarded(target, [delRange(prefix, moved), delRange(`${moved}\0`, endOf(prefix))]);
-    await client.shards(service).delete();
+    await writes.run(`deleted the shard space ${service}`, () => client.shards(service).delete());
     await writeGuarded(target, [del(moved)]);
   }
   await writeGuarded(target, [delPrefix(KIT_PREFIX)]);
 }
 
-async function openAll(from: readonly Client[], move: string | null): Promise<void> {
+/** Resolves with false if an instance is in the space. */
+function close(client: Client, service: string, count: number, writes: UnguardedWrites): Promise<boolean> {
+  return writes.run(`closed the shard space ${service}`, () => closeSpace(client, service, count));
+}
+
+/** A command that was taken over may have opened a space of the old set, but never its mark. */
+async function closeAgain(client: Client, service: string, move: string, count: number): Promise<void> {
+  if ((await readMovedMark(client, service))?.move !== move || (await closeSpace(client, service, count))) return;
+  throw stillRunning([`an instance of ${service}`]);
+}
+
+/** Opens the old set for services and for the programs of `cells.of`. */
+async function openSet(from: readonly Client[], move: string | null, writes: UnguardedWrites): Promise<void> {
+  await openAll(from, move, writes);
+  for (const client of from) await restoreCellRecord(client, writes);
+}
+
+async function openAll(from: readonly Client[], move: string | null, writes: UnguardedWrites): Promise<void> {
   for (const service of await servicesOf(from))
-    for (const client of from) await open(client, service, move, from.length);
+    for (const client of from) await open(client, service, move, from.length, writes);
 }
 
 /** Lets a service start in a cell that a move has closed. Null: any move out of this cell. */
-async function open(client: Client, service: string, move: string | null, count: number): Promise<void> {
+async function open(
+  client: Client,
+  service: string,
+  move: string | null,
+  count: number,
+  writes: UnguardedWrites,
+): Promise<void> {
   const entry = await readRecord<MovedMark>(client, new ServiceKeys(service).moved);
   const mark = entry?.value;
   const isOwn = move === null ? mark?.move !== undefined && mark.to !== null : mark?.move === move;
   if (entry !== null && !isOwn) return;
   const space = client.shards(service);
   const shards = await shardCountOf(client, service);
-  if (shards === closedSize(count)) await space.delete();
-  // The size shows a later start or move how the service runs.
-  if (shards === null || shards === closedSize(count)) {
-    await space.create({ shards: SHARDS / count, drainTimeout: DRAIN_TIMEOUT });
-  }
+  const isClosed = shards === closedSize(count);
+  if (entry === null && shards !== null && !isClosed) return;
+  await writes.run(`opened the shard space ${service}`, async () => {
+    if (isClosed) await space.delete();
+    // The size shows a later start or move how the service runs.
+    if (shards === null || isClosed) await space.create({ shards: SHARDS / count, drainTimeout: DRAIN_TIMEOUT });
+  });
+  // The mark was read before the checks, and a command that takes the move over writes it again.
   if (entry !== null) await client.delete(entry.key, { condition: entry.modRevision });
 }
 
@@ -365,15 +411,20 @@ async function open(client: Client, service: string, move: string | null, count:
 async function hideCellRecord(client: Client): Promise<void> {
   const entry = await client.get(CELL_KEY);
   if (entry === null) return;
-  await client.put(SAVED_CELL_KEY, entry.value, { contentType: entry.contentType });
+  const save = () => client.put(SAVED_CELL_KEY, entry.value, { contentType: entry.contentType });
+  await save();
   // Nodes refuse every other form of this delete.
   await client.delete(CELL_KEY, { condition: entry.modRevision, prev: true });
+  // Another command may have given the move up since, and deleted the copy.
+  await save();
 }
 
-async function restoreCellRecord(client: Client): Promise<void> {
+async function restoreCellRecord(client: Client, writes: UnguardedWrites): Promise<void> {
   const saved = await client.get(SAVED_CELL_KEY);
   if (saved === null) return;
   const { value, contentType } = saved;
-  if ((await client.get(CELL_KEY)) === null) await client.put(CELL_KEY, value, { condition: 'absent', contentType });
-  await client.delete(SAVED_CELL_KEY);
+  if ((await client.get(CELL_KEY)) === null) {
+    await writes.run('restored a cell record', () => client.put(CELL_KEY, value, { condition: 'absent', contentType }));
+  }
+  await client.delete(SAVED_CELL_KEY, { condition: saved.modRevision });
 }

@@ -1,10 +1,12 @@
 /**
  * `kvorum cells move` is killed at each of its writes, and then repeated or given up.
- * With KVORUM_MOVE_KILLS=all, each kill gets a shop of its own, for more pairs of sets.
+ * With KVORUM_MOVE_KILLS=all, each kill gets a shop of its own, for more pairs of sets. A
+ * command is then also paused before each write, while a second command completes the move.
  */
 import { expect, onTestFinished, test } from 'vitest';
 
-import { Killed, KillSwitch, MovingShop } from './sets.ts';
+import { moveSet } from '../../../src/kit/move/set-move.ts';
+import { isCheck, Killed, KillSwitch, MovingShop, WriteHook } from './sets.ts';
 import type { CellSet } from './sets.ts';
 
 const IS_LONG = process.env['KVORUM_MOVE_KILLS'] === 'all';
@@ -108,27 +110,43 @@ test('giving up is killed one write later each time, and repeated', async () => 
   await shop.expectAllOnce(await shop.start(from));
 });
 
+/** Resolves with false if the command has ended before the write. */
+function isTakenOver(shop: MovingShop, from: CellSet, to: CellSet, at: number): Promise<boolean> {
+  return shop.operate(async (given) => {
+    const hook: WriteHook = new WriteHook(async (name, perform, args) => {
+      if (hook.writes === at && !isCheck(name, args)) await moveSet(shop.moveOptions(given, from, to));
+      return await perform();
+    });
+    await moveSet(shop.moveOptions(given, from, to, hook)).catch((error: unknown) => {
+      expect(error).toMatchObject({ code: 'ERR_CAS_FAILED' });
+    });
+    return hook.writes >= at;
+  });
+}
+
 const LONG_CASES = [
   [1, 2],
   [2, 4],
   [2, 1],
-].flatMap((sets) => ['repeated', 'given up'].map((next) => [...sets, next]));
+].flatMap((sets) => ['repeated', 'given up', 'taken over'].map((next) => [...sets, next]));
 
 if (IS_LONG) {
   test.each(LONG_CASES as [number, number, string][])(
-    'a move from %i to %i cells is killed at each write, and %s',
+    'a move from %i to %i cells is stopped at each write, and %s',
     { timeout: 3_600_000 },
     async (fromCount, toCount, next) => {
       for (let at = 1, isRunning = true; isRunning; at++) {
         const [shop, from, to] = await stoppedShop(fromCount, toCount);
-        isRunning = await isKilled(shop.move(from, to, {}, new KillSwitch(at)));
+        isRunning = await (next === 'taken over'
+          ? isTakenOver(shop, from, to, at)
+          : isKilled(shop.move(from, to, {}, new KillSwitch(at))));
         await expectOneOpen(shop, from, to);
         const isBack = next === 'given up' && (await givesUp(shop, from, to));
         if (!isBack) await shop.move(from, to);
         expect(await shop.openServices(isBack ? to : from)).toEqual(isBack ? SERVICES : []);
         await shop.expectAllOnce(await shop.start(isBack ? from : to));
         shop.cluster.close();
-        if (!isRunning) console.log(`${fromCount} to ${toCount} cells, ${next}: killed at ${at - 1} writes`);
+        if (!isRunning) console.log(`${fromCount} to ${toCount} cells, ${next}: stopped at ${at - 1} writes`);
       }
     },
   );

@@ -4,10 +4,11 @@ import { z } from 'zod';
 
 import { Cells } from '../../../src/client/cells/cells.ts';
 import { service, topic } from '../../../src/kit/index.ts';
-import type { ServiceOptions } from '../../../src/kit/index.ts';
+import type { Service, ServiceOptions } from '../../../src/kit/index.ts';
 import { SimCluster } from '../../../src/testing/index.ts';
 import type { SimProcess } from '../../../src/testing/index.ts';
-import { alone, clientOf, keyIn, Shop } from './shop.ts';
+import { WriteHook } from './sets.ts';
+import { alone, clientOf, keyIn, orderEvents, Shop } from './shop.ts';
 import type { Orders, Placement } from './shop.ts';
 
 const KEYS = [keyIn(0), keyIn(1)];
@@ -99,6 +100,69 @@ describe.each([
     await shop.startOrders(moved);
     expect(shop.charged).toEqual(['open', 'late']);
     await expect(shop.startOrders(old)).rejects.toThrow(/orders runs on 2 cells|orders has moved to 2 cells/u);
+  });
+});
+
+describe.each([
+  ['a cell', () => Shop.open(), 0],
+  ['none of the cells', openWithOutside, OUTSIDE],
+])('a producer runs on the old cluster, which is %s', (_, open, index) => {
+  const checkout = { name: 'checkout' };
+  const old = { ...alone(index), db: null };
+  /** `hook` gets the writes to the old cluster. */
+  const onCells = (hook: WriteHook): Placement => ({
+    db: null,
+    options: (given) => {
+      const clientAt = (at: number) => (at === index ? hook.on(clientOf(given, at)) : clientOf(given, at));
+      const cluster = new Cells('shop', [clientAt(0), clientAt(1)]);
+      return index === OUTSIDE ? { cluster, previousCluster: clientAt(OUTSIDE) } : { cluster };
+    },
+  });
+  async function openWithProducer(): Promise<[Shop, SimProcess<Service>]> {
+    const shop = await open();
+    await stop(await shop.startOrders(old));
+    const producer = await shop.cluster.startProcess(async (given) => {
+      const orders = service('orders', { ...given, cluster: clientOf(given, index) });
+      await orders.start({ producer: true });
+      return orders;
+    });
+    return [shop, producer];
+  }
+
+  test('a start just before the first write of the move stops the move, and later work is refused', async () => {
+    const [shop, producer] = await openWithProducer();
+    const id = keyIn(1);
+    const hook: WriteHook = new WriteHook(async (__, perform) => {
+      if (hook.writes === 1) await producer.call((orders) => orders.startRun(checkout, id, false));
+      return await perform();
+    });
+    await expect(shop.startOrders(onCells(hook))).rejects.toThrow(/orders has unfinished runs/u);
+    await producer.run((orders) => orders.startRun(checkout, 'second', false));
+    const app = await shop.startOrders(old);
+    await shop.cluster.until(() => shop.charged.length === 2, 'both runs have finished');
+    await stop(app);
+    await shop.startOrders(onCells(hook));
+    for (const call of [
+      (orders: Service) => orders.startRun(checkout, 'late', false),
+      (orders: Service) => orders.send(checkout, 'late', 'go'),
+      (orders: Service) => orders.publish(orderEvents.paid, { order: 'late', n: 1 }),
+    ]) {
+      await expect(producer.run(call)).rejects.toThrow(/orders has moved to 2 cells: pass those endpoints/u);
+    }
+  });
+
+  test('after a move that has ended at its first write, a worker opens the old cluster again', async () => {
+    const [shop, producer] = await openWithProducer();
+    const crash = new WriteHook(async (__, perform) => {
+      await perform();
+      throw new Error('crash');
+    });
+    await expect(shop.startOrders(onCells(crash))).rejects.toThrow('crash');
+    const start = () => producer.run((orders) => orders.startRun(checkout, '1', false));
+    await expect(start()).rejects.toThrow(/has moved to 2 cells/u);
+    await shop.startOrders(old);
+    await start();
+    await shop.cluster.until(() => shop.charged.length === 1, 'the run has finished');
   });
 });
 

@@ -2,11 +2,12 @@
 import { expect, onTestFinished, test } from 'vitest';
 
 import { cellOfName } from '../../../src/client/cells/cell-hash.ts';
+import { put } from '../../../src/client/index.ts';
 import type { Client, ShardSpace } from '../../../src/client/index.ts';
 import { service } from '../../../src/kit/index.ts';
 import type { Names } from '../../../src/kit/move/named-copy.ts';
 import { moveSet } from '../../../src/kit/move/set-move.ts';
-import { MovingShop } from './sets.ts';
+import { MovingShop, WriteHook } from './sets.ts';
 import type { CellSet } from './sets.ts';
 import { clientOf, orderEvents } from './shop.ts';
 
@@ -92,6 +93,44 @@ test('events that a service without a database has accepted keep their order', a
   await shop.start(to);
   await shop.cluster.advance('2s');
   for (const id of IDS) expect(shop.effects.get(`indexed ${id}`)).toEqual([1, 2, 3]);
+});
+
+test('a long outbox is written while it is read, so its events are not all in memory', async () => {
+  const [shop, from, to] = await open(1, 1);
+  const keyOf = (n: number): string => `kit/s/orders/i/${1000 + n}`;
+  const value = JSON.stringify({ topic: 'orders', event: { event: 'paid', key: '1', data: {}, at: 0 } });
+  await inCluster(shop, from[0]!, async (client) => {
+    for (let n = 0; n < 1200; n += 100) {
+      await client.txn({ then: Array.from({ length: 100 }, (_, i) => put(keyOf(n + i), value)) });
+    }
+  });
+  const totals = { get: 0, put: 0 };
+  let mostAhead = 0;
+  const hook = new WriteHook((name, perform, [transaction]) => {
+    const operations = name === 'txn' ? (transaction as { then: { type: 'get' | 'put'; key: string }[] }).then : [];
+    for (const { type, key } of operations) if (key?.includes('/i/')) totals[type]++;
+    mostAhead = Math.max(mostAhead, totals.get - totals.put);
+    return perform();
+  });
+  await shop.move(from, to, { databases: new Map([['orders', null]]) }, hook);
+  expect(totals).toEqual({ get: 1200, put: 1200 });
+  expect(mostAhead).toBeLessThan(200);
+});
+
+test('moved results keep their order of age, by which a full store deletes them', async () => {
+  const [shop, from, to] = await open(1, 2);
+  const prefix = 'kit/s/orders/d/7/checkout/';
+  // The youngest result has the first name.
+  const oldestFirst = Array.from({ length: 16 }, (_, i) => `${prefix}${99 - i}`);
+  await inCluster(shop, from[0]!, async (client) => {
+    for (const key of oldestFirst) await client.put(key, '{}', { ttl: '20h' });
+  });
+  await shop.move(from, to, { databases: new Map([['orders', null]]) });
+  const { entries } = await inCluster(shop, to[1]!, (client) => client.keys({ prefix }));
+  const deleted = entries.toSorted((one, other) => one.modRevision - other.modRevision).map(({ key }) => key);
+  for (const older of [8, 12, 14, 15]) {
+    expect(new Set(deleted.slice(0, older))).toEqual(new Set(oldestFirst.slice(0, older)));
+  }
 });
 
 test('a run that has ended before the move keeps its result, and does not run again', async () => {

@@ -29,6 +29,11 @@ interface Services {
 /** The command has died at a write. */
 export class Killed extends Error {}
 
+/** Whether a call only checks that the command still has the move. */
+export function isCheck(name: string, [transaction]: readonly unknown[]): boolean {
+  return name === 'txn' && (transaction as { readonly then: readonly unknown[] }).then.length === 0;
+}
+
 /** Ends a command when its write number `at` has taken effect, before it gets the answer. */
 export class KillSwitch {
   writes = 0;
@@ -38,24 +43,43 @@ export class KillSwitch {
     this.#at = at;
   }
 
+  /** Performs a write. `name` is that of its method, such as `txn` or `counter.add`. */
+  protected async write(name: string, args: readonly unknown[], perform: () => unknown): Promise<unknown> {
+    if (isCheck(name, args) && this.writes < this.#at) return await perform();
+    const number = ++this.writes;
+    if (number > this.#at) throw new Killed();
+    const result = await perform();
+    if (number === this.#at) throw new Killed();
+    return result;
+  }
+
   /** Returns a client or database whose writes count. */
-  on<T extends object>(target: T): T {
+  on<T extends object>(target: T, owner = ''): T {
     const get = (_: T, name: string | symbol): unknown => {
       const member: unknown = Reflect.get(target, name);
       if (typeof member !== 'function') return member;
       const call = (...args: unknown[]): unknown => Reflect.apply(member, target, args);
       if (['with', 'shards', 'counter'].includes(String(name)))
-        return (...args: unknown[]) => this.on(call(...args) as T);
+        return (...args: unknown[]) => this.on(call(...args) as T, name === 'with' ? '' : `${String(name)}.`);
       if (!['txn', 'put', 'delete', 'create', 'add', 'transaction'].includes(String(name))) return call;
-      return async (...args: unknown[]) => {
-        const number = ++this.writes;
-        if (number > this.#at) throw new Killed();
-        const result = await call(...args);
-        if (number === this.#at) throw new Killed();
-        return result;
-      };
+      return (...args: unknown[]) => this.write(owner + String(name), args, () => call(...args));
     };
     return new Proxy(target, { get });
+  }
+}
+
+/** Hands the writes of a command to a function, which may delay them. */
+export class WriteHook extends KillSwitch {
+  readonly #hook: (name: string, perform: () => unknown, args: readonly unknown[]) => unknown;
+
+  constructor(hook: (name: string, perform: () => unknown, args: readonly unknown[]) => unknown) {
+    super();
+    this.#hook = hook;
+  }
+
+  protected override async write(name: string, args: readonly unknown[], perform: () => unknown): Promise<unknown> {
+    if (!isCheck(name, args)) this.writes++;
+    return await this.#hook(name, perform, args);
   }
 }
 

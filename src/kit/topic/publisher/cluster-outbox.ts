@@ -2,12 +2,12 @@
  * Outbox of a service without a database: keys in the cluster. The relay moves an event from there
  * to its topic in one transaction, so no event is lost or doubled.
  */
-import { del, get, json, missing, put } from '../../../client/index.ts';
+import { del, json, put } from '../../../client/index.ts';
 import type { KeyEntry, Operation } from '../../../client/index.ts';
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { pause } from '../../../client/environment.ts';
 import { currentContext } from '../../calls/call-context.ts';
-import { throwIfMoved } from '../../cells/moved-mark.ts';
+import { getMarks, notMoved, throwIfMoved } from '../../cells/moved-mark.ts';
 import { shardOf, sortable } from '../../keys.ts';
 import type { Move, OutboxRow } from '../../tx/outbox.ts';
 import type { RelaySource } from '../../tx/relay.ts';
@@ -44,11 +44,11 @@ export class ClusterPublisher {
     const { trace } = currentContext();
     const waiting: WaitingEvent = { topic, event: { event, key, data, at: Math.floor(now), trace, latest } };
     const { succeeded, responses } = await client.txn({
-      if: [missing(keys.moved)],
+      if: notMoved(keys),
       then: [put(`${keys.outbox}${id}`, JSON.stringify(waiting), { contentType: json().contentType })],
-      else: [get(keys.moved)],
+      else: getMarks(keys),
     });
-    if (!succeeded) throwIfMoved(responses[0].entry);
+    if (!succeeded) throwIfMoved(responses);
   }
 }
 

@@ -7,6 +7,7 @@ import { del, missing, put, text } from '../../../../client/index.ts';
 import type { Operation, PutOperation, Shard } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { ownedShard } from '../../../cells/cell-shard.ts';
+import { notMoved } from '../../../cells/moved-mark.ts';
 import type { KitContext, RequestContext } from '../../../types.ts';
 import type { StoredMessage } from '../../records.ts';
 
@@ -36,7 +37,7 @@ export async function storeEarly(
       missing(keys.run(run.flow, run.id)),
       missing(keys.finished(run.flow, run.id)),
       missing(messageKey(context, run, messageId)),
-      missing(keys.moved),
+      ...notMoved(keys),
     ],
     then: [
       putText(messageKey(context, run, messageId), JSON.stringify({ ...message, expires } satisfies StoredMessage)),
