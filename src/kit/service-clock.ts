@@ -35,6 +35,7 @@ export class ServiceClock {
       after: (delayMs, task, background) => own.after(delayMs, task, background),
       ...(own.leaseNow !== undefined && { leaseNow: own.leaseNow.bind(own) }),
       takeFlow: own.takeFlow,
+      maxIdleBytes: own.maxIdleBytes,
       get fetch() {
         return own.fetch;
       },

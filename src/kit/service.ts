@@ -35,6 +35,7 @@ import { outgoingEvent } from './topic/topic.ts';
 import type { EventType } from './topic/topic.ts';
 
 const FLOW_OPTIONS: OptionNames<FlowOptions> = {
+  concurrency: true,
   cron: true,
   timeZone: true,
   removed: true,

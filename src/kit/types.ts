@@ -14,6 +14,8 @@ export interface KitEnvironment extends ClientEnvironment {
   readonly fetch?: typeof fetch | undefined;
   /** @internal Gets the flows in place of their service, which runs none. For `checkReplay`. */
   readonly takeFlow?: ((service: string, flow: object) => void) | undefined;
+  /** @internal Memory for the runs that only wait. Tests evict runs with a small value. */
+  readonly maxIdleBytes?: number | undefined;
 }
 
 /** Name of the function that failed, and what it worked on. */

@@ -13,4 +13,6 @@ export interface StepScope {
   beforeChild(): Promise<unknown>;
   /** The function of the step waits for the kit: for another run, or for a call of its own run. */
   waitsFor(call: Promise<unknown>): void;
+  /** Resolves when the step may continue after `waitsFor`: its run has a place again. */
+  continues(): Promise<void>;
 }

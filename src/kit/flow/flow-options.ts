@@ -5,7 +5,7 @@ import type { DeclaredFlow } from './run/run-types.ts';
 import type { FlowFunction, FlowOptions } from './types.ts';
 
 export function checkFlow(name: string, work: unknown, options: FlowOptions): DeclaredFlow {
-  const { removed = [], version = 1, earlier = {}, onBug = 'fail' } = options;
+  const { removed = [], version = 1, earlier = {}, onBug = 'fail', concurrency } = options;
   checkPart('name of a flow', name);
   const invalid = (option: string, problem: string): KvorumError =>
     new KvorumError('ERR_INVALID_ARGUMENT', `${option} of the flow ${name} ${problem}`, { details: { option } });
@@ -15,11 +15,13 @@ export function checkFlow(name: string, work: unknown, options: FlowOptions): De
   if (!Array.isArray(removed) || !removed.every((each) => typeof each === 'string')) {
     throw invalid('removed', 'must be an array of names');
   }
-  if (!isVersion(version)) throw invalid('version', 'must be a whole number from 1 on');
+  if (!isCount(version)) throw invalid('version', 'must be a whole number from 1 on');
+  if (concurrency !== undefined && !isCount(concurrency))
+    throw invalid('concurrency', 'must be a whole number from 1 on');
   if (onBug !== 'fail' && onBug !== 'hold') throw invalid('onBug', "must be 'fail' or 'hold'");
   const isObject = Object.prototype.toString.call(earlier) === '[object Object]';
   const functions = Object.entries(isObject ? earlier : {}).map(([key, each]) => [Number(key), each] as const);
-  if (!isObject || !functions.every(([key, each]) => isVersion(key) && key !== version && typeof each === 'function')) {
+  if (!isObject || !functions.every(([key, each]) => isCount(key) && key !== version && typeof each === 'function')) {
     throw invalid(
       'earlier',
       `must have functions by their versions, such as { 1: checkoutV1 }, except version ${version}`,
@@ -32,10 +34,11 @@ export function checkFlow(name: string, work: unknown, options: FlowOptions): De
     version,
     earlier: new Map(functions.map(([key, each]) => [key, each as DeclaredFlow['work']])),
     holdsBugs: onBug === 'hold',
+    concurrency,
     reportedSleeps: new Set(),
   };
 }
 
-function isVersion(version: number): boolean {
-  return Number.isSafeInteger(version) && version >= 1;
+function isCount(value: number): boolean {
+  return Number.isSafeInteger(value) && value >= 1;
 }

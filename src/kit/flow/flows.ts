@@ -14,7 +14,7 @@ import { checkFlow } from './flow-options.ts';
 import { runSchedule } from './flow-schedule.ts';
 import type { ScheduledFlow } from './flow-schedule.ts';
 import type { DeclaredFlow } from './run/run-types.ts';
-import { JournalMemory } from './journal-memory.ts';
+import { JournalMemory, MAX_JOURNAL_BYTES } from './journal-memory.ts';
 import { readRun } from './record/read-run.ts';
 import type { RunDescription } from './record/run-description.ts';
 import type { RunHistory } from './record/run-history.ts';
@@ -25,6 +25,7 @@ import { ResultLease } from './result-lease.ts';
 import { ResultWaits } from './result-waits.ts';
 import { storeCaller } from './run/run-caller.ts';
 import { RunCapacity } from './run-capacity.ts';
+import { RunQueue } from './run-queue.ts';
 import { FailingSteps } from './run/failing-steps.ts';
 import { KeptAttempts } from './run/kept-attempts.ts';
 import { registerRunGauges } from './run/run-gauges.ts';
@@ -37,6 +38,7 @@ import { restoredError } from './stored-error.ts';
 import { TimerWatch } from './timer-watch.ts';
 import { WriteBatcher } from './write-batcher.ts';
 import { asJson } from './records.ts';
+import type { FinishedRun } from './records.ts';
 import type { ExecuteOptions, Flow, FlowFunction, FlowOptions } from './types.ts';
 
 /**
@@ -44,6 +46,8 @@ import type { ExecuteOptions, Flow, FlowFunction, FlowOptions } from './types.ts
  * and each may have 1 MiB.
  */
 const MAX_LOADS = 64;
+/** Share of the memory for journals that runs may take while they only wait: 64 MiB. */
+const IDLE_SHARE = 1 / 4;
 
 export class Flows implements ServicePart {
   readonly #context: KitContext;
@@ -65,6 +69,7 @@ export class Flows implements ServicePart {
   readonly #writes: WriteBatcher;
   readonly #loads = new Bulkhead('runs', MAX_LOADS, Infinity);
   readonly #memory: JournalMemory;
+  readonly #queue: RunQueue;
   readonly #failingSteps: FailingSteps;
   readonly #stalls: StallWatch;
   readonly #kept: KeptAttempts;
@@ -77,7 +82,7 @@ export class Flows implements ServicePart {
   constructor(
     context: KitContext,
     transaction: RunTransaction | null,
-    maxJournalBytes?: number,
+    maxJournalBytes = MAX_JOURNAL_BYTES,
     capacity: RunCapacity = new RunCapacity(context),
     history: RunHistory | null = null,
     backlog: EventBacklog | null = null,
@@ -88,6 +93,7 @@ export class Flows implements ServicePart {
     this.#transaction = transaction;
     this.#capacity = capacity;
     this.#memory = new JournalMemory(context.environment, maxJournalBytes);
+    this.#queue = new RunQueue(context.environment, context.environment.maxIdleBytes ?? maxJournalBytes * IDLE_SHARE);
     this.#timers = new TimerWatch(context, this.#shards);
     this.#results = new ResultWaits(context);
     this.#resultLease = new ResultLease(context);
@@ -165,7 +171,15 @@ export class Flows implements ServicePart {
     const signal = child?.signal ?? options.signal;
     const waiting = this.#results.wait(run, start, signal);
     step?.waitsFor(waiting);
-    const wait = child === null ? waiting : waiting.finally(child.end);
+    const resume = async (): Promise<FinishedRun> => {
+      try {
+        return await waiting;
+      } finally {
+        child?.end();
+        await step?.continues();
+      }
+    };
+    const wait = step === null ? waiting : resume();
     const {
       error,
       result,
@@ -248,6 +262,7 @@ export class Flows implements ServicePart {
       writes: this.#writes,
       loads: this.#loads,
       memory: this.#memory,
+      queue: this.#queue,
       stalls: this.#stalls,
       kept: this.#kept,
       history: this.#history,

@@ -79,6 +79,11 @@ export interface JournalEntry {
   readonly isWithheld?: true;
   /** Number of failed attempts. Older versions remove it when the step ends. */
   readonly attempts?: number;
+  /** Time for which an open step with `retryFor` has been tried, in milliseconds. */
+  readonly triedMs?: number;
+  readonly backOff?: StoredBackOff;
+  /** Start of an attempt of the step or its undo that has been under way for a minute. */
+  readonly hangsSince?: number;
   /** Time at which a wait ends, in milliseconds since 1970. */
   readonly due?: number;
   /**
@@ -119,8 +124,18 @@ export interface JournalEntry {
   /** Number of failed attempts since `undoAt`, and the last error, which the success removes. */
   readonly undoAttempts?: number;
   readonly undoError?: StoredError;
+  readonly undoBackOff?: StoredBackOff;
   /** End of the undo. */
   readonly undoEnd?: number;
+}
+
+/** Pause between two attempts during which the run has left the memory. */
+export interface StoredBackOff {
+  /** Number of failed attempts that count towards the limit. */
+  readonly attempts: number;
+  /** End of the pause, in milliseconds since 1970, and the time that was left until then. */
+  readonly due: number;
+  readonly ms: number;
 }
 
 /** Value of a key `…/m/ID`. */

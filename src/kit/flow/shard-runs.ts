@@ -1,4 +1,4 @@
-/** Runs of one owned shard: wakes them when their timers are due. */
+/** Runs of one owned shard: queues them when their timers are due, and loads them in turn. */
 import { createRevision, del, put } from '../../client/index.ts';
 import type { Guard, Operation, Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
@@ -7,11 +7,11 @@ import { ownedShard } from '../cells/cell-shard.ts';
 import { SHARDS, sortable } from '../keys.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
+import { FutureTimers } from './future-timers.ts';
 import type { JournalMemory } from './journal-memory.ts';
 import type { Deliveries } from './run/waits/deliveries.ts';
 import { removeTimers } from './run/waits/early-messages.ts';
 import type { FailingSteps } from './run/failing-steps.ts';
-import type { Journal } from './run/journal.ts';
 import type { KeptAttempts } from './run/kept-attempts.ts';
 import { LiveRun } from './run/live-run.ts';
 import type { DeclaredFlow, EndExtras, OwnedRun, ReadJournal, RunOwner } from './run/run-types.ts';
@@ -25,6 +25,7 @@ import type { ActiveRun } from './run/run-gauges.ts';
 import { MAX_TIMERS } from './run/waits/run-waits.ts';
 import type { StallWatch } from './run/stall-watch.ts';
 import type { ResultLease } from './result-lease.ts';
+import type { LaneKind, RunQueue, Ticket, TicketOwner } from './run-queue.ts';
 import type { WriteBatcher } from './write-batcher.ts';
 
 export interface ShardRunsOptions {
@@ -37,6 +38,7 @@ export interface ShardRunsOptions {
   readonly resultLease: ResultLease;
   readonly writes: WriteBatcher;
   readonly deliveries: Deliveries;
+  readonly queue: RunQueue;
   /** Limits the runs that this instance reads at the same time. */
   readonly loads: Bulkhead;
   /** Limits the journals of this instance. */
@@ -48,14 +50,28 @@ export interface ShardRunsOptions {
   readonly isAwaited: (key: string) => boolean;
 }
 
+interface RunTicket extends Ticket {
+  readonly flow: DeclaredFlow;
+  readonly id: string;
+  readonly key: string;
+  readonly kind: LaneKind;
+  /** Time at which the run became due, in milliseconds since 1970. */
+  readonly since: number;
+  /** Timers of a run that is not in memory. A run in memory gets its timers at once. */
+  timers: string[];
+}
+
+/** Cause in the key of a local timer that ends the back-off of a run that has left the memory. */
+const BACK_OFF_CAUSE = 'back-off';
+/** Memory of a run that waits, without its journal, and of each entry of the journal. Measured. */
+const RUN_BYTES = 12 * 1024;
+const ENTRY_BYTES = 1024;
 /** The owner keeps only the timers in memory that are due within this time. */
 const HORIZON_MS = 600_000;
 /** Interval at which the owner reads the next timers. */
 const SCAN_MS = 300_000;
 /** Number of results that are deleted at once to make room in a full store. */
 const MAX_DELETED_RESULTS = 50;
-/** Number of waiting runs that stay in memory. The others are replayed when they continue. */
-const MAX_IDLE = 100;
 /**
  * Number of results that an owner keeps of a shard: together 100,000 for a service. Results of
  * earlier owners end after a day.
@@ -63,7 +79,7 @@ const MAX_IDLE = 100;
 const MAX_RESULTS = Math.floor(100_000 / SHARDS);
 const PAGE = 1000;
 
-export class ShardRuns implements RunOwner, ShardWork {
+export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly context: KitContext;
   readonly shard: Shard;
   readonly transaction: RunTransaction | null;
@@ -78,21 +94,27 @@ export class ShardRuns implements RunOwner, ShardWork {
   readonly #stop = new AbortController();
   /** By key. */
   readonly #runs = new Map<string, LiveRun>();
-  /** Waiting runs, the oldest first. */
-  readonly #idle = new Set<OwnedRun>();
+  /** Due runs that wait for a place, by key. */
+  readonly #tickets = new Map<string, RunTicket>();
   /** Runs that have left the memory because too many others waited. */
   readonly #evicted = new WeakSet<OwnedRun>();
-  /** Timer of the cluster → function that cancels its local timer. */
-  readonly #timers = new Map<string, () => void>();
+  /** Evicted runs whose function has gone on. */
+  readonly #resumed = new WeakSet<OwnedRun>();
+  readonly #timers: FutureTimers;
+  /** Tasks of the runs that wait for deliveries, by key. Null for a run that was evicted. */
+  readonly #afterDeliveries = new Map<string, { task: (() => void) | null }>();
   readonly #alarms = new Map<OwnedRun, { readonly due: number; readonly cancel: () => void }>();
   /** Results that this owner has written, the oldest first: key → key of the whole input. */
   readonly #results = new Map<string, string | null>();
-  /** Keys of runs that have left the memory during a step. */
+  /** Keys of runs that have left the memory during a step or undo. */
   readonly #interrupted = new Set<string>();
   /** Keys of runs that have continued as new at this owner. */
   readonly #restarted = new Set<string>();
-  /** Runs that are held or stuck and have left the memory, by key. See `LiveRun.holds`. */
-  readonly #stuck = new Map<string, ActiveRun & { readonly holds: number }>();
+  /**
+   * Runs that are held, stuck or backing off, and have left the memory, by key. See
+   * `LiveRun.holds`.
+   */
+  readonly #absent = new Map<string, ActiveRun & { readonly holds: number; readonly timers: readonly string[] }>();
   readonly #unknownFlows: UnknownFlows;
   /** Revision of the first read. This owner had the shard already, so later runs had no other. */
   #firstRevision = Infinity;
@@ -110,6 +132,8 @@ export class ShardRuns implements RunOwner, ShardWork {
     this.kept = options.kept;
     this.repairs = new RepairInbox(this.context, options.resultLease, (make) => this.#write(make, () => true));
     this.#unknownFlows = new UnknownFlows(this, options.flows);
+    const { environment, keys } = this.context;
+    this.#timers = new FutureTimers(environment, keys.timers(this.shard.number), (key) => this.timer(key, 0));
   }
 
   get stopping(): AbortSignal {
@@ -127,7 +151,9 @@ export class ShardRuns implements RunOwner, ShardWork {
   async stop(): Promise<void> {
     this.#stop.abort();
     this.#cancelScan();
-    for (const cancel of this.#timers.values()) cancel();
+    this.#timers.clear();
+    for (const ticket of this.#tickets.values()) ticket.owner = null;
+    this.#tickets.clear();
     for (const { cancel } of this.#alarms.values()) cancel();
     const runs = [...this.#runs.values()];
     for (const run of runs) run.stop();
@@ -136,7 +162,7 @@ export class ShardRuns implements RunOwner, ShardWork {
 
   /** A timer was written at `revision`. */
   timer(key: string, revision: number): void {
-    if (this.stopping.aborted || this.#timers.has(key)) return;
+    if (this.stopping.aborted) return;
     const [due = '', flow = '', id = '', cause = ''] = key
       .slice(this.context.keys.timers(this.shard.number).length)
       .split('/')
@@ -145,22 +171,11 @@ export class ShardRuns implements RunOwner, ShardWork {
     const messageRevision = cause.startsWith(MESSAGE_CAUSE) ? revision : 0;
     const delayMs = Number(due) - this.context.environment.wallNow();
     if (delayMs > HORIZON_MS) return;
-    if (delayMs <= 0) {
-      if (cause === DECISION_CAUSE) this.#runs.get(this.context.keys.run(flow, id))?.decided(revision);
-      if (this.#options.flows.has(flow)) this.#wake(flow, id, key, messageRevision);
-      else this.#unknownFlows.add(flow, id, Number(due) || this.context.environment.wallNow());
-      return;
-    }
-    const cancel = this.context.environment.after(
-      delayMs,
-      () => {
-        this.#timers.delete(key);
-        // A timer of Node may fire early.
-        this.timer(key, revision);
-      },
-      true,
-    );
-    this.#timers.set(key, cancel);
+    if (delayMs > 0) return this.#timers.add(key);
+    this.#timers.delete(key);
+    if (cause === DECISION_CAUSE) this.#runs.get(this.context.keys.run(flow, id))?.decided(revision);
+    if (this.#options.flows.has(flow)) this.#wake(flow, id, cause === BACK_OFF_CAUSE ? null : key, messageRevision);
+    else this.#unknownFlows.add(flow, id, Number(due) || this.context.environment.wallNow());
   }
 
   /** An operator has requested a repair. It waits for an owner that knows the flow. */
@@ -172,11 +187,14 @@ export class ShardRuns implements RunOwner, ShardWork {
   /** Runs of the shard that do more than wait, and the due runs of unknown flows. */
   *activeRuns(): Iterable<ActiveRun> {
     for (const run of this.#runs.values()) {
-      if (run.hasLeft || (this.#idle.has(run) && !run.isStuck)) continue;
+      if (run.hasLeft || (this.#options.queue.isIdle(run) && !run.isStuck && !run.isAttempting)) continue;
       const { flow, progressAt, isStuck } = run;
       yield { flow: flow.name, progressAt, isStuck };
     }
-    yield* this.#stuck.values();
+    for (const { flow, since } of this.#tickets.values()) {
+      yield { flow: flow.name, progressAt: since, isStuck: false, isQueued: true };
+    }
+    yield* this.#absent.values();
     yield* this.#unknownFlows.runs();
   }
 
@@ -184,7 +202,7 @@ export class ShardRuns implements RunOwner, ShardWork {
     return this.#options.isAwaited(this.context.keys.finished(flow.name, id));
   }
 
-  isFirst({ flow, id, journal }: Pick<OwnedRun, 'flow' | 'id'> & { readonly journal: Journal }): boolean {
+  isFirst({ flow, id, journal }: Pick<OwnedRun, 'flow' | 'id' | 'journal'>): boolean {
     const key = this.context.keys.run(flow.name, id);
     const isNew = journal.createRevision > this.#firstRevision || this.#restarted.has(key);
     return isNew && !this.#interrupted.has(key);
@@ -192,10 +210,9 @@ export class ShardRuns implements RunOwner, ShardWork {
 
   load({ left }: OwnedRun, read: () => Promise<ReadJournal>): Promise<ReadJournal> {
     const { loads, memory } = this.#options;
-    return loads.run(this.stopping, () => {
-      if (memory.isFull) for (const run of this.#idle) this.#evict(run);
-      return memory.load(read, { left, stop: this.stopping, bytesOf: ({ journal }) => journal?.bytes ?? 0 });
-    });
+    return loads.run(this.stopping, () =>
+      memory.load(read, { left, stop: this.stopping, bytesOf: ({ journal }) => journal?.bytes ?? 0 }),
+    );
   }
 
   async write(operations: readonly Operation[], isEnding = (): boolean => false): Promise<boolean> {
@@ -205,7 +222,7 @@ export class ShardRuns implements RunOwner, ShardWork {
   }
 
   async finish(
-    run: OwnedRun & { readonly journal: Journal },
+    run: OwnedRun,
     result: FinishedRun,
     operations: readonly Operation[],
     { wholeInput, deferredRow }: EndExtras,
@@ -231,7 +248,8 @@ export class ShardRuns implements RunOwner, ShardWork {
       if (hasExtras) this.history?.moveDeferred();
       else this.history?.dropped('the database does not answer, and the store of the cluster is full');
     }
-    this.#restarted.delete(this.context.keys.run(run.flow.name, run.id));
+    this.#restarted.delete(run.journal.key);
+    this.#interrupted.delete(run.journal.key);
     this.#cancelTimers(operations);
     return isWritten;
   }
@@ -295,9 +313,7 @@ export class ShardRuns implements RunOwner, ShardWork {
   /** Cancels the local timers of those that were deleted. */
   #cancelTimers(operations: readonly Operation[]): void {
     for (const operation of operations) {
-      if (operation.type !== 'delete' || typeof operation.key !== 'string') continue;
-      this.#timers.get(operation.key)?.();
-      this.#timers.delete(operation.key);
+      if (operation.type === 'delete' && typeof operation.key === 'string') this.#timers.delete(operation.key);
     }
   }
 
@@ -316,11 +332,22 @@ export class ShardRuns implements RunOwner, ShardWork {
     });
   }
 
-  afterDeliveries(task: () => void): void {
+  afterDeliveries({ flow, id }: OwnedRun, task: () => void): void {
     const until = this.context.environment.wallNow();
+    const key = this.context.keys.run(flow.name, id);
+    this.#afterDeliveries.set(key, { task });
+    this.#awaitDeliveries(flow, id, key, until);
+  }
+
+  /** Keeps no reference to the run: it may be evicted, and the database may be away for hours. */
+  #awaitDeliveries(flow: DeclaredFlow, id: string, key: string, until: number): void {
+    const waiter = this.#afterDeliveries.get(key)!;
     this.#options.deliveries.wait(this.shard.number, this.stopping, () => {
       this.deliveredUntil = until;
-      task();
+      if (this.#afterDeliveries.get(key) !== waiter) return;
+      this.#afterDeliveries.delete(key);
+      waiter.task?.();
+      this.#wake(flow.name, id, null, 0);
     });
   }
 
@@ -332,21 +359,32 @@ export class ShardRuns implements RunOwner, ShardWork {
     const delayMs = Math.max(1, due - environment.wallNow());
     const ring = (): void => {
       this.#alarms.delete(run);
-      this.#idle.delete(run);
-      run.wake(null, 0);
+      this.#wake(run.flow.name, run.id, null, 0);
     };
     this.#alarms.set(run, { due, cancel: environment.after(delayMs, ring, true) });
   }
 
+  tryPlace(run: OwnedRun, isUrgent: boolean): boolean {
+    const { queue } = this.#options;
+    if (queue.tryPlace(run)) return true;
+    if (isUrgent) queue.placeNext(run);
+    else this.#enqueue(run.flow, run.id, this.context.keys.run(run.flow.name, run.id), 'due', null);
+    return false;
+  }
+
   idle(run: OwnedRun): void {
-    this.#idle.add(run);
-    if (this.#idle.size <= MAX_IDLE) return;
-    const [oldest] = this.#idle;
-    this.#evict(oldest!);
+    const { bytes, entries } = run.journal;
+    // The function has copies of its results.
+    this.#options.queue.idle(run, RUN_BYTES + ENTRY_BYTES * entries.size + 2 * bytes, () => this.#evict(run));
+  }
+
+  pin(run: OwnedRun): void {
+    // A run without attempts is idle if it has said so, until it moves.
+    if (run.isAttempting || !this.#options.queue.isIdle(run)) this.#options.queue.pin(run);
   }
 
   busy(run: OwnedRun): void {
-    this.#idle.delete(run);
+    this.#options.queue.busy(run);
   }
 
   reload(run: OwnedRun): void {
@@ -355,12 +393,19 @@ export class ShardRuns implements RunOwner, ShardWork {
   }
 
   #evict(run: OwnedRun): void {
+    const retryAt = run.evict();
+    if (!run.hasLeft) return;
     this.#evicted.add(run);
-    run.leave();
+    if (retryAt === null) return;
+    // The waits beside a step have no timer in the cluster.
+    const due = Math.ceil(Math.min(retryAt, this.#alarms.get(run)?.due ?? Infinity));
+    void run.left.then(() => this.timer(this.context.keys.timer(due, run.flow.name, run.id, BACK_OFF_CAUSE), 0));
   }
 
   resume(run: OwnedRun): void {
-    if (this.#evicted.delete(run)) void run.left.then(() => this.#wake(run.flow.name, run.id, null, 0));
+    if (!this.#evicted.has(run) || this.#resumed.has(run)) return;
+    this.#resumed.add(run);
+    void run.left.then(() => this.#wake(run.flow.name, run.id, null, 0));
   }
 
   #wake(flow: string, id: string, timer: string | null, messageRevision: number): void {
@@ -368,30 +413,90 @@ export class ShardRuns implements RunOwner, ShardWork {
     if (declared === undefined || this.stopping.aborted) return;
     const key = this.context.keys.run(flow, id);
     const run = this.#runs.get(key);
+    const hasRequests = this.repairs.of(key) !== undefined;
     if (run === undefined) {
-      this.#begin(key, new LiveRun(this, declared, id, timer === null ? [] : [timer], this.#stuck.get(key)?.holds));
+      // A scan finds the overdue timer of a run that waits for deliveries.
+      if (this.#afterDeliveries.has(key) && timer !== null && messageRevision === 0 && !hasRequests) return;
+      const isHeld = (this.#absent.get(key)?.holds ?? 0) > 0;
+      this.#enqueue(declared, id, key, hasRequests ? 'repair' : isHeld ? 'held' : 'due', timer);
     } else if (run.hasLeft) {
       void run.left.then(() => this.#wake(flow, id, timer, messageRevision));
     } else {
-      this.#idle.delete(run);
-      run.wake(timer, messageRevision);
+      run.note(timer, messageRevision);
+      if (!hasRequests && !this.#options.queue.isPlaced(run)) return this.#enqueue(declared, id, key, 'due', null);
+      this.busy(run);
+      run.check();
     }
   }
 
-  #begin(key: string, run: LiveRun): void {
+  /** A run has at most one ticket. A repair moves it to the lane of the repairs. */
+  #enqueue(flow: DeclaredFlow, id: string, key: string, kind: LaneKind, timer: string | null): void {
+    const before = this.#tickets.get(key);
+    const timers = before?.timers ?? (timer === null ? [] : [timer]);
+    if (before !== undefined) {
+      // Each scan finds the timers again. A run gets those that it lacks with a later scan.
+      if (timer !== null && timers.length < MAX_TIMERS && !timers.includes(timer)) timers.push(timer);
+      if (kind !== 'repair' || before.kind === kind) return;
+      before.owner = null;
+    }
+    const since = this.context.environment.wallNow();
+    const ticket: RunTicket = { owner: this, next: null, flow, id, key, kind, since, timers };
+    this.#tickets.set(key, ticket);
+    this.#options.queue.add(flow, kind, ticket);
+  }
+
+  redeem(ticket: Ticket): LiveRun | null {
+    const { flow, id, key, timers } = ticket as RunTicket;
+    this.#tickets.delete(key);
+    if (this.stopping.aborted) return null;
+    const present = this.#runs.get(key);
+    if (present?.hasLeft === false) return present;
+    if (present !== undefined) {
+      this.#wakeAfter(present);
+      return null;
+    }
+    const absent = this.#absent.get(key);
+    this.#absent.delete(key);
+    const run = new LiveRun(
+      this,
+      flow,
+      id,
+      absent === undefined ? timers : [...timers, ...absent.timers],
+      absent?.holds,
+    );
     this.#runs.set(key, run);
-    this.#stuck.delete(key);
-    void run.left.then(() => {
-      this.#runs.delete(key);
-      if (run.isStuck)
-        this.#stuck.set(key, { flow: run.flow.name, progressAt: run.progressAt, isStuck: true, holds: run.holds + 1 });
-      if (run.wasAbandoned) this.#interrupted.add(key);
-      this.#idle.delete(run);
-      this.#alarms.get(run)?.cancel();
-      this.#alarms.delete(run);
-      if (run.repairs.hasRequests) this.#wake(run.flow.name, run.id, null, 0);
-    });
+    void run.left.then(() => this.#onLeft(key, run));
     void run.begin();
+    return run;
+  }
+
+  /** Wakes a run that is leaving the memory. The timers of a run that has ended are gone. */
+  #wakeAfter(run: OwnedRun): void {
+    void run.left.then(() => {
+      this.#wake(run.flow.name, run.id, null, 0);
+      if (this.#evicted.has(run)) for (const timer of run.timers) this.#wake(run.flow.name, run.id, timer, 0);
+    });
+  }
+
+  #onLeft(key: string, run: LiveRun): void {
+    const { flow, id, progressAt, isStuck } = run;
+    const isEvicted = this.#evicted.has(run);
+    const isBackingOff = isEvicted && run.wasAbandoned;
+    this.#runs.delete(key);
+    if (isStuck || isBackingOff) {
+      const [holds, timers] = isBackingOff ? [0, [...run.timers]] : [run.holds + 1, []];
+      this.#absent.set(key, { flow: flow.name, progressAt, isStuck, holds, timers });
+    }
+    if (run.wasAbandoned) this.#interrupted.add(key);
+    this.#alarms.get(run)?.cancel();
+    this.#alarms.delete(run);
+    const waiter = this.#afterDeliveries.get(key);
+    if (waiter !== undefined && isEvicted) waiter.task = null;
+    else this.#afterDeliveries.delete(key);
+    const ticket = this.#tickets.get(key);
+    if (ticket !== undefined && isEvicted) ticket.timers = [...run.timers];
+    this.#options.queue.remove(run);
+    if (run.repairs.hasRequests) this.#wake(flow.name, id, null, 0);
   }
 
   /** Reads the timers that are due soon. Also finds those that the watch has missed. */

@@ -47,6 +47,11 @@ export interface FlowOptions<Db = unknown> {
    * run until a deploy corrects it. Default `fail`: the run is undone, as after any other error.
    */
   readonly onBug?: 'fail' | 'hold' | undefined;
+  /**
+   * Largest number of runs that an instance executes at once, in each cell. Runs that sleep, wait
+   * or back off do not count. Default 1,000, and then a step counts only for its first minute.
+   */
+  readonly concurrency?: number | undefined;
 }
 
 /** Function of a flow. It runs again from its start after a crash. */
@@ -79,7 +84,7 @@ export interface StepAttempt {
    * id runs again. A key of more than 255 characters is shortened. `httpClient` sends it by itself.
    */
   readonly key: string;
-  /** Aborts when another instance may continue the run. */
+  /** Aborts when another instance may continue the run, and at the `timeout` of the step. */
   readonly signal: AbortSignal;
 }
 
@@ -108,8 +113,23 @@ export interface StepOptions<T = unknown> extends StepChanges {
    * succeeds, so it must succeed even if the step had no effect.
    */
   readonly undo?: ((attempt: UndoAttempt<T>) => unknown) | undefined;
-  /** Largest number of attempts. Default 10. */
+  /** Largest number of attempts. Default 10, and no limit with `retryFor`. */
   readonly attempts?: number | undefined;
+  /**
+   * Time limit of each attempt, also of the undo. The attempt then fails with ERR_TIMEOUT, its
+   * `signal` aborts, and its outcome is unknown. Default: none.
+   */
+  readonly timeout?: Duration | undefined;
+  /** Longest back-off between two attempts, also of the undo. Default '1m'. */
+  readonly maxPause?: Duration | undefined;
+  /**
+   * Time after which the step gives up: its next failure reaches the flow. The time in which no
+   * instance has the run does not count. Default: only `attempts` ends the retries.
+   *
+   * @example
+   * await run.step('charge', charge, { timeout: '30s', maxPause: '5m', retryFor: '6h' });
+   */
+  readonly retryFor?: Duration | undefined;
 }
 
 /** Options of `run.tx`. */

@@ -30,8 +30,8 @@ export class FlowWorld {
   }
 
   /** Creates a process that owns the shard, and excludes its last owner. */
-  async owner(declare: (flows: Flows, process: FlowProcess) => void): Promise<FlowProcess> {
-    const process = new FlowProcess(this.cluster, declare);
+  async owner(declare: (flows: Flows, process: FlowProcess) => void, maxJournalBytes?: number): Promise<FlowProcess> {
+    const process = new FlowProcess(this.cluster, declare, maxJournalBytes);
     const shard = this.#isGranted ? this.#granter.get(SHARD) : await this.#granter.grantAgain(SHARD);
     this.#isGranted = false;
     await this.cluster.run(process.own(shard));

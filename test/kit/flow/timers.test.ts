@@ -40,7 +40,8 @@ test('the next owner continues a step that began while the run had an open wait'
 
 test('a run goes on although it has left the memory as one that waits', async () => {
   const { cluster, caller, id } = world;
-  await world.owner(charge(500));
+  // Room for 20 runs that wait.
+  await world.owner(charge(500), 2 ** 20);
   await cluster.run(caller.flows.startRun('pay', id, undefined));
   await cluster.advance(100);
   const others: string[] = [];

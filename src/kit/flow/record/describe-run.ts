@@ -91,7 +91,11 @@ export function stateOf({ record, entries }: OpenRun): Exclude<RunState, 'finish
 export function reasonOf({ record: { stuck, failure }, entries, losses }: OpenRun): string | null {
   if (stuck !== undefined) return stuck.startsWith(HELD) ? stuck.slice(HELD.length) : stuck;
   if (losses >= MAX_LOSSES) return lossesText(losses);
-  return failingStep(entries) ?? (failure === undefined ? null : failure.message + awaitedStep(entries));
+  return (
+    hangingStep(entries) ??
+    failingStep(entries) ??
+    (failure === undefined ? null : failure.message + awaitedStep(entries))
+  );
 }
 
 /** Names the step that a cancel has met, until the first undo begins. */
@@ -187,6 +191,16 @@ function attemptsOf(type: JournalEntry['type'], state: StepDescription['state'],
 /** In the order of the undos. */
 function undoneOf(steps: readonly StepDescription[]): readonly string[] {
   return steps.flatMap(({ name, undo }) => (undo?.state === 'finished' ? name : [])).toReversed();
+}
+
+/** Describes the attempt that has been under way for more than a minute, the oldest one. */
+function hangingStep(entries: readonly NamedEntry[]): string | null {
+  const hanging = entries.filter(([, { hangsSince, undo }]) => hangsSince !== undefined && undo !== 'done');
+  const [oldest] = hanging.toSorted(([, a], [, b]) => a.hangsSince! - b.hangsSince!);
+  if (oldest === undefined) return null;
+  const [name, { order, undo, hangsSince }] = oldest;
+  const what = `${undo === 'open' && order !== undefined ? 'the undo of ' : ''}${decodeURIComponent(name)}`;
+  return `an attempt of ${what} has been under way since ${new Date(hangsSince!).toISOString()}`;
 }
 
 /** Describes the step or undo that fails at present, the oldest one. */

@@ -1,8 +1,11 @@
-/** AttemptControl lets a repair hasten or end the attempts of one step or undo. */
+/**
+ * AttemptControl makes the attempts of one step or undo wait: for their back-off, and for a place
+ * of their run. A repair can hasten or end them.
+ */
 import type { Shard } from '../../../client/index.ts';
 import type { StepScope } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
-import type { AttemptResult } from '../run/attempts.ts';
+import type { AttemptResult, OpenBackOff } from '../run/attempts.ts';
 import type { RunAttemptOptions } from '../run/run-types.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
 
@@ -20,11 +23,25 @@ export interface ControlledRun {
   readonly shard: Pick<Shard, 'signal'>;
   /** Stores that an open step waits for another run. */
   traceStep(name: string): Promise<unknown>;
+  readonly hasLeft: boolean;
+  /** See `RunOwner.tryPlace`. */
+  tryPlace(isUrgent: boolean): boolean;
+  /** The activity of a step or undo has changed. */
+  reviewPlace(): void;
 }
+
+/**
+ * - `working`: needs the place of its run.
+ * - `waiting`: the function of the step is under way, but waits for the kit or has given up its
+ *   place.
+ * - `pausing`: no function is under way.
+ */
+export type Activity = 'working' | 'waiting' | 'pausing';
 
 export class AttemptControl implements StepScope {
   readonly name: string;
   readonly purpose: RunAttemptOptions['purpose'];
+  readonly fields: RunAttemptOptions['fields'];
   readonly isTransaction: boolean;
   readonly mayBeRestored: boolean;
   /** Idempotency key of the attempts. Null before the first attempt. */
@@ -35,6 +52,9 @@ export class AttemptControl implements StepScope {
   isAbandoned = false;
   /** Request that takes effect unless the attempt that is under way succeeds. */
   settle: ReceivedRequest | null = null;
+  /** The attempt that is under way has lasted for a minute. */
+  isHanging = false;
+  backOff: OpenBackOff | null = null;
   readonly #environment: KitEnvironment;
   readonly #run: ControlledRun;
   /** Made when it is needed, since few steps wait for anything. */
@@ -42,6 +62,12 @@ export class AttemptControl implements StepScope {
   /** Start of the attempt that is under way. Null during a pause. */
   #attemptAt: number | null = null;
   #skipsPause = false;
+  /** From the start of a pause until the run has a place again. */
+  #isPausing = false;
+  #hasYielded = false;
+  /** Calls of the kit for which the present attempt waits. Null before the first. */
+  #awaited: Set<unknown> | null = null;
+  #placed: PromiseWithResolvers<void> | null = null;
   #wake: (() => void) | null = null;
   /** Null until the first attempt has been called. */
   #resolve: ((result: AttemptResult | null) => void) | null = null;
@@ -53,6 +79,7 @@ export class AttemptControl implements StepScope {
     this.#environment = environment;
     this.name = name;
     this.purpose = purpose;
+    this.fields = fields;
     this.isTransaction = fields.type === 'tx';
   }
 
@@ -84,13 +111,75 @@ export class AttemptControl implements StepScope {
     const { signal } = this.#run.shard;
     const leave = (): void => this.#abandon(null);
     if (signal.aborted) return leave();
-    const end = (): void => signal.removeEventListener('abort', leave);
+    const end = (): void => {
+      signal.removeEventListener('abort', leave);
+      this.#awaited?.delete(call);
+    };
     signal.addEventListener('abort', leave);
     call.then(end, end);
+    (this.#awaited ??= new Set()).add(call);
+    this.#run.reviewPlace();
+  }
+
+  async continues(): Promise<void> {
+    // The caller may be an attempt that has timed out.
+    const needsPlace = (): boolean => this.#attemptAt !== null && this.activity === 'working';
+    while (needsPlace() && !this.isEnded && !this.#run.hasLeft && !this.#run.tryPlace(true)) await this.#nextPlace();
+  }
+
+  get activity(): Activity {
+    if (this.#isPausing && !this.isEnded) return 'pausing';
+    return this.#hasYielded || (this.#awaited?.size ?? 0) > 0 ? 'waiting' : 'working';
+  }
+
+  /** The attempt that is under way does not need the place of its run any more. */
+  yieldPlace(): void {
+    this.#hasYielded = true;
+  }
+
+  /**
+   * Returns whether the next attempt may begin. Otherwise `waitForPlace` follows. After a pause,
+   * the run waits behind the queued runs: retries must not starve them.
+   */
+  tryPlace(): boolean {
+    return !this.#run.hasLeft && this.#run.tryPlace(!this.#isPausing);
+  }
+
+  /** Resolves with true when the run may have a place, and with false if it has to stop. */
+  async waitForPlace(stop: AbortSignal): Promise<boolean> {
+    const mustStop = (): boolean => stop.aborted || this.#run.hasLeft;
+    if (!mustStop()) await this.#nextPlace();
+    return !mustStop();
+  }
+
+  #nextPlace(): Promise<void> {
+    return (this.#placed ??= Promise.withResolvers()).promise;
+  }
+
+  /** Ends the waits for a place: the run has one, or will get none. */
+  endWaitForPlace(): void {
+    this.#placed?.resolve();
+    this.#placed = null;
+  }
+
+  /** The run has left the memory. */
+  leave(): void {
+    this.#wake?.();
+    this.endWaitForPlace();
   }
 
   attemptBegins(): void {
     this.#attemptAt = this.#environment.now();
+    this.#isPausing = false;
+    this.backOff = null;
+  }
+
+  /** The attempt has failed. Its function may go on after a timeout, but nothing waits for it. */
+  attemptEnded(): void {
+    this.#attemptAt = null;
+    this.#awaited = null;
+    this.#hasYielded = false;
+    this.isHanging = false;
   }
 
   /** Duration of the attempt that is under way, if it is long. Otherwise null. */
@@ -101,11 +190,12 @@ export class AttemptControl implements StepScope {
 
   /** Resolves after `delayMs`, when `stop` aborts, or with a repair. */
   pause(delayMs: number, stop: AbortSignal): Promise<void> {
-    const isSkipped = this.#skipsPause || this.isEnded || stop.aborted;
+    const isSkipped = this.#skipsPause || this.isEnded || stop.aborted || this.#run.hasLeft;
     this.#skipsPause = false;
-    this.#attemptAt = null;
+    this.attemptEnded();
     if (isSkipped) return Promise.resolve();
-    return new Promise((resolve) => {
+    this.#isPausing = true;
+    const ended = new Promise<void>((resolve) => {
       const wake = (): void => {
         cancel();
         stop.removeEventListener('abort', wake);
@@ -116,17 +206,23 @@ export class AttemptControl implements StepScope {
       stop.addEventListener('abort', wake);
       this.#wake = wake;
     });
+    this.#run.reviewPlace();
+    return ended;
   }
 
   /** Ends the present pause, or else the next one. */
   retry(): void {
-    this.#skipsPause = this.#wake === null;
+    this.#skipsPause = this.#wake === null && !this.#isPausing;
+    // Like a first attempt, the next one does not wait behind the queued runs.
+    this.#isPausing = false;
     this.#wake?.();
+    this.endWaitForPlace();
   }
 
   end(): void {
     this.isEnded = true;
     this.#wake?.();
+    this.endWaitForPlace();
   }
 
   /** Ends the attempts for `settle`. A transaction is never abandoned: it has its row locked. */
@@ -163,5 +259,7 @@ export class AttemptControl implements StepScope {
 
   close(): void {
     this.#cancelTimer?.();
+    this.#attemptAt = null;
+    this.endWaitForPlace();
   }
 }

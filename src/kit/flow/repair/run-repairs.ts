@@ -83,6 +83,11 @@ export class RunRepairs {
     return this.#owner.repairs.of(this.#key) !== undefined;
   }
 
+  /** Steps and undos that are being tried, by name. */
+  get controls(): ReadonlyMap<string, AttemptControl> {
+    return this.#controls;
+  }
+
   /** A cancel waits for the replay, and no step may begin. */
   get isCancelDue(): boolean {
     return this.#waiting.some(({ action }) => action === 'cancel');

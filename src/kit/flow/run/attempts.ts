@@ -8,7 +8,7 @@ import { ObservedAttempt } from '../../calls/observed-attempt.ts';
 import { OpenRequests } from '../../calls/open-requests.ts';
 import { isRefusal } from '../../calls/refusals.ts';
 import type { StepScope } from '../../calls/step-scope.ts';
-import type { KitContext } from '../../types.ts';
+import type { KitContext, KitEnvironment } from '../../types.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import type { StoredValue } from '../records.ts';
 import { CancelledError } from '../repair/cancelled-error.ts';
@@ -21,6 +21,8 @@ import type { StepAttempt, StepContext } from '../types.ts';
 const BACKOFF = { baseMs: 200, maxMs: 60_000 };
 /** Back-off while a database or a service is unavailable: the work continues soon after that. */
 const WAIT = { baseMs: 200, maxMs: 2000 };
+/** Number of failures after which each back-off has reached its limit. */
+const MAX_DOUBLINGS = 30;
 
 /**
  * Number of refusals after which a step is refused, although an earlier request may be in progress.
@@ -32,11 +34,27 @@ const MAX_REFUSALS = 10;
  */
 const MAX_SUCCESSES = 10;
 
+/** Options `timeout`, `maxPause` and `retryFor` of a step. */
+export interface AttemptLimits {
+  readonly timeoutMs: number | undefined;
+  readonly maxPauseMs: number | undefined;
+  readonly retryForMs: number | undefined;
+}
+
+/** Pause between two attempts that a later load of the run could continue. */
+export interface OpenBackOff {
+  readonly endsAt: number;
+  /** Puts the pause into the journal. */
+  readonly store: () => void;
+}
+
 /** Call of the function that has failed, or that a breaker or limit on this side has refused. */
 export interface FailedAttempt {
   readonly error: unknown;
-  /** Number of failed attempts so far. */
+  /** Number of failed attempts since the run was loaded. */
   readonly attempts: number;
+  /** Like `attempts`, with those before the run was evicted. */
+  readonly countedAttempts?: number;
   /** False if the function could not do its work. Such a call is no attempt. */
   readonly isAttempt: boolean;
   /** No other attempt follows. */
@@ -53,6 +71,13 @@ export interface AttemptOptions {
   readonly trace: string | undefined;
   /** Largest number of attempts. */
   readonly attempts: number;
+  readonly limits?: AttemptLimits | undefined;
+  /** Returns the time for which the step has been tried, also by earlier owners. */
+  readonly triedMs: () => number;
+  /** Failed attempts before the run was evicted, and the rest of their pause. Else both are 0. */
+  readonly earlierPause: { readonly attempts: number; readonly leftMs: number };
+  /** Puts the last failure into the journal, with the pause that follows it. */
+  readonly storeBackOff: (attempts: number, leftMs: number) => void;
   /** True repeats the function after a NonRetryableError, too. */
   readonly untilSuccess?: boolean | undefined;
   /** True repeats the function, also after a success, if a request may take effect later. */
@@ -65,7 +90,11 @@ export interface AttemptOptions {
   readonly beginsAfterStop?: boolean | undefined;
   /** Makes the pauses. A repair may end the attempts, which then count as failed. */
   readonly control: StepScope & {
+    readonly name: string;
     readonly isEnded: boolean;
+    backOff: OpenBackOff | null;
+    tryPlace(): boolean;
+    waitForPlace(stop: AbortSignal): Promise<boolean>;
     attemptBegins(): void;
     pause(delayMs: number, stop: AbortSignal): Promise<void>;
   };
@@ -103,8 +132,10 @@ export async function attempt(
   const { context, shard, stop, trace, onFailure, isRepetition, control } = options;
   const { untilSuccess = false, untilSettled = false } = options;
   const { key, signal } = options.attempt;
-  const backoff = new Backoff(context.environment, BACKOFF);
-  const wait = new Backoff(context.environment, WAIT);
+  const { environment } = context;
+  const { timeoutMs, maxPauseMs = BACKOFF.maxMs, retryForMs = Infinity } = options.limits ?? {};
+  const backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
+  const wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
   const requests = new OpenRequests(isRepetition, control);
   /** An attempt may take effect later in a way that `requests` does not show. */
   let isUncertain = isRepetition;
@@ -113,26 +144,45 @@ export async function attempt(
   const isCertain = (): boolean => !isUncertain && !reads.isKeyRead;
   const isAborted = (): boolean =>
     signal.aborted && (reads.isSignalRead || options.isSignalUsed() || requests.hasUnanswered);
-  const given = new ObservedAttempt(options.attempt, reads, control);
-  const callWork = async (): Promise<unknown> => work(given);
+  const callWork = (given: StepAttempt): Promise<unknown> =>
+    requests.run(() =>
+      runInContext({ idempotencyKey: key, trace, signal: given.signal }, async () =>
+        work(new ObservedAttempt(given, reads, control)),
+      ),
+    );
+  const callInTime = (ms: number): Promise<unknown> =>
+    withTimeout(environment, ms, control.name, (timedOut) => {
+      timedOut.addEventListener('abort', () => (isUncertain = true));
+      return callWork({ key, signal: AbortSignal.any([signal, timedOut]) });
+    });
+  const { attempts: earlier, leftMs: restMs } = options.earlierPause;
+  for (let i = 0; i < Math.min(earlier, MAX_DOUBLINGS); i++) backoff.next();
+  if (restMs > 0) {
+    control.backOff = { endsAt: environment.now() + restMs, store: () => undefined };
+    await control.pause(restMs, stop);
+  }
   let lastError: unknown;
   let refusals = 0;
   let successes = 0;
   let isDue = options.beginsAfterStop === true;
   for (let attempts = 0; (isDue || !stop.aborted) && isOwned(shard); isDue = false) {
     if (control.isEnded) {
-      if (!(await requests.ended(context.environment))) isUncertain = true;
+      if (!(await requests.ended(environment))) isUncertain = true;
       const error = lastError ?? new Error('a repair has ended the attempts');
       return { error, isSettled: isCertain() && !requests.hasOpen(), isAborted: isAborted() };
+    }
+    if (!control.tryPlace()) {
+      if (await control.waitForPlace(stop)) continue;
+      return null;
     }
     let pauseMs: number;
     // Earlier attempts cannot take effect any more.
     const wasCertain = isCertain();
     control.attemptBegins();
     try {
-      const result = await requests.run(() => runInContext({ idempotencyKey: key, trace, signal }, callWork));
+      const result = await (timeoutMs === undefined ? callWork(options.attempt) : callInTime(timeoutMs));
       // The function may have caught the error of a request, or not have waited for its end.
-      if (untilSettled) await requests.ended(context.environment);
+      if (untilSettled) await requests.ended(environment);
       const isSettled = !requests.hasOpen();
       if (isSettled || !untilSettled || ++successes >= MAX_SUCCESSES)
         return { result, isSettled, isAborted: isAborted() };
@@ -149,22 +199,54 @@ export async function attempt(
       if (isRefused) refusals++;
       const isAttempt = !isNoAttempt(context, error);
       if (isAttempt) attempts++;
-      const askedMs = retryAfterMs(error, context.environment.wallNow());
-      pauseMs = askedMs + (isAttempt ? backoff : wait).next();
-      const isLast = attempts >= options.attempts || refusals >= MAX_REFUSALS;
-      if ((isRefused || isLast) && !(await requests.ended(context.environment))) isUncertain = true;
+      const askedMs = retryAfterMs(error, environment.wallNow());
+      const leftMs = retryForMs - options.triedMs();
+      pauseMs = askedMs + Math.min((isAttempt ? backoff : wait).next(), Math.max(0, leftMs - askedMs));
+      const countedAttempts = earlier + attempts;
+      const isLast = (isAttempt && countedAttempts >= options.attempts) || refusals >= MAX_REFUSALS || leftMs <= 0;
+      if ((isRefused || isLast) && !(await requests.ended(environment))) isUncertain = true;
       const isOpen = requests.isConflict(error) || (untilSettled && requests.hasOpen());
       const isEnd = isLast || (isRefused && !isOpen);
-      onFailure?.({ error, attempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
+      onFailure?.({ error, attempts, countedAttempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
       // A wait that a cancel has ended says nothing about the work before it, unlike a refusal.
       const isCutShort = control.isEnded && CancelledError.is(error);
       const hasOnlyWaited = wasCertain && !reads.isKeyRead && !requests.hasSent;
       const isSettled = (isCutShort ? hasOnlyWaited : isRefused || isCertain()) && !requests.hasOpen(isLast);
       if (isEnd) return { error, isSettled, isAborted: isAborted() };
     }
+    // The journal has no place for these counts, and a request must end before an undo begins.
+    if (refusals === 0 && successes === 0 && !requests.hasUnanswered) {
+      const endsAt = environment.now() + pauseMs;
+      const counted = earlier + attempts;
+      control.backOff = { endsAt, store: () => options.storeBackOff(counted, Math.max(0, endsAt - environment.now())) };
+    }
     await control.pause(pauseMs, stop);
   }
   return null;
+}
+
+/** Does not wait for `call` after the time: a function that ignores its signal may never end. */
+async function withTimeout(
+  environment: KitEnvironment,
+  ms: number,
+  step: string,
+  call: (timedOut: AbortSignal) => Promise<unknown>,
+): Promise<unknown> {
+  const timedOut = new AbortController();
+  const { promise, resolve, reject } = Promise.withResolvers<unknown>();
+  const cancel = environment.after(ms, () => {
+    const message = `an attempt of the step ${decodeURIComponent(step)} has not ended within its timeout of ${ms} ms`;
+    const error = new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' });
+    // First: the function may turn the abort into a refusal, or into a result.
+    reject(error);
+    timedOut.abort(error);
+  });
+  call(timedOut.signal).then(resolve, reject);
+  try {
+    return await promise;
+  } finally {
+    cancel();
+  }
 }
 
 /** Reads the clock itself: after a pause of the process, the signal of the shard comes too late. */

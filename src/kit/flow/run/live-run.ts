@@ -20,7 +20,7 @@ import { RunRepairs } from '../repair/run-repairs.ts';
 import { storedMessage, restoredError, storedError } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
 import { outcomeOfRun, RunEnd } from './end/run-end.ts';
-import { missingUndo, undoneSteps, undoSteps } from './end/undo.ts';
+import { isStuckInBackOff, missingUndo, undoneSteps, undoSteps } from './end/undo.ts';
 import { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
 import { codeOf, isBug, missingVersion, needsNumber } from './replay/flow-code.ts';
@@ -63,7 +63,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   readonly holds: number;
   /** The run is older than this owner, or its start may be a repetition. */
   mayBeRestored = false;
-  /** The run has left the memory during a step. */
+  /** The run has left the memory during a step or undo. */
   wasAbandoned = false;
   readonly #setLeft: () => void;
   readonly #owner: RunOwner;
@@ -156,6 +156,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return this.#calls.hasOpenStep;
   }
 
+  get isAttempting(): boolean {
+    return this.repairs.controls.size > 0;
+  }
+
   get hasOpenWait(): boolean {
     return this.failure === null && !this.#waits.isEmpty;
   }
@@ -219,7 +223,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       this.machine.loadedAsEnded();
       return this.#contain(() => this.#end.finishAsRecorded(recorded));
     }
-    const { stuck, trace, input } = journal.record;
+    const { trace, input } = journal.record;
+    const staysStuck = journal.record.stuck?.startsWith(HELD) === false && isStuckInBackOff(journal.entries);
+    const stuck = staysStuck ? undefined : journal.record.stuck;
     if (stuck?.startsWith(HELD) === true) this.machine.loadedAsHeld();
     else if (stuck !== undefined) this.#clearReason();
     // Part of the commit before the first step.
@@ -280,12 +286,24 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   // Inputs
 
-  wake(timer: string | null, messageRevision: number): void {
+  /** A timer of the run is due. `messageRevision`: that of its last message, 0 for none. */
+  note(timer: string | null, messageRevision: number): void {
     this.#waits.wake(timer, messageRevision);
+  }
+
+  placed(): void {
+    if (this.#loaded === null) return;
+    for (const control of this.repairs.controls.values()) control.endWaitForPlace();
     this.check();
   }
 
-  /** An operator has decided something for the run at this revision. `wake` follows. */
+  lookForHangs(): void {
+    if (this.hasLeft || !this.isAttempting) return;
+    this.#attempts.lookForHangs();
+    this.reviewPlace();
+  }
+
+  /** An operator has decided something for the run at this revision. `note` follows. */
   decided(revision: number): void {
     this.#decidedAt = Math.max(this.#decidedAt, revision);
   }
@@ -295,12 +313,25 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if (this.#loaded === null) return;
     this.journal.handedOver();
     void this.save();
+    for (const control of this.repairs.controls.values()) control.endWaitForPlace();
     this.check();
+  }
+
+  evict(): number | null {
+    const { activity } = this.#attempts;
+    // A run without attempts becomes idle during its own check.
+    const isQuiet = this.#cancelCheck === null && this.#work !== 'due' && (activity === null || this.#work === 'none');
+    if (!isQuiet || (activity !== null && activity !== 'pausing')) return null;
+    if (activity !== null) this.#waits.store();
+    const retryAt = activity === null ? null : this.#attempts.storeBackOffs();
+    this.leave();
+    return retryAt;
   }
 
   leave(): void {
     this.machine.left();
-    if (this.hasOpenStep) this.wasAbandoned = true;
+    if (this.hasOpenStep || this.isAttempting) this.wasAbandoned = true;
+    for (const control of this.repairs.controls.values()) control.leave();
     for (const cancel of [this.#cancelCheck, this.#cancelStill, this.#cancelReplay]) cancel?.();
     this.repairs.stop();
     if (!this.#attempts.isRunning) this.#setLeft();
@@ -311,7 +342,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.#cancelStill?.();
     this.#cancelStill = null;
     this.repairs.moved();
-    if (this.machine.phase === 'held') this.#owner.busy(this);
+    this.#owner.busy(this);
   }
 
   /** Resolves when the function may get the result of a step or wait. */
@@ -408,7 +439,24 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     } finally {
       if ((this.#work as string) === 'due') this.check();
       this.#work = 'none';
+      this.reviewPlace();
     }
+  }
+
+  tryPlace(isUrgent: boolean): boolean {
+    return this.#owner.tryPlace(this, isUrgent);
+  }
+
+  /** Gives up the place of the run if the function is quiet, and no step or write needs it. */
+  reviewPlace(): void {
+    if (this.hasLeft) return;
+    const { activity } = this.#attempts;
+    const isWorking = activity === 'working' || (activity === null && this.machine.isDecided) || this.#calls.isStoring;
+    if (isWorking) return this.#owner.busy(this);
+    if (this.#cancelCheck !== null || this.#work !== 'none') return;
+    const isIdle = activity === 'pausing' && this.openSteps.every((name) => this.repairs.controls.has(name));
+    if (isIdle && !this.repairs.hasRequests) this.#owner.idle(this);
+    else this.#owner.pin(this);
   }
 
   #decide(): RunEffect | null {

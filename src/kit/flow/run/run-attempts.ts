@@ -1,19 +1,25 @@
 /** RunAttempts calls the steps and undos of one run, each until it has an outcome. */
 import { KvorumError } from '../../../errors.ts';
+import type { KitEnvironment } from '../../types.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import { resultName, storedValue } from '../records.ts';
-import type { AttemptControl } from '../repair/attempt-control.ts';
+import type { JournalEntry, StoredBackOff } from '../records.ts';
+import type { Activity, AttemptControl } from '../repair/attempt-control.ts';
 import type { RunRepairs } from '../repair/run-repairs.ts';
 import { storedError } from '../stored-error.ts';
 import { attempt } from './attempts.ts';
-import type { AttemptResult, StepOutcome } from './attempts.ts';
+import type { AttemptResult, FailedAttempt, StepOutcome } from './attempts.ts';
 import { pauseAfterLosses } from './lost-owners.ts';
-import type { DeclaredStep, RunAttemptOptions, RunOwner } from './run-types.ts';
+import type { DeclaredFlow, DeclaredStep, RunAttemptOptions, RunOwner } from './run-types.ts';
 import type { Stall } from './stall-watch.ts';
 import { stepKey } from './step-key.ts';
 import type { KeyedRun } from './step-key.ts';
 
+/** Time after which operators see that an attempt is still under way. */
+const HANG_MS = 60_000;
+
 interface AttemptedRun extends KeyedRun {
+  readonly flow: DeclaredFlow;
   readonly repairs: RunRepairs;
   readonly hasLeft: boolean;
   /** An earlier owner may have begun the same step or undo. */
@@ -42,6 +48,48 @@ export class RunAttempts {
 
   get isRunning(): boolean {
     return this.#running > 0;
+  }
+
+  /** Null if no step or undo is being tried. `pausing`: all back off, so the run may be evicted. */
+  get activity(): Activity | null {
+    const controls = [...this.#run.repairs.controls.values()];
+    if (controls.length === 0) return null;
+    if (controls.some(({ activity }) => activity === 'working')) return 'working';
+    return controls.every(({ activity, backOff }) => activity === 'pausing' && backOff !== null)
+      ? 'pausing'
+      : 'waiting';
+  }
+
+  /**
+   * Stores the back-offs of a run that is evicted. `isRunning` holds until the cluster has them.
+   * Returns the time of the first next attempt, in milliseconds since 1970.
+   */
+  storeBackOffs(): number {
+    const { environment } = this.#owner.context;
+    const backOffs = [...this.#run.repairs.controls.values()].map(({ backOff }) => backOff!);
+    for (const { store } of backOffs) store();
+    this.#run.journal.survived();
+    this.#running++;
+    void this.#run.save().then(() => this.#ended());
+    return environment.wallNow() + Math.min(...backOffs.map(({ endsAt }) => endsAt)) - environment.now();
+  }
+
+  /**
+   * Stores which attempts hang. Without the option `concurrency`, they give up the place of their
+   * run: they may wait for a queued run in a way that the kit cannot see, as for a lock.
+   */
+  lookForHangs(): void {
+    const { flow, journal, repairs } = this.#run;
+    for (const control of repairs.controls.values()) {
+      const ms = control.longAttemptMs ?? 0;
+      if (ms < HANG_MS || control.isHanging || control.activity !== 'working') continue;
+      control.isHanging = true;
+      if (flow.concurrency === undefined) control.yieldPlace();
+      const hangsSince = Math.floor(this.#owner.context.environment.wallNow() - ms);
+      const entry = journal.entries.get(control.name) ?? { ...control.fields, at: hangsSince };
+      journal.set(control.name, { ...entry, hangsSince });
+      void this.#run.save();
+    }
   }
 
   /** Resolves with null if the owner has to stop before the outcome. */
@@ -75,10 +123,25 @@ export class RunAttempts {
     if (run.hasLeft) return null;
     this.#running++;
     control.key = key;
-    const observed = failingSteps.observe(run.flow.name, ({ error, attempts }) => {
-      if (run.hasLeft) return;
-      const { name: type, message } = storedError(error);
-      storeFailure({ attempts, error: { name: type, message } });
+    const { environment } = context;
+    const { backOff, triedMs: triedBefore = 0 } = given.progress ?? {};
+    const earlierPause = { attempts: backOff?.attempts ?? 0, leftMs: leftOf(backOff, environment) };
+    // The stored time includes that pause.
+    const begunAt = environment.now() + earlierPause.leftMs;
+    const triedMs = (): number => triedBefore + environment.now() - begunAt;
+    const hasTimeLimit = given.limits?.retryForMs !== undefined;
+    let last: FailedAttempt | null = null;
+    const store = (pause?: StoredBackOff): void => {
+      const { name: type, message } = storedError(last!.error);
+      const progress = {
+        ...(hasTimeLimit && { triedMs: Math.floor(triedMs() + (pause?.ms ?? 0)) }),
+        ...(pause && { backOff: pause }),
+      };
+      storeFailure({ attempts: last!.attempts, error: { name: type, message }, progress });
+    };
+    const observed = failingSteps.observe(run.flow.name, () => {
+      if (run.hasLeft || control.isHanging) return;
+      store();
       void run.save();
     });
     let { failures } = earlier;
@@ -96,10 +159,17 @@ export class RunAttempts {
       beginsAfterStop: given.beginsAfterStop,
       attempt: { key, signal: shard.signal },
       attempts: Math.max(1, given.attempts - earlier.failures),
+      limits: given.limits,
+      triedMs,
+      earlierPause,
+      storeBackOff: (count, leftMs) =>
+        store({ attempts: count, due: Math.floor(environment.wallNow() + leftMs), ms: Math.ceil(leftMs) }),
       isSignalUsed: () => run.isSignalUsed,
       onFailure: (failure) => {
         if (control.isAbandoned) return;
+        last = failure;
         failures = earlier.failures + failure.attempts;
+        this.#hangEnded(name);
         this.#survived();
         observed.failed(failure);
         failingSteps.reports.failed({ flow: run.flow.name, id: run.id, name, purpose, key }, failure, failures);
@@ -108,6 +178,8 @@ export class RunAttempts {
     });
     const result = await control.watch(attempts, () => run.repairs.reportLateSuccess(control));
     observed.end();
+    // The next owner continues the time.
+    if (result === null && hasTimeLimit && last !== null && !run.hasLeft) store();
     let outcome = result === null ? null : outcomeOf(result, purpose === 'undo' ? null : name);
     const stall = stallOf();
     if (stall !== null) {
@@ -118,8 +190,19 @@ export class RunAttempts {
     }
     if (result !== null) this.#survived();
     if (outcome !== null && control.settle !== null) outcome = await run.repairs.settled(control, outcome, key);
-    if (--this.#running === 0) this.#onEnd();
+    this.#ended();
     return outcome;
+  }
+
+  #ended(): void {
+    if (--this.#running === 0) this.#onEnd();
+  }
+
+  #hangEnded(name: string): void {
+    const { hangsSince, ...entry } = this.#run.journal.entries.get(name) ?? {};
+    if (hangsSince === undefined || this.#run.hasLeft) return;
+    this.#run.journal.set(name, entry as JournalEntry);
+    void this.#run.save();
   }
 
   /** An attempt has ended. Another one may still end the process. */
@@ -135,6 +218,13 @@ export class RunAttempts {
       'So the instance has lost its shards: move long computations to a worker thread';
     this.#run.report(new KvorumError('ERR_SHARD_LOST', message));
   }
+}
+
+/** Returns the rest of a stored pause. If more is left than before, the clock was set back. */
+function leftOf(backOff: StoredBackOff | undefined, environment: KitEnvironment): number {
+  if (backOff === undefined) return 0;
+  const leftMs = backOff.due - environment.wallNow();
+  return leftMs > 0 && leftMs <= backOff.ms ? leftMs : 0;
 }
 
 /** Copies the result at once: the user may still change it. `step`: null if nothing reads it. */

@@ -92,6 +92,11 @@ export class RunCalls implements CalledRun {
     return [...this.#open.keys()];
   }
 
+  /** An open step stores the results before it, or its own result. */
+  get isStoring(): boolean {
+    return this.#replay.isFree && this.openSteps.some((name) => !this.#run.repairs.controls.has(name));
+  }
+
   get #journal(): Journal {
     return this.#run.journal;
   }
@@ -236,14 +241,23 @@ export class RunCalls implements CalledRun {
       ? await this.#run.attempt(name, step.work, {
           purpose: 'step',
           attempts: step.attempts,
+          limits: step.limits,
+          progress: stored,
           fields,
           isRepetition,
           onFailure: ({ isAttempt, attempts }) => {
             failures = earlier + attempts;
             if (isAttempt) this.#owner.context.metrics.steps.inc({ flow: this.#run.flow.name, result: 'failed' });
           },
-          storeFailure: ({ attempts, error }) =>
-            this.#journal.set(name, { ...this.#undoOf(name), ...fields, at, attempts: earlier + attempts, error }),
+          storeFailure: ({ attempts, error, progress }) =>
+            this.#journal.set(name, {
+              ...this.#undoOf(name),
+              ...fields,
+              ...progress,
+              at,
+              attempts: earlier + attempts,
+              error,
+            }),
         })
       : null;
     if (outcome === null || this.#run.hasLeft) {

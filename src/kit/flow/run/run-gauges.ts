@@ -9,6 +9,8 @@ export interface ActiveRun {
   /** Time of its last progress, in milliseconds since 1970. */
   readonly progressAt: number;
   readonly isStuck: boolean;
+  /** The run is due, and waits for a place. */
+  readonly isQueued?: boolean;
 }
 
 /** `shards`: the owned ones. */
@@ -33,6 +35,14 @@ export function registerRunGauges(
   };
   register('stuck_runs', 'Runs that cannot continue without help', (gauge) => {
     for (const shard of shards()) for (const { flow, isStuck } of shard.activeRuns()) if (isStuck) gauge.inc({ flow });
+  });
+  register('queued_runs', 'Due runs that wait because their flow is at its concurrency', (gauge) => {
+    const counts = new Map<string, number>();
+    for (const shard of shards()) {
+      for (const { flow, isQueued } of shard.activeRuns())
+        if (isQueued === true) counts.set(flow, (counts.get(flow) ?? 0) + 1);
+    }
+    for (const [flow, count] of counts) gauge.set({ flow }, count);
   });
   register('run_lag_seconds', 'Time since the last progress of a run that does not wait, the longest one', (gauge) => {
     const now = environment.wallNow();

@@ -8,6 +8,7 @@ import { checkPart } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
 import type { Transaction } from '../../tx/types.ts';
+import type { AttemptLimits } from './attempts.ts';
 import type { CalledRun, WaitCall, WaitRequest } from './run-types.ts';
 import { transactionStep } from './transaction-step.ts';
 import type { TransactionScope } from './transaction-step.ts';
@@ -28,8 +29,18 @@ import type {
 type WaitForOptions = WaitOptions & { readonly schema?: StandardSchema | undefined };
 
 const DEFAULT_ATTEMPTS = 10;
+/** Longest `timeout` and `maxPause`. A timer of Node ends after 24.8 days at the latest. */
+const MAX_TIMER_MS = 24 * 86_400_000;
 const TX_OPTIONS: OptionNames<TxStepOptions> = { was: true, added: true, undo: true, isolation: true };
-const STEP_OPTIONS: OptionNames<StepOptions> = { was: true, added: true, undo: true, attempts: true };
+const STEP_OPTIONS: OptionNames<StepOptions> = {
+  was: true,
+  added: true,
+  undo: true,
+  attempts: true,
+  timeout: true,
+  maxPause: true,
+  retryFor: true,
+};
 const SLEEP_OPTIONS: OptionNames<SleepOptions> = { name: true, was: true, added: true };
 const WAIT_OPTIONS: OptionNames<WaitForOptions> = { ...SLEEP_OPTIONS, timeout: true, schema: true };
 
@@ -60,7 +71,7 @@ export class RunHandle implements Run {
   step<T>(name: string, work: (attempt: StepContext) => T | Promise<T>, options: StepOptions<T> = {}): Promise<T> {
     return this.#observed(() => {
       checkOptions('step', options, STEP_OPTIONS);
-      const { undo, attempts = DEFAULT_ATTEMPTS } = options;
+      const { undo, attempts = options.retryFor === undefined ? DEFAULT_ATTEMPTS : Infinity } = options;
       checkPart('name of a step', name);
       if (typeof work !== 'function') throw invalid('work', `the step ${name} needs a function`);
       if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
@@ -70,6 +81,7 @@ export class RunHandle implements Run {
         work,
         undo: undo && ((attempt) => undo(attempt as UndoAttempt<T>)),
         attempts,
+        limits: limitsOf(name, options),
       });
     });
   }
@@ -188,6 +200,24 @@ function identityOf(type: 'wait' | 'sleep', { name, was, added }: SleepOptions):
   for (const part of was?.split('/') ?? []) if (part !== '') checkPart('was', part);
   if (![undefined, 'run', 'skip'].includes(added)) throw invalid('added', `added of a ${type} must be 'run' or 'skip'`);
   return { name, was, added };
+}
+
+function limitsOf(
+  name: string,
+  options: Pick<StepOptions, 'timeout' | 'maxPause' | 'retryFor'>,
+): AttemptLimits | undefined {
+  const { timeout, maxPause, retryFor } = options;
+  if (timeout === undefined && maxPause === undefined && retryFor === undefined) return undefined;
+  const timerMs = (option: string, value: Duration | undefined): number | undefined => {
+    const ms = value === undefined ? undefined : durationMs(option, value);
+    if (ms === undefined || (ms >= 1 && ms <= MAX_TIMER_MS)) return ms;
+    throw invalid(option, `${option} of the step ${name} must be from 1 ms to 24 days, not ${JSON.stringify(value)}`);
+  };
+  return {
+    timeoutMs: timerMs('timeout', timeout),
+    maxPauseMs: timerMs('maxPause', maxPause),
+    retryForMs: retryFor === undefined ? undefined : durationMs('retryFor', notNegative(retryFor)),
+  };
 }
 
 function changesOf(name: string, { was, added }: StepChanges): StepChanges {

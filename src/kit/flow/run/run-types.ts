@@ -2,11 +2,12 @@
 import type { Duration, Operation, Shard, StandardSchema } from '../../../client/index.ts';
 import type { RunTransaction } from '../../tx/types.ts';
 import type { KitContext } from '../../types.ts';
-import type { AttemptOptions, StepOutcome } from './attempts.ts';
+import type { AttemptLimits, AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal } from './journal.ts';
 import type { RunHistory } from '../record/run-history.ts';
-import type { FinishedRun, WholeInput } from '../records.ts';
+import type { FinishedRun, JournalEntry, WholeInput } from '../records.ts';
 import type { RepairInbox } from '../repair/repair-inbox.ts';
+import type { QueuedRun } from '../run-queue.ts';
 import type { StoredError } from '../stored-error.ts';
 import type { FailingSteps } from './failing-steps.ts';
 import type { KeptAttempts } from './kept-attempts.ts';
@@ -24,6 +25,7 @@ export interface DeclaredFlow {
   readonly earlier: ReadonlyMap<number, FlowFunction<unknown, unknown>>;
   /** See `FlowOptions.onBug`. */
   readonly holdsBugs: boolean;
+  readonly concurrency: number | undefined;
   /** Changes of durations that were reported. */
   readonly reportedSleeps: Set<string>;
 }
@@ -47,7 +49,7 @@ export interface RunOwner {
   /** Whether a caller in this process waits for the result of the run. */
   isAwaited(run: OwnedRun): boolean;
   /** Whether no step of the run can have begun before the run was read. */
-  isFirst(run: Pick<OwnedRun, 'flow' | 'id'> & { readonly journal: Journal }): boolean;
+  isFirst(run: Pick<OwnedRun, 'flow' | 'id' | 'journal'>): boolean;
   /** Calls a function that reads the journal of a run. Limits the reads and the memory. */
   load(run: OwnedRun, read: () => Promise<ReadJournal>): Promise<ReadJournal>;
   /**
@@ -56,26 +58,31 @@ export interface RunOwner {
    */
   write(operations: readonly Operation[], isEnding?: () => boolean): Promise<boolean>;
   /** Writes the record of a run together with `operations`. */
-  finish(
-    run: OwnedRun & { readonly journal: Journal },
-    result: FinishedRun,
-    operations: readonly Operation[],
-    extras: EndExtras,
-  ): Promise<boolean>;
+  finish(run: OwnedRun, result: FinishedRun, operations: readonly Operation[], extras: EndExtras): Promise<boolean>;
   /** Removes the timers of a run that does not exist. Resolves with false if it exists now. */
   removeTimers(run: OwnedRun): Promise<boolean>;
   /** Begins a run that has continued as new. */
   restart(run: OwnedRun): void;
   /** The cluster has the messages to this shard that were committed before this time. */
   readonly deliveredUntil: number;
-  /** Calls `task` when the messages that were committed until now are in the cluster. */
-  afterDeliveries(task: () => void): void;
-  /** Calls `wake` of the run at this time. */
+  /**
+   * Calls `task` and wakes the run when the messages that were committed until now are in the
+   * cluster.
+   */
+  afterDeliveries(run: OwnedRun, task: () => void): void;
+  /** Wakes the run at this time. */
   wakeAt(due: number, run: OwnedRun): void;
   /** The function of a run that has left the memory goes on: runs it again if it only waited. */
   resume(run: OwnedRun): void;
-  /** Called when the run only waits, and may be removed from the memory. */
+  /**
+   * Returns whether the run has a place for an attempt. Otherwise `placed` follows: at the run's
+   * turn, or before the queued runs if `isUrgent`. See run-queue.ts.
+   */
+  tryPlace(run: OwnedRun, isUrgent: boolean): boolean;
+  /** Called when the run only waits. It gives up its place, and may be evicted. */
   idle(run: OwnedRun): void;
+  /** Called when the run waits for a promise. It gives up its place, and stays in memory. */
+  pin(run: OwnedRun): void;
   /** Takes back `idle`. */
   busy(run: OwnedRun): void;
   /** Removes a run from the memory, and begins it again with its stored journal. */
@@ -103,6 +110,7 @@ export interface DeclaredStep extends StepChanges {
   /** For a transaction: whether it is certain that the last attempt has not been committed. */
   readonly isRolledBack?: () => boolean;
   readonly attempts: number;
+  readonly limits?: AttemptLimits | undefined;
 }
 
 export interface WaitRequest extends StepChanges {
@@ -126,15 +134,22 @@ export interface WaitCall {
 }
 
 /** A run as its owner knows it. */
-export interface OwnedRun {
+export interface OwnedRun extends QueuedRun {
   readonly flow: DeclaredFlow;
   readonly id: string;
+  readonly journal: Journal;
+  readonly hasLeft: boolean;
+  /** A step or undo is being tried. */
+  readonly isAttempting: boolean;
   /** Resolves when the run has left the memory, and no step of it runs any more. */
   readonly left: Promise<void>;
   /** Timers of the run in the cluster, as far as the owner knows them. */
   readonly timers: ReadonlySet<string>;
-  /** A timer of the run is due. `messageRevision`: that of its last message, 0 for none. */
-  wake(timer: string | null, messageRevision: number): void;
+  /**
+   * Removes an idle run from the memory, unless it has to stay. Returns the time of its next
+   * attempt, in milliseconds since 1970, or null if it does not back off.
+   */
+  evict(): number | null;
   /** Removes the run from the memory. Its function gets no more results. */
   leave(): void;
 }
@@ -157,17 +172,23 @@ export interface StepFailure {
   readonly attempts: number;
   /** The last one, without its fields. */
   readonly error: StoredError;
+  /** See `JournalEntry`. */
+  readonly progress: RetryProgress;
 }
+
+/** Progress of the retries that a later load of the run continues. */
+export type RetryProgress = Pick<JournalEntry, 'triedMs' | 'backOff'>;
 
 export interface RunAttemptOptions extends Pick<
   AttemptOptions,
-  'attempts' | 'untilSuccess' | 'untilSettled' | 'beginsAfterStop' | 'onFailure'
+  'attempts' | 'untilSuccess' | 'untilSettled' | 'beginsAfterStop' | 'onFailure' | 'limits'
 > {
   /** `repetition`: of a step with an unknown outcome, before its undo. */
   readonly purpose: 'step' | 'repetition' | 'undo';
   readonly fields: KeyFields;
   /** Default true. */
   readonly isRepetition?: boolean;
+  readonly progress?: RetryProgress | undefined;
   /** Puts a failure into the journal. */
   readonly storeFailure: (failure: StepFailure) => void;
 }

@@ -30,6 +30,11 @@ export function undoneSteps(entries: Entries): readonly (readonly [name: string,
     .toSorted(([, a], [, b]) => (b.started ?? 0) - (a.started ?? 0));
 }
 
+/** Whether the run is stuck with an undo that fails, and continues the back-off of that undo. */
+export function isStuckInBackOff(entries: Entries): boolean {
+  return (undoneSteps(entries)[0]?.[1].undoBackOff?.attempts ?? 0) >= STUCK_AFTER;
+}
+
 /** Returns the reason why a failed run cannot be undone with these steps. Null if it can. */
 export function missingUndo(entries: Entries, steps: ReadonlyMap<string, DeclaredStep>): string | null {
   const [name] = undoneSteps(entries).find(([each]) => steps.get(each)?.undo === undefined) ?? [];
@@ -45,16 +50,28 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
   const { journal } = run;
   if (!(await cancelChildren(run))) return false;
   const steps = undoneSteps(journal.entries);
-  const common = { attempts: Infinity, beginsAfterStop: true };
   for (const [i, [name]] of steps.entries()) {
     const isSettledByHand = (): boolean => journal.entries.get(name)!.undo === 'done';
     if (isSettledByHand()) continue;
-    const { undoAttempts: earlier = 0, undoError: _undoError, ...first } = journal.entries.get(name)!;
-    const { work, undo } = run.steps.get(name)!;
+    const {
+      undoAttempts: earlier = 0,
+      undoError: _undoError,
+      undoBackOff,
+      hangsSince: _hangsSince,
+      ...first
+    } = journal.entries.get(name)!;
+    const { work, undo, limits } = run.steps.get(name)!;
+    const common = {
+      attempts: Infinity,
+      beginsAfterStop: true,
+      limits: limits && { ...limits, retryForMs: undefined },
+    };
+    let progress = undoBackOff && { backOff: undoBackOff };
     const undoAt = first.undoAt ?? run.now();
-    const storeFailure = ({ attempts, error }: StepFailure): void => {
-      const before = journal.entries.get(name)!;
-      journal.set(name, { ...before, undoAt, undoAttempts: earlier + attempts, undoError: error });
+    const storeFailure = ({ attempts, error, progress: { backOff } }: StepFailure): void => {
+      const { undoBackOff: _, ...before } = journal.entries.get(name)!;
+      const failed = { undoAt, undoAttempts: earlier + attempts, undoError: error };
+      journal.set(name, { ...before, ...failed, ...(backOff && { undoBackOff: backOff }) });
     };
     const title = decodeURIComponent(name);
     let entry: JournalEntry = { ...first, undoAt };
@@ -62,9 +79,10 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
     if (entry.undo === 'unknown') {
       // An earlier attempt may still take effect. After the undo, nothing would reverse it.
       const onFailure = stuckAfter(run, `the outcome of ${title} is unknown`);
-      const options = { ...common, untilSettled: true, fields: entry, onFailure, storeFailure };
+      const options = { ...common, untilSettled: true, fields: entry, onFailure, storeFailure, progress };
       const outcome = await run.attempt(name, work, { ...options, purpose: 'repetition' });
       if (outcome === null) return false;
+      progress = undefined;
       if (!isSettledByHand()) {
         const unstored = storeLate(run, name, entry, outcome);
         if (unstored !== undefined) result = () => unstored.result;
@@ -74,8 +92,8 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       if (!(await run.save())) return false;
       if (isSettledByHand()) continue;
     }
-    // Part of the next commit.
-    journal.set(name, entry);
+    // Part of the next commit. An undo that continues its back-off keeps its last error.
+    if (progress === undefined) journal.set(name, entry);
     const markStuck = stuckAfter(run, `the undo of ${title} fails`);
     let failures = earlier;
     const onFailure = (failure: FailedAttempt): void => {
@@ -83,7 +101,7 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
       markStuck(failure);
     };
     const reverse = (attempt: StepAttempt): unknown => undo!(undoAttempt(attempt, result()), name);
-    const options = { ...common, untilSuccess: true, fields: entry, onFailure, storeFailure };
+    const options = { ...common, untilSuccess: true, fields: entry, onFailure, storeFailure, progress };
     if ((await run.attempt(name, reverse, { ...options, purpose: 'undo' })) === null) return false;
     journal.set(name, { ...entry, undo: 'done', undoEnd: run.now(), ...(failures > 0 && { undoAttempts: failures }) });
     clearStuck(run);
@@ -102,7 +120,7 @@ async function cancelChildren(run: FailedRun): Promise<boolean> {
   for (const [name, { hasChild, ...fields }] of journal.entries) {
     const step = run.steps.get(name);
     if (hasChild !== true || fields.undo !== undefined || step === undefined) continue;
-    const options = { attempts: step.attempts, fields, storeFailure: () => undefined };
+    const options = { attempts: step.attempts, limits: step.limits, fields, storeFailure: () => undefined };
     if ((await run.attempt(name, step.work, { ...options, purpose: 'repetition' })) === null) return false;
     journal.set(name, fields);
   }
@@ -153,8 +171,8 @@ function clearStuck({ journal }: FailedRun): void {
 }
 
 function stuckAfter(run: FailedRun, what: string): (failure: FailedAttempt) => void {
-  return ({ error, attempts, isAttempt, isLast }) => {
-    if (attempts !== STUCK_AFTER || !isAttempt || isLast) return;
+  return ({ error, countedAttempts, isAttempt, isLast }) => {
+    if (countedAttempts !== STUCK_AFTER || !isAttempt || isLast) return;
     const { journal } = run;
     journal.record = { ...journal.record, stuck: `${what}: ${storedMessage(error)}` };
     run.report(error);

@@ -65,7 +65,9 @@ export class DryRuns {
       afterDeliveries: nothing,
       wakeAt: nothing,
       resume: nothing,
+      tryPlace: () => true,
       idle: nothing,
+      pin: nothing,
       busy: nothing,
       reload: (run) => run.leave(),
     };
@@ -142,6 +144,8 @@ class DrySteps {
         run[method as 'step'](name, () => this.#perform(name, options), {
           ...options,
           undo: options.undo ? forever : undefined,
+          // A step of a dry run never ends.
+          ...(method === 'step' && { timeout: undefined }),
         });
     // The replay has to come past an added wait, to check the rest.
     const passing = (options: StepChanges = {}): StepChanges =>

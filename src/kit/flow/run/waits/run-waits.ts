@@ -182,11 +182,8 @@ export class RunWaits {
     if (this.#delivery !== null) return;
     const delivery = { until: this.#owner.context.environment.wallNow(), isComplete: false };
     this.#delivery = delivery;
-    this.#owner.afterDeliveries(() => {
+    this.#owner.afterDeliveries(this.#run, () => {
       delivery.isComplete = true;
-      if (this.#run.hasLeft) return this.#owner.resume(this.#run);
-      this.#owner.busy(this.#run);
-      this.#run.wake(null, 0);
     });
   }
 

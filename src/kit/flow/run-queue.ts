@@ -1,0 +1,247 @@
+/**
+ * RunQueue decides which runs an instance executes, and which it keeps in memory.
+ *
+ * Rule: a run needs one of the places of its flow to be loaded, to be woken and to begin an
+ * attempt, and gives up the place whenever it waits. A due run without a place is only a ticket.
+ *
+ * | the run                                     | is                 | limit                     |
+ * |---------------------------------------------|--------------------|---------------------------|
+ * | is read, replays, executes a step, writes   | placed             | `concurrency` of its flow |
+ * | sleeps, waits for a message, backs off      | idle: may leave    | bytes, for all flows      |
+ * | awaits a promise, such as that of `execute` | pinned: must stay  | new ones in 10 s          |
+ */
+import { AsyncLocalStorage } from 'node:async_hooks';
+
+import type { KitEnvironment } from '../types.ts';
+
+/** Default of `FlowOptions.concurrency`. */
+const CONCURRENCY = 1000;
+/** Places for the runs of a flow that are loaded for a repair, and for those that were held. */
+const SIDE_PLACES = 64;
+/**
+ * Number of recently pinned runs of a lane at which its tickets wait. Older ones do not count: they
+ * may wait for a run that is still a ticket.
+ */
+const MAX_PINNED = 4000;
+const PINNED_MS = 10_000;
+/** Interval at which the placed runs look for attempts that hang. */
+const LOOK_MS = 15_000;
+
+/**
+ * `due`: the places of the flow. The other lanes only load a run: a cancel must not wait behind
+ * 100,000 due runs, and the repeated replays of held runs must not delay the healthy ones.
+ */
+export type LaneKind = 'due' | 'repair' | 'held';
+
+interface QueuedFlow {
+  readonly concurrency: number | undefined;
+}
+
+/** A run in memory, as the queue needs it. */
+export interface QueuedRun {
+  readonly flow: QueuedFlow;
+  /** The run has got a place. */
+  placed(): void;
+  /** Called at intervals while the run has a place. */
+  lookForHangs(): void;
+}
+
+/** A due run that waits for a place. */
+export interface Ticket {
+  /** Null if the ticket is void. */
+  owner: TicketOwner | null;
+  next: Ticket | null;
+}
+
+export interface TicketOwner {
+  /** Returns the run that takes the place, or null if there is none. */
+  redeem(ticket: Ticket): QueuedRun | null;
+}
+
+class Lane {
+  readonly limit: number;
+  readonly placed = new Set<QueuedRun>();
+  /** Run → time at which it was pinned, the oldest first. */
+  readonly pinned = new Map<QueuedRun, number>();
+  /** Pinned runs that continue. They come before the tickets, since they are in memory. */
+  readonly urgent = new Set<QueuedRun>();
+  first: Ticket | null = null;
+  last: Ticket | null = null;
+  hasTimer = false;
+
+  constructor(limit: number) {
+    this.limit = limit;
+  }
+
+  get hasRoom(): boolean {
+    return this.placed.size < this.limit;
+  }
+}
+
+export class RunQueue {
+  readonly #environment: KitEnvironment;
+  readonly #maxIdleBytes: number;
+  readonly #lanes = new Map<QueuedFlow, Record<LaneKind, Lane>>();
+  /** Lane of the present or last place of each run. */
+  readonly #laneOfRun = new Map<QueuedRun, Lane>();
+  /** The oldest first. */
+  readonly #idle = new Map<QueuedRun, { readonly bytes: number; readonly evict: () => void }>();
+  /** A step may free a place. The run that gets it must not inherit the context of that step. */
+  readonly #inOwnContext = AsyncLocalStorage.snapshot();
+  #idleBytes = 0;
+  #isLookDue = false;
+
+  constructor(environment: KitEnvironment, maxIdleBytes: number) {
+    this.#environment = environment;
+    this.#maxIdleBytes = maxIdleBytes;
+  }
+
+  /** Redeems the ticket at its turn, which may be now. */
+  add(flow: QueuedFlow, kind: LaneKind, ticket: Ticket): void {
+    const lane = this.#lanesOf(flow)[kind];
+    if (lane.last === null) lane.first = ticket;
+    else lane.last.next = ticket;
+    lane.last = ticket;
+    this.#fill(lane);
+  }
+
+  /** Whether the run has a place in any lane. */
+  isPlaced(run: QueuedRun): boolean {
+    return this.#laneOfRun.get(run)?.placed.has(run) === true;
+  }
+
+  /** Takes a place for attempts if one is free. Returns whether the run has such a place. */
+  tryPlace(run: QueuedRun): boolean {
+    const lane = this.#lanesOf(run.flow).due;
+    if (lane.placed.has(run)) return true;
+    if (!lane.hasRoom) return false;
+    this.#place(run, lane);
+    return true;
+  }
+
+  /** Gives the run the next free place for attempts. */
+  placeNext(run: QueuedRun): void {
+    this.#lanesOf(run.flow).due.urgent.add(run);
+  }
+
+  /** The run gives up its place, and has to stay in memory. */
+  pin(run: QueuedRun): void {
+    const lane = this.#laneOfRun.get(run);
+    if (lane === undefined || lane.pinned.has(run) || (!lane.placed.has(run) && !this.isIdle(run))) return;
+    this.busy(run);
+    lane.pinned.set(run, this.#environment.now());
+    if (lane.placed.delete(run)) this.#fill(lane);
+  }
+
+  /** The run gives up its place. `evict` is called if too many runs are idle. */
+  idle(run: QueuedRun, bytes: number, evict: () => void): void {
+    if (!this.#idle.has(run)) {
+      this.#idle.set(run, { bytes, evict });
+      this.#idleBytes += bytes;
+    }
+    while (this.#idleBytes > this.#maxIdleBytes) {
+      const [oldest, entry] = this.#idle.entries().next().value!;
+      this.pin(oldest);
+      this.busy(oldest);
+      this.#inOwnContext(entry.evict);
+    }
+    if (this.#idle.has(run)) this.#release(run);
+  }
+
+  isIdle(run: QueuedRun): boolean {
+    return this.#idle.has(run);
+  }
+
+  /** Takes back `idle`. */
+  busy(run: QueuedRun): void {
+    this.#idleBytes -= this.#idle.get(run)?.bytes ?? 0;
+    this.#idle.delete(run);
+  }
+
+  /** The run has left the memory. */
+  remove(run: QueuedRun): void {
+    this.busy(run);
+    this.#lanesOf(run.flow).due.urgent.delete(run);
+    this.#release(run);
+    this.#laneOfRun.delete(run);
+  }
+
+  #lanesOf(flow: QueuedFlow): Record<LaneKind, Lane> {
+    let lanes = this.#lanes.get(flow);
+    if (lanes === undefined) {
+      const due = new Lane(flow.concurrency ?? CONCURRENCY);
+      lanes = { due, repair: new Lane(SIDE_PLACES), held: new Lane(SIDE_PLACES) };
+      this.#lanes.set(flow, lanes);
+    }
+    return lanes;
+  }
+
+  #release(run: QueuedRun): void {
+    const lane = this.#laneOfRun.get(run);
+    if (lane !== undefined && (lane.placed.delete(run) || lane.pinned.delete(run))) this.#fill(lane);
+  }
+
+  #place(run: QueuedRun, lane: Lane): void {
+    const before = this.#laneOfRun.get(run);
+    this.busy(run);
+    lane.placed.add(run);
+    lane.pinned.delete(run);
+    lane.urgent.delete(run);
+    if (before !== undefined && before !== lane) this.#release(run);
+    this.#laneOfRun.set(run, lane);
+    this.#lookLater();
+  }
+
+  #fill(lane: Lane): void {
+    if (lane.hasRoom && (lane.first !== null || lane.urgent.size > 0)) this.#inOwnContext(() => this.#admit(lane));
+  }
+
+  #admit(lane: Lane): void {
+    while (lane.hasRoom) {
+      const [urgent] = lane.urgent;
+      const ticket = lane.first;
+      let run = urgent ?? null;
+      if (run === null) {
+        if (ticket === null || this.#hasTooManyPinned(lane)) return;
+        lane.first = ticket.next;
+        if (lane.first === null) lane.last = null;
+        run = ticket.owner?.redeem(ticket) ?? null;
+      }
+      if (run === null) continue;
+      this.#place(run, lane);
+      run.placed();
+    }
+  }
+
+  #hasTooManyPinned(lane: Lane): boolean {
+    if (lane.pinned.size < MAX_PINNED) return false;
+    const now = this.#environment.now();
+    for (const [run, since] of lane.pinned) {
+      if (now - since >= PINNED_MS) lane.pinned.delete(run);
+      else if (lane.pinned.size < MAX_PINNED) break;
+      else {
+        const fill = (): void => {
+          lane.hasTimer = false;
+          this.#fill(lane);
+        };
+        if (!lane.hasTimer) this.#environment.after(since + PINNED_MS - now + 1, fill, true);
+        lane.hasTimer = true;
+        return true;
+      }
+    }
+    return false;
+  }
+
+  /** One timer for all attempts costs less than a timer for each. */
+  #lookLater(): void {
+    if (this.#isLookDue) return;
+    this.#isLookDue = true;
+    const look = (): void => {
+      this.#isLookDue = false;
+      const runs = [...this.#lanes.values()].flatMap(({ due }) => [...due.placed]);
+      if (runs.length > 0) this.#lookLater();
+      for (const run of runs) run.lookForHangs();
+    };
+    this.#environment.after(LOOK_MS, look, true);
+  }
+}
