@@ -1,0 +1,111 @@
+/** Follows docs/tutorial.md: saves its files as printed, and runs them on a real cluster. */
+import assert from 'node:assert/strict';
+import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+
+import { readPage } from '../docs/pages.ts';
+import { Cluster } from './cluster.ts';
+import { exampleDirectory, ported } from './doc-examples.ts';
+import { until } from './until.ts';
+
+/** A program of the tutorial in its terminal. */
+class Terminal {
+  readonly process: ChildProcessWithoutNullStreams;
+  readonly #closed: Promise<unknown>;
+  output = '';
+
+  constructor(directory: string, command: string) {
+    this.process = spawn(process.execPath, ['--import', './resolve.mjs', ...command.split(' ')], { cwd: directory });
+    this.#closed = once(this.process, 'close');
+    for (const stream of [this.process.stdout, this.process.stderr]) {
+      stream.on('data', (chunk: Buffer) => (this.output += chunk.toString()));
+    }
+    onTestFinished(() => void this.process.kill('SIGKILL'));
+  }
+
+  shows(pattern: RegExp): Promise<RegExpExecArray> {
+    return until(() => pattern.exec(this.output), { what: `output ${String(pattern)}`, explain: () => this.output });
+  }
+
+  async token(): Promise<number> {
+    return Number((await this.shows(/with token (\d+)\n/u))[1]);
+  }
+
+  /** Waits for the exit code 0, and returns the output. */
+  async end(): Promise<string> {
+    await this.#closed;
+    assert.equal(this.process.exitCode, 0, this.output);
+    return this.output;
+  }
+
+  pressCtrlC(): Promise<string> {
+    this.process.kill('SIGINT');
+    return this.end();
+  }
+}
+
+type Run = (command: string) => Terminal;
+
+async function freezeLockHolder(run: Run, file: string): Promise<void> {
+  const frozen = run(`${file} cancelled freeze`);
+  const token = await frozen.token();
+  const next = run(`${file} paid`);
+  expect(await next.end()).toContain('the order is paid');
+  expect(await next.token()).toBeGreaterThan(token);
+  frozen.process.stdin.write('\n');
+  expect(await frozen.end()).toContain('refused: the lock has ended');
+}
+
+async function changeScheduler(run: Run): Promise<void> {
+  const first = run('scheduler.ts a');
+  const token = await first.token();
+  const waiting = run('scheduler.ts b');
+  await waiting.shows(/b campaigns/u);
+  await waiting.pressCtrlC();
+  const next = run('scheduler.ts c');
+  await first.pressCtrlC();
+  expect(await next.token()).toBeGreaterThan(token);
+  await next.pressCtrlC();
+}
+
+async function shareShards(run: Run): Promise<void> {
+  const owns = (worker: Terminal, count: number): Promise<unknown> =>
+    worker.shows(new RegExp(`owns ${count} shards.*\\n$`, 'u'));
+  const first = run('worker.ts a');
+  await owns(first, 16);
+  const second = run('worker.ts b');
+  await Promise.all([owns(first, 8), owns(second, 8)]);
+  await first.pressCtrlC();
+  await owns(second, 16);
+  await second.pressCtrlC();
+}
+
+async function watchSales(run: Run, cluster: Cluster): Promise<void> {
+  const watch = run('watch.ts');
+  await watch.shows(/^0 keys at revision/u);
+  expect(await run('sell.ts').end()).toBe('sold 3, left 0\n');
+  await (await cluster.leader()).kill('SIGKILL');
+  expect(await run('sell.ts').end()).toBe('sold 3, left 0\n');
+  await watch.shows(/stock 0\n[^]*stock 0\n/u);
+  const stocks = Array.from(watch.output.matchAll(/put shop\/stock (\d)/gu), ([, left]) => left);
+  expect(stocks.join('')).toBe('32103210');
+}
+
+test('the programs of the first hour do what the tutorial says', async () => {
+  const cluster = await Cluster.start();
+  const { directory, remove } = await exampleDirectory();
+  onTestFinished(remove);
+  const files = readPage('docs/tutorial.md').matchAll(/^```ts (\S+\.ts)\n(.*?)^```/gmsu);
+  for (const [, name = '', code = ''] of files) await writeFile(path.join(directory, name), ported(code, cluster));
+  const run: Run = (command) => new Terminal(directory, command);
+
+  await Promise.all([
+    // Both programs take the same lock.
+    freezeLockHolder(run, 'order.ts').then(() => freezeLockHolder(run, 'order-sql.ts')),
+    changeScheduler(run).then(() => shareShards(run)),
+  ]);
+  await watchSales(run, cluster);
+});
