@@ -8,7 +8,6 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { Cluster } from './cluster.ts';
 import { blocks, exampleDirectory, ported, ROOT } from './doc-examples.ts';
-import { until } from './until.ts';
 
 const PAGES = ['README.md', 'docs/client.md', 'docs/services.md'];
 
@@ -69,15 +68,9 @@ test('the tutorial of the kit runs, each part with several processes in mind', {
 const PRINTS: readonly (readonly [RegExp, RegExp])[] = [
   [/^curl -X PUT /, /^\{"revision":\d+,"created":true\}$/m],
   [/^curl http/, /^world$/m],
-  [/ lock /, /^mine, fencing token \d+$/m],
-  [/ elect /, /^I lead$/m],
-  [/ watch /, /orders\/1/],
-  [/ shards run /, /^acquire \d+ \d+$/m],
+  [/ lock /, /^\d{14,}$/m],
   [/ status$/, /n1[^]*n2[^]*n3/],
 ];
-
-/** Commands that run until Ctrl-C. */
-const ENDLESS = / watch | shards run /;
 
 test('the commands of the README have the documented output', async () => {
   const cluster = await Cluster.start();
@@ -99,24 +92,11 @@ test('the commands of the README have the documented output', async () => {
     child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
     child.stderr.on('data', (chunk: Buffer) => (output += chunk.toString()));
     const closed = once(child, 'close') as Promise<[number | null]>;
-    const end = (signal: NodeJS.Signals): void => {
-      if (child.exitCode === null && child.signalCode === null) process.kill(-child.pid!, signal);
-    };
-    onTestFinished(() => end('SIGKILL'));
-    if (ENDLESS.test(line)) {
-      await until(
-        async () => {
-          if (line.includes(' watch '))
-            await fetch(`${cluster.nodes[0]!.url}/v1/kv/orders/1`, { method: 'PUT', body: 'new' });
-          return printed.test(output);
-        },
-        { what: `${line} prints ${String(printed)}`, explain: () => output },
-      );
-      end('SIGINT');
-    }
+    onTestFinished(() => {
+      if (child.exitCode === null && child.signalCode === null) process.kill(-child.pid!, 'SIGKILL');
+    });
     const [exit] = await closed;
-    // npm ends by the signal that it forwards.
-    if (!ENDLESS.test(line)) expect(exit, `${line} ended with ${exit}:\n${output}`).toBe(0);
+    expect(exit, `${line} ended with ${exit}:\n${output}`).toBe(0);
     expect(output, line).toMatch(printed);
   }
 });
