@@ -1,7 +1,7 @@
 /** Tests the options `timeout`, `maxPause` and `retryFor` of a step, and steps that hang. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
-import { listRuns } from '../../../src/kit/flow/inspection.ts';
+import { listRuns } from '../../../src/kit/flow/record/run-list.ts';
 import { NonRetryableError } from '../../../src/kit/index.ts';
 import type { Run, StepContext, StepOptions } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
