@@ -37,6 +37,12 @@ function virtualEnvironment(time: VirtualTime) {
   };
 }
 
+/** Stops the clock by which a group of transactions ends after 20 ms. Timers stay real. */
+function stopClock(): void {
+  const clock = vi.spyOn(performance, 'now').mockReturnValue(performance.now());
+  onTestFinished(() => clock.mockRestore());
+}
+
 async function withItems(connection = connect()): Promise<Database> {
   const db = sqlite(connection);
   await db.createTables();
@@ -273,6 +279,7 @@ test('a claim excludes the earlier owner of the shard', async () => {
 });
 
 test('waiting transactions share a commit, and a failed one leaves no trace', async () => {
+  stopClock();
   const connection = connect();
   const db = await withItems(connection);
   const commits = vi.spyOn(connection, 'exec');
@@ -291,6 +298,7 @@ test('waiting transactions share a commit, and a failed one leaves no trace', as
 });
 
 test('callers that repeat a transaction share each commit', async () => {
+  stopClock();
   const connection = connect();
   const db = await withItems(connection);
   const exec = vi.spyOn(connection, 'exec');
@@ -362,6 +370,7 @@ test('a transaction may create a trigger, whose text has the word end', async ()
 });
 
 test('a transaction that another user of the connection has committed is not repeated', async () => {
+  stopClock();
   const connection = connect();
   const db = await withItems(connection);
   const calls: string[] = [];
