@@ -44,6 +44,14 @@ const BROWSER_PROGRAM = `export { connect } from 'kvorum/client';
 process.exit();
 `;
 
+/** With `module: commonjs`, TypeScript 5 ignores `exports`, and needs `typesVersions`. */
+const COMMONJS_PROGRAM = `export { startNode } from 'kvorum';
+export { connect } from 'kvorum/client';
+export { service } from 'kvorum/kit';
+export { simCluster } from 'kvorum/testing';
+`;
+const COMMONJS_OPTIONS = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'commonjs', '--target', 'es2022'];
+
 export function checkTypes(tarball: string): void {
   const compilers = newestVersions(2).map((version) => ({ version, program: installCompiler(version) }));
   step('install for the checks of types');
@@ -71,6 +79,11 @@ export function checkTypes(tarball: string): void {
   const withoutDom = ['--types', 'node', '--target', 'es2023', '--lib', 'es2023'];
   compile('with @types/node in `types`, without the DOM', ...withoutDom, program);
   compile('kvorum/testing and the tutorial without the DOM', ...withoutDom, '--skipLibCheck', testProgram, ...tutorial);
+
+  const olderCompiler = installCompiler('5.9');
+  step('TypeScript 5.9: module commonjs');
+  writeFileSync(join(project, 'commonjs.ts'), COMMONJS_PROGRAM);
+  run(olderCompiler, [...COMMONJS_OPTIONS, 'commonjs.ts'], project);
 }
 
 /** Returns the newest minor versions of TypeScript, such as '7.1'. */
