@@ -53,6 +53,12 @@ export interface MemberInfo {
 }
 
 /**
+ * Replaces the measured values of a member before two lists are compared. Those values change all
+ * the time and differ between nodes, so a watch ignores them.
+ */
+export const UNMEASURED = { matchIndex: null, appliedIndex: null, roundTripMs: undefined, startedMs: undefined };
+
+/**
  * Node that is to become a member. It must run with the option `join`, now or later; it takes part
  * once it is connected.
  */

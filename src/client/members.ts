@@ -1,4 +1,5 @@
 /** Members of the cluster, and their health. */
+import { UNMEASURED } from '../api/members.ts';
 import type { MemberInfo, UpgradeAnswer } from './transport/api.ts';
 import type { ClientContext } from './client-context.ts';
 import type { CallOptions } from './options.ts';
@@ -44,7 +45,7 @@ export class Members {
       this.#context,
       options,
       (transport, idleMs, attempt) => transport.membersWatch({ idleMs }, attempt),
-      (list) => list.map(({ matchIndex: _m, appliedIndex: _a, startedMs: _s, roundTripMs: _r, ...rest }) => rest),
+      (list) => list.map((member) => ({ ...member, ...UNMEASURED })),
     );
   }
 }

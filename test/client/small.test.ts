@@ -73,6 +73,7 @@ test('outside of src/client only the call table, limits and five small modules a
   expect(outside.toSorted()).toEqual([
     'src/api/call-table/client-limits.ts',
     'src/api/call-table/routed-groups.ts',
+    'src/api/members.ts',
     'src/api/regular-calls.ts',
     'src/duration.ts',
     'src/errors.ts',

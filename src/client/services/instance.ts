@@ -166,11 +166,6 @@ export function checkName(option: 'name' | 'instance', text: string): void {
   if (fault !== null) throw invalidOption(option, fault);
 }
 
-export function checkStatus(status: InstanceStatus, note: string | null): void {
-  const fault = statusFault(status, note);
-  if (fault !== null) throw invalidOption(fault[0], fault[1]);
-}
-
 type Fault = readonly [option: string, reason: string];
 
 const DECIMAL_ID = /^\d{1,20}$/u;
@@ -202,7 +197,7 @@ function metadataFault(metadata: object): string | null {
   }
 }
 
-function statusFault(status: InstanceStatus, note: string | null): Fault | null {
+export function statusFault(status: InstanceStatus, note: string | null): Fault | null {
   if (!STATUSES.includes(status)) return ['status', `must be ${STATUSES.join(' or ')}`];
   const wrong = note === null ? null : textFault(note, MAX_NOTE_BYTES, 0);
   return wrong === null ? null : ['note', wrong];

@@ -3,7 +3,7 @@
  * restored if the lease is lost.
  */
 import { DEFAULT_TTL_MS } from '../../api/limits.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import type { TxnCompare, RawEntry, TxnRequestStep } from '../transport/api.ts';
 import { Backoff } from '../calls/backoff.ts';
 import type { RunOptions } from '../calls/caller.ts';
@@ -20,12 +20,12 @@ import type { Checker, CheckResult, HealthCheck, RunningCheck } from './check.ts
 import {
   checkName,
   checkRecord,
-  checkStatus,
   encodeRecord,
   instanceKey,
   instanceOf,
   MAX_NOTE_BYTES,
   STATUSES,
+  statusFault,
 } from './instance.ts';
 import type { InstanceRecord, InstanceStatus } from './instance.ts';
 import { warnOfLoopback } from './loopback-warning.ts';
@@ -226,7 +226,8 @@ export class RegistrationHandle implements Registration {
   // oxlint-disable-next-line typescript/require-await -- what it throws is a rejection
   async report(status: InstanceStatus, note?: string): Promise<void> {
     this.guard();
-    checkStatus(status, note ?? null);
+    const fault = statusFault(status, note ?? null);
+    if (fault !== null) throw invalidOption(...fault);
     this.#reported = { status, note: note ?? null };
     this.#check.reported();
     if (this.#written === this.#wanted && !this.#busy) return;

@@ -1,6 +1,7 @@
 /** `node.members`: validates arguments and requests membership changes from the leader. */
 import { peerIdFromString } from '@libp2p/peer-id';
 import { DEFAULT_JOIN_TOKEN_MS, MAX_JOIN_TOKEN_MS, MIN_TTL_MS } from '../../api/limits.ts';
+import { UNMEASURED } from '../../api/members.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import { createJoinToken } from '../../transport/handshake/join-token.ts';
 import { memberId } from '../../transport/libp2p/peer-id.ts';
@@ -120,13 +121,9 @@ export class MemberApi implements Members {
   }
 }
 
-/**
- * Text by which two lists are compared. It omits measured values, which change all the time and
- * differ between nodes.
- */
+/** Text by which two lists are compared. */
 export function textOfMembers(members: readonly MemberInfo[]): string {
-  const measured = { matchIndex: null, appliedIndex: null, roundTripMs: undefined, startedMs: undefined };
-  return JSON.stringify(members.map((member) => ({ ...member, ...measured })));
+  return JSON.stringify(members.map((member) => ({ ...member, ...UNMEASURED })));
 }
 
 function answered({ id, name, role }: MemberChanged): MemberAnswer {
