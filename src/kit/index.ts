@@ -19,23 +19,7 @@ export type { HttpClient, HttpClientOptions, HttpRequestOptions } from './calls/
 export type { OpenBreaker } from './calls/http-clients.ts';
 export type { HttpAnswer } from './calls/http-exchange.ts';
 export type { AcquireOptions, RateLimit, RateLimitOptions } from './calls/rate-limit.ts';
-export type {
-  ExecuteOptions,
-  Flow,
-  FlowFunction,
-  FlowOptions,
-  Run,
-  RunArguments,
-  SendOptions,
-  SleepOptions,
-  StepAttempt,
-  StepChanges,
-  StepContext,
-  StepOptions,
-  TxStepOptions,
-  UndoAttempt,
-  WaitOptions,
-} from './flow/types.ts';
+export type * from './flow/types.ts';
 export type {
   RunDescription,
   RunError,

@@ -4,8 +4,8 @@
  */
 import { put } from '../../client/index.ts';
 import type { Shard } from '../../client/index.ts';
-import { Backoff } from '../../client/calls/backoff.ts';
 import { pause } from '../../client/environment.ts';
+import { keepTrying } from '../keep-trying.ts';
 import type { KitContext } from '../types.ts';
 import { writeOwned } from './owned-writes.ts';
 import { startRun } from './requests.ts';
@@ -35,17 +35,10 @@ export async function runSchedule(
   flow: ScheduledFlow,
   stop: AbortSignal,
 ): Promise<void> {
-  const { environment } = context;
-  const backoff = new Backoff(environment);
-  while (!stop.aborted) {
-    try {
-      await followSchedule(context, shard, flow, stop);
-      return;
-    } catch (error) {
-      if (!stop.aborted) context.report(error, { part: `schedule of ${flow.name}` });
-    }
-    await pause(environment, backoff.next(), stop);
-  }
+  await keepTrying(context, { part: `schedule of ${flow.name}`, signal: stop }, async () => {
+    await followSchedule(context, shard, flow, stop);
+    return true;
+  });
 }
 
 async function followSchedule(

@@ -1,7 +1,6 @@
 /** Callers that wait for the results of runs. They share one watch. */
-import { Backoff } from '../../client/calls/backoff.ts';
-import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
+import { keepTrying } from '../keep-trying.ts';
 import type { KitContext } from '../types.ts';
 import type { FinishedRun } from './records.ts';
 import { SilentWatch } from './silent-watch.ts';
@@ -105,17 +104,8 @@ export class ResultWaits {
   }
 
   async #run(ready: PromiseWithResolvers<void>): Promise<void> {
-    const { environment } = this.#context;
     const { signal } = this.#ended;
-    const backoff = new Backoff(environment);
-    while (!signal.aborted) {
-      try {
-        if (!(await this.#follow(ready))) break;
-      } catch (error) {
-        if (!signal.aborted) this.#context.report(error, { part: 'watch of results' });
-      }
-      await pause(environment, backoff.next(), signal);
-    }
+    await keepTrying(this.#context, { part: 'watch of results', signal }, async () => !(await this.#follow(ready)));
     ready.resolve();
   }
 

@@ -1,4 +1,4 @@
-/** Flows and their runs, as programs use them. */
+/** Flows and their runs, as programs use them. `kvorum/kit` exports every type of this file. */
 import type { Duration, SchemaOutput, StandardSchema } from '../../client/index.ts';
 import type { IsolationOptions } from '../database/types.ts';
 import type { StartableFlow, Transaction } from '../tx/types.ts';

@@ -4,10 +4,9 @@
  */
 import { del, json, put } from '../../../client/index.ts';
 import type { KeyEntry, Operation } from '../../../client/index.ts';
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { pause } from '../../../client/environment.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { getMarks, notMoved, throwIfMoved } from '../../cells/moved-mark.ts';
+import { keepTrying } from '../../keep-trying.ts';
 import { shardOf, sortable } from '../../keys.ts';
 import type { Move, OutboxRow } from '../../tx/outbox.ts';
 import type { RelaySource } from '../../tx/relay.ts';
@@ -172,19 +171,13 @@ export class ClusterOutbox implements RelaySource {
   }
 
   async #follow(): Promise<void> {
-    const { client, environment, keys } = this.#context;
+    const { client, keys } = this.#context;
     const { signal } = this.#end;
-    const backoff = new Backoff(environment);
-    while (!signal.aborted) {
-      try {
-        const watch = client.watch({ prefix: keys.outbox, filter: 'put', signal });
-        await watch.ready();
-        this.#wake();
-        for await (const _ of watch) this.#wake();
-      } catch (error) {
-        if (!signal.aborted) this.#context.report(error, { part: 'outbox' });
-      }
-      await pause(environment, backoff.next(), signal);
-    }
+    await keepTrying(this.#context, { part: 'outbox', signal }, async () => {
+      const watch = client.watch({ prefix: keys.outbox, filter: 'put', signal });
+      await watch.ready();
+      this.#wake();
+      for await (const _ of watch) this.#wake();
+    });
   }
 }

@@ -4,8 +4,7 @@
  */
 import { del } from '../../../client/index.ts';
 import type { Shard } from '../../../client/index.ts';
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { pause } from '../../../client/environment.ts';
+import { keepTrying } from '../../keep-trying.ts';
 import { joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import type { OwnedWriter } from './owned-writer.ts';
@@ -54,28 +53,22 @@ export class ParkedRequests {
   }
 
   async #follow(): Promise<void> {
-    const { client, keys, environment } = this.#context;
+    const { client, keys } = this.#context;
     const { signal } = this.#end;
-    const backoff = new Backoff(environment);
-    while (!signal.aborted) {
-      try {
-        for await (const batch of client.watch({ prefix: keys.requests, initial: true, resync: true, signal })) {
-          if (batch.resync) this.#requests.clear();
-          for (const event of batch.resync ? batch.entries : batch.events) {
-            if ('type' in event && event.type === 'delete') {
-              this.#requests.delete(event.key);
-            } else if ('value' in event) {
-              const { key, value } = event;
-              this.#requests.set(key, value === 'drop' || value === 'drop-name' ? value : 'replay');
-              void this.#perform(key);
-            }
+    await keepTrying(this.#context, { part: 'requests for parked events', signal }, async () => {
+      for await (const batch of client.watch({ prefix: keys.requests, initial: true, resync: true, signal })) {
+        if (batch.resync) this.#requests.clear();
+        for (const event of batch.resync ? batch.entries : batch.events) {
+          if ('type' in event && event.type === 'delete') {
+            this.#requests.delete(event.key);
+          } else if ('value' in event) {
+            const { key, value } = event;
+            this.#requests.set(key, value === 'drop' || value === 'drop-name' ? value : 'replay');
+            void this.#perform(key);
           }
         }
-      } catch (error) {
-        if (!signal.aborted) this.#context.report(error, { part: 'requests for parked events' });
       }
-      await pause(environment, backoff.next(), signal);
-    }
+    });
   }
 
   async #perform(key: string): Promise<void> {

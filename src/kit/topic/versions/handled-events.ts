@@ -5,10 +5,9 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 
-import { Backoff } from '../../../client/calls/backoff.ts';
 import { isTransient } from '../../../client/calls/retry.ts';
-import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
+import { keepTrying } from '../../keep-trying.ts';
 import { KeyWatch } from '../../key-watch.ts';
 import type { KeyBatch } from '../../key-watch.ts';
 import type { KitContext } from '../../types.ts';
@@ -214,25 +213,21 @@ export class HandledEvents {
    * history.
    */
   async #write(): Promise<void> {
-    const { environment } = this.#context;
     const { signal } = this.#end;
-    const backoff = new Backoff(environment);
     const complete = (history: VersionHistory): VersionHistory => this.#completed(history);
-    while (!signal.aborted) {
-      const changed = this.#changed.promise;
-      try {
+    // The instance is joining again, or the cluster cannot be reached.
+    const isExpected = (error: unknown): boolean =>
+      KvorumError.is(error) && (isTransient(error) || error.code === 'ERR_LEASE_NOT_FOUND');
+    await keepTrying(this.#context, { part: 'list of handled events', signal, isExpected }, async (backoff) => {
+      while (!signal.aborted) {
+        const changed = this.#changed.promise;
         if ((this.#own?.seen ?? -1) < this.#seen) await this.#put();
         if (!isDeepStrictEqual(complete(this.#history), this.#history)) await this.#changeHistory(complete);
         backoff.reset();
         await changed;
-      } catch (error) {
-        if (signal.aborted) return;
-        // Otherwise the instance is joining again, or the cluster cannot be reached.
-        const isExpected = KvorumError.is(error) && (isTransient(error) || error.code === 'ERR_LEASE_NOT_FOUND');
-        if (!isExpected) this.#context.report(error, { part: 'list of handled events' });
-        await pause(environment, backoff.next(), signal);
       }
-    }
+      return true;
+    });
   }
 
   /** Adds the forgotten versions, the live instances and the separate programs to a history. */
