@@ -253,7 +253,7 @@ async function select(
   const { flow, state, failed: isFailed = false, since } = values;
   const filter = { flow, state, isFailed, since: since === undefined ? undefined : now - since };
   if (action === 'restart') return await selectEndedRuns(client, service, filter);
-  const runs = await selectOpenRuns(client, service, filter, now);
+  const runs = await selectOpenRuns(client, service, filter);
   const isPointless = (run: SelectedRun): boolean =>
     action === 'cancel'
       ? run.state === 'undoing'

@@ -75,7 +75,9 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
     return await withKit({ values, given }, { service, isList: true }, async (cells) => {
       const now = Date.now();
       const { flow, state, limit } = values;
-      const lists = await cells.list((client) => listRuns(client, service, { flow, state, limit, now }));
+      // The clock of this machine may be wrong, and a filter must not miss a run because of it.
+      const options = { flow, state, limit, now: state === undefined ? now : Infinity };
+      const lists = await cells.list((client) => listRuns(client, service, options));
       const all = mostUrgentFirst(lists.flatMap((list) => list.runs));
       const found = { runs: all.slice(0, limit), hasMore: all.length > limit || lists.some((list) => list.hasMore) };
       if (found.runs.length === 0) await checkFlowName(cells, service, flow);

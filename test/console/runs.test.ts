@@ -78,6 +78,21 @@ test('runs that are all due are read in pages, not one by one', async () => {
   expect(work.requests).toBe(10);
 });
 
+test('without a time, a run is found that has left a wait whose timer seems to lie ahead', async () => {
+  const stored = storeOf(many(400, 'waiting'));
+  stored[keys.run('remind', 'waiting-7')] = { stuck: 'undo fails' };
+  const { runs } = await listRuns(spanReaderOf(listOf(stored)), 'orders', { state: 'stuck', limit: 5, now: Infinity });
+  expect(runs).toMatchObject([{ id: 'waiting-7' }]);
+});
+
+test.each(['m/', 'x/'])('a list passes over the 5,000 keys %s of a run', async (part) => {
+  const stored = storeOf(many(3, 'waiting'));
+  for (let i = 0; i < 5000; i++) stored[`${keys.run('remind', 'waiting-1')}${part}${i}`] = {};
+  const { list, work } = measured(stored);
+  const { counts } = await listRuns(spanReaderOf(list), 'orders', { limit: 5, now: Infinity });
+  expect([counts, work.requests]).toEqual([{ waiting: 3 }, 3]);
+});
+
 test('a list that reaches its limit of work says so, and counts no run by half of its keys', async () => {
   const stored = { ...storeOf(many(1000, 'waiting')), ...storeOf(many(100, 'running')) };
   const { list, work } = measured(stored);

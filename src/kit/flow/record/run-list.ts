@@ -39,7 +39,10 @@ export interface ListRunsOptions {
   readonly state?: RunState | undefined;
   /** Largest number of runs. */
   readonly limit: number;
-  /** Milliseconds since 1970. */
+  /**
+   * Milliseconds since 1970. Runs whose timers are due later are taken to wait. With `Infinity`,
+   * all runs are read, so the answer depends on no clock.
+   */
   readonly now: number;
   /** Limits the work: see `RunScan`. Default: no limit. */
   readonly maxKeys?: number;

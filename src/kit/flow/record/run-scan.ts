@@ -25,7 +25,7 @@ export interface SpanReader {
 }
 
 export interface ScannedRun extends RunName {
-  /** Values by the rest of their key behind the key of the run. The record has the empty text. */
+  /** Record and journal, by the rest of each key behind the key of the record. */
   readonly values: Map<string, string>;
 }
 
@@ -68,11 +68,11 @@ export class RunScan {
   /**
    * Visits at least the unfinished runs that do more than wait. Each of them has a timer that is
    * due at the time `until`, also a held or stuck run. If a request for each would be more work
-   * than pages of all runs, it visits all runs, and resolves with true.
+   * than pages of all runs, or if `until` is infinite, it visits all runs, and resolves with true.
    */
   async busy(until: number, visit: (run: ScannedRun) => void): Promise<boolean> {
     const keyCount = await this.#reader.count({ prefix: this.#keys.allRuns });
-    const busy = keyCount <= PAGE ? null : await this.#dueRuns(until, keyCount / REQUEST_KEYS);
+    const busy = keyCount <= PAGE || until === Infinity ? null : await this.#dueRuns(until, keyCount / REQUEST_KEYS);
     for (const prefix of busy ?? [this.#keys.allRuns]) {
       await this.#runs(prefix, (run) => {
         visit(run);
@@ -128,7 +128,11 @@ export class RunScan {
     let run = null as (ScannedRun & { readonly key: string }) | null;
     await this.#visit('list', prefix, (key, value) => {
       if (run !== null && key.startsWith(run.key)) {
-        run.values.set(key.slice(run.key.length), value);
+        const part = key.slice(run.key.length);
+        // A run may have thousands of messages, and of keys behind its steps.
+        if (part.startsWith('m/')) return behind(`${run.key}m`);
+        if (part >= behind('s')) return behind(run.key.slice(0, -1));
+        run.values.set(part, value);
         return null;
       }
       const continues = run === null || visit(run);
@@ -136,11 +140,12 @@ export class RunScan {
       if (!continues) return STOP;
       const [shard = '', flow = '', id = ''] = key.slice(allRuns.length).split('/');
       const skipTo = this.#nextOfFlow(`${allRuns}${shard}`, flow);
+      if (skipTo !== null) return skipTo;
+      const folder = `${allRuns}${shard}/${flow}/${id}`;
       // Messages may wait for a run that has not started.
-      if (skipTo === null && key === `${allRuns}${shard}/${flow}/${id}/`) {
-        run = { key, flow: decoded(flow), id: decoded(id), values: new Map([['', value]]) };
-      }
-      return skipTo;
+      if (key !== `${folder}/`) return behind(folder);
+      run = { key, flow: decoded(flow), id: decoded(id), values: new Map([['', value]]) };
+      return null;
     });
     if (run !== null && !this.isCut) visit(run);
   }

@@ -43,14 +43,14 @@ export async function selectEndedRuns(client: Client, service: string, filter: R
   return found.toSorted(([a], [b]) => a - b).map(([, run]) => run);
 }
 
-/** Reads unfinished runs. `now`: milliseconds since 1970. */
-export async function selectOpenRuns(
-  client: Client,
-  service: string,
-  filter: RunFilter,
-  now: number,
-): Promise<SelectedRun[]> {
-  const { runs } = await listRuns(client, service, { flow: filter.flow, state: filter.state, limit: Infinity, now });
+/** Reads unfinished runs. */
+export async function selectOpenRuns(client: Client, service: string, filter: RunFilter): Promise<SelectedRun[]> {
+  const { runs } = await listRuns(client, service, {
+    flow: filter.flow,
+    state: filter.state,
+    limit: Infinity,
+    now: Infinity,
+  });
   const selected = runs
     .filter(({ state, reason }) => !filter.isFailed || (reason !== null && state !== 'held'))
     .filter(({ startedAt }) => (startedAt ?? 0) >= (filter.since ?? 0));
