@@ -23,6 +23,7 @@ const SLOW = [
   'test/kit/cells/outage.test.ts',
   'test/kit/cells/set-move.test.ts',
   'test/kit/failover/',
+  'test/kit/flow/children/',
   'test/kit/flow/concurrency.test.ts',
   'test/kit/flow/wrong-clocks.test.ts',
   'test/kit/topic/new-cluster.test.ts',

@@ -7,6 +7,7 @@ import type {
   StepDescription,
   UndoDescription,
 } from '../../src/kit/flow/record/run-description.ts';
+import { childrenText } from '../../src/kit/flow/record/describe-run.ts';
 import { printable, table } from './output.ts';
 
 type Fact = readonly [name: string, text: string | null];
@@ -24,6 +25,8 @@ export function showRun(run: RunDescription): string {
       run.omittedSteps === 0 ? '' : `further steps, for which the record had no room: ${run.omittedSteps}\n`;
     parts.push(table(['STEP', 'STATE', 'STARTED', 'TOOK', 'ATTEMPTS', 'OUTCOME'], rows) + omitted);
   }
+  const children = run.steps.flatMap(childRows).map((row) => row.map(printable));
+  if (children.length > 0) parts.push(table(['CHILDREN OF', 'FLOW', 'ID'], children));
   if (run.repairs.length > 0) {
     const rows = run.repairs.map((repair) => repairRow(repair).map(printable));
     parts.push(table(['REPAIR', 'AT', 'BY', 'STEP', 'NOTE'], rows));
@@ -36,6 +39,7 @@ function factsOf(run: RunDescription): readonly Fact[] {
   return [
     ['flow', run.flow],
     ['id', run.id],
+    ['parent', run.parent === undefined ? null : `${run.parent.flow} ${run.parent.id}`],
     ['state', run.state],
     ['reason', reason === error?.message ? null : reason],
     ['started', run.startedAt === null ? null : timeOf(run.startedAt)],
@@ -63,8 +67,14 @@ function errorFacts(name: string, error: RunError | null | undefined): readonly 
 }
 
 function stepRow(step: StepDescription): readonly string[] {
-  const isWait = step.type === 'message' || step.type === 'sleep';
+  const isWait = step.type !== 'step' && step.type !== 'tx';
   return [step.name, step.state, ...timeCells(step), isWait ? '-' : String(step.attempts), outcomeOf(step)];
+}
+
+function childRows({ name, children }: StepDescription): readonly (readonly string[])[] {
+  if (children === undefined) return [];
+  const { flow, ids, count } = children;
+  return [...ids, ...(count > ids.length ? [`(${count - ids.length} more)`] : [])].map((id) => [name, flow, id]);
 }
 
 /** In the order of the undos. */
@@ -84,8 +94,9 @@ function repairRow({ action, at, author, claimedAuthor, step = '-', note = '-' }
   return [action, timeOf(at), by, step, note];
 }
 
-function outcomeOf({ type, state, result, isResultShortened, error, due }: StepDescription): string {
+function outcomeOf({ type, state, result, isResultShortened, error, due, children }: StepDescription): string {
   if (error !== null) return errorText(error);
+  if (children !== undefined && result === null) return childrenText(children);
   if (state === 'open' || state === 'abandoned') return due === null ? '-' : `until ${timeOf(due)}`;
   if (result === null) return type === 'message' ? 'timeout' : '-';
   const text = jsonOf(result, isResultShortened);

@@ -73,7 +73,7 @@ export function timelineOf(run: TimedRun, most: number, now: number): Timeline {
 }
 
 function spansOf({ type, state, error, startedAt, endedAt, undo }: StepDescription, now: number): Span[] {
-  const isWait = type === 'message' || type === 'sleep';
+  const isWait = type === 'message' || type === 'sleep' || (type === 'child' && error === null);
   const kind = isWait ? 'wait' : error === null ? 'step' : 'failed';
   const spanOf = (each: Bar['kind'], from: number | null, end: number | null, isOpen: boolean): Span[] => {
     const to = end ?? (isOpen ? now : null);

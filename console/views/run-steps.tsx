@@ -1,12 +1,19 @@
 /** Steps, waits and undos of a run on one time axis. */
 import type { JSX } from 'preact';
 
-import type { RunDescription, RunError, StepDescription } from '../../src/kit/flow/record/run-description.ts';
+import { childrenText } from '../../src/kit/flow/record/describe-run.ts';
+import type {
+  ChildrenDescription,
+  RunDescription,
+  RunError,
+  StepDescription,
+} from '../../src/kit/flow/record/run-description.ts';
 import { address } from '../address-bar.ts';
 import { clusterNow } from '../live.ts';
 import { Name, Time } from '../parts/basics.tsx';
 import { ErrorText } from '../parts/error-text.tsx';
 import { useNow } from '../parts/use-now.ts';
+import { addressOfParts } from '../state/address.ts';
 import { clockSeconds, count, counted, elapsed, moment, utc } from '../state/format.ts';
 import { resultText } from '../state/run-facts.ts';
 import { timelineOf } from '../state/timeline.ts';
@@ -17,12 +24,13 @@ const FIRST_ROWS = 100;
 const MOST_ROWS = 1000;
 
 interface StepsProps {
+  readonly service: string;
   readonly run: RunDescription;
   /** Address of this page with a number of rows. */
   readonly here: (rows: number) => string;
 }
 
-export function Steps({ run, here }: StepsProps): JSX.Element {
+export function Steps({ service, run, here }: StepsProps): JSX.Element {
   const now = useNow(clusterNow);
   const rows = Math.min(MOST_ROWS, Number(address.value.options['rows']) || FIRST_ROWS);
   const timeline = timelineOf(run, rows, now);
@@ -39,7 +47,7 @@ export function Steps({ run, here }: StepsProps): JSX.Element {
       <Axis timeline={timeline} now={now} />
       <ol class={`timeline ${timeline.axis === null ? 'untimed' : ''}`}>
         {timeline.rows.map((row) => (
-          <Line key={row.name ?? ''} row={row} />
+          <Line key={row.name ?? ''} service={service} row={row} />
         ))}
       </ol>
       {run.omittedSteps > 0 && <p class="soft">The record had no room for {counted(run.omittedSteps, 'more step')}.</p>}
@@ -62,7 +70,8 @@ function Axis({ timeline: { axis }, now }: { readonly timeline: Timeline; readon
   );
 }
 
-function Line({ row: { text, bars, tookMs, isOpen, step } }: { readonly row: Row }): JSX.Element {
+function Line({ service, row }: { readonly service: string; readonly row: Row }): JSX.Element {
+  const { text, bars, tookMs, isOpen, step } = row;
   return (
     <li>
       <span>
@@ -79,7 +88,22 @@ function Line({ row: { text, bars, tookMs, isOpen, step } }: { readonly row: Row
       </span>
       <span class="num soft">{tookMs !== null && elapsed(tookMs)}</span>
       {step !== null && <Outcome step={step} />}
+      {step?.children !== undefined && <ChildLinks service={service} runs={step.children} />}
     </li>
+  );
+}
+
+function ChildLinks({ service, runs }: { readonly service: string; readonly runs: ChildrenDescription }): JSX.Element {
+  return (
+    <small>
+      <span>{childrenText(runs)}</span>
+      {runs.ids.map((id) => (
+        <a key={id} class="link" href={addressOfParts('flows', [service, runs.flow, id])}>
+          <Name text={id} />
+        </a>
+      ))}
+      {runs.count > runs.ids.length && <span>and {count(runs.count - runs.ids.length)} more</span>}
+    </small>
   );
 }
 

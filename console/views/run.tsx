@@ -50,6 +50,13 @@ export function RunPage({ service, flow, id }: FoundRun): JSX.Element {
                 <Name text={service} />
               </a>
             </Fact>
+            {run.parent !== undefined && (
+              <Fact name="Parent">
+                <a class="link" href={addressOfParts('flows', [service, run.parent.flow, run.parent.id])}>
+                  <Name text={`${run.parent.flow} ${run.parent.id}`} />
+                </a>
+              </Fact>
+            )}
             <Fact name="State">
               <RunState state={run.state} />
             </Fact>
@@ -59,7 +66,7 @@ export function RunPage({ service, flow, id }: FoundRun): JSX.Element {
             <Text name="Version" text={run.version} />
           </Facts>
           <Details service={service} run={run} />
-          <Steps run={run} here={(rows) => addressOfParts('flows', [service, flow, id], { rows })} />
+          <Steps service={service} run={run} here={(rows) => addressOfParts('flows', [service, flow, id], { rows })} />
         </section>
       )}
     </>

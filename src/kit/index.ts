@@ -21,6 +21,7 @@ export type { HttpAnswer } from './calls/http-exchange.ts';
 export type { AcquireOptions, RateLimit, RateLimitOptions } from './calls/rate-limit.ts';
 export type * from './flow/types.ts';
 export type {
+  ChildrenDescription,
   RunDescription,
   RunError,
   RunRepair,

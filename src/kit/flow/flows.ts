@@ -258,6 +258,7 @@ export class Flows implements ServicePart {
       flows: this.#flows,
       transaction: this.#transaction,
       resultLease: this.#resultLease,
+      capacity: this.#capacity,
       deliveries: this.#deliveries,
       writes: this.#writes,
       loads: this.#loads,

@@ -57,8 +57,10 @@ export async function* exportRuns(clients: Client | readonly Client[], service: 
       async ([client, key, name]): Promise<ExportedRun | null> => {
         const { journal } = await Journal.read(client, key);
         if (journal === null) return null;
-        const { record, entries, decisions } = journal;
-        return { ...name, record, entries: Object.fromEntries(entries), decisions };
+        await journal.readOutcomes(client);
+        const { record, entries, decisions, outcomes } = journal;
+        const exported = { ...name, record, entries: Object.fromEntries(entries), decisions };
+        return outcomes.size === 0 ? exported : { ...exported, outcomes: Object.fromEntries(outcomes) };
       },
     );
     for (const run of runs.filter((each) => each !== null)) {

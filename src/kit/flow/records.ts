@@ -2,7 +2,7 @@
 import { KvorumError } from '../../errors.ts';
 import { dataText, lossError } from '../json.ts';
 import type { LostPart } from '../json.ts';
-import type { RunRepair } from './record/run-description.ts';
+import type { ChildrenDescription, RunRepair } from './record/run-description.ts';
 import type { StoredError } from './stored-error.ts';
 import type { StepChanges } from './run/replay/step-changes.ts';
 
@@ -31,6 +31,8 @@ export interface RunRecord {
   readonly awaited?: string;
   /** W3C trace context of the caller that started the run. */
   readonly trace?: string;
+  /** Present for a child run. */
+  readonly parent?: ParentLink;
   /** Messages that the previous run of `continueAsNew` has taken. A repetition has no effect. */
   readonly taken?: readonly string[];
   /** The run has failed, and its steps are being undone. */
@@ -43,13 +45,49 @@ export interface RunRecord {
   readonly repairs?: readonly RunRepair[];
 }
 
+/** Place at which the parent of a child run expects its outcome. */
+export interface ParentLink {
+  readonly flow: string;
+  readonly id: string;
+  /** `RunRecord.run` of the parent. */
+  readonly run: string;
+  /** See `ChildrenState`. */
+  readonly call: string;
+  /** Position in the list of `run.children`. Absent for `run.child`. */
+  readonly index?: number;
+}
+
+/** Value with which a child replaces its slot at its parent. */
+export interface ChildOutcome extends StoredValue {
+  readonly id: string;
+  readonly error?: StoredError;
+  /** The undo of the parent has succeeded for this child. */
+  readonly isUndone?: true;
+}
+
+/** Progress of a call of `run.child` or `run.children`. Invariant: swept <= slotted <= count. */
+export interface ChildrenState extends ChildrenDescription {
+  /** Id of the call, which follows from its idempotency key. */
+  readonly call: string;
+  /** Of the ids of all children. A replay must ask for the same. */
+  readonly digest: string;
+  readonly isSingle?: true;
+  /** Number of children that have got a slot. The others do not exist. */
+  readonly slotted: number;
+  /** Number of children that are known to be started, and with `isCancelled` to have the cancel. */
+  readonly swept: number;
+  readonly isCancelled?: true;
+  /** Time of the next sweep, in milliseconds since 1970. */
+  readonly checkAt: number;
+}
+
 /**
  * Value of a key `…/s/NAME`: a step, or a wait. `order` is absent as long as the flow has not got
  * the result. A step has such an entry if it fails for seconds, is interrupted, or is open when the
  * run takes a message.
  */
 export interface JournalEntry {
-  readonly type: 'step' | 'tx' | 'message' | 'sleep';
+  readonly type: 'step' | 'tx' | 'message' | 'sleep' | 'child';
   /** Position among the results, in the order in which the flow has got them. */
   readonly order?: number;
   /**
@@ -101,6 +139,8 @@ export interface JournalEntry {
   readonly isUndoAssumed?: true;
   /** The open step waits for another run, which a cancel has to reach. */
   readonly hasChild?: true;
+  /** Present for the type `child`, unless the run has skipped the call. */
+  readonly children?: ChildrenState;
   /** Result of the repetition that precedes the undo. Only the undo gets it. */
   readonly late?: StoredValue;
   /** Id of the message that ended the wait. */
@@ -167,6 +207,7 @@ export interface FinishedRun extends StoredValue {
   readonly version?: string;
   readonly trace?: string;
   readonly repairs?: readonly RunRepair[];
+  readonly parent?: ParentLink;
 }
 
 /**
@@ -190,6 +231,7 @@ export interface RecordedStepFields {
   /** Number of failed attempts. */
   readonly failures?: number;
   readonly error?: StoredError;
+  readonly children?: ChildrenDescription;
   /** Present if the step was undone. */
   readonly undo?: readonly [start: number | null, ms: number | null, failures: number];
 }
@@ -219,6 +261,8 @@ export interface ExportedRun {
   readonly record: RunRecord;
   readonly entries: Readonly<Record<string, JournalEntry>>;
   readonly decisions: RunDecisions;
+  /** Name of a call of `run.children` → outcomes that the function has got. */
+  readonly outcomes?: Readonly<Record<string, readonly ChildOutcome[]>>;
 }
 
 /** Begins the reason of a held run. Older versions show the run as stuck, and remove the reason. */

@@ -43,6 +43,20 @@ export function scheduledRunId(id: string): string {
   return digest(id);
 }
 
+/** Returns the id of a call that starts children. `key`: its idempotency key. */
+export function childCallId(key: string): string {
+  return digest(key);
+}
+
+/** Returns the id for a child run. A start that a crash or a restore repeats has the same id. */
+export function childRunId(call: string, id: string): string {
+  return digest(`${call} ${id}`);
+}
+
+export function digestOfIds(children: readonly { readonly id: string }[]): string {
+  return digest(JSON.stringify(children.map(({ id }) => id)));
+}
+
 function digest(text: string): string {
   return createHash('sha256').update(text).digest('hex').slice(0, 24);
 }

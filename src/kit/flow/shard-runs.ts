@@ -36,6 +36,7 @@ export interface ShardRunsOptions {
   readonly history: RunHistory | null;
   readonly version: string | undefined;
   readonly resultLease: ResultLease;
+  readonly capacity: RunOwner['capacity'];
   readonly writes: WriteBatcher;
   readonly deliveries: Deliveries;
   readonly queue: RunQueue;
@@ -140,6 +141,10 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     return this.#stop.signal;
   }
 
+  get capacity(): RunOwner['capacity'] {
+    return this.#options.capacity;
+  }
+
   /** `hasFlows`: the shard may have runs. */
   async start(hasFlows = true): Promise<void> {
     const { draining } = this.shard;
@@ -211,7 +216,11 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   load({ left }: OwnedRun, read: () => Promise<ReadJournal>): Promise<ReadJournal> {
     const { loads, memory } = this.#options;
     return loads.run(this.stopping, () =>
-      memory.load(read, { left, stop: this.stopping, bytesOf: ({ journal }) => journal?.bytes ?? 0 }),
+      memory.load(read, {
+        left,
+        stop: this.stopping,
+        bytesOf: ({ journal }) => (journal === null ? 0 : journal.bytes + journal.childBytes),
+      }),
     );
   }
 
@@ -219,6 +228,13 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     const isWritten = await this.#write(() => operations, isEnding);
     this.#cancelTimers(operations);
     return isWritten;
+  }
+
+  withRoom(write: () => Promise<void>): Promise<boolean> {
+    return this.#write(
+      () => write().then(() => []),
+      () => true,
+    );
   }
 
   async finish(
@@ -373,9 +389,11 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   }
 
   idle(run: OwnedRun): void {
-    const { bytes, entries } = run.journal;
+    const { bytes, childBytes, entries } = run.journal;
     // The function has copies of its results.
-    this.#options.queue.idle(run, RUN_BYTES + ENTRY_BYTES * entries.size + 2 * bytes, () => this.#evict(run));
+    this.#options.queue.idle(run, RUN_BYTES + ENTRY_BYTES * entries.size + 2 * (bytes + childBytes), () =>
+      this.#evict(run),
+    );
   }
 
   pin(run: OwnedRun): void {

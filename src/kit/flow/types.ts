@@ -141,6 +141,28 @@ export interface TxStepOptions<T = unknown, Db = unknown> extends StepChanges, I
   readonly undo?: ((tx: Transaction<Db>, step: { readonly result: T }) => unknown) | undefined;
 }
 
+/** One child of `run.children`. The input may be omitted if the flow accepts `undefined`. */
+export type ChildRun<Input> = { readonly id: string } & (undefined extends Input
+  ? { readonly input?: Input }
+  : { readonly input: Input });
+
+/** Argument of the undo of a child run. Each child has an idempotency key of its own. */
+export interface ChildUndoAttempt<T = unknown> extends StepAttempt {
+  /** Id of the child. */
+  readonly id: string;
+  /** Result of the child, also if it came after the parent had failed. */
+  readonly result: T;
+}
+
+/** Options of `run.child` and `run.children`. */
+export interface ChildOptions<T = unknown> extends StepChanges {
+  /**
+   * Reverses a child that has succeeded, if the parent fails. It is repeated until it succeeds. A
+   * child that fails or is cancelled does not get it, so its own steps need undos too.
+   */
+  readonly undo?: ((attempt: ChildUndoAttempt<T>) => unknown) | undefined;
+}
+
 /** Options of `run.sleep`. */
 export interface SleepOptions extends StepChanges {
   /**
@@ -197,6 +219,47 @@ export interface Run<Input = unknown, Db = unknown> {
     options: TxStepOptions<T, Db> & { readonly added: 'skip' },
   ): Promise<T | undefined>;
   tx<T>(name: string, work: (tx: Transaction<Db>) => T | Promise<T>, options?: TxStepOptions<T, Db>): Promise<T>;
+  /**
+   * Starts a run of a flow of this service, and returns its result or throws its error. The parent
+   * needs no process meanwhile. If the parent fails or is cancelled, the child is cancelled. Throws
+   * ERR_CAS_FAILED if the id belongs to another run.
+   *
+   * @example
+   * const parcel = await run.child(shipping, `${run.id}/shipping`, order);
+   */
+  child<ChildInput, Output>(
+    flow: Flow<ChildInput, Output>,
+    id: string,
+    input: NoInfer<ChildInput>,
+    options: Omit<ChildOptions<Output>, 'was'> & { readonly added: 'skip' },
+  ): Promise<Output | undefined>;
+  child<ChildInput, Output>(
+    flow: Flow<ChildInput, Output>,
+    id: string,
+    ...rest: RunArguments<NoInfer<ChildInput>, Omit<ChildOptions<Output>, 'was'>>
+  ): Promise<Output>;
+  /**
+   * Like `child`, for up to 20,000 children, which count as one step. Returns when all have ended,
+   * with their outcomes in the order of the list, as `Promise.allSettled` does. The input and the
+   * result of each child may have 4 KiB.
+   *
+   * @example
+   * const list = wages.map((wage) => ({ id: `${run.id}/${wage.employee}`, input: wage }));
+   * const outcomes = await run.children('pay', payout, list);
+   * const failed = list.filter((_, i) => outcomes[i].status === 'rejected');
+   */
+  children<ChildInput, Output>(
+    name: string,
+    flow: Flow<ChildInput, Output>,
+    children: readonly ChildRun<NoInfer<ChildInput>>[],
+    options: ChildOptions<Output> & { readonly added: 'skip' },
+  ): Promise<PromiseSettledResult<Output>[] | undefined>;
+  children<ChildInput, Output>(
+    name: string,
+    flow: Flow<ChildInput, Output>,
+    children: readonly ChildRun<NoInfer<ChildInput>>[],
+    options?: ChildOptions<Output>,
+  ): Promise<PromiseSettledResult<Output>[]>;
   /**
    * Waits for a message of `service.send`. Returns null after `timeout`. Messages are kept until
    * the run asks for them, and each is returned once. In a `Promise.race`, pass steps and waits

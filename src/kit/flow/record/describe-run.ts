@@ -1,7 +1,7 @@
 /** Makes the description of a run from its journal or its record. Also runs in a browser. */
 import { HELD } from '../records.ts';
 import type { FinishedRun, JournalEntry, RecordedStep, RunRecord } from '../records.ts';
-import type { RunDescription, RunState, StepDescription } from './run-description.ts';
+import type { ChildrenDescription, RunDescription, RunState, StepDescription } from './run-description.ts';
 
 export interface RunName {
   readonly flow: string;
@@ -49,6 +49,7 @@ export function describeOpenRun({ flow, id }: RunName, run: OpenRun): RunDescrip
     trace,
     repairs,
     ...(flowVersion !== 1 && { flowVersion }),
+    ...parentOf(run.record),
   };
 }
 
@@ -75,7 +76,31 @@ export function describeFinishedRun({ flow, id }: RunName, record: FinishedRun):
     version,
     trace,
     repairs,
+    ...parentOf(record),
   };
+}
+
+function parentOf({ parent }: RunRecord | FinishedRun): Pick<RunDescription, 'parent'> {
+  return parent === undefined ? {} : { parent: { flow: parent.flow, id: parent.id } };
+}
+
+/** For example `100 children: 97 succeeded, 3 failed`. */
+export function childrenText({ count, succeeded, failed = 0 }: ChildrenDescription): string {
+  const all = `${count} ${count === 1 ? 'child' : 'children'}`;
+  if (succeeded === undefined) return all;
+  const left = count - succeeded - failed;
+  return `${all}: ${succeeded} succeeded, ${failed} failed${left === 0 ? '' : `, ${left} not started`}`;
+}
+
+/** Leaves out the fields that only the owner of the run needs. */
+export function describeChildren({
+  flow,
+  count,
+  ids,
+  succeeded,
+  failed = 0,
+}: ChildrenDescription): ChildrenDescription {
+  return { flow, count, ids, ...(succeeded !== undefined && { succeeded, failed }) };
 }
 
 export function finalState({ error, isCancelled }: FinishedRun): 'finished' | 'failed' | 'cancelled' {
@@ -100,13 +125,22 @@ export function reasonOf({ record: { stuck, failure }, entries, losses }: OpenRu
 
 /** Names the step that a cancel has met, until the first undo begins. */
 function awaitedStep(entries: readonly NamedEntry[]): string {
-  const [name] = entries.find(([, { order, started }]) => order === undefined && started !== undefined) ?? [];
+  if (entries.some(([, entry]) => hasOpenChildren(entry))) return '; it waits for the end of its children';
+  const isMet = ({ type, order, started }: JournalEntry): boolean =>
+    type !== 'child' && order === undefined && started !== undefined;
+  const [name] = entries.find(([, entry]) => isMet(entry)) ?? [];
   if (name === undefined || entries.some(([, { undoAt }]) => undoAt !== undefined)) return '';
   return `; it waits for the outcome of its step ${decodeURIComponent(name)}`;
 }
 
-export function isOpenWait({ type, order }: JournalEntry): boolean {
-  return (type === 'message' || type === 'sleep') && order === undefined;
+/** Whether the run waits here: for a message, a time, or children. */
+export function isOpenWait(entry: JournalEntry): boolean {
+  const { type, order } = entry;
+  return ((type === 'message' || type === 'sleep') && order === undefined) || hasOpenChildren(entry);
+}
+
+function hasOpenChildren({ children }: JournalEntry): boolean {
+  return children !== undefined && children.succeeded === undefined;
 }
 
 /** Sorts by the start. If a time is missing: by the end, with the open ones last. */
@@ -131,7 +165,8 @@ function announcedSteps(entries: readonly NamedEntry[]): readonly NamedEntry[] {
 /** `hasFailed`: no wait of the run ends any more. */
 function describeEntry([name, entry]: NamedEntry, hasFailed: boolean): StepDescription {
   const { type, at = null, end = null, result = null, error = null, undoAt = null, undoAttempts = 0 } = entry;
-  const isAbandoned = hasFailed && isOpenWait(entry);
+  const isGivenUp = type === 'child' ? entry.order === undefined && !hasOpenChildren(entry) : isOpenWait(entry);
+  const isAbandoned = hasFailed && isGivenUp;
   const state = isAbandoned ? 'abandoned' : entry.order === undefined ? 'open' : error === null ? 'finished' : 'failed';
   const isUndone = entry.undo === 'done';
   const undo = {
@@ -152,6 +187,7 @@ function describeEntry([name, entry]: NamedEntry, hasFailed: boolean): StepDescr
     error,
     due: isAbandoned ? null : (entry.due ?? null),
     undo: isUndone || undoAt !== null ? undo : null,
+    ...(entry.children !== undefined && { children: describeChildren(entry.children) }),
   };
 }
 
@@ -179,12 +215,13 @@ function describeRecordedStep(
       undo === undefined
         ? null
         : { state: 'finished', ...timesOf(undo[0], undo[1]), attempts: undo[2] + 1, error: null },
+    ...(more.children !== undefined && { children: more.children }),
   };
 }
 
 /** `failures`: older versions do not store them for a step that has ended. */
 function attemptsOf(type: JournalEntry['type'], state: StepDescription['state'], failures = 0): number {
-  if (type === 'message' || type === 'sleep') return 0;
+  if (type !== 'step' && type !== 'tx') return 0;
   return state === 'finished' ? failures + 1 : state === 'failed' ? Math.max(1, failures) : failures;
 }
 

@@ -5,7 +5,7 @@
 import { bytesOf } from '../records.ts';
 import type { FinishedRun, RecordedStep, RecordedStepFields, RunRecord, StoredValue } from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
-import { inOrder } from './describe-run.ts';
+import { describeChildren, inOrder } from './describe-run.ts';
 import type { NamedEntry } from './describe-run.ts';
 import type { RunRepair } from './run-description.ts';
 
@@ -41,7 +41,7 @@ const MAX_NOTE = 100;
 export function finishedRecord({ record, entries, outcome, at, unused, version }: EndedRun): FinishedRun {
   const errorBytes = 'error' in outcome ? jsonBytes(outcome.error) : 0;
   const room = Math.max(MIN_ROOM, MAX_RECORD_BYTES - OUTCOME_BYTES - errorBytes);
-  const { run, at: started, trace, repairs = [] } = record;
+  const { run, at: started, trace, parent, repairs = [] } = record;
   const fixed: Details = {
     run,
     at,
@@ -49,6 +49,7 @@ export function finishedRecord({ record, entries, outcome, at, unused, version }
     ...('error' in outcome && record.isCancelled === true && { isCancelled: true }),
     ...(version !== undefined && { version: cut(version, MAX_LABEL) }),
     ...(trace !== undefined && { trace: cut(trace, MAX_LABEL) }),
+    ...(parent !== undefined && { parent }),
     ...(unused.length > 0 && { unused: fitting(unused, room / 4) }),
     ...(repairs.length > 0 && { repairs: newestRepairs(repairs, room / 4) }),
   };
@@ -81,6 +82,13 @@ function recordedStep([key, entry]: NamedEntry, resultText: string, base: number
   if (isShortened) more.isShortened = true;
   if (attempts !== undefined) more.failures = attempts;
   if (error !== undefined) more.error = shortError(error, length);
+  if (entry.children !== undefined) {
+    const { ids } = entry.children;
+    more.children = describeChildren({
+      ...entry.children,
+      ids: [...ids.slice(0, 1), ...fitting(ids.slice(1), length)],
+    });
+  }
   if (entry.undo === 'done') more.undo = [difference(undoAt, base), difference(undoEnd, undoAt), undoAttempts];
   if (Object.keys(more).length > 0) return [name, start, ms, result ?? null, more];
   return result === undefined ? [name, start, ms] : [name, start, ms, result];

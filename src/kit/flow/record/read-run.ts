@@ -1,7 +1,9 @@
 /** Reads one run from the cluster, whether it has finished or not. Also runs in a browser. */
 import { checkPart, ServiceKeys } from '../../keys.ts';
+import { CallKeys, CHILDREN_PART, SHOWN_CHILDREN } from '../children/child-keys.ts';
+import type { ChildSlot } from '../children/child-keys.ts';
 import { parseEntry } from '../records.ts';
-import type { FinishedRun, RunRecord, WholeInput } from '../records.ts';
+import type { FinishedRun, JournalEntry, RunRecord, WholeInput } from '../records.ts';
 import { actionOf, requestsKey } from '../repair/repair-request.ts';
 import { describeFinishedRun, describeOpenRun } from './describe-run.ts';
 import type { NamedEntry, OpenRun, RunName } from './describe-run.ts';
@@ -70,10 +72,23 @@ async function readOpenRun(reader: RunReader, name: RunName, key: string): Promi
   do {
     const page = await reader.list({ prefix: key, limit: PAGE, ...(cursor !== null && { cursor }) });
     for (const entry of page.entries) values.set(entry.key.slice(key.length), entry.value);
-    cursor = page.nextCursor;
+    cursor = page.entries.at(-1)?.key.startsWith(key + CHILDREN_PART) === true ? null : page.nextCursor;
   } while (cursor !== null);
   // Messages may wait for a run that has not started.
-  return values.has('') ? describeOpenRun(name, openRunOf(values)) : null;
+  if (!values.has('')) return null;
+  const run = openRunOf(values);
+  const entries: NamedEntry[] = [];
+  for (const [part, entry] of run.entries) entries.push([part, await withOpenChildren(reader, key, entry)]);
+  return describeOpenRun(name, { ...run, entries });
+}
+
+/** An entry has the ids of its first children, but an operator looks for the open children. */
+async function withOpenChildren(reader: RunReader, key: string, entry: JournalEntry): Promise<JournalEntry> {
+  const { children } = entry;
+  if (children === undefined || children.count === 1 || children.succeeded !== undefined) return entry;
+  const slots = await reader.list({ prefix: new CallKeys(key, children.call).slots, limit: SHOWN_CHILDREN });
+  const ids = slots.entries.map(({ value }) => (JSON.parse(value) as ChildSlot).id);
+  return { ...entry, children: { ...children, ids } };
 }
 
 /** `values`: of the keys of a run, by the rest behind the key of its record. */

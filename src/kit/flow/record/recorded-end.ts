@@ -17,8 +17,11 @@ export interface StoredRun {
 
 /** `rows`: of the id, the newest first. Returns null if the run has not ended. */
 export function recordedEnd(rows: readonly EndedRow[], run: StoredRun): FinishedRun | null {
-  // An operator may have restarted the run after that end, so the newest row counts.
-  return rows.some((row) => isEndOf(row, run)) ? finishedRunOf(rows[0]!, run.record) : null;
+  const own = rows.find((row) => isEndOf(row, run));
+  if (own === undefined) return null;
+  // An operator may have restarted the run after that end, so the newest row counts. A parent must
+  // get the outcome that it had got before.
+  return finishedRunOf(run.record.parent === undefined ? rows[0]! : own, run.record);
 }
 
 function isEndOf(row: EndedRow, run: StoredRun): boolean {
@@ -65,6 +68,7 @@ function finishedRunOf({ description: run, record: stored }: EndedRow, record: R
     ...(version !== null && { version }),
     ...(trace !== null && { trace }),
     ...(repairs.length > 0 && { repairs }),
+    ...(record.parent !== undefined && { parent: record.parent }),
   };
 }
 
@@ -83,6 +87,7 @@ function recordedStep(step: StepDescription, base: number): RecordedStep {
     ...(step.isResultShortened && { isShortened: true }),
     ...(failures > 0 && { failures }),
     ...(error !== null && { error }),
+    ...(step.children !== undefined && { children: step.children }),
     ...(undo !== null && { undo: [...timesOf(undo), undo.attempts - 1] }),
   };
   return [name, ...timesOf(step), result, more];

@@ -46,6 +46,8 @@ export interface RunDescription<Output = unknown> {
   readonly flowVersion?: number;
   /** W3C trace context of the caller that has started the run. */
   readonly trace: string | null;
+  /** Run of the same service that has started this run as its child. */
+  readonly parent?: { readonly flow: string; readonly id: string };
   /** The oldest first. */
   readonly repairs: readonly RunRepair[];
   /** Repairs of an unfinished run that wait for its owner. Absent if there are none. */
@@ -54,9 +56,9 @@ export interface RunDescription<Output = unknown> {
 
 /** A step, transaction or wait in the description of a run. */
 export interface StepDescription {
-  /** A wait has a name such as `wait/packed/1` or `sleep/1`. */
+  /** A wait has a name like `wait/packed/1` or `sleep/1`, and a child `child/FLOW/ID`. */
   readonly name: string;
-  readonly type: 'step' | 'tx' | 'message' | 'sleep';
+  readonly type: 'step' | 'tx' | 'message' | 'sleep' | 'child';
   /**
    * `open`: it has begun, and has no outcome. An open step with an `error` is tried again.
    * `abandoned`: the run has ended without its outcome, or has failed during the wait.
@@ -76,6 +78,20 @@ export interface StepDescription {
   readonly due: number | null;
   /** Null unless the undo has begun. */
   readonly undo: UndoDescription | null;
+  /** Present for a call of `run.child` or `run.children`. */
+  readonly children?: ChildrenDescription;
+}
+
+/** Child runs of one call. */
+export interface ChildrenDescription {
+  readonly flow: string;
+  readonly count: number;
+  /** Up to ten children: open children while the call is open, and then failed children first. */
+  readonly ids: readonly string[];
+  /** Both are present when the call has ended. A failed parent may not have started all. */
+  readonly succeeded?: number;
+  /** Includes cancelled children. */
+  readonly failed?: number;
 }
 
 /** Progress of the undo of a step. */

@@ -45,7 +45,7 @@ interface StoredRow {
 }
 
 type RowDetails = Partial<
-  Pick<RunDescription, 'isInputShortened' | 'omittedSteps' | 'undoneSteps' | 'unusedSteps' | 'repairs'>
+  Pick<RunDescription, 'isInputShortened' | 'omittedSteps' | 'undoneSteps' | 'unusedSteps' | 'repairs' | 'parent'>
 > & { readonly record?: RecordDetails };
 
 const KEY = ['service', 'flow', 'id', 'revision'];
@@ -194,7 +194,15 @@ function valuesOf(service: string, row: RunRow): readonly unknown[] {
     ...(lost && { lost }),
     ...(result === null && { isResultNull: true }),
   };
-  const details: RowDetails = { isInputShortened, omittedSteps, undoneSteps, unusedSteps, repairs, record };
+  const details: RowDetails = {
+    isInputShortened,
+    omittedSteps,
+    undoneSteps,
+    unusedSteps,
+    repairs,
+    record,
+    ...(run.parent !== undefined && { parent: run.parent }),
+  };
   const steps = run.steps.map((step) =>
     Object.fromEntries(Object.entries(step).filter(([field, value]) => value !== Reflect.get(EMPTY_STEP, field))),
   );

@@ -75,6 +75,7 @@ export class RepairInbox {
   /** Tells the caller, and also `onError`: the caller may have stopped waiting long ago. */
   refuse(name: RunName, request: ReceivedRequest, refusal: RepairRefusal): void {
     const { keys } = this.#context;
+    if (request.isOfParent === true) return this.drop(keys.run(name.flow, name.id), request);
     const commit = this.#write(async () => [
       put(refusalKey(keys, request.key), JSON.stringify(refusal), { lease: await this.#lease.id() }),
       del(request.key),

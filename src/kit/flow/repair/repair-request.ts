@@ -45,6 +45,8 @@ export interface RepairRequest {
   readonly isUndo?: boolean;
   readonly result?: unknown;
   readonly note?: string;
+  /** The parent of the run passes its cancel on. It gets the outcome, and needs no refusal. */
+  readonly isOfParent?: true;
 }
 
 /** Value of the key with which the owner refuses a request. */

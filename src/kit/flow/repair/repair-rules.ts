@@ -24,6 +24,10 @@ export const IS_UNDONE = 'it is being undone already. If an undo cannot succeed,
 
 export const HAS_FAILED = 'it has failed or was cancelled, so only undos can be settled, without a result';
 
+export function hasOpenChildren(step: string): string {
+  return `${step} waits for child runs. Repair those`;
+}
+
 export function conflict(message: string): RepairRefusal {
   return { code: 'ERR_CAS_FAILED', message };
 }
@@ -32,7 +36,7 @@ export function conflict(message: string): RepairRefusal {
 export function unsettledSteps({ steps, error }: RunDescription): readonly string[] {
   const isOpen = ({ state, undo }: StepDescription): boolean =>
     error === null ? state === 'open' : undo?.state === 'open';
-  return steps.filter((step) => isStep(step) && isOpen(step)).map(({ name }) => name);
+  return steps.filter((step) => (isStep(step) || error !== null) && isOpen(step)).map(({ name }) => name);
 }
 
 function stepRefusal({ steps, error }: RunDescription, name: string): RepairRefusal | null {
@@ -43,7 +47,8 @@ function stepRefusal({ steps, error }: RunDescription, name: string): RepairRefu
     const names = steps.filter(isStep).map((each) => each.name);
     return { code: 'ERR_NOT_FOUND', message: `it has no step ${name}. It has: ${names.join(', ')}` };
   }
-  if (!isStep(step)) return conflict(`${name} is a wait. Send its message, or cancel the run`);
+  if (step.type === 'child' && step.state === 'open') return conflict(hasOpenChildren(name));
+  if (!isStep(step) && step.type !== 'child') return conflict(`${name} is a wait. Send its message, or cancel the run`);
   if (error !== null) return step.undo?.state === 'finished' ? conflict(`${name} is undone already`) : null;
   return step.state === 'open' ? null : conflict(`its step ${name} has ${step.state} already`);
 }

@@ -26,7 +26,7 @@ import { CancelledError } from './cancelled-error.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
 import type { RepairRefusal } from './repair-request.ts';
 import { restoredError } from '../stored-error.ts';
-import { conflict, HAS_FAILED, IS_UNDONE } from './repair-rules.ts';
+import { conflict, HAS_FAILED, hasOpenChildren, IS_UNDONE } from './repair-rules.ts';
 
 interface RepairedRun extends OwnedRun, ControlledRun {
   readonly journal: Journal;
@@ -297,6 +297,8 @@ export class RunRepairs {
   #settleRefusal(name: string, { run, step, isUndo = false, result }: ReceivedRequest): RepairRefusal | null {
     const { record, entries, bytes } = this.#run.journal;
     if (run !== record.run) return conflict('it has continued as new meanwhile');
+    const children = entries.get(name)?.children;
+    if (children !== undefined && children.succeeded === undefined) return conflict(hasOpenChildren(step!));
     if (isUndo) return null;
     if (record.failure !== undefined) return conflict(HAS_FAILED);
     const entry = entries.get(name);

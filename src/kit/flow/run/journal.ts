@@ -3,10 +3,28 @@
  * what the next commit writes.
  */
 import { del, delPrefix, put } from '../../../client/index.ts';
-import type { Client, Entry, Operation } from '../../../client/index.ts';
+import type { Client, Entry, ListOptions, Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
+import {
+  BARRIER_PART,
+  BARRIER_TEXT,
+  bytesOfList,
+  CallKeys,
+  CHILDREN_PART,
+  END_PART,
+  SIGNAL_PART,
+} from '../children/child-keys.ts';
+import { readOutcomes } from '../children/child-requests.ts';
 import { bytesOf, MAX_RUN_BYTES, parseEntry, textWithNext } from '../records.ts';
-import type { ExportedRun, JournalEntry, RunDecisions, RunRecord, StoredMessage } from '../records.ts';
+import type {
+  ChildOutcome,
+  ExportedRun,
+  FinishedRun,
+  JournalEntry,
+  RunDecisions,
+  RunRecord,
+  StoredMessage,
+} from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
 
 interface Message extends StoredMessage {
@@ -46,6 +64,16 @@ export class Journal {
    */
   losses = 0;
   decisions: RunDecisions = {};
+  /** Record of a child that has decided its end. See child-end.ts. */
+  end: FinishedRun | null = null;
+  /** Ids of the calls whose last child may have ended when the journal was read. */
+  readonly signals = new Set<string>();
+  /** Name of a call of `run.children` → outcomes that a replay needs. See `readOutcomes`. */
+  readonly outcomes = new Map<string, readonly ChildOutcome[]>();
+  /** Memory of the lists and outcomes of children. They do not count for the limit of a run. */
+  childBytes = 0;
+  /** See `BARRIER_PART`. */
+  #hasBarrier = false;
   /** Beginning of the last idempotency key. The next key mostly has it, too. */
   lastKeyPrefix: { readonly stepRun: string; readonly prefix: string } | null = null;
   /** The cluster counts this owner, too. */
@@ -80,7 +108,7 @@ export class Journal {
    * the revision of the read.
    */
   static async read(client: Client, key: string): Promise<{ journal: Journal | null; revision: number }> {
-    const { revision, entries } = await readAll(client, key);
+    const { revision, entries } = await readAll(client, { start: key, end: key + CHILDREN_PART });
     const record = entries.find((entry) => entry.key === key);
     if (record === undefined) return { journal: null, revision };
     const journal = new Journal(record);
@@ -91,15 +119,27 @@ export class Journal {
     const decided = entries.find((entry) => entry.key === decisionsKey(key));
     if (decided !== undefined) journal.decisions = JSON.parse(decided.value) as RunDecisions;
     journal.#takeMessages(entries);
+    for (const entry of entries) journal.#loadChildKey(entry.key.slice(key.length), entry.value);
     return { journal, revision };
   }
 
+  /** Reads the outcomes of `run.children` that the function has got. No entry has room for them. */
+  async readOutcomes(client: Client): Promise<void> {
+    for (const [name, { children, order }] of this.entries) {
+      if (children === undefined || children.isSingle === true || order === undefined) continue;
+      const outcomes = await readOutcomes(client, new CallKeys(this.key, children.call));
+      this.outcomes.set(name, outcomes);
+      this.childBytes += bytesOfList(outcomes);
+    }
+  }
+
   /** Makes the journal of an exported run, without the reason why it is held or stuck. */
-  static of(key: string, { record: exported, entries, decisions }: ExportedRun): Journal {
+  static of(key: string, { record: exported, entries, decisions, outcomes = {} }: ExportedRun): Journal {
     const { stuck: _, ...record } = exported;
     const journal = new Journal({ key, value: JSON.stringify(record), createRevision: 0 });
     for (const [name, entry] of Object.entries(entries)) journal.#load(name, { value: JSON.stringify(entry) });
     journal.decisions = decisions;
+    for (const [name, each] of Object.entries(outcomes)) journal.outcomes.set(name, each);
     return journal;
   }
 
@@ -145,6 +185,20 @@ export class Journal {
     else this.#unwritten.set(this.#lossesKey, String(this.losses));
   }
 
+  /** The run has children, so released versions must leave it alone. Part of the next commit. */
+  barOlderVersions(): void {
+    if (!this.#hasBarrier) this.#unwritten.set(this.key + BARRIER_PART, BARRIER_TEXT);
+    this.#hasBarrier = true;
+  }
+
+  /** Writes keys no later than the entry `name`, which was just set. */
+  putBefore(name: string, puts: readonly (readonly [key: string, value: string])[]): void {
+    const key = `${this.key}s/${name}`;
+    const entry = this.#unwritten.get(key)!;
+    this.#unwritten.delete(key);
+    for (const [each, value] of [...puts, [key, entry]]) this.#unwritten.set(each, value);
+  }
+
   /** Deletes a key with the commit that has all changes so far. */
   consume(key: string): void {
     this.#consumed.add(key);
@@ -170,7 +224,7 @@ export class Journal {
     const messages = new Set<string>();
     for (let each: StoredError | undefined = failure; each !== undefined; each = each.cause) messages.add(each.message);
     const [last] = [...this.entries]
-      .filter(([, { type, error }]) => (type === 'step' || type === 'tx') && error !== undefined)
+      .filter(([, { type, error }]) => type !== 'message' && error !== undefined)
       .filter(([, { error }]) => messages.has(error!.message))
       .toSorted(([, a], [, b]) => (b.order ?? 0) - (a.order ?? 0));
     return last === undefined ? null : decodeURIComponent(last[0]);
@@ -237,7 +291,7 @@ export class Journal {
 
   /** Reads messages that came after the run was read. Resolves with the revision. */
   async readMessages(client: Client): Promise<number> {
-    const { revision, entries } = await readAll(client, `${this.key}m/`);
+    const { revision, entries } = await readAll(client, { prefix: `${this.key}m/` });
     this.#takeMessages(entries);
     return revision;
   }
@@ -292,6 +346,8 @@ export class Journal {
       put(this.key, JSON.stringify({ ...record, taken } satisfies RunRecord)),
       delPrefix(`${this.key}s/`),
       del(decisionsKey(this.key)),
+      ...(this.#hasBarrier ? [delPrefix(this.key + CHILDREN_PART), delPrefix(this.key + SIGNAL_PART)] : []),
+      ...(this.#hasBarrier && record.parent === undefined ? [del(this.key + BARRIER_PART)] : []),
       ...[...this.#consumed].slice(0, MAX_ENTRIES).map((key) => del(key)),
     ];
   }
@@ -304,6 +360,16 @@ export class Journal {
     this.#lastOrder = Math.max(this.#lastOrder, entry.order ?? 0);
     this.#lastStarted = Math.max(this.#lastStarted, entry.started ?? 0);
     if (entry.message !== undefined) this.#taken.add(entry.message);
+  }
+
+  #loadChildKey(part: string, value: string): void {
+    if (part === BARRIER_PART) this.#hasBarrier = true;
+    else if (part.startsWith(SIGNAL_PART)) this.signals.add(part.slice(SIGNAL_PART.length));
+    else if (part === END_PART) {
+      const end = JSON.parse(value) as FinishedRun;
+      // A late commit of an earlier run of this id may have left the key.
+      if (end.parent?.call === this.#record.parent?.call) this.end = end;
+    }
   }
 
   #notice({ order, end, undoEnd }: JournalEntry): void {
@@ -320,7 +386,7 @@ export class Journal {
   #takeMessages(entries: readonly Entry[]): void {
     const prefix = `${this.key}m/`;
     this.#messages = entries
-      .filter(({ key }) => key.startsWith(prefix))
+      .filter(({ key }) => key.startsWith(prefix) && key !== this.key + BARRIER_PART)
       .toSorted((a, b) => a.createRevision - b.createRevision)
       .map(({ key, value, lease }) => ({
         ...(JSON.parse(value) as StoredMessage),
@@ -350,12 +416,12 @@ export function decisionsKey(run: string): string {
 
 async function readAll(
   client: Client,
-  prefix: string,
+  span: Pick<ListOptions, 'prefix' | 'start' | 'end'>,
 ): Promise<{ readonly revision: number; readonly entries: readonly Entry[] }> {
-  const first = await client.list({ prefix, limit: 1000 });
+  const first = await client.list({ ...span, limit: 1000 });
   const entries = [...first.entries];
   for (let cursor = first.nextCursor; cursor !== null;) {
-    const page = await client.list({ prefix, limit: 1000, cursor });
+    const page = await client.list({ ...span, limit: 1000, cursor });
     entries.push(...page.entries);
     cursor = page.nextCursor;
   }

@@ -14,6 +14,7 @@ import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
+import { RunChildren } from '../children/run-children.ts';
 import { HELD } from '../records.ts';
 import type { FinishedRun } from '../records.ts';
 import { RunRepairs } from '../repair/run-repairs.ts';
@@ -31,7 +32,15 @@ import { RunCalls } from './run-calls.ts';
 import { RunHandle } from './run-handle.ts';
 import { RunMachine } from './run-machine.ts';
 import type { RunEffect, RunFacts } from './run-machine.ts';
-import type { DeclaredFlow, DeclaredStep, FailedRun, OwnedRun, RunAttemptOptions, RunOwner } from './run-types.ts';
+import type {
+  DeclaredFlow,
+  DeclaredStep,
+  FailedRun,
+  OwnedRun,
+  ReadJournal,
+  RunAttemptOptions,
+  RunOwner,
+} from './run-types.ts';
 import { RunWaits } from './waits/run-waits.ts';
 
 type Outcome = { readonly result: unknown } | { readonly error: unknown };
@@ -40,7 +49,7 @@ interface FoundRun {
   readonly journal: Journal;
   /** See `RunOwner.isFirst`. */
   readonly isFirst: boolean;
-  /** End that the database has recorded for the run. */
+  /** End that the database or the journal has recorded for the run. */
   readonly recorded: FinishedRun | null;
 }
 
@@ -58,6 +67,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   /** Resolves when the run has left the memory, and no step of it runs any more. */
   readonly left: Promise<void>;
   readonly repairs: RunRepairs;
+  readonly children: RunChildren;
   readonly machine = new RunMachine();
   /** Number of replays in a row after which this owner has held the run. */
   readonly holds: number;
@@ -65,6 +75,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   mayBeRestored = false;
   /** The run has left the memory during a step or undo. */
   wasAbandoned = false;
+  isParentAway = false;
   readonly #setLeft: () => void;
   readonly #owner: RunOwner;
   readonly #createdAt: number;
@@ -102,6 +113,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.#setLeft = resolve;
     const isEnding = (): boolean => this.machine.hasOutcome || this.failure !== null;
     this.#writer = new JournalWriter(owner, isEnding, () => this.leave());
+    this.children = new RunChildren(owner, this);
     this.#waits = new RunWaits(owner, this, timers, this.#writer);
     this.#calls = new RunCalls(owner, this, this.#waits);
     this.repairs = new RunRepairs(owner, this, this.#key);
@@ -164,6 +176,14 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return this.failure === null && !this.#waits.isEmpty;
   }
 
+  get hasOpenChildren(): boolean {
+    return this.children.hasOpen;
+  }
+
+  get hasThrown(): boolean {
+    return this.#returned !== null && 'error' in this.#returned.outcome && this.#calls.next === null;
+  }
+
   get isInterrupted(): boolean {
     return this.#calls.isInterrupted;
   }
@@ -219,6 +239,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.#loaded = { journal, replay: new Replay(journal, removed) };
     this.#writer.journal = journal;
     this.#waits.loaded();
+    this.children.loaded();
     if (recorded !== null) {
       this.machine.loadedAsEnded();
       return this.#contain(() => this.#end.finishAsRecorded(recorded));
@@ -253,7 +274,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       try {
         const { wakes } = this.#waits;
         const { deliveredUntil } = this.#owner;
-        const { journal, revision } = await this.#owner.load(this, () => Journal.read(context.client, this.#key));
+        const { journal, revision } = await this.#owner.load(this, () => this.#readJournal());
         this.#waits.read(revision, deliveredUntil);
         this.#readAt = revision;
         if (this.repairs.hasRequests) await this.repairs.read(journal, revision);
@@ -274,6 +295,14 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return null;
   }
 
+  async #readJournal(): Promise<ReadJournal> {
+    const { client } = this.#owner.context;
+    const read = await Journal.read(client, this.#key);
+    // Before the function is called, so that it gets its results in their stored order.
+    await read.journal?.readOutcomes(client);
+    return read;
+  }
+
   async #lookUp(journal: Journal): Promise<FoundRun> {
     const { flow, id } = this;
     const { history, stopping } = this.#owner;
@@ -281,7 +310,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.mayBeRestored = !isFirst || journal.record.mayRepeat === true;
     const recorded =
       this.mayBeRestored && history !== null ? await history.endOf({ flow: flow.name, id }, journal, stopping) : null;
-    return { journal, isFirst, recorded };
+    if (recorded !== null) await this.children.wakeAll(journal);
+    return { journal, isFirst, recorded: recorded ?? journal.end };
   }
 
   // Inputs
@@ -289,6 +319,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   /** A timer of the run is due. `messageRevision`: that of its last message, 0 for none. */
   note(timer: string | null, messageRevision: number): void {
     this.#waits.wake(timer, messageRevision);
+    if (timer !== null) this.children.wake(timer);
   }
 
   placed(): void {
@@ -394,7 +425,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.moved();
     // The failure of a step without `await` may arrive in this turn of the event loop.
     const isClear = wasComplete && this.replay.isComplete && !isHeld && handle.ignored.length === 0;
-    if (isClear && !this.hasOpenStep) this.#contain(() => this.#perform(this.#decide()));
+    if (isClear && !this.hasOpenStep && !this.hasOpenChildren) this.#contain(() => this.#perform(this.#decide()));
     else this.check();
   }
 
@@ -450,6 +481,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   /** Gives up the place of the run if the function is quiet, and no step or write needs it. */
   reviewPlace(): void {
     if (this.hasLeft) return;
+    if (this.isParentAway) return this.#owner.idle(this);
     const { activity } = this.#attempts;
     const isWorking = activity === 'working' || (activity === null && this.machine.isDecided) || this.#calls.isStoring;
     if (isWorking) return this.#owner.busy(this);
@@ -494,6 +526,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
         return await this.#advanceAdded();
       case 'advanceInner':
         return this.#waits.keepOnlyInner() ? await this.#advance() : undefined;
+      case 'closeChildren':
+        return await this.#closeChildren();
       case 'replayAgain':
         return await this.#replayAgain();
       case 'hold':
@@ -513,6 +547,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   async #advance(): Promise<void> {
     this.#calls.storePassed();
+    // First: a child that has ended during an outage comes before a sleep that is due since then.
+    if (this.hasOpenChildren && (await this.children.advance())) return this.check();
     if (await this.#waits.advance(this.hasOpenStep)) return this.check();
     if (this.hasOpenStep || this.#waits.isEmpty) return void (await this.save());
     this.journal.survived();
@@ -520,9 +556,18 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   }
 
   async #advanceAdded(): Promise<void> {
+    if (this.hasOpenChildren && (await this.children.advance())) return this.check();
     if (await this.#waits.advance(this.hasOpenStep)) return this.check();
     this.#waits.store();
     if ((await this.saveActive()) && !this.hasOpenStep && this.#cancelCheck === null) this.#owner.idle(this);
+  }
+
+  async #closeChildren(): Promise<void> {
+    if (await this.children.advance(true)) return this.check();
+    const { due } = this.children;
+    if (due !== null) this.#owner.wakeAt(due, this);
+    if (this.hasOpenStep) await this.save();
+    else if (await this.#waits.restUntil(due)) this.check();
   }
 
   async #replayAgain(): Promise<void> {
@@ -550,15 +595,16 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const mayIgnore = next !== null || 'result' in outcome;
     const ignored = mayIgnore ? (handle.ignored.find(({ failure }) => failure !== null)?.failure ?? null) : null;
     if (ignored === null && next !== null) return await this.#end.continueAsNew(next.state);
-    const end = ignored ?? ('error' in outcome ? outcome : outcomeOfRun(outcome.result));
+    const end = ignored ?? ('error' in outcome ? outcome : outcomeOfRun(outcome.result, this.journal.record));
     if ('error' in end) this.#calls.adoptUndos();
-    if (!('error' in end) || this.undos === 'none') return await this.#end.finish(end);
+    if (!('error' in end) || (this.undos === 'none' && !this.hasOpenChildren)) return await this.#end.finish(end);
     if (this.isStopping) return await this.#handOver();
     this.#error = end.error;
     this.journal.record = { ...this.journal.record, failure: storedError(end.error) };
     if (!(await this.saveActive())) return;
     this.machine.failed();
-    await this.#perform(this.#decide());
+    if (this.hasOpenChildren) this.check();
+    else await this.#perform(this.#decide());
   }
 
   async #undo(): Promise<void> {
@@ -571,7 +617,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   async #handOver(): Promise<void> {
     // The next owner keeps their deadlines, and other code sees how far the run has come.
     this.#waits.store();
-    if (await this.save()) this.leave();
+    const hasChildWork = (this.children.due ?? Infinity) <= this.now();
+    if (await (hasChildWork ? this.saveActive() : this.save())) this.leave();
   }
 
   /** The run is stuck. It waits for another version of the code, or for an operator. */

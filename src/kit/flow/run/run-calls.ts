@@ -2,10 +2,16 @@
 import { durationMs } from '../../../client/duration.ts';
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
+import { otherChildren, settledOf } from '../children/child-call.ts';
+import type { ChildCall } from '../children/child-call.ts';
+import { bytesOfList } from '../children/child-keys.ts';
+import { undoChildren } from '../children/child-undo.ts';
+import type { RunChildren } from '../children/run-children.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import { MAX_STEPS } from '../records.ts';
-import type { JournalEntry } from '../records.ts';
+import type { ChildOutcome, JournalEntry } from '../records.ts';
 import type { RunRepairs } from '../repair/run-repairs.ts';
+import { childCallId } from '../run-id.ts';
 import { restoredError, storedError, withUnknownOutcome } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
 import { forever, otherType, valueOf } from './call-results.ts';
@@ -15,7 +21,7 @@ import type { Admission, IdentifiedCall, Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import type { RunMachine } from './run-machine.ts';
 import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitCall, WaitRequest } from './run-types.ts';
-import { keyFields } from './step-key.ts';
+import { keyFields, stepKey } from './step-key.ts';
 import type { KeyFields } from './step-key.ts';
 import { undoField } from './end/undo.ts';
 import type { RunWaits, WaitFields } from './waits/run-waits.ts';
@@ -25,6 +31,7 @@ interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'atte
   readonly replay: Replay;
   readonly order: ResultOrder;
   readonly repairs: RunRepairs;
+  readonly children: RunChildren;
   readonly hasLeft: boolean;
   readonly machine: Pick<RunMachine, 'hasReturned' | 'hasOutcome'>;
   /** An earlier owner may have begun the same step. */
@@ -49,6 +56,7 @@ const MAX_REPORTS = 100;
 const JITTER_MS = 600_000;
 
 export class RunCalls implements CalledRun {
+  readonly service: string;
   readonly id: string;
   readonly signal: AbortSignal;
   isSignalUsed = false;
@@ -77,6 +85,7 @@ export class RunCalls implements CalledRun {
   #context: object | null = null;
 
   constructor(owner: RunOwner, run: CallingRun, waits: RunWaits) {
+    this.service = owner.context.service;
     this.id = run.id;
     this.signal = owner.shard.signal;
     this.#owner = owner;
@@ -125,7 +134,7 @@ export class RunCalls implements CalledRun {
     );
     for (const [name, fields] of [...unasked, ...this.#uncertain, ...this.#open]) {
       const stored = entries.get(name);
-      if (stored?.order !== undefined) continue;
+      if (stored?.order !== undefined || stored?.type === 'child') continue;
       const entry = { isOptional: false, at: this.#run.now(), ...fields, ...stored };
       const step = this.steps.get(name);
       // The database knows the outcome of a transaction.
@@ -151,6 +160,10 @@ export class RunCalls implements CalledRun {
       }
       // A skipped step has not started.
       if (undo === undefined || entry?.started === undefined || entry.undo !== undefined) continue;
+      if (entry.children !== undefined) {
+        if (entry.children.succeeded !== 0) this.#journal.set(name, { ...entry, undo: 'open' });
+        continue;
+      }
       const hasSucceeded = entry.order !== undefined && entry.error === undefined;
       // A transaction that has failed was rolled back.
       if (entry.type === 'tx' && entry.error !== undefined && entry.error.fields?.['outcome'] !== 'unknown') continue;
@@ -195,7 +208,7 @@ export class RunCalls implements CalledRun {
     this.#beginCall(name);
     this.steps.set(name, step);
     const stored = this.#journal.entries.get(name);
-    if (stored?.order !== undefined && stored.type !== type) {
+    if ((stored?.order !== undefined || stored?.type === 'child') && stored.type !== type) {
       this.steps.delete(name);
       // A cancelled run begins nothing, and its other undos need the result.
       const isCancelled = repairs.isCancelDue || this.#journal.record.isCancelled === true;
@@ -286,6 +299,79 @@ export class RunCalls implements CalledRun {
     outcome.onRecorded?.();
     this.#stepEnded(name);
     return entry.isWithheld === true ? this.#withhold(call) : valueOf(name, entry, cause);
+  }
+
+  async child(request: ChildCall): Promise<unknown> {
+    const { machine, repairs, children } = this.#run;
+    if (machine.hasOutcome) return forever();
+    const call = this.#replay.identifyStep(request.name, request);
+    const { name, added } = call;
+    const stored = this.#journal.entries.get(name);
+    const hasBegun = this.#replay.hasBegun(name);
+    // Before the call counts as asked: that may complete the replay, and let other calls begin.
+    const conflict = hasBegun && !this.#names.has(name) ? otherChildren(request, stored) : null;
+    if (conflict !== null) this.#replay.refuse(conflict);
+    if (!this.#replay.claim(name, request.name)) {
+      this.#run.check();
+      return forever();
+    }
+    this.#beginCall(name);
+    if (!request.isSingle) this.#journal.childBytes += bytesOfList(request.children);
+    // The undo of another flow would not understand the results.
+    if (conflict === null || stored?.children?.flow === request.flow)
+      this.steps.set(name, this.#stepOfChildren(request));
+    if (conflict !== null) return forever();
+    if (stored?.order !== undefined) {
+      await this.#run.turn(name);
+      this.#waits.races.ended(name);
+      const outcomes = this.#journal.outcomes.get(name);
+      this.#journal.outcomes.delete(name);
+      return outcomes === undefined ? valueOf(name, stored) : settledOf(outcomes);
+    }
+    if (machine.hasReturned && !hasBegun) return forever();
+    const keys = this.#fieldsOf(name, 'step', stored);
+    const fields = { ...keys, type: 'child', isOptional: added !== undefined } as const;
+    const admission = this.#replay.admit(call, this.#isAborting, this.#run.now());
+    if ((admission ?? (await this.#defer(call))) === 'skip') return this.#skip(name, fields);
+    if (this.#hasFailed) return this.#withhold(call);
+    if (!hasBegun) {
+      if (this.#run.hasLeft || machine.hasOutcome || repairs.isCancelDue) return forever();
+      this.storePassed();
+      children.begin(name, childCallId(stepKey(this.service, this.#run, name, keys, false)), request, fields);
+    }
+    const waiting = children.wait(name, request.children);
+    this.#run.check();
+    const outcomes = await waiting;
+    if (outcomes === null) return this.#withhold(call);
+    if (fields.isOptional) this.#run.order.insert(name);
+    await this.#run.turn(name);
+    if (this.#hasFailed) return this.#withhold(call);
+    this.#waits.races.ended(name);
+    this.#gotNewResult(fields);
+    const entry = this.#recordChildren(name, request.isSingle ? outcomes[0]! : null);
+    return request.isSingle ? valueOf(name, entry) : settledOf(outcomes);
+  }
+
+  /** For its undo, a call of children is a step whose outcome is always known. */
+  #stepOfChildren({ undo }: ChildCall): DeclaredStep {
+    return {
+      work: forever,
+      attempts: 1,
+      undo: undo && ((attempt, name) => undoChildren(this.#owner, this.#run, { name, undo }, attempt)),
+    };
+  }
+
+  /** The entry has the outcome of a single child, or the reason why it has no room for it. */
+  #recordChildren(name: string, single: ChildOutcome | null): JournalEntry {
+    const journal = this.#journal;
+    const { id: _, ...outcome } = single ?? { id: '' };
+    const entry = { ...journal.entries.get(name)!, order: journal.nextOrder(), begun: this.#run.order.begun };
+    try {
+      journal.set(name, { ...entry, ...outcome });
+    } catch (error) {
+      journal.set(name, { ...entry, error: withUnknownOutcome(storedError(error)) });
+    }
+    return journal.entries.get(name)!;
   }
 
   /** The function stops at a step that fails after a cancel, unless the replay must pass it. */
@@ -476,7 +562,7 @@ export class RunCalls implements CalledRun {
     if (this.#names.size >= MAX_STEPS) {
       throw new KvorumError(
         'ERR_TOO_LARGE',
-        `the run has more than ${MAX_STEPS} steps: continue with run.continueAsNew(state)`,
+        `the run has more than ${MAX_STEPS} steps: continue with run.continueAsNew(state), or use run.children`,
         { details: { limit: MAX_STEPS } },
       );
     }

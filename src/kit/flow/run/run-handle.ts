@@ -2,8 +2,10 @@
 import { durationMs } from '../../../client/duration.ts';
 import type { Duration, StandardSchema } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
+import { currentContext } from '../../calls/call-context.ts';
 import { currentStep } from '../../calls/open-requests.ts';
 import { checkIsolation } from '../../database/open-transaction.ts';
+import { nameOfFlow } from '../../flow-name.ts';
 import { checkPart } from '../../keys.ts';
 import { checkOptions } from '../../options.ts';
 import type { OptionNames } from '../../options.ts';
@@ -13,9 +15,13 @@ import type { CalledRun, WaitCall, WaitRequest } from './run-types.ts';
 import { transactionStep } from './transaction-step.ts';
 import type { TransactionScope } from './transaction-step.ts';
 import { CallPromise } from './waits/call-promise.ts';
+import { checkChildren } from '../children/child-call.ts';
+import type { ChildCall } from '../children/child-call.ts';
 import { asJson } from '../records.ts';
 import { isStandard } from '../../topic/event-schema.ts';
 import type {
+  ChildOptions,
+  Flow,
   Run,
   SleepOptions,
   StepChanges,
@@ -41,6 +47,8 @@ const STEP_OPTIONS: OptionNames<StepOptions> = {
   maxPause: true,
   retryFor: true,
 };
+const CHILD_OPTIONS: OptionNames<Omit<ChildOptions, 'was'>> = { added: true, undo: true };
+const CHILDREN_OPTIONS: OptionNames<ChildOptions> = { ...CHILD_OPTIONS, was: true };
 const SLEEP_OPTIONS: OptionNames<SleepOptions> = { name: true, was: true, added: true };
 const WAIT_OPTIONS: OptionNames<WaitForOptions> = { ...SLEEP_OPTIONS, timeout: true, schema: true };
 
@@ -102,6 +110,44 @@ export class RunHandle implements Run {
         attempts: DEFAULT_ATTEMPTS,
       });
     });
+  }
+
+  child<T>(
+    flow: Flow<unknown, T>,
+    id: string,
+    input?: unknown,
+    options: Omit<ChildOptions<T>, 'was'> = {},
+  ): Promise<T> {
+    return this.#observed(() => {
+      checkOptions('run.child', options, CHILD_OPTIONS);
+      const name = `child/${nameOfFlow(flow, this.#live.service)}/${checkPart('id', id)}`;
+      const children = [{ id, input: asJson('input', input) }];
+      return this.#startChildren({ name, flow: flow.name, children, isSingle: true }, options);
+    });
+  }
+
+  children<T>(
+    name: string,
+    flow: Flow<unknown, T>,
+    list: unknown,
+    options: ChildOptions<T> = {},
+  ): Promise<PromiseSettledResult<T>[]> {
+    return this.#observed(() => {
+      checkOptions('run.children', options, CHILDREN_OPTIONS);
+      checkPart('name of the children', name);
+      const call = { name, flow: nameOfFlow(flow, this.#live.service), children: checkChildren(name, list) };
+      return this.#startChildren({ ...call, isSingle: false }, options);
+    });
+  }
+
+  #startChildren<T>(call: Omit<ChildCall, 'undo'>, options: ChildOptions<T>): Promise<unknown> {
+    const { name } = call;
+    const { undo } = options as ChildOptions;
+    if (undo !== undefined && typeof undo !== 'function') throw invalid('undo', `undo of ${name} must be a function`);
+    if (currentContext().idempotencyKey !== undefined) {
+      throw invalid('run', `cannot start ${name} inside of a step or undo: call it in the function of the flow`);
+    }
+    return this.#live.child({ ...call, ...changesOf(name, options), undo });
   }
 
   waitFor(message: string, options: WaitForOptions = {}): Promise<{ readonly data: never } | null> {

@@ -11,7 +11,8 @@
  *               undoing → left
  *
  * Invariant: no effect ends a wait of the journal, fails the run or finishes it while the replay is
- * incomplete. No undo begins while the function lacks a stored result.
+ * incomplete. No undo begins while the function lacks a stored result. No undo begins, and no run
+ * ends, while a child is open.
  */
 
 /**
@@ -49,6 +50,10 @@ export interface RunFacts {
   readonly hasOpenStep: boolean;
   /** A wait can continue the function. During a replay, that is a wait with `added: 'run'`. */
   readonly hasOpenWait: boolean;
+  /** A child of the run may be open. */
+  readonly hasOpenChildren: boolean;
+  /** The function has thrown an error. */
+  readonly hasThrown: boolean;
   /** A step has to run again, at the next owner of the shard. */
   readonly isInterrupted: boolean;
   /** The request for a cancel has not taken effect yet. */
@@ -61,6 +66,7 @@ export interface RunFacts {
  * - `advance`: ends the waits whose message or time has come, and stores the journal.
  * - `advanceAdded`: like `advance`, but the run keeps a due timer. Other code may lack these waits.
  * - `advanceInner`: like `advance`, only for the waits that open steps have called.
+ * - `closeChildren`: waits for the open children, and cancels them if the run has failed.
  * - `replayAgain`: stores what the replay has found out, and calls the function anew.
  * - `hold`: stores the reason, and replays the run later.
  * - `cancel`: performs the due cancel.
@@ -69,7 +75,7 @@ export interface RunFacts {
  * - `handOver`: stores the journal and leaves.
  */
 export type RunEffect =
-  | { readonly type: 'advance' | 'advanceAdded' | 'advanceInner' | 'replayAgain' }
+  | { readonly type: 'advance' | 'advanceAdded' | 'advanceInner' | 'closeChildren' | 'replayAgain' }
   | { readonly type: 'cancel' | 'conclude' | 'undo' | 'stick' | 'handOver' }
   | { readonly type: 'hold'; readonly reason: string };
 
@@ -135,6 +141,7 @@ export class RunMachine {
   /** Called when the function does nothing. Returns null if the run has to wait for an input. */
   decide(facts: RunFacts): RunEffect | null {
     if (this.isDecided) return null;
+    if (facts.failure !== null && facts.hasOpenChildren) return this.#closeChildren(facts);
     const hasEnded = facts.failure !== null || (this.#hasReturned && this.#bug === null);
     if (hasEnded && facts.replay.isComplete) return this.#drain(facts);
     if (facts.isStopping) return facts.hasOpenStep ? null : { type: 'handOver' };
@@ -173,8 +180,16 @@ export class RunMachine {
       return this.#undo(facts);
     }
     if (facts.isCancelDue) return { type: 'cancel' };
+    if (facts.hasOpenChildren && !facts.hasThrown) return this.#closeChildren(facts);
     this.#phase = 'ending';
     return { type: 'conclude' };
+  }
+
+  /** Needs no replay: a cancel also reaches the children of a run whose code does not fit. */
+  #closeChildren({ isStopping, hasOpenStep }: RunFacts): RunEffect | null {
+    this.resumed();
+    if (!isStopping) return { type: 'closeChildren' };
+    return hasOpenStep ? null : { type: 'handOver' };
   }
 
   #undo({ undos }: RunFacts): RunEffect {

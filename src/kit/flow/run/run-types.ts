@@ -1,9 +1,10 @@
 /** Interfaces between a run, its owner, and the parts of the run. */
 import type { Duration, Operation, Shard, StandardSchema } from '../../../client/index.ts';
-import type { RunTransaction } from '../../tx/types.ts';
+import type { RunTransaction, StartCapacity } from '../../tx/types.ts';
 import type { KitContext } from '../../types.ts';
 import type { AttemptLimits, AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal } from './journal.ts';
+import type { ChildCall } from '../children/child-call.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import type { FinishedRun, JournalEntry, WholeInput } from '../records.ts';
 import type { RepairInbox } from '../repair/repair-inbox.ts';
@@ -44,6 +45,7 @@ export interface RunOwner {
   readonly stalls: StallWatch;
   readonly kept: KeptAttempts;
   readonly repairs: RepairInbox;
+  readonly capacity: Pick<StartCapacity, 'room' | 'take'>;
   /** Aborts when no further step may begin. */
   readonly stopping: AbortSignal;
   /** Whether a caller in this process waits for the result of the run. */
@@ -57,6 +59,8 @@ export interface RunOwner {
    * will end, so that the write must succeed in a full store, too. Called for each repetition.
    */
   write(operations: readonly Operation[], isEnding?: () => boolean): Promise<boolean>;
+  /** Repeats a write that a full store has refused, and makes room as for the end of a run. */
+  withRoom(write: () => Promise<void>): Promise<unknown>;
   /** Writes the record of a run together with `operations`. */
   finish(run: OwnedRun, result: FinishedRun, operations: readonly Operation[], extras: EndExtras): Promise<boolean>;
   /** Removes the timers of a run that does not exist. Resolves with false if it exists now. */
@@ -156,12 +160,14 @@ export interface OwnedRun extends QueuedRun {
 
 /** A run as the function of the flow uses it, after the arguments were validated. */
 export interface CalledRun {
+  readonly service: string;
   readonly id: string;
   readonly signal: AbortSignal;
   isSignalUsed: boolean;
   /** `name`: as the code has it. */
   perform(name: string, type: 'step' | 'tx', step: DeclaredStep): Promise<unknown>;
   wait(call: WaitCall): Promise<unknown>;
+  child(call: ChildCall): Promise<unknown>;
   /** The function uses the wait of this name, for the first time or again. */
   used(name: string, promise: WaitPromise): void;
   continueWith(state: unknown): void;

@@ -1,6 +1,7 @@
 /** Random edits of a flow, as a deploy brings them: declared as the manual says, or not. */
 import type { FlowOptions } from '../../../../src/kit/index.ts';
 import type { Random } from '../../../../src/testing/index.ts';
+import { CHILD_CALLS } from './programs.ts';
 import type { Program, ProgramNode, StepNode } from './programs.ts';
 
 export interface Edit {
@@ -49,6 +50,7 @@ export function randomEdit(random: Random, program: Program, goesBack: boolean):
     }),
     replaced('early return', [{ type: 'return' }, node], { isDeclared: false, follows }),
     replaced('added step', [{ ...extra, added }, node], { follows: added === 'skip' ? follows : undefined }),
+    replaced('added child', [{ ...extra, form: random.pick(CHILD_CALLS), added }, node]),
     replaced(
       'added wait',
       [
@@ -91,6 +93,12 @@ export function randomEdit(random: Random, program: Program, goesBack: boolean):
         edits.push(edit, edit, edit);
       }
     }
+  }
+  if (node.type === 'step' && (node.form === 'run.child' || node.form === 'run.children')) {
+    // The name of a single child is its id, so that change cannot be declared.
+    const was = isDeclared && node.form === 'run.children' ? node.name : undefined;
+    const edit = replaced('renamed child', [{ ...node, name: 'renamed', was }], { isDeclared: was !== undefined });
+    edits.push(edit, edit, edit);
   }
   if (node.type === 'sleep' && (node.form === 'text' || node.form === 'number')) {
     const options = { removed: [`sleep/${node.id}`] };

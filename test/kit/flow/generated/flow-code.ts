@@ -1,6 +1,14 @@
 /** Turns a program into the function of a flow, as a person would write it. */
 import { currentTrace, NonRetryableError } from '../../../../src/kit/index.ts';
-import type { KitEnvironment, Run, StepAttempt, Transaction, UndoAttempt } from '../../../../src/kit/index.ts';
+import type {
+  Flow,
+  KitEnvironment,
+  Run,
+  StepAttempt,
+  StepChanges,
+  Transaction,
+  UndoAttempt,
+} from '../../../../src/kit/index.ts';
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Books } from './books.ts';
 import { CHILD_HOURS } from './programs.ts';
@@ -14,6 +22,7 @@ export interface Order {
 export interface ChildOrder extends Order {
   readonly parent: string;
   readonly effect: string;
+  readonly isDeclined?: boolean;
 }
 
 export interface Surroundings {
@@ -26,6 +35,7 @@ export const BOOKS_TABLE = `create table books (
   key text primary key, id text, life int, effect text, at int, isUndo int, result text, results int);
   create index books_of_run on books (id, life)`;
 
+const CHILD: Flow<ChildOrder, string> = { name: 'child' };
 const RETURNED = Symbol('returned');
 /** Attempts of a step whose answers are lost. */
 const FEW_ATTEMPTS = 2;
@@ -47,7 +57,8 @@ export function childFlow({
   environment,
   booksOf,
 }: Surroundings): (run: Run<ChildOrder>, order: ChildOrder) => Promise<string> {
-  return async (run, { parent, life, effect }) => {
+  return async (run, { parent, life, effect, isDeclined }) => {
+    if (isDeclined === true) throw new NonRetryableError('the card was declined');
     const books = booksOf(parent, life);
     await run.sleep(`${CHILD_HOURS}h`);
     return await run.step('capture', ({ key }) => books.book(key, { effect, at: environment.wallNow() }), {
@@ -127,6 +138,7 @@ class Execution {
         this.#insert(tx, effect, step ?? { result: null });
       return this.#run.tx(name, (tx) => this.#insert(tx, effect, null), { ...changes, ...(hasUndo && { undo }) });
     }
+    if (form === 'run.child' || form === 'run.children') return this.#children(node, changes);
     let calls = 0;
     const attempts = trouble === 'unanswered' ? FEW_ATTEMPTS : 1000;
     const undo = (attempt: UndoAttempt): void => this.#undo(node, attempt);
@@ -135,6 +147,26 @@ class Execution {
       attempts,
       ...(hasUndo && { undo }),
     });
+  }
+
+  /** In a list, a child that fails comes before the child with the effect. */
+  async #children(node: StepNode, changes: StepChanges): Promise<void> {
+    const { name, effect, form, hasUndo, trouble } = node;
+    const run = this.#run;
+    const input = { ...this.#order, parent: run.id, effect, isDeclined: trouble === 'declined' };
+    const options = { ...changes, undo: hasUndo ? (attempt: UndoAttempt) => this.#undo(node, attempt) : undefined };
+    const list = [
+      { id: `${run.id} ${effect} declined`, input: { ...input, isDeclined: true } },
+      { id: `${run.id} ${effect}`, input },
+    ];
+    const got: unknown =
+      form === 'run.child'
+        ? await run.child(CHILD, `${run.id} ${name}`, input, options)
+        : await run.children(name, CHILD, list, options);
+    const value = receiptOf(effect);
+    const text = Array.isArray(got) ? (got as { value?: string }[]).map((each) => each.value).join('') : got;
+    if (text !== value && changes.added === undefined)
+      throw new Error(`unexpected error: ${name} has not got ${value}`);
   }
 
   async #call(node: StepNode, { key }: StepAttempt, calls: number): Promise<string> {

@@ -2,7 +2,7 @@
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Booking, Reversal } from './books.ts';
 import { noteOf } from './flow-code.ts';
-import { CHILD_HOURS } from './programs.ts';
+import { CHILD_HOURS, isChild } from './programs.ts';
 import type { Program, ProgramNode, StepNode } from './programs.ts';
 
 export interface Observed {
@@ -40,7 +40,7 @@ class Walk {
   #one(node: ProgramNode, time: number): number {
     switch (node.type) {
       case 'step': {
-        const notBefore = time + (node.form === 'child' ? CHILD_HOURS * HOUR_MS : 0);
+        const notBefore = time + (isChild(node) ? CHILD_HOURS * HOUR_MS : 0);
         this.steps.set(node.effect, { ...node, notBefore });
         if (node.trouble === 'declined' || node.trouble === 'unanswered') this.end = 'failed';
         else if (node.isEdited !== true) this.results++;
@@ -106,7 +106,7 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
     // The limit of a cancel after a restore: nothing shows that the run had come to this step.
     const mayStay = isCancelled && run.forgotten.has(effect) && undos.length === 0;
     // A cancelled child undoes its own step.
-    const mayUndo = isUndone || (isCancelled && form === 'child');
+    const mayUndo = isUndone || (isCancelled && isChild({ form }));
     if (undos.length > (mayUndo ? 1 : 0) || (!isVoid && !mayStay && isUndone && undos.length !== kept.length)) {
       faults.push(`${effect} is booked ${kept.length} times, and undone ${undos.length} times`);
     }

@@ -15,8 +15,11 @@ export interface StepNode extends StepChanges {
   readonly name: string;
   /** The booking of the step. It stays the same if the step is renamed or replaced. */
   readonly effect: string;
-  /** `sleeps`, `nested`: the function of the step calls a sleep or a step. `child`: another run. */
-  readonly form: 'call' | 'tx' | 'sleeps' | 'nested' | 'child';
+  /**
+   * `sleeps`, `nested`: the function of the step calls a sleep or a step. `child`: it executes
+   * another run. `run.child`, `run.children`: these calls in place of a step.
+   */
+  readonly form: 'call' | 'tx' | 'sleeps' | 'nested' | 'child' | 'run.child' | 'run.children';
   readonly hasUndo: boolean;
   readonly trouble?: Trouble | undefined;
   /** Only one version has the step. */
@@ -66,6 +69,12 @@ export interface ProgramLimits {
 
 export const CHILD_HOURS = 2;
 const MAX_HOURS = 5;
+export const CHILD_CALLS = ['run.child', 'run.children'] as const;
+
+/** Whether a child run books the effect of the step. */
+export function isChild({ form }: Pick<StepNode, 'form'>): boolean {
+  return form.includes('child');
+}
 
 export function randomProgram(random: Random, limits: ProgramLimits): Program {
   return new ProgramWriter(random, limits).write();
@@ -94,6 +103,7 @@ class ProgramWriter {
     for (let blocks = random.between(2, 5); blocks > 0; blocks--) nodes.push(...this.#block());
     const end = random.float();
     if (end < 0.15) return [...nodes, { type: 'throw' }];
+    if (end < 0.18 && !this.#limits.isPlain) return [...nodes, this.#step({ form: 'run.child', trouble: 'declined' })];
     if (end < 0.25) return [...nodes, this.#step({ form: 'call', trouble: 'declined' })];
     const isUnanswered = end < 0.35 && !this.#limits.isPlain;
     return isUnanswered ? [...nodes, this.#step({ form: 'call', hasUndo: true, trouble: 'unanswered' })] : nodes;
@@ -103,6 +113,10 @@ class ProgramWriter {
     const random = this.#random;
     const { isPlain } = this.#limits;
     const kind = this.#hoursLeft > 0 ? random.float() : 0.6 + 0.4 * random.float();
+    if (kind < 0.06 && !isPlain) {
+      this.#hoursLeft -= CHILD_HOURS;
+      return [this.#step({ form: random.pick(CHILD_CALLS) })];
+    }
     if (kind < 0.2) return this.#sleep(this.#hours(), true);
     if (kind < 0.42) return [this.#wait(this.#hours(), random.chance(0.5))];
     if (kind < 0.51) return [this.#parallel()];
@@ -184,7 +198,7 @@ class ProgramWriter {
         ? [this.#wait(count - i, false, 'timeout')]
         : random.chance(0.7) && (!isPlain || i === 0)
           ? this.#sleep(count - i, false)
-          : [this.#step()]),
+          : [this.#step(!isPlain && random.chance(0.3) ? { form: random.pick(CHILD_CALLS) } : {})]),
     ]);
     return { type: 'parallel', branches };
   }

@@ -1,22 +1,25 @@
 /** The last commit of a run: its result, or the record with which it continues as new. */
-import { del, delPrefix } from '../../../../client/index.ts';
+import { del, delPrefix, put } from '../../../../client/index.ts';
+import { checkChildBytes } from '../../children/child-call.ts';
+import { tellParent } from '../../children/child-end.ts';
+import type { EndingChild } from '../../children/child-end.ts';
+import { END_PART } from '../../children/child-keys.ts';
 import { finishedRecord } from '../../record/finished-record.ts';
 import { RUN_FORMAT, storedValue } from '../../records.ts';
-import type { FinishedRun, StoredValue } from '../../records.ts';
+import type { FinishedRun, RunRecord, StoredValue } from '../../records.ts';
 import { nextRunId, originOf, runIdAfter } from '../../run-id.ts';
 import { restoredError, storedError } from '../../stored-error.ts';
 import type { JournalWriter } from '../journal-writer.ts';
 import type { Journal } from '../journal.ts';
 import type { Replay } from '../replay/replay.ts';
 import { hasCaller } from '../run-caller.ts';
-import type { OwnedRun, RunOwner } from '../run-types.ts';
+import type { RunOwner } from '../run-types.ts';
 import type { RunWaits } from '../waits/run-waits.ts';
 
 export type RunOutcome = StoredValue | { readonly error: unknown };
 
-export interface EndingRun extends OwnedRun {
+export interface EndingRun extends EndingChild {
   readonly journal: Journal;
-  readonly hasLeft: boolean;
   readonly mayBeRestored: boolean;
   readonly replay: Pick<Replay, 'unused'>;
   now(): number;
@@ -26,9 +29,11 @@ export interface EndingRun extends OwnedRun {
 const MAX_UNUSED = 10;
 
 /** Returns the result of the function as the record stores it, or the reason why it cannot. */
-export function outcomeOfRun(result: unknown): RunOutcome {
+export function outcomeOfRun(result: unknown, { parent }: RunRecord): RunOutcome {
   try {
-    return storedValue('the result of the run', result);
+    const value = storedValue('the result of the run', result);
+    if (parent?.index !== undefined) checkChildBytes('the result of the run', value);
+    return value;
   } catch (error) {
     return { error };
   }
@@ -47,7 +52,7 @@ export class RunEnd {
     this.#writer = writer;
   }
 
-  /** Ends the run as kit_runs has recorded it. */
+  /** Ends the run as kit_runs or `Journal.end` has recorded it. */
   finishAsRecorded(recorded: FinishedRun): Promise<void> {
     return this.finish(recorded.error === undefined ? {} : { error: restoredError(recorded.error) }, recorded);
   }
@@ -57,7 +62,11 @@ export class RunEnd {
     const run = this.#run;
     const { record, key } = run.journal;
     const name = { flow: run.flow.name, id: run.id };
-    const isAwaited = this.#owner.isAwaited(run) || ('error' in outcome && (await hasCaller(context, name, record)));
+    const { parent } = record;
+    const isAwaited =
+      parent !== undefined ||
+      this.#owner.isAwaited(run) ||
+      ('error' in outcome && (await hasCaller(context, name, record)));
     const value = 'error' in outcome ? { error: storedError(outcome.error) } : outcome;
     const unused = run.replay.unused.slice(0, MAX_UNUSED);
     await this.#writer.close();
@@ -73,6 +82,10 @@ export class RunEnd {
         unused,
         version,
       });
+    if (parent !== undefined && journal.end === null) {
+      const decided = [put(key + END_PART, JSON.stringify(finished)), ...this.#waits.keepDue()];
+      if (!(await this.#owner.write(decided, () => true))) return run.leave();
+    }
     const row = {
       ...name,
       revision: journal.createRevision,
@@ -80,8 +93,10 @@ export class RunEnd {
       record: finished,
       origin: originOf(record),
     };
-    const deferredRow = history === null || recorded !== undefined ? [] : await history.store(row);
+    const hasRow = recorded !== undefined && recorded !== journal.end;
+    const deferredRow = history === null || hasRow ? [] : await history.store(row);
     if (this.#run.hasLeft) return this.#owner.resume(run);
+    if (parent !== undefined && !(await tellParent(this.#owner, run, parent, finished))) return;
     const mayRestart = 'error' in outcome && finished.isInputShortened === true;
     const wholeInput = mayRestart ? { run: record.run, input: record.input } : null;
     const operations = [delPrefix(key), ...this.#waits.oldTimers(null).map((timer) => del(timer))];
@@ -98,7 +113,7 @@ export class RunEnd {
     await this.#writer.close();
     if (run.hasLeft) return;
     const { journal } = run;
-    const { trace, awaited, repairs } = journal.record;
+    const { trace, awaited, repairs, parent } = journal.record;
     const record = {
       run: nextRunId(runIdAfter(journal.record.run, journal.messageIds), state),
       origin: originOf(journal.record),
@@ -111,6 +126,7 @@ export class RunEnd {
       ...(awaited !== undefined && { awaited }),
       ...(trace !== undefined && { trace }),
       ...(repairs !== undefined && { repairs }),
+      ...(parent !== undefined && { parent }),
     };
     const operations = [...journal.restart(record), ...this.#waits.keepDue()];
     // Deletes the results of the steps, so it makes room like an end.

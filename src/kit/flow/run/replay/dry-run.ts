@@ -12,7 +12,7 @@ import { HELD } from '../../records.ts';
 import type { ExportedRun } from '../../records.ts';
 import { RepairInbox } from '../../repair/repair-inbox.ts';
 import { ResultLease } from '../../result-lease.ts';
-import type { FlowFunction, Run, StepChanges } from '../../types.ts';
+import type { ChildOptions, Flow, FlowFunction, Run, StepChanges } from '../../types.ts';
 import { forever } from '../call-results.ts';
 import { FailingSteps } from '../failing-steps.ts';
 import { Journal } from '../journal.ts';
@@ -54,10 +54,12 @@ export class DryRuns {
       stalls: new StallWatch(environment),
       kept: new KeptAttempts(environment),
       repairs: new RepairInbox(context, new ResultLease(context), done),
+      capacity: { room: () => Promise.resolve(0), take: nothing },
       stopping: signal,
       isAwaited: () => true,
       isFirst: () => true,
       write: done,
+      withRoom: done,
       finish: done,
       removeTimers: done,
       restart: nothing,
@@ -80,6 +82,11 @@ export class DryRuns {
     const { context } = this.#owner;
     const steps = new DrySteps(() => run.replay.isComplete);
     const journal = Journal.of(context.keys.run(flow.name, exported.id), exported);
+    // No child ends here, and a failed run looks for its undos only after its children.
+    for (const [name, entry] of journal.entries) {
+      if (entry.children === undefined || journal.record.failure === undefined) continue;
+      journal.set(name, { ...entry, children: { succeeded: entry.children.count, ...entry.children } });
+    }
     let warning: string | null = null;
     const report = (error: unknown): void => {
       if (KvorumError.is(error) && 'sleep' in error.details) warning ??= error.message;
@@ -95,7 +102,7 @@ export class DryRuns {
       const { phase } = run.machine;
       // A wait with `added: 'run'` does not end here.
       if (phase === 'replaying') return !run.replay.isComplete && !run.hasOpenWait;
-      return phase === 'draining' && !run.hasOpenStep;
+      return phase === 'draining' && !run.hasOpenStep && !run.hasOpenChildren;
     };
     do await sleep(context.environment, LOOK_MS);
     while (isReplaying());
@@ -150,11 +157,16 @@ class DrySteps {
     // The replay has to come past an added wait, to check the rest.
     const passing = (options: StepChanges = {}): StepChanges =>
       options.added === 'run' ? { ...options, added: 'skip' } : options;
+    const dry = (options: ChildOptions = {}): ChildOptions => ({ ...passing(options), undo: options.undo && forever });
     return {
       id: run.id,
       signal: run.signal,
       step: step('step'),
       tx: step('tx'),
+      child: (flow: Flow<unknown, unknown>, id: string, input: unknown, options?: ChildOptions) =>
+        run.child(flow, id, input, dry(options)),
+      children: (name: string, flow: Flow<unknown, unknown>, list: [], options?: ChildOptions) =>
+        run.children(name, flow, list, dry(options)),
       waitFor: (message: string, options?: StepChanges) => run.waitFor(message, passing(options)),
       sleep: (duration, options) => run.sleep(duration, passing(options)),
       continueAsNew: (state) => run.continueAsNew(state),

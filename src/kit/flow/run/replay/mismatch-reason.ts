@@ -20,8 +20,10 @@ export function mismatchReason({ missing, added, outcome }: Mismatch): string {
   const asked = decodeURIComponent(added);
   const isWait = isWaitName(added);
   const isSameType = isWait ? added.split('/')[0] === missing.split('/')[0] : !isWaitName(missing);
+  // The name of a single child is its flow and id, so it has no option `was`.
+  const mayRename = isSameType && ![asked, stored].some((name) => name.startsWith('child/'));
   const ways = [
-    ...(isSameType ? [`was: '${stored}' if the ${isWait ? 'wait' : 'step'} was renamed`] : []),
+    ...(mayRename ? [`was: '${stored}' if the ${isWait ? 'wait' : 'step'} was renamed`] : []),
     `added: 'run' or 'skip' if ${asked} is new`,
     removed,
   ];

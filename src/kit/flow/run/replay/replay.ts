@@ -126,7 +126,7 @@ export class Replay implements ReplayFacts {
   /** `lastEnd`: time of the newest result. */
   #expect(name: string, entry: JournalEntry, lastEnd: number): void {
     const { type, isOptional, order, after, message, at = Infinity } = entry;
-    const hasEffect = type === 'step' || type === 'tx' || message !== undefined;
+    const hasEffect = type === 'step' || type === 'tx' || type === 'child' || message !== undefined;
     // Sleeps and timeouts of older versions are no positions: an upgrade must hold no run.
     if (isOptional === false && (hasEffect || after !== undefined)) {
       this.#unasked.add(name);

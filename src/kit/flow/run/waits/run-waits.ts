@@ -6,6 +6,7 @@ import { currentContext } from '../../../calls/call-context.ts';
 import { ownCopy } from '../../../own-copy.ts';
 import { approved } from '../../../topic/event-schema.ts';
 import { expiryTimer } from './early-messages.ts';
+import type { RunChildren } from '../../children/run-children.ts';
 import type { JournalWriter } from '../journal-writer.ts';
 import type { Journal } from '../journal.ts';
 import { asJson } from '../../records.ts';
@@ -34,6 +35,7 @@ interface Wait extends WaitRequest {
 interface WaitingRun extends OwnedRun {
   readonly journal: Journal;
   readonly order: ResultOrder;
+  readonly children: Pick<RunChildren, 'due' | 'isAwaited'>;
   readonly hasLeft: boolean;
   /** Resolves when the function may get the result. */
   turn(name: string): Promise<void>;
@@ -83,14 +85,14 @@ export class RunWaits {
     this.#writer = writer;
   }
 
-  /** No open wait can continue the function. */
+  /** No open wait or child can continue the function. */
   get isEmpty(): boolean {
-    return [...this.#waits.keys()].every((name) => this.races.isAbandoned(name));
+    return !this.#run.children.isAwaited && [...this.#waits.keys()].every((name) => this.races.isAbandoned(name));
   }
 
-  /** There are open waits, abandoned or not. */
+  /** There are open waits, abandoned or not, or children that the function waits for. */
   get hasAny(): boolean {
-    return this.#waits.size > 0;
+    return this.#waits.size > 0 || this.#run.children.isAwaited;
   }
 
   wake(timer: string | null, messageRevision: number): void {
@@ -114,7 +116,7 @@ export class RunWaits {
     if ([...journal.entries.values()].some(isOverdue))
       this.#delivered = new Set(journal.messages.map((message) => message.id));
     // The function may not ask for these waits again.
-    for (const { due, order } of journal.entries.values()) {
+    for (const { children, due = children?.checkAt, order } of journal.entries.values()) {
       if (due === undefined || order !== undefined) continue;
       this.#earlier.add(this.#owner.context.keys.timer(due, flow.name, id, WAIT_CAUSE));
     }
@@ -191,11 +193,15 @@ export class RunWaits {
    * Writes the timer of a run that only waits, and deletes the timers that were due. Returns
    * whether there may be more to do.
    */
-  async save(): Promise<boolean> {
+  save(): Promise<boolean> {
+    this.store();
+    return this.restUntil(this.#nextDue());
+  }
+
+  /** Like `save`, for a run whose waits do not end any more. */
+  async restUntil(due: number | null): Promise<boolean> {
     const { context } = this.#owner;
     const { flow, id, journal } = this.#run;
-    this.store();
-    const due = this.#nextDue();
     const timer = due === null ? null : context.keys.timer(due, flow.name, id, WAIT_CAUSE);
     const isNew = timer !== null && !this.timers.has(timer);
     if (timer !== null) this.#earlier.delete(timer);
@@ -304,6 +310,8 @@ export class RunWaits {
 
   #nextDue(): number | null {
     const dues = [...this.#waits.values()].flatMap((wait) => (this.#hasMessage(wait) ? [] : (wait.due ?? [])));
+    const { due } = this.#run.children;
+    if (due !== null) dues.push(due);
     return dues.length === 0 ? null : Math.min(...dues);
   }
 

@@ -1,0 +1,197 @@
+/**
+ * Commits between a parent and its child. Each concerns one run, because the two may be in
+ * different cells, and each may be repeated without a further effect.
+ */
+import { createRevision, del, exists, get, missing, modRevision } from '../../../client/index.ts';
+import type { Client, Operation, Shard } from '../../../client/index.ts';
+import { KvorumError } from '../../../errors.ts';
+import type { KitContext } from '../../types.ts';
+import { bytesOf, RUN_FORMAT } from '../records.ts';
+import type { ChildOutcome, FinishedRun, ParentLink, RunRecord } from '../records.ts';
+import { putJson } from '../repair/repair-calls.ts';
+import { requestsKey } from '../repair/repair-request.ts';
+import { NOW } from '../requests.ts';
+import { childRunId } from '../run-id.ts';
+import { putText } from '../run/waits/early-messages.ts';
+import { storedError } from '../stored-error.ts';
+import type { StoredError } from '../stored-error.ts';
+import { BARRIER_PART, BARRIER_TEXT, CallKeys, CHILD_CAUSE, END_PART, MAX_CHILD_BYTES } from './child-keys.ts';
+import type { ChildSlot } from './child-keys.ts';
+
+export interface ChildStart extends ChildSlot {
+  readonly flow: string;
+  readonly parent: ParentLink;
+  readonly trace: string | undefined;
+  /** See `RunRecord`. */
+  readonly mayRepeat: boolean;
+  /** An open child is woken, so that it looks for an end that it has recorded before a restore. */
+  readonly wakes: boolean;
+  /** The parent has failed or is cancelled. */
+  readonly isCancelled: boolean;
+}
+
+/** Longest message of an error that is too large for an outcome, in characters. */
+const MAX_MESSAGE = 1000;
+const PAGE = 1000;
+const CHECK_CAUSE = 'check';
+
+/**
+ * Makes sure that the slot of a child gets its outcome: starts the child unless it exists, and
+ * passes a cancel on. A cancelled parent starts its child too, together with the cancel: a late
+ * start of an earlier owner then finds the id in use. Resolves with false if the child of an
+ * earlier run of the parent is just ending, so that the call has to be repeated. `shard`: that of
+ * the parent.
+ */
+export async function ensureChild(own: KitContext, shard: Shard, child: ChildStart): Promise<boolean> {
+  const { flow, id, parent } = child;
+  const { client, keys } = contextOf(own, id);
+  const [key, finishedKey] = [keys.run(flow, id), keys.finished(flow, id)];
+  const { signal } = shard;
+  /** Revision of the result that the child of an earlier run of the parent has left. */
+  let replaced = 0;
+  for (;;) {
+    // The cell of the child cannot check the owner of the parent.
+    shard.guard();
+    const guard = replaced === 0 ? missing(finishedKey) : modRevision(finishedKey).is(replaced);
+    const old: Operation[] = replaced === 0 ? [] : [del(finishedKey), del(keys.wholeInput(flow, id))];
+    const { succeeded, responses } = await client.txn(
+      {
+        if: [missing(key), guard],
+        then: [...old, ...startOperations(own, child)],
+        else: [get(key), get(finishedKey), get(key + END_PART)],
+      },
+      { signal },
+    );
+    if (succeeded) return true;
+    const [{ entry: open }, { entry: finished }, { entry: decided }] = responses;
+    const found = JSON.parse((open ?? finished)?.value ?? 'null') as RunRecord | FinishedRun | null;
+    const isOwn = found?.parent?.call === parent.call;
+    const link = found?.parent;
+    const isEarlier = link?.flow === parent.flow && link.id === parent.id && link.run !== parent.run;
+    const stored = JSON.parse(decided?.value ?? 'null') as FinishedRun | null;
+    // A late commit of an earlier run of this id may have left the key.
+    const end = stored?.parent?.call === link?.call ? stored : null;
+    if (open !== null && isOwn && end === null) {
+      const needsCancel = child.isCancelled && (found as RunRecord).failure === undefined;
+      if (!needsCancel && !child.wakes) return true;
+      const then = [needsCancel ? cancelRequest(own, child, found.run, open.createRevision) : wakeUp(own, child)];
+      await client.txn({ if: [createRevision(key).is(open.createRevision)], then }, { signal });
+      return true;
+    }
+    if (isEarlier && open !== null && end !== null) return false;
+    if (found !== null && (open !== null || !isEarlier)) {
+      await deliverOutcome(
+        own,
+        parent,
+        id,
+        isOwn ? (end ?? (found as FinishedRun)) : { error: idInUse(child) },
+        signal,
+      );
+      return true;
+    }
+    replaced = finished?.modRevision ?? 0;
+  }
+}
+
+/**
+ * Replaces the slot of a child by its outcome, and wakes the parent if that was the last slot of
+ * its call. Does nothing if the parent has no such call.
+ */
+export async function deliverOutcome(
+  own: KitContext,
+  { flow, id, call, index }: ParentLink,
+  childId: string,
+  { result, lost, error }: Pick<FinishedRun, 'result' | 'lost' | 'error'>,
+  signal: AbortSignal,
+): Promise<void> {
+  const { client, keys } = contextOf(own, id);
+  const callKeys = new CallKeys(keys.run(flow, id), call);
+  const [slot, outcomeKey] = [callKeys.slot(index ?? 0), callKeys.outcome(index ?? 0)];
+  const isSingle = index === undefined;
+  const outcome = { id: childId, result, lost, error: isSingle || error === undefined ? error : fitted(error) };
+  const timer = keys.timer(NOW, flow, id, `${CHILD_CAUSE}${call}-${index ?? 0}`);
+  const wake = [putText(callKeys.signal, ''), putText(timer, '')];
+  const then = [del(slot), putText(outcomeKey, JSON.stringify(outcome)), ...(isSingle ? wake : [])];
+  await client.txn({ if: [exists(slot)], then }, { signal });
+  // Also in a repetition: the process may have died between the two commits.
+  if (isSingle || (await hasSlots(client, callKeys, signal))) return;
+  await client.txn({ if: [exists(outcomeKey)], then: wake }, { signal });
+}
+
+/** Returns the timer that makes the owner of a child look at it. */
+export function wakeUp({ keys }: KitContext, { flow, id }: Pick<ChildStart, 'flow' | 'id'>): Operation {
+  return putText(keys.timer(NOW, flow, id, CHECK_CAUSE), '');
+}
+
+export async function hasSlots(client: Client, { slots }: CallKeys, signal: AbortSignal): Promise<boolean> {
+  return (await client.keys({ prefix: slots, limit: 1, signal })).entries.length > 0;
+}
+
+/** Reads the outcomes of a call that has no slot left, in the order of its children. */
+export async function readOutcomes(client: Client, { outcomes }: CallKeys): Promise<ChildOutcome[]> {
+  const all: ChildOutcome[] = [];
+  let cursor: string | null = null;
+  do {
+    const page = await client.list({ prefix: outcomes, limit: PAGE, ...(cursor !== null && { cursor }) });
+    for (const { value } of page.entries) all.push(JSON.parse(value) as ChildOutcome);
+    cursor = page.nextCursor;
+  } while (cursor !== null);
+  return all;
+}
+
+/** Returns the context of the cell that has the run of this id. */
+export function contextOf(context: KitContext, id: string): KitContext {
+  return context.cell?.contextOf(id) ?? context;
+}
+
+function startOperations(context: KitContext, child: ChildStart): readonly Operation[] {
+  const { keys, environment } = context;
+  const { flow, id, input, parent, trace, mayRepeat, isCancelled } = child;
+  const key = keys.run(flow, id);
+  const record: RunRecord = {
+    run: childRunId(parent.call, id),
+    format: RUN_FORMAT,
+    input,
+    at: Math.floor(environment.wallNow()),
+    parent,
+    ...(trace !== undefined && { trace }),
+    ...(mayRepeat && { mayRepeat }),
+  };
+  return [
+    putJson(key, record),
+    putText(key + BARRIER_PART, BARRIER_TEXT),
+    ...(isCancelled ? [cancelRequest(context, child, record.run)] : []),
+    putText(keys.timer(NOW, flow, id, ''), ''),
+  ];
+}
+
+/** `revision`: that of the start of the child. Absent if the same commit starts it. */
+function cancelRequest({ keys, service }: KitContext, child: ChildStart, run: string, revision?: number): Operation {
+  return putJson(`${requestsKey(keys, child)}cancel-${child.parent.call}`, {
+    action: 'cancel',
+    author: service,
+    run,
+    note: 'its parent has failed or was cancelled',
+    isOfParent: true,
+    ...(revision !== undefined && { createRevision: revision }),
+  });
+}
+
+function idInUse({ flow, id }: ChildStart): StoredError {
+  const message = `cannot start the child ${id} of ${flow}: another run has this id. Give each child an id of its own`;
+  return storedError(new KvorumError('ERR_CAS_FAILED', message));
+}
+
+/** A long error keeps the fields on which programs decide. */
+function fitted(error: StoredError): StoredError {
+  if (bytesOf(JSON.stringify(error)) <= MAX_CHILD_BYTES) return error;
+  const { name, message, type, fields = {} } = error;
+  const { code, status, statusCode, outcome } = fields;
+  const kept = Object.entries({ code, status, statusCode, outcome }).filter(([, value]) => typeof value !== 'object');
+  return {
+    name,
+    message: message.slice(0, MAX_MESSAGE).toWellFormed(),
+    ...(type !== undefined && { type }),
+    fields: Object.fromEntries(kept),
+  };
+}
