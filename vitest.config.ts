@@ -14,9 +14,19 @@ const QUICK = new Set([
   'test/sim/few-seeds.test.ts',
 ]);
 
-/** Plain tests that `npm test` leaves out: long fault runs, and a run of the type checker. */
+/**
+ * Plain tests that `npm test` leaves to `--mode rest`, because each takes several seconds: mostly
+ * long fault runs on simulated nodes and on the disk.
+ */
 const SLOW = [
+  'test/client/services/picker.test.ts',
+  'test/compatibility/released-program.test.ts',
+  'test/dht/network.test.ts',
   'test/docs/code-blocks.test.ts',
+  'test/gossip/partial-view.test.ts',
+  'test/gossip/simulation.test.ts',
+  'test/kit/calls/rate-limit.test.ts',
+  'test/kit/cells/cells.test.ts',
   'test/kit/cells/move-kills.test.ts',
   'test/kit/cells/move-races.test.ts',
   'test/kit/cells/move.test.ts',
@@ -25,16 +35,41 @@ const SLOW = [
   'test/kit/failover/',
   'test/kit/flow/children/',
   'test/kit/flow/concurrency.test.ts',
+  'test/kit/flow/decided-once.test.ts',
+  'test/kit/flow/failing-steps.test.ts',
+  'test/kit/flow/generated/generated.test.ts',
+  'test/kit/flow/lost-owners.test.ts',
+  'test/kit/flow/raced-waits.test.ts',
+  'test/kit/flow/record/run-history.test.ts',
+  'test/kit/flow/repair/cancel.test.ts',
+  'test/kit/flow/repair/settle.test.ts',
+  'test/kit/flow/replay/held-runs.test.ts',
+  'test/kit/flow/transaction-undo.test.ts',
   'test/kit/flow/wrong-clocks.test.ts',
+  'test/kit/leader-outage.test.ts',
+  'test/kit/producer.test.ts',
   'test/kit/topic/new-cluster.test.ts',
   'test/kit/topic/on.test.ts',
+  'test/kit/topic/outage.test.ts',
   'test/kit/topic/parked.test.ts',
+  'test/kit/topic/publish.test.ts',
   'test/kit/topic/versions/',
+  'test/kit/tx/relay.property.test.ts',
+  'test/load/simulated-load.test.ts',
+  'test/node/copied-member.test.ts',
   'test/node/dht/',
+  'test/node/gossip/cluster.test.ts',
+  'test/node/inspect/stalls.test.ts',
+  'test/node/interleavings.test.ts',
   'test/node/membership/',
+  'test/node/pacing.test.ts',
   'test/storage/file-check.test.ts',
   'test/storage/level-store.test.ts',
+  'test/storage/store-properties.test.ts',
   'test/storage/wal-scanner.test.ts',
+  'test/testing/crash-everywhere.test.ts',
+  'test/transport/admission-fuzz.test.ts',
+  'test/transport/duplicate-connections.test.ts',
 ];
 
 /** Sizes of the long runs, by `--mode`. A script of package.json cannot set variables on Windows. */

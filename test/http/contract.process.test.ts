@@ -198,9 +198,12 @@ const context = Object.fromEntries(
   Object.entries(SCHEMAS).map(([name, schema]) => [`#/components/schemas/${name}`, schema]),
 );
 
+/** `Compile` without the types that it derives from schemas, which are very slow to check. */
+const compile = Compile as unknown as (context: object, schema: object) => { Errors(value: unknown): unknown[] };
+
 /** Fails the test if `value` does not match the schema. */
 function expectSchema(name: SchemaName, value: unknown): void {
-  const [error] = Compile(context, SCHEMAS[name]).Errors(value);
+  const [error] = compile(context, SCHEMAS[name]).Errors(value);
   expect(error === undefined, `${name}: ${JSON.stringify(error)} in ${JSON.stringify(value)}`).toBe(true);
 }
 
