@@ -94,20 +94,23 @@ describe('precedence', () => {
   test('quotes and spaces that editors, shells and .env files add to a value are ignored', () => {
     expect(resolve({ environment: { KVORUM_HTTP_PORT: '"5"\r\n' } }).httpPort).toBe(5);
     expect(resolve({ environment: { KVORUM_HTTP_PORT: ' \n' } }).httpPort).toBe(7101);
-    expect(resolve({ flags: { dataDir: "'data'\n" } }).dataDir).toBe('/work-dir/data');
+    expect(resolve({ flags: { dataDir: "'data'\n" } }).dataDir).toBe(path.resolve('/work-dir/data'));
     expect(resolve({ file: '\uFEFF{"httpPort": 6}\n' }).httpPort).toBe(6);
-    expect(resolve({ file: Buffer.from('\uFEFF{"dataDir": "/Zürich"}', 'utf16le') }).dataDir).toBe('/Zürich');
+    expect(resolve({ file: Buffer.from('\uFEFF{"dataDir": "/Zürich"}', 'utf16le') }).dataDir).toBe(
+      path.resolve('/Zürich'),
+    );
     expect(resolve({ flags: { prefix: ' "a" ' } }).prefix).toBe(' "a" ');
   });
 
-  test('a directory whose name really ends with a space is found', () => {
+  test('a directory whose name really ends with a space is found', ({ skip }) => {
+    skip(process.platform === 'win32', 'names cannot end with a space on Windows');
     const name = path.join(directory, 'data ');
     mkdirSync(name);
     expect(resolve({ flags: { dataDir: name } }).dataDir).toBe(name);
   });
 
   test('paths start where they are written: in the working directory, or beside the config file', () => {
-    expect(resolve({ flags: { dataDir: 'data' } }).dataDir).toBe('/work-dir/data');
+    expect(resolve({ flags: { dataDir: 'data' } }).dataDir).toBe(path.resolve('/work-dir/data'));
     expect(resolve({ file: { dataDir: 'data' } }).dataDir).toBe(path.join(directory, 'data'));
   });
 

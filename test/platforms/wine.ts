@@ -6,7 +6,7 @@
  */
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
@@ -34,6 +34,18 @@ function installPackages(): void {
   execFileSync('npm', ['install', '--prefix', CACHE, ...flags, NODE, ...native], { stdio: 'inherit' });
 }
 
+/**
+ * Adds a library that Wine 8 lacks. The native parts of Vitest take random bytes from it, so it
+ * only forwards that function to its predecessor.
+ */
+function addRandomLibrary(prefix: string): void {
+  const library = join(prefix, 'drive_c', 'windows', 'system32', 'bcryptprimitives.dll');
+  if (existsSync(library)) return;
+  const definition = join(prefix, 'random.def');
+  writeFileSync(definition, 'LIBRARY bcryptprimitives.dll\nEXPORTS\nProcessPrng = advapi32.SystemFunction036\n');
+  execFileSync('ld', ['-m', 'i386pep', '--shared', '--entry', '0', '-o', library, definition]);
+}
+
 /** Returns the exit code of Vitest. */
 async function runTests(folder: string): Promise<number> {
   const env = {
@@ -52,6 +64,7 @@ async function runTests(folder: string): Promise<number> {
   process.on('SIGINT', stopWine).on('SIGTERM', stopWine);
   try {
     execFileSync('wine', ['winecfg', '-v', 'win10'], { env, stdio: 'ignore' });
+    addRandomLibrary(env.WINEPREFIX);
     // Node.js under Wine cannot write to a pipe of Linux.
     const log = join(folder, 'log');
     const output = openSync(log, 'a');
@@ -67,8 +80,9 @@ async function runTests(folder: string): Promise<number> {
   }
 }
 
-if (process.platform !== 'linux' || process.arch !== 'x64' || spawnSync('wine', ['--version']).status !== 0) {
-  console.log('skipped: needs Wine on Linux x64 (Debian: apt-get install wine wine64). On Windows, run npm test');
+const isInstalled = (program: string): boolean => spawnSync(program, ['--version']).status === 0;
+if (process.platform !== 'linux' || process.arch !== 'x64' || !['wine', 'ld'].every(isInstalled)) {
+  console.log('skipped: needs Wine and ld on Linux x64 (Debian: apt-get install wine wine64 binutils)');
 } else {
   installPackages();
   const folder = mkdtempSync(join(tmpdir(), 'kvorum-wine-'));

@@ -8,6 +8,8 @@ import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import type { Store } from '../../src/storage/types.ts';
 import { temporaryDirectory } from './harness.ts';
 
+const NO_LOCK = 'Windows cannot lock a directory, so content without a record of its owner stays';
+
 let root: string;
 let directory: string;
 beforeEach(async () => {
@@ -82,7 +84,8 @@ describe('an empty directory', () => {
     await second.close();
   });
 
-  test('may have the rest of a replacement whose deletion was interrupted', async () => {
+  test('may have the rest of a replacement whose deletion was interrupted', async ({ skip }) => {
+    skip(process.platform === 'win32', NO_LOCK);
     await mkdir(join(directory, 'unfinished', '0123456789abcdef', 'db'), { recursive: true });
     const replacement = await DirectoryReplacement.ofEmpty(directory);
     expect(await readdir(directory)).toEqual([]);
@@ -100,7 +103,8 @@ describe('an empty directory', () => {
     expect(await readdir(directory)).not.toContain('unfinished');
   });
 
-  test('may have files of an interrupted replacement by an earlier version', async () => {
+  test('may have files of an interrupted replacement by an earlier version', async ({ skip }) => {
+    skip(process.platform === 'win32', NO_LOCK);
     await write(join(directory, 'unfinished'), 'half');
     const replacement = await DirectoryReplacement.ofEmpty(directory);
     expect(await readdir(directory)).toEqual([]);
