@@ -60,10 +60,12 @@ test.each([
   await page.getByRole('img', { name: quorum }).waitFor();
   await page.getByText('invoice').first().waitFor();
   expect(await page.getByText('Only stale reads continue.').count()).toBe(down < 3 ? 0 : 1);
-  for (const width of [1440, 1280, 1100, 760, 390]) {
+  for (const width of [1440, 1280, 1200, 1100, 760, 390]) {
     await page.setViewportSize({ width, height: 1000 });
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
     expect(await layoutFaults(page), `${width} px`).toEqual([]);
+    const isCut = "((name) => name.scrollWidth > name.clientWidth)(document.querySelector('.members .cut'))";
+    expect(await page.evaluate(isCut), `the name n1 at ${width} px`).toBe(false);
   }
   for (const colorScheme of ['light', 'dark'] as const) {
     await page.emulateMedia({ colorScheme });
