@@ -1,53 +1,64 @@
 /**
- * Takes the screenshots of the console in docs/images/: `npm run docs:screenshots`. They show the
- * example shop on three real nodes. Needs the programs `chromium` and `pngquant`.
+ * Takes the screenshots of the console in docs/images/: `npm run docs:screenshots [-- SECONDS]`.
+ * They show three real nodes, on which a small shop takes orders for 5 minutes, or for SECONDS.
+ * Needs the programs `chromium` and `pngquant`.
  */
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Browser, Page } from 'playwright-core';
+import type { Browser } from 'playwright-core';
 
 import { startBrowser } from '../bench/browser.ts';
-import { PRICES, Regulars } from '../examples/shop/customers.ts';
-import { deploy, kvorum, until, waitingForParcels } from '../examples/shop/operations.ts';
-import { randomFrom } from '../examples/shop/random.ts';
-import { Shop } from '../examples/shop/shop.ts';
+import type { Client } from '../src/client/index.ts';
+import { NonRetryableError, service, type Run } from '../src/kit/index.ts';
+import { ExampleCluster } from '../test/docs/example-cluster.ts';
 
 const FOLDER = join(import.meta.dirname, '../docs/images');
-const WIDTH = 1200;
-/** Time with orders before the first screenshot. The charts of the overview show 5 minutes. */
+/** The default fills the charts of the overview. */
 const ORDERING_MS = Number(process.argv[2] ?? 300) * 1000;
 /** Time for the cards of a page to load their data. */
-const SETTLE_MS = 3000;
-const CANCELLED = { id: '42', item: 'cup', quantity: 1, total: PRICES.cup };
+const LOADING_MS = 3000;
+/** This order cannot be shipped, so its run has undos. */
+const FAILING = '42';
 
-/** Leaves a run with finished steps, a wait and undos. */
-async function cancelPaidOrder(shop: Shop): Promise<void> {
-  shop.bank.guaranteed.add(CANCELLED.id);
-  await deploy(shop, 'inventory', { SHOP_UNPRINTABLE_ORDER: CANCELLED.id });
-  await shop.order(CANCELLED);
-  await until(async () => (await waitingForParcels(shop)).includes(CANCELLED.id), 'the charge', 500);
-  await kvorum(shop, 'cancel', 'orders', 'checkout', CANCELLED.id, '--reason', 'the customer has moved abroad');
+interface Order {
+  readonly item: string;
+  readonly total: number;
 }
 
-async function open(browser: Browser, url: string, height: number): Promise<Page> {
-  const page = await browser.newPage({
-    viewport: { width: WIDTH, height },
-    deviceScaleFactor: 1.5,
-    reducedMotion: 'reduce',
+async function checkOut(run: Run<Order>, { total }: Order): Promise<void> {
+  const slowly = <T>(ms: number, result?: T): Promise<T | undefined> => sleep(ms, result);
+  await run.step('reserve', () => slowly(120, { shelf: 7 }), { undo: () => slowly(100) });
+  await run.step('charge', () => slowly(450, { charged: total }), { undo: () => slowly(350) });
+  await run.step('ship', async () => {
+    await slowly(250);
+    if (run.id === FAILING) throw new NonRetryableError('the carrier does not deliver to this address');
   });
+}
+
+/** Gives the cards of the overview something to show. */
+async function furnish(client: Client): Promise<void> {
+  for (const [name, count] of Object.entries({ payments: 3, inventory: 2 })) {
+    for (let number = 1; number <= count; number++) {
+      await client.services.register(name, { instance: `web-${number}`, address: `127.0.0.1:${8080 + number}` });
+    }
+  }
+  await client.election('relay').campaign({ value: 'web-1' });
+  for (const [name, waiters] of Object.entries({ invoices: 3, 'nightly-report': 1 })) {
+    await client.lock(name, { owner: 'web-1' });
+    // The waits end with the client.
+    void Promise.allSettled(Array.from({ length: waiters }, () => client.lock(name, { wait: Infinity })));
+  }
+}
+
+async function save(browser: Browser, url: string, height: number, name: string): Promise<void> {
+  const viewport = { width: 1360, height };
+  const page = await browser.newPage({ viewport, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
   await page.goto(url);
-  return page;
-}
-
-/** Saves the page once it shows `text`. A palette makes the file a third of the size. */
-async function save(page: Page, text: string, name: string): Promise<void> {
-  await page.getByText(text).first().waitFor();
-  await sleep(SETTLE_MS);
-  const small = execFileSync('pngquant', ['--nofs', '--speed', '1', '--strip', '-'], {
-    input: await page.screenshot(),
-  });
+  await sleep(LOADING_MS);
+  // A palette makes the file a third of the size.
+  const small = execFileSync('pngquant', ['--nofs', '--strip', '-'], { input: await page.screenshot() });
   writeFileSync(join(FOLDER, name), small);
   console.log(`docs/images/${name}: ${Math.round(small.length / 1024)} KiB`);
   await page.close();
@@ -57,27 +68,33 @@ async function save(page: Page, text: string, name: string): Promise<void> {
 execFileSync('pngquant', ['--version']);
 const browser = await startBrowser();
 if (browser === null) throw new Error('the screenshots need chromium');
-const random = randomFrom(1);
-const stock = Object.fromEntries(Object.keys(PRICES).map((item) => [item, 100_000]));
-const shop = new Shop({
-  random,
-  cells: null,
-  stock,
-  postgres: null,
-  patroni: null,
-  canCutOff: false,
-  patienceMs: null,
-});
+const cluster = new ExampleCluster();
 try {
-  await shop.start();
-  const home = `${shop.homeUrls[0]!}/#/`;
-  await new Regulars(shop, random).orderDuring(async () => {
-    await sleep(ORDERING_MS);
-    await save(await open(browser, home, 800), 'Writes', 'console.png');
-  });
-  await cancelPaidOrder(shop);
-  await save(await open(browser, `${home}flows/orders/checkout/${CANCELLED.id}`, 800), 'charge', 'console-run.png');
+  await cluster.start();
+  const client = cluster.first.client();
+  const orders = service('orders', { cluster: client });
+  const checkout = orders.flow('checkout', checkOut);
+  await orders.start({ version: '1.4.2' });
+  await furnish(client);
+  const began = performance.now();
+  let isOpen = true;
+  const ordering = (async (): Promise<void> => {
+    for (let number = 1; isOpen; number++) {
+      await orders.startRun(checkout, String(number), { item: 'tea pot', total: 3450 });
+      await client.put(`carts/${number % 300}`, 'tea pot');
+      await Promise.all([1, 2, 3].map((back) => client.get(`carts/${(number * back) % 300}`)));
+      // The demand comes in waves.
+      await sleep(120 + 50 * Math.sin((performance.now() - began) / 12_000));
+    }
+  })();
+  await Promise.race([ordering, sleep(ORDERING_MS)]);
+  const home = `${cluster.first.url!}/#/`;
+  await save(browser, home, 900, 'console.png');
+  await save(browser, `${home}flows/orders/checkout/${FAILING}`, 860, 'console-run.png');
+  isOpen = false;
+  await ordering;
+  await orders.close();
 } finally {
   await browser.close();
-  await shop.close();
+  await cluster.close();
 }
