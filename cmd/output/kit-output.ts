@@ -97,9 +97,10 @@ export function showVersions(counts: readonly VersionCount[]): string {
   );
 }
 
-function placeOf({ state, messages, lastStep }: RunInfo): string {
-  if (state === 'waiting') return messages.length > 0 ? `wait for ${messages.join(', ')}` : 'sleep';
-  return lastStep === null ? 'start' : `after ${lastStep}`;
+function placeOf({ state, messages, lastStep, due }: RunInfo): string {
+  if (state !== 'waiting') return lastStep === null ? 'start' : `after ${lastStep}`;
+  if (messages.length > 0) return `wait for ${messages.join(', ')}`;
+  return due === null ? 'wait for children' : 'sleep';
 }
 
 /** Age in its largest unit, for example `3h`. */

@@ -1,6 +1,7 @@
 /** Tests the lists and counts of runs, which the console shares with `kvorum kit runs`. */
 import { expect, test } from 'vitest';
 
+import { showRuns } from '../../cmd/output/kit-output.ts';
 import { readProblems } from '../../console/state/flow-problems.ts';
 import { servicesOf } from '../../console/state/run-records.ts';
 import { readRuns, spanReaderOf } from '../../console/state/runs.ts';
@@ -161,6 +162,15 @@ test('a run is listed with its message, its last step and the step that fails at
     { id: 'b', state: 'running', reason: expect.stringMatching(/^charge card has not succeeded .*: declined$/u) },
     { flow: 'check/out', id: 'a b', state: 'waiting', messages: ['packed/1'], lastStep: 'reserve it', startedAt: 5 },
   ]);
+});
+
+test('the command line tells a parent that waits for its children from a run that sleeps', async () => {
+  const parent = keys.run('payroll', 'may');
+  const children = { type: 'child', children: { count: 2 } };
+  const list = listOf({ ...storeOf(many(1, 'waiting')), [parent]: {}, [`${parent}s/pay`]: children });
+  const table = showRuns((await readRuns(list, 'orders', ALL)).runs, NOW);
+  expect(table).toMatch(/^payroll +may +waiting +wait for children /mu);
+  expect(table).toMatch(/^remind +waiting-0 +waiting +sleep /mu);
 });
 
 test('an ended run is listed with its end, its last step and its error', async () => {
