@@ -7,7 +7,7 @@ import { defineConfig } from 'vitest/config';
 const QUICK = new Set([
   'test/cmd/commands.process.test.ts',
   'test/compatibility/released-data.process.test.ts',
-  'test/http/contract.process.test.ts',
+  'test/http/contract.cluster.test.ts',
   'test/http/coordination.cluster.test.ts',
   'test/http/kv.cluster.test.ts',
   'test/integration/smoke.process.test.ts',

@@ -123,13 +123,11 @@ export class FakeNode implements KvorumNode {
     (method, args, options) => this.#enter(method, options, args),
     () => this.#revision,
   );
-  #revision: number;
+  #revision = 0;
   #compacted = 0;
   readonly #history = new Map<ByteKey, Version[]>();
 
-  /** `revision`: that of the empty store. It is 1 in a new cluster, and 0 below feature level 5. */
-  constructor(revision = 0) {
-    this.#revision = revision;
+  constructor() {
     this.failed = new Promise((resolve) => {
       this.fail = resolve;
     });

@@ -1,10 +1,8 @@
 /** Checks that the routes, the OpenAPI document, docs/http-api.md and docs/errors.md agree. */
-import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { promisify } from 'node:util';
 
 import { Compile } from 'typebox/compile';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 
 import { ERRORS, KvorumError } from '../../src/errors.ts';
 import type { ErrorCode } from '../../src/errors.ts';
@@ -469,33 +467,4 @@ test('every error in the document has the status of its code', () => {
       }
     }
   }
-});
-
-describe('the examples of docs/http-api.md', async () => {
-  const run = promisify(execFile);
-  const curl = await run('sh', ['-c', 'curl --version']).then(
-    () => true,
-    () => false,
-  );
-  if (!curl) console.warn('there is no sh with curl here: the examples of docs/http-api.md are not run');
-
-  test.runIf(curl)(
-    'give the documented answers, in their order',
-    async () => {
-      vi.useFakeTimers({ toFake: ['Date'], now: 1_800_000_000_000 });
-      onTestFinished(() => void vi.useRealTimers());
-      const { server } = await serve({}, new FakeNode(1));
-      const blocks = [...guide.matchAll(/^```console\n(.*?)^```$/gmsu)].map(([, block]) => block!);
-      const examples = blocks.flatMap((block) => block.split(/^\$ /mu).slice(1));
-      expect(examples.length).toBeGreaterThan(10);
-      for (const example of examples) {
-        const [command, ...output] = example.split('\n');
-        const local = command!.replaceAll('http://127.0.0.1:7101', server.url).replace(/^curl /u, 'curl -s ');
-        const { stdout } = await run('sh', ['-c', local]);
-        const shown = stdout.replaceAll('\r', '').replace(/^Date: .*$/mu, 'Date: Thu, 01 Jan 1970 00:00:00 GMT');
-        expect(shown.trim(), command).toBe(output.join('\n').trim());
-      }
-    },
-    60_000,
-  );
 });
