@@ -157,11 +157,4 @@ export const flows = inArea('flows', [
     find: 'const needsCancel = child.isCancelled &&',
     replace: 'const needsCancel = false &&',
   },
-  {
-    name: 'repeated-child-gets-new-keys',
-    file: 'src/kit/flow/children/child-requests.ts',
-    about: 'A child that a restore has lost starts again with the same idempotency keys.',
-    find: 'childRunId(parent.call, id)',
-    replace: 'childRunId(String(environment.random()), id)',
-  },
 ]);

@@ -1,6 +1,7 @@
 /** `run.child` and `run.children`, as the function of a flow and an operator see them. */
 import { expect, expectTypeOf, test } from 'vitest';
 
+import { showRun } from '../../../../cmd/output/run-output.ts';
 import { NonRetryableError } from '../../../../src/kit/index.ts';
 import type { Run } from '../../../../src/kit/index.ts';
 import { PAYOUT, PAYROLL, PayrollWorld, statusesOf, wages } from './payroll-world.ts';
@@ -32,7 +33,8 @@ test('a parent gets the result or error of each child once, and both link to eac
     { name: 'nobody' },
     { name: 'child/payout/dan' },
   ]);
-  expect((await world.child('dan'))?.parent).toEqual({ flow: 'payroll', id: 'june' });
+  expect(showRun(await world.parent())).toMatch(/2 children: 1 succeeded, 1 failed\n[^]*\npay +payout +cy\n/u);
+  expect(showRun((await world.child('dan'))!)).toMatch(/^parent +payroll june$/mu);
 });
 
 test('a failed parent cancels its open children, and then undoes those that have succeeded', async () => {

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
+import { Cells } from '../../../../src/client/cells/cells.ts';
 import { put } from '../../../../src/client/index.ts';
 import { cellOfKey } from '../../../../src/kit/cells/cell-place.ts';
 import { exportRuns } from '../../../../src/kit/flow/inspection.ts';
@@ -14,7 +15,6 @@ import { ServiceKeys } from '../../../../src/kit/keys.ts';
 import { checkReplay, crashEverywhere } from '../../../../src/testing/index.ts';
 import { MovingShop } from '../../cells/sets.ts';
 import { clientOf } from '../../cells/shop.ts';
-import { Cells } from '../../../../src/client/cells/cells.ts';
 import { PAYOUT, PAYROLL, PayrollWorld, statusesOf, wages } from './payroll-world.ts';
 
 const LONG_MS = 120_000;
@@ -136,6 +136,10 @@ test('a restored parent that has ended since the snapshot leaves no child open',
   await world.cluster.skip('1h');
   await world.cluster.advance('2s');
   expect([await world.openKeys(), world.counts.requests]).toEqual([0, 4]);
+  // The links are also in kit_runs.
+  await world.cluster.run(world.cluster.client().deleteRange({ prefix: 'kit/s/hr/d/' }));
+  expect((await world.child('e0'))?.parent).toEqual({ flow: 'payroll', id: 'june' });
+  expect((await world.parent()).steps[0]!.children).toMatchObject({ ids: ['e0', 'e1'], failed: 2 });
 });
 
 test('a restored parent gets the outcomes that its children have recorded since the snapshot', async () => {
