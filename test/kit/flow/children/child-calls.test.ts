@@ -64,6 +64,16 @@ test('a parent that returns waits for its open children, and a cancel still reac
   expect([world.bookings, await world.openKeys()]).toEqual([['pay june/ada', 'pay july/ada', 'undo pay july/ada'], 0]);
 });
 
+test('a parent continues as new after its children, and keeps none of their keys', async () => {
+  const world = await PayrollWorld.begin((run, { bookings }) => {
+    if (bookings.length === 2) return run.waitFor('close');
+    void run.children('pay', PAYOUT, wages(1));
+    return run.continueAsNew(null);
+  });
+  // The record and the wait.
+  expect([world.bookings, await world.openKeys()]).toEqual([['pay e0', 'pay e0'], 2]);
+});
+
 test('a parent fails with a child that it does not await', async () => {
   const world = await PayrollWorld.begin((run) => void run.child(PAYOUT, 'bob', 'refused'));
   expect(String(await world.outcome())).toContain('bob has no account');

@@ -9,10 +9,11 @@ import { Cells } from '../../../../src/client/cells/cells.ts';
 import { put } from '../../../../src/client/index.ts';
 import { cellOfKey } from '../../../../src/kit/cells/cell-place.ts';
 import { exportRuns } from '../../../../src/kit/flow/inspection.ts';
-import { NonRetryableError } from '../../../../src/kit/index.ts';
+import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
+import { KvorumError, NonRetryableError } from '../../../../src/kit/index.ts';
 import type { Run } from '../../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../../src/kit/keys.ts';
-import { checkReplay, crashEverywhere } from '../../../../src/testing/index.ts';
+import { checkReplay, crashEverywhere, simCluster } from '../../../../src/testing/index.ts';
 import { MovingShop } from '../../cells/sets.ts';
 import { clientOf } from '../../cells/shop.ts';
 import { PAYOUT, PAYROLL, PayrollWorld, statusesOf, wages } from './payroll-world.ts';
@@ -122,6 +123,47 @@ test('a cancel ends a parent whose last owner has stored a slot without its entr
   await world.cancel();
   expect(await world.outcome()).toMatchObject({ name: 'CancelledError' });
   expect((await world.parent()).steps[0]!.children).toMatchObject({ count: 50, succeeded: 0, failed: 48 });
+});
+
+test('a parent ends without the children that a removed call has not started, and says so', async () => {
+  const world = await PayrollWorld.create(payAll(50));
+  world.options = { maxRuns: 1 };
+  await world.start();
+  await world.startRun();
+  await world.deploy(() => 'closed');
+  await world.cluster.advance('20s');
+  const run = { service: 'hr', flow: 'payroll', id: 'june' };
+  await world.cluster.run(continueRun(world.cluster.client(), run, { removed: ['pay'] }));
+  await world.cluster.advance('1s');
+  expect((await world.parent()).state).toBe('waiting');
+  await world.go(...idsOf(48));
+  expect([await world.outcome(), world.bookings.length]).toEqual(['closed', 48]);
+  expect(String(world.app.errors.at(-1))).toContain('without 2 of the 50 children of pay');
+});
+
+test('a parent and its children end in a full store', async () => {
+  const cluster = await simCluster({ seed: 1, nodes: 1, store: { quotaBytes: 400_000 } });
+  onTestFinished(() => cluster.close());
+  const world = new PayrollWorld(cluster, (run) => run.children('pay', PAYOUT, wages(3, 'sleeps')).then(statusesOf));
+  await world.start();
+  // The first result brings the reserve.
+  await world.app.run((hr) => hr.execute(PAYOUT, 'first', null));
+  await world.startRun();
+  const client = cluster.client();
+  for (let size = 100_000, i = 0; size >= 1; i++) {
+    const write = client.put(`other/${i}`, 'x'.repeat(size));
+    if (
+      await cluster.run(
+        write.then(
+          () => false,
+          (error: unknown) => KvorumError.is(error, 'ERR_QUOTA'),
+        ),
+      )
+    )
+      size >>= 1;
+  }
+  await cluster.advance('60s');
+  expect(await world.parent()).toMatchObject({ state: 'finished', result: receipts(3) });
 });
 
 test('a restored parent that has ended since the snapshot leaves no child open', async () => {

@@ -11,7 +11,7 @@ import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
  * `waits`: for the message `go`, after the payment. `hangs`: the same, and its undo fails.
  * `refused`: the bank refuses the payment.
  */
-export type Wage = 'waits' | 'hangs' | 'refused' | 'large' | 'continues' | null;
+export type Wage = 'waits' | 'sleeps' | 'hangs' | 'refused' | 'large' | 'continues' | null;
 
 export const PAYROLL: Flow<null, unknown> = { name: 'payroll' };
 export const PAYOUT: Flow<Wage, string> = { name: 'payout' };
@@ -94,6 +94,7 @@ export class PayrollWorld {
           wage === 'hangs' ? Promise.reject(new Error('no answer')) : this.book(key, `undo pay ${run.id}`);
         const receipt = await run.step('pay', ({ key }) => this.book(key, `pay ${run.id}`), { undo });
         if (wage === 'waits' || wage === 'hangs') await run.waitFor('go');
+        if (wage === 'sleeps') await run.sleep('20s');
         return wage === 'large' ? '-'.repeat(5000) : receipt;
       },
       this.concurrency === undefined ? {} : { concurrency: this.concurrency },
