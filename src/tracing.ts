@@ -3,11 +3,21 @@
  * and the W3C header `traceparent`, which connects spans of different processes.
  */
 
-type Attributes = Record<string, string | number | boolean>;
+export type Attributes = Record<string, string | number | boolean>;
 
 /** Part of the `Tracer` of `@opentelemetry/api` that Kvorum uses. */
 export interface Tracer {
   startSpan(name: string, options?: { kind?: number; attributes?: Attributes }, context?: TraceContext): Span;
+}
+
+/** Part of the `Tracer` of `@opentelemetry/api` that the kit uses. */
+export interface ActiveTracer extends Tracer {
+  startActiveSpan<T>(
+    name: string,
+    options: { attributes?: Record<string, string | number | boolean> },
+    context: TraceContext,
+    work: (span: Span) => T,
+  ): T;
 }
 
 /** Part of the `Span` of `@opentelemetry/api` that Kvorum uses. */
@@ -34,7 +44,7 @@ export interface TraceContext {
 }
 
 /** Values of `SpanKind`. */
-export const SPAN_KIND = { server: 1, client: 2 } as const;
+export const SPAN_KIND = { server: 1, client: 2, producer: 3 } as const;
 /** Value of `SpanStatusCode` for an error. */
 export const STATUS_ERROR = 2;
 /** Key of the parent span in a context. */
@@ -62,8 +72,13 @@ export function parseTraceparent(header: unknown): SpanContext | null {
 
 /** Starts a span for a request whose parent span is in another process. */
 export function startRemoteChild(tracer: Tracer, name: string, parent: SpanContext, attributes: Attributes = {}): Span {
-  const span = { spanContext: () => ({ ...parent, isRemote: true }) };
-  return tracer.startSpan(name, { kind: SPAN_KIND.server, attributes }, new Context(new Map([[SPAN_KEY, span]])));
+  return tracer.startSpan(name, { kind: SPAN_KIND.server, attributes }, contextOf(parent));
+}
+
+/** Returns the context for a child of a span in another process, or for the root of a trace. */
+export function contextOf(parent: SpanContext | null): TraceContext {
+  if (parent === null) return new Context(new Map());
+  return new Context(new Map([[SPAN_KEY, { spanContext: () => ({ ...parent, isRemote: true }) }]]));
 }
 
 /** Ends the span of a call that has failed. */

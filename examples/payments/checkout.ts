@@ -6,9 +6,6 @@ import { Stripe } from 'stripe';
 import { checkout, ledger, openShop, orders } from './shop.ts';
 import type { Config } from './shop.ts';
 
-/** The default of 10 attempts ends after 50 s. These outlast an outage of hours. */
-const ATTEMPTS = 1000;
-
 export async function startWorker(config: Config) {
   const { pool, shop, stripe } = openShop(config);
 
@@ -37,7 +34,8 @@ export async function startWorker(config: Config) {
           }
         },
         {
-          attempts: ATTEMPTS,
+          // The default of 10 attempts would end after 50 s of an outage.
+          retryFor: '6h',
           undo: ({ key, result }) =>
             result && stripe.refunds.create({ payment_intent: result }, { idempotencyKey: key }),
         },

@@ -48,3 +48,4 @@ export type { TransactionOptions } from './tx/transactions.ts';
 export type { Transaction } from './tx/types.ts';
 export { ERRORS, KvorumError } from '../errors.ts';
 export type { ErrorCode, Outcome } from '../errors.ts';
+export type { ActiveTracer } from '../tracing.ts';

@@ -1,6 +1,7 @@
 /** Options of a service and of its start, and their validation. */
 import type { CellEndpoints, Cells, Client, ConnectOptions, Duration } from '../client/index.ts';
 import { invalidOption } from '../errors.ts';
+import type { ActiveTracer } from '../tracing.ts';
 import type { Database } from './database/types.ts';
 import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';
@@ -53,6 +54,11 @@ export interface ServiceOptions<Db = unknown> {
   readonly keepRuns?: Duration | undefined;
   /** Called with each error that no caller waits for. Default: a process warning. */
   readonly onError?: ((error: unknown, context: KitErrorContext) => void) | undefined;
+  /**
+   * Tracer of OpenTelemetry. Each attempt of a step or undo gets an active span, in the trace that
+   * has started its run. Default: no spans.
+   */
+  readonly tracer?: ActiveTracer | undefined;
   /** Clock, timers and random numbers, for tests. Default: the real ones. */
   readonly environment?: KitEnvironment | undefined;
 }
@@ -90,6 +96,7 @@ const SERVICE_OPTIONS: OptionNames<ServiceOptions> = {
   maxRuns: true,
   keepRuns: true,
   onError: true,
+  tracer: true,
   environment: true,
   previousCluster: true,
 };
@@ -133,7 +140,10 @@ export function warnOfOwnCluster(name: string, options: ServiceOptions): void {
 export function checkServiceOptions(options: ServiceOptions): void {
   checkOptions('service', options, SERVICE_OPTIONS);
   checkOptions('service', options.connect ?? {}, CONNECT_OPTIONS, 'connect');
-  const { db, publishes } = options;
+  const { db, publishes, tracer } = options;
+  if (tracer !== undefined && typeof (tracer as Partial<ActiveTracer> | null)?.startActiveSpan !== 'function') {
+    throw invalidOption('tracer', "must be a Tracer of OpenTelemetry, such as trace.getTracer('orders')");
+  }
   if (publishes !== undefined && !Array.isArray(publishes)) {
     throw invalidOption('publishes', 'must be a list of topics, such as [orderEvents]');
   }

@@ -152,6 +152,7 @@ export class ServiceParts {
         return shardsOfCell().instance;
       },
       metrics: isCell ? metricsOfCell(this.#metrics) : this.#metrics,
+      tracer: this.#options.tracer,
       checkTopic: (topic) => this.topicCheck.check(context, topic),
       report: (error, where) => this.report(error, isCell ? { ...where, cell: index } : where),
     };

@@ -1,6 +1,7 @@
 /** Vocabulary of the kit: what its parts have in common. */
 import type { Client, ClientEnvironment, Shard, ShardInstance } from '../client/index.ts';
 import type { KvorumError } from '../errors.ts';
+import type { ActiveTracer } from '../tracing.ts';
 import type { CellPlace } from './cells/cell-place.ts';
 import type { Database } from './database/types.ts';
 import type { KitMetrics } from './health/metrics.ts';
@@ -61,6 +62,7 @@ export interface KitContext {
   /** This instance in the shard space. Null before it has joined, and in a producer. */
   readonly instance: KitInstance | null;
   readonly metrics: KitMetrics;
+  readonly tracer?: ActiveTracer | undefined;
   /**
    * Resolves with an error if only some of the services of a topic run on cells, so that the relay
    * must not publish it. Otherwise null.

@@ -17,6 +17,7 @@ import { exchange, retryAfterMs, urlOf } from './http-exchange.ts';
 import type { HttpAnswer, HttpRequest } from './http-exchange.ts';
 import { InstanceWait } from './instance-wait.ts';
 import { sendTracked, statusOf } from './open-requests.ts';
+import { keepSingleTraceparent } from './single-traceparent.ts';
 
 /** Options of `service.httpClient`: time limit, retries, circuit breaker and concurrency. */
 export interface HttpClientOptions {
@@ -173,6 +174,7 @@ export class HttpClient {
     const key = idempotencyKey ?? (method === 'GET' ? undefined : takeIdempotencyKey());
     const context = currentContext();
     const made = headersOf({ ...this.#options.headers, ...headers }, key, context.trace);
+    if (context.trace !== undefined) keepSingleTraceparent();
     const request = { method, headers: made, body: encodedBody(body, made) };
     const attempts = method === 'GET' || key !== undefined ? this.#attempts : 1;
     const late = new KvorumError('ERR_TIMEOUT', `${method} ${path}: ${this.name} did not answer in time`, {

@@ -5,6 +5,7 @@ import { Bulkhead } from '../calls/bulkhead.ts';
 import { declaredFlow } from '../flow-name.ts';
 import { lossText } from '../json.ts';
 import { currentStep } from '../calls/open-requests.ts';
+import { traceOfStart } from '../calls/spans.ts';
 import { checkPart, shardOf } from '../keys.ts';
 import { instancesOf, unlessForbidden } from '../names/known-names.ts';
 import { checkOptions } from '../options.ts';
@@ -219,7 +220,8 @@ export class Flows implements ServicePart {
     if (await this.#capacity.tryTake()) {
       let isNew = false;
       try {
-        const run = await startRun(this.#context, start);
+        const trace = traceOfStart(this.#context.tracer, start.flow, start.id);
+        const run = await startRun(this.#context, { ...start, trace });
         ({ isNew } = run);
         return run;
       } finally {

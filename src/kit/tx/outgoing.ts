@@ -1,7 +1,9 @@
 /** OutgoingTransaction collects what a transaction publishes, starts, sends and invalidates. */
 import { invalidOption, KvorumError } from '../../errors.ts';
+import type { ActiveTracer } from '../../tracing.ts';
 import { Cache } from '../calls/cache.ts';
 import { currentContext } from '../calls/call-context.ts';
+import { traceOfStart } from '../calls/spans.ts';
 import { cellOfShard, nameInCell } from '../cells/cell-place.ts';
 import type { CellPlace } from '../cells/cell-place.ts';
 import { hasEnded, OpenTransaction } from '../database/open-transaction.ts';
@@ -31,6 +33,7 @@ export interface Envelope {
   /** Time of the transaction, in milliseconds since 1970. */
   readonly at: number;
   readonly trace: string | undefined;
+  readonly tracer?: ActiveTracer | undefined;
 }
 
 /** New row of kit_outbox: topic, shard, body. */
@@ -141,7 +144,8 @@ export class OutgoingTransaction implements Transaction {
   }
 
   #add(item: FlowItem): void {
-    const trace = this.#trace;
+    const trace =
+      this.#trace ?? (item.type === 'start' ? traceOfStart(this.#envelope.tracer, item.flow, item.id) : undefined);
     const what = item.type === 'start' ? `the input of ${item.flow}` : `the data of ${item.message}`;
     const body = jsonText(what, trace === undefined ? item : { ...item, trace });
     const bytes = Buffer.byteLength(body);

@@ -104,7 +104,7 @@ export class Transactions {
   }
 
   async #attempt<T>(work: (tx: Transaction) => T | Promise<T>, begin: BeginOptions, key: DoneKey | null): Promise<T> {
-    const { service, cell, environment } = this.#context;
+    const { service, cell, environment, tracer } = this.#context;
     const { trace } = currentContext();
     const { dialect } = this.#database;
     let sent: readonly OutgoingRow[] = [];
@@ -115,7 +115,7 @@ export class Transactions {
       const doneAt = this.#isClockSet() ? at : UNDATED;
       const earlier = key === null ? null : await insertDone(sql, key, doneAt);
       if (earlier !== null) return earlier.result as T;
-      const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, trace });
+      const tx = new OutgoingTransaction(sql, { service, cell, dialect, at, trace, tracer });
       let value = await tx.call(work, this.#database);
       if (key !== null && value !== undefined) {
         const text = jsonText('the result of the transaction', value);

@@ -137,6 +137,20 @@ export const flows = inArea('flows', [
     replace: 'return;',
   },
   {
+    name: 'timeout-counts-as-refusal',
+    file: 'src/kit/flow/run/attempts.ts',
+    about: 'An attempt that has timed out may still take effect, so its step is repeated before its undo.',
+    find: 'reject(error);',
+    replace: 'reject(new NonRetryableError(message));',
+  },
+  {
+    name: 'attempt-needs-no-place',
+    file: 'src/kit/flow/run/attempts.ts',
+    about: 'A run that has given up its place waits for another one before its next attempt.',
+    find: 'if (!control.tryPlace()) {',
+    replace: 'if (!control.tryPlace() && stop.aborted) {',
+  },
+  {
     name: 'recorded-end-is-ignored',
     file: 'src/kit/flow/record/recorded-end.ts',
     about: 'A run that a restore has brought back ends as kit_runs has recorded it.',

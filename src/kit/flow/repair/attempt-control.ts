@@ -121,10 +121,10 @@ export class AttemptControl implements StepScope {
     this.#run.reviewPlace();
   }
 
-  async continues(): Promise<void> {
+  continues(): Promise<void> | null {
     // The caller may be an attempt that has timed out.
-    const needsPlace = (): boolean => this.#attemptAt !== null && this.activity === 'working';
-    while (needsPlace() && !this.isEnded && !this.#run.hasLeft && !this.#run.tryPlace(true)) await this.#nextPlace();
+    const needsPlace = this.#attemptAt !== null && this.activity === 'working' && !this.isEnded && !this.#run.hasLeft;
+    return needsPlace && !this.#run.tryPlace(true) ? this.#nextPlace().then(() => this.continues() ?? undefined) : null;
   }
 
   get activity(): Activity {

@@ -7,6 +7,8 @@ import { retryAfterMs } from '../../calls/http-exchange.ts';
 import { ObservedAttempt } from '../../calls/observed-attempt.ts';
 import { OpenRequests } from '../../calls/open-requests.ts';
 import { isRefusal } from '../../calls/refusals.ts';
+import { inSpan } from '../../calls/spans.ts';
+import type { SpanOptions } from '../../calls/spans.ts';
 import type { StepScope } from '../../calls/step-scope.ts';
 import type { KitContext, KitEnvironment } from '../../types.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
@@ -69,6 +71,8 @@ export interface AttemptOptions {
   readonly context: KitContext;
   readonly attempt: StepAttempt;
   readonly trace: string | undefined;
+  /** Null without a tracer. */
+  readonly span: SpanOptions | null;
   /** Largest number of attempts. */
   readonly attempts: number;
   readonly limits?: AttemptLimits | undefined;
@@ -129,7 +133,7 @@ export async function attempt(
   work: (attempt: StepContext) => unknown,
   options: AttemptOptions,
 ): Promise<AttemptResult | null> {
-  const { context, shard, stop, trace, onFailure, isRepetition, control } = options;
+  const { context, shard, stop, span, onFailure, isRepetition, control } = options;
   const { untilSuccess = false, untilSettled = false } = options;
   const { key, signal } = options.attempt;
   const { environment } = context;
@@ -144,17 +148,23 @@ export async function attempt(
   const isCertain = (): boolean => !isUncertain && !reads.isKeyRead;
   const isAborted = (): boolean =>
     signal.aborted && (reads.isSignalRead || options.isSignalUsed() || requests.hasUnanswered);
-  const callWork = (given: StepAttempt): Promise<unknown> =>
+  const callWork = (given: StepAttempt, trace: string | undefined): Promise<unknown> =>
     requests.run(() =>
       runInContext({ idempotencyKey: key, trace, signal: given.signal }, async () =>
         work(new ObservedAttempt(given, reads, control)),
       ),
     );
-  const callInTime = (ms: number): Promise<unknown> =>
-    withTimeout(environment, ms, control.name, (timedOut) => {
+  const callInTime = (trace: string | undefined): Promise<unknown> => {
+    if (timeoutMs === undefined) return callWork(options.attempt, trace);
+    return withTimeout(environment, timeoutMs, control.name, (timedOut) => {
       timedOut.addEventListener('abort', () => (isUncertain = true));
-      return callWork({ key, signal: AbortSignal.any([signal, timedOut]) });
+      return callWork({ key, signal: AbortSignal.any([signal, timedOut]) }, trace);
     });
+  };
+  const call = (number: number): Promise<unknown> => {
+    if (span === null) return callInTime(options.trace);
+    return inSpan({ ...span, attributes: { ...span.attributes, 'kvorum.attempt': number } }, options.trace, callInTime);
+  };
   const { attempts: earlier, leftMs: restMs } = options.earlierPause;
   for (let i = 0; i < Math.min(earlier, MAX_DOUBLINGS); i++) backoff.next();
   if (restMs > 0) {
@@ -180,7 +190,7 @@ export async function attempt(
     const wasCertain = isCertain();
     control.attemptBegins();
     try {
-      const result = await (timeoutMs === undefined ? callWork(options.attempt) : callInTime(timeoutMs));
+      const result = await call(earlier + attempts + 1);
       // The function may have caught the error of a request, or not have waited for its end.
       if (untilSettled) await requests.ended(environment);
       const isSettled = !requests.hasOpen();

@@ -1,5 +1,6 @@
 /** RunAttempts calls the steps and undos of one run, each until it has an outcome. */
 import { KvorumError } from '../../../errors.ts';
+import type { SpanOptions } from '../../calls/spans.ts';
 import type { KitEnvironment } from '../../types.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import { resultName, storedValue } from '../records.ts';
@@ -154,6 +155,7 @@ export class RunAttempts {
       isRepetition,
       stop: stopping,
       trace: run.journal.record.trace,
+      span: this.#spanOf(control, key),
       untilSuccess: given.untilSuccess,
       untilSettled: given.untilSettled,
       beginsAfterStop: given.beginsAfterStop,
@@ -192,6 +194,14 @@ export class RunAttempts {
     if (outcome !== null && control.settle !== null) outcome = await run.repairs.settled(control, outcome, key);
     this.#ended();
     return outcome;
+  }
+
+  #spanOf({ name, purpose }: AttemptControl, key: string): SpanOptions | null {
+    const { tracer } = this.#owner.context;
+    if (tracer === undefined) return null;
+    const { flow, id } = this.#run;
+    const attributes = { 'kvorum.flow': flow.name, 'kvorum.run.id': id, 'kvorum.idempotency_key': key };
+    return { tracer, name: `${purpose} ${decodeURIComponent(name)}`, attributes };
   }
 
   #ended(): void {

@@ -205,19 +205,28 @@ export class RunHandle implements Run {
 
   /** Not an async function: each further turn of the event queue counts in a simulation. */
   #observed<T>(call: () => Promise<unknown>): CallPromise<T> {
+    const step = currentStep();
     let outcome: Promise<unknown>;
     try {
       outcome = call();
-      currentStep()?.waitsFor(outcome);
+      step?.waitsFor(outcome);
     } catch (thrown) {
       const error = thrown as Error;
       outcome = Promise.reject(error);
     }
     const promise = new CallPromise<T>((resolve, reject) => {
-      outcome.then(resolve as (result: unknown) => void, (error: Error) => {
-        promise.fails(error);
-        reject(error);
-      });
+      const inPlace = (settle: () => void): void => {
+        const placed = step?.continues() ?? null;
+        if (placed === null) settle();
+        else void placed.then(settle);
+      };
+      outcome.then(
+        (result) => inPlace(() => resolve(result as T)),
+        (error: Error) => {
+          promise.fails(error);
+          inPlace(() => reject(error));
+        },
+      );
     });
     this.#promises.push(promise);
     return promise;

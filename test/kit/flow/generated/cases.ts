@@ -38,6 +38,8 @@ export interface FlowCase {
   readonly messages: readonly PlannedMessage[];
   readonly cancelHour: number | null;
   readonly isRestarted: boolean;
+  /** The flow has `concurrency: 1`, and a second run that wants its place in each hour. */
+  readonly hasRival: boolean;
 }
 
 export interface WorldPlan {
@@ -110,5 +112,6 @@ function planCase(random: Random, id: string, events: readonly WorldEvent[], isP
   const hasChild = nodes.some((node) => node.type === 'step' && node.form === 'child');
   // A restore loses a restart, like any start that no transaction has made.
   const isRestarted = isCancelled && edit.name === 'none' && !hasChild && hour > restoreHour && random.chance(0.5);
-  return { id, edit, startHour, messages, cancelHour: isCancelled ? hour : null, isRestarted };
+  const hasRival = !isPlain && random.chance(0.2);
+  return { id, edit, startHour, messages, cancelHour: isCancelled ? hour : null, isRestarted, hasRival };
 }

@@ -29,6 +29,8 @@ export interface Surroundings {
   readonly environment: KitEnvironment;
   readonly booksOf: (id: string, life: number) => Books;
   readonly executeChild: (id: string, order: ChildOrder) => Promise<string>;
+  /** Notes that a step of the run is under way until `call` ends. */
+  readonly during: (id: string, call: Promise<void>) => Promise<void>;
 }
 
 export const BOOKS_TABLE = `create table books (
@@ -36,12 +38,18 @@ export const BOOKS_TABLE = `create table books (
   create index books_of_run on books (id, life)`;
 
 const CHILD: Flow<ChildOrder, string> = { name: 'child' };
+/** Ends the id of a rival. See `FlowCase.hasRival`. */
+export const RIVAL = ' rival';
+const RIVAL_HOURS = 2;
+const RIVAL_STEP_MS = 30;
+const TIMEOUT_MS = 1000;
 const RETURNED = Symbol('returned');
 /** Attempts of a step whose answers are lost. */
 const FEW_ATTEMPTS = 2;
 
 export function flowOf(program: Program, surroundings: Surroundings): (run: Run<Order>, order: Order) => Promise<void> {
   return async (run, order) => {
+    if (run.id.endsWith(RIVAL)) return await compete(run, surroundings);
     const books = surroundings.booksOf(run.id, order.life);
     try {
       await new Execution(run, order, books, surroundings).all(program);
@@ -51,6 +59,15 @@ export function flowOf(program: Program, surroundings: Surroundings): (run: Run<
       throw error;
     }
   };
+}
+
+async function compete(run: Run<Order>, { during, environment }: Surroundings): Promise<void> {
+  const work = (): Promise<void> =>
+    during(run.id, new Promise((resolve) => void environment.after(RIVAL_STEP_MS, resolve)));
+  for (let hour = 0; hour <= RIVAL_HOURS; hour++) {
+    if (hour > 0) await run.sleep('1h', { name: `hour ${hour}` });
+    await run.step(`work ${hour}`, work);
+  }
 }
 
 export function childFlow({
@@ -145,6 +162,7 @@ class Execution {
     return this.#run.step(name, (attempt) => this.#call(node, attempt, ++calls), {
       ...changes,
       attempts,
+      ...(node.hangs === true && { timeout: TIMEOUT_MS }),
       ...(hasUndo && { undo }),
     });
   }
@@ -183,9 +201,11 @@ class Execution {
       throw new Error('the provider is down');
     }
     if (form === 'sleeps') await this.#run.sleep('1s');
+    if (node.hangs === true && calls <= FEW_ATTEMPTS) return await this.#delay(5 * TIMEOUT_MS).then(book);
     const receipt = book();
     if (form === 'nested') await this.#run.step(`in ${name}`, () => null);
-    await this.#delay(1 + 8 * this.#surroundings.environment.random());
+    const { during, environment } = this.#surroundings;
+    await during(this.#run.id, this.#delay(1 + 8 * environment.random()));
     if (trouble === 'unanswered' && calls <= FEW_ATTEMPTS) throw new Error('no answer');
     return receipt;
   }

@@ -22,6 +22,8 @@ export interface StepNode extends StepChanges {
   readonly form: 'call' | 'tx' | 'sleeps' | 'nested' | 'child' | 'run.child' | 'run.children';
   readonly hasUndo: boolean;
   readonly trouble?: Trouble | undefined;
+  /** With `unanswered`: the attempts end by their `timeout`, and the provider books after that. */
+  readonly hangs?: boolean;
   /** Only one version has the step. */
   readonly isEdited?: true;
 }
@@ -106,7 +108,8 @@ class ProgramWriter {
     if (end < 0.18 && !this.#limits.isPlain) return [...nodes, this.#step({ form: 'run.child', trouble: 'declined' })];
     if (end < 0.25) return [...nodes, this.#step({ form: 'call', trouble: 'declined' })];
     const isUnanswered = end < 0.35 && !this.#limits.isPlain;
-    return isUnanswered ? [...nodes, this.#step({ form: 'call', hasUndo: true, trouble: 'unanswered' })] : nodes;
+    if (!isUnanswered) return nodes;
+    return [...nodes, this.#step({ form: 'call', hasUndo: true, trouble: 'unanswered', hangs: end < 0.3 })];
   }
 
   #block(): ProgramNode[] {

@@ -18,7 +18,7 @@ import { kitEnvironment } from '../../sim.ts';
 import { Books, HOUR_MS } from './books.ts';
 import type { FlowCase, WorldEvent, WorldPlan } from './cases.ts';
 import { EDIT_MARK } from './edits.ts';
-import { BOOKS_TABLE, childFlow, flowOf } from './flow-code.ts';
+import { BOOKS_TABLE, childFlow, flowOf, RIVAL } from './flow-code.ts';
 import type { Order, Surroundings } from './flow-code.ts';
 import { faultsOf } from './model.ts';
 import type { Observed } from './model.ts';
@@ -53,6 +53,8 @@ const QUIET_MS = 45_000;
 /** Hours after the last event in which all runs must end, for each version of the code. */
 const MAX_HOURS = 30;
 const RELAY_LOOK_MS = 10;
+/** Room for about 20 waiting runs. Half of the processes evict the others. */
+const SMALL_IDLE_BYTES = 300_000;
 const NOTE = { type: 'object', properties: { order: { type: 'string' }, message: { type: 'string' } } } as const;
 
 export async function playWorld(plan: WorldPlan, options: WorldOptions = {}): Promise<WorldResult> {
@@ -127,6 +129,7 @@ class World {
     for (const each of cases) {
       if (left.has(each.id)) this.#fault(each.id, `after a rollback, the run stays ${left.get(each.id)}`);
       else await this.#judge(each);
+      if (left.has(each.id + RIVAL)) this.#fault(each.id, `its rival stays ${left.get(each.id + RIVAL)}`);
     }
     for (const id of this.#excused) this.#faults.delete(id);
     return { faults: this.#faults, held: this.#held, excused: this.#excused };
@@ -151,12 +154,14 @@ class World {
   async #start(code: Code): Promise<void> {
     const { service, topic } = (code === 'old' && this.#options.oldKit) || kit;
     const events = topic('warehouse', { noted: NOTE }, { key: 'order' });
+    const maxIdleBytes = this.#random.chance(0.5) ? SMALL_IDLE_BYTES : undefined;
     const app: App = await this.#cluster.startProcess(
       async (options) => {
         const own = options.environment!;
         // The looks of an idle relay would take most of the time of a simulation.
         const environment = {
           ...own,
+          maxIdleBytes,
           after: (ms: number, task: () => void) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task),
         };
         const orders = service('orders', {
@@ -169,14 +174,17 @@ class World {
           environment: own,
           booksOf: (id, life) => this.#booksOf(id, life),
           executeChild: (id, order) => orders.execute(child, id, order),
+          during: this.#watchPlaces(),
         };
-        const child = orders.flow('child', childFlow(surroundings));
+        const child = orders.flow('child', childFlow(surroundings), this.#options.oldKit ? {} : { concurrency: 2 });
         const flows = new Map<string, kit.Flow<Order, void>>();
-        for (const { id, edit } of this.#plan.cases) {
+        for (const { id, edit, hasRival } of this.#plan.cases) {
+          const limit = hasRival ? { concurrency: 1 } : {};
           const before = flowOf(edit.before, surroundings);
           const earlier = edit.options?.version === undefined ? {} : { earlier: { 1: before } };
-          if (code === 'old') flows.set(id, orders.flow(id, before));
-          else flows.set(id, orders.flow(id, flowOf(edit.after, surroundings), { ...edit.options, ...earlier }));
+          if (code === 'old') flows.set(id, orders.flow(id, before, limit));
+          else
+            flows.set(id, orders.flow(id, flowOf(edit.after, surroundings), { ...edit.options, ...earlier, ...limit }));
         }
         orders.on(events.noted, ({ data }, tx) => {
           const { order, message } = data as Note;
@@ -189,6 +197,18 @@ class World {
     );
     this.#apps.push(app);
     this.#code = code;
+  }
+
+  /** Returns `Surroundings.during` for one process. */
+  #watchPlaces(): Surroundings['during'] {
+    const steps = new Map<string, number>();
+    return async (id, call) => {
+      const flow = id.replace(RIVAL, '');
+      if ((steps.get(id === flow ? id + RIVAL : flow) ?? 0) > 0) this.#fault(flow, 'the run executes beside its rival');
+      steps.set(id, (steps.get(id) ?? 0) + 1);
+      await call;
+      steps.set(id, steps.get(id)! - 1);
+    };
   }
 
   #report(id: string, error: unknown): void {
@@ -268,8 +288,9 @@ class World {
     for (const { id, startHour } of cases) if (startHour === hour) this.#startedAt.set(`${id} 1`, this.#now);
     await this.#apps.at(-1)!.run(({ orders, flows, publish }) =>
       orders.tx((tx) => {
-        for (const { id, startHour, messages } of cases) {
+        for (const { id, startHour, messages, hasRival } of cases) {
           if (startHour === hour) tx.start(flows.get(id)!, id, { life: 1 });
+          if (startHour === hour && hasRival) tx.start(flows.get(id)!, id + RIVAL, { life: 1 });
           for (const { message, via } of messages.filter((each) => each.hour === hour)) {
             if (via === 'tx') tx.send({ name: id }, id, message);
             else publish(tx, { order: id, message });
