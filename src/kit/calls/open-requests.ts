@@ -12,10 +12,9 @@ import type { StepScope } from './step-scope.ts';
 /** Default time limit of a call. */
 const END_MS = 10_000;
 
-const storage = new AsyncLocalStorage<OpenRequests>();
+const storage = new AsyncLocalStorage<{ readonly requests: OpenRequests; readonly step: StepScope | null }>();
 
 export class OpenRequests {
-  readonly step: StepScope | null;
   /** The step has sent a request that does not only read. */
   hasSent = false;
   /**
@@ -30,14 +29,13 @@ export class OpenRequests {
   readonly #isRepetition: boolean;
   #wasAborted = false;
 
-  constructor(isRepetition: boolean, step: StepScope | null = null) {
-    this.step = step;
+  constructor(isRepetition: boolean) {
     this.#isRepetition = isRepetition;
   }
 
   /** Calls a function whose requests are reported here. */
-  run<T>(work: () => T): T {
-    return storage.run(this, work);
+  run<T>(step: StepScope | null, work: () => T): T {
+    return storage.run({ requests: this, step }, work);
   }
 
   /** Sends a request. `request` identifies it in repetitions; null if it only reads. */
@@ -102,7 +100,7 @@ export class OpenRequests {
 
 /** Like `OpenRequests.send`, for the step that runs. */
 export function sendTracked<T>(request: string | symbol | null, call: () => Promise<T>): Promise<T> {
-  const requests = storage.getStore();
+  const requests = storage.getStore()?.requests;
   return requests === undefined ? call() : requests.send(request, call);
 }
 

@@ -7,6 +7,8 @@ export interface StepScope {
   readonly cancelSignal: AbortSignal;
   /** Aborts like `cancelSignal`, and also in the repetition that precedes the undo of the step. */
   readonly childSignal: AbortSignal;
+  /** Aborts at the `timeout` of the attempt. Its calls of the kit throw from then on. */
+  readonly timeoutSignal?: AbortSignal;
   /** A restore may have brought the run back, so the runs that the step starts may have ended. */
   readonly mayBeRestored: boolean;
   /** Stores that the step waits for another run. Resolves before that run may start. */

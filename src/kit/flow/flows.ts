@@ -27,6 +27,7 @@ import { ResultWaits } from './result-waits.ts';
 import { storeCaller } from './run/run-caller.ts';
 import { RunCapacity } from './run-capacity.ts';
 import { RunQueue } from './run-queue.ts';
+import { Overruns } from './run/attempt-timeout.ts';
 import { FailingSteps } from './run/failing-steps.ts';
 import { KeptAttempts } from './run/kept-attempts.ts';
 import { registerRunGauges } from './run/run-gauges.ts';
@@ -74,6 +75,7 @@ export class Flows implements ServicePart {
   readonly #failingSteps: FailingSteps;
   readonly #stalls: StallWatch;
   readonly #kept: KeptAttempts;
+  readonly #overruns: Overruns;
   readonly #capacity: RunCapacity;
   readonly #history: RunHistory | null;
   readonly #deliveries: Deliveries;
@@ -102,6 +104,7 @@ export class Flows implements ServicePart {
     this.#failingSteps = new FailingSteps(context, this.#flows);
     this.#stalls = new StallWatch(context.environment);
     this.#kept = new KeptAttempts(context.environment);
+    this.#overruns = new Overruns(context.environment);
     registerRunGauges(context, this.#flows, () => this.#shards.values());
   }
 
@@ -168,17 +171,18 @@ export class Flows implements ServicePart {
       if (found.result === null) child?.started();
       return found;
     };
-    const child = followCancel(this.#context, run, options.signal);
-    const signal = child?.signal ?? options.signal;
+    const timeout = step?.timeoutSignal;
+    const ends = timeout && options.signal ? AbortSignal.any([timeout, options.signal]) : (timeout ?? options.signal);
+    const child = followCancel(this.#context, run, ends);
+    const signal = child?.signal ?? ends;
     const waiting = this.#results.wait(run, start, signal);
     step?.waitsFor(waiting);
     const resume = async (): Promise<FinishedRun> => {
-      try {
-        return await waiting;
-      } finally {
-        child?.end();
-        await step?.continues();
-      }
+      await Promise.allSettled([waiting]);
+      child?.end();
+      await step?.continues();
+      timeout?.throwIfAborted();
+      return await waiting;
     };
     const wait = step === null ? waiting : resume();
     const {
@@ -268,6 +272,7 @@ export class Flows implements ServicePart {
       queue: this.#queue,
       stalls: this.#stalls,
       kept: this.#kept,
+      overruns: this.#overruns,
       history: this.#history,
       version: this.#version,
       failingSteps: this.#failingSteps,

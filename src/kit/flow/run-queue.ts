@@ -61,7 +61,7 @@ export interface TicketOwner {
 class Lane {
   readonly limit: number;
   readonly placed = new Set<QueuedRun>();
-  /** Run → time at which it was pinned, the oldest first. */
+  /** Run → time at which it was first pinned, roughly the oldest first. */
   readonly pinned = new Map<QueuedRun, number>();
   /** Pinned runs that continue. They come before the tickets, since they are in memory. */
   readonly urgent = new Set<QueuedRun>();
@@ -84,6 +84,8 @@ export class RunQueue {
   readonly #lanes = new Map<QueuedFlow, Record<LaneKind, Lane>>();
   /** Lane of the present or last place of each run. */
   readonly #laneOfRun = new Map<QueuedRun, Lane>();
+  /** Each scan wakes the pinned runs. They are not new in memory then. */
+  readonly #firstPinnedAt = new WeakMap<QueuedRun, number>();
   /** The oldest first. */
   readonly #idle = new Map<QueuedRun, { readonly bytes: number; readonly evict: () => void }>();
   /** A step may free a place. The run that gets it must not inherit the context of that step. */
@@ -129,7 +131,10 @@ export class RunQueue {
     const lane = this.#laneOfRun.get(run);
     if (lane === undefined || lane.pinned.has(run) || (!lane.placed.has(run) && !this.isIdle(run))) return;
     this.busy(run);
-    lane.pinned.set(run, this.#environment.now());
+    const now = this.#environment.now();
+    const since = this.#firstPinnedAt.get(run) ?? now;
+    this.#firstPinnedAt.set(run, since);
+    if (now - since < PINNED_MS) lane.pinned.set(run, since);
     if (lane.placed.delete(run)) this.#fill(lane);
   }
 

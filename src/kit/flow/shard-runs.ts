@@ -11,6 +11,7 @@ import { FutureTimers } from './future-timers.ts';
 import type { JournalMemory } from './journal-memory.ts';
 import type { Deliveries } from './run/waits/deliveries.ts';
 import { removeTimers } from './run/waits/early-messages.ts';
+import type { Overruns } from './run/attempt-timeout.ts';
 import type { FailingSteps } from './run/failing-steps.ts';
 import type { KeptAttempts } from './run/kept-attempts.ts';
 import { LiveRun } from './run/live-run.ts';
@@ -47,6 +48,7 @@ export interface ShardRunsOptions {
   readonly failingSteps: FailingSteps;
   readonly stalls: StallWatch;
   readonly kept: KeptAttempts;
+  readonly overruns: Overruns;
   /** Whether a caller in this process waits for the result with this key. */
   readonly isAwaited: (key: string) => boolean;
 }
@@ -89,6 +91,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly failingSteps: FailingSteps;
   readonly stalls: StallWatch;
   readonly kept: KeptAttempts;
+  readonly overruns: Overruns;
   readonly repairs: RepairInbox;
   deliveredUntil = -Infinity;
   readonly #options: ShardRunsOptions;
@@ -131,6 +134,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     this.failingSteps = options.failingSteps;
     this.stalls = options.stalls;
     this.kept = options.kept;
+    this.overruns = options.overruns;
     this.repairs = new RepairInbox(this.context, options.resultLease, (make) => this.#write(make, () => true));
     this.#unknownFlows = new UnknownFlows(this, options.flows);
     const { environment, keys } = this.context;

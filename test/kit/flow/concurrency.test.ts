@@ -71,7 +71,7 @@ async function gauge(app: App, name: string): Promise<number | undefined> {
   return metric.values.find(({ labels }) => labels['flow'] === 'pay')?.value;
 }
 
-test('by default, 1,000 of the runs that are due at a takeover are loaded at once', async () => {
+test('by default, 1,000 of the runs that are due at a takeover are loaded, and more after a minute', async () => {
   const ids = idsOf(1200);
   const producer = await cluster.startProcess(async (given) => {
     const orders = service('orders', given);
@@ -82,13 +82,13 @@ test('by default, 1,000 of the runs that are due at a takeover are loaded at onc
   let loaded = 0;
   const app = await start((run, { call }) => {
     loaded++;
-    return run.step('charge', () => call(run.id, 6000));
+    return run.step('charge', () => call(run.id, 3_600_000));
   });
   await cluster.until(() => bank.open === 1000, 'all places are taken');
-  await cluster.advance('1s');
+  await cluster.advance('50s');
   expect([loaded, await gauge(app, 'queued_runs')]).toEqual([1000, 200]);
-  await cluster.until(() => bank.calls.length === ids.length && bank.open === 0, 'all runs have charged');
-  expect(bank.most).toBe(1000);
+  await cluster.advance('30s');
+  expect([bank.open, await gauge(app, 'queued_runs')]).toEqual([1200, 0]);
 }, 120_000);
 
 const WAITS: Record<string, Work> = {
@@ -219,6 +219,17 @@ test('a run that is evicted during its back-off keeps its count of attempts and 
     expect(each).toHaveLength(10);
     expect(each.at(-1)! - each[0]!).toBeGreaterThan(10_000);
   }
+});
+
+test('a run whose call of a provider has timed out can be evicted during its back-off', async () => {
+  let loads = 0;
+  cluster.serve('bank.example', () => new Promise(() => undefined));
+  const work: Work = (run, { orders }) => {
+    const provider = orders.httpClient(`bank-${++loads}`, { url: 'https://bank.example' });
+    return run.step('charge', () => provider.post('/charges'), { timeout: '1s', attempts: 3 });
+  };
+  expect(await outcomesOf(await start(work, {}, 0), ['1'])).toEqual([expect.stringContaining('timeout of 1000 ms')]);
+  expect(loads).toBe(3);
 });
 
 test('a sleep beside an evicted back-off ends in time', async () => {

@@ -3,10 +3,11 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { listRuns } from '../../../src/kit/flow/record/run-list.ts';
 import { NonRetryableError } from '../../../src/kit/index.ts';
-import type { Run, StepContext, StepOptions } from '../../../src/kit/index.ts';
+import type { KvorumError, Run, StepContext, StepOptions } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 import { outcomeOf, startFlow } from './flow-app.ts';
+import type { FlowApp } from './flow-app.ts';
 
 let cluster: SimCluster;
 /** Times of the attempts. */
@@ -63,6 +64,49 @@ test('a step that has timed out is repeated before its undo, also if it refuses 
   );
   expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
   expect(events).toEqual(['charge', 'charge', 'charge', 'receipt']);
+});
+
+test('an undo waits for a function that goes on after its timeout, also if a later attempt is refused', async () => {
+  const events: unknown[] = [];
+  const app = await startFlow(cluster, (run, _input, { delay }) => {
+    const charge = async (): Promise<void> => {
+      if (times.push(cluster.now) > 1) throw new NonRetryableError('declined');
+      await delay(8000);
+      events.push('charged');
+    };
+    return run.step('charge', charge, { timeout: '1s', undo: () => events.push('refunded') });
+  });
+  expect(await cluster.run(outcomeOf(app, '1'))).toMatchObject({ message: 'declined' });
+  expect(events).toEqual(['charged', 'refunded']);
+});
+
+test('the calls of an attempt that has timed out throw, begin no step, and take no message', async () => {
+  const events: unknown[] = [];
+  const app: FlowApp = await startFlow(cluster, async (run, input, { delay }): Promise<unknown> => {
+    if (input === 'child') return await run.sleep('3s');
+    const calls = {
+      step: () => delay(2000).then(() => run.step('book', () => events.push('booked'))),
+      wait: () => run.waitFor('packed'),
+      execute: () => own.orders.execute(own.flow, 'child', 'child'),
+    };
+    const outcomes = Object.entries(calls).map(([name, call]) => {
+      const work = (): Promise<unknown> =>
+        call().then(
+          () => events.push(`${name} has continued`),
+          (error: KvorumError) => events.push(`${name}: ${error.code}`),
+        );
+      return run.step(name, work, { timeout: '1s', attempts: 1 });
+    });
+    await Promise.allSettled(outcomes);
+    await run.sleep('5s');
+    return await run.waitFor('packed');
+  });
+  const own = await app.run((each) => each);
+  const outcome = outcomeOf(app, '1');
+  await cluster.advance('4s');
+  await app.run(({ orders, flow }) => orders.send(flow, '1', 'packed', 'parcel'));
+  expect(await cluster.run(outcome)).toEqual({ data: 'parcel' });
+  expect(events.map(String).toSorted()).toEqual(['execute: ERR_TIMEOUT', 'step: ERR_TIMEOUT', 'wait: ERR_TIMEOUT']);
 });
 
 test('an undo that hangs is repeated after the timeout of its step', async () => {

@@ -137,11 +137,12 @@ export const flows = inArea('flows', [
     replace: 'return;',
   },
   {
-    name: 'timeout-counts-as-refusal',
-    file: 'src/kit/flow/run/attempts.ts',
+    name: 'undo-overtakes-timed-out-attempt',
+    file: 'src/kit/flow/run/attempt-timeout.ts',
     about: 'An attempt that has timed out may still take effect, so its step is repeated before its undo.',
-    find: 'reject(error);',
-    replace: 'reject(new NonRetryableError(message));',
+    find: 'reject(error);\n    timedOut.abort(error);\n    onTimeout(error, call);',
+    replace:
+      "reject(Object.assign(error, { [Symbol.for('kvorum.kit.nonRetryable')]: true }));\n    timedOut.abort(error);",
   },
   {
     name: 'attempt-needs-no-place',

@@ -67,6 +67,8 @@ export class AttemptControl implements StepScope {
   #hasYielded = false;
   /** Calls of the kit for which the present attempt waits. Null before the first. */
   #awaited: Set<unknown> | null = null;
+  /** Time at which the last of these calls ended. */
+  #continuedAt = -Infinity;
   #placed: PromiseWithResolvers<void> | null = null;
   #wake: (() => void) | null = null;
   /** Null until the first attempt has been called. */
@@ -113,7 +115,7 @@ export class AttemptControl implements StepScope {
     if (signal.aborted) return leave();
     const end = (): void => {
       signal.removeEventListener('abort', leave);
-      this.#awaited?.delete(call);
+      if (this.#awaited?.delete(call) === true) this.#continuedAt = this.#environment.now();
     };
     signal.addEventListener('abort', leave);
     call.then(end, end);
@@ -122,7 +124,7 @@ export class AttemptControl implements StepScope {
   }
 
   continues(): Promise<void> | null {
-    // The caller may be an attempt that has timed out.
+    // The caller may be a branch of an attempt that has ended.
     const needsPlace = this.#attemptAt !== null && this.activity === 'working' && !this.isEnded && !this.#run.hasLeft;
     return needsPlace && !this.#run.tryPlace(true) ? this.#nextPlace().then(() => this.continues() ?? undefined) : null;
   }
@@ -180,6 +182,11 @@ export class AttemptControl implements StepScope {
     this.#awaited = null;
     this.#hasYielded = false;
     this.isHanging = false;
+  }
+
+  /** Time for which the attempt that is under way has not waited for the kit. */
+  get workMs(): number {
+    return this.#attemptAt === null ? 0 : this.#environment.now() - Math.max(this.#attemptAt, this.#continuedAt);
   }
 
   /** Duration of the attempt that is under way, if it is long. Otherwise null. */

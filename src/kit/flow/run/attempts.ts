@@ -10,11 +10,13 @@ import { isRefusal } from '../../calls/refusals.ts';
 import { inSpan } from '../../calls/spans.ts';
 import type { SpanOptions } from '../../calls/spans.ts';
 import type { StepScope } from '../../calls/step-scope.ts';
-import type { KitContext, KitEnvironment } from '../../types.ts';
+import type { KitContext } from '../../types.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import type { StoredValue } from '../records.ts';
 import { CancelledError } from '../repair/cancelled-error.ts';
 import type { StepAttempt, StepContext } from '../types.ts';
+import { withTimeout } from './attempt-timeout.ts';
+import type { Overruns } from './attempt-timeout.ts';
 
 /**
  * Back-off between attempts. Ten attempts take 50 s on average: long enough for the restart of
@@ -23,6 +25,8 @@ import type { StepAttempt, StepContext } from '../types.ts';
 const BACKOFF = { baseMs: 200, maxMs: 60_000 };
 /** Back-off while a database or a service is unavailable: the work continues soon after that. */
 const WAIT = { baseMs: 200, maxMs: 2000 };
+/** Interval at which a repetition looks whether the functions that have timed out have ended. */
+const OVERRUN_LOOK_MS = 1000;
 /** Number of failures after which each back-off has reached its limit. */
 const MAX_DOUBLINGS = 30;
 
@@ -76,12 +80,15 @@ export interface AttemptOptions {
   /** Largest number of attempts. */
   readonly attempts: number;
   readonly limits?: AttemptLimits | undefined;
+  readonly overruns: Overruns;
+  /** Gets the idempotency key of an attempt that has timed out. */
+  readonly onTimeout?: ((key: string, error: Error) => void) | undefined;
   /** Returns the time for which the step has been tried, also by earlier owners. */
   readonly triedMs: () => number;
   /** Failed attempts before the run was evicted, and the rest of their pause. Else both are 0. */
   readonly earlierPause: { readonly attempts: number; readonly leftMs: number };
-  /** Puts the last failure into the journal, with the pause that follows it. */
-  readonly storeBackOff: (attempts: number, leftMs: number) => void;
+  /** Puts the last failure into the journal, with its pause. Null keeps the run in memory. */
+  readonly storeBackOff: ((attempts: number, leftMs: number) => void) | null;
   /** True repeats the function after a NonRetryableError, too. */
   readonly untilSuccess?: boolean | undefined;
   /** True repeats the function, also after a success, if a request may take effect later. */
@@ -133,14 +140,14 @@ export async function attempt(
   work: (attempt: StepContext) => unknown,
   options: AttemptOptions,
 ): Promise<AttemptResult | null> {
-  const { context, shard, stop, span, onFailure, isRepetition, control } = options;
+  const { context, shard, stop, span, onFailure, isRepetition, control, overruns } = options;
   const { untilSuccess = false, untilSettled = false } = options;
   const { key, signal } = options.attempt;
   const { environment } = context;
   const { timeoutMs, maxPauseMs = BACKOFF.maxMs, retryForMs = Infinity } = options.limits ?? {};
   const backoff = new Backoff(environment, { baseMs: BACKOFF.baseMs, maxMs: maxPauseMs });
   const wait = new Backoff(environment, { baseMs: WAIT.baseMs, maxMs: Math.min(WAIT.maxMs, maxPauseMs) });
-  const requests = new OpenRequests(isRepetition, control);
+  const requests = new OpenRequests(isRepetition);
   /** An attempt may take effect later in a way that `requests` does not show. */
   let isUncertain = isRepetition;
   const reads = { isKeyRead: false, isSignalRead: false };
@@ -148,18 +155,24 @@ export async function attempt(
   const isCertain = (): boolean => !isUncertain && !reads.isKeyRead;
   const isAborted = (): boolean =>
     signal.aborted && (reads.isSignalRead || options.isSignalUsed() || requests.hasUnanswered);
-  const callWork = (given: StepAttempt, trace: string | undefined): Promise<unknown> =>
-    requests.run(() =>
+  const callWork = (given: StepAttempt, scope: StepScope, trace: string | undefined): Promise<unknown> =>
+    requests.run(scope, () =>
       runInContext({ idempotencyKey: key, trace, signal: given.signal }, async () =>
         work(new ObservedAttempt(given, reads, control)),
       ),
     );
+  let timeoutError: unknown = null;
   const callInTime = (trace: string | undefined): Promise<unknown> => {
-    if (timeoutMs === undefined) return callWork(options.attempt, trace);
-    return withTimeout(environment, timeoutMs, control.name, (timedOut) => {
-      timedOut.addEventListener('abort', () => (isUncertain = true));
-      return callWork({ key, signal: AbortSignal.any([signal, timedOut]) }, trace);
-    });
+    if (timeoutMs === undefined) return callWork(options.attempt, control, trace);
+    const onTimeout = (error: Error, overrun: Promise<unknown>): void => {
+      isUncertain = true;
+      timeoutError = error;
+      overruns.add(key, overrun);
+      options.onTimeout?.(key, error);
+    };
+    return withTimeout({ environment, ms: timeoutMs, step: control, onTimeout }, (scope) =>
+      callWork({ key, signal: AbortSignal.any([signal, scope.timeoutSignal]) }, scope, trace),
+    );
   };
   const call = (number: number): Promise<unknown> => {
     if (span === null) return callInTime(options.trace);
@@ -180,6 +193,12 @@ export async function attempt(
       if (!(await requests.ended(environment))) isUncertain = true;
       const error = lastError ?? new Error('a repair has ended the attempts');
       return { error, isSettled: isCertain() && !requests.hasOpen(), isAborted: isAborted() };
+    }
+    if (untilSettled && overruns.has(key)) {
+      // Its effect could follow the outcome of this repetition, and the undo.
+      control.backOff = null;
+      await control.pause(OVERRUN_LOOK_MS, stop);
+      continue;
     }
     if (!control.tryPlace()) {
       if (await control.waitForPlace(stop)) continue;
@@ -214,7 +233,8 @@ export async function attempt(
       pauseMs = askedMs + Math.min((isAttempt ? backoff : wait).next(), Math.max(0, leftMs - askedMs));
       const countedAttempts = earlier + attempts;
       const isLast = (isAttempt && countedAttempts >= options.attempts) || refusals >= MAX_REFUSALS || leftMs <= 0;
-      if ((isRefused || isLast) && !(await requests.ended(environment))) isUncertain = true;
+      // The requests that a timeout has aborted end within some turns of the event queue.
+      if ((isRefused || isLast || error === timeoutError) && !(await requests.ended(environment))) isUncertain = true;
       const isOpen = requests.isConflict(error) || (untilSettled && requests.hasOpen());
       const isEnd = isLast || (isRefused && !isOpen);
       onFailure?.({ error, attempts, countedAttempts, isAttempt, isLast: isEnd, retryAfterMs: askedMs, pauseMs });
@@ -225,38 +245,15 @@ export async function attempt(
       if (isEnd) return { error, isSettled, isAborted: isAborted() };
     }
     // The journal has no place for these counts, and a request must end before an undo begins.
-    if (refusals === 0 && successes === 0 && !requests.hasUnanswered) {
+    const { storeBackOff } = options;
+    if (storeBackOff !== null && refusals === 0 && successes === 0 && !requests.hasUnanswered) {
       const endsAt = environment.now() + pauseMs;
       const counted = earlier + attempts;
-      control.backOff = { endsAt, store: () => options.storeBackOff(counted, Math.max(0, endsAt - environment.now())) };
+      control.backOff = { endsAt, store: () => storeBackOff(counted, Math.max(0, endsAt - environment.now())) };
     }
     await control.pause(pauseMs, stop);
   }
   return null;
-}
-
-/** Does not wait for `call` after the time: a function that ignores its signal may never end. */
-async function withTimeout(
-  environment: KitEnvironment,
-  ms: number,
-  step: string,
-  call: (timedOut: AbortSignal) => Promise<unknown>,
-): Promise<unknown> {
-  const timedOut = new AbortController();
-  const { promise, resolve, reject } = Promise.withResolvers<unknown>();
-  const cancel = environment.after(ms, () => {
-    const message = `an attempt of the step ${decodeURIComponent(step)} has not ended within its timeout of ${ms} ms`;
-    const error = new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' });
-    // First: the function may turn the abort into a refusal, or into a result.
-    reject(error);
-    timedOut.abort(error);
-  });
-  call(timedOut.signal).then(resolve, reject);
-  try {
-    return await promise;
-  } finally {
-    cancel();
-  }
 }
 
 /** Reads the clock itself: after a pause of the process, the signal of the shard comes too late. */

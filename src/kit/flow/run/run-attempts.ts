@@ -4,7 +4,7 @@ import type { SpanOptions } from '../../calls/spans.ts';
 import type { KitEnvironment } from '../../types.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import { resultName, storedValue } from '../records.ts';
-import type { JournalEntry, StoredBackOff } from '../records.ts';
+import type { StoredBackOff } from '../records.ts';
 import type { Activity, AttemptControl } from '../repair/attempt-control.ts';
 import type { RunRepairs } from '../repair/run-repairs.ts';
 import { storedError } from '../stored-error.ts';
@@ -82,7 +82,7 @@ export class RunAttempts {
   lookForHangs(): void {
     const { flow, journal, repairs } = this.#run;
     for (const control of repairs.controls.values()) {
-      const ms = control.longAttemptMs ?? 0;
+      const ms = control.workMs;
       if (ms < HANG_MS || control.isHanging || control.activity !== 'working') continue;
       control.isHanging = true;
       if (flow.concurrency === undefined) control.yieldPlace();
@@ -111,7 +111,7 @@ export class RunAttempts {
   ): Promise<StepOutcome | null> {
     const { name } = control;
     const { purpose, fields, isRepetition = true, onFailure, storeFailure } = given;
-    const { context, stopping, shard, failingSteps, stalls, kept } = this.#owner;
+    const { context, stopping, shard, failingSteps, stalls, kept, overruns } = this.#owner;
     const run = this.#run;
     const key = stepKey(context.service, run, name, fields, purpose === 'undo');
     const id = `${run.journal.createRevision} ${purpose} ${key}`;
@@ -124,6 +124,8 @@ export class RunAttempts {
     if (run.hasLeft) return null;
     this.#running++;
     control.key = key;
+    // An earlier owner may have stored it.
+    this.#hangEnded(name);
     const { environment } = context;
     const { backOff, triedMs: triedBefore = 0 } = given.progress ?? {};
     const earlierPause = { attempts: backOff?.attempts ?? 0, leftMs: leftOf(backOff, environment) };
@@ -138,7 +140,7 @@ export class RunAttempts {
         ...(hasTimeLimit && { triedMs: Math.floor(triedMs() + (pause?.ms ?? 0)) }),
         ...(pause && { backOff: pause }),
       };
-      storeFailure({ attempts: last!.attempts, error: { name: type, message }, progress });
+      storeFailure?.({ attempts: last!.attempts, error: { name: type, message }, progress });
     };
     const observed = failingSteps.observe(run.flow.name, () => {
       if (run.hasLeft || control.isHanging) return;
@@ -162,10 +164,15 @@ export class RunAttempts {
       attempt: { key, signal: shard.signal },
       attempts: Math.max(1, given.attempts - earlier.failures),
       limits: given.limits,
+      overruns,
+      onTimeout: given.onTimeout,
       triedMs,
       earlierPause,
-      storeBackOff: (count, leftMs) =>
-        store({ attempts: count, due: Math.floor(environment.wallNow() + leftMs), ms: Math.ceil(leftMs) }),
+      storeBackOff:
+        storeFailure === null
+          ? null
+          : (count, leftMs) =>
+              store({ attempts: count, due: Math.floor(environment.wallNow() + leftMs), ms: Math.ceil(leftMs) }),
       isSignalUsed: () => run.isSignalUsed,
       onFailure: (failure) => {
         if (control.isAbandoned) return;
@@ -183,6 +190,7 @@ export class RunAttempts {
     // The next owner continues the time.
     if (result === null && hasTimeLimit && last !== null && !run.hasLeft) store();
     let outcome = result === null ? null : outcomeOf(result, purpose === 'undo' ? null : name);
+    if (outcome !== null && purpose === 'step' && overruns.has(key)) outcome = { ...outcome, isSettled: false };
     const stall = stallOf();
     if (stall !== null) {
       // The database knows the outcome of a transaction, also of one that another owner has made.
@@ -209,9 +217,10 @@ export class RunAttempts {
   }
 
   #hangEnded(name: string): void {
-    const { hangsSince, ...entry } = this.#run.journal.entries.get(name) ?? {};
-    if (hangsSince === undefined || this.#run.hasLeft) return;
-    this.#run.journal.set(name, entry as JournalEntry);
+    const stored = this.#run.journal.entries.get(name);
+    if (stored?.hangsSince === undefined || this.#run.hasLeft) return;
+    const { hangsSince: _, ...entry } = stored;
+    this.#run.journal.set(name, entry);
     void this.#run.save();
   }
 

@@ -256,6 +256,7 @@ export class RunCalls implements CalledRun {
           attempts: step.attempts,
           limits: step.limits,
           progress: stored,
+          onTimeout: (key, error) => this.#waits.dropOf(key, error),
           fields,
           isRepetition,
           onFailure: ({ isAttempt, attempts }) => {

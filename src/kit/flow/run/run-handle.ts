@@ -1,5 +1,6 @@
 /** The object that the function of a flow gets. It validates arguments. */
 import { durationMs } from '../../../client/duration.ts';
+import { reasonOf } from '../../../client/environment.ts';
 import type { Duration, StandardSchema } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
@@ -208,6 +209,7 @@ export class RunHandle implements Run {
     const step = currentStep();
     let outcome: Promise<unknown>;
     try {
+      step?.timeoutSignal?.throwIfAborted();
       outcome = call();
       step?.waitsFor(outcome);
     } catch (thrown) {
@@ -215,16 +217,18 @@ export class RunHandle implements Run {
       outcome = Promise.reject(error);
     }
     const promise = new CallPromise<T>((resolve, reject) => {
-      const inPlace = (settle: () => void): void => {
+      const settle = (give: () => void): void => {
         const placed = step?.continues() ?? null;
-        if (placed === null) settle();
-        else void placed.then(settle);
+        if (placed !== null) void placed.then(() => settle(give));
+        else if (step?.timeoutSignal?.aborted === true) reject(reasonOf(step.timeoutSignal));
+        else give();
       };
       outcome.then(
-        (result) => inPlace(() => resolve(result as T)),
+        (result) => settle(() => resolve(result as T)),
         (error: Error) => {
-          promise.fails(error);
-          inPlace(() => reject(error));
+          // The step has the timeout as its own failure.
+          if (error !== step?.timeoutSignal?.reason) promise.fails(error);
+          settle(() => reject(error));
         },
       );
     });

@@ -2,6 +2,7 @@
 import type { Duration, Operation, Shard, StandardSchema } from '../../../client/index.ts';
 import type { RunTransaction, StartCapacity } from '../../tx/types.ts';
 import type { KitContext } from '../../types.ts';
+import type { Overruns } from './attempt-timeout.ts';
 import type { AttemptLimits, AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal } from './journal.ts';
 import type { ChildCall } from '../children/child-call.ts';
@@ -44,6 +45,7 @@ export interface RunOwner {
   readonly failingSteps: FailingSteps;
   readonly stalls: StallWatch;
   readonly kept: KeptAttempts;
+  readonly overruns: Overruns;
   readonly repairs: RepairInbox;
   readonly capacity: Pick<StartCapacity, 'room' | 'take'>;
   /** Aborts when no further step may begin. */
@@ -187,7 +189,7 @@ export type RetryProgress = Pick<JournalEntry, 'triedMs' | 'backOff'>;
 
 export interface RunAttemptOptions extends Pick<
   AttemptOptions,
-  'attempts' | 'untilSuccess' | 'untilSettled' | 'beginsAfterStop' | 'onFailure' | 'limits'
+  'attempts' | 'untilSuccess' | 'untilSettled' | 'beginsAfterStop' | 'onFailure' | 'onTimeout' | 'limits'
 > {
   /** `repetition`: of a step with an unknown outcome, before its undo. */
   readonly purpose: 'step' | 'repetition' | 'undo';
@@ -195,8 +197,8 @@ export interface RunAttemptOptions extends Pick<
   /** Default true. */
   readonly isRepetition?: boolean;
   readonly progress?: RetryProgress | undefined;
-  /** Puts a failure into the journal. */
-  readonly storeFailure: (failure: StepFailure) => void;
+  /** Puts a failure into the journal. Null if it has no place there. */
+  readonly storeFailure: ((failure: StepFailure) => void) | null;
 }
 
 /** A failed run whose steps are undone. */

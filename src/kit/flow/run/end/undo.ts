@@ -11,6 +11,8 @@ type Entries = ReadonlyMap<string, JournalEntry>;
 
 /** Number of failed attempts after which a run is shown as stuck. */
 const STUCK_AFTER = 20;
+/** Number of attempts with which a step that has `retryFor` passes a cancel on. */
+const CANCEL_ATTEMPTS = 10;
 
 /** Begins the reason of a run that is stuck because of `missingUndo`. */
 export const NO_UNDO = 'the run has failed, and the code has no undo for its step';
@@ -120,7 +122,9 @@ async function cancelChildren(run: FailedRun): Promise<boolean> {
   for (const [name, { hasChild, ...fields }] of journal.entries) {
     const step = run.steps.get(name);
     if (hasChild !== true || fields.undo !== undefined || step === undefined) continue;
-    const options = { attempts: step.attempts, limits: step.limits, fields, storeFailure: () => undefined };
+    // The undos must not wait for the hours of `retryFor`.
+    const attempts = step.limits?.retryForMs === undefined ? step.attempts : Math.min(step.attempts, CANCEL_ATTEMPTS);
+    const options = { attempts, limits: step.limits, fields, storeFailure: null };
     if ((await run.attempt(name, step.work, { ...options, purpose: 'repetition' })) === null) return false;
     journal.set(name, fields);
   }

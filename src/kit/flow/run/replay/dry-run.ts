@@ -13,6 +13,7 @@ import type { ExportedRun } from '../../records.ts';
 import { RepairInbox } from '../../repair/repair-inbox.ts';
 import { ResultLease } from '../../result-lease.ts';
 import type { ChildOptions, Flow, FlowFunction, Run, StepChanges } from '../../types.ts';
+import { Overruns } from '../attempt-timeout.ts';
 import { forever } from '../call-results.ts';
 import { FailingSteps } from '../failing-steps.ts';
 import { Journal } from '../journal.ts';
@@ -53,6 +54,7 @@ export class DryRuns {
       failingSteps: new FailingSteps(context, new Map()),
       stalls: new StallWatch(environment),
       kept: new KeptAttempts(environment),
+      overruns: new Overruns(environment),
       repairs: new RepairInbox(context, new ResultLease(context), done),
       capacity: { room: () => Promise.resolve(0), take: nothing },
       stopping: signal,

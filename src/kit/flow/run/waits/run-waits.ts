@@ -234,6 +234,16 @@ export class RunWaits {
     return true;
   }
 
+  /** An attempt with this idempotency key has timed out. Its waits must take no message. */
+  dropOf(key: string, error: Error): void {
+    for (const [name, { callerKey, reject }] of this.#waits) {
+      if (callerKey !== key) continue;
+      this.#waits.delete(name);
+      this.races.drop(name);
+      reject(error);
+    }
+  }
+
   /** Puts the open waits into the journal. They are positions from then on. */
   store(): void {
     for (const [name, wait] of this.#waits) {
