@@ -53,15 +53,15 @@ export interface ShardRunsOptions {
   readonly isAwaited: (key: string) => boolean;
 }
 
+/** Has few fields, since an instance may have 500,000 tickets. */
 interface RunTicket extends Ticket {
   readonly flow: DeclaredFlow;
   readonly id: string;
-  readonly key: string;
   readonly kind: LaneKind;
   /** Time at which the run became due, in milliseconds since 1970. */
   readonly since: number;
   /** Timers of a run that is not in memory. A run in memory gets its timers at once. */
-  timers: string[];
+  timers: string | Set<string>;
 }
 
 /** Cause in the key of a local timer that ends the back-off of a run that has left the memory. */
@@ -98,8 +98,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #stop = new AbortController();
   /** By key. */
   readonly #runs = new Map<string, LiveRun>();
-  /** Due runs that wait for a place, by key. */
-  readonly #tickets = new Map<string, RunTicket>();
+  /** Due runs that wait for a place, by flow and id. */
+  readonly #tickets = new Map<DeclaredFlow, Map<string, RunTicket>>();
   /** Runs that have left the memory because too many others waited. */
   readonly #evicted = new WeakSet<OwnedRun>();
   /** Evicted runs whose function has gone on. */
@@ -161,7 +161,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     this.#stop.abort();
     this.#cancelScan();
     this.#timers.clear();
-    for (const ticket of this.#tickets.values()) ticket.owner = null;
+    for (const ticket of this.#allTickets()) ticket.owner = null;
     this.#tickets.clear();
     for (const { cancel } of this.#alarms.values()) cancel();
     const runs = [...this.#runs.values()];
@@ -200,7 +200,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
       const { flow, progressAt, isStuck } = run;
       yield { flow: flow.name, progressAt, isStuck };
     }
-    for (const { flow, since } of this.#tickets.values()) {
+    for (const { flow, since } of this.#allTickets()) {
       yield { flow: flow.name, progressAt: since, isStuck: false, isQueued: true };
     }
     yield* this.#absent.values();
@@ -388,7 +388,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     const { queue } = this.#options;
     if (queue.tryPlace(run)) return true;
     if (isUrgent) queue.placeNext(run);
-    else this.#enqueue(run.flow, run.id, this.context.keys.run(run.flow.name, run.id), 'due', null);
+    else this.#enqueue(run.flow, run.id, 'due', null);
     return false;
   }
 
@@ -440,36 +440,41 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
       // A scan finds the overdue timer of a run that waits for deliveries.
       if (this.#afterDeliveries.has(key) && timer !== null && messageRevision === 0 && !hasRequests) return;
       const isHeld = (this.#absent.get(key)?.holds ?? 0) > 0;
-      this.#enqueue(declared, id, key, hasRequests ? 'repair' : isHeld ? 'held' : 'due', timer);
+      this.#enqueue(declared, id, hasRequests ? 'repair' : isHeld ? 'held' : 'due', timer);
     } else if (run.hasLeft) {
       void run.left.then(() => this.#wake(flow, id, timer, messageRevision));
     } else {
       run.note(timer, messageRevision);
-      if (!hasRequests && !this.#options.queue.isPlaced(run)) return this.#enqueue(declared, id, key, 'due', null);
+      if (!hasRequests && !this.#options.queue.isPlaced(run)) return this.#enqueue(declared, id, 'due', null);
       this.busy(run);
       run.check();
     }
   }
 
   /** A run has at most one ticket. A repair moves it to the lane of the repairs. */
-  #enqueue(flow: DeclaredFlow, id: string, key: string, kind: LaneKind, timer: string | null): void {
-    const before = this.#tickets.get(key);
-    const timers = before?.timers ?? (timer === null ? [] : [timer]);
+  #enqueue(flow: DeclaredFlow, id: string, kind: LaneKind, timer: string | null): void {
+    const tickets = this.#tickets.get(flow) ?? new Map<string, RunTicket>();
+    const before = tickets.get(id);
     if (before !== undefined) {
-      // Each scan finds the timers again. A run gets those that it lacks with a later scan.
-      if (timer !== null && timers.length < MAX_TIMERS && !timers.includes(timer)) timers.push(timer);
+      if (timer !== null && timer !== before.timers) before.timers = timersOf(before).add(timer);
       if (kind !== 'repair' || before.kind === kind) return;
       before.owner = null;
     }
     const since = this.context.environment.wallNow();
-    const ticket: RunTicket = { owner: this, next: null, flow, id, key, kind, since, timers };
-    this.#tickets.set(key, ticket);
+    const timers = before?.timers ?? timer ?? new Set<string>();
+    const ticket: RunTicket = { owner: this, next: null, flow, id, kind, since, timers };
+    this.#tickets.set(flow, tickets.set(id, ticket));
     this.#options.queue.add(flow, kind, ticket);
   }
 
+  *#allTickets(): Iterable<RunTicket> {
+    for (const tickets of this.#tickets.values()) yield* tickets.values();
+  }
+
   redeem(ticket: Ticket): LiveRun | null {
-    const { flow, id, key, timers } = ticket as RunTicket;
-    this.#tickets.delete(key);
+    const { flow, id } = ticket as RunTicket;
+    const key = this.context.keys.run(flow.name, id);
+    this.#tickets.get(flow)?.delete(id);
     if (this.stopping.aborted) return null;
     const present = this.#runs.get(key);
     if (present?.hasLeft === false) return present;
@@ -483,7 +488,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
       this,
       flow,
       id,
-      absent === undefined ? timers : [...timers, ...absent.timers],
+      [...timersOf(ticket as RunTicket), ...(absent?.timers ?? [])],
       absent?.holds,
     );
     this.#runs.set(key, run);
@@ -515,8 +520,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     const waiter = this.#afterDeliveries.get(key);
     if (waiter !== undefined && isEvicted) waiter.task = null;
     else this.#afterDeliveries.delete(key);
-    const ticket = this.#tickets.get(key);
-    if (ticket !== undefined && isEvicted) ticket.timers = [...run.timers];
+    const ticket = this.#tickets.get(flow)?.get(id);
+    if (ticket !== undefined && isEvicted) ticket.timers = new Set(run.timers);
     this.#options.queue.remove(run);
     if (run.repairs.hasRequests) this.#wake(flow.name, id, null, 0);
   }
@@ -548,4 +553,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
       if (!this.stopping.aborted) this.#cancelScan = this.context.environment.after(1000, () => void this.scan(), true);
     }
   }
+}
+
+function timersOf({ timers }: RunTicket): Set<string> {
+  return typeof timers === 'string' ? new Set([timers]) : timers;
 }
