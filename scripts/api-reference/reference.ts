@@ -109,10 +109,9 @@ function isData({ parts }: Declaration): boolean {
   return parts.every(({ node }) => node.type !== 'ClassDeclaration' && node.type !== 'FunctionDeclaration');
 }
 
-/** Readers look for functions first, then for objects with methods, and last for plain data. */
+/** Readers look for functions first, then for the objects with most methods, and last for data. */
 function rankOf({ isFunction, methods }: Item): number {
-  if (isFunction) return 0;
-  return methods.length > 0 ? 1 : 2;
+  return isFunction ? Number.MIN_SAFE_INTEGER : -methods.length;
 }
 
 function compareNames(a: { readonly name: string }, b: { readonly name: string }): number {
