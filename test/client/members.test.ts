@@ -157,6 +157,8 @@ describe('discover', () => {
     });
     await client.counter('c').get();
     await expect.poll(() => asked).toContain('http://n1.test:1/v1/cluster');
+    // Lets the client read the answer.
+    await new Promise((resolve) => setImmediate(resolve));
     dead = 'http://n1.test:1';
     asked.length = 0;
     await client.counter('c').get();

@@ -97,7 +97,7 @@ describe('precedence', () => {
     expect(resolve({ flags: { dataDir: "'data'\n" } }).dataDir).toBe(path.resolve('/work-dir/data'));
     expect(resolve({ file: '\uFEFF{"httpPort": 6}\n' }).httpPort).toBe(6);
     expect(resolve({ file: Buffer.from('\uFEFF{"dataDir": "/Zürich"}', 'utf16le') }).dataDir).toBe(
-      path.resolve('/Zürich'),
+      path.resolve(directory, '/Zürich'),
     );
     expect(resolve({ flags: { prefix: ' "a" ' } }).prefix).toBe(' "a" ');
   });
