@@ -31,7 +31,8 @@ const TASKKILL_NOT_FOUND = 128;
 
 /**
  * Decides how Windows starts a command. A batch file, such as `npm` or a program in
- * node_modules/.bin, needs cmd.exe. Its arguments stay text: cmd.exe interprets no part of them.
+ * node_modules/.bin, needs cmd.exe. Its arguments stay text: cmd.exe interprets no part of them,
+ * unless the batch file evaluates them again, with `call`, `%~1` or delayed expansion.
  * @throws KvorumError ERR_INVALID_ARGUMENT if cmd.exe cannot pass an argument on
  */
 export function launchOnWindows([program = '', ...args]: readonly string[], environment: Environment): Launch {
