@@ -12,7 +12,7 @@ const GROWTH_PERCENT = 40;
 
 /**
  * Least growth. V8 counts new buffers as growth, so a small heap would otherwise be collected after
- * every few large values.
+ * every few large values. A heap with many dead objects gets less, since they count as its size.
  */
 const MIN_GROWTH_BYTES = 64 * 2 ** 20;
 
