@@ -146,10 +146,10 @@ export const flows = inArea('flows', [
   },
   {
     name: 'attempt-needs-no-place',
-    file: 'src/kit/flow/run/attempts.ts',
+    file: 'src/kit/flow/repair/attempt-control.ts',
     about: 'A run that has given up its place waits for another one before its next attempt.',
-    find: 'if (!control.tryPlace()) {',
-    replace: 'if (!control.tryPlace() && stop.aborted) {',
+    find: ' && this.#run.tryPlace(!this.#isPausing)',
+    replace: '',
   },
   {
     name: 'recorded-end-is-ignored',

@@ -129,6 +129,11 @@ export class AttemptControl implements StepScope {
     return needsPlace && !this.#run.tryPlace(true) ? this.#nextPlace().then(() => this.continues() ?? undefined) : null;
   }
 
+  /** The run has left the memory, so each pause ends at once. */
+  get hasLeft(): boolean {
+    return this.#run.hasLeft;
+  }
+
   get activity(): Activity {
     if (this.#isPausing && !this.isEnded) return 'pausing';
     return this.#hasYielded || (this.#awaited?.size ?? 0) > 0 ? 'waiting' : 'working';

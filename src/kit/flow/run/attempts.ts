@@ -103,6 +103,7 @@ export interface AttemptOptions {
   readonly control: StepScope & {
     readonly name: string;
     readonly isEnded: boolean;
+    readonly hasLeft: boolean;
     backOff: OpenBackOff | null;
     tryPlace(): boolean;
     waitForPlace(stop: AbortSignal): Promise<boolean>;
@@ -194,7 +195,7 @@ export async function attempt(
       const error = lastError ?? new Error('a repair has ended the attempts');
       return { error, isSettled: isCertain() && !requests.hasOpen(), isAborted: isAborted() };
     }
-    if (untilSettled && overruns.has(key)) {
+    if (untilSettled && overruns.has(key) && !control.hasLeft) {
       // Its effect could follow the outcome of this repetition, and the undo.
       control.backOff = null;
       await control.pause(OVERRUN_LOOK_MS, stop);
