@@ -1,4 +1,5 @@
 /** One run of a flow as text. */
+import { childrenText } from '../../src/kit/flow/record/children-text.ts';
 import { foldFields } from '../../src/kit/flow/record/error-fields.ts';
 import type {
   RunDescription,
@@ -7,7 +8,6 @@ import type {
   StepDescription,
   UndoDescription,
 } from '../../src/kit/flow/record/run-description.ts';
-import { childrenText } from '../../src/kit/flow/record/describe-run.ts';
 import { printable, table } from './output.ts';
 
 type Fact = readonly [name: string, text: string | null];

@@ -1,7 +1,7 @@
 /** Steps, waits and undos of a run on one time axis. */
 import type { JSX } from 'preact';
 
-import { childrenText } from '../../src/kit/flow/record/describe-run.ts';
+import { childrenText } from '../../src/kit/flow/record/children-text.ts';
 import type {
   ChildrenDescription,
   RunDescription,

@@ -84,14 +84,6 @@ function parentOf({ parent }: RunRecord | FinishedRun): Pick<RunDescription, 'pa
   return parent === undefined ? {} : { parent: { flow: parent.flow, id: parent.id } };
 }
 
-/** For example `100 children: 97 succeeded, 3 failed`. */
-export function childrenText({ count, succeeded, failed = 0 }: ChildrenDescription): string {
-  const all = `${count} ${count === 1 ? 'child' : 'children'}`;
-  if (succeeded === undefined) return all;
-  const left = count - succeeded - failed;
-  return `${all}: ${succeeded} succeeded, ${failed} failed${left === 0 ? '' : `, ${left} not started`}`;
-}
-
 /** Leaves out the fields that only the owner of the run needs. */
 export function describeChildren({
   flow,
