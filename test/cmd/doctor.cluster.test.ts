@@ -147,7 +147,7 @@ const problems: readonly (readonly [check: string, level: Level, message: string
 test('advice names a section of a page that is in the package', () => {
   const findings = examine([node('n1', { endpoint: remote })], NOW, ['n2']);
   const { files } = JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')) as { files: string[] };
-  expect(files).toContain('docs/*.md');
+  expect(files).toContain('docs');
   const sections = findings.flatMap(({ help }) => [...(help ?? '').matchAll(/see "([^"]+)" in (\S+\.md)/gu)]);
   expect(sections).toHaveLength(2);
   for (const [, section, page = ''] of sections) {
