@@ -188,6 +188,7 @@ export class RunHandle implements Run {
         isTimeoutNumber: false,
         schema: null,
         duration,
+        overdueMs: typeof given === 'number' && given < 0 ? -given : 0,
       };
     });
   }

@@ -124,6 +124,8 @@ export interface WaitRequest extends StepChanges {
   readonly name: string | undefined;
   /** See `JournalEntry`. */
   readonly duration: Duration | undefined;
+  /** See `WaitIdentity`. */
+  readonly overdueMs?: number;
   readonly type: 'message' | 'sleep';
   readonly message: string | null;
   readonly timeoutMs: number | null;

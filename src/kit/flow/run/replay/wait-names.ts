@@ -15,8 +15,10 @@ export interface WaitIdentity {
   /** Null for a sleep. */
   readonly message: string | null;
   readonly name: string | undefined;
-  /** Duration of a sleep, as the code has given it. */
+  /** Duration of a sleep, as the code has given it; 0 if that is negative. */
   readonly duration: Duration | undefined;
+  /** Amount of a negative duration, as in `sleep(due - Date.now())` after `due`. */
+  readonly overdueMs?: number;
 }
 
 /** How far a replay has come. */
@@ -56,6 +58,11 @@ export function isElapsed({ duration, message, order, due = Infinity }: JournalE
   return typeof duration === 'number' && message === undefined && (order !== undefined || due <= now);
 }
 
+/** For a sleep whose duration is a number. A sleep that has ended keeps only its beginning. */
+function deadlineOf({ due, at = Number.NaN, duration }: JournalEntry): number {
+  return due ?? at + Number(duration);
+}
+
 function isPassed({ isOptional, order }: JournalEntry): boolean {
   return isOptional === true && order !== undefined;
 }
@@ -86,11 +93,12 @@ export class WaitNames {
   }
 
   /** Returns the name for a call. `inStep`: the step whose function makes it. `take` follows. */
-  find({ message, name, duration }: WaitIdentity, inStep: string | undefined, progress: ReplayProgress): string {
+  find(call: WaitIdentity, inStep: string | undefined, progress: ReplayProgress): string {
+    const { message, name, duration, overdueMs = 0 } = call;
     const kind = kindOf(message);
     if (name !== undefined) return kind + joined(name);
     const mayBeStored = duration === undefined || inStep !== undefined || this.#isNumbered;
-    const same = mayBeStored ? null : this.#sameSleep(duration, progress);
+    const same = mayBeStored ? null : this.#sameSleep(duration, overdueMs, progress);
     return same ?? this.#lowestFree(kind, inStep, mayBeStored, progress);
   }
 
@@ -114,7 +122,7 @@ export class WaitNames {
     else this.#taken.add(name);
   }
 
-  #sameSleep(duration: Duration, { reached, isComplete, now }: ReplayProgress): string | null {
+  #sameSleep(duration: Duration, overdueMs: number, { reached, isComplete, now }: ReplayProgress): string | null {
     const ms = durationMs('duration', duration);
     /** Order of the first free sleep whose end lies ahead of the function. */
     let ahead = Infinity;
@@ -132,9 +140,14 @@ export class WaitNames {
       else if (Math.abs(entry.due! - now - ms) <= SAME_DEADLINE_MS) return name;
     }
     if (ms > 0) return null;
-    // Several branches may have sleeps whose time is over. Only their places tell them apart.
-    const byEnd = elapsed.toSorted(([, a], [, b]) => (a.order ?? Infinity) - (b.order ?? Infinity) || 0);
-    return (elapsed.find(([, { after }]) => after === reached) ?? byEnd[0])?.[0] ?? null;
+    // Several branches may have sleeps whose time is over. Their deadlines tell them apart, unless
+    // the code has raised its duration to 0, or has another clock. Then only their places do.
+    const sameDue = elapsed.filter(
+      ([, entry]) => overdueMs > 0 && Math.abs(now - overdueMs - deadlineOf(entry)) <= SAME_DEADLINE_MS,
+    );
+    const fitting = sameDue.length > 0 ? sameDue : elapsed;
+    const byEnd = fitting.toSorted(([, a], [, b]) => (a.order ?? Infinity) - (b.order ?? Infinity) || 0);
+    return (fitting.find(([, { after }]) => after === reached) ?? byEnd[0])?.[0] ?? null;
   }
 
   #lowestFree(kind: string, inStep: string | undefined, mayBeStored: boolean, { reached }: ReplayProgress): string {
