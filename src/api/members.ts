@@ -53,8 +53,8 @@ export interface MemberInfo {
 }
 
 /**
- * Replaces the measured values of a member before two lists are compared. Those values change all
- * the time and differ between nodes, so a watch ignores them.
+ * Replaces the measured values of a member before two lists are compared. A watch ignores these
+ * values, because they change all the time and differ between nodes.
  */
 export const UNMEASURED = { matchIndex: null, appliedIndex: null, roundTripMs: undefined, startedMs: undefined };
 
