@@ -29,7 +29,7 @@ const MAX_BYTES_A_TURN = 4 * MIB;
 /** Limits the requests that a turn decodes as they arrive. A MiB of JSON takes about a slice. */
 const MAX_BYTES_AT_ONCE = MIB;
 
-/** Memory of a node without callers: code, young generation, LevelDB's cache and buffers. */
+/** Memory of a node without callers: code, young generation, caches and LevelDB's buffers. */
 const BASE_BYTES = 192 * MIB;
 /** Part of the capacity for reservations. The rest lets the steps of their owners go on. */
 const RESERVABLE = 0.75;

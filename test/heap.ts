@@ -5,6 +5,10 @@ import { runInNewContext } from 'node:vm';
 setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as (options?: { type: 'minor' }) => void;
 
+export function collectYoung(): void {
+  collect({ type: 'minor' });
+}
+
 function oldBytes(): number {
   return getHeapSpaceStatistics().find((space) => space.space_name === 'old_space')!.space_used_size;
 }
@@ -19,7 +23,7 @@ export function oldBytesOf(rounds: number, run: (round: number) => void): number
   const added = Array.from({ length: rounds }, (_, round) => {
     const before = oldBytes();
     run(round);
-    collect({ type: 'minor' });
+    collectYoung();
     return oldBytes() - before;
   });
   return added.toSorted((a, b) => a - b)[rounds >> 1]!;

@@ -4,6 +4,7 @@
  */
 import protobuf from 'protobufjs/minimal.js';
 
+import type { BlockWriter } from '../block-writer.ts';
 import { etcdError } from './errors.ts';
 import { isOmitted, layoutOf, nestedLayout, setField, type Field, type Fields, type Layout } from './layout.ts';
 import type { Message, MessageInit, MessageName } from './messages.ts';
@@ -29,13 +30,12 @@ const MAX_SPARE_BYTES = 1024 * 1024;
 /** Writer of the last message. A new one would copy its bytes each time that its buffer doubles. */
 let spare: protobuf.Writer | null = null;
 
-function written(write: (writer: protobuf.Writer) => void): Uint8Array {
+function withWriter<T>(use: (writer: protobuf.Writer) => T): T {
   const writer = spare ?? protobuf.Writer.create();
   spare = null;
-  write(writer);
-  const bytes = writer.finish();
+  const result = use(writer);
   if (writer.buf.length <= MAX_SPARE_BYTES) spare = writer.reset();
-  return bytes;
+  return result;
 }
 
 const ENCODING = Symbol('encoding');
@@ -47,9 +47,10 @@ export function encodedOnce<T extends object>(message: T): T {
 
 /** Returns the bytes of a message, behind `reserved` bytes that the caller fills. */
 export function encode<N extends MessageName>(name: N, message: MessageInit<N>, reserved = 0): Uint8Array {
-  return written((writer) => {
+  return withWriter((writer) => {
     for (let index = 0; index < reserved; index++) writer.bool(false);
     writeMessage(writer, layoutOf(name), message);
+    return writer.finish();
   });
 }
 
@@ -65,9 +66,12 @@ export function decode<N extends MessageName>(name: N, bytes: Uint8Array, isRequ
 
 /** Returns the bytes of the items of a field. Fields in a row are a message. */
 export function encodeField(field: Field, items: readonly unknown[]): Uint8Array {
-  return written((writer) => {
-    for (const item of items) writeValue(writer.uint32(tagOf(field)), field, item);
-  });
+  return withWriter((writer) => writeItems(writer, field, items).finish());
+}
+
+/** Like `encodeField`, but writes the bytes to `blocks`. */
+export function encodeFieldInto(blocks: BlockWriter, field: Field, items: readonly unknown[]): void {
+  withWriter((writer) => blocks.write(writeItems(writer, field, items).buf.subarray(0, writer.pos)));
 }
 
 /** Returns the bytes that precede a message or bytes of this length in a field. */
@@ -99,10 +103,15 @@ function writeMessage(writer: protobuf.Writer, { fields }: Layout, message: Read
   for (const field of fields) {
     const value = message[field.name];
     if (isOmitted(field, value)) continue;
-    const tag = tagOf(field);
-    if (!field.isRepeated) writeValue(writer.uint32(tag), field, value);
-    else for (const item of value as readonly unknown[]) writeValue(writer.uint32(tag), field, item);
+    if (field.isRepeated) writeItems(writer, field, value as readonly unknown[]);
+    else writeValue(writer.uint32(tagOf(field)), field, value);
   }
+}
+
+function writeItems(writer: protobuf.Writer, field: Field, items: readonly unknown[]): protobuf.Writer {
+  const tag = tagOf(field);
+  for (const item of items) writeValue(writer.uint32(tag), field, item);
+  return writer;
 }
 
 function writeValue(writer: protobuf.Writer, field: Field, value: unknown): protobuf.Writer {

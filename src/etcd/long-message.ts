@@ -7,9 +7,10 @@
  */
 import { Buffer } from 'node:buffer';
 
+import type { BlockWriter } from '../block-writer.ts';
 import { budgetOf, type Hold } from '../budget.ts';
 import { STEP_WEIGHT, type Pace } from '../outflow.ts';
-import { decodeField, encodeField, encodeFieldHead } from './codec.ts';
+import { decodeField, encodeField, encodeFieldHead, encodeFieldInto } from './codec.ts';
 import { toJsonValue } from './gateway/json.ts';
 import { isOmitted, layoutOf, nestedLayout, type Field, type Fields, type Layout } from './layout.ts';
 import type { MessageInit, MessageName } from './messages.ts';
@@ -37,6 +38,13 @@ export class ListPart<T> {
     this.#chunks ??= chunksOf(field, this.#items!());
     if (!this.#isShared) this.#items = null;
     return this.#chunks;
+  }
+
+  /** Encodes the items now, and keeps nothing but their bytes in `blocks`. */
+  pack(field: Field, blocks: BlockWriter): void {
+    encodeFieldInto(blocks, field, this.#items!());
+    this.#chunks = blocks.take();
+    this.#items = null;
   }
 
   /** Returns the items in JSON, with commas between them. */
@@ -71,10 +79,13 @@ type LongField<V> = V extends Uint8Array
 export class LongResponse {
   readonly message: object;
   readonly hold: Hold;
+  /** Memory of the packed parts; null if there are none. */
+  readonly blocks: BlockWriter | null;
 
-  constructor(message: object, hold: Hold) {
+  constructor(message: object, hold: Hold, blocks: BlockWriter | null = null) {
     this.message = message;
     this.hold = hold;
+    this.blocks = blocks;
   }
 }
 
@@ -124,15 +135,18 @@ function partOf<S, T>(weight: number, slice: readonly S[], convert: (source: S) 
 
 export function longList<T>(given: Iterable<ListPart<T>>): readonly T[] | LongList<T> {
   const parts = [...given];
-  if (parts.length === 0) return [];
-  return {
-    async *parts(pace) {
-      for (const part of parts) {
-        await pace.spend(part.weight);
-        yield part;
-      }
-    },
-  };
+  return parts.length === 0 ? [] : { parts: (pace) => pacedParts(parts, pace) };
+}
+
+/**
+ * Not a closure: each generator function has a hidden class in the old generation, which would keep
+ * the parts until a full collection.
+ */
+async function* pacedParts<T>(parts: readonly ListPart<T>[], pace: Pace): AsyncIterable<ListPart<T>> {
+  for (const part of parts) {
+    await pace.spend(part.weight);
+    yield part;
+  }
 }
 
 function isLongList(value: unknown): value is LongList<unknown> {
@@ -141,14 +155,16 @@ function isLongList(value: unknown): value is LongList<unknown> {
 
 /** True if a value has a LongList or large bytes, at any depth. */
 function isLong(field: Field, value: unknown): boolean {
-  if (isLongList(value)) return true;
+  if (field.isRepeated && isLongList(value)) return true;
   if (Array.isArray(value)) return value.some((item) => isLong(field, item));
   if (field.type === 'bytes') return (value as Uint8Array).length >= OWN_CHUNK_BYTES;
   if (field.type !== 'message') return false;
-  return nestedLayout(field).fields.some((inner) => {
+  for (const inner of nestedLayout(field).fields) {
+    if (inner.type !== 'bytes' && inner.type !== 'message') continue;
     const innerValue = (value as Fields)[inner.name];
-    return innerValue !== undefined && isLong(inner, innerValue);
-  });
+    if (innerValue !== undefined && isLong(inner, innerValue)) return true;
+  }
+  return false;
 }
 
 // Protobuf.

@@ -5,6 +5,8 @@ import type { RangeQuery } from './types.ts';
 export class Page {
   readonly versions: KeyVersion[] = [];
   more = false;
+  /** Size of the values that the page reads. */
+  valueBytes = 0;
   readonly #limit: number;
   readonly #keysOnly: boolean;
   readonly #maxBytes: number;
@@ -27,6 +29,7 @@ export class Page {
       return false;
     }
     this.#bytes = bytes;
+    if (!this.#keysOnly) this.valueBytes += version.size;
     this.versions.push(version);
     return true;
   }

@@ -30,6 +30,7 @@ import { History } from './versions/history.ts';
 import { KeyIndex, VisibleKeys } from './versions/key-index.ts';
 import { type KeyVersion, versionAt } from './versions/key-version.ts';
 import { RevisionGaps } from './versions/revision-gaps.ts';
+import { ValueCopier } from './versions/value-cache.ts';
 
 export interface FolderResult extends RangeResult {
   readonly folders: readonly Folder[];
@@ -210,8 +211,9 @@ export class StoreReader {
 
   *#entriesOf(query: Pick<RangeQuery, 'keysOnly' | 'sizes'>, page: Page): Sliced<(KvEntry | KeyEntry)[]> {
     const entries: (KvEntry | KeyEntry)[] = [];
+    const copier = new ValueCopier(page.valueBytes);
     for (const version of page.versions) {
-      entries.push(query.keysOnly ? keyEntry(version, query.sizes) : this.history.entry(version));
+      entries.push(query.keysOnly ? keyEntry(version, query.sizes) : this.history.entry(version, copier));
       if (this.meter.endsStep(1)) yield;
     }
     return entries;
@@ -228,6 +230,11 @@ export class StoreReader {
       count: (range) => this.#count(range),
       entry: (version) => this.history.entry(version),
     };
+  }
+
+  /** Like `source`, but reads each record from the disk, where a check must find its damage. */
+  get storedSource(): DraftSource {
+    return { ...this.source, entry: (version) => this.history.storedEntry(version) };
   }
 
   /** Returns the result of a nested transaction without writes. */
@@ -359,6 +366,7 @@ export function alive(version: KeyVersion | undefined | null): KeyVersion | null
 
 function keyEntry(version: KeyVersion, sized = false): KeyEntry {
   const { key, createRevision, modRevision, lease, size } = version;
-  const entry = { key, createRevision, modRevision, version: version.version, lease };
-  return sized ? { ...entry, size } : entry;
+  // A spread would take ten times as long.
+  if (sized) return { key, createRevision, modRevision, version: version.version, lease, size };
+  return { key, createRevision, modRevision, version: version.version, lease };
 }

@@ -5,7 +5,7 @@
  */
 
 /** Highest feature level that this version supports. */
-export const FEATURE_LEVEL = 5;
+export const FEATURE_LEVEL = 6;
 
 /**
  * From this level on, replicas check the callers of commands against the access policy. All members
@@ -18,6 +18,9 @@ export const ETCD_FEATURE_LEVEL = 5;
 
 /** From this level on, a shard space may have 16 or 32 shards, as the kit needs on cells. */
 export const SMALL_SPACES_FEATURE_LEVEL = 5;
+
+/** From this level on, all members can read a data directory with value files. */
+export const VALUE_FILES_FEATURE_LEVEL = 6;
 
 /** Feature level of the first release. A cluster keeps it until an `upgrade` command raises it. */
 export const FIRST_FEATURE_LEVEL = 2;

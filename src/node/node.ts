@@ -6,7 +6,6 @@ import type { Registry } from 'prom-client';
 import type { Budget } from '../budget.ts';
 import { KvorumError } from '../errors.ts';
 import type { ByteKey } from '../kv/types.ts';
-import { FIRST_FEATURE_LEVEL } from '../machine/feature-level.ts';
 import type { NodeId, SoftState } from '../raft/types.ts';
 import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
@@ -47,7 +46,7 @@ import { readinessOf } from './readiness.ts';
 import { RemoteServer } from './remote/server.ts';
 import type { NodeServer } from './types/server.ts';
 import { Replica } from './replica/replica.ts';
-import { allowLogFiles } from '../storage/log-files/move-log.ts';
+import { permitFormatOf } from './platform/data-format.ts';
 import { stageRefusal } from './platform/starts.ts';
 import type { Shards } from '../api/shards.ts';
 import type { DiskCheck, DiskCheckSource } from '../api/disk-check.ts';
@@ -495,9 +494,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       this.#checkBudget();
       this.#secrets.tick(env.now());
       this.#secrets.hangUpFormer(env.now(), (id) => replica.machine.members.some((member) => member.id === id));
-      const { store } = this.#runtime;
-      const isUpgraded = replica.machine.featureLevel > FIRST_FEATURE_LEVEL;
-      if (isUpgraded && !store.group(GROUP).state.isApart && allowLogFiles(store.node)) this.#commitLater();
+      if (permitFormatOf(replica.machine.featureLevel, this.#runtime.store)) this.#commitLater();
     };
     const keep = (): void => {
       services.tick();

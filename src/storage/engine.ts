@@ -8,6 +8,9 @@ import type { KeyBounds } from './keys.ts';
 
 export type EngineRecord = readonly [key: Uint8Array, value: Uint8Array];
 
+/** Must not keep the arrays. If it returns a promise, the next record waits for that. */
+export type RecordVisitor = (key: Uint8Array, value: Uint8Array) => void | Promise<void>;
+
 export interface EngineBatch {
   /** The engine of a state copies key and value at once. That of log files may keep them. */
   put(key: Uint8Array, value: Uint8Array): void;
@@ -47,10 +50,13 @@ export interface Engine extends EngineReader {
   withSnapshot<T>(read: (reader: EngineReader) => T): T;
   /**
    * Visits the records of a range that were there when the engine was opened, in key order. Faster
-   * than an iterator. `visit` must not keep the arrays. Returns false if nothing was visited: then
-   * an iterator has to be used.
+   * than an iterator. Returns false if nothing was visited: then an iterator has to be used.
    */
-  scanOpened?(range: KeyBounds, visit: (key: Uint8Array, value: Uint8Array) => void): Promise<boolean>;
+  scanOpened?(range: KeyBounds, visit: RecordVisitor): Promise<boolean>;
+  /** The engine frees space with each batch, and has more to free. */
+  readonly wantsBatch?: boolean;
+  /** Approximate heap that grows with the stored records. */
+  readonly heapBytes?: number;
   /** Runs `task` soon, after the caller has returned. */
   schedule(task: () => void): void;
   /** Monotonic milliseconds, for statistics only. */

@@ -15,7 +15,8 @@
  * | `07` group                | snapshot that the log begins after: generation, index, term     |
  * | `10` group index          | term of the run of entries that starts at this index            |
  * | `11` group index count    | extent: `count` entry records, the first of them at `index`     |
- * | `20` group generation key | record of the replicated state                                  |
+ * | `20` group generation key | record of the replicated state, or a pointer into a value file  |
+ * | `21` group generation key | the same pointer once more                                      |
  */
 import type { GroupId } from '../raft/types.ts';
 import { readU32BE, readU64BE, writeU32BE, writeU64BE } from './bytes.ts';
@@ -32,6 +33,7 @@ export const KIND = {
   term: 0x10,
   entry: 0x11,
   state: 0x20,
+  pointer: 0x21,
 } as const;
 
 /** Kinds below this have few and small records, which are all read at open. */
@@ -101,6 +103,13 @@ export function stateKey(group: GroupId, generation: number, key?: Uint8Array): 
   writeU32BE(full, 5, generation);
   if (key !== undefined) full.set(key, STATE_PREFIX_BYTES);
   return full;
+}
+
+/** Returns a copy of a key with another kind. */
+export function withKind(kind: number, key: Uint8Array): Uint8Array {
+  const other = Buffer.from(key);
+  other[0] = kind;
+  return other;
 }
 
 export function keyGeneration(key: Uint8Array): number {

@@ -61,7 +61,7 @@ export class Reclaimer implements BackgroundWork {
   }
 
   get idle(): boolean {
-    return this.#extents.length === 0 && this.#generations.length === 0;
+    return this.#extents.length === 0 && this.#generations.length === 0 && this.#engine.wantsBatch !== true;
   }
 
   /** Deletes extents that are never written to again. */
@@ -95,7 +95,10 @@ export class Reclaimer implements BackgroundWork {
       this.#fetched = [];
       this.#fetch();
     }
-    return budget < allowed;
+    if (budget < allowed) return true;
+    if (this.#engine.wantsBatch !== true) return false;
+    this.#queue.stageEmpty();
+    return true;
   }
 
   async close(): Promise<void> {

@@ -10,6 +10,7 @@
 import type { GroupId } from '../raft/types.ts';
 import { decodeLink } from './chain.ts';
 import type { ChainLink } from './chain.ts';
+import { DATA_FORMAT, FIRST_DATA_FORMAT, LOG_FILES_FORMAT } from './directory/directory-marker.ts';
 import { collect } from './engine.ts';
 import type { Engine, EngineRecord } from './engine.ts';
 import { FIRST_BULK_KIND, KIND, keyGroup, kindKey } from './keys.ts';
@@ -20,6 +21,7 @@ import type { NodeRecords } from './types.ts';
 import { Reclaimer } from './reclaimer.ts';
 import { GroupState } from './state-store.ts';
 import type { GroupStore, Store, StoreStats } from './types.ts';
+import { ValueEngine } from './value-files/value-engine.ts';
 import { WriteQueue } from './write-queue.ts';
 import type { CommitCallback } from './write-queue.ts';
 
@@ -58,6 +60,11 @@ export class EngineStore implements Store {
     this.node = node;
     this.#groups = groups;
     this.#found = [...groups.keys()].sort((a, b) => a - b);
+  }
+
+  get format(): number {
+    if (this.#state === this.#log) return FIRST_DATA_FORMAT;
+    return this.#state.engine instanceof ValueEngine ? DATA_FORMAT : LOG_FILES_FORMAT;
   }
 
   get poisoned(): Error | null {

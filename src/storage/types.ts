@@ -10,6 +10,8 @@
 import type { Entry, GroupId, HardState, IndexedConfiguration, LogReader, SnapshotMeta } from '../raft/types.ts';
 
 export interface Store {
+  /** Data format that the store has since it was opened. */
+  readonly format: number;
   /**
    * Returns the log, state and small records of a group, created empty on first use. Returns the
    * same object each time.
@@ -190,6 +192,8 @@ export interface StateStore extends StateView {
    * refusing proposals.
    */
   readonly overlayBytes: number;
+  /** Approximate heap of the pointers of large records. */
+  readonly heapBytes: number;
   /**
    * Stages the oldest sealed units for the next `Store.commit`: whole units, up to about
    * `maxBytes`, at least one. Returns the bytes staged, 0 if there is nothing to flush. When the

@@ -125,6 +125,11 @@ export class WriteQueue {
     this.#batchBytes += key.length;
   }
 
+  /** Begins a batch even if nothing else is staged. */
+  stageEmpty(): void {
+    if (this.#poisoned === null) this.#staging();
+  }
+
   /**
    * Begins a batch that is filled outside of the queue, over several turns. Like every batch it
    * begins with its link of the chain, so it must be the next one. Background work waits for it.

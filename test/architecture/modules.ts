@@ -17,6 +17,7 @@ export interface Module {
 
 export const MODULES: readonly Module[] = [
   { path: 'src/bytes.ts', layer: 0, pure: true },
+  { path: 'src/block-writer.ts', layer: 1 },
   { path: 'src/budget.ts', layer: 1 },
   { path: 'src/duration.ts', layer: 0, pure: true },
   { path: 'src/outflow.ts', layer: 2 },

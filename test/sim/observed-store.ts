@@ -133,6 +133,7 @@ export function observeStore(store: Store, shadow: LogShadow, marks: CoverageMar
   return {
     group,
     groups: () => store.groups(),
+    format: store.format,
     node: {
       get: (name) => store.node.get(name),
       set: (name, value) => {
@@ -179,6 +180,9 @@ function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode)
     },
     get overlayBytes() {
       return state.overlayBytes;
+    },
+    get heapBytes() {
+      return state.heapBytes;
     },
     get isApart() {
       return state.isApart;

@@ -45,7 +45,7 @@ describe('data directory', () => {
     expect((await readdir(directory)).sort()).toEqual(['db', 'kvorum.json', 'log']);
     expect(JSON.parse(await readFile(join(directory, 'kvorum.json'), 'utf8'))).toEqual({
       kvorum: 'data',
-      format: 3,
+      format: 4,
       state: 'ready',
     });
   });
@@ -68,7 +68,7 @@ describe('data directory', () => {
   });
 
   it.each([
-    [4, 'start the newer version'],
+    [5, 'start the newer version'],
     [1, 'before its first release'],
   ])('of data format %i is refused', async (format, why) => {
     await make();

@@ -229,6 +229,19 @@ describe('a directory with data', () => {
     expect(await readdir(killed)).not.toContain('unfinished');
   });
 
+  test('keeps the format of an earlier release that has begun it, so that this release can return', async () => {
+    await write(directory, 'old');
+    const replacement = await DirectoryReplacement.ofData(directory);
+    await write(replacement.newPath, 'new');
+    await replacement.commit('before');
+    await replacement.close();
+    const marker = join(directory, 'kvorum.json');
+    await writeFile(marker, (await readFile(marker, 'utf8')).replace(/"format":\d+/, '"format":3'));
+
+    expect(await read(directory)).toBe('new');
+    expect(JSON.parse(await readFile(marker, 'utf8'))).toMatchObject({ format: 3, state: 'ready' });
+  });
+
   test('starts without the old content if the deletion of the other files was interrupted', async () => {
     await write(directory, 'old');
     const killed = join(root, 'killed');

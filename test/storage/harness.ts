@@ -58,7 +58,7 @@ export function levelHarness({ isFirstFormat = false }: { isFirstFormat?: boolea
   };
 }
 
-/** `hasLogFiles`: as data format 3. */
+/** `hasLogFiles`: as data format 4. */
 export function memoryHarness({ hasLogFiles = false }: { hasLogFiles?: boolean } = {}): Harness {
   let disk = new MemoryDisk({ hasLogFiles });
   return {

@@ -2,11 +2,11 @@
 import { cp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { permitFormat } from '../../src/storage/directory/format-permit.ts';
 import { firstOf } from '../../src/storage/engine.ts';
 import { KIND, kindKey } from '../../src/storage/keys.ts';
 import { openLevelEngine } from '../../src/storage/leveldb/level-engine.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
-import { allowLogFiles } from '../../src/storage/log-files/move-log.ts';
 import type { Store } from '../../src/storage/types.ts';
 import { applyTo, bytes, commit, entries, makeFirstFormat, temporaryDirectory, text } from './harness.ts';
 
@@ -34,8 +34,8 @@ afterEach(async () => {
 
 async function allow(): Promise<void> {
   const store = await openLevelStore({ directory });
-  expect(allowLogFiles(store.node)).toBe(true);
-  expect(allowLogFiles(store.node)).toBe(false);
+  expect(permitFormat(store, 3)).toBe(true);
+  expect(permitFormat(store, 3)).toBe(false);
   await commit(store);
   await store.close();
 }

@@ -72,7 +72,7 @@ export async function answerRange(
   }
   try {
     const kvs = longList(await selection.parts());
-    return new LongResponse({ header: call.header(revision), kvs, more, count }, read.hold);
+    return new LongResponse({ header: call.header(revision), kvs, more, count }, read.hold, selection.blocks);
   } catch (error) {
     read.hold.release();
     throw error;
@@ -218,11 +218,21 @@ class PagedRead {
     }
   }
 
+  /** The first page has confirmed the revision of the cursor, so a node that has it can answer. */
   async #nextPage(taker: PageTaker, cursor: string, options: ListOptions = {}): Promise<ListAnswer> {
     const call = this.#call;
     // A stale read never waits, so a large range would delay the heartbeats.
     await this.#budget.turn(0, { signal: call.signal });
-    return await this.#list(taker, { consistency: this.#consistency, timeoutMs: call.timeoutMs, cursor, ...options });
+    const read = (consistency: Consistency): Promise<ListAnswer> =>
+      this.#list(taker, { consistency, timeoutMs: call.timeoutMs, cursor, ...options });
+    try {
+      return await read('stale');
+    } catch (error) {
+      // The node loads a snapshot, or an agent has changed to a lagging member.
+      const isLoading = KvorumError.is(error, 'ERR_OVERLOADED') && error.details['hasWaited'] !== true;
+      if (this.#consistency === 'stale' || !(isLoading || KvorumError.is(error, 'ERR_FUTURE_REVISION'))) throw error;
+      return await read('linearizable');
+    }
   }
 
   #list({ wanted }: PageTaker, options: ListOptions): Promise<ListAnswer> {

@@ -2,7 +2,7 @@
 import type { WatchEvent } from '../../api/coordination.ts';
 import { budgetOf, type Budget, type Hold } from '../../budget.ts';
 import type { BatchPart, LongBatch } from '../../node/api/watch/long-batch.ts';
-import { STEP_WEIGHT } from '../../outflow.ts';
+import { STEP_WEIGHT, type Pace } from '../../outflow.ts';
 import { encodedOnce } from '../codec.ts';
 import type { ResponseOf, StreamCall } from '../handler.ts';
 import { ListPart, longList, type LongList, type LongMessage } from '../long-message.ts';
@@ -86,19 +86,19 @@ async function fragmentFrom(first: BatchPart, batch: LongBatch, budget: Budget, 
 /** Returns a list that reads its parts from the history for each pass, and keeps only the first. */
 function allEvents(first: BatchPart, batch: LongBatch, hold: Hold): LongList<Event> {
   hold.resize(2 * first.weight);
-  return {
-    async *parts(pace) {
-      await pace.spend(first.weight);
-      yield listPartOf(first);
-      for (let { next } = first; next !== null;) {
-        await pace.spend(STEP_WEIGHT);
-        const part = await batch.read(next);
-        hold.resize(first.weight + part.weight);
-        yield listPartOf(part);
-        next = part.next;
-      }
-    },
-  };
+  return { parts: (pace) => readParts(first, batch, hold, pace) };
+}
+
+async function* readParts(first: BatchPart, batch: LongBatch, hold: Hold, pace: Pace): AsyncIterable<ListPart<Event>> {
+  await pace.spend(first.weight);
+  yield listPartOf(first);
+  for (let { next } = first; next !== null;) {
+    await pace.spend(STEP_WEIGHT);
+    const part = await batch.read(next);
+    hold.resize(first.weight + part.weight);
+    yield listPartOf(part);
+    next = part.next;
+  }
 }
 
 function listPartOf(part: BatchPart): ListPart<Event> {

@@ -2,6 +2,7 @@
 import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 
+import type { BlockWriter } from '../../block-writer.ts';
 import type { Pace, Sink } from '../../outflow.ts';
 import { encode } from '../codec.ts';
 import { EtcdError } from '../errors.ts';
@@ -46,12 +47,24 @@ export class GrpcCall extends ServerCall {
     super(server, endpoint, { socket, headers, token: tokenOf(headers), message: null }, reader, timeoutMs);
     this.#connection = connection;
     this.#stream = stream;
+    GrpcCall.#listen(stream, this);
+  }
+
+  /**
+   * Only a full collection frees a stream of Node.js. So a closed stream must not lead to its call,
+   * or the request and the response would stay in memory that long.
+   */
+  static #listen(stream: ServerHttp2Stream, call: GrpcCall | null): void {
     stream.on('data', (chunk: Buffer) => {
-      connection.touch();
-      this.onData(chunk);
+      if (call === null) return;
+      call.#connection.touch();
+      call.onData(chunk);
     });
-    stream.on('end', () => this.onInputEnd());
-    stream.on('close', () => this.onGone());
+    stream.on('end', () => call?.onInputEnd());
+    stream.on('close', () => {
+      call?.onGone();
+      call = null;
+    });
   }
 
   protected get sink(): Sink {
@@ -107,6 +120,15 @@ export class GrpcCall extends ServerCall {
   /** On a slow link, a PING waits behind the response for longer than its time limit. */
   protected override onRead(): void {
     this.#connection.touch();
+  }
+
+  /** A destroyed stream never finishes: its socket may still be reading the blocks. */
+  protected override recycleWhenSent(blocks: BlockWriter): void {
+    const stream = this.#stream;
+    if (blocks.length === 0 || isClosed(stream)) return;
+    // The listener keeps all blocks, even if only the last bytes are unread.
+    this.#connection.holdUnread(stream, blocks.length);
+    stream.once('finish', () => blocks.recycle());
   }
 
   protected reset(): void {

@@ -10,6 +10,7 @@ import { PAUSED_BYTES, READ_BYTES, type Applicant, type GatePass, type GateReque
 import type { KvorumNode } from '../../api/kvorum-node.ts';
 import { MAX_TIMEOUT_MS } from '../../api/limits.ts';
 import { replicaStatusOf } from '../../api/replica-status.ts';
+import type { BlockWriter } from '../../block-writer.ts';
 import { KvorumError } from '../../errors.ts';
 import { Outflow, Pace, timeToRead, type Sink } from '../../outflow.ts';
 import { EtcdError, etcdError } from '../errors.ts';
@@ -140,6 +141,9 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
 
   /** Called when a lagging client has taken its responses. */
   protected onRead(): void {}
+
+  /** Called with the memory of the only response, before the end of the call. */
+  protected recycleWhenSent(_blocks: BlockWriter): void {}
 
   get node(): KvorumNode {
     return this.server.gate.node;
@@ -591,10 +595,11 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     );
   }
 
-  async #sendOnlyLong({ message, hold }: LongResponse): Promise<undefined> {
+  async #sendOnlyLong({ message, hold, blocks }: LongResponse): Promise<undefined> {
     try {
       await this.sendLong(message);
       await this.drained();
+      if (blocks !== null) this.recycleWhenSent(blocks);
     } finally {
       hold.release();
     }

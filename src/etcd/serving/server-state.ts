@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { ApiGate, GateRoute } from '../../api/api-gate.ts';
 import { replicaStatusOf } from '../../api/replica-status.ts';
 import { budgetOf, type Budget } from '../../budget.ts';
+import { TransientMap } from '../../transient-map.ts';
 import { etcdError } from '../errors.ts';
 import type { Handlers, Service } from '../handler.ts';
 import type { Message } from '../messages.ts';
@@ -74,7 +75,7 @@ export class ServerState {
   /** The node has known no leader for several election time-outs. */
   isLeaderLost = false;
   #isClosing = false;
-  readonly #supervised = new Set<Supervised>();
+  readonly #supervised = new TransientMap<Supervised, Supervised>();
   readonly #maxRequestBytes: number;
   readonly #memberId: bigint;
   readonly #head: ApiGate['node']['head'];
@@ -163,7 +164,7 @@ export class ServerState {
 
   /** Checks the time limits of `item` until `forget`. One timer serves all calls. */
   supervise(item: Supervised): void {
-    this.#supervised.add(item);
+    this.#supervised.set(item, item);
     const intervalMs = Math.min(this.gate.timing.checkMs, this.options.electionTimeoutMs);
     this.#timer ??= setInterval(() => this.#checkLimits(), intervalMs).unref();
   }
@@ -174,7 +175,7 @@ export class ServerState {
 
   stopAccepting(): void {
     this.#isClosing = true;
-    for (const item of this.#supervised) item.stopAccepting();
+    for (const [item] of this.#supervised) item.stopAccepting();
   }
 
   #checkLimits(): void {
@@ -182,7 +183,7 @@ export class ServerState {
     const isIdle = this.#supervised.size === 0;
     this.#leaderlessSince = isIdle || this.hasLeader() ? null : (this.#leaderlessSince ?? now);
     this.isLeaderLost = now - (this.#leaderlessSince ?? now) >= LEADERLESS_ELECTIONS * this.options.electionTimeoutMs;
-    for (const item of this.#supervised) item.checkLimits(now);
+    for (const [item] of this.#supervised) item.checkLimits(now);
     if (!isIdle || this.#timer === null) return;
     clearInterval(this.#timer);
     this.#timer = null;

@@ -16,6 +16,7 @@ import { KvorumError, invariant } from '../../errors.ts';
 import { mix32, xxh32 } from '../checksum.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { KeyVersion } from './key-version.ts';
+import { ValueCache, type ValueCopier } from './value-cache.ts';
 import { RecordReader, RecordWriter, historyKey } from '../record.ts';
 import { inParts, workOfRecord, type Sliced, type WorkMeter } from '../slices.ts';
 import type { ByteKey, Change, ChangeVisitor, KvEntry, RecordView } from '../types.ts';
@@ -43,6 +44,7 @@ export class History {
   readonly #meter: WorkMeter;
   readonly #writer = new RecordWriter();
   readonly #reader = new RecordReader();
+  readonly #cache = new ValueCache();
   #bytes = 0;
   #compactedRevision = 0;
   #digestLow = 0;
@@ -106,25 +108,36 @@ export class History {
   // -----------------------------------------------------------------------------------------------
   // Reads
 
-  /** Reads the entry of a version. Throws ERR_CORRUPT if its record is damaged or missing. */
-  entry(version: KeyVersion): KvEntry {
-    const { modRevision, subOperation } = version;
-    this.#meter.total += workOfRecord(version.size);
+  /**
+   * Reads the entry of a version. `copier`: that of an answer with many entries. Throws ERR_CORRUPT
+   * if the record is damaged or missing.
+   */
+  entry(version: KeyVersion, copier?: ValueCopier): KvEntry {
+    const cached = this.#cache.find(version);
+    if (cached === undefined) {
+      const entry = this.storedEntry(version);
+      this.#cache.add(version, entry.value, entry.contentType);
+      return entry;
+    }
+    const { size } = version;
+    // The same work on all replicas, whatever their caches have.
+    this.#meter.total += workOfRecord(size);
+    const value = copier?.copy(cached, size) ?? cached.bytes.slice(cached.at, cached.at + size);
+    return entryOf(version, value, cached.contentType);
+  }
+
+  /** Like `entry`, but passes by the cache. */
+  storedEntry(version: KeyVersion): KvEntry {
+    const { modRevision, subOperation, size } = version;
+    this.#meter.total += workOfRecord(size);
     const record = this.#view.get(historyKey(modRevision, subOperation));
     if (record === undefined) throw missing(modRevision, subOperation);
     const reader = this.#reader;
     reader.read(modRevision, subOperation, record);
-    const entry: KvEntry = {
-      key: version.key,
-      value: reader.value,
-      createRevision: version.createRevision,
-      modRevision,
-      version: version.version,
-      lease: version.lease,
-      contentType: reader.contentType,
-    };
+    const { value, contentType } = reader;
     reader.release();
-    return entry;
+    invariant(value.length === size, 'a record has the size of its version');
+    return entryOf(version, value, contentType);
   }
 
   /**
@@ -378,6 +391,11 @@ export class History {
 /** Size of a version as counted by the quota. */
 export function costOf(key: ByteKey, size: number): number {
   return key.length + size + VERSION_BYTES;
+}
+
+function entryOf(version: KeyVersion, value: Uint8Array, contentType: string | null): KvEntry {
+  const { key, createRevision, modRevision, lease } = version;
+  return { key, value, createRevision, modRevision, version: version.version, lease, contentType };
 }
 
 function missing(revision: number, subOperation: number): KvorumError {

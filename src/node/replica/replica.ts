@@ -200,7 +200,7 @@ export class Replica {
       entriesApplied: (effects, now) => this.#entriesApplied(effects, now),
     });
     options.budget.count(() => state.overlayBytes + this.#proposals.queuedBytes);
-    options.budget.countStored(() => this.#machine.heapBytes);
+    options.budget.countStored(() => this.#machine.heapBytes + state.heapBytes);
     this.#proposals = new Proposals({ maxPending, maxQueuedBytes: maxUncommittedBytes });
     this.#pipeline = new ProposalPipeline({
       env: options.env,

@@ -3,10 +3,10 @@
  * its format. LevelDB's files are in `db/`, the log is in `log/`, and a record names the process
  * that has them open.
  *
- *     <directory>/kvorum.json    {"kvorum": "data", "format": 3, "state": "ready"}
+ *     <directory>/kvorum.json    {"kvorum": "data", "format": 4, "state": "ready"}
  *     <directory>/kvorum.pid     {"pid": 4242, "started": "…", "inode": "…", "boot": "…",
  *                                 "namespace": "…", "locked": true}
- *     <directory>/db/            LevelDB
+ *     <directory>/db/            LevelDB, and the value files (value-files/)
  *     <directory>/log/           log files (log-files/); in format 2 the log is in LevelDB
  *
  * Only one process at a time has the directory open. It takes the lock on `db/` (directory-lock.ts)
@@ -165,9 +165,9 @@ export class DataDirectory {
     await this.#mark({ format: this.format, state: 'ready' });
   }
 
-  /** Records that the log is complete in files of its own. */
-  async upgraded(): Promise<void> {
-    await this.#mark({ format: DATA_FORMAT, state: 'ready' });
+  /** Records that the files are those of a later format. */
+  async upgraded(format: number): Promise<void> {
+    await this.#mark({ format, state: 'ready' });
   }
 
   async #mark(marker: Marker): Promise<void> {

@@ -10,9 +10,11 @@ import { KvorumError, messageOf } from '../../errors.ts';
 
 /**
  * Format of a new directory: the kinds of keys and their meaning (keys.ts), and where they are. In
- * format 3 the log has files of its own.
+ * format 4 the large records of the state are in value files.
  */
-export const DATA_FORMAT = 3;
+export const DATA_FORMAT = 4;
+/** From this format on, the log has files of its own. */
+export const LOG_FILES_FORMAT = 3;
 /** Format of the first release. It stays until the cluster has finished its upgrade. */
 export const FIRST_DATA_FORMAT = 2;
 

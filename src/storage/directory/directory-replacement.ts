@@ -188,7 +188,7 @@ export async function finishReplacement(path: string): Promise<void> {
 /** Does nothing if a start has finished the replacement meanwhile. */
 async function moveContent(path: string): Promise<void> {
   await usable(path, async () => {
-    const { state, keep, content = UNFINISHED } = await readMarker(path);
+    const { format, state, keep, content = UNFINISHED } = await readMarker(path);
     if (state !== 'replacing') return;
     for (const part of [DATABASE, LOG]) {
       const from = join(path, content, part);
@@ -207,7 +207,7 @@ async function moveContent(path: string): Promise<void> {
       await syncDirectory(path);
     }
     // From now on the user may delete the replaced data.
-    await writeMarker(path, { format: DATA_FORMAT, state: 'ready' });
+    await writeMarker(path, { format, state: 'ready' });
     // Only a marker is left there. If this fails, the next replacement deletes it.
     await deleteUnfinished(path).catch(() => undefined);
   });

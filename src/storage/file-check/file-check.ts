@@ -1,6 +1,6 @@
 /**
- * Checks all files of a store that is in use: the log files, LevelDB's write-ahead files and its
- * tables. A start reads of the tables only the records of the state.
+ * Checks all files of a store that is in use: the log files, the value files, LevelDB's write-ahead
+ * files and its tables. A start reads of the tables only the records of the state.
  */
 import { existsSync, statSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
@@ -10,11 +10,13 @@ import { KvorumError } from '../../errors.ts';
 import { LOG_BLOCK_BYTES, damageInBlocks } from '../leveldb/leveldb-log.ts';
 import { readLiveFiles } from '../leveldb/leveldb-manifest.ts';
 import type { LogFile } from '../log-files/log-engine.ts';
-import { fileName } from '../log-files/log-files.ts';
+import { VALUE_FILES, fileName } from '../log-files/log-files.ts';
 import type { CheckedPart } from '../types.ts';
+import type { ValueFile } from '../value-files/value-index.ts';
 import { Damage, PART_BYTES, openIfThere, readAt, type FilePart } from './checked-file.ts';
 import { checkLogFile } from './log-file-check.ts';
 import { checkTable } from './table-check.ts';
+import { checkValueFile } from './value-file-check.ts';
 
 export interface StorePaths {
   /** Directory of LevelDB. */
@@ -22,6 +24,8 @@ export interface StorePaths {
   readonly logPath: string;
   /** Log files in use; none in data format 2. */
   readonly logFiles: () => readonly Readonly<LogFile>[];
+  /** Value files in use, which are beside the files of LevelDB; none before data format 4. */
+  readonly valueFiles: () => Iterable<Readonly<ValueFile>>;
 }
 
 interface FileToCheck {
@@ -69,11 +73,17 @@ export async function* checkFiles(store: StorePaths): AsyncGenerator<CheckedPart
   }
 }
 
-async function list({ databasePath, logPath, logFiles }: StorePaths): Promise<readonly FileToCheck[]> {
+async function list({ databasePath, logPath, logFiles, valueFiles }: StorePaths): Promise<readonly FileToCheck[]> {
   const files: FileToCheck[] = logFiles().map((file) => {
     const { mark, end } = file;
     return { path: join(logPath, fileName(file)), bytes: end, check: (handle) => checkLogFile(handle, mark, end) };
   });
+  for (const file of valueFiles()) {
+    if (file.usedBytes === 0) continue;
+    const pointers = [...file.pointers];
+    const path = join(databasePath, VALUE_FILES.nameOf(file));
+    files.push({ path, bytes: file.usedBytes, check: (handle) => checkValueFile(handle, pointers) });
+  }
   const { logNumber, tables } = await readLiveFiles(databasePath);
   const nameOf = (number: number): string => join(databasePath, String(number).padStart(6, '0'));
   const writeAhead = `${nameOf(logNumber)}.log`;

@@ -1,7 +1,15 @@
 /** LevelDB as the engine of the store. */
 import { ClassicLevel } from 'classic-level';
 import { randomInt } from 'node:crypto';
-import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, EngineRecord } from '../engine.ts';
+import type {
+  Engine,
+  EngineBatch,
+  EngineIterator,
+  EngineRange,
+  EngineReader,
+  EngineRecord,
+  RecordVisitor,
+} from '../engine.ts';
 import type { KeyBounds } from '../keys.ts';
 import { corrupt } from '../record.ts';
 import { scanTables } from './table-scan.ts';
@@ -11,8 +19,8 @@ import { scanTables } from './table-scan.ts';
  * - `writeBufferSize` 8 MiB, twice the default. Memory holds up to two buffers, and a compaction
  *   maps four tables of this size. A restart replays and scans at most two buffers. 4 MiB saves no
  *   measurable memory, and costs up to 18 % of the writes.
- * - `cacheSize` 32 MiB of uncompressed blocks: gets are synchronous, so a hit saves more than for
- *   an asynchronous reader.
+ * - `cacheSize` 8 MiB of uncompressed blocks, for the neighbours of a record. The state machine has
+ *   a cache of its own for values that are read again.
  * - `maxFileSize` 8 MiB with `maxOpenFiles` 400: 3 GiB of tables without reopening any. This stays
  *   within the usual limit of 1,024 descriptors even where LevelDB cannot map its tables into
  *   memory.
@@ -22,7 +30,7 @@ const OPTIONS = {
   keyEncoding: 'view',
   valueEncoding: 'view',
   writeBufferSize: 8 * 1024 * 1024,
-  cacheSize: 32 * 1024 * 1024,
+  cacheSize: 8 * 1024 * 1024,
   maxFileSize: 8 * 1024 * 1024,
   maxOpenFiles: 400,
   compression: true,
@@ -117,7 +125,7 @@ class LevelEngine implements Engine {
     }
   }
 
-  scanOpened(range: KeyBounds, visit: (key: Bytes, value: Bytes) => void): Promise<boolean> {
+  scanOpened(range: KeyBounds, visit: RecordVisitor): Promise<boolean> {
     return scanTables(this.#directory, range, visit);
   }
 

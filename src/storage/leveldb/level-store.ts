@@ -5,20 +5,23 @@
  */
 import { randomInt } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
-import { setTimeout as delay } from 'node:timers/promises';
+import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { DataDirectory } from '../directory/data-directory.ts';
-import { FIRST_DATA_FORMAT } from '../directory/directory-marker.ts';
+import { DATA_FORMAT, FIRST_DATA_FORMAT, LOG_FILES_FORMAT } from '../directory/directory-marker.ts';
+import { permittedFormat } from '../directory/format-permit.ts';
 import type { Engine } from '../engine.ts';
 import { checkFiles } from '../file-check/file-check.ts';
 import { DiskLogFiles } from '../log-files/disk-log-files.ts';
 import type { LogEngine } from '../log-files/log-engine.ts';
+import { VALUE_FILES } from '../log-files/log-files.ts';
 import { openLogEngine } from '../log-files/log-scan.ts';
-import { canMoveLog, deleteMovedLog, moveLog } from '../log-files/move-log.ts';
+import { deleteMovedLog, moveLog } from '../log-files/move-log.ts';
 import { openLevelEngine } from './level-engine.ts';
 import { corrupt } from '../record.ts';
 import { openStore } from '../store.ts';
 import type { OpenOptions, Store } from '../types.ts';
+import { openValueEngine, type ValueEngine } from '../value-files/value-engine.ts';
 import { scanWriteAheadFiles } from './wal-scanner.ts';
 import type { ScanResult } from './wal-scanner.ts';
 
@@ -56,9 +59,16 @@ export async function openLevelStore(options: OpenOptions): Promise<Store> {
     if (logEngine !== null) opened.push(logEngine);
     await directory.opened();
     if (logEngine !== null) await deleteMovedLog(state);
-    const store = await openStore({ log: logEngine ?? state, state, lastScanned });
+    const values = logEngine === null ? null : await withValueFiles(directory, state, logEngine);
+    const store = await openStore({ log: logEngine ?? state, state: values ?? state, lastScanned });
     const { databasePath, logPath } = directory;
-    store.checkFiles = () => checkFiles({ databasePath, logPath, logFiles: () => logEngine?.files ?? [] });
+    store.checkFiles = () =>
+      checkFiles({
+        databasePath,
+        logPath,
+        logFiles: () => logEngine?.files ?? [],
+        valueFiles: () => values?.files ?? [],
+      });
     store.diskSpace = async () => {
       const { bavail, blocks, bsize } = await statfs(databasePath);
       return { freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
@@ -81,7 +91,7 @@ async function upgraded(
   files: DiskLogFiles,
   log: (message: string) => void,
 ): Promise<LogEngine | null> {
-  if (!canMoveLog(state)) return null;
+  if (permittedFormat(state) < LOG_FILES_FORMAT) return null;
   let engine: LogEngine | null = null;
   try {
     // An interrupted move has left files behind.
@@ -95,10 +105,26 @@ async function upgraded(
     log(`the log of ${directory.path} stays in LevelDB: ${(error as Error).message}`);
     return null;
   }
-  await directory.upgraded();
+  await directory.upgraded(LOG_FILES_FORMAT);
   log(`moved the log of ${directory.path} out of LevelDB, into files of its own`);
   return engine;
 }
+
+/**
+ * Returns null if the directory stays in format 3. A later format needs no migration: the large
+ * records that LevelDB has stay there.
+ */
+async function withValueFiles(directory: DataDirectory, state: Engine, log: Engine): Promise<ValueEngine | null> {
+  if (directory.format < DATA_FORMAT) {
+    if (permittedFormat(log) < DATA_FORMAT) return null;
+    await directory.upgraded(DATA_FORMAT);
+  }
+  const files = new DiskLogFiles(directory.databasePath, VALUE_FILES);
+  return await openValueEngine(state, { ...VALUE_OPTIONS, files, nextTurn });
+}
+
+/** A smaller record shares a block of LevelDB with its neighbours, and is compressed with them. */
+const VALUE_OPTIONS = { largeBytes: 4096, fileBytes: 16 * 1024 * 1024 };
 
 /**
  * The next batch begins a new log file after 16 MiB, so the files of a full log are few. They grow

@@ -10,6 +10,7 @@
 import type { FileHandle } from 'node:fs/promises';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { RecordVisitor } from '../engine.ts';
 import { Damage } from '../file-check/checked-file.ts';
 import type { KeyBounds } from '../keys.ts';
 import { corrupt } from '../record.ts';
@@ -34,11 +35,7 @@ interface OpenTable extends TableKeys {
  * was written since the database was opened.
  * @throws KvorumError ERR_CORRUPT
  */
-export async function scanTables(
-  directory: string,
-  range: KeyBounds,
-  visit: (key: Uint8Array, value: Uint8Array) => void,
-): Promise<boolean> {
+export async function scanTables(directory: string, range: KeyBounds, visit: RecordVisitor): Promise<boolean> {
   for (let attempt = 1; attempt <= MAX_ATTEMPTS; attempt++) {
     const tables: OpenTable[] = [];
     try {
@@ -69,11 +66,7 @@ async function openTables(directory: string, { from, to }: KeyBounds, opened: Op
   return true;
 }
 
-async function merge(
-  tables: readonly OpenTable[],
-  range: KeyBounds,
-  visit: (key: Uint8Array, value: Uint8Array) => void,
-): Promise<void> {
+async function merge(tables: readonly OpenTable[], range: KeyBounds, visit: RecordVisitor): Promise<void> {
   const waiting = tables.toSorted((a, b) => compareBytes(a.smallest, b.smallest));
   let active: { readonly table: OpenTable; readonly cursor: TableCursor }[] = [];
   /** The last key. Older records of it may follow. */
@@ -99,7 +92,8 @@ async function merge(
         if (done === null || compareBytes(key, done) !== 0) {
           if (done?.length === key.length) done.set(key);
           else done = key.slice();
-          if (cursor.isPut) visit(key, cursor.value());
+          const pause = cursor.isPut ? visit(key, cursor.value()) : undefined;
+          if (pause !== undefined) await pause;
         }
         if (!cursor.next() && !(await cursor.nextBlock())) return true;
       } while (limit === undefined || compareBytes(cursor.key, limit) < 0);

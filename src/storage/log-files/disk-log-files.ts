@@ -1,18 +1,18 @@
 /**
- * The log files on disk: `<data directory>/log/<number>-<mark>.log`, both in hexadecimal.
+ * The log files or the value files on disk.
  *
  * On Linux the files are open with O_DSYNC. So one system call writes a batch and waits for the
  * disk. Elsewhere an `fdatasync` follows.
  *
  * Writes use the thread pool of libuv, which costs least. If the application keeps the pool busy,
- * they continue in a thread of their own.
+ * those of the log continue in a thread of their own.
  */
 import fs from 'node:fs';
-import { mkdir, readdir, rm, truncate } from 'node:fs/promises';
+import { mkdir, readdir, rm, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { fileName } from './log-files.ts';
-import type { LogFileName, LogFiles } from './log-files.ts';
+import { LOG_FILES } from './log-files.ts';
+import type { FileKind, LogFileName, LogFiles } from './log-files.ts';
 import { PoolCheck } from './pool-check.ts';
 import { WriteThread } from './write-thread.ts';
 
@@ -26,31 +26,34 @@ const fdatasync = promisify(fs.fdatasync);
 const read = promisify(fs.read);
 const writev = promisify(fs.writev);
 
-/** Files that are open at a time: the newest ones, and some that followers read. */
-const MAX_OPEN = 8;
-
 export class DiskLogFiles implements LogFiles {
   readonly #directory: string;
-  /** Descriptors by number of the file, the last used one at the end. */
+  readonly #kind: FileKind;
+  /** Descriptors by number of the file, in the order in which they were opened. */
   readonly #open = new Map<number, number>();
   readonly #removing = new Set<Promise<void>>();
   readonly #poolCheck = new PoolCheck(() => this.#leavePool());
   /** Null while writes use the thread pool. */
   #thread: WriteThread | null = null;
 
-  constructor(directory: string) {
+  constructor(directory: string, kind = LOG_FILES) {
     this.#directory = directory;
+    this.#kind = kind;
+    if (!kind.isUrgent) this.#poolCheck.stop();
   }
 
   async list(): Promise<readonly LogFileName[]> {
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     const names: LogFileName[] = [];
     for (const name of await readdir(this.#directory)) {
-      const match = /^([\da-f]{8,})-([\da-f]{8})\.log$/.exec(name);
-      if (match !== null)
-        names.push({ number: parseInt(match[1] as string, 16), mark: parseInt(match[2] as string, 16) });
+      const match = this.#kind.pattern.exec(name);
+      if (match !== null) names.push({ number: parseInt(match[1] as string, 16), mark: parseInt(match[2] ?? '0', 16) });
     }
     return names.toSorted((a, b) => a.number - b.number);
+  }
+
+  async size(file: LogFileName): Promise<number> {
+    return (await stat(this.#path(file))).size;
   }
 
   async readPart(file: LogFileName, at: number, into: Uint8Array): Promise<number> {
@@ -181,7 +184,7 @@ export class DiskLogFiles implements LogFiles {
 
   #keepOpen(number: number, descriptor: number): void {
     this.#open.set(number, descriptor);
-    if (this.#open.size <= MAX_OPEN) return;
+    if (this.#open.size <= this.#kind.maxOpen) return;
     // The newest file may have a write in progress.
     const newest = Math.max(...this.#open.keys());
     for (const [other, old] of this.#open) {
@@ -203,7 +206,7 @@ export class DiskLogFiles implements LogFiles {
   }
 
   #path(file: LogFileName): string {
-    return join(this.#directory, fileName(file));
+    return join(this.#directory, this.#kind.nameOf(file));
   }
 }
 

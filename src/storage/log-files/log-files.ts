@@ -1,14 +1,14 @@
 /**
- * LogFiles is the interface to the files of the log engine. One implementation is the disk
- * (`disk-log-files.ts`), the other one is in memory and loses or tears writes when a test asks for
- * it (`memory-log-files.ts`).
+ * LogFiles is the interface to files that only grow: those of the log, and the value files. One
+ * implementation is the disk (`disk-log-files.ts`), the other one is in memory and loses or tears
+ * writes when a test asks for it (`memory-log-files.ts`).
  */
 export interface LogFileName {
   /** Files have consecutive numbers. */
   readonly number: number;
   /**
    * Random number that begins each record of the file. It is part of the name, so a scan finds the
-   * records behind damage, and no value of a user can look like one.
+   * records behind damage, and no value of a user can look like one. 0 for a value file.
    */
   readonly mark: number;
 }
@@ -18,6 +18,33 @@ export function fileName({ number, mark }: LogFileName): string {
   return `${hex(number)}-${hex(mark)}.log`;
 }
 
+/** Kind of files on disk. */
+export interface FileKind {
+  readonly nameOf: (file: LogFileName) => string;
+  /** Matches the names, with groups for the number and perhaps the mark. */
+  readonly pattern: RegExp;
+  /** Files that are open at a time. */
+  readonly maxOpen: number;
+  /** Callers wait for each write, so it must not wait for a busy thread pool. */
+  readonly isUrgent: boolean;
+}
+
+/** The open files are the newest ones, and some that followers read. */
+export const LOG_FILES: FileKind = {
+  nameOf: fileName,
+  pattern: /^([\da-f]{8,})-([\da-f]{8})\.log$/,
+  maxOpen: 8,
+  isUrgent: true,
+};
+
+/** Opening a further file costs about as much as reading a record. */
+export const VALUE_FILES: FileKind = {
+  nameOf: ({ number }) => `${hex(number)}.val`,
+  pattern: /^([\da-f]{8})\.val$/,
+  maxOpen: 32,
+  isUrgent: false,
+};
+
 function hex(number: number): string {
   return number.toString(16).padStart(8, '0');
 }
@@ -25,6 +52,7 @@ function hex(number: number): string {
 export interface LogFiles {
   /** Returns all files in the order of their numbers. */
   list(): Promise<readonly LogFileName[]>;
+  size(file: LogFileName): Promise<number>;
   /**
    * Reads from an offset on, until `into` is full or earlier. Resolves with the number of bytes,
    * which is 0 at the end of the file.

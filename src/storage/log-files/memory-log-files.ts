@@ -57,6 +57,10 @@ export class MemoryLogFiles implements LogFiles {
     return Promise.resolve([...this.#files.values()].map(({ name }) => name).toSorted((a, b) => a.number - b.number));
   }
 
+  size(file: LogFileName): Promise<number> {
+    return Promise.resolve(this.#file(file).bytes.length);
+  }
+
   readPart(file: LogFileName, at: number, into: Uint8Array): Promise<number> {
     const part = this.#file(file).bytes.subarray(at, at + into.length);
     into.set(part);

@@ -9,13 +9,9 @@
 import { decodeLink } from '../chain.ts';
 import { firstOf } from '../engine.ts';
 import type { Engine, EngineRange, EngineRecord } from '../engine.ts';
-import { CHAIN_KEY, KIND, kindKey, nodeKey } from '../keys.ts';
+import { CHAIN_KEY, KIND, kindKey } from '../keys.ts';
 import type { KeyBounds } from '../keys.ts';
-import type { NodeRecords } from '../types.ts';
 import { WriteQueue } from '../write-queue.ts';
-
-/** Node record with the data format that the next start may upgrade to. */
-const ALLOWED = 'data/format';
 
 /** Kinds of keys that move. The small records are deleted last, so that an interruption shows. */
 const MOVED: readonly KeyBounds[] = [
@@ -25,17 +21,6 @@ const MOVED: readonly KeyBounds[] = [
 
 /** Records in a batch. LevelDB returns fewer if they are large. */
 const RECORDS = 1000;
-
-/** Stages the permission for the next start, if it is not given yet. Returns whether it was. */
-export function allowLogFiles(records: NodeRecords): boolean {
-  if (records.get(ALLOWED) !== undefined) return false;
-  records.set(ALLOWED, 3);
-  return true;
-}
-
-export function canMoveLog(state: Engine): boolean {
-  return state.get(nodeKey(ALLOWED)) !== undefined;
-}
 
 /** Copies the log and the node's records from the engine of format 2 into a new, empty one. */
 export async function moveLog(from: Engine, to: Engine): Promise<void> {

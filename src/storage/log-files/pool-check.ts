@@ -10,12 +10,19 @@ const SLOW_WRITE_MS = 20;
 const STATUS_MS = 10;
 /** If a timer is later than this, the processor is busy, which says nothing about the pool. */
 const MAX_DELAY_MS = 10;
+/**
+ * Unanswered checks that prove a busy pool, unless a write without one comes between them. On busy
+ * cores a free thread misses a single check, and the node would keep a needless thread for good.
+ */
+const MAX_MISSES = 4;
 
 export class PoolCheck {
   readonly #onBusy: () => void;
   readonly #timer: NodeJS.Timeout;
   /** File of the write in progress; null between writes. */
   #descriptor: number | null = null;
+  #misses = 0;
+  #missesBeforeWrite = 0;
   #isStopped = false;
 
   constructor(onBusy: () => void) {
@@ -27,12 +34,14 @@ export class PoolCheck {
   begin(descriptor: number): void {
     if (this.#isStopped) return;
     this.#descriptor = descriptor;
+    this.#missesBeforeWrite = this.#misses;
     this.#timer.refresh();
   }
 
   /** Call after the write. */
   end(): void {
     this.#descriptor = null;
+    if (this.#misses === this.#missesBeforeWrite) this.#misses = 0;
   }
 
   stop(): void {
@@ -55,7 +64,7 @@ export class PoolCheck {
       // One more turn of the event loop, in which an answer arrives that is there already.
       setImmediate(() => {
         if (isAnswered || this.#descriptor === null) return;
-        if (isLate) this.#check();
+        if (isLate || ++this.#misses < MAX_MISSES) this.#check();
         else this.#onBusy();
       });
     }, STATUS_MS).unref();

@@ -2,8 +2,8 @@
  * MemoryDisk is an in-memory disk for tests. It can lose unsynced data, fail and stall, but only
  * when a test asks for it. It has no real time: writes land when `schedule` runs them.
  *
- * With `hasLogFiles`, the log is in files, as in data format 3. Otherwise one engine holds log and
- * state, as in format 2.
+ * With `hasLogFiles`, the log and the large records are in files, as in data format 4. Otherwise
+ * one engine holds all, as in format 2.
  */
 import sortedBTree from 'sorted-btree';
 import { KvorumError, invariant } from '../../errors.ts';
@@ -28,7 +28,7 @@ export interface MemoryDiskOptions {
   readonly schedule?: (task: () => void) => void;
   /** Returns milliseconds, for statistics only. Default: always 0. */
   readonly now?: () => number;
-  /** The log has files of its own. Default: false. */
+  /** The log and the large records have files of their own. Default: false. */
   readonly hasLogFiles?: boolean;
 }
 
@@ -49,6 +49,8 @@ export interface CrashOptions {
 interface Write {
   readonly operations: readonly Operation[];
   readonly sync: boolean;
+  /** A write to a value file, which has no operations. */
+  readonly ofFile?: LogWrite;
   readonly callback: (error: Error | null) => void;
 }
 
@@ -65,6 +67,7 @@ export class MemoryDisk {
   /** The write to the log files that has started but not landed. */
   #logInFlight: LogWrite | null = null;
   #logFiles: MemoryLogFiles | null;
+  #valueFiles = new MemoryLogFiles((write) => this.#startValues(write));
   #held = false;
   #failure: { readonly error: Error; readonly landed: boolean } | null = null;
   #open = false;
@@ -80,6 +83,10 @@ export class MemoryDisk {
   /** Files of the log; null if the engine holds the log too. */
   get logFiles(): MemoryLogFiles | null {
     return this.#logFiles;
+  }
+
+  get valueFiles(): MemoryLogFiles {
+    return this.#valueFiles;
   }
 
   /** Number of batches that a crash now may lose, including the one in flight. */
@@ -127,8 +134,9 @@ export class MemoryDisk {
    */
   crash(options: CrashOptions = {}): MemoryDisk {
     invariant(!this.#dead, 'this disk has crashed before');
-    const survivor = this.copy();
     let keep = options.keepUnsynced ?? 0;
+    if (keep > 0 || options.survives !== undefined) this.#inFlight[0]?.ofFile?.apply(options.survives);
+    const survivor = this.copy();
     if (this.#logInFlight !== null && survivor.#logFiles !== null && (keep > 0 || options.survives !== undefined)) {
       this.#logInFlight.apply(keep === Infinity ? undefined : options.survives);
       survivor.#logFiles = survivor.#copyFiles(this.#logFiles);
@@ -154,6 +162,7 @@ export class MemoryDisk {
     other.#tree = this.#tree.clone();
     other.#opened = this.#opened;
     other.#logFiles = other.#copyFiles(this.#logFiles);
+    other.#valueFiles = this.#valueFiles.copy((write) => other.#startValues(write));
     return other;
   }
 
@@ -224,6 +233,10 @@ export class MemoryDisk {
     });
   }
 
+  #startValues(write: LogWrite): void {
+    this.#start({ operations: [], sync: true, ofFile: write, callback: write.callback });
+  }
+
   #landLog(write: LogWrite): void {
     if (this.#logInFlight !== write) return; // landed by hand, or the disk is dead
     this.#logInFlight = null;
@@ -252,6 +265,11 @@ export class MemoryDisk {
     if (at < 0) return; // landed by hand, or the disk is dead
     this.#inFlight.splice(at, 1);
     const failure = this.#takeFailure();
+    if (write.ofFile !== undefined) {
+      if (failure === null || failure.landed) write.ofFile.apply();
+      write.callback(failure?.error ?? null);
+      return;
+    }
     if (failure !== null) {
       if (failure.landed) this.#unsynced.push(this.#apply(write.operations));
       write.callback(failure.error);

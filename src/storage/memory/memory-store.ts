@@ -7,6 +7,7 @@ import { openLogEngine } from '../log-files/log-scan.ts';
 import { openStore } from '../store.ts';
 import type { StoreEngines } from '../store.ts';
 import type { Store } from '../types.ts';
+import { openValueEngine } from '../value-files/value-engine.ts';
 
 export { MemoryDisk } from './memory-disk.ts';
 export type { CrashOptions, MemoryDiskOptions } from './memory-disk.ts';
@@ -54,6 +55,8 @@ export async function openMemoryStore(options: MemoryStoreOptions = {}): Promise
 /** Small files, so that simulations begin new ones often. */
 const FILE_BYTES = 64 * 1024;
 const GROW_BYTES = 2048;
+/** Small limits, so that simulations have large records, and move them. */
+const VALUE_OPTIONS = { largeBytes: 256, fileBytes: 4096, nextTurn: () => Promise.resolve() };
 
 /** Opens the engines of a disk without the checks of a store. */
 export async function openEngines(disk: MemoryDisk): Promise<StoreEngines> {
@@ -70,7 +73,7 @@ export async function openEngines(disk: MemoryDisk): Promise<StoreEngines> {
       fileBytes: FILE_BYTES,
       growBytes: GROW_BYTES,
     });
-    return { log, state };
+    return { log, state: await openValueEngine(state, { ...VALUE_OPTIONS, files: disk.valueFiles }) };
   } catch (error) {
     await state.close();
     throw error;

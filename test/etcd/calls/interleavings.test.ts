@@ -37,6 +37,30 @@ describe('a compaction between the pages of a range', () => {
   });
 });
 
+test.each([
+  ['is confirmed once', null, 1],
+  ['waits for a member that lacks its revision', 'ERR_FUTURE_REVISION', 5],
+  ['waits for a member that loads a snapshot', 'ERR_OVERLOADED', 5],
+] as const)('a range of several pages %s', async (_, staleError, confirmations) => {
+  const cluster = await startCluster();
+  const client = new HandlerClient(cluster);
+  for (let from = 0; from < 1100; from += 100) {
+    const success = Array.from({ length: 100 }, (_, at) => ({ requestPut: { key: bytes(`k${from + at}`) } }));
+    await client.call('Txn', { success });
+  }
+  const { node } = cluster.node('n1');
+  const list = node.list.bind(node);
+  let confirmed = 0;
+  node.list = async (options) => {
+    if (options?.consistency !== 'stale') confirmed++;
+    else if (staleError !== null) throw new KvorumError(staleError, 'not yet');
+    return await list(options);
+  };
+
+  const { kvs } = await settle(cluster, client.begin('Range', ALL));
+  expect([kvs.length, confirmed]).toEqual([1100, confirmations]);
+});
+
 test('progress at a lagging member is not below the revision from which a watch has resumed', async () => {
   const cluster = await startCluster({ nodes: 3 });
   cluster.partition(['n1'], ['n2', 'n3']);

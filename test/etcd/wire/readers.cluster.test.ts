@@ -1,9 +1,10 @@
 /** Large answers of a real node with the smallest budget, on the doors of its HTTP port. */
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
-import type { ClientHttp2Session } from 'node:http2';
-import { expect, onTestFinished, test } from 'vitest';
+import { constants, type ClientHttp2Session } from 'node:http2';
+import { expect, onTestFinished, test, vi } from 'vitest';
 
+import { BlockWriter } from '../../../src/block-writer.ts';
 import { budgetOf } from '../../../src/budget.ts';
 import { decode } from '../../../src/etcd/codec.ts';
 import type { Message } from '../../../src/etcd/messages.ts';
@@ -80,6 +81,50 @@ test('long ranges that nobody reads wait for each other, and small calls pass th
     calls.map(() => [1400, 10_000]),
   );
   await eventually(() => budget.usedBytes < MIB);
+});
+
+test('later ranges use the memory of a range that was sent, but not of one that waits or was reset', async () => {
+  const { url, budget } = await start(1400, 1000);
+  const recycle = vi.spyOn(BlockWriter.prototype, 'recycle');
+  const begin = async (first: number) => {
+    const call = new RawCall(connect(url), 'Range');
+    const answers = messagesOf('RangeResponse', call);
+    call.stream.pause().end(frame('RangeRequest', { ...ALL, key: Buffer.from(`k${10_000 + first}`) }));
+    await once(call.stream, 'response');
+    return { call, answers, first };
+  };
+  const finish = async ({ call, answers, first }: Awaited<ReturnType<typeof begin>>): Promise<void> => {
+    call.stream.resume();
+    await eventually(() => answers.length === 1);
+    const { kvs } = answers[0]!;
+    expect(kvs).toHaveLength(1400 - first);
+    expect(kvs.findIndex(({ value }, at) => !Buffer.alloc(1000, 97 + ((first + at) % 26)).equals(value))).toBe(-1);
+  };
+  const [waiting, reset] = [await begin(1), await begin(2)];
+  reset.call.stream.close(constants.NGHTTP2_CANCEL);
+  for (const first of [3, 4]) await finish(await begin(first));
+  await finish(waiting);
+
+  await eventually(() => budget.usedBytes < 100_000 && recycle.mock.calls.length >= 3);
+  expect(recycle).toHaveBeenCalledTimes(3);
+});
+
+test('a range counts until its last byte is read', async () => {
+  const { url, budget } = await start(1100, 1000);
+  const whole = new RawCall(connect(url), 'Range');
+  await whole.end(frame('RangeRequest', ALL));
+  await eventually(() => budget.usedBytes < 100_000);
+  const session = connect(url, { settings: { initialWindowSize: whole.receivedBytes - 10 } });
+  await once(session, 'localSettings');
+  session.setLocalWindowSize(16 * MIB);
+  const recycle = vi.spyOn(BlockWriter.prototype, 'recycle');
+  const { stream } = new RawCall(session, 'Range');
+  stream.pause().end(frame('RangeRequest', ALL));
+
+  await eventually(() => stream.readableLength === whole.receivedBytes - 10);
+  expect([budget.usedBytes > 1e6, recycle.mock.calls.length]).toEqual([true, 0]);
+  stream.resume();
+  await eventually(() => budget.usedBytes < 100_000);
 });
 
 test('a range waits for memory until its deadline, and an unread one is dropped', async () => {

@@ -9,6 +9,7 @@ const LOG = 'src/storage/log-store.ts';
 const STATE = 'src/storage/state-store.ts';
 const RECORD = 'src/storage/record.ts';
 const SCANNER = 'src/storage/leveldb/wal-scanner.ts';
+const VALUES = 'src/storage/value-files/value-engine.ts';
 const DIRECTORY = 'src/storage/directory/data-directory.ts';
 
 export const storage = inArea('storage', [
@@ -54,6 +55,28 @@ export const storage = inArea('storage', [
     find: 'export const PRIVATE = 0o700;',
     replace: 'export const PRIVATE = 0o755;',
     also: [{ file: DIRECTORY, find: 'const OTHERS = 0o077;', replace: 'const OTHERS = 0;' }],
+  },
+  {
+    name: 'pointer-written-before-its-record',
+    file: VALUES,
+    about: 'A large record is on disk before LevelDB gets its pointer.',
+    find: '    this.#options.files.write(file, start, records.take(), (error) => {',
+    replace: '    writePointers();\n    this.#options.files.write(file, start, records.take(), (error) => {',
+    also: [{ file: VALUES, find: '      records.recycle();\n      writePointers();\n', replace: '' }],
+  },
+  {
+    name: 'value-file-deleted-under-iterator',
+    file: 'src/storage/value-files/value-index.ts',
+    about: 'A value file stays as long as a snapshot may read it.',
+    find: ' && file.readers === 0',
+    replace: '',
+  },
+  {
+    name: 'deleted-record-moved',
+    file: VALUES,
+    about: 'A batch does not move a record that it deletes or replaces.',
+    find: 'if (!batch.changes.has(pointer.name)) batch.putLarge',
+    replace: 'batch.putLarge',
   },
   {
     name: 'no-sync',

@@ -2,11 +2,12 @@
 import { Buffer } from 'node:buffer';
 
 import type { NestedRange } from '../../../api/etcd-calls.ts';
+import { BlockWriter } from '../../../block-writer.ts';
 import type { KvEntry } from '../../../kv/types.ts';
 import { ENTRY_WEIGHT, STEP_WEIGHT, weightOf, type Pace } from '../../../outflow.ts';
 import { EtcdError } from '../../errors.ts';
 import { layoutOf } from '../../layout.ts';
-import { OWN_CHUNK_BYTES, partsOf, type ListPart } from '../../long-message.ts';
+import { partsOf, type ListPart } from '../../long-message.ts';
 import type { MessageInit } from '../../messages.ts';
 import { ENTRY_BYTES, keyValueOf, sizeOf, type Entry } from '../key-values.ts';
 
@@ -78,16 +79,20 @@ export abstract class PageTaker {
 export class Selection extends PageTaker {
   /** Entries are encoded as they arrive, because a small entry takes far more as objects. */
   readonly isPacked: boolean;
+  readonly blocks = new BlockWriter();
   entries: Entry[] = [];
   /** Memory of the selection. */
   weight = 0;
   readonly #packed: RangePart[] = [];
   readonly #newPace: () => Pace;
+  /** The selection keeps some entries of a page, and drops others. */
+  readonly #isSparse: boolean;
   #bytes = 0;
 
   constructor(step: NestedRange, mayPack: boolean, newPace: () => Pace) {
     super(step);
     this.isPacked = mayPack && isInKeyOrder(step);
+    this.#isSparse = !this.isPacked && (hasFilters(step) || (!isInKeyOrder(step) && step.limit > 0));
     this.#newPace = newPace;
   }
 
@@ -104,7 +109,7 @@ export class Selection extends PageTaker {
   }
 
   protected take(entry: Entry): void {
-    this.entries.push(entry);
+    this.entries.push(this.#isSparse ? withOwnValue(entry) : entry);
     this.#count(entry, 1);
   }
 
@@ -112,7 +117,7 @@ export class Selection extends PageTaker {
   async condense(): Promise<void> {
     if (this.isPacked) {
       for (const part of this.#partsOfEntries()) {
-        part.protobuf(KVS);
+        part.pack(KVS, this.blocks);
         this.#packed.push(part);
       }
       this.entries = [];
@@ -182,9 +187,14 @@ export class SizeEstimate extends PageTaker {
   }
 }
 
-/** Memory of an entry with this encoded size. A packed entry keeps a large value as an object. */
+/** Memory of an entry with this encoded size. */
 function memoryOf(bytes: number, isPacked: boolean): number {
-  return isPacked && bytes < OWN_CHUNK_BYTES ? bytes : bytes - ENTRY_BYTES + ENTRY_WEIGHT;
+  return isPacked ? bytes : bytes - ENTRY_BYTES + ENTRY_WEIGHT;
+}
+
+/** The values of a page share their buffers, which one kept value would keep in memory. */
+function withOwnValue(entry: Entry): Entry {
+  return 'value' in entry ? { ...entry, value: new Uint8Array(entry.value) } : entry;
 }
 
 function checkSize(bytes: number): void {

@@ -139,7 +139,7 @@ export class EtcdApi implements EtcdCalls {
       // A snapshot may have replaced the store. The history of the new one is the same.
       const { kv } = this.#calls.machine;
       kv.checkRevision(revision);
-      if (hasher.step(kv.source)) continue;
+      if (hasher.step(kv.storedSource)) continue;
       const { compactedRevision } = kv;
       return { hash: hasher.finish(compactedRevision), revision: kv.revision, compactedRevision };
     }

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 
-/** Files of LevelDB (400 tables at most), the log, and Node.js itself. */
+/** Files of LevelDB (400 tables at most), the log, the value files, and Node.js itself. */
 const OWN_FILES = 512;
 /** Connections to members and agents, and those that are not admitted yet. */
 const PEER_FILES = 1024;

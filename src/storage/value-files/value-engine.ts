@@ -1,0 +1,255 @@
+/**
+ * ValueEngine keeps the large records of the state in value files, and their pointers in LevelDB,
+ * which would write each record about five times (ADR 0045). Its callers see no difference.
+ *
+ * Invariant: each pointer in LevelDB names bytes that are on disk and never change. So a batch
+ * appends and syncs its large records first, and writes their pointers afterwards. A crash in
+ * between leaves garbage. A file is deleted when neither a pointer nor an open iterator needs it.
+ *
+ * Each pointer is stored twice. Under the key of its record, iterators find it in order. Under the
+ * same key with the kind `pointer`, a start finds all pointers without reading the whole state.
+ */
+import { KvorumError, messageOf } from '../../errors.ts';
+import { byteString } from '../bytes.ts';
+import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, RecordVisitor } from '../engine.ts';
+import { KIND, STATE_PREFIX_BYTES, kindKey, withKind, type KeyBounds } from '../keys.ts';
+import { VALUE_FILES, type LogFiles } from '../log-files/log-files.ts';
+import { corrupt, decodeState } from '../record.ts';
+import { decodePointer, encodePointer, isPointer } from './pointer-record.ts';
+import { ValueBatch, type ValueBatchOwner } from './value-batch.ts';
+import { ValueIndex, type Pointer, type ValueFile } from './value-index.ts';
+import { STEP_BYTES, ValueIterator } from './value-iterator.ts';
+
+export interface ValueEngineOptions {
+  readonly files: LogFiles;
+  /** Size from which a state record goes into a value file. */
+  readonly largeBytes: number;
+  /** The next batch begins a new file once the current one has this size. */
+  readonly fileBytes: number;
+  /** Resolves in a later turn of the event loop. */
+  readonly nextTurn: () => Promise<void>;
+}
+
+/**
+ * Reads the pointers of `inner`. Writes and deletes nothing.
+ * @throws KvorumError ERR_CORRUPT if a file is missing or too short.
+ */
+export async function openValueEngine(inner: Engine, options: ValueEngineOptions): Promise<ValueEngine> {
+  const index = new ValueIndex(options.fileBytes);
+  for (const name of await options.files.list()) index.addFile(name.number, await options.files.size(name));
+  await visitPointers(inner, (key, stored) => {
+    const { file, at, length } = pointerOf(index, key, stored);
+    const name = byteString(withKind(KIND.state, key));
+    index.set(name, { name, file, at, length });
+  });
+  return new ValueEngine(inner, options, index);
+}
+
+/** Prefers the scan that verifies LevelDB's blocks: a flipped bit could restore an old pointer. */
+async function visitPointers(inner: Engine, visit: (key: Uint8Array, stored: Uint8Array) => void): Promise<void> {
+  const range = { from: kindKey(KIND.pointer), to: kindKey(KIND.pointer + 1) };
+  if ((await inner.scanOpened?.(range, visit)) === true) return;
+  const iterator = inner.iterate(range);
+  try {
+    for (let records = await iterator.next(1000); records.length > 0; records = await iterator.next(1000)) {
+      for (const [key, stored] of records) visit(key, stored);
+    }
+  } finally {
+    await iterator.close();
+  }
+}
+
+function pointerOf(index: ValueIndex, key: Uint8Array, stored: Uint8Array): Omit<Pointer, 'name'> {
+  const { number, at, length } = decodePointer(key, stored);
+  const file = index.files.get(number);
+  if (file !== undefined && at + length <= file.size) return { file, at, length };
+  throw corrupt(`${VALUE_FILES.nameOf({ number, mark: 0 })} is ${file === undefined ? 'missing' : 'too short'}`);
+}
+
+export class ValueEngine implements Engine {
+  readonly nonce: number;
+  readonly #inner: Engine;
+  readonly #options: ValueEngineOptions;
+  readonly #index: ValueIndex;
+  readonly #owner: ValueBatchOwner;
+  #isClosed = false;
+
+  /** Use `openValueEngine` instead. */
+  constructor(inner: Engine, options: ValueEngineOptions, index: ValueIndex) {
+    this.nonce = inner.nonce;
+    this.#inner = inner;
+    this.#options = options;
+    this.#index = index;
+    this.#owner = {
+      largeBytes: options.largeBytes,
+      pending: new Set(),
+      mayHavePointer: (key) => this.#mayHavePointer(key),
+      write: (batch, callback) => this.#write(batch, callback),
+    };
+  }
+
+  get files(): Iterable<Readonly<ValueFile>> {
+    return this.#index.files.values();
+  }
+
+  get heapBytes(): number {
+    return this.#index.heapBytes;
+  }
+
+  get wantsBatch(): boolean {
+    return this.#index.fileToEmpty() !== null;
+  }
+
+  get(key: Uint8Array): Uint8Array | undefined {
+    return this.#get(this.#inner, key);
+  }
+
+  batch(): EngineBatch {
+    return new ValueBatch(this.#inner.batch(), this.#owner);
+  }
+
+  iterate(range: EngineRange): EngineIterator {
+    return this.#iterate(this.#inner, range);
+  }
+
+  withSnapshot<T>(read: (reader: EngineReader) => T): T {
+    return this.#inner.withSnapshot((reader) =>
+      read({ get: (key) => this.#get(reader, key), iterate: (range) => this.#iterate(reader, range) }),
+    );
+  }
+
+  /** Takes the pointers from the index: records may have moved since the engine was opened. */
+  async scanOpened(range: KeyBounds, visit: RecordVisitor): Promise<boolean> {
+    let bytes = 0;
+    const isScanned = await this.#inner.scanOpened?.(range, (key, stored) => {
+      if (!isPointer(stored)) return visit(key, stored);
+      const pointer = this.#index.get(byteString(key));
+      if (pointer === undefined) throw corrupt('the pointer of a large record is missing');
+      const record = this.#read(pointer);
+      // Callers of this scan rely on the checksums of LevelDB's blocks, which a file lacks.
+      decodeState(key.subarray(STATE_PREFIX_BYTES), record);
+      const pause = visit(key, record);
+      if ((bytes += record.length) < STEP_BYTES) return pause;
+      bytes = 0;
+      return pause ?? this.#options.nextTurn();
+    });
+    return isScanned === true;
+  }
+
+  schedule(task: () => void): void {
+    this.#inner.schedule(task);
+  }
+
+  now(): number {
+    return this.#inner.now();
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#options.files.close();
+    await this.#inner.close();
+  }
+
+  #get(reader: EngineReader, key: Uint8Array): Uint8Array | undefined {
+    const stored = reader.get(key);
+    return stored === undefined ? undefined : this.#resolve(key, stored);
+  }
+
+  #iterate(reader: EngineReader, range: EngineRange): EngineIterator {
+    const iterator = reader.iterate(range);
+    if (range.keysOnly === true || this.#index.files.size === 0) return iterator;
+    const files = [...this.#index.files.values()];
+    for (const file of files) file.readers++;
+    return new ValueIterator(iterator, {
+      resolve: (key, stored) => this.#resolve(key, stored),
+      nextTurn: this.#options.nextTurn,
+      release: () => {
+        for (const file of files) file.readers--;
+        this.#removeUnused();
+      },
+    });
+  }
+
+  #resolve(key: Uint8Array, stored: Uint8Array): Uint8Array {
+    return key[0] === KIND.state && isPointer(stored) ? this.#read(pointerOf(this.#index, key, stored)) : stored;
+  }
+
+  #read({ file, at, length }: Omit<Pointer, 'name'>): Uint8Array {
+    if (this.#isClosed) throw new KvorumError('ERR_CLOSED', 'the store is closed');
+    try {
+      return this.#options.files.read(file, at, length);
+    } catch (error) {
+      // Too many open files: the data is whole.
+      if (['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error;
+      throw corrupt(`${VALUE_FILES.nameOf(file)} cannot be read: ${messageOf(error)}`, error);
+    }
+  }
+
+  #mayHavePointer(key: Uint8Array): boolean {
+    const { pending } = this.#owner;
+    if (this.#index.size + pending.size === 0 || key[0] !== KIND.state) return false;
+    const name = byteString(key);
+    for (const { changes } of pending) if (changes.has(name)) return true;
+    return this.#index.get(name) !== undefined;
+  }
+
+  /** All earlier batches are on disk, since the write queue has one batch in flight. */
+  #write(batch: ValueBatch, callback: (error: Error | null) => void): void {
+    // Frees the garbage of earlier starts, even if the disk is too full for this batch.
+    this.#removeUnused();
+    try {
+      this.#moveRecords(batch);
+    } catch (error) {
+      this.schedule(() => callback(error as Error));
+      return;
+    }
+    const { inner, records, changes } = batch;
+    const file = records.length === 0 ? null : this.#index.writableFile();
+    const start = file?.size ?? 0;
+    const pointers = new Map<string, Pointer | null>();
+    for (const [name, staged] of changes) {
+      const pointer = staged === null ? null : { name, file: file!, at: start + staged.at, length: staged.length };
+      pointers.set(name, pointer);
+      stagePointer(inner, Buffer.from(name, 'latin1'), pointer);
+    }
+    const writePointers = (): void =>
+      inner.write(true, (error) => {
+        if (error === null) this.#written(batch, pointers);
+        callback(error);
+      });
+    if (file === null) return writePointers();
+    file.size += records.length;
+    this.#options.files.write(file, start, records.take(), (error) => {
+      if (error !== null) return callback(error);
+      records.recycle();
+      writePointers();
+    });
+  }
+
+  /** Adds records of a sparse file to the batch: as many bytes as it has, or at least one step. */
+  #moveRecords(batch: ValueBatch): void {
+    const limit = batch.records.length + Math.max(STEP_BYTES, batch.records.length);
+    for (const pointer of this.#index.fileToEmpty()?.pointers ?? []) {
+      if (batch.records.length >= limit) break;
+      if (!batch.changes.has(pointer.name)) batch.putLarge(pointer.name, this.#read(pointer));
+    }
+  }
+
+  #written(batch: ValueBatch, pointers: ReadonlyMap<string, Pointer | null>): void {
+    for (const [name, pointer] of pointers) this.#index.set(name, pointer);
+    this.#owner.pending.delete(batch);
+    this.#removeUnused();
+  }
+
+  #removeUnused(): void {
+    if (this.#isClosed) return;
+    for (const file of this.#index.takeUnused()) this.#options.files.remove(file);
+  }
+}
+
+function stagePointer(batch: EngineBatch, key: Uint8Array, pointer: Pointer | null): void {
+  if (pointer === null) return batch.delete(withKind(KIND.pointer, key));
+  const record = encodePointer(key, { number: pointer.file.number, at: pointer.at, length: pointer.length });
+  batch.put(key, record);
+  batch.put(withKind(KIND.pointer, key), record);
+}
