@@ -2,11 +2,24 @@ import { expect, test } from 'vitest';
 
 import { readPage } from './pages.ts';
 
-test('the factors in the README are those of docs/benchmarks.md', () => {
-  const factors = [...readPage('README.md').matchAll(/(\d\.\d)\s+times/gu)].map(([, factor]) => factor);
-  const ratios = [...readPage('docs/benchmarks.md').matchAll(/\*\*(\d+\.\d\d)\*\*/gu)].map(([, ratio]) =>
-    Number(ratio).toFixed(1),
-  );
-  expect(factors.length).toBeGreaterThan(0);
-  for (const factor of factors) expect(ratios).toContain(factor);
+const README = readPage('README.md').replaceAll(/\s+/gu, ' ');
+const FIGURE = /\[([\d.,]+) (times|ms|MiB)[^\]]*\]\(docs\/benchmarks\.md#([\w-]+)\)/gu;
+
+/** Returns the row of docs/benchmarks.md that has this anchor. */
+function rowOf(anchor: string): string {
+  const rows = readPage('docs/benchmarks.md').split('\n');
+  return rows.find((row) => row.startsWith('|') && row.includes(`<a id="${anchor}">`)) ?? '';
+}
+
+test('each measured figure of the README is that of the row to which it links', () => {
+  const figures = [...README.matchAll(FIGURE)];
+  expect(figures.length).toBeGreaterThan(0);
+  for (const [, number, unit, anchor] of figures) {
+    // A factor is the bold ratio of its row, and another figure is a cell.
+    expect(rowOf(anchor!)).toContain(unit === 'times' ? `**${number}**` : `| ${number} ${unit} |`);
+  }
+});
+
+test('the README has no factor without a link to its row', () => {
+  expect(README.replaceAll(FIGURE, '').match(/\d\.\d+ times/gu)).toBeNull();
 });
