@@ -21,6 +21,8 @@ const ROUNDS = Number(process.env['KVORUM_TEST_ROUNDS'] ?? 5);
 /** Acknowledged writes of all rounds; 0: a few hundred in each round. */
 const WRITES = Number(process.env['KVORUM_TEST_WRITES'] ?? 0);
 const WRITERS = WRITES === 0 ? 16 : 64;
+/** Size of the values in every other short round. They go into value files. */
+const LARGE_VALUE_BYTES = 10_000;
 
 /** Kills one node at a time, and starts it again, until `isOver` returns true. */
 async function killInTurn(cluster: Cluster, random: () => number, isOver: () => boolean): Promise<number> {
@@ -56,6 +58,7 @@ test(
         target: (writer) => (cluster.nodes[writer % cluster.nodes.length] ?? cluster.node('n1')).api,
         writers: WRITERS,
         prefix: `round/${round}/`,
+        valueBytes: WRITES === 0 && round % 2 === 1 ? LARGE_VALUE_BYTES : 32,
       });
       const enough = WRITES === 0 ? 100 + Math.trunc(random() * 900) : Math.ceil(WRITES / ROUNDS);
       const isEnough = (): boolean => load.acknowledged.size >= enough;

@@ -1,7 +1,7 @@
 /** The engine with value files behaves as a map, through any order of writes, reads and crashes. */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { EngineBatch, EngineIterator } from '../../src/storage/engine.ts';
 import { KIND, kindKey, stateKey } from '../../src/storage/keys.ts';
 import { MemoryDisk } from '../../src/storage/memory/memory-disk.ts';
@@ -187,6 +187,9 @@ test('an iterator reads about a megabyte at once, and continues at a key that it
   ]);
   iterator.seek(keyOf(1));
   expect(await nextKeys()).toEqual([1, 2]);
+  const duringSeek = nextKeys();
+  iterator.seek(keyOf(7));
+  expect(await duringSeek).toEqual([7, 8]);
   await iterator.close();
 });
 
@@ -213,6 +216,39 @@ test('starts on a full disk leave one file of garbage, not one each', async () =
     disk = disk.crash();
   }
   expect(await fileSizes(disk)).toEqual([LARGE_BYTES]);
+});
+
+test('a start that only reads keeps a file without pointers', async () => {
+  const run = await start();
+  run.change(1, LARGE_BYTES);
+  run.advance();
+  run.disk.releaseOne();
+
+  const { disk } = await run.crash(Infinity);
+
+  expect(await fileSizes(disk)).toEqual([LARGE_BYTES]);
+});
+
+test('if the file to empty cannot be opened, a batch is written, and the records move later', async () => {
+  const run = await start();
+  for (let key = 0; key < 3; key++) {
+    run.change(key, LARGE_BYTES);
+    run.change(KEYS - 1, FILE_BYTES);
+    run.flush();
+  }
+  expect(run.engine.wantsBatch).toBe(true);
+  const read = vi.spyOn(run.disk.valueFiles, 'read').mockImplementation(() => {
+    throw Object.assign(new Error('too many open files'), { code: 'EMFILE' });
+  });
+
+  run.change(5, 1);
+  run.flush();
+  expect(run.engine.wantsBatch).toBe(false);
+
+  read.mockRestore();
+  run.flush();
+  run.check();
+  expect([...run.engine.files].map(({ number }) => number)).not.toContain(1);
 });
 
 test('if the write of a value file fails, no pointer is written', async () => {

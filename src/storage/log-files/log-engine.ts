@@ -14,8 +14,7 @@ import { invariant } from '../../errors.ts';
 import { byteString } from '../bytes.ts';
 import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, EngineRecord } from '../engine.ts';
 import { CHAIN_KEY, KIND, kindKey } from '../keys.ts';
-import { corrupt } from '../record.ts';
-import { fileName } from './log-files.ts';
+import { fileName, readErrorOf } from './log-files.ts';
 import type { LogFileName, LogFiles } from './log-files.ts';
 import { RECORD_TYPE, encodeRecord } from './log-record.ts';
 import type { Operation } from './log-record.ts';
@@ -169,9 +168,7 @@ export class LogEngine implements Engine {
     try {
       return this.#options.files.read(file, at, length);
     } catch (error) {
-      // Too many open files: the data is whole.
-      if (['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error;
-      throw corrupt(`${fileName(file)} cannot be read: ${(error as Error).message}`, error);
+      throw readErrorOf(fileName(file), error);
     }
   }
 

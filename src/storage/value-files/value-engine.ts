@@ -9,11 +9,11 @@
  * Each pointer is stored twice. Under the key of its record, iterators find it in order. Under the
  * same key with the kind `pointer`, a start finds all pointers without reading the whole state.
  */
-import { KvorumError, messageOf } from '../../errors.ts';
+import { KvorumError } from '../../errors.ts';
 import { byteString } from '../bytes.ts';
 import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, RecordVisitor } from '../engine.ts';
 import { KIND, STATE_PREFIX_BYTES, kindKey, withKind, type KeyBounds } from '../keys.ts';
-import { VALUE_FILES, type LogFiles } from '../log-files/log-files.ts';
+import { lacksDescriptor, readErrorOf, VALUE_FILES, type LogFiles } from '../log-files/log-files.ts';
 import { corrupt, decodeState } from '../record.ts';
 import { decodePointer, encodePointer, isPointer } from './pointer-record.ts';
 import { ValueBatch, type ValueBatchOwner } from './value-batch.ts';
@@ -72,6 +72,10 @@ export class ValueEngine implements Engine {
   readonly #options: ValueEngineOptions;
   readonly #index: ValueIndex;
   readonly #owner: ValueBatchOwner;
+  /** A start that finds damage writes nothing. It must not delete a file with a lost pointer. */
+  #hasWritten = false;
+  /** The last batch could not open the file to empty. Only a batch with content tries again. */
+  #isMoveBlocked = false;
   #isClosed = false;
 
   /** Use `openValueEngine` instead. */
@@ -97,7 +101,7 @@ export class ValueEngine implements Engine {
   }
 
   get wantsBatch(): boolean {
-    return this.#index.fileToEmpty() !== null;
+    return !this.#isMoveBlocked && this.#index.fileToEmpty() !== null;
   }
 
   get(key: Uint8Array): Uint8Array | undefined {
@@ -179,9 +183,7 @@ export class ValueEngine implements Engine {
     try {
       return this.#options.files.read(file, at, length);
     } catch (error) {
-      // Too many open files: the data is whole.
-      if (['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error;
-      throw corrupt(`${VALUE_FILES.nameOf(file)} cannot be read: ${messageOf(error)}`, error);
+      throw readErrorOf(VALUE_FILES.nameOf(file), error);
     }
   }
 
@@ -195,13 +197,15 @@ export class ValueEngine implements Engine {
 
   /** All earlier batches are on disk, since the write queue has one batch in flight. */
   #write(batch: ValueBatch, callback: (error: Error | null) => void): void {
+    this.#hasWritten = true;
     // Frees the garbage of earlier starts, even if the disk is too full for this batch.
     this.#removeUnused();
+    this.#isMoveBlocked = false;
     try {
       this.#moveRecords(batch);
     } catch (error) {
-      this.schedule(() => callback(error as Error));
-      return;
+      if (!lacksDescriptor(error)) return this.schedule(() => callback(error as Error));
+      this.#isMoveBlocked = true;
     }
     const { inner, records, changes } = batch;
     const file = records.length === 0 ? null : this.#index.writableFile();
@@ -242,7 +246,7 @@ export class ValueEngine implements Engine {
   }
 
   #removeUnused(): void {
-    if (this.#isClosed) return;
+    if (this.#isClosed || !this.#hasWritten) return;
     for (const file of this.#index.takeUnused()) this.#options.files.remove(file);
   }
 }

@@ -36,7 +36,8 @@ export class ValueIterator implements EngineIterator {
   async #next(count: number): Promise<readonly EngineRecord[]> {
     // The files are read synchronously, so each step must give way to other work.
     if (this.#fetched.length > 0) await this.#source.nextTurn();
-    else this.#fetched = await this.#inner.next(count);
+    // Checked again, since `seek` may have dropped the records meanwhile.
+    if (this.#fetched.length === 0) this.#fetched = await this.#inner.next(count);
     const records: EngineRecord[] = [];
     let bytes = 0;
     for (const record of this.#fetched) {
