@@ -11,12 +11,15 @@ import { ServerCall } from '../serving/server-call.ts';
 import type { Endpoint, ServerState } from '../serving/server-state.ts';
 import { tokenOf } from '../serving/token.ts';
 import { FRAME_HEAD_BYTES, FrameReader } from './frame-reader.ts';
-import { RESPONSE_HEADERS, trailersOf } from './metadata.ts';
+import { RESPONSE_HEADERS } from './metadata.ts';
+import { endWithMessage, endWithoutResponse, endWithStatus } from './response-end.ts';
 
 /** Part of a connection that its calls use. */
 export interface CallConnection {
   readonly server: ServerState;
   readonly socket: Socket;
+  /** Sum of the bytes that `holdUnread` counts. */
+  readonly unreadBytes: number;
   /** Notes that the client has sent something. */
   touch(): void;
   /** Counts the unread bytes of an ended call until its stream closes. */
@@ -29,7 +32,6 @@ export interface CallConnection {
 const MAX_MESSAGE_BYTES = 2 ** 31 - 1;
 
 const WITH_TRAILERS = { waitForTrailers: true, sendDate: false };
-const WITHOUT_BODY = { endStream: true, sendDate: false };
 
 export class GrpcCall extends ServerCall {
   readonly #connection: CallConnection;
@@ -77,8 +79,7 @@ export class GrpcCall extends ServerCall {
     const frame = this.encodeNext(response);
     this.#connection.holdUnread(stream, frame.length);
     stream.respond(RESPONSE_HEADERS, WITH_TRAILERS);
-    stream.on('wantTrailers', sendSuccess);
-    stream.end(frame);
+    endWithMessage(stream, frame, this.#connection.unreadBytes);
   }
 
   protected encodeNext(response: object): Uint8Array {
@@ -108,8 +109,7 @@ export class GrpcCall extends ServerCall {
     } else {
       // The outflow counts these bytes.
       if (stream.writableLength > 0) this.#connection.holdUnread(stream, 0);
-      stream.on('wantTrailers', () => sendTrailers(stream, error));
-      stream.end();
+      endWithStatus(stream, error);
     }
   }
 
@@ -150,29 +150,6 @@ function withLength(frame: Uint8Array, length: number): Uint8Array {
   return frame;
 }
 
-/** Ends a call that has sent nothing: its status goes into the headers. */
-export function endWithoutResponse(stream: ServerHttp2Stream, error: EtcdError | null): void {
-  stream.respond({ ...RESPONSE_HEADERS, ...trailersOf(error) }, WITHOUT_BODY);
-  closeAfterResponse(stream);
-}
-
-/** Closes a stream whose client may still send, once the end of the response is on its way. */
-function closeAfterResponse(stream: ServerHttp2Stream): void {
-  if (stream.readableEnded) return;
-  stream.resume();
-  // Node.js submits trailers in the next turn of the event loop, and a reset would overtake them.
-  setImmediate(() => setImmediate(() => stream.close()));
-}
-
 export function isClosed(stream: ServerHttp2Stream): boolean {
   return stream.closed || stream.destroyed;
-}
-
-function sendSuccess(this: ServerHttp2Stream): void {
-  sendTrailers(this, null);
-}
-
-function sendTrailers(stream: ServerHttp2Stream, error: EtcdError | null): void {
-  stream.sendTrailers(trailersOf(error));
-  closeAfterResponse(stream);
 }
