@@ -75,9 +75,10 @@ export class DirectPath {
     try {
       for (const message of encrypted.decoder.decode(data)) {
         if (message.length < TAG_BYTES) throw new Error('a message of noise is shorter than its tag');
-        const inPlace = message.subarray(0, message.length - TAG_BYTES);
+        const inPlace = message instanceof Uint8Array ? message.subarray(0, message.length - TAG_BYTES) : undefined;
         const plaintext = encrypted.handshake.decrypt(message, inPlace);
-        this.#split(muxer, plaintext instanceof Uint8Array ? plaintext : plaintext.subarray());
+        if (plaintext instanceof Uint8Array) this.#split(muxer, plaintext);
+        else for (const piece of plaintext) this.#split(muxer, piece);
       }
     } catch (error) {
       encrypted.abort(error instanceof Error ? error : new Error(String(error)));

@@ -1,10 +1,11 @@
 /**
  * Messages of noise on a socket: a length of two bytes (big-endian), then the ciphertext with its
  * tag. libp2p's noise builds lists of small buffers for each message, and ends its loop over
- * lengths with an error. These replacements read and write the same bytes with one buffer a
- * message.
+ * lengths with an error. These replacements read and write the same bytes with one buffer for a
+ * short message, and without a copy of a long one.
  */
 import type { MessageStream } from '@libp2p/interface';
+import { Uint8ArrayList } from 'uint8arraylist';
 
 type Bytes = Parameters<MessageStream['send']>[0];
 
@@ -12,7 +13,10 @@ const LENGTH_BYTES = 2;
 const TAG_BYTES = 16;
 const MAX_PLAINTEXT_BYTES = 65_535 - TAG_BYTES;
 
-/** Cuts the bytes of a socket into messages of noise. It copies only the messages that are cut. */
+/** Mean size from which pieces are not joined. A copy costs more than a further call of OpenSSL. */
+const LARGE_PIECE_BYTES = 8 * 1024;
+
+/** Cuts the bytes of a socket into messages of noise. It copies only short pieces of a message. */
 export class MessageReader {
   /** First byte of a length whose second byte has not arrived. */
   #highByte: number | null = null;
@@ -21,20 +25,20 @@ export class MessageReader {
   #missing = 0;
 
   /** Returns the messages that are complete with `data`, without their lengths. */
-  decode(data: Bytes): Uint8Array[] {
-    const messages: Uint8Array[] = [];
+  decode(data: Bytes): Bytes[] {
+    const messages: Bytes[] = [];
     for (const chunk of data instanceof Uint8Array ? [data] : data) this.#read(chunk, messages);
     return messages;
   }
 
-  #read(chunk: Uint8Array, messages: Uint8Array[]): void {
+  #read(chunk: Uint8Array, messages: Bytes[]): void {
     for (let at = 0; at < chunk.length;) {
       if (this.#missing > 0) {
         const piece = chunk.subarray(at, at + this.#missing);
         at += piece.length;
         this.#missing -= piece.length;
         if (this.#missing > 0) this.#pieces.push(piece);
-        else messages.push(this.#pieces.length === 0 ? piece : Buffer.concat([...this.#pieces.splice(0), piece]));
+        else messages.push(this.#pieces.length === 0 ? piece : join([...this.#pieces.splice(0), piece]));
       } else if (this.#highByte === null) {
         this.#highByte = chunk[at++]!;
       } else {
@@ -43,6 +47,11 @@ export class MessageReader {
       }
     }
   }
+}
+
+function join(pieces: readonly Uint8Array[]): Bytes {
+  const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
+  return length < pieces.length * LARGE_PIECE_BYTES ? Buffer.concat(pieces, length) : new Uint8ArrayList(...pieces);
 }
 
 /** Returns the messages for `data` in one buffer. `encrypt` returns ciphertext and tag. */
@@ -61,12 +70,16 @@ export function encodeMessages(data: Bytes, encrypt: (plaintext: Uint8Array) => 
   return encoded;
 }
 
-/** Like `encodeMessages`, but leaves each message in the buffer that `encrypt` has returned. */
-export function encodeInPieces(data: Bytes, encrypt: (plaintext: Uint8Array) => Bytes): Uint8Array[] {
+/** Like `encodeMessages`, but leaves each message in the buffers that `encrypt` has returned. */
+export function encodeInPieces(data: Bytes, encrypt: (plaintext: Bytes) => Bytes): Uint8Array[] {
   const pieces: Uint8Array[] = [];
+  // For a single buffer, libp2p would copy the ciphertext to append the tag.
+  const list = new Uint8ArrayList(data);
   for (let from = 0; from < data.byteLength; from += MAX_PLAINTEXT_BYTES) {
-    const message = encrypt(data.subarray(from, Math.min(from + MAX_PLAINTEXT_BYTES, data.byteLength))).subarray();
-    pieces.push(Buffer.from([message.byteLength >>> 8, message.byteLength & 0xff]), message);
+    const message = encrypt(list.sublist(from, Math.min(from + MAX_PLAINTEXT_BYTES, data.byteLength)));
+    pieces.push(Buffer.from([message.byteLength >>> 8, message.byteLength & 0xff]));
+    if (message instanceof Uint8Array) pieces.push(message);
+    else pieces.push(...message);
   }
   return pieces;
 }

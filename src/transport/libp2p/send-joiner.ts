@@ -3,6 +3,7 @@
  * flushed together, and each message costs a call of the cipher and a socket write, and about as
  * much again on the other side.
  */
+import { Uint8ArrayList } from 'uint8arraylist';
 import { inMicrotask } from './microtask.ts';
 import type { Bytes } from './stream-internals.ts';
 
@@ -43,8 +44,8 @@ export class SendJoiner {
     const last = held.at(-1)!;
     if (last.byteLength < PASS_ON_BYTES) return this.#write(join(held, bytes));
     // Only the last piece can be large, and it is not copied.
-    if (held.length > 1) this.#write(join(held.slice(0, -1), bytes - last.byteLength));
-    return this.#write(last);
+    if (held.length === 1) return this.#write(last);
+    return this.#write(new Uint8ArrayList(join(held.slice(0, -1), bytes - last.byteLength), last));
   }
 }
 

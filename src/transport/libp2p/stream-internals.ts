@@ -21,9 +21,9 @@ export interface EncryptedStream extends AbstractMessageStream {
   readonly stream: TcpStream;
   encrypt: (data: Bytes) => Uint8Array;
   readonly handshake: {
-    readonly encrypt: (plaintext: Uint8Array) => Bytes;
+    readonly encrypt: (plaintext: Bytes) => Bytes;
     /** `into` may get the plaintext. Throws if the tag is wrong. */
-    readonly decrypt: (ciphertext: Uint8Array, into: Uint8Array) => Bytes;
+    readonly decrypt: (ciphertext: Bytes, into?: Uint8Array) => Bytes;
   };
 }
 
