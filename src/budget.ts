@@ -96,11 +96,12 @@ export class Budget {
   }
 
   /**
-   * Bytes that callers can occupy together. It is half of the free memory, because the collector
-   * frees garbage late. Some capacity remains even if the stored keys exceed the budget.
+   * Bytes that callers can occupy together. It is a quarter of the free memory: the collector frees
+   * garbage late, the allocator keeps the gaps between buffers, and request bodies need room too.
+   * Some capacity remains even if the stored keys exceed the budget.
    */
   get capacity(): number {
-    return Math.floor(Math.max(this.bytes / 8, (this.bytes - BASE_BYTES - this.#storedBytes()) / 2));
+    return Math.floor(Math.max(this.bytes / 8, (this.bytes - BASE_BYTES - this.#storedBytes()) / 4));
   }
 
   /** Default limit of request bodies in memory. They are copied about three times on their way. */

@@ -11,9 +11,10 @@ import { TEST_SEED } from './seed.ts';
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
 
+/** The capacity is 160 MiB. */
 function budgetOn(time: VirtualTime): Budget {
   return new Budget(
-    512 * MIB,
+    832 * MIB,
     time.process(() => 0.5),
   );
 }
@@ -65,8 +66,8 @@ test('a wait ends at its time-out, with its signal, and with the node', async ()
 test('only a reservation that can never fit is refused', async () => {
   const time = new VirtualTime();
   const budget = budgetOn(time);
-  await expect(budget.reserve(400 * MIB)).rejects.toMatchObject({ code: 'ERR_TOO_LARGE' });
-  await time.settle(budget.reserve(300 * MIB));
+  await expect(budget.reserve(700 * MIB)).rejects.toMatchObject({ code: 'ERR_TOO_LARGE' });
+  await time.settle(budget.reserve(600 * MIB));
   expect(budget.hasRoom).toBe(true);
 });
 
@@ -104,9 +105,9 @@ test('stored keys lower the capacity, but never to nothing', () => {
   const budget = budgetOn(new VirtualTime());
   const free = budget.capacity;
   budget.countStored(() => 100 * MIB);
-  expect([budget.capacity, budget.isOutgrown]).toEqual([free - 50 * MIB, false]);
+  expect([budget.capacity, budget.isOutgrown]).toEqual([free - 25 * MIB, false]);
   budget.countStored(() => GIB);
-  expect([budget.capacity, budget.isOutgrown]).toEqual([64 * MIB, true]);
+  expect([budget.capacity, budget.isOutgrown]).toEqual([104 * MIB, true]);
 });
 
 test.each([
