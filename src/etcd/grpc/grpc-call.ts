@@ -126,8 +126,9 @@ export class GrpcCall extends ServerCall {
   protected override recycleWhenSent(blocks: BlockWriter): void {
     const stream = this.#stream;
     if (blocks.length === 0 || isClosed(stream)) return;
-    // The listener keeps all blocks, even if only the last bytes are unread.
-    this.#connection.holdUnread(stream, blocks.length);
+    // The listener keeps all blocks, even if only the last bytes are unread. One range that the
+    // budget has admitted must not overrun it, or the answers of other callers would be dropped.
+    this.#connection.holdUnread(stream, Math.min(blocks.length, this.#connection.server.budget.capacity));
     stream.once('finish', () => blocks.recycle());
   }
 

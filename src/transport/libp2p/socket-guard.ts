@@ -7,7 +7,7 @@
  *   before it is admitted is closed.
  * - **One write per message of the handshake.** Noise passes down its length and its parts. The TCP
  *   transport makes a system call (and, without delay, a packet) of each, so the guard joins them.
- *   Later messages are one buffer (noise-framing.ts).
+ *   Later messages are written in quiet-noise.ts.
  * - **An error for other protocols.** A dial to the port of another program fails at the first byte
  *   that the program sends.
  *

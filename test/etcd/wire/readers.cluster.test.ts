@@ -1,11 +1,11 @@
 /** Large answers of a real node with the smallest budget, on the doors of its HTTP port. */
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
-import { constants, type ClientHttp2Session } from 'node:http2';
+import { constants, type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { BlockWriter } from '../../../src/block-writer.ts';
-import { budgetOf } from '../../../src/budget.ts';
+import { budgetOf, type Budget } from '../../../src/budget.ts';
 import { decode } from '../../../src/etcd/codec.ts';
 import type { Message } from '../../../src/etcd/messages.ts';
 import type { ServeOptions } from '../../../src/http/options.ts';
@@ -109,22 +109,39 @@ test('later ranges use the memory of a range that was sent, but not of one that 
   expect(recycle).toHaveBeenCalledTimes(3);
 });
 
-test('a range counts until its last byte is read', async () => {
-  const { url, budget } = await start(1100, 1000);
+/** Starts a range of all keys, and returns its stream when only ten bytes are left to send. */
+async function stallBeforeEnd(url: string, budget: Budget): Promise<ClientHttp2Stream> {
   const whole = new RawCall(connect(url), 'Range');
   await whole.end(frame('RangeRequest', ALL));
   await eventually(() => budget.usedBytes < 100_000);
-  const session = connect(url, { settings: { initialWindowSize: whole.receivedBytes - 10 } });
+  const session = connect(url, { maxSessionMemory: 100, settings: { initialWindowSize: whole.receivedBytes - 10 } });
   await once(session, 'localSettings');
-  session.setLocalWindowSize(16 * MIB);
-  const recycle = vi.spyOn(BlockWriter.prototype, 'recycle');
+  session.setLocalWindowSize(64 * MIB);
   const { stream } = new RawCall(session, 'Range');
   stream.pause().end(frame('RangeRequest', ALL));
-
   await eventually(() => stream.readableLength === whole.receivedBytes - 10);
-  expect([budget.usedBytes > 1e6, recycle.mock.calls.length]).toEqual([true, 0]);
+  return stream;
+}
+
+test('a range counts until its last byte is read', async () => {
+  const { url, budget } = await start(1100, 1000);
+  const recycle = vi.spyOn(BlockWriter.prototype, 'recycle');
+  const stream = await stallBeforeEnd(url, budget);
+  // Only the range that was read whole has passed its blocks on.
+  expect([budget.usedBytes > 1e6, recycle.mock.calls.length]).toEqual([true, 1]);
   stream.resume();
   await eventually(() => budget.usedBytes < 100_000);
+});
+
+test('one unread range above the capacity makes other answers wait, but does not drop them', async () => {
+  // The last page has one key, so the call ends while its bytes are unread.
+  const { node, url, budget } = await start(13_001, 4000);
+  const stream = await stallBeforeEnd(url, budget);
+  expect(stream.readableLength).toBeGreaterThan(1.5 * budget.capacity);
+  expect([budget.hasRoom, budget.isOverrun]).toEqual([false, false]);
+  const put = node.put('k10000', 'v', { prev: true });
+  stream.resume();
+  expect((await put).prev?.value).toHaveLength(4000);
 });
 
 test('a range waits for memory until its deadline, and an unread one is dropped', async () => {
