@@ -98,6 +98,19 @@ describe('an upgrade', () => {
     await expect(cluster.run(cluster.node('n1').node.members.upgrade())).resolves.toMatchObject({ changed: true });
   });
 
+  test.each(['n1', 'n2', 'n3'])('does not reach the older member %s, which was removed just before', async (name) => {
+    const versions = new Versions(3, { [name]: 2 });
+    const { cluster } = versions;
+    await cluster.start();
+    const { members } = cluster.nodes.find((node) => node.name !== name)!.node;
+    const removed = cluster.node(name);
+    const upgraded = members.remove(name).then(() => members.upgrade());
+    await expect(cluster.run(upgraded)).resolves.toEqual({ featureLevel: 3, changed: true });
+    await cluster.until(() => removed.failure !== null, 'the removed member has stopped');
+    expect(removed.failure).toMatchObject({ code: 'ERR_MEMBER_REMOVED' });
+    expect(versions.levels[cluster.nodes.indexOf(removed)]).toBe(2);
+  });
+
   test('that is finished keeps older nodes out', async () => {
     const versions = new Versions(3);
     const { cluster } = versions;

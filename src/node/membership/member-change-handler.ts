@@ -178,7 +178,7 @@ export class MemberChangeHandler {
 
   /**
    * Raises the feature level. A member that does not support the new level would stop, so no
-   * membership change may be in progress.
+   * membership change may be in progress, and no older removed member may still get the log.
    */
   async #upgrade(deadline: number, signal?: AbortSignal): Promise<MemberChanged> {
     const { calls, env, replica } = this.#options;
@@ -187,7 +187,7 @@ export class MemberChangeHandler {
       if (this.#closed !== null) throw this.#closed;
       await this.#confirm(deadline, signal);
       if (replica.softState.role !== 'leader') throw notLeading();
-      if (this.#isSettled) break;
+      if (this.#isSettled && !this.#hasOlderRemovedPeer) break;
       if (env.now() >= deadline) throw refused('changePending');
       await this.#pause('before', signal);
     }
@@ -197,6 +197,12 @@ export class MemberChangeHandler {
     const timeoutMs = Math.max(0, deadline - env.now());
     await calls.propose({ type: 'upgrade', level }, { timeoutMs, ...(signal !== undefined && { signal }) });
     return { ...NOBODY, changed: true, featureLevel: replica.machine.featureLevel };
+  }
+
+  /** A removed member may get the log until its link ends, which takes some seconds at most. */
+  get #hasOlderRemovedPeer(): boolean {
+    const newest = Math.max(...this.#support.map(({ featureLevel }) => featureLevel ?? 0));
+    return this.state.map.removed.some(({ id }) => (this.#options.supportedLevel(id) ?? newest) < newest);
   }
 
   get #support(): MemberSupport[] {

@@ -7,7 +7,7 @@
  * told of its removal once that is committed and it has had time to learn it from the log.
  */
 import type { MemberMap } from '../../machine/members.ts';
-import type { MemberRecord } from '../../machine/types.ts';
+import type { MemberRecord, RemovedMember } from '../../machine/types.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { contactsOf } from './join-frames.ts';
 import { NameFollower } from '../peers/name-follower.ts';
@@ -39,6 +39,7 @@ export class MemberConnections {
   readonly #dialled = new Set<string>();
   /** Members of the configuration in force. */
   #members: ReadonlyMap<NodeId, MemberRecord> = new Map();
+  #removed: readonly RemovedMember[] = [];
   readonly #disconnecting = new Map<NodeId, () => void>();
   #contacts: readonly string[];
   /** Null once every member was connected at its address in the configuration. */
@@ -62,12 +63,15 @@ export class MemberConnections {
     this.#members = new Map(inForce.members.map((member) => [member.id, member]));
     this.#dialMembers();
     if (committed.members.length > 0) this.#note(contactsOf(committed.members, ownId));
-    for (const removed of committed.removed) this.#disconnectRemoved(removed.id, wasRemoved(removed).message);
+    this.#removed = committed.removed;
+    for (const removed of this.#removed) this.#disconnectRemoved(removed);
   }
 
-  /** Called when a peer has connected, which may be a member that has moved. */
+  /** Called when a peer has connected. It may have moved, or was removed during its handshake. */
   peerUp(): void {
-    if (!this.#closed && this.#given !== null) this.#dialMembers();
+    if (this.#closed) return;
+    if (this.#given !== null) this.#dialMembers();
+    for (const removed of this.#removed) this.#disconnectRemoved(removed);
   }
 
   /** True for members, whose connections are kept. */
@@ -117,12 +121,13 @@ export class MemberConnections {
     this.#options.staged();
   }
 
-  #disconnectRemoved(id: NodeId, message: string): void {
+  #disconnectRemoved(removed: RemovedMember): void {
+    const { id } = removed;
     const { electionTimeoutMs, env, transport, ownId } = this.#options;
     if (id === ownId || this.#disconnecting.has(id) || transport.peer(id) === undefined) return;
     const cancel = env.after(Math.max(MIN_DISCONNECT_DELAY_MS, 3 * electionTimeoutMs), () => {
       this.#disconnecting.delete(id);
-      transport.drop(id, 'ERR_MEMBER_REMOVED', message);
+      transport.drop(id, 'ERR_MEMBER_REMOVED', wasRemoved(removed).message);
     });
     this.#disconnecting.set(id, cancel);
   }

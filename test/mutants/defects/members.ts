@@ -131,7 +131,7 @@ export const members = inArea('members', [
     name: 'removed-member-keeps-its-links',
     file: ROSTER,
     about: 'A removed member that did not learn of it from the log gets a message, and is disconnected (ADR 0009).',
-    find: '    for (const removed of committed.removed) this.#disconnectRemoved(removed.id, wasRemoved(removed).message);\n',
+    find: '    this.#removed = committed.removed;\n',
     replace: '',
   },
   {

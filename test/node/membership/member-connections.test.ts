@@ -69,6 +69,15 @@ test('a removed member has three seconds to learn of it from the log, then gets 
   expect(dropped).toEqual([['3', 'ERR_MEMBER_REMOVED']]);
 });
 
+test('a member that was removed during its handshake is disconnected too', async () => {
+  const { dropped, linked, roster, time } = await stage();
+  roster.update(mapOf(['1', '2']), mapOf(['1', '2'], ['4']));
+  linked.add('4');
+  roster.peerUp();
+  await time.pass(3000);
+  expect(dropped).toEqual([['4', 'ERR_MEMBER_REMOVED']]);
+});
+
 test('after the end no member gets the message; unconnected ones and this node itself never do', async () => {
   const { dropped, linked, roster, time } = await stage();
   roster.update(mapOf(['2']), mapOf(['2'], ['1', '4']));
