@@ -10,6 +10,7 @@
 import type { GroupId } from '../raft/types.ts';
 import type { Engine, EngineIterator, EngineRecord } from './engine.ts';
 import { extentKey, stateKey } from './keys.ts';
+import { isShortage } from './shortage.ts';
 import type { BackgroundWork, WriteQueue } from './write-queue.ts';
 
 /**
@@ -93,8 +94,9 @@ export class Reclaimer implements BackgroundWork {
       for (const [key] of this.#fetched) this.#queue.delete(key);
       budget = 0;
       this.#fetched = [];
-      this.#fetch();
     }
+    // Also repeats a fetch that has met a shortage.
+    this.#fetch();
     if (budget < allowed) return true;
     if (this.#engine.wantsBatch !== true) return false;
     this.#queue.stageEmpty();
@@ -118,7 +120,7 @@ export class Reclaimer implements BackgroundWork {
       },
       (error: unknown) => {
         this.#fetching = false;
-        if (!this.#closed) this.#queue.poison(error);
+        if (!this.#closed && !isShortage(error)) this.#queue.poison(error);
       },
     );
   }
@@ -132,13 +134,16 @@ export class Reclaimer implements BackgroundWork {
         to: stateKey(job.group, job.generation + 1),
         keysOnly: true,
       });
-      const records = await this.#iterator.next(DELETES_PER_BATCH);
-      if (records.length > 0) {
-        this.#fetched = records;
-        return;
+      try {
+        this.#fetched = await this.#iterator.next(DELETES_PER_BATCH);
+        if (this.#fetched.length > 0) return;
+      } finally {
+        // An iterator that has failed stays failed.
+        if (this.#fetched.length === 0) {
+          await this.#iterator.close();
+          this.#iterator = null;
+        }
       }
-      await this.#iterator.close();
-      this.#iterator = null;
       this.#generations.shift();
     }
   }

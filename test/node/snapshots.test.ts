@@ -1,6 +1,7 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import type { SnapshotMeta } from '../../src/raft/types.ts';
 import { openMemoryStore, type MemoryStore } from '../../src/storage/memory/memory-store.ts';
+import { readErrorOf } from '../../src/storage/shortage.ts';
 import { Snapshots } from '../../src/node/replica/snapshots.ts';
 
 const configuration = { voters: ['1', '2'], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -88,6 +89,38 @@ describe('Snapshots', () => {
       await turn();
     }
     expect(receiver.received).toMatchObject([{ index: 9 }]);
+  });
+
+  it('begins anew, with another snapshot, after a shortage of descriptors at either end', async () => {
+    const shortage = readErrorOf('a table', { code: 'EMFILE' });
+    const receiver = end(await openMemoryStore(), '2', 1);
+    const sender = end(await filled(5, 'five'), '1', 1);
+    const transfer = async (): Promise<void> => {
+      sender.snapshots.start('2', 1, 1);
+      for (let i = 0; i < 4; i++) {
+        for (const frame of sender.sent.splice(0)) receiver.snapshots.frame('1', frame);
+        await turn();
+        for (const frame of receiver.sent.splice(0)) sender.snapshots.frame('2', frame);
+        await turn();
+      }
+    };
+    const failing = {
+      position: { index: 5, term: 1 },
+      read: () => Promise.reject(shortage),
+      close: vi.fn<() => void>(),
+    };
+    vi.spyOn(sender.store.group(1).state, 'openSnapshot').mockReturnValueOnce(failing);
+    await transfer();
+    expect(sender.ended).toEqual([{ index: 5, ok: false }]);
+    expect(failing.close).toHaveBeenCalled();
+
+    vi.spyOn(receiver.store.group(1).state, 'receiveSnapshot').mockRejectedValueOnce(shortage);
+    await transfer();
+    sender.snapshots.peerGone('2');
+    expect(receiver.received).toEqual([]);
+
+    await transfer();
+    expect(receiver.received).toMatchObject([{ index: 5 }]);
   });
 
   it('drops a partial snapshot whose sender is silent', async () => {

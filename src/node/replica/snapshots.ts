@@ -17,6 +17,7 @@
 import { KvorumError } from '../../errors.ts';
 import { pack } from '../../msgpack.ts';
 import type { GroupId, NodeId, SnapshotMeta } from '../../raft/types.ts';
+import { isShortage } from '../../storage/shortage.ts';
 import type { SnapshotReceiver, StateRecord, StateSnapshot, StateStore } from '../../storage/types.ts';
 import { isCount, malformedFrame, unpackBody } from '../peers/frame-kinds.ts';
 
@@ -254,7 +255,12 @@ export class Snapshots {
       })
       .catch((error: unknown) => {
         outgoing.reading = false;
-        this.#host.failed(error);
+        if (!isShortage(error)) return this.#host.failed(error);
+        // The chunks so far may have gaps, so the next transfer must not resume this one.
+        outgoing.snapshot.close();
+        if (this.#outgoing.get(outgoing.to) !== outgoing) return;
+        this.#outgoing.delete(outgoing.to);
+        this.#host.sent(outgoing.to, outgoing.meta.index, false);
       });
   }
 
@@ -326,7 +332,11 @@ export class Snapshots {
         incoming.receiver = receiver;
         this.#send(from, FRAME.resume, bootEpoch, [transfer, receiver.after]);
       },
-      (error: unknown) => this.#host.failed(error),
+      (error: unknown) => {
+        // After a shortage, the sender repeats its request.
+        if (isShortage(error)) incoming.busy = false;
+        else this.#host.failed(error);
+      },
     );
   }
 

@@ -1,6 +1,7 @@
 /** LevelDB as the engine of the store. */
 import { ClassicLevel } from 'classic-level';
 import { randomInt } from 'node:crypto';
+import { messageOf } from '../../errors.ts';
 import type {
   Engine,
   EngineBatch,
@@ -11,7 +12,7 @@ import type {
   RecordVisitor,
 } from '../engine.ts';
 import type { KeyBounds } from '../keys.ts';
-import { corrupt } from '../record.ts';
+import { readErrorOf, ShortageGuard } from '../shortage.ts';
 import { scanTables } from './table-scan.ts';
 
 /**
@@ -47,33 +48,42 @@ type Bytes = Uint8Array;
 type Database = ClassicLevel<Bytes, Bytes>;
 type Snapshot = ReturnType<Database['snapshot']>;
 
-export async function openLevelEngine(directory: string): Promise<Engine> {
+export async function openLevelEngine(directory: string, guard = new ShortageGuard()): Promise<Engine> {
   const database: Database = new ClassicLevel<Bytes, Bytes>(directory, OPTIONS);
   await database.open();
-  return new LevelEngine(directory, database);
+  return new LevelEngine(directory, database, guard);
 }
 
 /**
- * Converts errors of damaged table files that LevelDB itself detects: a block that cannot be
- * decompressed or parsed, a truncated file, a read error of the disk. Other errors, such as using a
+ * Converts errors of table files that LevelDB itself detects: a block that cannot be decompressed
+ * or parsed, a truncated file, a read error of the disk, a shortage. Other errors, such as using a
  * closed database, are returned unchanged.
  */
 function unreadable(error: unknown): unknown {
   // Errors of synchronous gets have the text of LevelDB's status, but no code.
   const isStatus = error instanceof Error && /^(?:Corruption|IO error): /.test(error.message);
-  if (!isStatus) return error;
-  return corrupt(`LevelDB cannot read its files: ${error.message}`, error);
+  return isStatus ? readErrorOf('a table of LevelDB', error) : error;
+}
+
+/**
+ * True if LevelDB could not create its next write-ahead file, which it does before it writes the
+ * batch. If its background work cannot open a file, it refuses all writes until it is opened again.
+ */
+function lacksWriteAheadFile(error: unknown): boolean {
+  return /\d\.log: (?:Too many open files|No file descriptors)/.test(messageOf(error));
 }
 
 class LevelEngine implements Engine {
   readonly nonce = randomInt(2 ** 32);
   readonly #directory: string;
   readonly #database: Database;
+  readonly #guard: ShortageGuard;
   /** Empty native batches. Two exist at most, since one is staged while one is written. */
   readonly #spare: NativeBatch[] = [];
 
-  constructor(directory: string, database: Database) {
+  constructor(directory: string, database: Database, guard: ShortageGuard) {
     this.#directory = directory;
+    this.#guard = guard;
     this.#database = database;
   }
 
@@ -81,12 +91,31 @@ class LevelEngine implements Engine {
     try {
       return this.#database.getSync(key);
     } catch (error) {
+      return this.#getAgain(error, () => this.#database.getSync(key));
+    }
+  }
+
+  #getAt(snapshot: Snapshot, key: Bytes): Bytes | undefined {
+    const get = (): Bytes | undefined =>
+      this.#database.getSync(key, { snapshot, keyEncoding: 'view', valueEncoding: 'view' });
+    try {
+      return get();
+    } catch (error) {
+      return this.#getAgain(error, get);
+    }
+  }
+
+  /** LevelDB maps a table into memory and closes it, so it returns the borrowed descriptor. */
+  #getAgain(failure: unknown, get: () => Bytes | undefined): Bytes | undefined {
+    try {
+      return this.#guard.readAgain(failure, get);
+    } catch (error) {
       throw unreadable(error);
     }
   }
 
   batch(): EngineBatch {
-    return new LevelBatch(this.#database, this.#spare);
+    return new LevelBatch(this.#database, this.#spare, this.#guard);
   }
 
   iterate(range: EngineRange): EngineIterator {
@@ -116,7 +145,7 @@ class LevelEngine implements Engine {
     snapshot.unref = () => undefined;
     try {
       return read({
-        get: (key) => getAt(database, snapshot, key),
+        get: (key) => this.#getAt(snapshot, key),
         iterate: (range) => new LevelIterator(database, snapshot, range),
       });
     } finally {
@@ -161,12 +190,14 @@ interface NativeBatch {
 class LevelBatch implements EngineBatch {
   readonly #database: Database;
   readonly #spare: NativeBatch[];
+  readonly #guard: ShortageGuard;
   readonly #batch: NativeBatch;
   #bytes = 0;
 
-  constructor(database: Database, spare: NativeBatch[]) {
+  constructor(database: Database, spare: NativeBatch[], guard: ShortageGuard) {
     this.#database = database;
     this.#spare = spare;
+    this.#guard = guard;
     this.#batch = spare.pop() ?? (database.batch() as unknown as NativeBatch);
   }
 
@@ -199,23 +230,21 @@ class LevelBatch implements EngineBatch {
   }
 
   async #write(): Promise<void> {
-    // The native code does not check this.
-    if (this.#database.status !== 'open') throw new Error('the database is not open');
-    await this.#batch._write({ sync: true });
+    await this.#guard.outlast(() => {
+      // The native code does not check this.
+      if (this.#database.status !== 'open') throw new Error('the database is not open');
+      return this.#batch._write({ sync: true });
+    }, lacksWriteAheadFile);
     this.#batch._clear();
     if (this.#bytes <= MAX_SPARE_BYTES) this.#spare.push(this.#batch);
     else await this.#batch.close();
   }
 }
 
-function getAt(database: Database, snapshot: Snapshot, key: Bytes): Bytes | undefined {
-  try {
-    return database.getSync(key, { snapshot, keyEncoding: 'view', valueEncoding: 'view' });
-  } catch (error) {
-    throw unreadable(error);
-  }
-}
-
+/**
+ * LevelDB skips a table that it cannot open, and reports that only at the end of the range. So the
+ * records of an iterator that has failed may have gaps.
+ */
 class LevelIterator implements EngineIterator {
   readonly #iterator;
 

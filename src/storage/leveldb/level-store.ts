@@ -14,11 +14,12 @@ import type { Engine } from '../engine.ts';
 import { checkFiles } from '../file-check/file-check.ts';
 import { DiskLogFiles } from '../log-files/disk-log-files.ts';
 import type { LogEngine } from '../log-files/log-engine.ts';
-import { VALUE_FILES } from '../log-files/log-files.ts';
+import { LOG_FILES, VALUE_FILES } from '../log-files/log-files.ts';
 import { openLogEngine } from '../log-files/log-scan.ts';
 import { deleteMovedLog, moveLog } from '../log-files/move-log.ts';
 import { openLevelEngine } from './level-engine.ts';
 import { corrupt } from '../record.ts';
+import { isShortage, ShortageGuard } from '../shortage.ts';
 import { openStore } from '../store.ts';
 import type { OpenOptions, Store } from '../types.ts';
 import { openValueEngine, type ValueEngine } from '../value-files/value-engine.ts';
@@ -46,12 +47,14 @@ export async function openLevelStore(options: OpenOptions): Promise<Store> {
   const log = options.log ?? (() => undefined);
   const directory = await DataDirectory.prepare(options.directory, log);
   const opened: Engine[] = [];
+  const guard = new ShortageGuard(log);
   try {
     const { last: lastScanned, torn } = await scanStableFiles(directory);
     if (torn !== null) log(torn);
-    const state = await openEngine(directory);
+    const state = await openEngine(directory, guard);
     opened.push(state);
-    const files = new DiskLogFiles(directory.logPath);
+    guard.keepSpare(directory.databasePath);
+    const files = new DiskLogFiles(directory.logPath, LOG_FILES, guard);
     const logEngine =
       directory.format === FIRST_DATA_FORMAT
         ? await upgraded(directory, state, files, log)
@@ -59,7 +62,7 @@ export async function openLevelStore(options: OpenOptions): Promise<Store> {
     if (logEngine !== null) opened.push(logEngine);
     await directory.opened();
     if (logEngine !== null) await deleteMovedLog(state);
-    const values = logEngine === null ? null : await withValueFiles(directory, state, logEngine);
+    const values = logEngine === null ? null : await withValueFiles(directory, state, logEngine, guard);
     const store = await openStore({ log: logEngine ?? state, state: values ?? state, lastScanned });
     const { databasePath, logPath } = directory;
     store.checkFiles = () =>
@@ -73,8 +76,9 @@ export async function openLevelStore(options: OpenOptions): Promise<Store> {
       const { bavail, blocks, bsize } = await statfs(databasePath);
       return { freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
     };
-    return closingDirectory(store, directory);
+    return closingDirectory(store, directory, guard);
   } catch (error) {
+    guard.close();
     for (const engine of opened) await engine.close();
     await (opened.length === 0 ? directory.release() : directory.closed());
     throw error;
@@ -114,12 +118,17 @@ async function upgraded(
  * Returns null if the directory stays in format 3. A later format needs no migration: the large
  * records that LevelDB has stay there.
  */
-async function withValueFiles(directory: DataDirectory, state: Engine, log: Engine): Promise<ValueEngine | null> {
+async function withValueFiles(
+  directory: DataDirectory,
+  state: Engine,
+  log: Engine,
+  guard: ShortageGuard,
+): Promise<ValueEngine | null> {
   if (directory.format < DATA_FORMAT) {
     if (permittedFormat(log) < DATA_FORMAT) return null;
     await directory.upgraded(DATA_FORMAT);
   }
-  const files = new DiskLogFiles(directory.databasePath, VALUE_FILES);
+  const files = new DiskLogFiles(directory.databasePath, VALUE_FILES, guard);
   return await openValueEngine(state, { ...VALUE_OPTIONS, files, nextTurn });
 }
 
@@ -165,9 +174,9 @@ async function scanStableFiles(directory: DataDirectory): Promise<ScanResult> {
   }
 }
 
-async function openEngine(directory: DataDirectory): Promise<Engine> {
+async function openEngine(directory: DataDirectory, guard: ShortageGuard): Promise<Engine> {
   try {
-    return await openLevelEngine(directory.databasePath);
+    return await openLevelEngine(directory.databasePath, guard);
   } catch (error) {
     throw await explain(error, directory);
   }
@@ -182,18 +191,20 @@ async function explain(error: unknown, directory: DataDirectory): Promise<Kvorum
   const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
   if (code === 'LEVEL_LOCKED') return directory.inUse(await directory.owner());
   const reason = messageOf(cause);
-  if (code === 'LEVEL_IO_ERROR') {
+  if (code === 'LEVEL_IO_ERROR' || isShortage(cause)) {
     const message = `the data directory ${directory.path} cannot be used: ${reason}`;
     return new KvorumError('ERR_CONFIG', message, { cause: error });
   }
   return corrupt(`LevelDB cannot open ${directory.databasePath}: ${reason}`, error);
 }
 
-function closingDirectory(store: Store, directory: DataDirectory): Store {
+function closingDirectory(store: Store, directory: DataDirectory, guard: ShortageGuard): Store {
   const close = store.close.bind(store);
   let closed: Promise<void> | null = null;
   store.close = () => {
-    closed ??= close().then(() => directory.closed());
+    closed ??= close()
+      .finally(() => guard.close())
+      .then(() => directory.closed());
     return closed;
   };
   return store;

@@ -6,6 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { readLogFile } from './leveldb-log.ts';
 import { corrupt } from '../record.ts';
+import { readErrorOf } from '../shortage.ts';
 
 export interface LiveFiles {
   /** Files with this number or a higher one are live. 0: all of them. */
@@ -100,7 +101,7 @@ async function readManifest(path: string): Promise<Uint8Array> {
   try {
     return await readFile(path);
   } catch (error) {
-    throw corrupt(`${path} cannot be read`, error);
+    throw readErrorOf(path, error);
   }
 }
 

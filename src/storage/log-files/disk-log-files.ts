@@ -11,6 +11,7 @@ import fs from 'node:fs';
 import { mkdir, readdir, rm, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { ShortageGuard } from '../shortage.ts';
 import { LOG_FILES } from './log-files.ts';
 import type { FileKind, LogFileName, LogFiles } from './log-files.ts';
 import { PoolCheck } from './pool-check.ts';
@@ -29,6 +30,7 @@ const writev = promisify(fs.writev);
 export class DiskLogFiles implements LogFiles {
   readonly #directory: string;
   readonly #kind: FileKind;
+  readonly #guard: ShortageGuard;
   /** Descriptors by number of the file, in the order in which they were opened. */
   readonly #open = new Map<number, number>();
   readonly #removing = new Set<Promise<void>>();
@@ -36,9 +38,10 @@ export class DiskLogFiles implements LogFiles {
   /** Null while writes use the thread pool. */
   #thread: WriteThread | null = null;
 
-  constructor(directory: string, kind = LOG_FILES) {
+  constructor(directory: string, kind = LOG_FILES, guard = new ShortageGuard()) {
     this.#directory = directory;
     this.#kind = kind;
+    this.#guard = guard;
     if (!kind.isUrgent) this.#poolCheck.stop();
   }
 
@@ -62,14 +65,18 @@ export class DiskLogFiles implements LogFiles {
   }
 
   read(file: LogFileName, at: number, length: number): Uint8Array {
-    const bytes = Buffer.allocUnsafe(length);
-    const descriptor = this.#descriptor(file);
-    for (let done = 0; done < length;) {
-      const count = fs.readSync(descriptor, bytes, done, length - done, at + done);
-      if (count === 0) throw new Error('it is shorter than before');
-      done += count;
+    try {
+      return readExactly(this.#descriptor(file), at, length);
+    } catch (error) {
+      return this.#guard.readAgain(error, () => {
+        const descriptor = fs.openSync(this.#path(file), 'r');
+        try {
+          return readExactly(descriptor, at, length);
+        } finally {
+          fs.closeSync(descriptor);
+        }
+      });
     }
-    return bytes;
   }
 
   async create(file: LogFileName): Promise<void> {
@@ -162,8 +169,10 @@ export class DiskLogFiles implements LogFiles {
   }
 
   async #write(file: LogFileName, at: number, parts: readonly Uint8Array[]): Promise<void> {
-    if (at === 0 && !this.#open.has(file.number)) await this.create(file);
-    const descriptor = this.#descriptor(file);
+    const descriptor = await this.#guard.outlast(async () => {
+      if (at === 0 && !this.#open.has(file.number)) await this.create(file);
+      return this.#descriptor(file);
+    });
     let left = parts;
     for (let position = at; left.length > 0;) {
       const { bytesWritten } = await writev(descriptor, left as Uint8Array[], position);
@@ -208,6 +217,16 @@ export class DiskLogFiles implements LogFiles {
   #path(file: LogFileName): string {
     return join(this.#directory, this.#kind.nameOf(file));
   }
+}
+
+function readExactly(descriptor: number, at: number, length: number): Uint8Array {
+  const bytes = Buffer.allocUnsafe(length);
+  for (let done = 0; done < length;) {
+    const count = fs.readSync(descriptor, bytes, done, length - done, at + done);
+    if (count === 0) throw new Error('it is shorter than before');
+    done += count;
+  }
+  return bytes;
 }
 
 /** Returns what is left of the parts after their first `count` bytes. */

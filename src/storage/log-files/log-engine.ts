@@ -14,7 +14,8 @@ import { invariant } from '../../errors.ts';
 import { byteString } from '../bytes.ts';
 import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, EngineRecord } from '../engine.ts';
 import { CHAIN_KEY, KIND, kindKey } from '../keys.ts';
-import { fileName, readErrorOf } from './log-files.ts';
+import { isShortage, readErrorOf } from '../shortage.ts';
+import { fileName } from './log-files.ts';
 import type { LogFileName, LogFiles } from './log-files.ts';
 import { RECORD_TYPE, encodeRecord } from './log-record.ts';
 import type { Operation } from './log-record.ts';
@@ -241,7 +242,13 @@ export class LogEngine implements Engine {
     }
     for (const [name, place] of extents) {
       if (!sparse.has(place.file)) break;
-      operations.push([Buffer.from(name, 'latin1'), this.#read(place)]);
+      try {
+        operations.push([Buffer.from(name, 'latin1'), this.#read(place)]);
+      } catch (error) {
+        if (!isShortage(error)) throw error;
+        // The old file stays until the next checkpoint.
+        break;
+      }
     }
     return operations;
   }

@@ -3,8 +3,6 @@
  * implementation is the disk (`disk-log-files.ts`), the other one is in memory and loses or tears
  * writes when a test asks for it (`memory-log-files.ts`).
  */
-import { messageOf } from '../../errors.ts';
-import { corrupt } from '../record.ts';
 
 export interface LogFileName {
   /** Files have consecutive numbers. */
@@ -47,16 +45,6 @@ export const VALUE_FILES: FileKind = {
   maxOpen: 32,
   isUrgent: false,
 };
-
-/** The process has too many open files. Such an error says nothing about the data. */
-export function lacksDescriptor(error: unknown): boolean {
-  return ['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '');
-}
-
-/** Returns the error to throw after a failed read: ERR_CORRUPT, unless a descriptor is lacking. */
-export function readErrorOf(name: string, error: unknown): unknown {
-  return lacksDescriptor(error) ? error : corrupt(`${name} cannot be read: ${messageOf(error)}`, error);
-}
 
 function hex(number: number): string {
   return number.toString(16).padStart(8, '0');

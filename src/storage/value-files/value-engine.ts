@@ -13,8 +13,9 @@ import { KvorumError } from '../../errors.ts';
 import { byteString } from '../bytes.ts';
 import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, RecordVisitor } from '../engine.ts';
 import { KIND, STATE_PREFIX_BYTES, kindKey, withKind, type KeyBounds } from '../keys.ts';
-import { lacksDescriptor, readErrorOf, VALUE_FILES, type LogFiles } from '../log-files/log-files.ts';
+import { VALUE_FILES, type LogFiles } from '../log-files/log-files.ts';
 import { corrupt, decodeState } from '../record.ts';
+import { isShortage, readErrorOf } from '../shortage.ts';
 import { decodePointer, encodePointer, isPointer } from './pointer-record.ts';
 import { ValueBatch, type ValueBatchOwner } from './value-batch.ts';
 import { ValueIndex, type Pointer, type ValueFile } from './value-index.ts';
@@ -204,7 +205,7 @@ export class ValueEngine implements Engine {
     try {
       this.#moveRecords(batch);
     } catch (error) {
-      if (!lacksDescriptor(error)) return this.schedule(() => callback(error as Error));
+      if (!isShortage(error)) return this.schedule(() => callback(error as Error));
       this.#isMoveBlocked = true;
     }
     const { inner, records, changes } = batch;

@@ -1,5 +1,5 @@
 /**
- * Divides the files that the process may open. A store that cannot open a file stops the node, and
+ * Divides the files that the process may open. A store that cannot open a file writes nothing, and
  * a member that cannot connect leaves the quorum. So callers get only what these two do not need.
  */
 import { readFileSync } from 'node:fs';

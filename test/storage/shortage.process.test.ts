@@ -1,0 +1,37 @@
+/** A store in a process that has used up its file descriptors. */
+import { execFile } from 'node:child_process';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { temporaryDirectory } from './harness.ts';
+
+async function starved(scenario: string): Promise<unknown> {
+  const directory = await temporaryDirectory();
+  onTestFinished(() => rm(directory, { recursive: true }));
+  const command = [process.execPath, join(import.meta.dirname, 'starved-store.ts'), directory, scenario];
+  const { stdout } = await promisify(execFile)('sh', ['-c', 'ulimit -n 256 && exec "$@"', 'sh', ...command]);
+  return JSON.parse(stdout);
+}
+
+describe.runIf(process.platform !== 'win32')('without a free descriptor', { timeout: 60_000 }, () => {
+  test.each([
+    ['a log file', /log\/.*\.log/],
+    ['a value file', /\.val/],
+    ['the directory of a value file', /db'/],
+    ['a write-ahead file of LevelDB', /db\/\d+\.log/],
+  ])('a write that must open %s waits, says so, and loses nothing', async (scenario, file) => {
+    expect(await starved(scenario)).toEqual({
+      lost: 0,
+      lines: [expect.stringMatching(file), expect.stringContaining('a write continued')],
+    });
+  });
+
+  test('value files and old log files are still read', async () => {
+    expect(await starved('reads')).toEqual({ lengths: [2 ** 20, 2 ** 20], lines: [] });
+  });
+
+  test('a table of LevelDB is read with the spare descriptor, and is never called corrupt', async () => {
+    expect(await starved('tables')).toEqual({ found: ['ERR_OVERLOADED', 'ERR_OVERLOADED', true], lines: [] });
+  });
+});
