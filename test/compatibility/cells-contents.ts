@@ -20,13 +20,20 @@ export const LEASED_KEY = btoa('shop/\xFF\x00\x01');
 export const ALICE = { name: 'alice', password: 'password of alice' };
 export const ROOT_USER = { name: 'root', password: 'password of root' };
 
-/** Starts the two cells, and a cluster whose authentication is enabled once it is recorded. */
+/** Releases without `kvorum cells move`. In their data, no service has left the former cluster. */
+export const BEFORE_MOVES = new Set(['1899bae']);
+
+/**
+ * Starts the two cells, the former cluster of a service that has moved to them, and a cluster whose
+ * authentication is enabled once it is recorded.
+ */
 export async function startClusters({ startNode }: typeof index, home: string) {
   const start = (name: string) => startNode({ dataDir: path.join(home, name), secret: SECRET, http: { port: 0 } });
-  const nodes = await Promise.all([start('cell-0'), start('cell-1'), start('etcd')]);
+  const nodes = await Promise.all([start('cell-0'), start('cell-1'), start('etcd'), start('former')]);
   return {
     cellUrls: [nodes[0].url!, nodes[1].url!],
     etcdUrl: nodes[2].url!,
+    formerUrl: nodes[3].url!,
     close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
   };
 }
@@ -49,6 +56,16 @@ export function openOrders({ NonRetryableError, service }: typeof kit, cells: Ce
   const describeRuns = async (): Promise<unknown> =>
     await Promise.all([...OPEN_RUNS, ...ENDED_RUNS].map((id) => orders.run(checkout, id)));
   return { orders, checkout, executed, describeRuns };
+}
+
+/** Declares the service that moves with its open run `moved`. Does not start it. */
+export function openReturns({ service }: typeof kit, cluster: Cells | string) {
+  const returns = service('returns', { cluster });
+  const refund = returns.flow('refund', async (run, amount: number) => {
+    await run.waitFor('received', { timeout: '300d' });
+    return amount;
+  });
+  return { returns, refund };
 }
 
 export type EtcdCall = (route: string, request?: object) => Promise<Record<string, unknown>>;

@@ -10,6 +10,7 @@ export const STORE: NodeOptions['store'] = { quotaBytes: 123_456_789, keepRevisi
 
 const DAY_MS = 24 * 60 * 60 * 1000;
 const KEYS = ['orders/1', 'käse/日本語', 'a b+c%d', '\u0001\u007F', 'x'.repeat(300)];
+const REWRITTEN = new Set(['large', 'versions']);
 
 /** Fills an empty node, by calls that every release has. */
 export async function fill(node: EmbeddedNode): Promise<void> {
@@ -20,6 +21,8 @@ export async function fill(node: EmbeddedNode): Promise<void> {
     Uint8Array.from({ length: 256 }, (_, byte) => byte),
   );
   for (let version = 1; version <= 5; version++) await node.put('versions', `v${version}`);
+  // From format 4 on, a value of 4 KiB or more is in a value file. The first one stays as history.
+  for (const version of ['first', 'second']) await node.put('large', `${version} `.repeat(700));
   await node.put('deleted', 'x');
   await node.delete('deleted');
 
@@ -51,10 +54,9 @@ export async function addOnce(node: EmbeddedNode): Promise<number> {
 export async function read(node: EmbeddedNode): Promise<unknown> {
   const { entries, revision } = await node.list();
   const history: (string | undefined)[] = [];
-  const versions = entries.find(({ key }) => textOf(Buffer.from(key, 'latin1')) === 'versions');
-  if (versions !== undefined) {
-    for (let at = versions.createRevision; at <= versions.modRevision; at++) {
-      history.push(textOf((await node.get('versions', { revision: at })).entry?.value));
+  for (const { key, createRevision, modRevision } of entries.filter((entry) => REWRITTEN.has(entry.key))) {
+    for (let at = createRevision; at <= modRevision; at++) {
+      history.push(textOf((await node.get(key, { revision: at })).entry?.value));
     }
   }
   const leases = (await node.leases.list()).map((lease) => ({ ...lease, remainingMs: null }));

@@ -69,3 +69,43 @@ export function openShop(version: typeof kit, cluster: Client, home: string): Sh
     },
   };
 }
+
+/** Releases without child runs, versions of flows and producers. Their data has no payroll. */
+export const BEFORE_PAYROLL = new Set(['637b3d1', '1899bae']);
+/** Children of the run `may` that wait for a message. Its other two children have ended. */
+export const OPEN_WAGES = ['may/1', 'may/3', 'may/bonus'];
+
+/** Declares a service with a parent of version 3 and its children. Does not start it. */
+export function openPayroll({ service, sqlite }: typeof kit, cluster: Client, home: string) {
+  const database = new DatabaseSync(path.join(home, 'payroll.db'));
+  const payroll = service('payroll', { cluster, db: sqlite(database), keepRuns: '300d' });
+  /** Runs whose step this process has executed. */
+  const paid: string[] = [];
+  const wage = payroll.flow('wage', async (run, waits: boolean) => {
+    const receipt = await run.step('pay', () => {
+      paid.push(run.id);
+      // The long result goes to a value file.
+      return run.id.padEnd(waits ? 6000 : 0, '.');
+    });
+    if (waits) await run.waitFor('booked', { timeout: '300d', name: 'booking' });
+    return receipt.length;
+  });
+  const month = payroll.flow(
+    'month',
+    async (run) => {
+      await run.sleep(1, { name: 'first' });
+      const wages = [false, true, false, true].map((input, n) => ({ id: `${run.id}/${n}`, input }));
+      const [many, bonus] = await Promise.all([
+        run.children('wages', wage, wages),
+        run.child(wage, `${run.id}/bonus`, true),
+      ]);
+      return `${many.map((each) => (each.status === 'fulfilled' ? each.value : 'failed')).join()};${bonus}`;
+    },
+    { version: 3, earlier: { 2: () => Promise.resolve('the retired version') } },
+  );
+  const close = async (): Promise<void> => {
+    await payroll.close();
+    database.close();
+  };
+  return { payroll, wage, month, paid, close };
+}

@@ -19,8 +19,8 @@ import type * as index from '../../src/index.ts';
 import type * as kit from '../../src/kit/index.ts';
 import { until } from '../integration/until.ts';
 import { releasedVersion } from '../processes/released-version.ts';
-import { ALICE, CUSTOMERS, LEASE, LEASED_KEY, OPEN_RUNS, ROOT_USER } from './cells-contents.ts';
-import { etcdCaller, openOrders, startClusters } from './cells-contents.ts';
+import { ALICE, BEFORE_MOVES, CUSTOMERS, LEASE, LEASED_KEY, OPEN_RUNS, ROOT_USER } from './cells-contents.ts';
+import { etcdCaller, openOrders, openReturns, startClusters } from './cells-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/cells');
 const LOCK_FILES = new Set(['LOCK', 'kvorum.pid']);
@@ -34,11 +34,20 @@ try {
   const running = path.join(home, 'running');
   const clusters = await startClusters((await load('src/index.ts')) as typeof index, running);
   await fillEtcd(clusters.etcdUrl);
-  await promisify(execFile)(process.execPath, [released.entry, 'cells', 'init', ...clusters.cellUrls]);
+  const command = (...args: readonly string[]) => promisify(execFile)(process.execPath, [released.entry, ...args]);
+  const version = (await load('src/kit/index.ts')) as typeof kit;
+  const hasMoves = !BEFORE_MOVES.has(commit);
+  // Fencing tokens begin at the clock, and a move needs higher ones in the new set.
+  if (hasMoves) await fillReturns(openReturns(version, clusters.formerUrl));
+  await command('cells', 'init', ...clusters.cellUrls);
+  if (hasMoves) {
+    const sets = ['--from', clusters.formerUrl, '--to', clusters.cellUrls.join(';')];
+    await command('cells', 'move', ...sets, '--database', 'returns=none');
+  }
   const { connectCells } = (await load('src/client/index.ts')) as typeof client;
   const cells = await connectCells(clusters.cellUrls.map((url) => [url]));
   for (const name of CUSTOMERS) await cells.of(name).put(`carts/${name}`, name);
-  const shop = openOrders((await load('src/kit/index.ts')) as typeof kit, cells);
+  const shop = openOrders(version, cells);
   await fillRuns(shop);
   const recorded = { runs: await shop.describeRuns(), recordedMs: Date.now() };
 
@@ -70,6 +79,13 @@ async function fillEtcd(url: string): Promise<void> {
   await alice('lease/grant', LEASE);
   const put = { request_put: { key: LEASED_KEY, value: btoa('leased'), lease: LEASE.ID } };
   await alice('kv/txn', { success: [{ request_txn: { success: [put] } }] });
+}
+
+async function fillReturns({ returns, refund }: ReturnType<typeof openReturns>): Promise<void> {
+  await returns.start();
+  await returns.startRun(refund, 'moved', 42);
+  await until(async () => (await returns.run(refund, 'moved'))?.state === 'waiting', { what: 'the refund waits' });
+  await returns.close();
 }
 
 async function fillRuns({ orders, checkout }: ReturnType<typeof openOrders>): Promise<void> {

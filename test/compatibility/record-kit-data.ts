@@ -11,13 +11,15 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 
+import type { Client } from '../../src/client/index.ts';
 import type * as index from '../../src/index.ts';
 import type * as kit from '../../src/kit/index.ts';
 import { until } from '../integration/until.ts';
 import { releasedVersion } from '../processes/released-version.ts';
-import { openShop } from './kit-contents.ts';
+import { BEFORE_PAYROLL, OPEN_WAGES, openPayroll, openShop } from './kit-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
 const LOCK_FILES = new Set(['LOCK', 'kvorum.pid']);
@@ -33,7 +35,9 @@ try {
   const node = await startNode({ dataDir: path.join(running, 'node') });
   const cluster = node.client();
   await cluster.put('kit/s/orders/s/rules', '{"vat":21}');
-  const shop = openShop((await load('src/kit/index.ts')) as typeof kit, cluster, running);
+  const version = (await load('src/kit/index.ts')) as typeof kit;
+  if (!BEFORE_PAYROLL.has(commit)) await fillPayroll(version, cluster, running);
+  const shop = openShop(version, cluster, running);
   const { orders, accounting, checkout, executed } = shop;
   await Promise.all([orders.start(), accounting.start()]);
 
@@ -63,4 +67,27 @@ try {
 } finally {
   rmSync(home, { recursive: true, force: true });
   released.remove();
+}
+
+async function fillPayroll(version: typeof kit, cluster: Client, directory: string): Promise<void> {
+  const worker = openPayroll(version, cluster, directory);
+  const { payroll, wage, month } = worker;
+  const reach = (id: string, state: kit.RunDescription['state']): Promise<boolean> =>
+    until(async () => (await payroll.run(wage, id))?.state === state, { what: `${id} is ${state}` });
+  await payroll.start();
+  await payroll.startRun(month, 'may', undefined);
+  for (const id of OPEN_WAGES) await reach(id, 'waiting');
+  for (const id of ['may/0', 'may/2']) await reach(id, 'finished');
+  await worker.close();
+
+  // Without a worker, the start and the message of the producer stay in the outbox.
+  const database = new DatabaseSync(path.join(directory, 'payroll.db'));
+  const producer = version.service('payroll', { cluster, db: version.sqlite(database) });
+  await producer.start({ producer: true });
+  await producer.tx((tx) => {
+    tx.start(wage, 'late', false);
+    tx.send(wage, OPEN_WAGES[0]!, 'booked', {});
+  });
+  await producer.close();
+  database.close();
 }

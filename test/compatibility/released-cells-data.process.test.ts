@@ -8,8 +8,8 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import { connectCells, type Cells } from '../../src/client/index.ts';
 import * as index from '../../src/index.ts';
 import * as kit from '../../src/kit/index.ts';
-import { ALICE, CUSTOMERS, LEASE, LEASED_KEY, OPEN_RUNS, ROOT_USER } from './cells-contents.ts';
-import { etcdCaller, openOrders, startClusters } from './cells-contents.ts';
+import { ALICE, BEFORE_MOVES, CUSTOMERS, LEASE, LEASED_KEY, OPEN_RUNS, ROOT_USER } from './cells-contents.ts';
+import { etcdCaller, openOrders, openReturns, startClusters } from './cells-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/cells');
 const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
@@ -57,6 +57,20 @@ describe.each(COMMITS)('the data of version %s', (commit) => {
     await expect(orders.execute(checkout, 'cancelled', { id: 'cancelled' })).rejects.toThrow(kit.CancelledError);
     expect(executed).toEqual(['charge failed']);
   }, 60_000);
+
+  if (!BEFORE_MOVES.has(commit)) {
+    test('a moved service continues in the cells, and its former cluster refuses it', async () => {
+      const former = openReturns(kit, clusters.formerUrl).returns;
+      onTestFinished(async () => await former.close());
+      await expect(former.start()).rejects.toThrow(/cells move/u);
+
+      const { returns, refund } = openReturns(kit, cells);
+      onTestFinished(async () => await returns.close());
+      await returns.start();
+      await returns.send(refund, 'moved', 'received', {});
+      expect(await returns.execute(refund, 'moved', 0)).toBe(42);
+    }, 60_000);
+  }
 
   test("etcd's users keep their passwords, permissions and leases", async () => {
     const url = clusters.etcdUrl;

@@ -8,7 +8,7 @@ import { hasCommit } from '../processes/released-version.ts';
 
 const SEARCH = path.join(import.meta.dirname, '../kit/flow/generated/search.ts');
 
-test.each(['637b3d1', '1899bae'].filter(hasCommit))(
+test.each(['637b3d1', '1899bae', 'ed32444'].filter(hasCommit))(
   'unchanged flows of version %s end with the right effects, and are never held',
   async (commit) => {
     const args = [SEARCH, '--release', commit, '--cases', '200', '--seed', '4'];

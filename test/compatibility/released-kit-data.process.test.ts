@@ -5,30 +5,36 @@ import os from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
+import type { Client } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import * as kit from '../../src/kit/index.ts';
-import { openShop } from './kit-contents.ts';
+import { BEFORE_PAYROLL, OPEN_WAGES, openPayroll, openShop } from './kit-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
 const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
 
+async function startRecorded(commit: string): Promise<{ cluster: Client; home: string }> {
+  const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-released-'));
+  onTestFinished(() => rmSync(home, { recursive: true, force: true }));
+  execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
+  const { recordedMs } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
+    recordedMs: number;
+  };
+  // Waits, results and rows of the outbox expire by the wall clock.
+  vi.useFakeTimers({ toFake: ['Date'], now: recordedMs, shouldAdvanceTime: true });
+  onTestFinished(() => void vi.useRealTimers());
+
+  const node = await startNode({ dataDir: path.join(home, 'node') });
+  onTestFinished(async () => await node.close());
+  const cluster = node.client();
+  onTestFinished(async () => await cluster.close());
+  return { cluster, home };
+}
+
 test.each(COMMITS)(
   'runs, messages, events, results and settings of version %s continue with this version',
   async (commit) => {
-    const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-released-'));
-    onTestFinished(() => rmSync(home, { recursive: true, force: true }));
-    execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
-    const { recordedMs } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
-      recordedMs: number;
-    };
-    // Waits, results and rows of the outbox expire by the wall clock.
-    vi.useFakeTimers({ toFake: ['Date'], now: recordedMs, shouldAdvanceTime: true });
-    onTestFinished(() => void vi.useRealTimers());
-
-    const node = await startNode({ dataDir: path.join(home, 'node') });
-    onTestFinished(async () => await node.close());
-    const cluster = node.client();
-    onTestFinished(async () => await cluster.close());
+    const { cluster, home } = await startRecorded(commit);
     const shop = openShop(kit, cluster, home);
     onTestFinished(async () => await shop.close());
     const { orders, accounting, checkout } = shop;
@@ -45,6 +51,22 @@ test.each(COMMITS)(
     expect(await resultOf('not started')).toBe('receipt 2, parcel 2');
     expect(shop.executed).toEqual(['refund fails', 'charge not started']);
     await expect.poll(() => shop.booked()).toEqual(['booked', 'in the outbox', 'in the topic']);
+  },
+  60_000,
+);
+
+test.each(COMMITS.filter((commit) => !BEFORE_PAYROLL.has(commit)))(
+  "parents, children and a producer's outbox of version %s continue with this version",
+  async (commit) => {
+    const { cluster, home } = await startRecorded(commit);
+    const { payroll, wage, month, paid, close } = openPayroll(kit, cluster, home);
+    onTestFinished(close);
+    await payroll.start();
+
+    for (const id of OPEN_WAGES.slice(1)) await payroll.send(wage, id, 'booked', {});
+    expect(await payroll.execute(month, 'may', undefined)).toBe('5,6000,5,6000;6000');
+    await expect.poll(async () => (await payroll.run(wage, 'late'))?.state).toBe('finished');
+    expect(paid).toEqual(['late']);
   },
   60_000,
 );

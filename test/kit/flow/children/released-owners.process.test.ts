@@ -1,4 +1,4 @@
-/** Instances of the released versions leave parents and children alone. */
+/** Instances of the releases without child runs leave parents and children alone. */
 import { expect, onTestFinished, test } from 'vitest';
 
 import { hasCommit, releasedVersion } from '../../../processes/released-version.ts';
