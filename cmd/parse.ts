@@ -6,7 +6,8 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-import { parseDuration, showDuration } from '../src/duration.ts';
+import { parseDuration } from '../src/duration.ts';
+import { showDuration } from '../src/duration-text.ts';
 import { isWildcardHost } from '../src/hosts.ts';
 import { cleanText, completeEndpoint, splitList } from '../src/outside-text.ts';
 import { parseJsonText } from './json-reader.ts';

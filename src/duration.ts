@@ -1,6 +1,7 @@
-/** Parses and shows durations, in one way for the command line, the HTTP API and the client. */
+/** Parses durations, in one way for the command line, the HTTP API and the client. */
 
-const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+/** Milliseconds of each unit. */
+export const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const TEXT = /^(\d{1,15}(?:\.\d{1,6})?)(ms|s|m|h|d)?$/u;
 
 /**
@@ -18,10 +19,4 @@ export function parseDuration(value: unknown, endless = false): number | null {
   const match = typeof value === 'string' ? TEXT.exec(value) : null;
   const ms = match === null ? null : Math.round(Number(match[1]) * UNITS[match[2] ?? 'ms']!);
   return Number.isSafeInteger(ms) ? ms : null;
-}
-
-/** Returns a duration in its largest whole unit, up to hours: `15s`, `24h`. */
-export function showDuration(ms: number): string {
-  const unit = ['h', 'm', 's'].find((each) => ms > 0 && Number.isInteger(ms / UNITS[each]!)) ?? 'ms';
-  return `${ms / UNITS[unit]!}${unit}`;
 }

@@ -2,7 +2,8 @@ import { expect, test } from 'vitest';
 
 import { duration, wait } from '../cmd/parse.ts';
 import { durationMs } from '../src/client/duration.ts';
-import { parseDuration, showDuration } from '../src/duration.ts';
+import { parseDuration } from '../src/duration.ts';
+import { showDuration } from '../src/duration-text.ts';
 import { durationField } from '../src/http/request/body.ts';
 import { duration as durationOption } from '../src/http/request/query.ts';
 import * as fc from './property.ts';

@@ -1,6 +1,6 @@
 /** Shard maps as text. */
 import type { ShardInstance, ShardMap, ShardOwner, ShardSpaceInfo, ShardUpdate } from '../../src/api/shards.ts';
-import { showDuration } from '../../src/duration.ts';
+import { showDuration } from '../../src/duration-text.ts';
 import { printableName } from './lock-output.ts';
 import { printable, table } from './output.ts';
 

@@ -9,7 +9,7 @@ import {
   MIN_TTL_MS,
 } from '../../src/api/limits.ts';
 import type { Shard, ShardInstance, ShardJoinOptions, ShardSpace } from '../../src/client/index.ts';
-import { showDuration } from '../../src/duration.ts';
+import { showDuration } from '../../src/duration-text.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';

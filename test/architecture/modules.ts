@@ -20,6 +20,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/block-writer.ts', layer: 1 },
   { path: 'src/budget.ts', layer: 1 },
   { path: 'src/duration.ts', layer: 0, pure: true },
+  { path: 'src/duration-text.ts', layer: 1, pure: true },
   { path: 'src/outflow.ts', layer: 2 },
   { path: 'src/errors.ts', layer: 0, pure: true },
   { path: 'src/hosts.ts', layer: 0, pure: true },

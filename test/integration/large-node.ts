@@ -2,7 +2,8 @@
  * Fake node with a large state: a real state machine answers its lists, as in a node whose log has
  * been applied. So the routes and the pages above them work with real sizes, without a cluster.
  */
-import { encodeRecord, instanceKey } from '../../src/client/services/instance.ts';
+import { encodeRecord } from '../../src/client/services/instance-encoding.ts';
+import { instanceKey } from '../../src/client/services/instance.ts';
 import { finish } from '../../src/kv/slices.ts';
 import { KvApi } from '../../src/node/api/kv-api.ts';
 import { RequestHandler } from '../../src/node/api/request-handler.ts';

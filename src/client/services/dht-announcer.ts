@@ -7,7 +7,8 @@ import { bytes } from '../codec.ts';
 import type { ClientContext } from '../client-context.ts';
 import { retryCompacted, listPages } from '../calls/listing.ts';
 import { openWatch } from '../watch.ts';
-import { encodeRecord, instanceOf, namesOfKey, SERVICES_PREFIX } from './instance.ts';
+import { encodeRecord } from './instance-encoding.ts';
+import { instanceOf, namesOfKey, SERVICES_PREFIX } from './instance.ts';
 import type { StoredInstance } from './instance.ts';
 import { storedOf } from './instance-list.ts';
 

@@ -98,12 +98,6 @@ export function instanceKey(name: string, instance: string): string {
   return servicePrefix(name) + escapeSegment(instance);
 }
 
-/** Returns the first possible key of the services after `name`, in the order of keys. */
-export function servicesAfter(name: string | null): string {
-  // '0' is the character after '/'.
-  return name === null ? SERVICES_PREFIX : `${SERVICES_PREFIX}${escapeSegment(name)}0`;
-}
-
 /** First key after those of all services. */
 export const SERVICES_END = `${SERVICES_PREFIX.slice(0, -1)}0`;
 
@@ -113,11 +107,6 @@ export function namesOfKey(key: string): { readonly name: string; readonly insta
   const [name, instance, ...rest] = key.slice(SERVICES_PREFIX.length).split('/').map(unsegment);
   if (!name || !instance || rest.length > 0) return null;
   return instanceKey(name, instance) === key ? { name, instance } : null;
-}
-
-export function encodeRecord(record: InstanceRecord): string {
-  const { address, version, weight, metadata, status, note, node, since } = record;
-  return JSON.stringify({ address, version, weight, metadata, status, note, node, since });
 }
 
 /**
@@ -151,12 +140,6 @@ export function instanceOf({ key, value, lease, createRevision, modRevision }: S
   return recordFault(record) === null ? { ...names, ...record, lease, createRevision, modRevision } : null;
 }
 
-/** Validates a record. Throws ERR_INVALID_ARGUMENT (`details.option`). */
-export function checkRecord(record: InstanceRecord): void {
-  const fault = recordFault(record);
-  if (fault !== null) throw invalidOption(fault[0], fault[1]);
-}
-
 /**
  * Validates a name or id. Throws ERR_INVALID_ARGUMENT (`details.option`) if it is empty, longer
  * than 512 bytes, or impossible in a path.
@@ -170,7 +153,7 @@ type Fault = readonly [option: string, reason: string];
 
 const DECIMAL_ID = /^\d{1,20}$/u;
 
-function recordFault({ address, version, weight, metadata, status, note, node }: InstanceRecord): Fault | null {
+export function recordFault({ address, version, weight, metadata, status, note, node }: InstanceRecord): Fault | null {
   const wrong = textFault(address, MAX_ADDRESS_BYTES, 1);
   if (wrong !== null) return ['address', wrong];
   const unversioned = version === null ? null : textFault(version, MAX_VERSION_BYTES, 1);

@@ -17,16 +17,8 @@ import type { CallOptions } from '../options.ts';
 import { randomId } from '../random-id.ts';
 import { FETCH_CHECKER, startCheck } from './check.ts';
 import type { Checker, CheckResult, HealthCheck, RunningCheck } from './check.ts';
-import {
-  checkName,
-  checkRecord,
-  encodeRecord,
-  instanceKey,
-  instanceOf,
-  MAX_NOTE_BYTES,
-  STATUSES,
-  statusFault,
-} from './instance.ts';
+import { encodeRecord } from './instance-encoding.ts';
+import { checkName, instanceKey, instanceOf, MAX_NOTE_BYTES, recordFault, STATUSES, statusFault } from './instance.ts';
 import type { InstanceRecord, InstanceStatus } from './instance.ts';
 import { warnOfLoopback } from './loopback-warning.ts';
 
@@ -174,7 +166,8 @@ export class RegistrationHandle implements Registration {
     this.#record = { address, version, weight, metadata, node, since: since && Math.floor(since) };
     this.#ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL_MS);
     this.#given = lease;
-    checkRecord({ ...this.#record, ...this.#reported });
+    const fault = recordFault({ ...this.#record, ...this.#reported });
+    if (fault !== null) throw invalidOption(...fault);
     this.#check = startCheck(environment, check, address, checker, (finding) => {
       this.#checked = { ...finding, note: finding.note === null ? null : clipped(finding.note) };
       this.#changed();

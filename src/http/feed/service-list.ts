@@ -1,6 +1,6 @@
 /** Lists the services with the numbers of their instances. */
 import { retryCompacted } from '../../client/calls/listing.ts';
-import { instanceOf, SERVICES_END, SERVICES_PREFIX, servicesAfter } from '../../client/services/instance.ts';
+import { escapeSegment, instanceOf, SERVICES_END, SERVICES_PREFIX } from '../../client/services/instance.ts';
 import type { InstanceStatus, ServiceInstance } from '../../client/services/instance.ts';
 import { prefixEnd, textToKey } from '../../kv/keys.ts';
 import type { KvEntry } from '../../kv/types.ts';
@@ -100,4 +100,10 @@ export async function listServices(
     const services = counts.slice(0, limit).map(({ summary }) => summary);
     return { revision, services, next: counts.length > limit ? services.at(-1)!.name : null };
   });
+}
+
+/** Returns the first possible key of the services after `name`, in the order of keys. */
+function servicesAfter(name: string | null): string {
+  // '0' is the character after '/'.
+  return name === null ? SERVICES_PREFIX : `${SERVICES_PREFIX}${escapeSegment(name)}0`;
 }

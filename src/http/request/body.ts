@@ -8,7 +8,8 @@ import { Buffer } from 'node:buffer';
 import type { TSchema } from 'typebox';
 import { Type } from 'typebox';
 
-import { parseDuration, showDuration } from '../../duration.ts';
+import { parseDuration } from '../../duration.ts';
+import { showDuration } from '../../duration-text.ts';
 import { KvorumError } from '../../errors.ts';
 
 export interface Field<T> {

@@ -5,7 +5,8 @@
 import { createHash } from 'node:crypto';
 
 import { MAX_PAGE } from '../../api/limits.ts';
-import { encodeRecord, instanceKey, instanceOf } from '../../client/services/instance.ts';
+import { encodeRecord } from '../../client/services/instance-encoding.ts';
+import { instanceKey, instanceOf } from '../../client/services/instance.ts';
 import type { InstanceRecord, InstanceStatus, ServiceInstance } from '../../client/services/instance.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Condition, KvEntry } from '../../kv/types.ts';

@@ -1,6 +1,7 @@
 /** Events of whole clusters on virtual time, as `node.inspect.events` reports them. */
 import { afterEach, describe, expect, test } from 'vitest';
-import { encodeRecord, instanceKey, SERVICES_PREFIX } from '../../../src/client/services/instance.ts';
+import { encodeRecord } from '../../../src/client/services/instance-encoding.ts';
+import { instanceKey, SERVICES_PREFIX } from '../../../src/client/services/instance.ts';
 import type { ClusterEvent, KvorumNode } from '../../../src/index.ts';
 import { REGISTRY_PREFIX } from '../../../src/kv/keys.ts';
 import { EventLog } from '../../../src/node/inspect/event-log.ts';
