@@ -1,9 +1,12 @@
 /**
- * Gives the owner of an embedded node a view of it whose calls warn of unknown options. The HTTP
- * API, etcd's API and the clients of the node call the node itself, so they pay nothing for it.
+ * Gives the owner of an embedded node a view of it whose calls warn of unknown options, and share
+ * no bytes with the node. The HTTP API, etcd's API and the clients of the node call the node
+ * itself, so they pay nothing for it.
  */
+import type { Watch, WatchBatch } from './api/coordination.ts';
 import type { CallGroups } from './api/group-calls.ts';
 import type { KvorumNode } from './api/kvorum-node.ts';
+import { throwWithOwnBytes, withOwnBytes } from './api/own-bytes.ts';
 import { withCheck, type CallTable, type Exact, type OptionNames } from './client/calls/unknown-options.ts';
 
 const CALL = { timeoutMs: 1, signal: 1 } as const;
@@ -107,6 +110,42 @@ const GROUPS: Readonly<Record<keyof CallGroups, Calls>> = {
   }),
 };
 
+/** Levels from the request of a transaction to its bytes, as in `then[0].put.value`. */
+const TXN_DEPTH = 4;
+
+type Call = (...args: unknown[]) => unknown;
+
+/** Makes `method` take and give copies of all bytes. `at`: position of its options. */
+function withCopies(name: string, method: Call, at: number): Call {
+  const depth = name === 'txn' ? TXN_DEPTH : 1;
+  const ownAnswer = name === 'watch' ? (watch: unknown) => ownWatch(watch as Watch) : withOwnBytes;
+  return (...args) => {
+    // Options have bytes only if they are the first argument: the range of a list or a watch.
+    for (let i = 0; i < Math.min(args.length, at || 1); i++) args[i] = withOwnBytes(args[i], depth);
+    const answer = method(...args);
+    return answer instanceof Promise ? answer.then(ownAnswer, throwWithOwnBytes) : answer;
+  };
+}
+
+/** Watches of the same keys share their batches, so each watch hands out copies. */
+function ownWatch(shared: Watch): Watch {
+  const watch: Watch = {
+    get position() {
+      return shared.position;
+    },
+    poll: () => withOwnBytes(shared.poll()),
+    next: () => shared.next().then<IteratorResult<WatchBatch>>(withOwnBytes),
+    return: () => shared.return!(),
+    changed: (callback) => shared.changed(callback),
+    close: () => shared.close(),
+    [Symbol.asyncIterator]: () => watch,
+  };
+  return watch;
+}
+
+/** Paths of the calls that take or give bytes. All others have only text and numbers. */
+const HAS_BYTES = /^node\.(?:put|get|delete|deleteRange|list|txn|watch|dht\.\w+|inspect\.versions)$/u;
+
 /** View → its node. */
 const nodes = new WeakMap<KvorumNode, KvorumNode>();
 
@@ -127,8 +166,10 @@ function viewOf<T extends object>(target: T, path: string, calls: Calls, groups:
   const viewOfField = (name: string, value: unknown): unknown => {
     if (Object.hasOwn(groups, name)) return viewOf(value as object, `${path}.${name}`, groups[name]!, {});
     if (typeof value !== 'function' || name === 'constructor') return value;
-    const method = value.bind(target) as () => unknown;
-    return Object.hasOwn(calls, name) ? withCheck(`${path}.${name}`, method, calls[name]!) : method;
+    const method = value.bind(target) as Call;
+    if (!Object.hasOwn(calls, name)) return method;
+    const [call, row] = [`${path}.${name}`, calls[name]!];
+    return withCheck(call, HAS_BYTES.test(call) ? withCopies(name, method, row[0]) : method, row);
   };
   return new Proxy(target, {
     get: (_, key) => {

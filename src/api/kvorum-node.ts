@@ -418,6 +418,9 @@ export interface Readiness {
  * Every method that takes a key rejects with a KvorumError: ERR_BAD_KEY, ERR_TOO_LARGE,
  * ERR_NO_LEADER, ERR_OVERLOADED, ERR_CLOSED (outcome none), ERR_TIMEOUT (outcome unknown),
  * ERR_CAS_FAILED (`details.current`: KvEntry or null).
+ *
+ * With the node that `startNode` returns, bytes that you give or get are yours: no later change of
+ * them reaches the store or another caller.
  */
 export interface KvorumNode extends Coordination, AsyncDisposable {
   readonly name: string;

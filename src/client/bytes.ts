@@ -49,16 +49,28 @@ export function textOfByteKey(key: ByteKey): string | null {
 }
 
 /**
- * Returns a key, or a bound of a range, which may be empty. Throws ERR_BAD_KEY for a missing bound,
- * which would select every key.
+ * Returns a copy of bytes, and anything else as it is. A call copies its keys and values before it
+ * returns its promise, since the caller may change them before the last retry.
+ */
+export function copied<T>(given: T): T {
+  // The tag also identifies the bytes of another realm, which `instanceof` does not.
+  return (given as Uint8Array | undefined)?.[Symbol.toStringTag] === 'Uint8Array'
+    ? (new Uint8Array(given as Uint8Array) as T)
+    : given;
+}
+
+/**
+ * Returns a copy of a key, or of a bound of a range, which may be empty. Throws ERR_BAD_KEY for a
+ * missing bound, which would select every key.
  */
 export function checkedBound<K extends Key>(key: K): K {
-  if (typeof key === 'string' || ArrayBuffer.isView(key)) return key;
+  if (typeof key === 'string' || ArrayBuffer.isView(key)) return copied(key);
   throw new KvorumError('ERR_BAD_KEY', `a key is a string or bytes, not ${typeof key}`);
 }
 
 export function checkedKey(key: Key): Key {
-  if (checkedBound(key).length > 0) return key;
+  const checked = checkedBound(key);
+  if (checked.length > 0) return checked;
   throw new KvorumError('ERR_BAD_KEY', 'the key is empty');
 }
 
@@ -77,7 +89,7 @@ export function checkedSpan(
   checkBounds(span);
   if ('prefix' in span) return { prefix: checkedBound(span.prefix) };
   const { start, end = null } = span;
-  return { start: checkedBound(start), end: end?.length === 0 ? null : end };
+  return { start: checkedBound(start), end: end?.length === 0 ? null : copied(end) };
 }
 
 /**

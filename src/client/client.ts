@@ -12,7 +12,7 @@ import type {
   RawEntry,
 } from './transport/api.ts';
 import { Barrier } from './locks/barrier.ts';
-import { checkBounds, checkedKey, deletedSpan, textOfByteKey } from './bytes.ts';
+import { checkBounds, checkedKey, copied, deletedSpan, textOfByteKey } from './bytes.ts';
 import { Caller } from './calls/caller.ts';
 import type { RunOptions, Send } from './calls/caller.ts';
 import { encoded, schemaCodec } from './codec.ts';
@@ -190,10 +190,9 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   async put(key: Key, value: I, options: PutOptions = {}): Promise<PutResult<V>> {
     const { prev, lease: given, ttl } = options;
     if (ttl !== undefined && given !== undefined) throw invalidOption('ttl', 'cannot be given with a lease');
-    const written = await encoded(this.#codec, value);
     const request = {
       key: checkedKey(key),
-      value: written,
+      value: await encoded(this.#codec, value),
       contentType: options.contentType ?? this.#codec.contentType,
       prev,
       condition: conditionOf(options.condition),
@@ -265,7 +264,13 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * a page (default 1000). Throws ERR_COMPACTED if that revision is compacted before the last page
    * is read.
    */
-  async *entries(options: Omit<ListOptions, 'cursor'> = {}): AsyncGenerator<Entry<V>, undefined> {
+  entries(options: Omit<ListOptions, 'cursor'> = {}): AsyncGenerator<Entry<V>, undefined> {
+    // A generator begins only when its first item is requested.
+    const { prefix, start, end } = options;
+    return this.#entries({ ...options, prefix: copied(prefix), end: copied(end), start: copied(start) });
+  }
+
+  async *#entries(options: Omit<ListOptions, 'cursor'>): AsyncGenerator<Entry<V>, undefined> {
     let where: ListOptions = {};
     for (;;) {
       const page = await this.#list({ limit: 1000, ...options, ...where }, {});
@@ -496,9 +501,9 @@ export class Client<V = string, I = V> implements AsyncDisposable {
     const { prefix, start, end, limit, cursor, revision, consistency } = options;
     const request: ListRequest = {
       // An empty prefix or end is the same as none.
-      prefix: prefix?.length === 0 ? undefined : prefix,
-      end: end?.length === 0 ? undefined : end,
-      start,
+      prefix: prefix?.length === 0 ? undefined : copied(prefix),
+      end: end?.length === 0 ? undefined : copied(end),
+      start: copied(start),
       limit,
       cursor,
       revision,

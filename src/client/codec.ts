@@ -1,7 +1,7 @@
 /** Codecs: how the client converts values to the bytes that nodes store, and back. */
 import { invalid, KvorumError, messageOf } from '../errors.ts';
 import type { Value } from './transport/api.ts';
-import { textOf, utf8 } from './bytes.ts';
+import { copied, textOf, utf8 } from './bytes.ts';
 
 /**
  * Converts values: `decode` returns a `V`, `encode` accepts an `I`. The client reports any error
@@ -39,7 +39,10 @@ export const text: Codec<string> = {
   },
 };
 
-/** Codec for bytes, which are stored and returned unchanged. */
+/**
+ * Codec for bytes, which are stored and returned unchanged. Bytes that you give or get are yours:
+ * you may change them as soon as the call has returned its promise.
+ */
 export const bytes: Codec<Uint8Array> = {
   contentType: 'application/octet-stream',
   encode(value) {
@@ -139,7 +142,10 @@ function parsed(stored: Uint8Array): unknown {
   }
 }
 
-/** Encodes a value. Rejects with ERR_INVALID_ARGUMENT. */
+/**
+ * Encodes a value. The result is a copy, so every retry sends the same bytes. Rejects with
+ * ERR_INVALID_ARGUMENT.
+ */
 export async function encoded<I>(codec: Codec<unknown, I>, value: I): Promise<Value> {
   let written: Value;
   try {
@@ -149,7 +155,7 @@ export async function encoded<I>(codec: Codec<unknown, I>, value: I): Promise<Va
     throw asInvalid(error, '', {});
   }
   // Nodes accept only UTF-8; a lone surrogate would be stored as another character.
-  return typeof written === 'string' ? utf8(written) : written;
+  return typeof written === 'string' ? utf8(written) : copied(written);
 }
 
 /** Decodes a value. Rejects with ERR_INVALID_ARGUMENT, with `key` in the details. */

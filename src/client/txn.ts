@@ -19,7 +19,7 @@ import type {
   TxnRequest,
   TxnRequestStep,
 } from './transport/api.ts';
-import { checkedBound, checkedSpan, deletedSpan } from './bytes.ts';
+import { checkedBound, checkedSpan, copied, deletedSpan } from './bytes.ts';
 import { encoded } from './codec.ts';
 import type { Codec } from './codec.ts';
 import { entriesOf, entryOrNull, keyEntryOf } from './entry.ts';
@@ -325,6 +325,7 @@ function checkList(name: string, list: readonly object[], field: string, example
 }
 
 async function compareOf<I>(guard: Guard<I>, codec: Codec<unknown, I>): Promise<TxnCompare> {
+  if ('key' in guard) guard = { ...guard, key: copied(guard.key) };
   return guard.target === 'value' ? { ...guard, value: await encoded(codec, guard.value) } : guard;
 }
 
@@ -332,10 +333,10 @@ async function stepOf<I>(operation: Operation<I>, codec: Codec<unknown, I>): Pro
   switch (operation.type) {
     case 'put': {
       const { key, lease: id, prev, contentType = codec.contentType } = operation;
-      return { put: { key, value: await encoded(codec, operation.value), contentType, lease: id, prev } };
+      return { put: { key: copied(key), value: await encoded(codec, operation.value), contentType, lease: id, prev } };
     }
     case 'delete':
-      return { delete: { key: operation.key, prev: operation.prev } };
+      return { delete: { key: copied(operation.key), prev: operation.prev } };
     case 'deletePrefix':
       if (checkedBound(operation.prefix).length === 0) {
         throw new KvorumError(
@@ -343,7 +344,7 @@ async function stepOf<I>(operation: Operation<I>, codec: Codec<unknown, I>): Pro
           'delPrefix() needs a non-empty prefix; an empty one would delete every key',
         );
       }
-      return { delete: { prefix: operation.prefix } };
+      return { delete: { prefix: copied(operation.prefix) } };
     case 'deleteRange': {
       const { start, end } = operation;
       // Only `null` selects all keys from `start` on, as in the other ranges.
@@ -351,7 +352,7 @@ async function stepOf<I>(operation: Operation<I>, codec: Codec<unknown, I>): Pro
       return { delete: deletedSpan({ start, end }) };
     }
     case 'get':
-      return { get: { key: operation.key } };
+      return { get: { key: copied(operation.key) } };
     case 'range':
       return { range: { ...checkedSpan(operation.span), limit: operation.limit, keysOnly: operation.keysOnly } };
   }

@@ -4,7 +4,7 @@
  */
 import { invalidOption, KvorumError } from '../errors.ts';
 import type { Key, RawBatch, WatchEvent, WatchRequest } from './transport/api.ts';
-import { bytesOfByteKey, checkBounds, checkedSpan, textOfByteKey } from './bytes.ts';
+import { bytesOfByteKey, checkBounds, checkedSpan, copied, textOfByteKey } from './bytes.ts';
 import type { RunOptions } from './calls/caller.ts';
 import type { Codec } from './codec.ts';
 import type { ClientContext } from './client-context.ts';
@@ -200,10 +200,10 @@ class Position {
     if (from !== undefined && (!Number.isSafeInteger(from) || from < 1)) {
       throw invalidOption('from', 'must be a revision of at least 1');
     }
-    if (key !== undefined) this.span = { key };
+    if (key !== undefined) this.span = { key: copied(key) };
     else if (start !== undefined || end !== undefined)
       this.span = checkedSpan({ start: start ?? '', end: end ?? null });
-    else this.span = { prefix: prefix ?? '' };
+    else this.span = { prefix: copied(prefix) ?? '' };
     this.#revision = from === undefined ? null : from - 1;
   }
 

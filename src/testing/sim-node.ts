@@ -91,7 +91,10 @@ export class SimNode {
     return this.state === 'starting' || this.state === 'running';
   }
 
-  /** The node in the process. Throws if there is no process. */
+  /**
+   * The node in the process. Throws if there is no process. Unlike a client, it returns values that
+   * are views of its own memory: do not write to them.
+   */
   get node(): KvorumNode {
     if (this.#node === null || !this.alive) throw new KvorumError('ERR_CLOSED', `${this.name} is not running`);
     return this.#node;

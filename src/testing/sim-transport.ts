@@ -15,6 +15,7 @@ import type {
 import { NodeTransport } from '../client/transport/node-transport.ts';
 import type { ShardUpdate } from '../client/shards/messages.ts';
 import type { KvorumNode } from '../api/kvorum-node.ts';
+import { throwWithOwnBytes, withOwnBytes } from '../api/own-bytes.ts';
 import type { SimNode } from './sim-node.ts';
 
 export class SimTransport extends NodeTransport<KvorumNode> {
@@ -34,7 +35,11 @@ export class SimTransport extends NodeTransport<KvorumNode> {
     return this.#simNode.call(async (node) => {
       // The call may have waited in a paused process until its caller gave up.
       attempt.signal.throwIfAborted();
-      return await action(node);
+      try {
+        return withOwnBytes(await action(node));
+      } catch (error) {
+        return throwWithOwnBytes(error);
+      }
     });
   }
 

@@ -1,4 +1,5 @@
 /** Transport to a node in this process: calls its methods. */
+import { throwWithOwnBytes, withOwnBytes } from '../../api/own-bytes.ts';
 import type { Attempt, ClusterInfo } from './api.ts';
 import { NodeTransport } from './node-transport.ts';
 import type { NodeCalls } from './node-transport.ts';
@@ -28,6 +29,11 @@ export class EmbeddedTransport extends NodeTransport<EmbeddedNode> {
 
   get servedBy(): string {
     return this.node.name;
+  }
+
+  /** An answer has views of the memory of the node, so the client gets copies. */
+  protected override on<T>(_attempt: Attempt, action: (node: EmbeddedNode) => Promise<T>): Promise<T> {
+    return action(this.node).then(withOwnBytes, throwWithOwnBytes);
   }
 
   protected reach(): Promise<EmbeddedNode> {

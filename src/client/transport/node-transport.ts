@@ -14,6 +14,7 @@ import type { CallOptions, MutationOptions } from '../../api/calls.ts';
 import type { Watch } from '../../api/coordination.ts';
 import type { KvorumNode, PutOptions, ReadOptions, WriteOptions } from '../../api/kvorum-node.ts';
 import type { Members } from '../../api/members.ts';
+import { withOwnBytes } from '../../api/own-bytes.ts';
 import type { Shards } from '../../api/shards.ts';
 import { KvorumError } from '../../errors.ts';
 import type {
@@ -294,7 +295,8 @@ class WatchSource implements Stream<RawBatch> {
     const { done, value } = await this.#watch.next();
     if (done === true) return null;
     const { revision, events } = value;
-    return { revision, events, position: positionOf(this.#group, revision) };
+    // Watches of the same keys share their events, in a node and on one connection.
+    return { revision, events: withOwnBytes(events), position: positionOf(this.#group, revision) };
   }
 
   close(): void {
