@@ -9,16 +9,13 @@
  * Strings are decoded by the WHATWG standard, and a byte order mark is a character like any other.
  * A lone surrogate has no UTF-8 form and is read as U+FFFD.
  */
-import { Packr } from 'msgpackr';
+import { Packr, RESERVE_START_SPACE } from 'msgpackr';
 
 /**
  * Writes plain maps instead of msgpackr's record structures, so any MessagePack library can read
  * them.
  */
 const packr = new Packr({ useRecords: false });
-
-/** Documented flag of msgpackr; the number of bytes to leave free is added to it. */
-const RESERVE_START_SPACE = 2048;
 
 /**
  * Maximum nesting, above that of any message. Without a limit, the size of the stack would decide
