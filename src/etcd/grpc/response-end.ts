@@ -7,6 +7,7 @@
  */
 import type { ServerHttp2Stream } from 'node:http2';
 
+import type { Runtime } from '../../supported-node.ts';
 import type { EtcdError } from '../errors.ts';
 import { RESPONSE_HEADERS, trailersOf } from './metadata.ts';
 
@@ -21,6 +22,17 @@ const BYTES = 'buffer' as BufferEncoding;
  * in flight, so this size, about that of a socket's buffer, also limits the uncounted bytes.
  */
 export const MAX_SHORTCUT_BYTES = 64 * 1024;
+
+/** Major versions of Node.js on which `npm run test:package` tries the shortcut. */
+const TESTED_MAJORS = new Set(['22', '24', '26']);
+
+/** The shortcut uses internals. Bun and Deno name a version of Node.js, but have their own. */
+export function allowsShortcut({ versions = {} }: Runtime): boolean {
+  const { node = '', bun, deno } = versions;
+  return bun === undefined && deno === undefined && TESTED_MAJORS.has(node.split('.')[0]!);
+}
+
+const IS_SHORTCUT_ALLOWED = allowsShortcut(process);
 
 /** Native part of a stream of Node.js. */
 interface StreamHandle {
@@ -67,7 +79,7 @@ export function endWithoutResponse(stream: ServerHttp2Stream, error: EtcdError |
 }
 
 function sendSuccess(this: ServerHttp2Stream): void {
-  if (encodedSuccess === null) recordTrailers(this);
+  if (IS_SHORTCUT_ALLOWED && encodedSuccess === null) recordTrailers(this);
   this.sendTrailers(trailersOf(null));
   closeAfterResponse(this);
 }

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { expect, test } from 'vitest';
 
 import { budgetOf } from '../../../src/budget.ts';
-import { MAX_SHORTCUT_BYTES } from '../../../src/etcd/grpc/response-end.ts';
+import { allowsShortcut, MAX_SHORTCUT_BYTES } from '../../../src/etcd/grpc/response-end.ts';
 import { eventually, Wire } from '../../http/wire.ts';
 import * as fc from '../../property.ts';
 import { callHeaders, frame, http2Frame, OPENING, TYPE, typesIn } from './frames.ts';
@@ -20,6 +20,17 @@ async function serveSizes(): Promise<ServedEtcd> {
   await served.call('Range', frame('RangeRequest'));
   return served;
 }
+
+test.each([
+  [{ node: '22.18.0' }, true],
+  [{ node: '26.1.0' }, true],
+  [{ node: '25.0.0' }, false],
+  [{ node: '28.0.0' }, false],
+  [{ node: '24.3.0', bun: '1.5.0' }, false],
+  [{ node: '24.3.0', deno: '2.9.6' }, false],
+])('the shortcut is taken only on tested versions of Node.js: %j', (versions, isAllowed) => {
+  expect(allowsShortcut({ versions })).toBe(isAllowed);
+});
 
 test('a short response arrives in one piece with its headers and trailers', async () => {
   const wire = new Wire((await serveSizes()).port);
