@@ -1,10 +1,13 @@
 /**
  * Runs the client, the kit and an embedded node on Bun and Deno. Their peer is a node on Node.js.
  * Each program checks its results, and must end by itself after `close`.
+ *
+ * The programs use the sources, with the dependencies of package-lock.json. Users get newer ones.
+ * So `npm run test:package` runs this file again, on the package that it has installed.
  */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -31,9 +34,19 @@ async function startPeer(): Promise<EmbeddedNode> {
   return node;
 }
 
+/** Returns the path of a program, or of its copy in the project that has the packed package. */
+function fileOf(program: string): string {
+  const source = join(import.meta.dirname, 'runtimes', program);
+  const project = process.env['KVORUM_TEST_PROJECT'];
+  if (project === undefined) return source;
+  const copy = join(project, program.replace(/\.ts$/, '.mts'));
+  writeFileSync(copy, readFileSync(source, 'utf8').replaceAll(/(?:\.\.\/)+src(\/\w+)?\/index\.ts/g, 'kvorum$1'));
+  return copy;
+}
+
 /** Returns the output of a program. Rejects if the program fails or does not end. */
 function run(runtime: Runtime, program: string, ...args: string[]): Promise<{ stdout: string; stderr: string }> {
-  const file = join(import.meta.dirname, 'runtimes', program);
+  const file = fileOf(program);
   return promisify(execFile)(runtime.command!, [...runtime.flags, file, ...args], {
     cwd: mkdtempSync(join(folder, 'program-')),
     env: { PATH: process.env['PATH'], NO_COLOR: '1', ...runtime.environment(folder) },

@@ -1,15 +1,16 @@
 /**
  * `npm run test:package` tests the package as users get it. It packs the package, installs it in an
- * empty project, and runs it on each supported line of Node: import, require, `npx kvorum`. It
- * checks the types (types.ts), and a cluster with the newest libp2p (newest-libp2p.ts). Then it
- * installs the package with pnpm, with Yarn's Plug'n'Play, and without optional dependencies, and
- * the last commit from a git URL. It also runs publint and attw, and measures the size of the
- * installation. Needs the npm registry, and takes a few minutes.
+ * empty project, and runs it on each supported line of Node (import, require, `npx kvorum`), and on
+ * Bun and Deno. It checks the types (types.ts), and a cluster with the newest libp2p
+ * (newest-libp2p.ts). Then it installs the package with pnpm, with Yarn's Plug'n'Play, and without
+ * optional dependencies, and the last commit from a git URL. It also runs publint and attw, and
+ * measures the size of the installation. Needs the npm registry, and takes some minutes.
  */
 import { spawnSync } from 'node:child_process';
 import { lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 
+import { BUN, DENO } from '../integration/runtimes/runtimes.ts';
 import { checkNewestLibp2p } from './newest-libp2p.ts';
 import { checkTypes } from './types.ts';
 import { folder, makeProject, root, run, step, TIMEOUT_MS } from './workspace.ts';
@@ -65,8 +66,14 @@ function check(): void {
   run('npm', ['install', '--no-audit', '--no-fund', tarball], project);
 
   writePrograms(project);
-  for (const node of [installNode(OLDEST_NODE), process.execPath, installNode(NEWEST_NODE)]) tryOn(node, project);
+  for (const node of [installNode(OLDEST_NODE), process.execPath, installNode(NEWEST_NODE)]) {
+    tryOn(node, project);
+    step("gRPC's shortcut through the internals of that Node");
+    runTests(node, 'test/etcd/wire/response-end');
+  }
   refuseOn(installNode(REFUSED_NODE), project);
+
+  tryOnOtherRuntimes(project);
 
   checkTypes(tarball);
   checkNewestLibp2p(tarball);
@@ -212,6 +219,19 @@ function tryOn(node: string, project: string): void {
   const { version: ours } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
   const shown = run('npx', ['--no-install', 'kvorum', '--version'], project, env);
   if (!shown.includes(ours)) throw new Error(`kvorum --version says ${shown}`);
+}
+
+/** The project has the newest dependencies of libp2p, unlike the checkout. */
+function tryOnOtherRuntimes(project: string): void {
+  for (const { name, command } of [BUN, DENO]) {
+    step(command === null ? `skipped: ${name}, which .ci/run installs` : `the client, the kit and a node on ${name}`);
+  }
+  runTests(process.execPath, 'test/integration/runtimes', { KVORUM_TEST_PROJECT: project });
+}
+
+function runTests(node: string, files: string, variables: NodeJS.ProcessEnv = {}): void {
+  const env = { ...process.env, ...variables, PATH: `${dirname(node)}${delimiter}${process.env['PATH'] ?? ''}` };
+  run(join(bin, 'vitest'), ['run', files], root, env);
 }
 
 function weigh(project: string): { bytes: number; packages: number } {

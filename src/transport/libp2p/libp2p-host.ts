@@ -21,7 +21,7 @@ import {
 } from '../limits.ts';
 import { findListenHosts } from '../listen-hosts.ts';
 import { hostInternals } from './host-internals.ts';
-import { disablePeerStore } from './peer-store.ts';
+import { emptyPeerStore } from './peer-store.ts';
 import { quietNoise } from './quiet-noise.ts';
 import type { SocketGuard } from './socket-guard.ts';
 
@@ -130,9 +130,8 @@ export async function createHost(
     // Disabled: it would open a new stream every ten seconds and close connections of peers that
     // are merely busy.
     connectionMonitor: { enabled: false },
-    services: { internals: hostInternals },
+    services: { internals: hostInternals, emptyPeerStore },
   });
-  disablePeerStore(libp2p);
   await serve(libp2p);
   try {
     await libp2p.start();
