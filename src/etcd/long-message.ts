@@ -243,7 +243,7 @@ function joinSmall(chunks: readonly Uint8Array[]): Uint8Array[] {
   return joined;
 }
 
-function lengthOf(chunks: readonly Uint8Array[]): number {
+export function lengthOf(chunks: readonly Uint8Array[]): number {
   return chunks.reduce((sum, { length }) => sum + length, 0);
 }
 
@@ -301,7 +301,7 @@ export async function* jsonOf(
   [before, after]: readonly [string, string],
 ): AsyncIterable<readonly Uint8Array[]> {
   let text = before;
-  // A part waits for what follows it, so that a message with one part is one chunk of HTTP.
+  // A part waits for what follows it, so that a message with one part is one step.
   let chunks: Uint8Array[] = [];
   for (const piece of jsonPieces(layoutOf(name), message as Fields)) {
     if (typeof piece !== 'string') {

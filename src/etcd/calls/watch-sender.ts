@@ -188,7 +188,7 @@ export class WatchSender {
           await this.room();
           await this.#budget.turn(0, { signal });
           this.#hasBacklog = false;
-          if (this.#budget.hasRoom) weight = RESPONSE_WEIGHT;
+          if (this.#budget.hasStreamRoom) weight = RESPONSE_WEIGHT;
         }
         const watcher = this.#step(weight);
         if (watcher !== null) await this.#sendLong(watcher);

@@ -1,4 +1,4 @@
-/** Call through the gateway: JSON in HTTP/1.1. A stream has one JSON object in each line. */
+/** Call through the gateway: JSON in HTTP/1.1. A stream has one object in each line and chunk. */
 import { Buffer } from 'node:buffer';
 import { STATUS_CODES, type IncomingMessage, type ServerResponse } from 'node:http';
 
@@ -12,6 +12,7 @@ import { HTTP_STATUS, MalformedRequest } from '../serving/call-errors.ts';
 import { ServerCall } from '../serving/server-call.ts';
 import type { Endpoint, ServerState } from '../serving/server-state.ts';
 import { tokenOf } from '../serving/token.ts';
+import { chunkOf, longChunkOf } from './http-chunk.ts';
 import { JsonReader } from './json-reader.ts';
 import { toJson } from './json.ts';
 
@@ -28,8 +29,11 @@ const KEEP_ALIVE_MS = 120_000;
 const MAX_DISCARDED_BYTES = 8 * 1024 * 1024;
 
 export class GatewayCall extends ServerCall {
+  protected readonly sink: Sink;
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
+  /** The call frames its chunks itself, and writes them to the socket. */
+  readonly #isFraming: boolean;
   #discardedBytes = 0;
 
   constructor(server: ServerState, endpoint: Endpoint, request: IncomingMessage, response: ServerResponse) {
@@ -42,6 +46,9 @@ export class GatewayCall extends ServerCall {
     super(server, endpoint, { socket, headers, token, message: request }, reader, timeoutMs || Infinity);
     this.#request = request;
     this.#response = response;
+    // Other versions of HTTP have no chunks. A response in a pipeline has no socket yet.
+    this.#isFraming = endpoint.kind !== 'unary' && request.httpVersion === '1.1' && response.socket === socket;
+    this.sink = this.#isFraming ? socket : response;
     request.on('data', (chunk: Buffer) => (response.writableEnded ? this.#discard(chunk) : this.onData(chunk)));
     request.on('end', () => this.onInputEnd());
     this.#watchClient();
@@ -57,22 +64,21 @@ export class GatewayCall extends ServerCall {
     return super.metadata(`grpc-metadata-${name}`);
   }
 
-  protected get sink(): Sink {
-    return this.#response;
-  }
-
   protected writeOnly(response: object): void {
     this.#sendJson(200, toJson(this.endpoint.response, response));
     this.#holdUntilSent();
   }
 
   protected encodeNext(response: object): string {
-    return `${JSON.stringify({ result: toJson(this.endpoint.response, response) })}\n`;
+    const line = `${JSON.stringify({ result: toJson(this.endpoint.response, response) })}\n`;
+    return this.#isFraming ? chunkOf(line) : line;
   }
 
   protected encodeLong(message: object, pace: Pace): AsyncIterable<readonly Uint8Array[]> {
     const { kind, response } = this.endpoint;
-    return jsonOf(response, message, pace, kind === 'unary' ? ['', ''] : ['{"result":', '}\n']);
+    const encode = (): AsyncIterable<readonly Uint8Array[]> =>
+      jsonOf(response, message, pace, kind === 'unary' ? ['', ''] : ['{"result":', '}\n']);
+    return this.#isFraming ? longChunkOf(encode) : encode();
   }
 
   protected beginResponses(): boolean {
@@ -129,6 +135,7 @@ export class GatewayCall extends ServerCall {
   #beginStream(status: number): void {
     if (this.#response.headersSent) return;
     this.#response.writeHead(status, headersOf(this.server.gate, this.#request, 'application/json'));
+    if (this.#isFraming) this.#response.flushHeaders();
   }
 
   #holdUntilSent(): void {

@@ -83,6 +83,20 @@ test('a body that does not arrive, or is not HTTP, ends its connection', async (
   await untilIdle();
 });
 
+test('a stream in a pipeline follows the answer before it, and one of HTTP/1.0 has no chunks', async () => {
+  const { port } = await serveEtcd();
+  const [piped, old] = [new Wire(port), new Wire(port)];
+  const stream = `${head('/v3/lease/keepalive', 'Content-Length: 8')}{"ID":1}`;
+  const line = '{"result":{"ID":"1"}}\n';
+  piped.write(`${head(RANGE, 'Content-Length: 2')}{}${stream}`);
+  old.write(stream.replace('HTTP/1.1', 'HTTP/1.0'));
+
+  await piped.until(({ received }) => received.endsWith(`\r\n\r\n${chunk(line)}0\r\n\r\n`));
+  expect(piped.received.split('HTTP/1.1 200')).toEqual(['', expect.stringContaining('"kvs"'), expect.any(String)]);
+  await old.untilClosed();
+  expect(old.received.split('\r\n\r\n')[1]).toBe(line);
+});
+
 test('a stream answers each request with a line, and ends with its error', async () => {
   const { port, server, untilIdle } = await serveEtcd();
   const wire = new Wire(port);

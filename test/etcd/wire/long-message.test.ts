@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 
 import { Budget } from '../../../src/budget.ts';
 import { encode } from '../../../src/etcd/codec.ts';
+import { longChunkOf } from '../../../src/etcd/gateway/http-chunk.ts';
 import { toJson } from '../../../src/etcd/gateway/json.ts';
 import { jsonOf, longList, partsOf, protobufOf } from '../../../src/etcd/long-message.ts';
 import type { ListMaker, LongMessage } from '../../../src/etcd/long-message.ts';
@@ -49,6 +50,8 @@ test('a long message has the protobuf and the JSON of the plain message, also af
       const jsonText = async (): Promise<string> =>
         String(await joined(jsonOf('TxnResponse', long, newPace(), ['<', '>'])));
       expect(await jsonText()).toBe(json);
+      const chunk = await joined(longChunkOf(() => jsonOf('TxnResponse', long, newPace(), ['<', '>'])));
+      expect(String(chunk)).toBe(`${json.length.toString(16)}\r\n${json}\r\n`);
       const framed = await joined(protobufOf('TxnResponse', long, newPace(), (length) => Buffer.from(`${length} `)));
       expect(framed.equals(Buffer.concat([Buffer.from(`${bytes.length} `), bytes]))).toBe(true);
       expect(await jsonText()).toBe(json);
@@ -71,11 +74,19 @@ test.each([5000, 50_000])('one step converts the same number of %i keys', async 
   expect(steps.reduce((sum, each) => sum + each)).toBe(2 * count);
 });
 
-test('JSON with one part is written at once, for clients that parse each chunk of HTTP', async () => {
+test('JSON with one part is one step', async () => {
   const kvs = asLong([20_000], () => 1, keyValueOf);
   const writes: unknown[] = [];
   for await (const chunks of jsonOf('RangeResponse', { kvs, count: 1 }, newPace(), ['', '\n'])) writes.push(chunks);
   expect(writes).toHaveLength(1);
+});
+
+test.each([[[3, 4]], [[3, 2]]])('a chunk whose steps change to %j bytes is an error', async (sizes) => {
+  const passes = [[3, 3], sizes];
+  async function* encodeNext(): AsyncIterable<Uint8Array[]> {
+    for (const size of passes.shift()!) yield [await Promise.resolve(new Uint8Array(size))];
+  }
+  await expect(joined(longChunkOf(encodeNext))).rejects.toMatchObject({ code: 'ERR_INVARIANT' });
 });
 
 test('a large value is sent from its own memory', async () => {
