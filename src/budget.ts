@@ -9,6 +9,10 @@
  *   half-collected answers could otherwise wait for each other.
  *
  * Small answers never wait, so renewals and releases pass a node that is full.
+ *
+ * Work passes a reservation that waits, but only with memory that the reservation does not need.
+ * That is always a part of the capacity, since no reservation needs all of it. So small answers go
+ * on, and the oldest reservation starts at the latest when the answers before it are read.
  */
 import { KvorumError } from './errors.ts';
 
@@ -33,6 +37,14 @@ const MAX_BYTES_AT_ONCE = MIB;
 const BASE_BYTES = 192 * MIB;
 /** Part of the capacity for reservations. The rest lets the steps of their owners go on. */
 const RESERVABLE = 0.75;
+/**
+ * Parts of the capacity for work that passes a waiting reservation: for other reservations, and for
+ * answers. Invariant: RESERVABLE + PASSING_RESERVATIONS + PASSING_ANSWERS < 1.
+ */
+const PASSING_RESERVATIONS = 1 / 16;
+const PASSING_ANSWERS = 1 / 8;
+/** Part of the capacity that streams leave to other answers: with a backlog, they take all else. */
+const LEFT_BY_STREAMS = 1 / 16;
 /** Answers that were admitted together stay below this multiple of the capacity. */
 const OVERRUN = 1.5;
 
@@ -64,6 +76,11 @@ interface Waiter {
   readonly fail: (error: Error) => void;
 }
 
+interface Blocked {
+  readonly waiter: Waiter;
+  laterBytes: number;
+}
+
 /** Returns the budget of a member or an agent, which may be guarded. */
 export function budgetOf(node: object): Budget {
   if ('budget' in node) return node.budget as Budget;
@@ -84,7 +101,11 @@ export class Budget {
   readonly #gauges: (() => number)[] = [];
   #storedBytes: () => number = () => 0;
   #heldBytes = 0;
+  /** Bytes of the reservations that started in their order, and of those that passed another. */
   #reservedBytes = 0;
+  #passingBytes = 0;
+  /** The oldest reservation while it does not fit, and the part of `#heldBytes` taken meanwhile. */
+  #blocked: Blocked | null = null;
   #bytesAtOnce = 0;
   #isScheduled = false;
   #cancelPoll: (() => void) | null = null;
@@ -111,13 +132,23 @@ export class Budget {
 
   /** Bytes that count against the capacity now. */
   get usedBytes(): number {
-    let bytes = this.#heldBytes + Math.min(this.#reservedBytes, RESERVABLE * this.capacity);
+    return this.#unreservedBytes + this.#passingBytes + Math.min(this.#reservedBytes, RESERVABLE * this.capacity);
+  }
+
+  get #unreservedBytes(): number {
+    let bytes = this.#heldBytes;
     for (const gauge of this.#gauges) bytes += gauge();
     return bytes;
   }
 
+  /** A large answer may be created now. */
   get hasRoom(): boolean {
-    return this.usedBytes < this.capacity;
+    return this.#hasRoom(0);
+  }
+
+  /** A stream may create a large message now. */
+  get hasStreamRoom(): boolean {
+    return this.#hasRoom(LEFT_BY_STREAMS);
   }
 
   /** Answers take far more than the capacity, because they were larger than their estimates. */
@@ -147,7 +178,17 @@ export class Budget {
 
   /** Counts bytes that exist already. */
   hold(bytes: number): Hold {
-    return this.#holdOf(bytes, (change) => (this.#heldBytes += change));
+    let blocked: Blocked | null = null;
+    let laterBytes = 0;
+    return this.#holdOf(bytes, (change, held) => {
+      this.#heldBytes += change;
+      if (blocked !== this.#blocked) [blocked, laterBytes] = [this.#blocked, 0];
+      if (blocked === null) return;
+      // A hold frees its oldest bytes first, as a socket does.
+      const later = Math.min(held, laterBytes + Math.max(0, change));
+      blocked.laterBytes += later - laterBytes;
+      laterBytes = later;
+    });
   }
 
   /**
@@ -175,7 +216,7 @@ export class Budget {
     return this.#wait(this.#forSharedTurn, 0, {}, () => undefined);
   }
 
-  /** Like `turn`, and also waits while the capacity is used up. */
+  /** Like `turn`, and also waits for `hasStreamRoom`. */
   room(bytes: number, limits: WaitLimits = {}): Promise<void> {
     return this.#wait(this.#forRoom, bytes, limits, () => undefined);
   }
@@ -190,8 +231,10 @@ export class Budget {
       const message = `the answer has ${bytes} bytes, and the memory budget allows ${limit}: read it in parts`;
       return Promise.reject(new KvorumError('ERR_TOO_LARGE', message, { details: { limit } }));
     }
-    return this.#wait(this.#forReservation, bytes, limits, () =>
-      this.#holdOf(bytes, (change) => (this.#reservedBytes += change)),
+    return this.#wait(this.#forReservation, bytes, limits, (waiter) =>
+      this.#isDue(waiter)
+        ? this.#holdOf(bytes, (change) => (this.#reservedBytes += change))
+        : this.#holdOf(bytes, (change) => (this.#passingBytes += change)),
     );
   }
 
@@ -202,11 +245,11 @@ export class Budget {
     for (const queue of this.#queues) for (const waiter of queue) waiter.fail(error);
   }
 
-  #holdOf(initial: number, add: (change: number) => void): Hold {
+  #holdOf(initial: number, add: (change: number, held: number) => void): Hold {
     let held: number | null = 0;
     const resize = (bytes: number): void => {
       if (held === null) return;
-      add(bytes - held);
+      add(bytes - held, bytes);
       if (bytes < held && this.waiting > 0) this.#schedule();
       held = bytes;
     };
@@ -220,20 +263,26 @@ export class Budget {
     };
   }
 
-  #wait<T>(queue: Set<Waiter>, bytes: number, { timeoutMs, signal }: WaitLimits, take: () => T): Promise<T> {
+  #wait<T>(
+    queue: Set<Waiter>,
+    bytes: number,
+    { timeoutMs, signal }: WaitLimits,
+    take: (waiter: Waiter) => T,
+  ): Promise<T> {
     if (this.#closed !== null) return Promise.reject(this.#closed);
     if (signal?.aborted === true) return Promise.reject(signal.reason as Error);
     return new Promise((resolve, reject) => {
       const leave = (): void => {
         queue.delete(waiter);
+        if (this.#blocked?.waiter === waiter) this.#blocked = null;
         cancelTimer?.();
         signal?.removeEventListener('abort', onAbort);
       };
       const waiter: Waiter = {
         bytes,
         start: () => {
+          resolve(take(waiter));
           leave();
-          resolve(take());
         },
         fail: (error) => {
           leave();
@@ -252,7 +301,8 @@ export class Budget {
 
   /** Returns the error of a call that has waited for the budget until its deadline. */
   late(): KvorumError {
-    const cause = this.hasRoom && this.#reservedBytes === 0 ? 'other large requests' : 'memory that other answers take';
+    const cause =
+      this.hasStreamRoom && this.#reservedBytes === 0 ? 'other large requests' : 'memory that other answers take';
     const message = `the call has waited for ${cause} until its time-out; retry later`;
     return new KvorumError('ERR_OVERLOADED', message, { details: { hasWaited: true } });
   }
@@ -286,13 +336,39 @@ export class Budget {
       const queue = this.#queues[this.#nextQueue]!;
       const [first] = queue;
       if (first === undefined) continue;
-      if (queue === this.#forReservation ? this.#fits(first.bytes) : queue !== this.#forRoom || this.hasRoom)
-        return first;
+      if (queue === this.#forReservation) {
+        const waiter = this.#nextReservation(first);
+        if (waiter !== undefined) return waiter;
+      } else if (queue !== this.#forRoom || this.hasStreamRoom) return first;
     }
     return undefined;
   }
 
-  #fits(bytes: number): boolean {
+  #nextReservation(oldest: Waiter): Waiter | undefined {
+    if (this.#isDue(oldest)) return oldest;
+    this.#blocked ??= { waiter: oldest, laterBytes: 0 };
+    const { capacity, usedBytes } = this;
+    const freeBytes = Math.min(capacity - usedBytes, PASSING_RESERVATIONS * capacity - this.#passingBytes);
+    for (const waiter of this.#forReservation) if (waiter.bytes <= freeBytes) return waiter;
+    return undefined;
+  }
+
+  /** `left`: part of the capacity that the work must leave to others. */
+  #hasRoom(left: number): boolean {
+    const { capacity, usedBytes } = this;
+    if (usedBytes >= (1 - left) * capacity) return false;
+    if (this.#blocked === null) return true;
+    // A reservation below the largest size leaves more.
+    const unneededBytes = Math.max(0, RESERVABLE * capacity - this.#blocked.waiter.bytes);
+    const passedBytes = Math.min(this.#blocked.laterBytes, this.#unreservedBytes - unneededBytes);
+    return passedBytes < (PASSING_ANSWERS - left) * capacity;
+  }
+
+  /** True for the oldest reservation, if it fits. */
+  #isDue(waiter: Waiter): boolean {
+    const [oldest] = this.#forReservation;
+    if (waiter !== oldest) return false;
+    const { bytes } = waiter;
     const { capacity, usedBytes } = this;
     const reservable = RESERVABLE * capacity;
     if (this.#reservedBytes > 0 && this.#reservedBytes + bytes > reservable) return false;

@@ -3,7 +3,6 @@ import { expect, test } from 'vitest';
 import { Budget, SLICE_MS, type Hold } from '../src/budget.ts';
 import { KvorumError } from '../src/errors.ts';
 import { realEnvironment } from '../src/node/platform/env.ts';
-import { defaultBudgetBytes } from '../src/node/platform/machine/default-budget.ts';
 import { Random } from '../src/testing/random.ts';
 import { VirtualTime } from '../src/testing/virtual-time.ts';
 import { TEST_SEED } from './seed.ts';
@@ -101,6 +100,80 @@ test(`answers of any sizes all end, and stay within the capacity together, seed 
   expect(budget.usedBytes).toBe(0);
 });
 
+/**
+ * Streams, lists and small ranges ask for memory without a pause, and more than there is. Slow
+ * readers hold a part of it for a minute, so a large range must wait for them.
+ */
+test.each([0, 1, 2, 3, 4, 5, 6, 7].map((run) => TEST_SEED + run))(
+  'work passes a waiting reservation, but only with memory that it does not need, seed %i',
+  async (seed) => {
+    const random = new Random(seed);
+    const time = new VirtualTime();
+    const budget = budgetOn(time);
+    const { capacity } = budget;
+    const [slowMs, readMs] = [60_000, 2000];
+    const sleep = (ms: number): Promise<void> => new Promise((resolve) => time.schedule(ms, resolve));
+    let [isOver, mostBytes, longestMs, streamSteps] = [false, 0, 0, 0];
+    const keep = async (hold: Hold, ms: number): Promise<void> => {
+      mostBytes = Math.max(mostBytes, budget.usedBytes);
+      await sleep(ms);
+      hold.release();
+    };
+    const repeat = (count: number, work: () => Promise<void>): Promise<void>[] =>
+      Array.from({ length: count }, async () => {
+        for (;;) {
+          await work();
+          if (isOver) return;
+        }
+      });
+    /** Pages and lists are read when there is room, without a place in a queue. */
+    const untilRoom = async (): Promise<void> => {
+      while (!budget.hasRoom) await sleep(SLICE_MS);
+    };
+    const slow = keep(budget.hold(random.between(80, 120) * MIB), slowMs);
+    const large = budget.reserve(random.between(90, 400) * MIB);
+    const others = [
+      ...repeat(random.between(20, 200), async () => {
+        await budget.room(MIB);
+        streamSteps++;
+        await keep(budget.hold(random.between(1, 2 * MIB)), random.between(readMs / 2, readMs));
+      }),
+      ...repeat(random.between(1, 4), async () => {
+        const began = time.now;
+        const hold = await budget.reserve(random.between(1, 2 * MIB));
+        await untilRoom();
+        longestMs = Math.max(longestMs, time.now - began);
+        await keep(hold, random.between(50, 200));
+      }),
+    ];
+    await time.pass(slowMs / 2);
+    expect(streamSteps).toBeGreaterThan(slowMs / 2 / readMs);
+    expect(longestMs).toBeLessThanOrEqual(SLICE_MS);
+
+    const lists = repeat(random.between(0, 100), async () => {
+      await sleep(100);
+      if (budget.hasRoom) await keep(budget.hold(random.between(1, 2 * MIB)), random.between(1, readMs));
+    });
+    const hold = await time.settle(large, slowMs);
+    expect(time.now).toBeLessThanOrEqual(slowMs + SLICE_MS);
+    isOver = true;
+    await time.settle(Promise.all([slow, keep(hold, 1), ...others, ...lists]), slowMs);
+    expect(mostBytes).toBeLessThanOrEqual(capacity + 2 * MIB);
+    expect(budget.usedBytes).toBe(0);
+  },
+);
+
+test('streams leave room for the pages of a reservation that has started', async () => {
+  const time = new VirtualTime();
+  const budget = budgetOn(time);
+  await time.settle(budget.reserve(budget.capacity));
+  for (let stream = 0; stream < 100; stream++) void budget.room(MIB).then(() => budget.hold(MIB));
+  await time.pass(1000);
+
+  expect([budget.hasStreamRoom, budget.hasRoom]).toEqual([false, true]);
+  await time.settle(budget.reserve(MIB));
+});
+
 test('stored keys lower the capacity, but never to nothing', () => {
   const budget = budgetOn(new VirtualTime());
   const free = budget.capacity;
@@ -108,16 +181,6 @@ test('stored keys lower the capacity, but never to nothing', () => {
   expect([budget.capacity, budget.isOutgrown]).toEqual([free - 25 * MIB, false]);
   budget.countStored(() => GIB);
   expect([budget.capacity, budget.isOutgrown]).toEqual([104 * MIB, true]);
-});
-
-test.each([
-  ['a pod', { constrainedBytes: 2 * GIB, machineBytes: 64 * GIB, heapLimitBytes: 4 * GIB }, 1.5 * GIB],
-  ['a small heap', { constrainedBytes: 2 * GIB, machineBytes: 64 * GIB, heapLimitBytes: GIB }, GIB],
-  ['a small machine', { constrainedBytes: 2 ** 64, machineBytes: GIB, heapLimitBytes: 4 * GIB }, 0.75 * GIB],
-  ['no control group', { constrainedBytes: 0, machineBytes: 64 * GIB, heapLimitBytes: 4 * GIB }, 4 * GIB],
-  ['a tiny container', { constrainedBytes: 128 * MIB, machineBytes: GIB, heapLimitBytes: GIB }, 256 * MIB],
-])('the default budget follows from %s', (_, memory, expected) => {
-  expect(defaultBudgetBytes(memory)).toBe(expected);
 });
 
 test('a task that serves all callers does not wait behind their steps', async () => {

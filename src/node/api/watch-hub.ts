@@ -445,7 +445,7 @@ class HubWatch implements LazyWatch {
 
   pollLazily(maxWeight: number): WatchBatch | LongBatch | null {
     return this.#orClose(() =>
-      this.#poll((weight) => weight <= SMALL_ANSWER_BYTES || (weight <= maxWeight && this.#hub.budget.hasRoom)),
+      this.#poll((weight) => weight <= SMALL_ANSWER_BYTES || (weight <= maxWeight && this.#hub.budget.hasStreamRoom)),
     );
   }
 

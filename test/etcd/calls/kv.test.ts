@@ -23,13 +23,14 @@ describe('a range of several pages', () => {
     const client = new HandlerClient(cluster);
     await putNumbers(client, 4100);
     const before = client.node.head().revision;
-    // The read waits for memory after its first page.
+    // The read waits for memory after its first page: other ranges have all that it could take.
     const budget = budgetOf(client.node);
     const reserved = await settle(cluster, budget.reserve(budget.capacity));
+    const passing = await settle(cluster, budget.reserve(Math.floor(budget.capacity / 16)));
     const read = client.begin('Range', ALL);
     const deletion = client.begin('DeleteRange', ALL);
     const first = await settle(cluster, Promise.race([read.then(() => 'read'), deletion.then(() => 'deletion')]));
-    reserved.release();
+    for (const hold of [reserved, passing]) hold.release();
     const { header, kvs, count, more } = await settle(cluster, read);
     expect(first).toBe('deletion');
     expect([header!.revision, kvs.length, count, more]).toEqual([before, 4100, 4100, false]);

@@ -9,7 +9,7 @@ import { budgetOf, type Budget } from '../../../src/budget.ts';
 import { decode } from '../../../src/etcd/codec.ts';
 import type { Message } from '../../../src/etcd/messages.ts';
 import type { ServeOptions } from '../../../src/http/options.ts';
-import { eventually } from '../../http/wire.ts';
+import { eventually, Wire } from '../../http/wire.ts';
 import { serveNode } from '../auth/served-node.ts';
 import { frame } from './frames.ts';
 import { connect, RawCall } from './served.ts';
@@ -145,7 +145,8 @@ test('one unread range above the capacity makes other answers wait, but does not
 });
 
 test('a range waits for memory until its deadline, and an unread one is dropped', async () => {
-  const { url, budget } = await start(1100, 1000, { streamStallMs: 50, timeoutCheckMs: 10 });
+  // The range is too large to pass the reservation.
+  const { url, budget } = await start(1100, 2000, { streamStallMs: 50, timeoutCheckMs: 10 });
   const session = connect(url);
   const reserved = await budget.reserve(budget.capacity);
   const late = new RawCall(session, 'Range', { 'grpc-timeout': '200m' });
@@ -237,6 +238,31 @@ test('watchers that do not read hold a part of a large deletion each, and get al
   const line = JSON.parse((await linesOf(gateway.body!, 2))[1]!) as { result: { events: unknown[] } };
   expect([batch.events.length, line.result.events.length]).toEqual([40, 40]);
   await eventually(() => budget.usedBytes < 100_000);
+});
+
+test.each([
+  [5000, 1],
+  [40, 300_000],
+])('the gateway sends the deletion of %i keys of %i bytes in one chunk, part by part', async (count, size) => {
+  const { node, url, budget } = await start(count, size);
+  const wire = new Wire(Number(new URL(url).port));
+  const body = JSON.stringify({ create_request: { ...ALL_JSON, prev_kv: true } });
+  wire.write(`POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
+  await wire.until(({ received }) => received.includes('"created"'));
+  wire.socket.pause();
+  await node.deleteRange({ prefix: 'k' });
+  await node.put('k', 'last');
+  await eventually(() => wire.socket.readableLength > 0);
+  // The cache has 4 MiB, and the large message has 15.
+  expect(budget.usedBytes).toBeLessThan(8 * MIB);
+  wire.socket.resume();
+  await wire.until(({ received }) => received.endsWith(`"${btoa('last')}"}}]}}\n\r\n`));
+
+  const lines = wire.received.split('\r\n\r\n')[1]!.split('\r\n');
+  const chunks = lines.filter((_, at) => at % 2 === 1);
+  expect(lines.filter((_, at) => at % 2 === 0)).toEqual([...chunks.map(({ length }) => length.toString(16)), '']);
+  const counts = chunks.map((chunk) => (JSON.parse(chunk) as { result: { events?: unknown[] } }).result.events?.length);
+  expect(counts).toEqual([undefined, count, 1]);
 });
 
 test('a compaction within a large revision cancels a watch with fragments, and ends another stream', async () => {
