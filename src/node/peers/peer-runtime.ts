@@ -12,6 +12,7 @@ import { NodeAddresses } from '../platform/addresses.ts';
 import { Credentials } from '../platform/credentials.ts';
 import type { Environment } from '../platform/env.ts';
 import { openIdentity, type Identity } from '../platform/identity.ts';
+import { budgetWarning } from '../platform/machine/default-budget.ts';
 import type { ResolvedOptions } from '../platform/options.ts';
 import { processId, type Platform } from '../platform/platform.ts';
 import type { AuditTrail } from '../../api/audit.ts';
@@ -77,6 +78,8 @@ export class PeerRuntime {
     this.credentials = new Credentials(store, options);
     this.addresses = new NodeAddresses(options, store);
     const { auditLog, logger, name } = options;
+    const warning = budgetWarning(this.budget.bytes, platform.memoryLimitBytes ?? Infinity);
+    if (warning !== null) logger.warn({ node: name }, warning);
     this.audit = auditLog === null ? null : (platform.openAuditLog?.({ ...auditLog, node: name, logger }) ?? null);
     this.credentials.onRead(() => this.audit?.record({ call: 'reloadSecret' }));
     platform.registerMetrics?.(options.registry, options.dataDir);

@@ -31,6 +31,8 @@ export interface Platform {
   readonly pid: number;
   /** Most clients on the peer port for which the process has files. Default: any number. */
   readonly maxClients?: number;
+  /** Memory of the container or machine. Default: any amount. */
+  readonly memoryLimitBytes?: number;
   openStore(options: { readonly directory: string; log(message: string): void }): Promise<Store>;
   createTransport(options: {
     readonly privateKey: PrivateKey;

@@ -5,6 +5,7 @@ import { openLevelStore } from '../../storage/leveldb/level-store.ts';
 import { createLibp2pTransport } from '../../transport/libp2p/libp2p-transport.ts';
 import { AuditLog } from './audit/audit-log.ts';
 import { realEnvironment } from './env.ts';
+import { MEMORY_LIMIT_BYTES } from './machine/default-budget.ts';
 import { isInMemory, registerMachineMetrics } from './machine/machine-metrics.ts';
 import { fileSharesOf } from './machine/open-files.ts';
 import type { Platform } from './platform.ts';
@@ -15,6 +16,7 @@ export const realPlatform: Platform = {
   env: realEnvironment,
   pid: process.pid,
   maxClients: FILES.clients,
+  memoryLimitBytes: MEMORY_LIMIT_BYTES,
   openStore: openLevelStore,
   createTransport: (options) => createLibp2pTransport({ ...options, maxSockets: FILES.clients + FILES.peers }),
   createKey: () => generateKeyPair('Ed25519'),
