@@ -82,8 +82,8 @@ export const storage = inArea('storage', [
     name: 'no-sync',
     file: 'src/storage/leveldb/level-engine.ts',
     about: 'Every batch is synced before its write is reported.',
-    find: 'await this.#batch._write({ sync: true });',
-    replace: 'await this.#batch._write({ sync: false });',
+    find: 'return this.#batch._write({ sync: true });',
+    replace: 'return this.#batch._write({ sync: false });',
   },
   {
     name: 'snapshot-held-while-compacting',
