@@ -74,6 +74,7 @@ const SLOW = [
   'test/node/inspect/stalls.test.ts',
   'test/node/interleavings.test.ts',
   'test/node/membership/',
+  'test/node/membership/roll-call.test.ts',
   'test/node/pacing.test.ts',
   'test/storage/file-check.test.ts',
   'test/storage/level-store.test.ts',

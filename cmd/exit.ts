@@ -47,6 +47,7 @@ export function exitCodeOf(error: unknown): ExitCode {
     case 'ERR_MEMBERSHIP_BUSY':
     case 'ERR_NOT_CAUGHT_UP':
     case 'ERR_LAST_VOTER':
+    case 'ERR_VOTERS_UNREACHABLE':
     case 'ERR_MEMBER_REMOVED':
     case 'ERR_SHARDS_IN_USE':
     case 'ERR_SHARD_LIMIT':

@@ -37,6 +37,7 @@ export const ERRORS = {
   ERR_NOT_CAUGHT_UP: { status: 409, title: 'The learner has not caught up', retryable: true },
   ERR_FEATURE_LEVEL: { status: 409, title: 'The cluster has not finished its upgrade', retryable: false },
   ERR_LAST_VOTER: { status: 409, title: 'The cluster needs at least one voter', retryable: false },
+  ERR_VOTERS_UNREACHABLE: { status: 409, title: 'The change would cost the majority', retryable: true },
   ERR_RUN_FINISHED: { status: 409, title: 'The run has finished', retryable: false },
   ERR_RUN_STUCK: { status: 409, title: 'The run cannot continue without help', retryable: false },
   ERR_NOT_OWNER: { status: 409, title: 'Another instance owns the shard', retryable: true },

@@ -118,7 +118,9 @@ export interface JoinToken {
  * and can be repeated: a change that is already done is reported as done.
  *
  * All calls reject with ERR_NO_LEADER, ERR_MEMBERSHIP_BUSY (another change did not end in time;
- * outcome none), ERR_TIMEOUT (outcome unknown), ERR_CLOSED.
+ * outcome none), ERR_TIMEOUT (outcome unknown), ERR_CLOSED. A change of the voters rejects with
+ * ERR_VOTERS_UNREACHABLE (outcome none) unless a majority of the new voters answers the leader;
+ * `details.unreachable` has the names of those that do not.
  */
 export interface Members {
   /**

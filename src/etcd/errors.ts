@@ -108,6 +108,7 @@ const KNOWN_BY_CODE: Readonly<Partial<Record<ErrorCode, KnownError>>> = {
   ERR_UNAUTHENTICATED: 'invalidAuthToken',
   ERR_NOT_CAUGHT_UP: 'learnerNotReady',
   ERR_LAST_VOTER: 'notEnoughStartedMembers',
+  ERR_VOTERS_UNREACHABLE: 'unhealthy',
   ERR_MEMBERSHIP_BUSY: 'unhealthy',
 };
 

@@ -236,6 +236,7 @@ export class Progress {
       inflightMessages: this.inflights.count,
       inflightBytes: this.inflights.bytes,
       active,
+      ackedRound: this.ackedRound,
       removed: this.removedIndex > 0,
     };
   }

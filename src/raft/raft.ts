@@ -230,6 +230,7 @@ class Raft implements RaftCore {
       persistedIndex: log.persisted,
       persistedTerm: writes.term,
       uncommittedBytes: leadership?.uncommitted.total ?? 0,
+      round: this.#state.round,
       configuration,
       configurationIndex: configurations.currentIndex,
       configurationCommitted,

@@ -435,6 +435,8 @@ export interface ProgressStatus {
   readonly inflightBytes: number;
   /** Whether a message arrived within the current check-quorum window. */
   readonly active: boolean;
+  /** Newest heartbeat round that it has answered in this term; 0 for none. */
+  readonly ackedRound: number;
   /**
    * Whether it was removed. It gets the log until it knows that, or for two election time-outs
    * after the commit.
@@ -458,6 +460,8 @@ export interface RaftStatus {
   /** Term on disk. While it is behind `term`, this node sends nothing. */
   readonly persistedTerm: number;
   readonly uncommittedBytes: number;
+  /** Last heartbeat round that this node has sent as a leader. */
+  readonly round: number;
   /** Newest configuration in the log. It is in force whether or not it is committed. */
   readonly configuration: Configuration;
   /**

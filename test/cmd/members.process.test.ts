@@ -375,6 +375,7 @@ test('exit codes of a node’s errors', () => {
     ERR_MEMBERSHIP_BUSY: 4,
     ERR_NOT_CAUGHT_UP: 4,
     ERR_LAST_VOTER: 4,
+    ERR_VOTERS_UNREACHABLE: 4,
     ERR_MEMBER_REMOVED: 4,
     ERR_NO_LEADER: 5,
     ERR_TIMEOUT: 5,

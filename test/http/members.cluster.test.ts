@@ -155,6 +155,7 @@ test.each<[ErrorCode, number, boolean]>([
   ['ERR_MEMBERSHIP_BUSY', 409, true],
   ['ERR_NOT_CAUGHT_UP', 409, true],
   ['ERR_LAST_VOTER', 409, false],
+  ['ERR_VOTERS_UNREACHABLE', 409, true],
   ['ERR_MEMBER_REMOVED', 410, false],
   ['ERR_NO_LEADER', 503, true],
 ])('%s comes as %d, retryable: %s, with its outcome and details', async (code, status, retryable) => {

@@ -58,6 +58,7 @@ function fake({ id = '1', status = {}, log = [], durable = log, term = 1, vote =
       persistedIndex: lastIndex,
       persistedTerm: 0,
       uncommittedBytes: 0,
+      round: 0,
       configuration: THREE,
       configurationIndex: 0,
       configurationCommitted: true,
@@ -146,6 +147,7 @@ const peer = {
   inflightMessages: 0,
   inflightBytes: 0,
   active: true,
+  ackedRound: 0,
   removed: false,
 } as const;
 

@@ -15,7 +15,6 @@ export const clusterService: Service = () => ({
 
   async MemberRemove({ ID }, call) {
     const member = findMember(call.node, ID);
-    if (breaksQuorum(membersOf(call.node), member)) throw etcdError('unhealthy');
     await call.node.members.remove(member.id, { timeoutMs: call.timeoutMs });
     // This node may not have applied the change yet.
     const { header, members } = memberList(call);
@@ -46,13 +45,6 @@ export const clusterService: Service = () => ({
 /** Returns the voters and learners that this node knows. */
 export function membersOf(node: KvorumNode): readonly MemberInfo[] {
   return node.cluster().members.filter(({ role }) => role !== 'agent');
-}
-
-/** True if too few of the other voters are alive to form a quorum without `removed`. */
-export function breaksQuorum(members: readonly MemberInfo[], removed: MemberInfo): boolean {
-  if (removed.role !== 'voter' || removed.health !== 'alive') return false;
-  const others = members.filter(({ id, role }) => role === 'voter' && id !== removed.id);
-  return others.length > 0 && 2 * others.filter(({ health }) => health === 'alive').length <= others.length;
 }
 
 function findMember(node: KvorumNode, id: bigint): MemberInfo {

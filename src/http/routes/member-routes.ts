@@ -167,6 +167,7 @@ export const MEMBER_ROUTES: readonly Route[] = [
     errors: [
       'ERR_MEMBER_EXISTS',
       'ERR_MEMBERSHIP_BUSY',
+      'ERR_VOTERS_UNREACHABLE',
       'ERR_MEMBER_REMOVED',
       'ERR_NOT_FOUND',
       'ERR_LAST_VOTER',
@@ -182,7 +183,13 @@ export const MEMBER_ROUTES: readonly Route[] = [
     summary: 'Make a learner a voter',
     description: 'Waits up to timeout until the learner has caught up. It is not an error if it is a voter already.',
     answers: { 200: jsonAnswer('MemberAnswer', 'The member is a voter') },
-    errors: ['ERR_NOT_FOUND', 'ERR_NOT_CAUGHT_UP', 'ERR_MEMBERSHIP_BUSY', ...JSON_BODY_ERRORS],
+    errors: [
+      'ERR_NOT_FOUND',
+      'ERR_NOT_CAUGHT_UP',
+      'ERR_MEMBERSHIP_BUSY',
+      'ERR_VOTERS_UNREACHABLE',
+      ...JSON_BODY_ERRORS,
+    ],
     handle: promoteMember,
   },
   {
@@ -194,7 +201,7 @@ export const MEMBER_ROUTES: readonly Route[] = [
     description:
       'It keeps the log and serves reads. A leader transfers its leadership first. It is not an error if it is a learner already.',
     answers: { 200: jsonAnswer('MemberAnswer', 'The member is a learner') },
-    errors: ['ERR_NOT_FOUND', 'ERR_LAST_VOTER', 'ERR_MEMBERSHIP_BUSY', ...JSON_BODY_ERRORS],
+    errors: ['ERR_NOT_FOUND', 'ERR_LAST_VOTER', 'ERR_MEMBERSHIP_BUSY', 'ERR_VOTERS_UNREACHABLE', ...JSON_BODY_ERRORS],
     handle: demoteMember,
   },
   {
@@ -207,7 +214,14 @@ export const MEMBER_ROUTES: readonly Route[] = [
       'One joint change (Raft thesis, §4.3): the cluster never has fewer voters meanwhile. Waits up to timeout until the other member has caught up.',
     body: jsonBody('ReplaceMemberRequest', 'The replacement'),
     answers: { 200: jsonAnswer('MemberAnswer', 'The member that replaces it') },
-    errors: ['ERR_NOT_FOUND', 'ERR_NOT_CAUGHT_UP', 'ERR_LAST_VOTER', 'ERR_MEMBERSHIP_BUSY', ...JSON_BODY_ERRORS],
+    errors: [
+      'ERR_NOT_FOUND',
+      'ERR_NOT_CAUGHT_UP',
+      'ERR_LAST_VOTER',
+      'ERR_MEMBERSHIP_BUSY',
+      'ERR_VOTERS_UNREACHABLE',
+      ...JSON_BODY_ERRORS,
+    ],
     handle: replaceMember,
   },
   {
@@ -218,7 +232,7 @@ export const MEMBER_ROUTES: readonly Route[] = [
     summary: 'Remove a member',
     description: 'Its name can be used again, but not its identity. It is not an error if there is no such member.',
     answers: { 200: jsonAnswer('RemovedAnswer', 'The member was removed') },
-    errors: ['ERR_LAST_VOTER', 'ERR_MEMBERSHIP_BUSY'],
+    errors: ['ERR_LAST_VOTER', 'ERR_MEMBERSHIP_BUSY', 'ERR_VOTERS_UNREACHABLE'],
     handle: removeMember,
   },
   {

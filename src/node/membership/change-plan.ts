@@ -207,9 +207,13 @@ export function planReplace(
 
 /**
  * Next change that the leader makes by itself: a learner that has caught up gets its requested
- * role. Null: nothing to do.
+ * role. Null: nothing to do. A change that `keepsMajority` denies does not block the others.
  */
-export function planKept(membership: MembershipState, caughtUp: (id: NodeId) => boolean): ConfigurationChange | null {
+export function planKept(
+  membership: MembershipState,
+  caughtUp: (id: NodeId) => boolean,
+  keepsMajority: (change: ConfigurationChange) => boolean,
+): ConfigurationChange | null {
   const { map, configuration } = membership;
   for (const record of map.members) {
     if (record.wants === undefined && record.replaces === undefined) continue;
@@ -217,7 +221,7 @@ export function planKept(membership: MembershipState, caughtUp: (id: NodeId) => 
     const replaced = map.members.find(({ id }) => id === record.replaces) ?? null;
     const plan =
       record.wants === 'voter' ? promotion(membership, record, replaced) : succession(membership, record, replaced);
-    if (plan.type === 'change') return plan.change;
+    if (plan.type === 'change' && keepsMajority(plan.change)) return plan.change;
   }
   return null;
 }

@@ -17,6 +17,7 @@ import type { MemberChanged, MemberOperation } from './member-frames.ts';
 import type { MembershipState, Plan } from './change-plan.ts';
 import { planAdd, planDemote, planPromote, planRemove, planReplace, roleOf } from './change-plan.ts';
 import type { Replica } from '../replica/replica.ts';
+import { RollCall } from './roll-call.ts';
 import { planUpgrade, type MemberSupport } from './upgrade-plan.ts';
 
 /**
@@ -38,6 +39,7 @@ export interface MemberChangeHandlerOptions {
   readonly env: Environment;
   readonly replica: Replica;
   readonly bootEpoch: number;
+  readonly electionTimeoutMs: number;
   readonly send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]) => boolean;
   readonly calls: Pick<RequestHandler, 'propose'>;
   /** Highest feature level that a member supports; null while it is not connected. */
@@ -79,6 +81,12 @@ export class MemberChangeHandler {
     const follower = progress.find((one) => one.id === id);
     if (follower === undefined || !follower.active || follower.state !== 'replicate') return false;
     return follower.match >= configurationIndex && commit - follower.match <= CAUGHT_UP_ENTRIES;
+  }
+
+  /** Returns a roll call for a new request. Every change of the voters must pass one. */
+  rollCall(): RollCall {
+    const { electionTimeoutMs, env, replica } = this.#options;
+    return new RollCall({ status: () => replica.core.status(), now: () => env.now(), electionTimeoutMs });
   }
 
   /** Carries out a change. Rejects as documented for `Members`. */
@@ -226,6 +234,7 @@ export class MemberChangeHandler {
     const { env, replica } = this.#options;
     let why: KvorumError | null = null;
     let isConfirmed = false;
+    const rollCall = this.rollCall();
     for (;;) {
       signal?.throwIfAborted();
       if (this.#closed !== null) throw this.#closed;
@@ -233,7 +242,7 @@ export class MemberChangeHandler {
       // Before that, the configuration in force may not be committed, and nothing can be proposed
       // anyway.
       if (replica.leaderTerm !== null) {
-        const plan = this.#planned(operation);
+        const plan = this.#planned(operation, rollCall);
         const result = plan.type === 'change' ? replica.proposeConfig(plan.change) : NOTHING_PROPOSED;
         if (result.status === 'accepted') {
           await this.#applied(result.index, result.term, deadline);
@@ -243,6 +252,7 @@ export class MemberChangeHandler {
         if (result.status === 'refused') why = refused(result.reason);
         else if (plan.type === 'wait') why = notCaughtUp(plan.member.name);
         else if (!this.#isSettled) why = refused('changePending');
+        else if (plan.type === 'delayed') why = plan.error;
         else if (!isConfirmed) {
           // Another node may lead since, and may have changed the members that this plan is based
           // on.
@@ -288,9 +298,14 @@ export class MemberChangeHandler {
   }
 
   /** Returns the plan, or the reason why there is none, as far as this node knows. */
-  #planned(operation: MemberChange): Plan | Refused {
+  #planned(operation: MemberChange, rollCall: RollCall): Plan | Refused | Delayed {
     try {
-      return this.#plan(operation);
+      const plan = this.#plan(operation);
+      if (plan.type !== 'change') return plan;
+      if (!this.#isSettled) return { type: 'delayed', member: null, error: refused('changePending') };
+      const shortfall = rollCall.check(plan.change);
+      if (shortfall === null) return plan;
+      return { type: shortfall.isFinal ? 'refused' : 'delayed', member: null, error: shortfall.error };
     } catch (error) {
       if (KvorumError.is(error)) return { type: 'refused', member: null, error };
       throw error;
@@ -314,7 +329,7 @@ export class MemberChangeHandler {
     }
   }
 
-  #answer({ member }: Plan | Refused, changed: boolean): MemberChanged {
+  #answer({ member }: Plan | Refused | Delayed, changed: boolean): MemberChanged {
     if (member === null) return { ...NOBODY, changed };
     const { configuration } = this.#options.replica.core.status();
     return { id: member.id, name: member.name, role: roleOf(configuration, member.id), changed };
@@ -405,6 +420,11 @@ interface Refused {
   readonly type: 'refused';
   readonly member: null;
   readonly error: KvorumError;
+}
+
+/** Result of a plan that must wait. The call rejects with `error` if its time ends first. */
+interface Delayed extends Omit<Refused, 'type'> {
+  readonly type: 'delayed';
 }
 
 /** Answer that concerns no member. */

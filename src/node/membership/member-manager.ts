@@ -64,6 +64,7 @@ export class MemberManager {
       env,
       replica,
       bootEpoch,
+      electionTimeoutMs: options.electionTimeoutMs,
       send: (to, channel, parts) => transport.send(to, channel, parts),
       calls: new RequestHandler(replica, env, options.limits),
       supportedLevel: (id) => {
@@ -98,6 +99,8 @@ export class MemberManager {
       ownAddress: options.address,
       addressOf: (id) => transport.peer(id)?.address ?? null,
       now: () => env.now(),
+      postponed: ({ code, message }) =>
+        options.logger.warn({ node: options.name, code }, `change of the members postponed: ${message}`),
     });
   }
 

@@ -3,9 +3,11 @@
  * role, and records a member's new address. A change is proposed until it is made. Raft permits one
  * change at a time.
  */
-import type { NodeId } from '../../raft/types.ts';
+import type { KvorumError } from '../../errors.ts';
+import type { ConfigurationChange, NodeId } from '../../raft/types.ts';
 import { planAddress, planKept } from './change-plan.ts';
 import type { MemberChangeHandler } from './member-change-handler.ts';
+import type { RollCall } from './roll-call.ts';
 
 export interface MemberReconcilerOptions {
   readonly membership: MemberChangeHandler;
@@ -15,6 +17,8 @@ export interface MemberReconcilerOptions {
   /** Address that a connected peer advertises; null while it is not connected. */
   readonly addressOf: (id: NodeId) => string | null;
   readonly now: () => number;
+  /** Called once for each reason why a change waits for unreachable voters. */
+  readonly postponed: (error: KvorumError) => void;
 }
 
 /**
@@ -26,9 +30,13 @@ const ADDRESS_EVERY_MS = 10_000;
 export class MemberReconciler {
   readonly #options: MemberReconcilerOptions;
   #addressMs = -Infinity;
+  #rollCall: RollCall;
+  /** Messages that `postponed` has got since the last change. */
+  readonly #reported = new Set<string>();
 
   constructor(options: MemberReconcilerOptions) {
     this.#options = options;
+    this.#rollCall = options.membership.rollCall();
   }
 
   /**
@@ -40,12 +48,27 @@ export class MemberReconciler {
     const { membership } = this.#options;
     const { state } = membership;
     if (state.configuration.votersOutgoing.length > 0 || state.map.clusterId === null) return;
-    const change = planKept(state, (id) => membership.caughtUp(id));
-    if (change !== null) {
-      membership.propose(change);
-      return;
+    const refusals: KvorumError[] = [];
+    const change = planKept(
+      state,
+      (id) => membership.caughtUp(id),
+      (planned) => this.#keepsMajority(planned, refusals),
+    );
+    // Answers to a roll call that has failed are too old for the next attempt.
+    if (refusals.length > 0) this.#rollCall = membership.rollCall();
+    for (const error of refusals) {
+      if (!this.#reported.has(error.message)) this.#options.postponed(error);
+      this.#reported.add(error.message);
     }
-    this.#addresses(state);
+    if (change === null) this.#addresses(state);
+    else if (membership.propose(change)) this.#reported.clear();
+  }
+
+  /** Adds the error to `refusals` if the roll call has failed. */
+  #keepsMajority(change: ConfigurationChange, refusals: KvorumError[]): boolean {
+    const shortfall = this.#rollCall.check(change);
+    if (shortfall?.isFinal === true) refusals.push(shortfall.error);
+    return shortfall === null;
   }
 
   #addresses(state: MemberChangeHandler['state']): void {

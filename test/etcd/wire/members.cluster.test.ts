@@ -5,8 +5,6 @@ import path from 'node:path';
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
-import type { MemberInfo } from '../../../src/api/members.ts';
-import { breaksQuorum } from '../../../src/etcd/calls/cluster.ts';
 import { startNode, type EmbeddedNode, type NodeOptions } from '../../../src/index.ts';
 import { GrpcClient, type Message } from '../compare/grpc-client.ts';
 
@@ -96,12 +94,16 @@ test('NOSPACE is listed while the quota is full, and ends with a deletion', asyn
   expect(await alarms()).toBeUndefined();
 });
 
-test('of three voters with one dead, only the dead voter can be removed', () => {
-  const voters = ['alive', 'alive', 'unreachable'].map(
-    (health, id) => ({ id: String(id), role: 'voter', health }) as MemberInfo,
-  );
-  expect(voters.map((voter) => breaksQuorum(voters, voter))).toEqual([true, true, false]);
-  expect(breaksQuorum(voters.slice(0, 2), voters[0]!)).toBe(false);
+test('of three voters with one dead, only the dead voter can be removed', { timeout: 90_000 }, async () => {
+  const timing = { electionTimeoutMs: 3000 };
+  const join = [(await start('v1', { timing })).address];
+  for (const name of ['v2', 'v3']) await start(name, { join, timing });
+  await expect.poll(() => rolesAt('v2'), WAIT).toEqual({ v1: false, v2: false, v3: false });
+  await nodes.get('v1')!.members.promote('v3');
+  await nodes.get('v3')!.close({ drainTimeoutMs: 0 });
+  const refusal = { error: { code: 14, text: 'etcdserver: unhealthy cluster' } };
+  expect(await call('v2', 'Cluster.MemberRemove', { ID: idOf('v2') })).toEqual(refusal);
+  expect(await call('v2', 'Cluster.MemberRemove', { ID: idOf('v3') })).toMatchObject({ members: { length: 2 } });
 });
 
 test('a learner is promoted and takes the lead, and the former leader is removed', async () => {

@@ -64,20 +64,20 @@ describe('adding', () => {
     const three = membership(['1', '2', '3']);
     const four = after(three, changeOf(planAdd(three, newcomer('4'))));
     expect(four.configuration).toMatchObject({ voters: ['1', '2', '3'], learners: ['4'] });
-    expect(planKept(four, never)).toBeNull();
-    const promoted = after(four, planKept(four, always)!);
+    expect(planKept(four, never, always)).toBeNull();
+    const promoted = after(four, planKept(four, always, always)!);
     expect(promoted.configuration).toMatchObject({ voters: ['1', '2', '3', '4'], learners: [] });
-    expect(planKept(promoted, always)).toBeNull();
+    expect(planKept(promoted, always, always)).toBeNull();
     expect(planAdd(promoted, newcomer('4'))).toMatchObject({ type: 'done', member: { id: '4' } });
   });
 
   test('a learner is left one', () => {
     const three = membership(['1', '2', '3']);
     const four = after(three, changeOf(planAdd(three, newcomer('4', { role: 'learner' }))));
-    expect(planKept(four, always)).toBeNull();
+    expect(planKept(four, always, always)).toBeNull();
     // A repeated request for a higher role gets that role.
     const wants = after(four, changeOf(planAdd(four, newcomer('4'))));
-    expect(planKept(wants, always)?.changes).toEqual([{ id: '4', to: 'voter' }]);
+    expect(planKept(wants, always, always)?.changes).toEqual([{ id: '4', to: 'voter' }]);
   });
 
   test('another address of a member is written down', () => {
@@ -110,7 +110,7 @@ describe('replacing', () => {
     const three = membership(['1', '2', '3']);
     const four = after(three, changeOf(planAdd(three, newcomer('4', { replaces: 'n2' }))));
     expect(four.configuration.voters).toEqual(['1', '2', '3']);
-    const done = after(four, planKept(four, always)!);
+    const done = after(four, planKept(four, always, always)!);
     expect(done.configuration).toMatchObject({ voters: ['1', '3', '4'], learners: [] });
     expect(done.map.removed).toEqual([{ id: '2', name: 'n2', by: '4' }]);
   });
@@ -119,7 +119,7 @@ describe('replacing', () => {
     const three = membership(['1', '2', '3']);
     const four = after(three, changeOf(planAdd(three, newcomer('4', { name: 'n2', replaces: 'n2' }))));
     expect(four.configuration).toMatchObject({ voters: ['1', '3'], learners: ['4'] });
-    expect(after(four, planKept(four, always)!).configuration.voters).toEqual(['1', '3', '4']);
+    expect(after(four, planKept(four, always, always)!).configuration.voters).toEqual(['1', '3', '4']);
   });
 
   test('a sole voter is not removed before another member votes', () => {
@@ -128,7 +128,7 @@ describe('replacing', () => {
       expect.objectContaining({ code: 'ERR_LAST_VOTER' }) as Error,
     );
     const two = after(one, changeOf(planAdd(one, newcomer('4', { replaces: 'n1' }))));
-    expect(after(two, planKept(two, always)!).configuration.voters).toEqual(['4']);
+    expect(after(two, planKept(two, always, always)!).configuration.voters).toEqual(['4']);
   });
 
   test('by a member that is there: it waits until it has caught up, and is done when it is done', () => {
@@ -180,7 +180,7 @@ test('a learner that was demoted does not want to be a voter again', () => {
   const three = membership(['1', '2', '3']);
   const four = after(three, changeOf(planAdd(three, newcomer('4'))));
   const demoted = after(four, changeOf(planDemote(four, 'n4')));
-  expect(planKept(demoted, always)).toBeNull();
+  expect(planKept(demoted, always, always)).toBeNull();
 });
 
 test('random requests: names and ids stay unique, map and configuration agree, there is a voter, and no removed id returns', () => {
@@ -216,7 +216,7 @@ test('random requests: names and ids stay unique, map and configuration agree, t
                     : kind === 'replace'
                       ? planReplace(now, id, other, always)
                       : null;
-          change = plan === null ? planKept(now, always) : plan.type === 'change' ? plan.change : null;
+          change = plan === null ? planKept(now, always, always) : plan.type === 'change' ? plan.change : null;
         } catch (error) {
           if (!KvorumError.is(error)) throw error;
         }
@@ -249,7 +249,7 @@ describe('further rules', () => {
     const three = membership(['1', '2', '3']);
     const four = after(three, changeOf(planAdd(three, newcomer('4', { replaces: 'n2' }))));
     const demoted = after(four, changeOf(planDemote(four, 'n4')));
-    expect(planKept(demoted, always)).toBeNull();
+    expect(planKept(demoted, always, always)).toBeNull();
     expect(demoted.configuration.voters).toEqual(['1', '2', '3']);
   });
 
@@ -263,6 +263,6 @@ describe('further rules', () => {
     const three = membership(['1', '2', '3']);
     const four = after(three, changeOf(planAdd(three, newcomer('4'))));
     const asked = after(four, changeOf(planAdd(four, newcomer('4', { replaces: 'n2' }))));
-    expect(after(asked, planKept(asked, always)!).configuration.voters).toEqual(['1', '3', '4']);
+    expect(after(asked, planKept(asked, always, always)!).configuration.voters).toEqual(['1', '3', '4']);
   });
 });

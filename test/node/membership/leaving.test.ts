@@ -120,10 +120,11 @@ test('a change is answered when its joint configuration is left, not when that i
 test('a change that another leader has put something else in the place of is not answered as done', async () => {
   const { leader: old, others } = await start(3, 9);
   const [one, two] = others as [SimNode, SimNode];
-  cluster.partition([old.name], [one.name, two.name]);
   const removal = old.call((node) => node.members.remove(one.name, { timeoutMs: 60_000 }));
   await cluster.until(() => isJoint(old), 'it is in one log');
+  cluster.partition([old.name], [one.name, two.name]);
   await cluster.until(() => cluster.leader !== null && cluster.leader !== old, 'somebody else leads');
+  expect(others.map((node) => replicaOf(node).core.status().configuration.voters.length)).toEqual([3, 3]);
   const { leader: next } = cluster;
   for (let i = 0; i < 5; i++) await cluster.run((next ?? one).node.put('k', String(i)));
   cluster.heal();

@@ -245,19 +245,18 @@ describe('removing', () => {
   });
 
   test('an uncommitted change is not acknowledged', async () => {
-    await start();
+    const slow = new Set<string>();
+    await start({ writeMs: (name) => (slow.has(name) ? 2000 : 0.3) });
     const old = leader();
     const [one, two] = cluster.nodes.filter((node) => node !== old) as [SimNode, SimNode];
-    one.pause();
-    two.pause();
+    // The followers answer heartbeats, but do not store the change in time.
+    slow.add(one.name).add(two.name);
     // The first request appends the change, and the second finds it in force. Neither may report
     // success.
     const first = cluster.run(old.node.members.remove(one.name, { timeoutMs: 300 }));
     const second = cluster.run(old.node.members.remove(one.name, { timeoutMs: 300 }));
     await expect(first).rejects.toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
     await expect(second).rejects.toMatchObject({ code: 'ERR_MEMBERSHIP_BUSY', outcome: 'none' });
-    one.resume();
-    two.resume();
   });
 
   test('a member that was removed while all others were replaced learns of it from members that it does not know', async () => {
