@@ -155,7 +155,7 @@ export function checkedNode<N extends KvorumNode>(node: N): N {
   return view;
 }
 
-/** Returns the node behind a view, for a server whose callers have checked their options. */
+/** Returns the node behind a view, for a server: it needs no check of options, and no copies. */
 export function uncheckedNode(view: KvorumNode): KvorumNode {
   return nodes.get(view) ?? view;
 }

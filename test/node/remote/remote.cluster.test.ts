@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 
+import { uncheckedNode } from '../../../src/checked-node.ts';
 import { startNode } from '../../../src/index.ts';
 import type { KvorumError, KvorumNode } from '../../../src/index.ts';
 import { MAX_INFLIGHT, MAX_STREAMS, STREAM_BATCHES } from '../../../src/node/remote/protocol.ts';
@@ -19,7 +20,8 @@ let remote: RemoteNode;
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'kvorum-remote-'));
-  node = await startNode({ dataDir: directory });
+  // Servers call the node itself, whose watches share their batches.
+  node = uncheckedNode(await startNode({ dataDir: directory }));
 });
 
 beforeEach(() => {
