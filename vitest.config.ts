@@ -1,7 +1,9 @@
 import { globSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
-import { defineConfig } from 'vitest/config';
+import { configDefaults, defineConfig } from 'vitest/config';
+
+import { SkipReporter } from './test/skip-reporter.ts';
 
 /** Files that `npm test` runs beside the plain unit tests. */
 const QUICK = new Set([
@@ -142,6 +144,7 @@ export default defineConfig(({ mode }) => {
     test: {
       globalSetup: 'test/global-setup.ts',
       setupFiles: 'test/own-options.ts',
+      reporters: [...configDefaults.reporters, new SkipReporter()],
       env: SIZES[mode] ?? {},
       restoreMocks: true,
       unstubEnvs: true,

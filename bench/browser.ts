@@ -8,7 +8,9 @@ import type { Browser } from 'playwright-core';
 /** Chromium connects to its maker's hosts otherwise. */
 const QUIET = ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
 
-function findChromium(): string | null {
+export const NO_CHROMIUM = 'there is no chromium on PATH (Debian: apt-get install chromium)';
+
+export function findChromium(): string | null {
   const folders = (process.env['PATH'] ?? '').split(path.delimiter);
   const files = [process.env['CHROMIUM'], ...folders.map((folder) => path.join(folder, 'chromium'))];
   return files.find((file) => file !== undefined && isExecutable(file)) ?? null;
@@ -23,10 +25,9 @@ function isExecutable(file: string): boolean {
   }
 }
 
-/** Starts Chromium, or returns null and prints why the test is skipped. */
-export async function startBrowser(): Promise<Browser | null> {
+/** Starts Chromium. Throws if it is not installed. */
+export async function startBrowser(): Promise<Browser> {
   const executablePath = findChromium();
-  if (executablePath !== null) return await chromium.launch({ executablePath, args: QUIET });
-  console.log('skipped: there is no chromium on PATH (Debian: apt-get install chromium)');
-  return null;
+  if (executablePath === null) throw new Error(NO_CHROMIUM);
+  return await chromium.launch({ executablePath, args: QUIET });
 }

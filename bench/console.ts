@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startBrowser } from './browser.ts';
+import { findChromium, NO_CHROMIUM, startBrowser } from './browser.ts';
 import type { KvorumCluster } from './kvorum-cluster.ts';
 import { cpuSeconds } from './machine.ts';
 import type { Figures } from './result.ts';
@@ -65,8 +65,9 @@ export async function* measureConsole(
 
 /** Opens the overview in Chromium, or its stream alone if there is no Chromium. */
 async function openTab(url: string): Promise<Tab> {
-  const browser = await startBrowser();
-  if (browser !== null) {
+  if (findChromium() === null) console.log(`skipped: ${NO_CHROMIUM}`);
+  else {
+    const browser = await startBrowser();
     const page = await browser.newPage();
     await page.goto(url);
     await page.getByRole('heading', { name: 'Cluster healthy' }).waitFor();

@@ -67,7 +67,6 @@ async function save(browser: Browser, url: string, height: number, name: string)
 // Fails before the long part if the program is missing.
 execFileSync('pngquant', ['--version']);
 const browser = await startBrowser();
-if (browser === null) throw new Error('the screenshots need chromium');
 const cluster = new ExampleCluster();
 try {
   await cluster.start();

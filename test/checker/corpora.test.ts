@@ -6,15 +6,13 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 import { check, parseHistory } from '../../src/checker/index.ts';
+import { needs } from '../needs.ts';
 
 const CORPORA = path.join(import.meta.dirname, '..', '..', '..', 'shared', 'corpora');
 const LIST = path.join(CORPORA, 'expected.json');
+const obstacle = existsSync(LIST) ? null : `there is no ${LIST}`;
 
-test('every recorded history gets its verdict', () => {
-  if (!existsSync(LIST)) {
-    console.log(`skipped: there is no ${LIST}`);
-    return;
-  }
+test('every recorded history gets its verdict', needs({ name: 'corpora', obstacle }), () => {
   const expected = JSON.parse(readFileSync(LIST, 'utf8')) as Record<string, { linearizable: boolean; init: unknown }>;
   let slowest = { file: '', elapsedMs: 0 };
   const wrong: string[] = [];

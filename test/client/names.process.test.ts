@@ -2,7 +2,7 @@
  * Clients of a DNS name with several addresses. The resolver is replaced, and all addresses are on
  * loopback: a node at 127.0.0.1, a server that never answers at 127.0.0.2, nothing at 127.0.0.3.
  */
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import dns from 'node:dns';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -20,15 +20,14 @@ import type { ClientTransport } from '../../src/client/transport/api.ts';
 import type { GivenTransport } from '../../src/client/transport/endpoints.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { inProcess } from '../cmd/in-process.ts';
+import { needs, program } from '../needs.ts';
 import { freePorts } from '../processes/ports.ts';
 
 const SECRET = 'a-secret-for-this-test-0123456789';
 const TOKEN = 'a-token-for-this-test-0123456789';
 const OPTIONS = { secret: SECRET, token: TOKEN, attemptTimeout: 300, timeout: '20s' };
-const canRun = process.platform === 'linux' && spawnSync('openssl', ['version']).status === 0;
-if (!canRun) console.log('skipped: needs 127.0.0.2, as on Linux, and openssl, which makes a certificate');
 
-describe.skipIf(!canRun)('a name with several addresses', { timeout: 30_000 }, () => {
+describe('a name with several addresses', { ...needs('linux', program('openssl')), timeout: 30_000 }, () => {
   const trusted = tls.getCACertificates('default');
   const silent: net.Server[] = [];
   const sockets: net.Socket[] = [];

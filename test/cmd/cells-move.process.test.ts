@@ -15,9 +15,10 @@ import { connect, connectCells } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import { postgres, service, topic } from '../../src/kit/index.ts';
 import type { Database } from '../../src/kit/index.ts';
-import { PostgresServer, whyNoPostgres } from '../integration/postgres.ts';
+import { PostgresServer } from '../integration/postgres.ts';
+import { canRun, needs } from '../needs.ts';
 import { builtCommand } from '../processes/built-command.ts';
-import { releasedVersion } from '../processes/released-version.ts';
+import { history, releasedVersion } from '../processes/released-version.ts';
 
 const IDS = ['1', '2', '3', '4'];
 const PATIENCE = { timeout: 120_000, interval: 50 };
@@ -71,7 +72,6 @@ async function startWorker({ urls, tokens }: GuardedSet, db: Database) {
 /** Version 0.2.0 knows no moves, and prints the refusal of the node. */
 async function expectReleaseIsRefused({ urls, tokens }: GuardedSet): Promise<void> {
   const released = releasedVersion('1899bae');
-  if (released === null) return console.log('skipped: the history has no commit 1899bae');
   onTestFinished(() => released.remove());
   const load = (part: string): Promise<unknown> =>
     import(pathToFileURL(path.join(released.root, 'src', part, 'index.ts')).href);
@@ -82,56 +82,59 @@ async function expectReleaseIsRefused({ urls, tokens }: GuardedSet): Promise<voi
   await expect(kit.service('orders', { cluster }).start()).rejects.toThrow(/cells move.*pass the new endpoints/u);
 }
 
-test('open runs and unpublished rows move to two cells and back', { timeout: 300_000 }, async (context) => {
-  if (whyNoPostgres !== null) return context.skip(whyNoPostgres);
-  const command = await builtCommand();
-  const server = await PostgresServer.start();
-  onTestFinished(() => server.stop());
-  const pool = new pg.Pool({ connectionString: server.url });
-  onTestFinished(() => pool.end());
-  const db = postgres(pool);
-  await db.query('create table paid (at serial, id text, n int)');
-  const paid = async () => (await db.query('select id, n from paid order by id, at')).rows;
-  const move = async (from: GuardedSet, to: GuardedSet, principal: keyof typeof PRINCIPALS) => {
-    const sets = ['--from', from.urls.join(';'), '--to', to.urls.join(';')];
-    const args = [command, 'cells', 'move', ...sets, '--database', `orders=${server.url}`, '--wait', '1m'];
-    const token = `${from.tokens[principal]}\n${to.tokens[principal]}`;
-    const env = { ...process.env, KVORUM_HTTP_TOKEN: token, KVORUM_TIMEOUT: '60s' };
-    return await promisify(execFile)(process.execPath, args, { env, cwd: import.meta.dirname });
-  };
-  let from = await startSet(1);
-  let worker = await startWorker(from, db);
-  let count = 0;
-  const pay = async (): Promise<void> => {
-    const { orders, checkout } = worker;
-    const n = ++count;
-    await orders.tx((tx) => {
-      tx.start(checkout, `run-${n}`, undefined);
-      for (const order of IDS) tx.publish(events.paid, { order, n });
-    });
-  };
-  const untilPaid = () => vi.waitUntil(async () => (await paid()).length >= count * IDS.length, PATIENCE);
-  for (const cells of [2, 1]) {
-    await pay();
+test(
+  'open runs and unpublished rows move to two cells and back',
+  { ...needs('postgres'), timeout: 300_000 },
+  async () => {
+    const command = await builtCommand();
+    const server = await PostgresServer.start();
+    onTestFinished(() => server.stop());
+    const pool = new pg.Pool({ connectionString: server.url });
+    onTestFinished(() => pool.end());
+    const db = postgres(pool);
+    await db.query('create table paid (at serial, id text, n int)');
+    const paid = async () => (await db.query('select id, n from paid order by id, at')).rows;
+    const move = async (from: GuardedSet, to: GuardedSet, principal: keyof typeof PRINCIPALS) => {
+      const sets = ['--from', from.urls.join(';'), '--to', to.urls.join(';')];
+      const args = [command, 'cells', 'move', ...sets, '--database', `orders=${server.url}`, '--wait', '1m'];
+      const token = `${from.tokens[principal]}\n${to.tokens[principal]}`;
+      const env = { ...process.env, KVORUM_HTTP_TOKEN: token, KVORUM_TIMEOUT: '60s' };
+      return await promisify(execFile)(process.execPath, args, { env, cwd: import.meta.dirname });
+    };
+    let from = await startSet(1);
+    let worker = await startWorker(from, db);
+    let count = 0;
+    const pay = async (): Promise<void> => {
+      const { orders, checkout } = worker;
+      const n = ++count;
+      await orders.tx((tx) => {
+        tx.start(checkout, `run-${n}`, undefined);
+        for (const order of IDS) tx.publish(events.paid, { order, n });
+      });
+    };
+    const untilPaid = () => vi.waitUntil(async () => (await paid()).length >= count * IDS.length, PATIENCE);
+    for (const cells of [2, 1]) {
+      await pay();
+      await untilPaid();
+      await worker.orders.close();
+      await pay();
+      const to = await startSet(cells);
+      if (cells === 2) await expect(move(from, to, 'orders')).rejects.toThrow(/orders may not read/u);
+      const { stderr } = await move(from, to, 'mover');
+      expect(stderr.includes('cannot start with version 0.2.0')).toBe(cells === 1);
+      if (cells === 2 && canRun(history('1899bae'))) await expectReleaseIsRefused(from);
+      await pay();
+      worker = await startWorker(to, db);
+      from = to;
+    }
     await untilPaid();
-    await worker.orders.close();
-    await pay();
-    const to = await startSet(cells);
-    if (cells === 2) await expect(move(from, to, 'orders')).rejects.toThrow(/orders may not read/u);
-    const { stderr } = await move(from, to, 'mover');
-    expect(stderr.includes('cannot start with version 0.2.0')).toBe(cells === 1);
-    if (cells === 2) await expectReleaseIsRefused(from);
-    await pay();
-    worker = await startWorker(to, db);
-    from = to;
-  }
-  await untilPaid();
-  const numbers = Array.from({ length: count }, (_, i) => i + 1);
-  const { orders, checkout } = worker;
-  for (const n of numbers) {
-    await vi.waitUntil(() => orders.run(checkout, `run-${n}`), PATIENCE);
-    await orders.send(checkout, `run-${n}`, 'packed', n);
-    expect(await orders.execute(checkout, `run-${n}`, undefined)).toBe(n);
-  }
-  expect(await paid()).toEqual(IDS.flatMap((id) => numbers.map((n) => ({ id, n }))));
-});
+    const numbers = Array.from({ length: count }, (_, i) => i + 1);
+    const { orders, checkout } = worker;
+    for (const n of numbers) {
+      await vi.waitUntil(() => orders.run(checkout, `run-${n}`), PATIENCE);
+      await orders.send(checkout, `run-${n}`, 'packed', n);
+      expect(await orders.execute(checkout, `run-${n}`, undefined)).toBe(n);
+    }
+    expect(await paid()).toEqual(IDS.flatMap((id) => numbers.map((n) => ({ id, n }))));
+  },
+);

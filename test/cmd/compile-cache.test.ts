@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 
 import { firstWritable } from '../../cmd/compile-cache.ts';
+import { needs } from '../needs.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'kvorum-cache-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
@@ -18,17 +19,14 @@ test('the compile cache moves on if its first folder cannot be created, and is p
   expect(firstWritable([join(file, 'cache')])).toBeNull();
 });
 
-test.skipIf(process.platform === 'win32')(
-  'the compile cache is never in a folder that others can write or replace',
-  () => {
-    const shared = join(folder, 'shared');
-    mkdirSync(shared);
-    chmodSync(shared, 0o777);
-    const open = join(folder, 'open');
-    mkdirSync(open);
-    chmodSync(open, 0o770);
-    expect(firstWritable([join(shared, 'kvorum'), open])).toBeNull();
-    const own = join(folder, 'own');
-    expect(firstWritable([open, own])).toBe(own);
-  },
-);
+test('the compile cache is never in a folder that others can write or replace', needs('posix'), () => {
+  const shared = join(folder, 'shared');
+  mkdirSync(shared);
+  chmodSync(shared, 0o777);
+  const open = join(folder, 'open');
+  mkdirSync(open);
+  chmodSync(open, 0o770);
+  expect(firstWritable([join(shared, 'kvorum'), open])).toBeNull();
+  const own = join(folder, 'own');
+  expect(firstWritable([open, own])).toBe(own);
+});

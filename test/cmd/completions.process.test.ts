@@ -1,12 +1,12 @@
 /** Tests the completions in the shells that are installed. */
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import { COMMANDS } from '../../cmd/commands.ts';
-import { report } from '../integration/report.ts';
+import { needs, program } from '../needs.ts';
 import { kvorum } from './cli.ts';
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const;
@@ -25,12 +25,6 @@ beforeAll(async () => {
 afterAll(() => {
   rmSync(directory, { recursive: true });
 });
-
-function isInstalled(shell: string): boolean {
-  const there = spawnSync(shell, ['-c', 'true']).status === 0;
-  if (!there) report(`completions of ${shell}: skipped: ${shell} is not installed`);
-  return there;
-}
 
 /** Separators between the words of a line, and between the lines of an answer. */
 const WORD = '\u001f';
@@ -66,7 +60,7 @@ const all = COMMANDS.flatMap(({ commands }) =>
   ),
 );
 
-describe.runIf(isInstalled('bash'))('bash', () => {
+describe('bash', needs(program('bash')), () => {
   test('registers itself, and runs under strict settings', () => {
     const program = `set -eu; source ${path.join(directory, 'bash')}; complete -p kvorum`;
     expect(execFileSync('bash', ['-c', program], { encoding: 'utf8' })).toBe('complete -F _kvorum kvorum\n');
@@ -121,13 +115,13 @@ describe.runIf(isInstalled('bash'))('bash', () => {
   });
 });
 
-describe.runIf(isInstalled('zsh'))('zsh', () => {
+describe('zsh', needs(program('zsh')), () => {
   test('is a script that zsh can read', () => {
     execFileSync('zsh', ['-n', path.join(directory, 'zsh')]);
   });
 });
 
-describe.runIf(isInstalled('fish'))('fish', () => {
+describe('fish', needs(program('fish')), () => {
   test('is a script that fish can read, and completes', () => {
     execFileSync('fish', ['--no-execute', path.join(directory, 'fish')]);
     const program = `source ${path.join(directory, 'fish')}; complete -C 'kvorum lo'`;

@@ -13,6 +13,7 @@ import { checkModes } from '../../cmd/doctor/file-modes.ts';
 import { Metrics } from '../../cmd/doctor/metrics-text.ts';
 import { startNode } from '../../src/index.ts';
 import { ROOT } from '../docs/pages.ts';
+import { needs } from '../needs.ts';
 import { FakeNode, json } from './fake-node.ts';
 import { inProcess } from './in-process.ts';
 
@@ -385,7 +386,7 @@ describe('kvorum doctor', () => {
     expect(stdout).toMatch(new RegExp(`^warn +http +n1: .*${message}`, 'mu'));
   });
 
-  test.skipIf(process.platform === 'win32')('checks the modes of the files that the config names', async () => {
+  test('checks the modes of the files that the config names', needs('posix'), async () => {
     const directory = mkdtempSync(path.join(tmpdir(), 'kvorum-doctor-'));
     onTestFinished(() => rmSync(directory, { recursive: true }));
     const config = path.join(directory, 'kvorum.json');
@@ -407,7 +408,7 @@ describe('kvorum doctor', () => {
     );
   });
 
-  test.skipIf(process.getuid?.() !== 0)('never advises to take the access from the node', () => {
+  test('never advises to take the access from the node', needs('root'), () => {
     const directory = mkdtempSync(path.join(tmpdir(), 'kvorum-doctor-'));
     onTestFinished(() => rmSync(directory, { recursive: true }));
     const [secret, data] = [path.join(directory, 'secret'), path.join(directory, 'data')];

@@ -1,11 +1,12 @@
 /** Tests the log of a node whose reader blocks, disappears or returns. */
 import { execFileSync } from 'node:child_process';
-import { closeSync, constants, existsSync, mkdtempSync, openSync, readSync, rmSync } from 'node:fs';
+import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { LogOutput } from '../../cmd/output/log-output.ts';
+import { needs } from '../needs.ts';
 
 interface Pipe {
   readonly output: LogOutput;
@@ -72,7 +73,7 @@ test('a reader that has gone is no failure', () => {
   for (const line of ['one\n', 'two\n', 'three\n']) output.write(line);
 });
 
-test.skipIf(!existsSync('/dev/full'))('a full disk is no failure, and the missing lines are counted', () => {
+test('a full disk is no failure, and the missing lines are counted', needs('linux'), () => {
   const full = openSync('/dev/full', 'w');
   onTestFinished(() => closeSync(full));
   const told: number[] = [];

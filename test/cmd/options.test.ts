@@ -23,6 +23,7 @@ import {
   reachableAddress,
 } from '../../cmd/parse.ts';
 import { KvorumError } from '../../src/errors.ts';
+import { needs } from '../needs.ts';
 
 const OPTIONS = {
   httpPort: option({ flags: '--http-port <port>', description: '', parse: integer(1, 65_535), fallback: 7101 }),
@@ -102,8 +103,8 @@ describe('precedence', () => {
     expect(resolve({ flags: { prefix: ' "a" ' } }).prefix).toBe(' "a" ');
   });
 
-  test('a directory whose name really ends with a space is found', ({ skip }) => {
-    skip(process.platform === 'win32', 'names cannot end with a space on Windows');
+  // Names cannot end with a space on Windows.
+  test('a directory whose name really ends with a space is found', needs('posix'), () => {
     const name = path.join(directory, 'data ');
     mkdirSync(name);
     expect(resolve({ flags: { dataDir: name } }).dataDir).toBe(name);

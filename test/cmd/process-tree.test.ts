@@ -5,6 +5,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { ProcessTree } from '../../cmd/process/process-tree.ts';
+import { needs } from '../needs.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
@@ -52,8 +53,9 @@ function isRunning(pid: number): boolean {
 const WORK = `sh -c 'echo $$ >> "$pids"; while :; do sleep 0.05; done'`;
 const STUBBORN = `sh -c 'trap "" TERM; echo $$ >> "$pids"; while :; do sleep 0.05; done'`;
 
-test.skipIf(process.platform !== 'linux').each([true, false])(
+test.each([true, false])(
   'all processes end with their command; a group of its own: %s',
+  needs('linux'),
   async (hasOwnGroup) => {
     // One child, one that has lost its parent, and one that has also left the group and the
     // session.
@@ -66,17 +68,14 @@ test.skipIf(process.platform !== 'linux').each([true, false])(
   },
 );
 
-test.skipIf(process.platform !== 'linux')(
-  'a process that outlives its command gets its time, then SIGKILL',
-  async () => {
-    const { tree, pids } = start(`${STUBBORN} & ${WORK}`, true);
-    await expect.poll(() => pids().length).toBe(2);
-    const patient = tree.end(60_000);
-    expect(await tree.exited).toBe(143);
-    // The other process ends by itself, perhaps a moment after the command.
-    await expect.poll(() => pids().filter(isRunning).length).toBe(1);
-    await tree.end(100);
-    expect(pids().filter(isRunning)).toEqual([]);
-    await patient;
-  },
-);
+test('a process that outlives its command gets its time, then SIGKILL', needs('linux'), async () => {
+  const { tree, pids } = start(`${STUBBORN} & ${WORK}`, true);
+  await expect.poll(() => pids().length).toBe(2);
+  const patient = tree.end(60_000);
+  expect(await tree.exited).toBe(143);
+  // The other process ends by itself, perhaps a moment after the command.
+  await expect.poll(() => pids().filter(isRunning).length).toBe(1);
+  await tree.end(100);
+  expect(pids().filter(isRunning)).toEqual([]);
+  await patient;
+});

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { openFile, openToOthers, readJoinToken, readSecret, readToken, readTokens } from '../../cmd/commands/secret.ts';
 import type { FileReader } from '../../cmd/commands/secret.ts';
+import { needs } from '../needs.ts';
 
 let directory = '';
 beforeAll(() => {
@@ -59,7 +60,7 @@ test('a join token: from the command line, else from a file, else from the varia
   );
 });
 
-test.skipIf(process.platform === 'win32')('a file that other users can read causes a warning', () => {
+test('a file that other users can read causes a warning', needs('posix'), () => {
   const secret = file('a secret');
   for (const [mode, isOpen] of [
     [0o600, false],
@@ -75,7 +76,7 @@ test.skipIf(process.platform === 'win32')('a file that other users can read caus
   expect(openToOthers(`${secret}.missing`)).toBeNull();
 });
 
-test.skipIf(process.getuid?.() !== 0)('a secret of Kubernetes is read through the group, without a warning', () => {
+test('a secret of Kubernetes is read through the group, without a warning', needs('root'), () => {
   const secret = file('a secret');
   chownSync(secret, 1000, process.getgid!());
   chmodSync(secret, 0o440);
@@ -84,7 +85,7 @@ test.skipIf(process.getuid?.() !== 0)('a secret of Kubernetes is read through th
   expect(openToOthers(secret)).toContain('mode 444');
 });
 
-test.skipIf(process.getuid?.() !== 0)('the advice for an open file keeps the access of the node', () => {
+test('the advice for an open file keeps the access of the node', needs('root'), () => {
   const secret = file('a secret');
   const node = { uid: 999, groups: [999] };
   const root = { uid: 0, groups: [0] };

@@ -27,7 +27,6 @@ const LOCK_FILES = new Set(['LOCK', 'kvorum.pid']);
 
 const [commit = ''] = process.argv.slice(2);
 const released = releasedVersion(commit);
-if (released === null) throw new Error(`the history has no commit ${JSON.stringify(commit)}`);
 const load = async (file: string): Promise<unknown> => await import(pathToFileURL(path.join(released.root, file)).href);
 const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-record-'));
 try {

@@ -20,7 +20,6 @@ const FIXTURES = path.join(import.meta.dirname, 'fixtures');
 
 const [commit = ''] = process.argv.slice(2);
 const released = releasedVersion(commit);
-if (released === null) throw new Error(`the history has no commit ${JSON.stringify(commit)}`);
 const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-record-'));
 try {
   const entry = path.join(released.root, 'src/index.ts');

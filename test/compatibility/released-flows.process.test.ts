@@ -4,16 +4,19 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 
-import { hasCommit } from '../processes/released-version.ts';
+import { needs } from '../needs.ts';
+import { history } from '../processes/released-version.ts';
 
 const SEARCH = path.join(import.meta.dirname, '../kit/flow/generated/search.ts');
 
-test.each(['637b3d1', '1899bae', 'ed32444'].filter(hasCommit))(
-  'unchanged flows of version %s end with the right effects, and are never held',
-  async (commit) => {
-    const args = [SEARCH, '--release', commit, '--cases', '200', '--seed', '4'];
-    const { stdout } = await promisify(execFile)(process.execPath, args);
-    expect(stdout).toContain('200 cases: 0 wrong, 0 held');
-  },
-  180_000,
-);
+for (const commit of ['637b3d1', '1899bae', 'ed32444']) {
+  test(
+    `unchanged flows of version ${commit} end with the right effects, and are never held`,
+    { ...needs(history(commit)), timeout: 180_000 },
+    async () => {
+      const args = [SEARCH, '--release', commit, '--cases', '200', '--seed', '4'];
+      const { stdout } = await promisify(execFile)(process.execPath, args);
+      expect(stdout).toContain('200 cases: 0 wrong, 0 held');
+    },
+  );
+}

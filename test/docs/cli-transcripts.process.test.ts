@@ -8,9 +8,10 @@ import { z } from 'zod';
 
 import { NonRetryableError, service, topic, type Service } from '../../src/kit/index.ts';
 import { until } from '../integration/until.ts';
+import { needs, program } from '../needs.ts';
 import { builtCommand } from '../processes/built-command.ts';
 import { readPage } from './pages.ts';
-import { ADVICE, hasPrograms, Terminal, type Stage } from './transcripts.ts';
+import { ADVICE, Terminal, type Stage } from './transcripts.ts';
 
 const PAGE = 'docs/cli.md';
 const DURATIONS = /\b[\d.]+ ?(?:ms|s|m)\b/gu;
@@ -197,9 +198,9 @@ function stagesOf(terminal: Terminal): Stage[] {
   ];
 }
 
-test.runIf(hasPrograms('sleep'))(
+test(
   'the built command gives the output of docs/cli.md',
-  { timeout: 400_000 },
+  { ...needs('posix', program('sleep')), timeout: 400_000 },
   async () => {
     const terminal = await Terminal.open();
     await install(terminal);

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
 
 import { until } from '../integration/until.ts';
-import { ADVICE, hasPrograms, Terminal, type Stage } from './transcripts.ts';
+import { needs, program } from '../needs.ts';
+import { ADVICE, Terminal, type Stage } from './transcripts.ts';
 
 /** Measurements and positions in the log, which a node may not know yet, and versions. */
 const FIGURES = /(?<=":)(?:null|[\d.e-]+)|(?<="version":")[^"]+/gu;
@@ -67,7 +68,11 @@ function stagesOf({ cluster }: Terminal): Stage[] {
   ];
 }
 
-test.runIf(hasPrograms('curl'))('real nodes give the answers of docs/http-api.md', { timeout: 240_000 }, async () => {
-  const terminal = await Terminal.open();
-  expect(await terminal.follow('docs/http-api.md', stagesOf(terminal)), ADVICE).toEqual([]);
-});
+test(
+  'real nodes give the answers of docs/http-api.md',
+  { ...needs('posix', program('curl')), timeout: 240_000 },
+  async () => {
+    const terminal = await Terminal.open();
+    expect(await terminal.follow('docs/http-api.md', stagesOf(terminal)), ADVICE).toEqual([]);
+  },
+);

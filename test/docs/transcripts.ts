@@ -2,7 +2,7 @@
  * Runs the `console` blocks of a page on real nodes, and compares the output with the page. With
  * `KVORUM_TEST_RECORD=1`, it writes the output into the page instead.
  */
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -52,14 +52,6 @@ interface Job {
   readonly output: () => string;
   readonly ended: Promise<unknown>;
   readonly end: (signal: NodeJS.Signals) => Promise<void>;
-}
-
-/** The transcripts are written for a POSIX shell. */
-export function hasPrograms(...names: readonly string[]): boolean {
-  const missing = names.filter((name) => spawnSync('sh', ['-c', `command -v ${name}`]).status !== 0);
-  if (process.platform !== 'win32' && missing.length === 0) return true;
-  console.log(`skipped: the transcripts need a POSIX system with ${names.join(' and ')}`);
-  return false;
 }
 
 /** The shell of a reader who has started `kvorum local`. */

@@ -1,12 +1,12 @@
 /** Short run of the comparison with a real etcd. `node test/etcd/compare.ts` is the whole run. */
 import { beforeAll, describe, expect, it } from 'vitest';
 
-import { report } from '../integration/report.ts';
+import { needs } from '../needs.ts';
 import { TEST_SEED } from '../seed.ts';
 import { CASES } from './compare/all-cases.ts';
 import { randomCase } from './compare/cases/random-cases.ts';
 import { Comparison, judge } from './compare/comparison.ts';
-import { findReference, NO_REFERENCE } from './etcd-server.ts';
+import { findReference, referenceNeed } from './etcd-server.ts';
 
 const TIMEOUT_MS = 120_000;
 const cases = [...CASES.filter(({ isSlow }) => isSlow !== true), randomCase(TEST_SEED, 200)];
@@ -30,9 +30,8 @@ describe('the verdict on a case', () => {
 });
 
 const reference = findReference();
-if (reference === null) report(`comparison with etcd: skipped: ${NO_REFERENCE}`);
 
-describe.runIf(reference !== null)('etcd and Kvorum give the same answers', { timeout: TIMEOUT_MS }, () => {
+describe('etcd and Kvorum give the same answers', { ...needs(referenceNeed()), timeout: TIMEOUT_MS }, () => {
   let comparison: Comparison;
 
   beforeAll(async () => {

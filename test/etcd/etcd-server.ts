@@ -8,14 +8,14 @@ import os from 'node:os';
 import path from 'node:path';
 
 import { SERVER_VERSION } from '../../src/etcd/version.ts';
+import { findProgram } from '../installed.ts';
 import { until } from '../integration/until.ts';
+import type { Probed } from '../needs.ts';
 import { dieWithParent } from '../processes/bound-child.ts';
 import { removeAfterDeath } from '../processes/leftovers.ts';
 import { freePorts } from '../processes/ports.ts';
 
-/** Reason that a skipped suite prints; null if etcd can run here. */
-export const whyNoEtcd =
-  spawnSync('etcd', ['--version'], { stdio: 'ignore' }).status === 0 ? null : 'etcd-server is not installed';
+const INSTALLED_REFERENCE = path.join(import.meta.dirname, '../../node_modules/.cache/etcd/etcd');
 
 /** Returns the etcd of the version that Kvorum reports; null if there is none. */
 export function findReference(): string | null {
@@ -23,10 +23,19 @@ export function findReference(): string | null {
     const { status, stdout } = spawnSync(program, ['--version'], { encoding: 'utf8' });
     return status === 0 && stdout.startsWith(`etcd Version: ${SERVER_VERSION}\n`);
   };
-  return ['etcd', path.join(import.meta.dirname, '../../node_modules/.cache/etcd/etcd')].find(isReference) ?? null;
+  return ['etcd', INSTALLED_REFERENCE].find(isReference) ?? null;
 }
 
 export const NO_REFERENCE = `etcd ${SERVER_VERSION} is not in the PATH, nor has test/etcd/install-reference.sh got it`;
+
+/** Need of the tests that compare Kvorum with `findReference()`. */
+export function referenceNeed(): Probed {
+  const hasOtherVersion = spawnSync(INSTALLED_REFERENCE, ['--version'], { stdio: 'ignore' }).status === 0;
+  return {
+    name: hasOtherVersion ? 'version of etcd' : 'reference etcd',
+    obstacle: findReference() === null ? NO_REFERENCE : null,
+  };
+}
 
 /** Running cluster that serves etcd's API. */
 export interface Servers {
@@ -59,7 +68,7 @@ export class EtcdServers implements Servers {
 
   /** Resolves when each member answers a linearizable read. They are `n1`, `n2` and so on. */
   static async start({ program = 'etcd', members = 1, args = [], dataDir }: EtcdOptions = {}): Promise<EtcdServers> {
-    if (program === 'etcd' && whyNoEtcd !== null) throw new Error(whyNoEtcd);
+    if (program === 'etcd' && findProgram(program) === null) throw new Error('etcd-server is not installed');
     const urls = (await freePorts(2 * members)).map((port) => `http://127.0.0.1:${port}`);
     const peers = urls.slice(members);
     const servers = new EtcdServers(urls.slice(0, members));

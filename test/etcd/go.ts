@@ -4,9 +4,10 @@
  */
 import { Cluster } from '../integration/cluster.ts';
 import { until } from '../integration/until.ts';
+import { canRun } from '../needs.ts';
 import { removeAfterDeath } from '../processes/leftovers.ts';
 import { ClientProcess } from './clients/client-process.ts';
-import { buildGoProgram, whyNoGoClient } from './clients/go-program.ts';
+import { buildGoProgram, goClient } from './clients/go-program.ts';
 
 const KILLS = 5;
 /** Locks and terms between two kills. Together the rounds last longer than a session's TTL. */
@@ -45,8 +46,7 @@ async function run(cluster: Cluster): Promise<void> {
   console.log(`PASSED: ${locks} locks and ${terms} terms, each with one holder; no session has expired.`);
 }
 
-const missing = whyNoGoClient();
-if (missing === null) {
+if (canRun(goClient())) {
   const cluster = await Cluster.create();
   removeAfterDeath(cluster.directory);
   try {
@@ -58,4 +58,3 @@ if (missing === null) {
   await cluster.destroy();
   process.exit();
 }
-console.log(`skipped: ${missing}`);

@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
+import { canRun, program } from '../needs.ts';
 import { Authority } from '../operations/authority.ts';
 import { removeAfterDeath } from '../processes/leftovers.ts';
 import { freePorts } from '../processes/ports.ts';
@@ -31,11 +32,9 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
   haproxy: { check: checkHaProxy, probes: [['haproxy', '-v'], ETCDCTL] },
 };
 
-function canRun(name: string): boolean {
-  const reasons = [Authority.missing(), ...PROGRAMS[name]!.probes.map(([each, arg]) => whyMissing(each, each, arg))];
-  const reason = reasons.find((each) => each !== null);
-  if (reason !== undefined) console.log(`${name}: skipped: ${reason}`);
-  return reason === undefined;
+function isAvailable(name: string): boolean {
+  const probed = PROGRAMS[name]!.probes.map(([each, arg]) => ({ name: each, obstacle: whyMissing(each, each, arg) }));
+  return canRun(program('openssl'), ...probed);
 }
 
 async function run(names: readonly string[], directory: string): Promise<void> {
@@ -62,7 +61,7 @@ if (!given.every((name) => Object.hasOwn(PROGRAMS, name))) {
   console.log(`usage: node test/etcd/programs.ts [${Object.keys(PROGRAMS).join('] [')}]`);
   process.exit(2);
 }
-const names = (given.length > 0 ? given : Object.keys(PROGRAMS)).filter(canRun);
+const names = (given.length > 0 ? given : Object.keys(PROGRAMS)).filter(isAvailable);
 if (names.length > 0) {
   const directory = mkdtempSync(join(tmpdir(), 'kvorum-programs-'));
   removeAfterDeath(directory);

@@ -7,8 +7,9 @@ import { dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { until } from '../integration/until.ts';
+import { canRun } from '../needs.ts';
 import { ClientProcess } from './clients/client-process.ts';
-import { buildGoProgram, whyNoGoClient } from './clients/go-program.ts';
+import { buildGoProgram, goClient } from './clients/go-program.ts';
 import { startKvorumServers, type KvorumServers } from './kvorum-servers.ts';
 
 const CLIENTS = 200;
@@ -69,11 +70,10 @@ async function run({ nodes, urls, secretFile }: KvorumServers): Promise<void> {
   console.log(`PASSED: ${CLIENTS} clients of ${USERS} users have kept their watches, and got each event once.`);
 }
 
-const missing = whyNoGoClient();
 if (!Number.isInteger(USERS) || USERS < 1) {
   console.log('usage: node test/etcd/restarts.ts [USERS]');
   process.exit(2);
-} else if (missing === null) {
+} else if (canRun(goClient())) {
   const servers = await startKvorumServers({ members: 3 });
   try {
     await run(servers);
@@ -84,4 +84,3 @@ if (!Number.isInteger(USERS) || USERS < 1) {
   await servers.stop();
   process.exit();
 }
-console.log(`skipped: ${missing}`);

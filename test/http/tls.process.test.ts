@@ -1,5 +1,5 @@
 /** Tests HTTPS with certificates that openssl makes. */
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import https from 'node:https';
@@ -14,16 +14,16 @@ import type { ServeOptions } from '../../src/http/options.ts';
 import { startHttp, type HttpServer } from '../../src/http/server.ts';
 import { frame } from '../etcd/wire/frames.ts';
 import { connect, guestOf, RawCall } from '../etcd/wire/served.ts';
+import { needs, program } from '../needs.ts';
 import { FakeNode } from './fake-node.ts';
 import { eventually, Wire } from './wire.ts';
 
-const hasOpenssl = spawnSync('openssl', ['version']).status === 0;
-if (!hasOpenssl) console.log('skipped: there is no openssl, which makes the certificates');
+const OPENSSL = needs(program('openssl'));
 
 let directory = '';
 beforeAll(() => {
   directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-tls-'));
-  if (!hasOpenssl) return;
+  if (OPENSSL.skip === true) return;
   writeFileSync(file('index'), '');
   writeFileSync(file('ca.conf'), CA_CONFIG.replaceAll('DIRECTORY', directory));
   makeCertificate('one', 0, 90);
@@ -134,7 +134,7 @@ async function serveTls(options: ServeOptions = {}, recorded: AuditEvent[] = [],
   return { server, lines, get };
 }
 
-test.runIf(hasOpenssl)('HTTPS serves gRPC, and prefers HTTP/2 until the node closes', async () => {
+test('HTTPS serves gRPC, and prefers HTTP/2 until the node closes', OPENSSL, async () => {
   const { server, get } = await serveTls({ guest: guestOf() });
   const ca = readFileSync(file('one.crt'));
   // Without settings, the client begins as that of Go does.
@@ -155,7 +155,7 @@ test.runIf(hasOpenssl)('HTTPS serves gRPC, and prefers HTTP/2 until the node clo
   expect(await chosenOf(['h2', 'http/1.1'])).toBe('http/1.1');
 });
 
-test.runIf(hasOpenssl)('HTTP and HTTPS serve the same application', async () => {
+test('HTTP and HTTPS serve the same application', OPENSSL, async () => {
   const { server, get } = await serveTls();
   expect((await fetch(`${server.url}/livez`)).status).toBe(200);
   expect(await get('/livez')).toMatchObject({ status: 200, name: 'one' });
@@ -166,7 +166,7 @@ test.runIf(hasOpenssl)('HTTP and HTTPS serve the same application', async () => 
   expect(Number(expiry) - Date.now() / 1000).toBeCloseTo(90 * 86_400, -3);
 });
 
-test.runIf(hasOpenssl)('a socket counts once, also before its handshake, and gives way to a caller', async () => {
+test('a socket counts once, also before its handshake, and gives way to a caller', OPENSSL, async () => {
   const { server, get } = await serveTls({ maxConnections: 3 });
   expect((await get('/metrics')).text).toContain('kvorum_http_connections 1\n');
   const silent = Array.from({ length: 5 }, () => new Wire(Number(new URL(server.secureUrl!).port)));
@@ -175,7 +175,7 @@ test.runIf(hasOpenssl)('a socket counts once, also before its handshake, and giv
   for (const { socket } of silent) socket.destroy();
 });
 
-test.runIf(hasOpenssl)('HTTPS works without plain HTTP, and is closed with the node', async () => {
+test('HTTPS works without plain HTTP, and is closed with the node', OPENSSL, async () => {
   const { server, get } = await serveTls({ plain: false });
   expect(server.url).toBe(server.secureUrl);
   expect((await get('/livez')).status).toBe(200);
@@ -183,7 +183,7 @@ test.runIf(hasOpenssl)('HTTPS works without plain HTTP, and is closed with the n
   await expect(get('/livez')).rejects.toThrow(/ECONNREFUSED/u);
 });
 
-test.runIf(hasOpenssl)('a replaced certificate is used for new connections, while requests go on', async () => {
+test('a replaced certificate is used for new connections, while requests go on', OPENSSL, async () => {
   const recorded: AuditEvent[] = [];
   const { lines, get } = await serveTls({}, recorded);
   let done = false;
@@ -206,7 +206,7 @@ test.runIf(hasOpenssl)('a replaced certificate is used for new connections, whil
   expect(recorded).toEqual([{ call: 'reloadCertificate' }]);
 });
 
-test.runIf(hasOpenssl)('a valid certificate is not replaced by one that clients refuse', async () => {
+test('a valid certificate is not replaced by one that clients refuse', OPENSSL, async () => {
   const { lines, get } = await serveTls();
   const errors = (): readonly string[] => lines.filter((line) => line.startsWith('error'));
   const refused = async (): Promise<string | undefined> =>
@@ -227,7 +227,7 @@ test.runIf(hasOpenssl)('a valid certificate is not replaced by one that clients 
   await eventually(() => lines.some((line) => line.includes('TLS certificate replaced')));
 });
 
-test.runIf(hasOpenssl)('an expired certificate is served if there is no valid one, with an error', async () => {
+test('an expired certificate is served if there is no valid one, with an error', OPENSSL, async () => {
   const { lines } = await serveTls({}, [], 'expired');
   expect(lines.filter((line) => line.startsWith('error'))).toEqual([
     expect.stringContaining('TLS certificate is not valid now: clients refuse it'),
@@ -237,7 +237,7 @@ test.runIf(hasOpenssl)('an expired certificate is served if there is no valid on
   await eventually(() => lines.some((line) => line.includes('TLS certificate replaced')));
 });
 
-test.runIf(hasOpenssl)('a certificate that expires soon causes one warning', async () => {
+test('a certificate that expires soon causes one warning', OPENSSL, async () => {
   const { lines } = await serveTls();
   install('soon.crt', 'crt');
   install('soon.key', 'key');
@@ -247,7 +247,7 @@ test.runIf(hasOpenssl)('a certificate that expires soon causes one warning', asy
   ]);
 });
 
-test.runIf(hasOpenssl)('a certificate that cannot be used is refused at the start', async () => {
+test('a certificate that cannot be used is refused at the start', OPENSSL, async () => {
   await serveTls();
   const start = (tls: { certFile: string; keyFile: string }): Promise<HttpServer> =>
     startHttp(new FakeNode(), { port: 0, tls: { port: 0, ...tls } });

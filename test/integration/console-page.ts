@@ -3,12 +3,13 @@ import axe from 'axe-core';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, beforeEach, onTestFinished } from 'vitest';
 
-import { startBrowser } from '../../bench/browser.ts';
+import { findChromium, NO_CHROMIUM, startBrowser } from '../../bench/browser.ts';
 import type { NodeAccess } from '../../src/api/access.ts';
 import type { ServeOptions } from '../../src/http/options.ts';
 import { FakeNode } from '../http/fake-node.ts';
 import { serve } from '../http/wire.ts';
 import type { Served } from '../http/wire.ts';
+import { eachTestNeeds } from '../needs.ts';
 
 /** Starts a server with a fake node without an access policy. */
 export function serveMember(node = new FakeNode(), options: ServeOptions = {}): Promise<Served> {
@@ -32,14 +33,16 @@ export interface Opened {
 
 export type Open = (url: string) => Promise<Opened>;
 
+export const CHROMIUM = { name: 'chromium', obstacle: findChromium() === null ? NO_CHROMIUM : null };
+
 /** Starts Chromium for the tests of a file. Without Chromium, all of them are skipped. */
 export function useBrowser(): { readonly open: Open } {
   let browser: Browser | null = null;
   beforeAll(async () => {
-    browser = await startBrowser();
+    if (CHROMIUM.obstacle === null) browser = await startBrowser();
   });
   afterAll(() => browser?.close());
-  beforeEach(({ skip }) => skip(browser === null, 'there is no Chromium'));
+  beforeEach(eachTestNeeds(CHROMIUM));
   return { open: (url) => openPage(browser!, url) };
 }
 

@@ -9,6 +9,7 @@ import type { EventsOptions } from '../../src/api/inspect.ts';
 import { FakeNode } from '../http/fake-node.ts';
 import type { Served } from '../http/wire.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
+import { needs } from '../needs.ts';
 import { brokenWords, layoutFaults, quorumColours } from './console-layout.ts';
 import { serveMember, useBrowser, violations } from './console-page.ts';
 import { startSignInProxy } from './sign-in-proxy.ts';
@@ -305,13 +306,11 @@ test.each([401, 302] as const)('the page works behind a sign-in proxy that refus
   expect(await page.getByText('Sign in again').count()).toBe(0);
 });
 
-test('the page continues at a member with an IPv6 address', async ({ skip }) => {
+const hasIpv6 = Object.values(networkInterfaces()).some((each) => each?.some(({ address }) => address === '::1'));
+const IPV6 = { name: 'kernel', obstacle: hasIpv6 ? null : 'this machine has no IPv6' };
+
+test('the page continues at a member with an IPv6 address', needs(IPV6), async () => {
   const { open } = browser;
-  const addresses = Object.values(networkInterfaces()).flat();
-  if (!addresses.some((each) => each?.address === '::1')) {
-    process.stdout.write('skipped: this machine has no IPv6\n');
-    skip();
-  }
   const both = [await serveMember(), await serveMember(new FakeNode(), { host: '::1' })] as const;
   const info = both[0].node.cluster();
   const members = both.map(({ server }, at) => {

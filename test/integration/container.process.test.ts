@@ -9,6 +9,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
+import { needs } from '../needs.ts';
 import { freePorts } from '../processes/ports.ts';
 import { until } from './until.ts';
 
@@ -48,11 +49,7 @@ function unpackImage(root: string): void {
   fs.chownSync(path.join(root, 'data'), 1000, 1000);
 }
 
-test('the image runs a node as another user than root, and stops in order', async (context) => {
-  if (process.platform !== 'linux' || process.getuid?.() !== 0) {
-    process.stdout.write('skipped: only root can use chroot\n');
-    context.skip();
-  }
+test('the image runs a node as another user than root, and stops in order', needs('linux', 'root'), async () => {
   const root = fs.mkdtempSync(path.join(tmpdir(), 'kvorum-image-'));
   onTestFinished(() => fs.rmSync(root, { recursive: true }));
   // Other users than root must get to the files.

@@ -8,13 +8,13 @@ import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
+import { needs } from '../needs.ts';
 import { Cluster } from './cluster.ts';
-import { report } from './report.ts';
 import { until } from './until.ts';
 
 const NAMESPACE = ['unshare', '--user', '--map-root-user', '--mount'] as const;
-const possible = spawnSync(NAMESPACE[0], [...NAMESPACE.slice(1), 'mount', '-t', 'tmpfs', 'tmpfs', '/mnt']).status === 0;
-if (!possible) report('disk-full: skipped, because this system lets nobody mount a tmpfs in a namespace of their own');
+const { status } = spawnSync(NAMESPACE[0], [...NAMESPACE.slice(1), 'mount', '-t', 'tmpfs', 'tmpfs', '/mnt']);
+const obstacle = status === 0 ? null : 'this system lets nobody mount a tmpfs in a namespace of their own';
 
 /**
  * Runs the node (`$@`) on a nearly full tmpfs. When it has ended, frees space and runs it again
@@ -33,8 +33,9 @@ rm "$disk/ballast"
 exec "$@"
 `;
 
-test.runIf(possible)(
+test(
   'a full disk stops the node, and all acknowledged data is there once there is free space',
+  needs({ name: 'kernel', obstacle }),
   async () => {
     const cluster = await Cluster.prepare({
       nodes: 1,

@@ -1,11 +1,12 @@
 /** Runs the TypeScript of the documents as printed, with a real cluster and other ports. */
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
+import { canRun, program } from '../needs.ts';
 import { Cluster } from './cluster.ts';
 import { blocks, exampleDirectory, ported, ROOT } from './doc-examples.ts';
 
@@ -81,8 +82,7 @@ test('the commands of the README have the documented output', async () => {
     .filter((line) => /^(curl|npm run -s kvorum)/.test(line));
   expect(lines).toHaveLength(PRINTS.length);
   const env = { ...process.env, KVORUM_ENDPOINTS: cluster.nodes.map(({ url }) => url).join(',') };
-  const curl = spawnSync('curl', ['--version']).error === undefined;
-  if (!curl) console.log('skipped: the two curl commands of the README, there is no curl here');
+  const curl = canRun(program('curl'));
   for (const [index, line] of lines.entries()) {
     if (line.startsWith('curl ') && !curl) continue;
     const [command, printed] = PRINTS[index]!;

@@ -2,15 +2,16 @@
 import { join } from 'node:path';
 
 import { Etcd3, EtcdLockFailedError } from 'etcd3';
-import { afterAll, beforeAll, expect, onTestFinished, test, type TestContext } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 
 import { ClientProcess, PYTHON, whyMissing } from '../etcd/clients/client-process.ts';
-import { EtcdServers, whyNoEtcd } from '../etcd/etcd-server.ts';
+import { EtcdServers } from '../etcd/etcd-server.ts';
+import { needs, program } from '../needs.ts';
 import { Cluster, STABLE } from './cluster.ts';
-import { report } from './report.ts';
 import { until } from './until.ts';
 
-const whyNoEtcdctl = whyMissing('etcd-client', 'etcdctl', 'version');
+const ETCDCTL = needs(program('etcdctl'));
+const PYTHON_CLIENT = { name: 'python3-etcd3', obstacle: whyMissing('python3-etcd3', PYTHON, '-c', 'import etcd3') };
 let cluster: Cluster;
 
 beforeAll(async () => {
@@ -18,12 +19,6 @@ beforeAll(async () => {
   await cluster.startAll();
 });
 afterAll(async () => await cluster.destroy());
-
-function skipIf(reason: string | null, { skip }: TestContext): void {
-  if (reason === null) return;
-  report(`skipped: ${reason}`);
-  skip();
-}
 
 function urls(): string[] {
   return cluster.nodes.map(({ url }) => url);
@@ -53,16 +48,14 @@ async function untilKeys(prefix: string, count: number): Promise<void> {
   await until(hasAll, { what: `${count} keys under ${prefix}`, pollMs: 100 });
 }
 
-test('etcdctl: the first put of a new cluster has revision 2', async (context) => {
-  skipIf(whyNoEtcdctl, context);
+test('etcdctl: the first put of a new cluster has revision 2', ETCDCTL, async () => {
   expect(await etcdctl('put a b')).toBe('OK\n');
   expect(JSON.parse(await etcdctl('get a -w json'))).toMatchObject({
     kvs: [{ key: 'YQ==', value: 'Yg==', create_revision: 2, mod_revision: 2, version: 1 }],
   });
 });
 
-test('etcdctl: get, txn, del, watch and compact print what they print with etcd', async (context) => {
-  skipIf(whyNoEtcdctl, context);
+test('etcdctl: get, txn, del, watch and compact print what they print with etcd', ETCDCTL, async () => {
   const first = await put('k/a', '1');
   await put('k/b', '2');
   expect(await etcdctl('put k/a 3 --prev-kv')).toBe('OK\nk/a\n1\n');
@@ -81,8 +74,7 @@ test('etcdctl: get, txn, del, watch and compact print what they print with etcd'
   );
 });
 
-test('etcdctl: a lease is granted, listed, renewed and revoked with its key', async (context) => {
-  skipIf(whyNoEtcdctl, context);
+test('etcdctl: a lease is granted, listed, renewed and revoked with its key', ETCDCTL, async () => {
   const id = /^lease ([\da-f]{16}) granted with TTL\(600s\)\n$/u.exec(await etcdctl('lease grant 600'))?.[1];
   await etcdctl(`put leased x --lease=${id}`);
   expect(await etcdctl('lease list')).toBe(`found 1 leases\n${id}\n`);
@@ -93,8 +85,7 @@ test('etcdctl: a lease is granted, listed, renewed and revoked with its key', as
   await expect(etcdctl(`lease revoke ${id}`)).rejects.toThrow('requested lease not found');
 });
 
-test('etcdctl: the second candidate of an election leads after the first one resigns', async (context) => {
-  skipIf(whyNoEtcdctl, context);
+test('etcdctl: the second candidate of an election leads after the first one resigns', ETCDCTL, async () => {
   const first = start('elect boss first');
   await first.prints(/^boss\/[\da-f]+\nfirst\n$/u);
   const second = start('elect boss second');
@@ -107,8 +98,7 @@ test('etcdctl: the second candidate of an election leads after the first one res
   await observer.prints(/\nfirst\nboss\/[\da-f]+\nsecond\n$/u);
 });
 
-test('etcdctl: member list, endpoint status and endpoint health name all nodes', async (context) => {
-  skipIf(whyNoEtcdctl, context);
+test('etcdctl: member list, endpoint status and endpoint health name all nodes', ETCDCTL, async () => {
   const rows = (text: string): string[][] =>
     text
       .trim()
@@ -123,30 +113,32 @@ test('etcdctl: member list, endpoint status and endpoint health name all nodes',
   expect(health.map((endpoint) => endpoint.health)).toEqual([true, true, true]);
 });
 
-test('etcdctl: make-mirror copies keys and later changes, from etcd and back', async (context) => {
-  skipIf(whyNoEtcdctl ?? whyNoEtcd, context);
-  const etcd = await EtcdServers.start();
-  onTestFinished(async () => await etcd.stop());
-  for (const [prefix, source, target] of [
-    ['from/', etcd.urls, urls()],
-    ['back/', urls(), etcd.urls],
-  ] as const) {
-    const untilCopied = async (text: string): Promise<void> => {
-      const isCopied = async (): Promise<boolean> => (await etcdctl(`get ${prefix} --prefix`, target)) === text;
-      await until(isCopied, { what: `the copy of ${prefix}`, pollMs: 100, explain: () => mirror.stderr });
-    };
-    await etcdctl(`put ${prefix}a 1`, source);
-    const mirror = start(`make-mirror --prefix=${prefix} ${target[0]}`, source);
-    await untilCopied(`${prefix}a\n1\n`);
-    await etcdctl(`put ${prefix}b 2`, source);
-    await etcdctl(`del ${prefix}a`, source);
-    await untilCopied(`${prefix}b\n2\n`);
-    await mirror.stop();
-  }
-});
+test(
+  'etcdctl: make-mirror copies keys and later changes, from etcd and back',
+  needs(program('etcdctl'), program('etcd')),
+  async () => {
+    const etcd = await EtcdServers.start();
+    onTestFinished(async () => await etcd.stop());
+    for (const [prefix, source, target] of [
+      ['from/', etcd.urls, urls()],
+      ['back/', urls(), etcd.urls],
+    ] as const) {
+      const untilCopied = async (text: string): Promise<void> => {
+        const isCopied = async (): Promise<boolean> => (await etcdctl(`get ${prefix} --prefix`, target)) === text;
+        await until(isCopied, { what: `the copy of ${prefix}`, pollMs: 100, explain: () => mirror.stderr });
+      };
+      await etcdctl(`put ${prefix}a 1`, source);
+      const mirror = start(`make-mirror --prefix=${prefix} ${target[0]}`, source);
+      await untilCopied(`${prefix}a\n1\n`);
+      await etcdctl(`put ${prefix}b 2`, source);
+      await etcdctl(`del ${prefix}a`, source);
+      await untilCopied(`${prefix}b\n2\n`);
+      await mirror.stop();
+    }
+  },
+);
 
-test('curl: the gateway answers with the JSON of etcd', async (context) => {
-  skipIf(whyMissing('curl', 'curl', '--version'), context);
+test('curl: the gateway answers with the JSON of etcd', needs(program('curl')), async () => {
   const post = async (path: string, body: string): Promise<{ header: { revision: string } }> =>
     JSON.parse(await new ClientProcess(['curl', '-sS', '-d', body, `${urls()[0]}/v3/${path}`]).output()) as never;
   const { revision } = (await post('kv/put', '{"key":"Y3VybA==","value":"Yg=="}')).header;
@@ -157,10 +149,9 @@ test('curl: the gateway answers with the JSON of etcd', async (context) => {
   expect(await post('kv/range', '{}')).toMatchObject({ error: 'etcdserver: key is not provided', code: 3 });
 });
 
-test('python3-etcd3: keys, transactions, watches, leases and locks work', async (context) => {
-  skipIf(whyMissing('python3-etcd3', PYTHON, '-c', 'import etcd3'), context);
-  const program = join(import.meta.dirname, '../etcd/clients/python-client.py');
-  const output = await new ClientProcess([PYTHON, program, String((await cluster.leader()).httpPort)]).output();
+test('python3-etcd3: keys, transactions, watches, leases and locks work', needs(PYTHON_CLIENT), async () => {
+  const script = join(import.meta.dirname, '../etcd/clients/python-client.py');
+  const output = await new ClientProcess([PYTHON, script, String((await cluster.leader()).httpPort)]).output();
   expect(JSON.parse(output)).toEqual({
     previous: '1',
     get: ['3', 2],
@@ -222,8 +213,7 @@ test('npm etcd3: keys, transactions, watches, leases, locks and elections work',
   await second.resign();
 });
 
-test('etcdctl: watch and lock continue after the leader is killed', async (context) => {
-  skipIf(whyNoEtcdctl, context);
+test('etcdctl: watch and lock continue after the leader is killed', ETCDCTL, async () => {
   const leader = await cluster.leader();
   const revision = await put('w', 'before');
   // The first watch knows only the leader, so its stream breaks for certain.

@@ -5,16 +5,13 @@ import pg from 'pg';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { PatroniCluster } from '../etcd/patroni/patroni-cluster.ts';
-import { whyNoPatroni } from '../etcd/patroni/patroni-member.ts';
+import { needs, program } from '../needs.ts';
 import { Cluster } from './cluster.ts';
-import { report } from './report.ts';
 import { until } from './until.ts';
 
-if (whyNoPatroni !== null) report(`skipped: ${whyNoPatroni}`);
-
-test.runIf(whyNoPatroni === null)(
+test(
   'a standby has all rows after the primary is killed, alone and together with the leader of Kvorum',
-  { timeout: 400_000 },
+  { ...needs(program('patroni'), 'postgres'), timeout: 400_000 },
   async () => {
     const cluster = await Cluster.start();
     const patroni = new PatroniCluster();

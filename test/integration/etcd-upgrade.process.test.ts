@@ -16,7 +16,8 @@ import { startLab } from '../jepsen/lab.ts';
 import { Load } from '../jepsen/load.ts';
 import { RevisionLog } from '../jepsen/revision-log.ts';
 import { chooseWorkloads } from '../jepsen/workloads.ts';
-import { releasedVersion } from '../processes/released-version.ts';
+import { needs } from '../needs.ts';
+import { history, releasedVersion } from '../processes/released-version.ts';
 import { TEST_SEED } from '../seed.ts';
 import { report } from './report.ts';
 import { retryingKvorum } from './retries.ts';
@@ -48,73 +49,72 @@ const NEW_CALLS: Calls = [
   ['Lease.LeaseGrant', { ID: -7, TTL: 60 }],
 ];
 
-test.for(['637b3d1', '2c618b9'])(
-  "etcd's API during and after an upgrade from %s",
-  { timeout: 240_000 },
-  async (commit, context) => {
-    const released = releasedVersion(commit);
-    if (released === null) {
-      report(`skipped: the history has no commit ${commit}`);
-      return context.skip(`the history has no commit ${commit}`);
-    }
-    onTestFinished(() => released.remove());
-    const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-etcd-upgrade-'));
-    onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
-    const lab = await startLab({ nodes: 3, seed: TEST_SEED, network: 'proxy' });
-    onTestFinished(async ({ task }) => {
-      if (task.result?.state === 'fail') report(lab.logTails());
-      await lab.dispose();
-    });
-    for (const node of lab.nodes) node.entry = released.entry;
-    await lab.startAll();
-    const [n1, ...others] = lab.nodes as [RealNode, ...RealNode[]];
-    const first = await upgrade(n1);
-    // The store of the release is empty, and so at revision 0.
-    expect(await call(first, 'KV.Range', KEYS)).toMatchObject({ header: { revision: 1 } });
+for (const commit of ['637b3d1', '2c618b9']) {
+  test(
+    `etcd's API during and after an upgrade from ${commit}`,
+    { ...needs(history(commit)), timeout: 240_000 },
+    async () => {
+      const released = releasedVersion(commit);
+      onTestFinished(() => released.remove());
+      const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-etcd-upgrade-'));
+      onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
+      const lab = await startLab({ nodes: 3, seed: TEST_SEED, network: 'proxy' });
+      onTestFinished(async ({ task }) => {
+        if (task.result?.state === 'fail') report(lab.logTails());
+        await lab.dispose();
+      });
+      for (const node of lab.nodes) node.entry = released.entry;
+      await lab.startAll();
+      const [n1, ...others] = lab.nodes as [RealNode, ...RealNode[]];
+      const first = await upgrade(n1);
+      // The store of the release is empty, and so at revision 0.
+      expect(await call(first, 'KV.Range', KEYS)).toMatchObject({ header: { revision: 1 } });
 
-    const revisionLog = new RevisionLog();
-    const client = new KvClient(revisionLog, { staleReads: false });
-    const failures: unknown[] = [];
-    const load = new Load({
-      workloads: chooseWorkloads(client, ['register', 'locks']),
-      nodes: lab.nodes,
-      clients: 2,
-      rate: 60,
-      seed: TEST_SEED,
-      fileOf: ({ name }) => path.join(directory, `${name}.jsonl`),
-      failed: (error) => failures.push(error),
-    });
-    load.start();
-    const watch = await until(() => openWatch(first, 'etcd/last'), { what: 'a watch' });
+      const revisionLog = new RevisionLog();
+      const client = new KvClient(revisionLog, { staleReads: false });
+      const failures: unknown[] = [];
+      const load = new Load({
+        workloads: chooseWorkloads(client, ['register', 'locks']),
+        nodes: lab.nodes,
+        clients: 2,
+        rate: 60,
+        seed: TEST_SEED,
+        fileOf: ({ name }) => path.join(directory, `${name}.jsonl`),
+        failed: (error) => failures.push(error),
+      });
+      load.start();
+      const watch = await until(() => openWatch(first, 'etcd/last'), { what: 'a watch' });
 
-    const members = [first];
-    await expectUnfinished(first);
-    for (const node of others) {
-      members.push(await upgrade(node));
-      await expectUnfinished(members.at(-1)!);
-    }
-    const env = { KVORUM_ENDPOINTS: lab.nodes.map(({ url }) => url).join(',') };
-    await until(async () => (await retryingKvorum(['upgrade', '--finish'], { env })).code === 0, {
-      what: 'the upgrade is finished',
-    });
-    for (const member of members) {
-      for (const [name, request] of [...OLD_CALLS, ...NEW_CALLS.slice(0, -1)]) await expectDone(member, name, request);
-    }
-    // A repeated grant may find the lease of its first attempt.
-    await call(first, ...NEW_CALLS.at(-1)!);
-    const { header } = await expectDone(members[1]!, 'KV.Put', { key: 'etcd/last', lease: -7 });
-    expect(await watch.next()).toMatchObject({ events: [{ kv: { key: 'etcd/last', lease: -7 } }] });
-    watch.cancel();
+      const members = [first];
+      await expectUnfinished(first);
+      for (const node of others) {
+        members.push(await upgrade(node));
+        await expectUnfinished(members.at(-1)!);
+      }
+      const env = { KVORUM_ENDPOINTS: lab.nodes.map(({ url }) => url).join(',') };
+      await until(async () => (await retryingKvorum(['upgrade', '--finish'], { env })).code === 0, {
+        what: 'the upgrade is finished',
+      });
+      for (const member of members) {
+        for (const [name, request] of [...OLD_CALLS, ...NEW_CALLS.slice(0, -1)])
+          await expectDone(member, name, request);
+      }
+      // A repeated grant may find the lease of its first attempt.
+      await call(first, ...NEW_CALLS.at(-1)!);
+      const { header } = await expectDone(members[1]!, 'KV.Put', { key: 'etcd/last', lease: -7 });
+      expect(await watch.next()).toMatchObject({ events: [{ kv: { key: 'etcd/last', lease: -7 } }] });
+      watch.cancel();
 
-    const hashes = new Set<unknown>();
-    for (const member of members) {
-      await expectDone(member, 'KV.Range', KEYS);
-      hashes.add((await expectDone(member, 'Maintenance.HashKV', { revision: header.revision }))['hash']);
-    }
-    expect(hashes.size).toBe(1);
-    await expectWholeHistory({ title: `upgrade from ${commit}`, lab, load, client, revisionLog, failures });
-  },
-);
+      const hashes = new Set<unknown>();
+      for (const member of members) {
+        await expectDone(member, 'KV.Range', KEYS);
+        hashes.add((await expectDone(member, 'Maintenance.HashKV', { revision: header.revision }))['hash']);
+      }
+      expect(hashes.size).toBe(1);
+      await expectWholeHistory({ title: `upgrade from ${commit}`, lab, load, client, revisionLog, failures });
+    },
+  );
+}
 
 /** Restarts a node with this version, and returns its client. */
 async function upgrade(node: RealNode): Promise<GrpcClient> {

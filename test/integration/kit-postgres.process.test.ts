@@ -19,13 +19,11 @@ import { kitEnvironment, runWithSockets, simService } from '../kit/sim.ts';
 import { Publisher } from '../kit/topic/publisher.ts';
 import { keysOfOneShard, orderEvents } from '../kit/topic/sqlite-subscriber.ts';
 import { transactionSuite } from '../kit/tx/transaction-suite.ts';
-import { PostgresServer, whyNoPostgres } from './postgres.ts';
-import { report } from './report.ts';
+import { needs } from '../needs.ts';
+import { PostgresServer } from './postgres.ts';
 import { until } from './until.ts';
 
-if (whyNoPostgres !== null) report(`kit-postgres: skipped: ${whyNoPostgres}`);
-
-describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
+describe('PostgreSQL', needs('postgres'), () => {
   let server: PostgresServer;
   const pools: pg.Pool[] = [];
 

@@ -5,14 +5,12 @@ import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/index.ts';
 import { fileSharesOf } from '../../src/node/platform/machine/open-files.ts';
 import { Wire } from '../http/wire.ts';
+import { needs } from '../needs.ts';
 import { Cluster, STABLE } from './cluster.ts';
 
 const FILES = 256;
 
-const isLinux = process.platform === 'linux';
-if (!isLinux) console.log('skipped: only Linux tells the limit of open files');
-
-test.runIf(isLinux)('a member whose ports are full of leaked connections links to a peer, and writes', async () => {
+test('a member whose ports are full of leaked connections links to a peer, and writes', needs('linux'), async () => {
   const wrap = (): string[] => ['sh', '-c', `ulimit -n ${FILES} && exec "$@"`, 'sh'];
   const cluster = await Cluster.start({ nodes: 2, args: STABLE, wrap });
   const [full, peer] = [cluster.node('n1'), cluster.node('n2')];

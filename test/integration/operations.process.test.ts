@@ -8,10 +8,10 @@ import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { obstacle, runSteps } from '../operations/run.ts';
+import { needs, program } from '../needs.ts';
+import { runSteps } from '../operations/run.ts';
 import { chooseSteps } from '../operations/steps.ts';
 import type { Step } from '../operations/week.ts';
-import { report } from './report.ts';
 import { TEST_SEED } from '../seed.ts';
 
 /** Longer than any pause of a busy machine, and shorter than the time limit of a client's call. */
@@ -28,23 +28,22 @@ const careless: Step = {
   },
 };
 
-test('secret and HTTP token change without a failed write, and a pause of all nodes is reported', async (context) => {
-  const steps = chooseSteps(['secret', 'http-token']);
-  const reason = obstacle(steps);
-  if (reason !== null) {
-    report(`skipped: ${reason}`);
-    return context.skip(reason);
-  }
-  const seed = TEST_SEED;
-  const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-operations-'));
-  onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
-  const result = await runSteps({ steps: [...steps, careless], seed, directory, limitMs: LIMIT_MS });
-  const problems = Object.fromEntries(result.steps.map((step) => [step.name, step.problems]));
-  expect(problems, `seed ${seed}`).toEqual({
-    steady: [],
-    secret: [],
-    'http-token': [],
-    careless: expect.arrayContaining([expect.stringMatching(/^(put|cas|add) \S+ by \w+ took \d+ ms$/)]) as string[],
-  });
-  expect(result.violations, `seed ${seed}`).toEqual([]);
-});
+test(
+  'secret and HTTP token change without a failed write, and a pause of all nodes is reported',
+  needs(program('openssl')),
+  async () => {
+    const steps = chooseSteps(['secret', 'http-token']);
+    const seed = TEST_SEED;
+    const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-operations-'));
+    onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
+    const result = await runSteps({ steps: [...steps, careless], seed, directory, limitMs: LIMIT_MS });
+    const problems = Object.fromEntries(result.steps.map((step) => [step.name, step.problems]));
+    expect(problems, `seed ${seed}`).toEqual({
+      steady: [],
+      secret: [],
+      'http-token': [],
+      careless: expect.arrayContaining([expect.stringMatching(/^(put|cas|add) \S+ by \w+ took \d+ ms$/)]) as string[],
+    });
+    expect(result.violations, `seed ${seed}`).toEqual([]);
+  },
+);

@@ -6,11 +6,12 @@
  */
 import { execFile, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chownSync, existsSync, globSync, mkdtempSync, readFileSync, renameSync } from 'node:fs';
+import { chownSync, mkdtempSync, readFileSync, renameSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
+import { findPostgres } from '../installed.ts';
 import { freePorts } from '../processes/ports.ts';
 
 const START_TIMEOUT_MS = 60_000;
@@ -40,13 +41,7 @@ done
 rm -rf "$1"
 `;
 
-/** Directory of the server's programs. Debian has one for each version, and none in the PATH. */
-export const programs = [...globSync('/usr/lib/postgresql/*/bin').toSorted().toReversed(), ...pathFolders()].find(
-  (directory) => existsSync(path.join(directory, 'initdb')) && existsSync(path.join(directory, 'postgres')),
-);
-
-/** Reason that a skipped suite prints; null if a server can run here. */
-export const whyNoPostgres = programs === undefined ? 'PostgreSQL is not installed' : null;
+const programs = findPostgres();
 
 export class PostgresServer {
   /** For `pg`, `psql` and any other client on this machine. The user may do everything. */
@@ -82,7 +77,7 @@ export class PostgresServer {
   }
 
   static async start(): Promise<PostgresServer> {
-    if (programs === undefined) throw new Error(whyNoPostgres ?? '');
+    if (programs === null) throw new Error('PostgreSQL is not installed');
     const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-postgres-'));
     const [port = 0] = await freePorts(1);
     const user = unprivilegedUser();
@@ -127,8 +122,4 @@ export function unprivilegedUser(): { readonly uid: number; readonly gid: number
   if (process.getuid?.() !== 0) return null;
   const id = (option: string): number => Number(spawnSync('id', [option, 'nobody'], { encoding: 'utf8' }).stdout);
   return { uid: id('-u'), gid: id('-g') };
-}
-
-export function pathFolders(): string[] {
-  return (process.env['PATH'] ?? '').split(path.delimiter).filter((folder) => folder !== '');
 }

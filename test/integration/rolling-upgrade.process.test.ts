@@ -15,118 +15,118 @@ import { startLab, type RunningLab } from '../jepsen/lab.ts';
 import { Load } from '../jepsen/load.ts';
 import { RevisionLog } from '../jepsen/revision-log.ts';
 import { chooseWorkloads } from '../jepsen/workloads.ts';
+import { needs } from '../needs.ts';
 import { builtCommand } from '../processes/built-command.ts';
 import { joinArguments, NodeProcess } from '../processes/node-process.ts';
 import { freePorts } from '../processes/ports.ts';
-import { releasedVersion } from '../processes/released-version.ts';
+import { FIRST_RELEASE, history, releasedVersion } from '../processes/released-version.ts';
 import { report } from './report.ts';
 import { TEST_SEED } from '../seed.ts';
 import { retryingKvorum } from './retries.ts';
 import { until } from './until.ts';
 import { expectWholeHistory } from './whole-history.ts';
 
-const FIRST_RELEASE = '2c618b9';
 const WORKLOADS = ['register', 'put-get', 'increments', 'locks'];
 const RATE = 120;
 
-test('a cluster of the first release is upgraded node by node under load, and loses nothing', async (context) => {
-  const released = releasedVersion(FIRST_RELEASE);
-  if (released === null) {
-    report(`skipped: the history has no commit ${FIRST_RELEASE}`);
-    return context.skip(`the history has no commit ${FIRST_RELEASE}`);
-  }
-  onTestFinished(() => released.remove());
-  const built = await builtCommand();
-  const seed = TEST_SEED;
-  const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-upgrade-'));
-  onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
-  const lab = await startLab({ nodes: 3, seed, network: 'proxy' });
-  onTestFinished(async ({ task }) => {
-    if (task.result?.state === 'fail') report(lab.logTails());
-    await lab.dispose();
-  });
-  const [n1, n2, n3] = lab.nodes as [RealNode, RealNode, RealNode];
-  const run = async (...args: string[]) => {
-    const endpoints = lab.nodes.map(({ url }) => url).join(',');
-    return await retryingKvorum(args, { env: { KVORUM_ENDPOINTS: endpoints } });
-  };
-  const upgrade = async (...args: string[]) => await run('upgrade', ...args);
-  /** A node that has started may not be connected to all members yet, whose versions it reports. */
-  const upgradeSays = async (pattern: RegExp, ...args: string[]): Promise<void> => {
-    let said = '';
-    await until(
-      async () => {
-        const { stdout, stderr } = await upgrade(...args);
-        said = stdout + stderr;
-        return pattern.test(said);
-      },
-      { what: `kvorum upgrade ${args.join(' ')} says ${String(pattern)}`, explain: () => said },
+test(
+  'a cluster of the first release is upgraded node by node under load, and loses nothing',
+  { ...needs(history(FIRST_RELEASE)), timeout: 240_000 },
+  async () => {
+    const released = releasedVersion(FIRST_RELEASE);
+    onTestFinished(() => released.remove());
+    const built = await builtCommand();
+    const seed = TEST_SEED;
+    const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-upgrade-'));
+    onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
+    const lab = await startLab({ nodes: 3, seed, network: 'proxy' });
+    onTestFinished(async ({ task }) => {
+      if (task.result?.state === 'fail') report(lab.logTails());
+      await lab.dispose();
+    });
+    const [n1, n2, n3] = lab.nodes as [RealNode, RealNode, RealNode];
+    const run = async (...args: string[]) => {
+      const endpoints = lab.nodes.map(({ url }) => url).join(',');
+      return await retryingKvorum(args, { env: { KVORUM_ENDPOINTS: endpoints } });
+    };
+    const upgrade = async (...args: string[]) => await run('upgrade', ...args);
+    /** A started node may not be connected to all members yet, whose versions it reports. */
+    const upgradeSays = async (pattern: RegExp, ...args: string[]): Promise<void> => {
+      let said = '';
+      await until(
+        async () => {
+          const { stdout, stderr } = await upgrade(...args);
+          said = stdout + stderr;
+          return pattern.test(said);
+        },
+        { what: `kvorum upgrade ${args.join(' ')} says ${String(pattern)}`, explain: () => said },
+      );
+    };
+
+    for (const node of lab.nodes) node.entry = released.entry;
+    await lab.startAll();
+    const revisionLog = new RevisionLog();
+    const client = new KvClient(revisionLog, { staleReads: false });
+    const failures: unknown[] = [];
+    const load = new Load({
+      workloads: chooseWorkloads(client, WORKLOADS),
+      nodes: lab.nodes,
+      clients: 3,
+      rate: RATE,
+      seed,
+      fileOf: ({ name }) => path.join(directory, `${name}.jsonl`),
+      failed: (error) => failures.push(error),
+    });
+    load.start();
+
+    // One node at a time. Until the upgrade is finished, the log has no command that the first
+    // release does not know.
+    await restart(n1, built);
+    await upgradeSays(/ERR_FEATURE_LEVEL.*n2 supports feature levels up to 2.*n3 supports/, '--finish');
+    expect((await upgrade('--finish')).code).toBe(4);
+    await restart(n2, built);
+    await upgradeSays(/next: upgrade n3/);
+    await restart(n3, built);
+    await upgradeSays(/next: `kvorum upgrade --finish`/);
+
+    // All nodes run this version, and each can still go back.
+    await restart(n1, released.entry);
+    await restart(n1, built);
+
+    // Shards came with feature level 3.
+    const createSpace = async () => await run('shards', 'create', 'orders');
+    expect((await createSpace()).stderr).toMatch(/ERR_FEATURE_LEVEL.*kvorum upgrade --finish/);
+    expect(await upgrade('--finish', '-o', 'json')).toMatchObject({
+      code: 0,
+      stdout: `{"featureLevel":${FEATURE_LEVEL},"changed":true}\n`,
+    });
+    expect(await upgrade('--finish', '-o', 'json')).toMatchObject({
+      code: 0,
+      stdout: `{"featureLevel":${FEATURE_LEVEL},"changed":false}\n`,
+    });
+    expect(await createSpace()).toMatchObject({ code: 0 });
+
+    // From now on the first release is refused: by the data of a member, and by the members when it
+    // joins.
+    await n3.kill('SIGTERM');
+    expect(await lastWords(lab, released.entry, n3.args, n3.dataDir)).toMatch(/ERR_DATA_VERSION/);
+    await restart(n3, built);
+    const [http = 0, peer = 0] = await freePorts(2);
+    // The network of the lab accepts only its own nodes, so the new node connects to the member
+    // directly.
+    const member = n1.args[n1.args.indexOf('--listen') + 1] ?? '';
+    const join = [...joinArguments(n3.args, [member], null), '--listen', `127.0.0.1:${peer}`];
+    const newcomer = [...join, '--name', 'n4', '--http', `127.0.0.1:${http}`, '--data-dir', path.join(directory, 'n4')];
+    expect(await lastWords(lab, released.entry, newcomer, path.join(directory, 'n4'))).toMatch(
+      new RegExp(
+        `ERR_WRONG_PROTOCOL.*feature level ${FEATURE_LEVEL}, and n4 supports levels up to 2: start n4 with Kvorum`,
+      ),
     );
-  };
 
-  for (const node of lab.nodes) node.entry = released.entry;
-  await lab.startAll();
-  const revisionLog = new RevisionLog();
-  const client = new KvClient(revisionLog, { staleReads: false });
-  const failures: unknown[] = [];
-  const load = new Load({
-    workloads: chooseWorkloads(client, WORKLOADS),
-    nodes: lab.nodes,
-    clients: 3,
-    rate: RATE,
-    seed,
-    fileOf: ({ name }) => path.join(directory, `${name}.jsonl`),
-    failed: (error) => failures.push(error),
-  });
-  load.start();
-
-  // One node at a time. Until the upgrade is finished, the log has no command that the first
-  // release does not know.
-  await restart(n1, built);
-  await upgradeSays(/ERR_FEATURE_LEVEL.*n2 supports feature levels up to 2.*n3 supports/, '--finish');
-  expect((await upgrade('--finish')).code).toBe(4);
-  await restart(n2, built);
-  await upgradeSays(/next: upgrade n3/);
-  await restart(n3, built);
-  await upgradeSays(/next: `kvorum upgrade --finish`/);
-
-  // All nodes run this version, and each can still go back.
-  await restart(n1, released.entry);
-  await restart(n1, built);
-
-  // Shards came with feature level 3.
-  const createSpace = async () => await run('shards', 'create', 'orders');
-  expect((await createSpace()).stderr).toMatch(/ERR_FEATURE_LEVEL.*kvorum upgrade --finish/);
-  expect(await upgrade('--finish', '-o', 'json')).toMatchObject({
-    code: 0,
-    stdout: `{"featureLevel":${FEATURE_LEVEL},"changed":true}\n`,
-  });
-  expect(await upgrade('--finish', '-o', 'json')).toMatchObject({
-    code: 0,
-    stdout: `{"featureLevel":${FEATURE_LEVEL},"changed":false}\n`,
-  });
-  expect(await createSpace()).toMatchObject({ code: 0 });
-
-  // From now on the first release is refused: by the data of a member, and by the members when it
-  // joins.
-  await n3.kill('SIGTERM');
-  expect(await lastWords(lab, released.entry, n3.args, n3.dataDir)).toMatch(/ERR_DATA_VERSION/);
-  await restart(n3, built);
-  const [http = 0, peer = 0] = await freePorts(2);
-  // The network of the lab accepts only its own nodes, so the new node connects to the member
-  // directly.
-  const member = n1.args[n1.args.indexOf('--listen') + 1] ?? '';
-  const join = [...joinArguments(n3.args, [member], null), '--listen', `127.0.0.1:${peer}`];
-  const newcomer = [...join, '--name', 'n4', '--http', `127.0.0.1:${http}`, '--data-dir', path.join(directory, 'n4')];
-  expect(await lastWords(lab, released.entry, newcomer, path.join(directory, 'n4'))).toMatch(
-    new RegExp(
-      `ERR_WRONG_PROTOCOL.*feature level ${FEATURE_LEVEL}, and n4 supports levels up to 2: start n4 with Kvorum`,
-    ),
-  );
-
-  await expectWholeHistory({ title: `rolling upgrade, seed ${seed}`, lab, load, client, revisionLog, failures });
-  expect(revisionLog.acknowledgedCount).toBeGreaterThan(100);
-}, 240_000);
+    await expectWholeHistory({ title: `rolling upgrade, seed ${seed}`, lab, load, client, revisionLog, failures });
+    expect(revisionLog.acknowledgedCount).toBeGreaterThan(100);
+  },
+);
 
 /** Stops the node as an operator does, and starts the other version on its data. */
 async function restart(node: RealNode, entry: string): Promise<void> {

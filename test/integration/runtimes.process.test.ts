@@ -14,7 +14,7 @@ import { promisify } from 'node:util';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { report } from './report.ts';
+import { needs } from '../needs.ts';
 import { BUN, DENO, type Runtime } from './runtimes/runtimes.ts';
 
 /** Time after which a program is killed. Below the timeout of a test, so no process is left. */
@@ -58,9 +58,9 @@ function run(runtime: Runtime, program: string, ...args: string[]): Promise<{ st
 const CLOSED = { stdout: 'closed\n', stderr: '' };
 
 for (const runtime of [BUN, DENO]) {
-  if (runtime.command === null) report(`skipped: ${runtime.name} is not in the PATH, and .ci/run has not installed it`);
+  const obstacle = runtime.command === null ? `${runtime.name} is not in the PATH, nor has .ci/setup got it` : null;
 
-  describe.skipIf(runtime.command === null)(`on ${runtime.name}`, () => {
+  describe(`on ${runtime.name}`, needs({ name: runtime.name, obstacle }), () => {
     test('a client over HTTP writes, watches and locks, and the process ends after close', async () => {
       const peer = await startPeer();
       expect(await run(runtime, 'client-program.ts', peer.url!)).toEqual(CLOSED);

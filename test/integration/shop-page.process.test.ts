@@ -6,7 +6,9 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { startBrowser } from '../../bench/browser.ts';
+import { needs } from '../needs.ts';
 import { layoutFaults } from './console-layout.ts';
+import { CHROMIUM } from './console-page.ts';
 
 const MAIN = join(import.meta.dirname, '../../examples/shop/main.ts');
 
@@ -28,10 +30,9 @@ async function openShop(): Promise<string> {
 
 test(
   'the page fits a phone, and an order is paid although a node is cut off and an instance of each service is killed',
-  { timeout: 240_000 },
-  async ({ skip }) => {
+  { ...needs(CHROMIUM), timeout: 240_000 },
+  async () => {
     const browser = await startBrowser();
-    if (browser === null) return skip('there is no Chromium');
     onTestFinished(() => browser.close());
     const page = await browser.newPage();
     const errors: string[] = [];

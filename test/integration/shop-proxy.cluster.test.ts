@@ -6,6 +6,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { Proxy } from '../../examples/shop/proxy.ts';
+import { needs } from '../needs.ts';
 
 async function start(): Promise<{ readonly proxy: Proxy; readonly open: () => Socket }> {
   const server = createServer((socket) => socket.on('error', () => undefined).write('hello'));
@@ -28,25 +29,22 @@ function answer(socket: Socket): Promise<string | null> {
   });
 }
 
-test.runIf(process.platform === 'linux')(
-  'a process that is cut off loses its connections, and gets no new one',
-  async () => {
-    const { proxy, open } = await start();
-    const socket = open();
-    expect(await answer(socket)).toBe('hello');
-    const closed = once(socket, 'close');
-    const link = proxy.linkFrom(() => process.pid);
-    link.cut();
-    await closed;
-    expect(await answer(open())).toBeNull();
-    link.heal();
-    const next = open();
-    expect(await answer(next)).toBe('hello');
-    next.destroy();
-  },
-);
+test('a process that is cut off loses its connections, and gets no new one', needs('linux'), async () => {
+  const { proxy, open } = await start();
+  const socket = open();
+  expect(await answer(socket)).toBe('hello');
+  const closed = once(socket, 'close');
+  const link = proxy.linkFrom(() => process.pid);
+  link.cut();
+  await closed;
+  expect(await answer(open())).toBeNull();
+  link.heal();
+  const next = open();
+  expect(await answer(next)).toBe('hello');
+  next.destroy();
+});
 
-test.runIf(process.platform === 'linux')('other processes keep their connections', async () => {
+test('other processes keep their connections', needs('linux'), async () => {
   const { proxy, open } = await start();
   const socket = open();
   expect(await answer(socket)).toBe('hello');

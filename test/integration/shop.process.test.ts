@@ -4,7 +4,7 @@ import { join } from 'node:path';
 
 import { expect, test } from 'vitest';
 
-import { whyNoPostgres } from './postgres.ts';
+import { needs } from '../needs.ts';
 
 const MAIN = join(import.meta.dirname, '../../examples/shop/main.ts');
 
@@ -27,9 +27,9 @@ test('the orders of one cell go on while the other cell is killed', { timeout: 3
   expect(status).toBe(0);
 });
 
-test.runIf(whyNoPostgres === null)(
+test(
   'the books are consistent after PostgreSQL was killed three times',
-  { timeout: 300_000 },
+  { ...needs('postgres'), timeout: 300_000 },
   () => {
     const { status, output } = shop('--scenario', 'database-killed', '--kill', '3');
     expect(output).toContain('The books are consistent.');
@@ -37,9 +37,9 @@ test.runIf(whyNoPostgres === null)(
   },
 );
 
-test.runIf(whyNoPostgres === null)(
+test(
   'each event that needs a person is named after PostgreSQL has lost its last second',
-  { timeout: 300_000 },
+  { ...needs('postgres'), timeout: 300_000 },
   () => {
     const { status, output } = shop('--scenario', 'database-failover');
     expect(output).toMatch(/books (?:is|are) consistent\./u);

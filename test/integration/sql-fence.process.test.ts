@@ -12,8 +12,8 @@ import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { checkFence, claimFence, FENCE_SQL, KvorumError, type TokenHolder } from '../../src/client/index.ts';
-import { PostgresServer, whyNoPostgres } from './postgres.ts';
-import { report } from './report.ts';
+import { needs } from '../needs.ts';
+import { PostgresServer } from './postgres.ts';
 import { until } from './until.ts';
 
 const TABLES = `${FENCE_SQL.table}; create table orders (name text primary key, state text, fence bigint)`;
@@ -30,9 +30,7 @@ test('the statements in docs/locks.md equal those of the client', () => {
   }
 });
 
-if (whyNoPostgres !== null) report(`sql-fence: skipped: ${whyNoPostgres}`);
-
-describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
+describe('PostgreSQL', needs('postgres'), () => {
   const levels = ['read committed', 'repeatable read', 'serializable'] as const;
   const pools = new Map<string, pg.Pool>();
   let server: PostgresServer;

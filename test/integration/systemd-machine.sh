@@ -4,7 +4,8 @@
 #   unshare --mount --net --pid --cgroup --ipc --uts --fork --kill-child systemd-machine.sh DIRECTORY
 #
 # Everything stays in these namespaces: the root file system is an overlay in memory, and the only
-# network is loopback. Exits with 77 if the machine does not allow that.
+# network is loopback. Exits with 77 if the machine does not allow that. With `--probe` after the
+# directory, it only finds that out.
 set -euo pipefail
 directory=$1
 repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -33,6 +34,7 @@ mount -t sysfs -o ro sysfs "$root/sys"
 mount -t tmpfs tmpfs "$root/sys/fs/cgroup"
 mkdir "$root/sys/fs/cgroup/systemd"
 mount -t cgroup -o none,name=systemd,xattr systemd "$root/sys/fs/cgroup/systemd"
+if [ "${2-}" = --probe ]; then exit; fi
 
 # The service cannot see home directories, where the repository may be.
 mkdir -p "$root/opt/kvorum"

@@ -1,31 +1,43 @@
 /** The service of ops/systemd under a systemd of its own, in namespaces of this machine. */
-import { spawnSync } from 'node:child_process';
+import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
+
+import { needs, program } from '../needs.ts';
 
 const NAMESPACES = ['--mount', '--net', '--pid', '--cgroup', '--ipc', '--uts', '--fork', '--kill-child'];
+const SCRIPT = join(import.meta.dirname, 'systemd-machine.sh');
 
-test('systemd runs the service on 0.0.0.0 and on a host name, and lets it write only to its directories', (context) => {
+function runMachine(...args: readonly string[]): SpawnSyncReturns<string> {
   const directory = mkdtempSync(join(tmpdir(), 'kvorum-systemd-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
-  const script = join(import.meta.dirname, 'systemd-machine.sh');
-  const { error, status, stdout } = spawnSync('unshare', [...NAMESPACES, script, directory], { encoding: 'utf8' });
-  if (error !== undefined || status === 77 || stdout === '') {
-    process.stdout.write('skipped: this machine cannot run another systemd\n');
-    context.skip();
+  try {
+    return spawnSync('unshare', [...NAMESPACES, SCRIPT, directory, ...args], { encoding: 'utf8' });
+  } finally {
+    rmSync(directory, { recursive: true });
   }
-  expect(stdout.trimEnd().split('\n')).toEqual([
-    'started on 0.0.0.0: active',
-    'peer port: 0.0.0.0:7201',
-    'written: revision 2 (created)',
-    'user: kvorum',
-    'capabilities: 0000000000000000',
-    'audit log: kvorum 600',
-    'data directory: kvorum 700',
-    'writes to /etc: no',
-    'after SIGKILL, on a host name: active',
-    'stopped: success 0',
-  ]);
-}, 150_000);
+}
+
+const obstacle = runMachine('--probe').status === 0 ? null : 'this machine cannot run another systemd';
+const SYSTEMD = needs(program('systemctl'), program('ip'), { name: 'kernel', obstacle });
+
+test(
+  'systemd runs the service on 0.0.0.0 and on a host name, and lets it write only to its directories',
+  { ...SYSTEMD, timeout: 150_000 },
+  () => {
+    const { stdout } = runMachine();
+    expect(stdout.trimEnd().split('\n')).toEqual([
+      'started on 0.0.0.0: active',
+      'peer port: 0.0.0.0:7201',
+      'written: revision 2 (created)',
+      'user: kvorum',
+      'capabilities: 0000000000000000',
+      'audit log: kvorum 600',
+      'data directory: kvorum 700',
+      'writes to /etc: no',
+      'after SIGKILL, on a host name: active',
+      'stopped: success 0',
+    ]);
+  },
+);

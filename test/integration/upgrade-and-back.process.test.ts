@@ -14,8 +14,9 @@ import { startLab, type RunningLab } from '../jepsen/lab.ts';
 import { Load } from '../jepsen/load.ts';
 import { RevisionLog } from '../jepsen/revision-log.ts';
 import { chooseWorkloads } from '../jepsen/workloads.ts';
+import { needs } from '../needs.ts';
 import { builtCommand } from '../processes/built-command.ts';
-import { releasedVersion } from '../processes/released-version.ts';
+import { history, releasedVersion } from '../processes/released-version.ts';
 import { TEST_SEED } from '../seed.ts';
 import { EtcdTransactions } from './etcd-transactions.ts';
 import { report } from './report.ts';
@@ -29,83 +30,83 @@ const WORKLOADS = ['register', 'txn', 'list', 'increments', 'locks'];
 const OPERATIONS = 60;
 const TRANSACTIONS = 6;
 
-test('a cluster of the last release is upgraded and goes back under load, and loses nothing', async (context) => {
-  const released = releasedVersion(LAST_RELEASE.commit);
-  if (released === null) {
-    report(`skipped: the history has no commit ${LAST_RELEASE.commit}`);
-    return context.skip(`the history has no commit ${LAST_RELEASE.commit}`);
-  }
-  onTestFinished(() => released.remove());
-  const older = await builtCommand(released.root);
-  const newer = await builtCommand();
-  const seed = TEST_SEED;
-  const lab = await startLab({ nodes: 3, seed, network: 'proxy' });
-  onTestFinished(async ({ task }) => {
-    if (task.result?.state === 'fail') report(lab.logTails());
-    await lab.dispose();
-  });
-  for (const node of lab.nodes) node.entry = older;
-  await lab.startAll();
+test(
+  'a cluster of the last release is upgraded and goes back under load, and loses nothing',
+  { ...needs(history(LAST_RELEASE.commit)), timeout: 300_000 },
+  async () => {
+    const released = releasedVersion(LAST_RELEASE.commit);
+    onTestFinished(() => released.remove());
+    const older = await builtCommand(released.root);
+    const newer = await builtCommand();
+    const seed = TEST_SEED;
+    const lab = await startLab({ nodes: 3, seed, network: 'proxy' });
+    onTestFinished(async ({ task }) => {
+      if (task.result?.state === 'fail') report(lab.logTails());
+      await lab.dispose();
+    });
+    for (const node of lab.nodes) node.entry = older;
+    await lab.startAll();
 
-  const revisionLog = new RevisionLog();
-  const client = new KvClient(revisionLog, { staleReads: false });
-  const failures: unknown[] = [];
-  const failed = (error: unknown): void => void failures.push(error);
-  const load = new Load({
-    workloads: chooseWorkloads(client, WORKLOADS),
-    nodes: lab.nodes,
-    clients: 3,
-    rate: 150,
-    seed,
-    fileOf: ({ name }) => path.join(lab.directory, `${name}.jsonl`),
-    failed,
-  });
-  load.start();
-  onTestFinished(async () => await load.abandon());
-  const etcd = new EtcdTransactions(
-    lab.nodes.map(({ url }) => url),
-    failed,
-  );
-  onTestFinished(async () => await etcd.stop());
+    const revisionLog = new RevisionLog();
+    const client = new KvClient(revisionLog, { staleReads: false });
+    const failures: unknown[] = [];
+    const failed = (error: unknown): void => void failures.push(error);
+    const load = new Load({
+      workloads: chooseWorkloads(client, WORKLOADS),
+      nodes: lab.nodes,
+      clients: 3,
+      rate: 150,
+      seed,
+      fileOf: ({ name }) => path.join(lab.directory, `${name}.jsonl`),
+      failed,
+    });
+    load.start();
+    onTestFinished(async () => await load.abandon());
+    const etcd = new EtcdTransactions(
+      lab.nodes.map(({ url }) => url),
+      failed,
+    );
+    onTestFinished(async () => await etcd.stop());
 
-  const workUnder = async (leader: RealNode): Promise<void> => {
-    do {
-      await elect(lab, leader);
-      const [operations, transactions] = [load.timeline.total('ok'), etcd.counts()];
-      await until(
-        () =>
-          load.timeline.total('ok') >= operations + OPERATIONS &&
-          etcd.counts().every((count, member) => count >= transactions[member]! + TRANSACTIONS),
-        { what: `work on all members under ${leader.name}`, explain: () => inspect(failures) },
-      );
-      // A busy machine may have caused an election meanwhile.
-    } while ((await lab.agreedLeader()) !== leader);
-  };
+    const workUnder = async (leader: RealNode): Promise<void> => {
+      do {
+        await elect(lab, leader);
+        const [operations, transactions] = [load.timeline.total('ok'), etcd.counts()];
+        await until(
+          () =>
+            load.timeline.total('ok') >= operations + OPERATIONS &&
+            etcd.counts().every((count, member) => count >= transactions[member]! + TRANSACTIONS),
+          { what: `work on all members under ${leader.name}`, explain: () => inspect(failures) },
+        );
+        // A busy machine may have caused an election meanwhile.
+      } while ((await lab.agreedLeader()) !== leader);
+    };
 
-  await workUnder(await lab.agreedLeader());
-  for (const { entry, version } of [
-    { entry: newer, version: VERSION },
-    { entry: older, version: LAST_RELEASE.version },
-  ]) {
-    for (const [at, node] of lab.nodes.entries()) {
-      await node.kill('SIGTERM');
-      node.entry = entry;
-      node.start();
-      await node.ready();
-      expect(await (await retryingFetch(`${node.url}/v1/cluster`)).json()).toMatchObject({
-        members: expect.arrayContaining([expect.objectContaining({ name: node.name, version })]) as unknown,
-      });
-      await workUnder(node);
-      // The next member still runs the other version. It is then stopped as the leader.
-      const next = lab.nodes[at + 1];
-      if (next !== undefined) await workUnder(next);
+    await workUnder(await lab.agreedLeader());
+    for (const { entry, version } of [
+      { entry: newer, version: VERSION },
+      { entry: older, version: LAST_RELEASE.version },
+    ]) {
+      for (const [at, node] of lab.nodes.entries()) {
+        await node.kill('SIGTERM');
+        node.entry = entry;
+        node.start();
+        await node.ready();
+        expect(await (await retryingFetch(`${node.url}/v1/cluster`)).json()).toMatchObject({
+          members: expect.arrayContaining([expect.objectContaining({ name: node.name, version })]) as unknown,
+        });
+        await workUnder(node);
+        // The next member still runs the other version. It is then stopped as the leader.
+        const next = lab.nodes[at + 1];
+        if (next !== undefined) await workUnder(next);
+      }
     }
-  }
 
-  await etcd.stop();
-  await expectWholeHistory({ title: `upgrade and back, seed ${seed}`, lab, load, client, revisionLog, failures });
-  await etcd.expectSameHistory();
-}, 300_000);
+    await etcd.stop();
+    await expectWholeHistory({ title: `upgrade and back, seed ${seed}`, lab, load, client, revisionLog, failures });
+    await etcd.expectSameHistory();
+  },
+);
 
 async function elect(lab: RunningLab, node: RealNode): Promise<void> {
   const isElected = async (): Promise<boolean> => {

@@ -4,14 +4,12 @@ import net from 'node:net';
 import { afterEach, expect, test, vi } from 'vitest';
 
 import { until } from '../integration/until.ts';
-import { createProxy, probeProxy, type ProxyNetwork } from './networks/proxy.ts';
+import { needs } from '../needs.ts';
+import { createProxy, type ProxyNetwork } from './networks/proxy.ts';
 import type { LabNode } from './types.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
-
-const reason = probeProxy();
-if (reason !== null) process.stderr.write(`proxy tests skipped: ${reason}\n`);
 
 const cleanup: (() => Promise<void> | void)[] = [];
 afterEach(async () => {
@@ -102,8 +100,9 @@ async function stage(): Promise<Stage> {
 
 const bytes = { timeoutMs: 30_000, what: 'the bytes' };
 
-test.skipIf(reason !== null)(
+test(
   'bytes in a blocked direction wait, the other direction works, and all bytes arrive after healing',
+  needs('linux'),
   async () => {
     const { network, left, right, say, heard, answer, answered } = await stage();
     say('one ');
@@ -118,7 +117,7 @@ test.skipIf(reason !== null)(
   },
 );
 
-test.skipIf(reason !== null)('a connection that is made across a cut hangs until it heals', async () => {
+test('a connection that is made across a cut hangs until it heals', needs('linux'), async () => {
   const { network, left, right, say, heard, connected } = await stage();
   await network.block(right, left);
   say('hello');
@@ -131,7 +130,7 @@ test.skipIf(reason !== null)('a connection that is made across a cut hangs until
   await until(() => heard() === 'hello', bytes);
 });
 
-test.skipIf(reason !== null)('lost packets arrive late and in order', async () => {
+test('lost packets arrive late and in order', needs('linux'), async () => {
   const { network, left, right, say, heard } = await stage();
   say('0');
   await until(() => heard() === '0', bytes);

@@ -37,7 +37,6 @@ export function run(command: string, args: readonly string[], cwd: string, limit
       ...process.env,
       NO_COLOR: '1',
       FORCE_COLOR: '0',
-      CI: '1',
       NODE_COMPILE_CACHE: join(cwd, '.compile-cache'),
     };
     const child = spawn(command, args, { cwd, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });

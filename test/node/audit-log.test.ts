@@ -19,6 +19,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { AuditLog } from '../../src/node/platform/audit/audit-log.ts';
 import { resolveOptions } from '../../src/node/platform/options.ts';
 import type { Logger } from '../../src/api/kvorum-node.ts';
+import { needs } from '../needs.ts';
 
 type Logged = readonly [level: string, fields: object, message: string];
 
@@ -186,8 +187,7 @@ test('a line that a full disk or a crash has cut does not merge with the next on
   expect([log.lost, logged.length]).toEqual([1, 1]);
 });
 
-test('a file that others can read keeps its mode, and the node says so', async ({ skip }) => {
-  skip(process.platform === 'win32', 'Windows has no file modes');
+test('a file that others can read keeps its mode, and the node says so', needs('posix'), async () => {
   const { file, log, logged } = open();
   await log.flushed();
   expect(logged).toEqual([]);

@@ -1,12 +1,11 @@
 /** Runs steps on a cluster under load, and says for each what the services noticed. */
-import { hasCommit, releasedVersion, type ReleasedVersion } from '../processes/released-version.ts';
+import { FIRST_RELEASE, hasCommit, releasedVersion, type ReleasedVersion } from '../processes/released-version.ts';
 import { Authority } from './authority.ts';
 import { Service } from './services.ts';
 import { Site } from './site.ts';
 import { SteadyLoad, type StepFigures } from './steady-load.ts';
 import { Week, type Step } from './week.ts';
 
-export const FIRST_RELEASE = '2c618b9';
 /**
  * The election time-out, after which another node leads if a machine has vanished
  * (docs/guarantees.md). Planned operations need less.

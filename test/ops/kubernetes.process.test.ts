@@ -6,8 +6,10 @@ import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { expect, onTestFinished, test, type TestContext } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
+
+import { needs } from '../needs.ts';
 
 interface Resource {
   readonly apiVersion: string;
@@ -17,6 +19,8 @@ interface Resource {
 const ROOT = path.join(import.meta.dirname, '../..');
 const FOLDER = path.join(ROOT, 'ops/kubernetes');
 const MODULES = path.join(ROOT, 'node_modules/.cache/kubernetes/node_modules');
+const hasModels = existsSync(path.join(MODULES, 'kubernetes-models'));
+const MODELS = needs({ name: 'models', obstacle: hasModels ? null : '.ci/setup has not installed kubernetes-models' });
 
 function resourcesOf(text: string): Resource[] {
   return parseAllDocuments(text).map((document) => document.toJS() as Resource);
@@ -31,11 +35,7 @@ function printCells(...args: readonly string[]): SpawnSyncReturns<string> {
 }
 
 /** Returns what the compiler says about the resources, which is nothing if they are correct. */
-function check(given: readonly object[], context: TestContext): string {
-  if (!existsSync(path.join(MODULES, 'kubernetes-models'))) {
-    process.stdout.write('skipped: .ci/run has not installed kubernetes-models\n');
-    context.skip();
-  }
+function check(given: readonly object[]): string {
   const directory = mkdtempSync(path.join(tmpdir(), 'kvorum-manifests-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   symlinkSync(MODULES, path.join(directory, 'node_modules'));
@@ -50,15 +50,15 @@ function check(given: readonly object[], context: TestContext): string {
   return spawnSync(path.join(ROOT, 'node_modules/.bin/tsc'), [...options, file], { encoding: 'utf8' }).stdout;
 }
 
-test('Kubernetes knows all fields of the manifests', (context) => {
+test('Kubernetes knows all fields of the manifests', MODELS, () => {
   expect(resources.map(({ kind }) => kind)).toContain('StatefulSet');
-  expect(check([...resources, ...resourcesOf(printCells('2').stdout)], context)).toBe('');
+  expect(check([...resources, ...resourcesOf(printCells('2').stdout)])).toBe('');
 });
 
-test('a field that does not exist is found', (context) => {
+test('a field that does not exist is found', MODELS, () => {
   const service = resources.find(({ kind }) => kind === 'Service') as Resource & { readonly spec: object };
   const wrong = { ...service, spec: { ...service.spec, publishNotReady: true } };
-  expect(check([wrong], context)).toContain(`'"publishNotReady"' does not exist in type`);
+  expect(check([wrong])).toContain(`'"publishNotReady"' does not exist in type`);
 });
 
 test('each cell has names of its own, and shares only the image, the secret and the ConfigMap', () => {

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { AuditLog } from '../../src/node/platform/audit/audit-log.ts';
+import { needs, program } from '../needs.ts';
 
 const OPS = join(import.meta.dirname, '../../ops');
 const CONFIG = readFileSync(join(OPS, 'logrotate/kvorum'), 'utf8');
@@ -20,11 +21,7 @@ test('it rotates the audit logs of the systemd units, as their user', () => {
   expect(CONFIG).toContain(`\n${files.join(' ')} {\n    su ${user} ${user}\n`);
 });
 
-test('the node goes on in a file of its own, and no line is lost', async (context) => {
-  if (spawnSync('logrotate', ['--version']).error !== undefined) {
-    process.stdout.write('skipped: this machine has no logrotate\n');
-    context.skip();
-  }
+test('the node goes on in a file of its own, and no line is lost', needs(program('logrotate')), async () => {
   const directory = mkdtempSync(join(tmpdir(), 'kvorum-logrotate-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const config = join(directory, 'kvorum');

@@ -3,8 +3,10 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, onTestFinished, test, type TestContext } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
+
+import { needs, program } from '../needs.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8');
@@ -23,14 +25,7 @@ test.each(['ops/prometheus/alerts.yml', 'ops/grafana/dashboard.json'])('%s uses 
   expect(unknown).toEqual([]);
 });
 
-function needPromtool(context: TestContext): void {
-  if (spawnSync('promtool', ['--version']).error === undefined) return;
-  process.stdout.write('skipped: promtool of Prometheus is not installed\n');
-  context.skip();
-}
-
-test('the alerts fire as their tests say', (context) => {
-  needPromtool(context);
+test('the alerts fire as their tests say', needs(program('promtool')), () => {
   const files = ['alerts.test.yml', 'backup-alert.test.yml', 'cell-alerts.test.yml'].map((file) =>
     join(ROOT, 'ops/prometheus', file),
   );
@@ -55,22 +50,28 @@ interface Scraping {
   }[];
 }
 
-test.for(['prometheus.yml', 'kubernetes.yml'])('Prometheus accepts %s, which sends a token', (name, context) => {
-  const text = read(`ops/prometheus/${name}`);
-  const [job] = (parse(text) as Scraping).scrape_configs;
-  expect(job).toMatchObject({ job_name: 'kvorum', authorization: { credentials_file: expect.any(String) as string } });
-  needPromtool(context);
-  const directory = mkdtempSync(join(tmpdir(), 'kvorum-prometheus-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
-  // promtool also looks for the files that the configuration names.
-  const local = text.replaceAll(/\/etc\/(?:prometheus|kvorum)\//gu, `${directory}/`);
-  writeFileSync(join(directory, name), local);
-  copyFileSync(join(ROOT, 'ops/prometheus/alerts.yml'), join(directory, 'alerts.yml'));
-  const check = () => spawnSync('promtool', ['check', 'config', join(directory, name)], { encoding: 'utf8' });
-  expect(check().stderr).toMatch(/authorization credentials .* no such file/u);
-  for (const file of ['token', 'kvorum.token', 'kvorum-ca.crt']) writeFileSync(join(directory, file), '');
-  expect(check()).toMatchObject({ status: 0, stdout: expect.stringContaining('is valid') as string });
-});
+test.for(['prometheus.yml', 'kubernetes.yml'])(
+  'Prometheus accepts %s, which sends a token',
+  needs(program('promtool')),
+  (name) => {
+    const text = read(`ops/prometheus/${name}`);
+    const [job] = (parse(text) as Scraping).scrape_configs;
+    expect(job).toMatchObject({
+      job_name: 'kvorum',
+      authorization: { credentials_file: expect.any(String) as string },
+    });
+    const directory = mkdtempSync(join(tmpdir(), 'kvorum-prometheus-'));
+    onTestFinished(() => rmSync(directory, { recursive: true }));
+    // promtool also looks for the files that the configuration names.
+    const local = text.replaceAll(/\/etc\/(?:prometheus|kvorum)\//gu, `${directory}/`);
+    writeFileSync(join(directory, name), local);
+    copyFileSync(join(ROOT, 'ops/prometheus/alerts.yml'), join(directory, 'alerts.yml'));
+    const check = () => spawnSync('promtool', ['check', 'config', join(directory, name)], { encoding: 'utf8' });
+    expect(check().stderr).toMatch(/authorization credentials .* no such file/u);
+    for (const file of ['token', 'kvorum.token', 'kvorum-ca.crt']) writeFileSync(join(directory, file), '');
+    expect(check()).toMatchObject({ status: 0, stdout: expect.stringContaining('is valid') as string });
+  },
+);
 
 test('Prometheus finds the HTTP port of the pods on Kubernetes', () => {
   const resources = parseAllDocuments(read('ops/kubernetes/kvorum.yaml')).map((document) => document.toJS() as Service);

@@ -4,21 +4,23 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
+import { needs, program } from '../needs.ts';
+
 const FOLDER = join(import.meta.dirname, '../../ops/systemd');
 const UNIT = join(FOLDER, 'kvorum.service');
 const TEMPLATE = join(FOLDER, 'kvorum@.service');
 
-test.for([UNIT, TEMPLATE])('systemd reads %s without a warning, and finds it well protected', (unit, context) => {
-  const verified = spawnSync('systemd-analyze', ['verify', unit], { encoding: 'utf8' });
-  if (verified.error !== undefined) {
-    process.stdout.write('skipped: systemd-analyze is not installed\n');
-    context.skip();
-  }
-  expect(verified).toMatchObject({ status: 0, stderr: '' });
-  // Exposure from 0 to 10. `--threshold` has a tenth of it as its unit.
-  const rated = spawnSync('systemd-analyze', ['security', '--offline=true', '--threshold=20', unit]);
-  expect(rated.status).toBe(0);
-});
+test.for([UNIT, TEMPLATE])(
+  'systemd reads %s without a warning, and finds it well protected',
+  needs(program('systemd-analyze')),
+  (unit) => {
+    const verified = spawnSync('systemd-analyze', ['verify', unit], { encoding: 'utf8' });
+    expect(verified).toMatchObject({ status: 0, stderr: '' });
+    // Exposure from 0 to 10. `--threshold` has a tenth of it as its unit.
+    const rated = spawnSync('systemd-analyze', ['security', '--offline=true', '--threshold=20', unit]);
+    expect(rated.status).toBe(0);
+  },
+);
 
 test('the template differs from the unit only by the files of each cell', () => {
   const [unit = [], template = []] = [UNIT, TEMPLATE].map((file) => readFileSync(file, 'utf8').match(/^\w+=.*/gmu)!);
@@ -32,22 +34,23 @@ test('the template differs from the unit only by the files of each cell', () => 
   ]);
 });
 
-test('the service reads the secret file itself, as a user that systemd-sysusers creates', (context) => {
-  const unit = readFileSync(UNIT, 'utf8');
-  // A credential is a copy from the start of the service, so another secret would need a restart.
-  expect(unit).not.toMatch(/^(?:Load|Set)Credential/mu);
-  expect(unit).toMatch(/^ExecStart=.* --secret-file \/etc\/kvorum\.secret$/mu);
-  const root = mkdtempSync(join(tmpdir(), 'kvorum-sysusers-'));
-  onTestFinished(() => rmSync(root, { recursive: true }));
-  mkdirSync(join(root, 'etc'));
-  const created = spawnSync('systemd-sysusers', [`--root=${root}`, join(FOLDER, 'kvorum.sysusers')]);
-  if (created.error !== undefined || process.getuid?.() !== 0) {
-    process.stdout.write('skipped: needs systemd-sysusers and the rights of root\n');
-    context.skip();
-  }
-  const [, user] = /^User=(.+)$/mu.exec(unit) ?? [];
-  expect(readFileSync(join(root, 'etc/passwd'), 'utf8')).toMatch(new RegExp(`^${user}:`, 'mu'));
-});
+test(
+  'the service reads the secret file itself, as a user that systemd-sysusers creates',
+  needs('root', program('systemd-sysusers')),
+  () => {
+    const unit = readFileSync(UNIT, 'utf8');
+    // A credential is a copy from the start of the service, so another secret would need a restart.
+    expect(unit).not.toMatch(/^(?:Load|Set)Credential/mu);
+    expect(unit).toMatch(/^ExecStart=.* --secret-file \/etc\/kvorum\.secret$/mu);
+    const root = mkdtempSync(join(tmpdir(), 'kvorum-sysusers-'));
+    onTestFinished(() => rmSync(root, { recursive: true }));
+    mkdirSync(join(root, 'etc'));
+    const created = spawnSync('systemd-sysusers', [`--root=${root}`, join(FOLDER, 'kvorum.sysusers')]);
+    expect(created.status).toBe(0);
+    const [, user] = /^User=(.+)$/mu.exec(unit) ?? [];
+    expect(readFileSync(join(root, 'etc/passwd'), 'utf8')).toMatch(new RegExp(`^${user}:`, 'mu'));
+  },
+);
 
 test('the steps at the top of the unit install it from any folder', () => {
   const [, steps = ''] = /^# A Kvorum node.*\n#\n((?:# {3}.*\n)+)/u.exec(readFileSync(UNIT, 'utf8')) ?? [];

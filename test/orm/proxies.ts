@@ -1,13 +1,14 @@
 /** Proxies in front of a PostgreSQL server of the tests. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-import { pathFolders, unprivilegedUser } from '../integration/postgres.ts';
+import { findProgram } from '../installed.ts';
+import { unprivilegedUser } from '../integration/postgres.ts';
 import { until } from '../integration/until.ts';
 import { freePorts } from '../processes/ports.ts';
 
@@ -54,7 +55,7 @@ export class CuttingProxy {
   }
 }
 
-export const pgbouncer = [...pathFolders(), '/usr/sbin'].map((folder) => join(folder, 'pgbouncer')).find(existsSync);
+export const pgbouncer = findProgram('pgbouncer', '/usr/sbin');
 
 /** Starts PgBouncer in transaction mode, with fewer connections than its clients have. */
 export async function startPgBouncer(target: number): Promise<{ readonly port: number; stop(): Promise<void> }> {

@@ -11,16 +11,13 @@ import { z } from 'zod';
 import { startNode } from '../../src/index.ts';
 import { NonRetryableError, postgres, service, sharedPool, topic } from '../../src/kit/index.ts';
 import type { Flow, Service, Transaction } from '../../src/kit/index.ts';
-import { PostgresServer, whyNoPostgres } from '../integration/postgres.ts';
-import { report } from '../integration/report.ts';
+import { PostgresServer } from '../integration/postgres.ts';
 import { until } from '../integration/until.ts';
+import { canRun, needs } from '../needs.ts';
 import { PrismaClient } from './fixtures/prisma/client.ts';
 import { ORMS, TABLE } from './orms.ts';
 import type { OpenOrm, Order, OrmOpener } from './orms.ts';
 import { CuttingProxy, pgbouncer, startPgBouncer } from './proxies.ts';
-
-if (whyNoPostgres !== null) report(`ORMs: skipped: ${whyNoPostgres}`);
-if (pgbouncer === undefined) report('Drizzle through PgBouncer: skipped: PgBouncer is not installed');
 
 const FAILURE = new Error('out of stock');
 /** An order with its event and its start. */
@@ -42,7 +39,7 @@ function messagesOf(error: unknown): string {
   return error instanceof Error ? `${error.message}\n${messagesOf(error.cause)}` : '';
 }
 
-describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
+describe('PostgreSQL', needs('postgres'), () => {
   const dataDir = mkdtempSync(join(tmpdir(), 'kvorum-orm-'));
   let server: PostgresServer;
   let node: Awaited<ReturnType<typeof startNode>>;
@@ -74,7 +71,8 @@ describe.runIf(whyNoPostgres === null)('PostgreSQL', () => {
   }
 
   const setups: (readonly [string, OrmOpener])[] = Object.entries(ORMS);
-  if (pgbouncer !== undefined) setups.push(['Drizzle through PgBouncer', ORMS.Drizzle]);
+  const obstacle = pgbouncer === null ? 'PgBouncer is not installed' : null;
+  if (canRun({ name: 'pgbouncer', obstacle })) setups.push(['Drizzle through PgBouncer', ORMS.Drizzle]);
 
   describe.each(setups)('%s', (title, open) => {
     const name = title.toLowerCase().replaceAll(' ', '_');

@@ -1,7 +1,10 @@
-import { defineConfig } from 'vitest/config';
+import { configDefaults, defineConfig } from 'vitest/config';
+
+import { SkipReporter } from '../skip-reporter.ts';
 
 export default defineConfig({
   test: {
+    reporters: [...configDefaults.reporters, new SkipReporter()],
     isolate: false,
     experimental: { viteModuleRunner: false, nodeLoader: false },
     // These limits end a hang. They say nothing about speed.

@@ -11,12 +11,14 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
 import { cleanEnvironment, ENTRY, kvorum } from '../cmd/cli.ts';
 import { Cluster } from '../integration/cluster.ts';
+import { canRun, needs, type Probed } from '../needs.ts';
 
 // Starts processes, which takes seconds on a busy machine, and longer under Wine.
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });
 const PATIENT = { timeout: 100_000 };
 const IS_WINDOWS = process.platform === 'win32';
 const IS_WINE = process.env['IS_WINE'] !== undefined;
+const notUnderWine = (defect: string): Probed => ({ name: 'wine', obstacle: IS_WINE ? defect : null });
 
 let cluster: Cluster;
 let env: Record<string, string>;
@@ -60,8 +62,8 @@ async function isListening(port: number): Promise<boolean> {
 
 test('a script in the PATH gets its arguments as text, and its exit code is passed on', async () => {
   const args = ['plain', '', 'two words', 'a&b|c>d', '"&echo injected&"', '!PATH!', '^', '(x)', 'a b\\', 'ö'];
-  if (IS_WINE) console.log('skipped: %PATH%, because cmd.exe of Wine 8 replaces variables twice in every batch file');
-  else args.push('%PATH%');
+  if (canRun(notUnderWine('%PATH%, because cmd.exe of Wine 8 replaces variables twice in every batch file')))
+    args.push('%PATH%');
   const { code, stdout } = await kvorum(['lock', 'text', '--', 'print-args', ...args], { env });
   expect([code, stdout.trim()]).toEqual([7, JSON.stringify(args)]);
 });
@@ -71,7 +73,7 @@ test('a command that does not exist has exit code 127', async () => {
   expect([code, stderr]).toEqual([127, 'kvorum: no-such-program: command not found\n']);
 });
 
-test.runIf(IS_WINDOWS)('a line break for a batch file is refused, and the lock is released', async () => {
+test('a line break for a batch file is refused, and the lock is released', needs('windows'), async () => {
   const { code, stderr } = await kvorum(['lock', 'lines', '--', 'print-args', 'one\ntwo'], { env });
   expect([code, stderr]).toEqual([2, expect.stringMatching(/ERR_INVALID_ARGUMENT: .* cannot contain a line break/)]);
   expect(await kvorum(['lock', 'lines', '--wait', '0s', '--', 'print-args'], { env })).toMatchObject({ code: 7 });
@@ -90,8 +92,9 @@ test('after the loss of a lock, the command and its child end, and the exit code
   expect(await isListening(port)).toBe(true);
   expect(await kvorum(['lock', '--break', 'job'], { env })).toMatchObject({ code: 0 });
   expect(await holder.exitCode).toBe(70);
-  if (IS_WINE) console.log('skipped: the end of the child, because taskkill of Wine 8 ignores /t');
-  else await expect.poll(() => isListening(port)).toBe(false);
+  if (canRun(notUnderWine('the end of the child, because taskkill of Wine 8 ignores /t'))) {
+    await expect.poll(() => isListening(port)).toBe(false);
+  }
 });
 
 test('after the loss of its lease, a worker of shards ends, and the exit code is 70', async () => {

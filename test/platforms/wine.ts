@@ -10,6 +10,8 @@ import { existsSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
+import { canRun, program } from '../needs.ts';
+
 const ROOT = join(import.meta.dirname, '..', '..');
 const CACHE = join(ROOT, 'node_modules', '.cache', 'windows');
 /** Node.js 24 does not start under Wine 8, the version of Debian 12. */
@@ -80,10 +82,8 @@ async function runTests(folder: string): Promise<number> {
   }
 }
 
-const isInstalled = (program: string): boolean => spawnSync(program, ['--version']).status === 0;
-if (process.platform !== 'linux' || process.arch !== 'x64' || !['wine', 'ld'].every(isInstalled)) {
-  console.log('skipped: needs Wine and ld on Linux x64 (Debian: apt-get install wine wine64 binutils)');
-} else {
+const isX64 = process.platform === 'linux' && process.arch === 'x64';
+if (canRun({ name: 'x64', obstacle: isX64 ? null : 'Wine needs Linux x64' }, program('wine'), program('ld'))) {
   installPackages();
   const folder = mkdtempSync(join(tmpdir(), 'kvorum-wine-'));
   process.exitCode = await runTests(folder).finally(() => rmSync(folder, { recursive: true, force: true }));

@@ -7,6 +7,10 @@ import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
+import type { Probed } from '../needs.ts';
+
+export const FIRST_RELEASE = '2c618b9';
+
 const ROOT = path.join(import.meta.dirname, '../..');
 
 export interface ReleasedVersion {
@@ -31,9 +35,15 @@ export function hasCommit(commit: string): boolean {
   }
 }
 
-/** null if the history does not have the commit. */
-export function releasedVersion(commit: string): ReleasedVersion | null {
-  if (!hasCommit(commit)) return null;
+/** Need of the tests that run a release. A clone with the first release must have all others. */
+export function history(commit: string): Probed {
+  const obstacle = hasCommit(commit) ? null : `the history has no commit ${commit}`;
+  return { name: hasCommit(FIRST_RELEASE) ? 'commit' : 'history', obstacle };
+}
+
+/** Throws if the history does not have the commit. */
+export function releasedVersion(commit: string): ReleasedVersion {
+  if (!hasCommit(commit)) throw new Error(`the history has no commit ${JSON.stringify(commit)}`);
   const directory = mkdtempSync(path.join(os.tmpdir(), `kvorum-${commit}-`));
   const archive = path.join(directory, 'sources.tar');
   git('archive', `--output=${archive}`, commit, 'cmd', 'scripts', 'src', 'package.json');

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { DiskLogFiles } from '../../src/storage/log-files/disk-log-files.ts';
 import { WriteThread } from '../../src/storage/log-files/write-thread.ts';
+import { needs } from '../needs.ts';
 
 const THREADS = Number(process.env['UV_THREADPOOL_SIZE'] ?? 4);
 const FILE = { number: 1, mark: 7 };
@@ -45,28 +46,25 @@ function write(files: DiskLogFiles, at: number, text: string): Promise<Error | n
   return new Promise((resolve) => files.write(FILE, at, [Buffer.from(text), Buffer.from('.')], resolve));
 }
 
-test.skipIf(process.platform === 'win32')(
-  'after one slow write, writes do not wait for the thread pool any more',
-  async () => {
-    const files = new DiskLogFiles(join(directory, 'log'));
-    await files.list();
-    await files.create(FILE);
-    expect(await write(files, 0, 'first')).toBeNull();
+test('after one slow write, writes do not wait for the thread pool any more', needs('posix'), async () => {
+  const files = new DiskLogFiles(join(directory, 'log'));
+  await files.list();
+  await files.create(FILE);
+  expect(await write(files, 0, 'first')).toBeNull();
 
-    const release = occupyPool('before');
-    const thread = once(process, 'worker').then(() => 'a thread for writes');
-    const slow = write(files, 6, 'slow');
-    expect(await Promise.race([slow, thread])).toBe('a thread for writes');
-    await release();
-    expect(await slow).toBeNull();
+  const release = occupyPool('before');
+  const thread = once(process, 'worker').then(() => 'a thread for writes');
+  const slow = write(files, 6, 'slow');
+  expect(await Promise.race([slow, thread])).toBe('a thread for writes');
+  await release();
+  expect(await slow).toBeNull();
 
-    const releaseAgain = occupyPool('after');
-    expect(await write(files, 11, 'quick')).toBeNull();
-    expect(fs.readFileSync(join(directory, 'log', '00000001-00000007.log'), 'utf8')).toBe('first.slow.quick.');
-    await releaseAgain();
-    await files.close();
-  },
-);
+  const releaseAgain = occupyPool('after');
+  expect(await write(files, 11, 'quick')).toBeNull();
+  expect(fs.readFileSync(join(directory, 'log', '00000001-00000007.log'), 'utf8')).toBe('first.slow.quick.');
+  await releaseAgain();
+  await files.close();
+});
 
 test('the thread reports errors of the disk with their codes, and its own end', async () => {
   const thread = new WriteThread();

@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
+import { needs } from '../needs.ts';
 import { commit, makeFirstFormat, temporaryDirectory } from './harness.ts';
 
 // Starts processes, which takes seconds on a busy machine.
@@ -160,20 +161,17 @@ describe('data directory', () => {
     expect(await openElsewhere(directory)).toBe('opened');
   });
 
-  it.runIf(process.getuid?.() === 0 && process.platform === 'linux')(
-    'stays in use for a container in which its pid is that of another process',
-    async () => {
-      const inContainer = ['unshare', '--pid', '--fork', '--mount-proc'];
-      const store = await openLevelStore({ directory });
-      await cp(directory, join(root, 'copy'), { recursive: true });
-      expect(await openElsewhere(directory, inContainer)).toBe('ERR_DATA_DIR_IN_USE');
-      const record = await readFile(join(directory, 'kvorum.pid'), 'utf8');
-      await store.close();
-      // The process of the record has ended, and another process has its number.
-      await writeFile(join(directory, 'kvorum.pid'), JSON.stringify({ ...JSON.parse(record), pid: 1 }));
-      expect(await openElsewhere(directory, inContainer)).toBe('opened');
-    },
-  );
+  it('stays in use for a container in which its pid is that of another process', needs('linux', 'root'), async () => {
+    const inContainer = ['unshare', '--pid', '--fork', '--mount-proc'];
+    const store = await openLevelStore({ directory });
+    await cp(directory, join(root, 'copy'), { recursive: true });
+    expect(await openElsewhere(directory, inContainer)).toBe('ERR_DATA_DIR_IN_USE');
+    const record = await readFile(join(directory, 'kvorum.pid'), 'utf8');
+    await store.close();
+    // The process of the record has ended, and another process has its number.
+    await writeFile(join(directory, 'kvorum.pid'), JSON.stringify({ ...JSON.parse(record), pid: 1 }));
+    expect(await openElsewhere(directory, inContainer)).toBe('opened');
+  });
 
   it('is in use by a process that has no lock, but a record', async () => {
     const store = await openLevelStore({ directory });
@@ -272,7 +270,7 @@ describe('data directory', () => {
     });
   });
 
-  describe.skipIf(process.platform === 'win32')('of a shared machine', () => {
+  describe('of a shared machine', needs('posix'), () => {
     const mode = async (path: string): Promise<number> => (await stat(path)).mode & 0o777;
 
     it('is closed to other users with any umask, and the directories above it are not', async () => {

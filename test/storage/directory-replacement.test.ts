@@ -6,9 +6,8 @@ import { readMarker } from '../../src/storage/directory/directory-marker.ts';
 import { DirectoryReplacement } from '../../src/storage/directory/directory-replacement.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import type { Store } from '../../src/storage/types.ts';
+import { needs } from '../needs.ts';
 import { temporaryDirectory } from './harness.ts';
-
-const NO_LOCK = 'Windows cannot lock a directory, so content without a record of its owner stays';
 
 let root: string;
 let directory: string;
@@ -84,8 +83,8 @@ describe('an empty directory', () => {
     await second.close();
   });
 
-  test('may have the rest of a replacement whose deletion was interrupted', async ({ skip }) => {
-    skip(process.platform === 'win32', NO_LOCK);
+  // Windows cannot lock a directory, so content without a record of its owner stays there.
+  test('may have the rest of a replacement whose deletion was interrupted', needs('posix'), async () => {
     await mkdir(join(directory, 'unfinished', '0123456789abcdef', 'db'), { recursive: true });
     const replacement = await DirectoryReplacement.ofEmpty(directory);
     expect(await readdir(directory)).toEqual([]);
@@ -103,8 +102,7 @@ describe('an empty directory', () => {
     expect(await readdir(directory)).not.toContain('unfinished');
   });
 
-  test('may have files of an interrupted replacement by an earlier version', async ({ skip }) => {
-    skip(process.platform === 'win32', NO_LOCK);
+  test('may have files of an interrupted replacement by an earlier version', needs('posix'), async () => {
     await write(join(directory, 'unfinished'), 'half');
     const replacement = await DirectoryReplacement.ofEmpty(directory);
     expect(await readdir(directory)).toEqual([]);

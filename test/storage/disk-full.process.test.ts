@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
+import { needs } from '../needs.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
@@ -15,26 +16,35 @@ vi.setConfig({ testTimeout: 40_000 });
 const run = promisify(execFile);
 const here = dirname(fileURLToPath(import.meta.url));
 
-describe('a full disk', () => {
-  let mountPoint: string;
-  let reason: string | null;
-  beforeEach(async () => {
-    mountPoint = await mkdtemp(join(tmpdir(), 'kvorum-full-'));
-    reason = await run('mount', ['-t', 'tmpfs', '-o', 'size=4m', 'kvorum', mountPoint]).then(
-      () => null,
-      (error: Error) => `a small tmpfs cannot be mounted here (${error.message.split('\n')[0]})`,
-    );
-  });
-  afterEach(async () => {
-    if (reason === null) await run('umount', [mountPoint]);
+async function mountSmallDisk(): Promise<string> {
+  const mountPoint = await mkdtemp(join(tmpdir(), 'kvorum-full-'));
+  try {
+    await run('mount', ['-t', 'tmpfs', '-o', 'size=4m', 'kvorum', mountPoint]);
+    return mountPoint;
+  } catch (error) {
     await rm(mountPoint, { recursive: true });
-  });
+    throw error;
+  }
+}
 
-  it('for a moment: nothing more is accepted, and after a kill everything acknowledged is there', async (context) => {
-    if (reason !== null) {
-      process.stdout.write(`skipped: ${reason}\n`);
-      context.skip(reason);
-    }
+async function removeDisk(mountPoint: string): Promise<void> {
+  await run('umount', [mountPoint]);
+  await rm(mountPoint, { recursive: true });
+}
+
+const obstacle = await mountSmallDisk().then(
+  async (mountPoint) => await removeDisk(mountPoint).then(() => null),
+  (error: Error) => `a small tmpfs cannot be mounted here (${error.message.split('\n')[0]})`,
+);
+
+describe('a full disk', needs({ name: 'kernel', obstacle }), () => {
+  let mountPoint: string;
+  beforeEach(async () => {
+    mountPoint = await mountSmallDisk();
+  });
+  afterEach(async () => await removeDisk(mountPoint));
+
+  it('for a moment: nothing more is accepted, and after a kill everything acknowledged is there', async () => {
     const ballast = join(mountPoint, 'ballast');
     await writeFile(ballast, Buffer.alloc(2_600_000));
     const directory = join(mountPoint, 'data');

@@ -4,6 +4,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { needs } from '../needs.ts';
 import { temporaryDirectory } from './harness.ts';
 
 async function starved(scenario: string): Promise<unknown> {
@@ -14,7 +15,7 @@ async function starved(scenario: string): Promise<unknown> {
   return JSON.parse(stdout);
 }
 
-describe.runIf(process.platform !== 'win32')('without a free descriptor', { timeout: 60_000 }, () => {
+describe('without a free descriptor', { ...needs('posix'), timeout: 60_000 }, () => {
   test.each([
     ['a log file', /log\/.*\.log/],
     ['a value file', /\.val/],

@@ -6,7 +6,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 
-import { report } from '../integration/report.ts';
+import { needs, program } from '../needs.ts';
 
 const PROGRAM = [process.execPath, join(import.meta.dirname, 'host-process.ts')];
 /** Reserved for documentation (RFC 9637). libp2p counts it as public, unlike 2001:db8::/32. */
@@ -22,10 +22,11 @@ function run([command = '', ...args]: readonly string[]): { address: string; tim
   return JSON.parse(execFileSync(command, args, { encoding: 'utf8' })) as { address: string; timers: number };
 }
 
-const hasNamespaces = spawnSync('unshare', inNamespace(ADD_PUBLIC_HOST, ['true'])).status === 0;
-if (!hasNamespaces) report('skipped: `unshare` and `ip` cannot create a network namespace with IPv6');
+const { status } = spawnSync('unshare', inNamespace(ADD_PUBLIC_HOST, ['true']));
+const obstacle = status === 0 ? null : '`unshare` and `ip` cannot create a network namespace with IPv6';
+const NAMESPACES = needs('linux', program('ip'), { name: 'kernel', obstacle });
 
-test.runIf(hasNamespaces)('a host on a public address with port 0 reports the bound port', () => {
+test('a host on a public address with port 0 reports the bound port', NAMESPACES, () => {
   const { address } = run([
     'unshare',
     ...inNamespace(ADD_PUBLIC_HOST, [...PROGRAM, `[${PUBLIC_HOST}]:0`, PUBLIC_HOST]),
@@ -33,7 +34,7 @@ test.runIf(hasNamespaces)('a host on a public address with port 0 reports the bo
   expect(address).toMatch(/^\[3fff::1\]:[1-9]\d*$/);
 });
 
-test.runIf(hasNamespaces)('a host on [::]:0 of a machine without IPv6 addresses reports the bound port', () => {
+test('a host on [::]:0 of a machine without IPv6 addresses reports the bound port', NAMESPACES, () => {
   const { address } = run([
     'unshare',
     ...inNamespace('ip -6 address flush dev lo', [...PROGRAM, '[::]:0', '127.0.0.1']),

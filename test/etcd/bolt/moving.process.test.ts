@@ -1,20 +1,17 @@
 /** Moves keys, history, leases and users between a real etcd and Kvorum, by snapshots. */
-import { execFile, spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, onTestFinished, test } from 'vitest';
 
 import { inProcess } from '../../cmd/in-process.ts';
-import { report } from '../../integration/report.ts';
+import { needs, program } from '../../needs.ts';
 import { enableAuth, logIn, must, SECRET, serveNode, temporaryDirectory } from '../auth/served-node.ts';
 import { GrpcClient, type Message } from '../compare/grpc-client.ts';
-import { EtcdServers, whyNoEtcd, type EtcdOptions } from '../etcd-server.ts';
+import { EtcdServers, type EtcdOptions } from '../etcd-server.ts';
 
 const ENVIRONMENT = { PATH: process.env['PATH'], ETCDCTL_API: '3' };
-const hasEtcdctl = spawnSync('etcdctl', ['version'], { env: ENVIRONMENT }).status === 0;
-const whySkipped = whyNoEtcd ?? (hasEtcdctl ? null : 'etcd-client is not installed');
-if (whySkipped !== null) report(`moving from etcd and back: skipped: ${whySkipped}`);
 
 const ALL = { key: '\0', range_end: '\0' };
 const LEASES = ['7587848943239472897', -5];
@@ -88,7 +85,7 @@ async function observe(client: GrpcClient, compacted: number, token?: string): P
   return { events, reads, leases, perm, roles };
 }
 
-describe.skipIf(whySkipped !== null)('snapshots', { timeout: 120_000 }, () => {
+describe('snapshots', { ...needs(program('etcd'), program('etcdctl')), timeout: 120_000 }, () => {
   test('a node that is restored from etcd has its data, and stays closed until root sets passwords', async () => {
     const directory = temporaryDirectory();
     const [file, dataDir, secretFile] = ['etcd.db', 'node', 'secret'].map((name) => path.join(directory, name));

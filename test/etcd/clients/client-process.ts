@@ -8,7 +8,7 @@ const TIME_LIMIT_MS = 100_000;
 /** Debian's Python, which has Debian's packages. */
 export const PYTHON = '/usr/bin/python3';
 
-/** Returns the reason that a skipped suite prints; null if the command succeeds. */
+/** Returns the obstacle of a need (test/needs.ts); null if the command succeeds. */
 export function whyMissing(name: string, program: string, ...args: readonly string[]): string | null {
   const { status } = spawnSync(program, args, { stdio: 'ignore', timeout: TIME_LIMIT_MS });
   return status === 0 ? null : `${name} is not installed`;

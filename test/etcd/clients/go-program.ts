@@ -3,16 +3,18 @@ import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 
+import type { Probed } from '../../needs.ts';
 import { whyMissing } from './client-process.ts';
 
 /** Folder of Debian's Go libraries. */
 const GOPATH = '/usr/share/gocode';
 const TIME_LIMIT_MS = 600_000;
 
-/** Returns the reason that a skipped command prints; null if programs can be built. */
-export function whyNoGoClient(): string | null {
+/** Need of the commands that build programs with etcd's client for Go. */
+export function goClient(): Probed {
   const hasClient = existsSync(join(GOPATH, 'src/go.etcd.io/etcd/clientv3'));
-  return whyMissing('Go', 'go', 'version') ?? (hasClient ? null : 'golang-etcd-server-dev is not installed');
+  const obstacle = whyMissing('Go', 'go', 'version') ?? (hasClient ? null : 'golang-etcd-server-dev is not installed');
+  return { name: 'go', obstacle };
 }
 
 /** Builds `NAME.go` of this folder into `directory`. Returns the path of the program. */

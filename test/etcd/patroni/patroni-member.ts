@@ -5,11 +5,12 @@
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { chownSync, closeSync, existsSync, mkdtempSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { chownSync, closeSync, mkdtempSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
-import { pathFolders, programs, unprivilegedUser, whyNoPostgres } from '../../integration/postgres.ts';
+import { findPostgres, findProgram } from '../../installed.ts';
+import { unprivilegedUser } from '../../integration/postgres.ts';
 
 const STATUS_TIMEOUT_MS = 5000;
 
@@ -40,12 +41,12 @@ wait
 for try in 1 2 3 4 5; do rm -rf "$2" && break; sleep 0.5; done
 `;
 
-const program = pathFolders()
-  .map((folder) => path.join(folder, 'patroni'))
-  .find((file) => existsSync(file));
+const program = findProgram('patroni');
+const programs = findPostgres();
 
-/** Reason that a skipped suite prints; null if Patroni can run here. */
-export const whyNoPatroni = program === undefined ? 'Patroni is not installed' : whyNoPostgres;
+/** Reason why Patroni cannot run here; null if it can. */
+export const whyNoPatroni =
+  program === null || programs === null ? `${program === null ? 'Patroni' : 'PostgreSQL'} is not installed` : null;
 
 export interface MemberSpec {
   readonly name: string;
@@ -65,7 +66,7 @@ export class PatroniMember {
   readonly #exited: Promise<unknown>;
 
   constructor(spec: MemberSpec) {
-    if (program === undefined || programs === undefined) throw new Error(whyNoPatroni ?? '');
+    if (program === null || programs === null) throw new Error(whyNoPatroni ?? '');
     this.name = spec.name;
     this.postgresPort = spec.postgresPort;
     this.#spec = spec;

@@ -14,11 +14,9 @@ import type { ServeOptions } from '../../../src/http/options.ts';
 import { startNode } from '../../../src/index.ts';
 import { SECRET, serveNode, temporaryDirectory } from '../../etcd/auth/served-node.ts';
 import { connect, RawCall } from '../../etcd/wire/served.ts';
+import { needs, program } from '../../needs.ts';
 import { Authority, type Issued } from '../../operations/authority.ts';
 import { eventually } from '../wire.ts';
-
-const missing = Authority.missing();
-if (missing !== null) console.log(`skipped: ${missing}`);
 
 const POLICY = {
   enforce: true,
@@ -101,7 +99,7 @@ async function serve(options: ServeOptions = {}) {
   };
 }
 
-describe.runIf(missing === null)('client certificates', () => {
+describe('client certificates', needs(program('openssl')), () => {
   test('a client without a certificate of the authority gets no answer, even without a policy', async () => {
     const { authority, send, grpcPut } = await serve({ token: 'sixteen-or-more-characters' });
     const headers = { authorization: 'Bearer sixteen-or-more-characters' };

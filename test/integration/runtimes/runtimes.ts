@@ -12,7 +12,7 @@ export interface Runtime {
   environment(folder: string): Readonly<Record<string, string>>;
 }
 
-/** `.ci/run` installs the packages here without their scripts, so `.bin` has no working links. */
+/** `.ci/setup` installs the packages here without their scripts, so `.bin` has no working link. */
 const MODULES = join(import.meta.dirname, '../../../node_modules/.cache/runtimes/node_modules');
 
 export const BUN: Runtime = {

@@ -12,13 +12,10 @@ import { ClassicLevel } from 'classic-level';
 import { afterEach, describe, expect, test } from 'vitest';
 
 import { Random } from '../../../src/testing/random.ts';
-import { report } from '../../integration/report.ts';
 
+import { needs } from '../../needs.ts';
 import { removeTree } from './cleanup.ts';
 import { probeShim, Shim } from './shim.ts';
-
-const reason = probeShim();
-if (reason !== null) report(`shim: skipped: ${reason}`);
 
 const WRITER = path.join(import.meta.dirname, 'shim-writer.ts');
 
@@ -84,7 +81,7 @@ async function keysOf(writer: Writer): Promise<string[]> {
 }
 
 // Each test starts processes, which takes long on a busy machine.
-describe.runIf(reason === null)('the shim', { timeout: 40_000 }, () => {
+describe('the shim', { ...needs({ name: 'shim', obstacle: probeShim() }), timeout: 40_000 }, () => {
   test('delays syncs, and releases the waiting ones when it is healed', async () => {
     const writer = start();
     await writer.ask('sync a');

@@ -1,5 +1,6 @@
 import { connect } from '../../../src/client/index.ts';
-import { PostgresServer, whyNoPostgres } from '../../integration/postgres.ts';
+import { PostgresServer } from '../../integration/postgres.ts';
+import { canRun } from '../../needs.ts';
 import { SHARDS, ShardRun } from '../shards/run.ts';
 import { DEFECTS } from '../shards/worker-process.ts';
 import type { Scenario } from './scenario.ts';
@@ -23,8 +24,7 @@ export const shardWorkers: Scenario = {
   defects: DEFECTS,
   probe: everywhere,
   async run(stage) {
-    const server = whyNoPostgres === null ? await PostgresServer.start() : null;
-    if (server === null) stage.say(`PostgreSQL: skipped: ${whyNoPostgres}`);
+    const server = canRun('postgres') ? await PostgresServer.start() : null;
     const client = connect(stage.lab.nodes.map(({ url }) => url));
     const seconds = stage.seconds ?? DEFAULT_SECONDS;
     const run = new ShardRun(stage, client, {

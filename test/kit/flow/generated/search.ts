@@ -33,7 +33,6 @@ if (![total, size, first].every((each) => Number.isSafeInteger(each) && each > 0
   throw new Error('--cases, --world and --seed must be whole numbers from 1 on');
 }
 const released = values.release === undefined ? undefined : releasedVersion(values.release);
-if (released === null) throw new Error(`the history has no commit ${values.release}`);
 try {
   const oldKit = released && (await releasedKit(released));
   const shown = values.case === undefined ? null : `case ${values.case}`;
