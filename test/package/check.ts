@@ -5,12 +5,16 @@
  * (newest-libp2p.ts). Then it installs the package with pnpm, with Yarn's Plug'n'Play, and without
  * optional dependencies, and the last commit from a git URL. It also runs publint and attw, and
  * measures the size of the installation. Needs the npm registry, and takes some minutes.
+ *
+ * With `--quick`, as in `.ci/run`, it only packs, installs with npm, and runs on this Node.
  */
 import { spawnSync } from 'node:child_process';
 import { lstatSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
+import { parseArgs } from 'node:util';
 
 import { BUN, DENO } from '../integration/runtimes/runtimes.ts';
+import { canRun } from '../needs.ts';
 import { checkNewestLibp2p } from './newest-libp2p.ts';
 import { checkTypes } from './types.ts';
 import { folder, makeProject, root, run, step, TIMEOUT_MS } from './workspace.ts';
@@ -22,12 +26,13 @@ const REFUSED_NODE = '20.19.0';
 const bin = join(root, 'node_modules', '.bin');
 
 try {
-  check();
+  const { values } = parseArgs({ options: { quick: { type: 'boolean', default: false } } });
+  check(values.quick);
 } finally {
   rmSync(folder, { recursive: true, force: true });
 }
 
-function check(): void {
+function check(isQuick: boolean): void {
   step('pack');
   const packed = JSON.parse(run('npm', ['pack', '--json', '--pack-destination', folder], root)) as
     | { filename: string; size: number; unpackedSize: number; files: { path: string }[] }[]
@@ -56,17 +61,20 @@ function check(): void {
     if (!pack.files.some(({ path }) => path === needed)) throw new Error(`the package lacks ${needed}`);
   }
 
-  step('publint');
-  run(join(bin, 'publint'), ['run', tarball, '--strict'], root);
-  step('attw');
-  run(join(bin, 'attw'), [tarball, '--profile', 'esm-only'], root);
-
   step('install in an empty project');
   const project = makeProject('project');
   run('npm', ['install', '--no-audit', '--no-fund', tarball], project);
 
   writePrograms(project);
-  for (const node of [installNode(OLDEST_NODE), process.execPath, installNode(NEWEST_NODE)]) {
+  tryOn(process.execPath, project);
+  if (isQuick) return;
+
+  step('publint');
+  run(join(bin, 'publint'), ['run', tarball, '--strict'], root);
+  step('attw');
+  run(join(bin, 'attw'), [tarball, '--profile', 'esm-only'], root);
+
+  for (const node of [installNode(OLDEST_NODE), installNode(NEWEST_NODE)]) {
     tryOn(node, project);
     step("gRPC's shortcut through the internals of that Node");
     runTests(node, 'test/etcd/wire/response-end');
@@ -224,7 +232,8 @@ function tryOn(node: string, project: string): void {
 /** The project has the newest dependencies of libp2p, unlike the checkout. */
 function tryOnOtherRuntimes(project: string): void {
   for (const { name, command } of [BUN, DENO]) {
-    step(command === null ? `skipped: ${name}, which .ci/run installs` : `the client, the kit and a node on ${name}`);
+    const obstacle = command === null ? `${name} is not in the PATH, nor has .ci/setup got it` : null;
+    if (canRun({ name, obstacle })) step(`the client, the kit and a node on ${name}`);
   }
   runTests(process.execPath, 'test/integration/runtimes', { KVORUM_TEST_PROJECT: project });
 }
