@@ -23,6 +23,7 @@ export const STALL_REASONS = {
   disk: 'its disk does not finish a write',
   snapshot: 'it waits for a snapshot or entries from the leader',
   diverged: 'its state differs from that of a majority',
+  damaged: 'its state is damaged, and awaits its repair',
 } as const;
 
 export type StallReason = keyof typeof STALL_REASONS;

@@ -47,6 +47,11 @@ export function xxh32(view: DataView, start: number, end: number, seed: number):
   return avalanche(hash);
 }
 
+/** Returns the checksum that a record of the state machine has after its format byte. */
+export function storedChecksum(record: Uint8Array): number {
+  return ((record[1]! << 24) | (record[2]! << 16) | (record[3]! << 8) | record[4]!) >>> 0;
+}
+
 /** Adds one word to a running 32-bit hash (xxHash's own round and finish). */
 export function mix32(hash: number, word: number): number {
   const next = (hash + Math.imul(word | 0, PRIME3) + PRIME5) | 0;

@@ -455,6 +455,22 @@ export class DedupTable {
   }
 }
 
+/** Returns the part of a stored record in `DedupTable.digest`. */
+export function digestOfRecord(name: string, record: DedupRecord): number {
+  const place = parseName(name);
+  return digestOf(doneOf('key' in place ? name : place.session, 0, record, true));
+}
+
+/** Returns the part of a stored window in `DedupTable.digest`. */
+export function digestOfWindow(session: string, { mark, writes }: SessionWindow): number {
+  let digest = digestOfMark(mark);
+  for (const { low, high, index, time, result } of writes) {
+    const record = { fingerprint: [low, high], index, time, lowestUnanswered: mark, result } as const;
+    digest += digestOf(doneOf(session, 0, record, false));
+  }
+  return digest >>> 0;
+}
+
 function countFrom(done: Session['done'], lowest: number): number {
   let count = 0;
   for (const sequence of done.keys()) if (sequence >= lowest) count++;

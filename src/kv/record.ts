@@ -15,7 +15,8 @@
  * format, and no damage.
  *
  * The checksum is XXH32 of all after it, seeded with revision and sub-operation. So a record in the
- * place of another one fails the check.
+ * place of another one fails the check. The head is all before the value. Its hash stands for the
+ * record in the sum of the state, and includes the checksum, and with it the value.
  */
 import { KvorumError, invariant } from '../errors.ts';
 import { xxh32 } from './checksum.ts';
@@ -104,9 +105,10 @@ class RepeatedText {
   }
 }
 
-/** Encodes records. `checksum` is that of the last one. */
+/** Encodes records. `checksum` and `headHash` are those of the last one. */
 export class RecordWriter {
   checksum = 0;
+  headHash = 0;
   #slab: Uint8Array = EMPTY;
   #view = new DataView(EMPTY.buffer);
   #used = 0;
@@ -174,6 +176,7 @@ export class RecordWriter {
 
     this.checksum = xxh32(view, start + CHECKED_FROM, at, checksumSeed(record.revision, record.subOperation));
     writeUint32(bytes, start + 1, this.checksum);
+    this.headHash = headHashOf(view, start, at - value.length, record.revision, record.subOperation);
     this.#lastStart = bytes === this.#slab ? start : this.#used;
     if (bytes === this.#slab) this.#used = at;
     return bytes.subarray(start, at);
@@ -198,6 +201,7 @@ export class RecordReader {
   #flags = 0;
   #at = 0;
   #revision = 0;
+  #subOperation = 0;
   #createRevision = 0;
   #version = 0;
   #keyStart = 0;
@@ -209,15 +213,18 @@ export class RecordReader {
 
   /**
    * Throws ERR_CORRUPT for a record that is damaged, malformed or in the place of another one,
-   * ERR_DATA_VERSION for a later format.
+   * ERR_DATA_VERSION for a later format. `skipsChecksum`: the caller uses only the head, and
+   * verifies `headHash` instead.
    */
-  read(revision: number, subOperation: number, bytes: Uint8Array): void {
+  read(revision: number, subOperation: number, bytes: Uint8Array, skipsChecksum = false): void {
     if (bytes.length < CHECKED_FROM + 4) throw corrupt(revision, subOperation, 'is too short');
     const { buffer, byteOffset } = bytes;
     if (this.#view.buffer !== buffer) this.#view = new DataView(buffer);
-    const seed = checksumSeed(revision, subOperation);
-    const sum = xxh32(this.#view, byteOffset + CHECKED_FROM, byteOffset + bytes.length, seed);
-    if (readUint32(bytes, 1) !== sum) throw corrupt(revision, subOperation, 'fails its checksum');
+    if (!skipsChecksum) {
+      const seed = checksumSeed(revision, subOperation);
+      const sum = xxh32(this.#view, byteOffset + CHECKED_FROM, byteOffset + bytes.length, seed);
+      if (readUint32(bytes, 1) !== sum) throw corrupt(revision, subOperation, 'fails its checksum');
+    }
     const format = bytes[0] as number;
     if (format !== FORMAT && format !== FORMAT_WITH_AUTHOR) {
       throw new KvorumError(
@@ -229,6 +236,7 @@ export class RecordReader {
     this.#flags = bytes[CHECKED_FROM] as number;
     this.#at = CHECKED_FROM + 1;
     this.#revision = revision;
+    this.#subOperation = subOperation;
     this.#createRevision = revision - this.#readVarint();
     this.#version = this.#readVarint();
     const keyLength = this.#readVarint();
@@ -257,6 +265,11 @@ export class RecordReader {
   release(): void {
     this.#bytes = EMPTY;
     this.#view = EMPTY_VIEW;
+  }
+
+  get headHash(): number {
+    const { byteOffset } = this.#bytes;
+    return headHashOf(this.#view, byteOffset, byteOffset + this.#valueStart, this.#revision, this.#subOperation);
   }
 
   get createRevision(): number {
@@ -332,6 +345,11 @@ export class RecordReader {
 
 function corrupt(revision: number, subOperation: number, what: string): KvorumError {
   return new KvorumError('ERR_CORRUPT', `The history record of revision ${revision}.${subOperation} ${what}`);
+}
+
+/** Returns a signed number of 32 bits, which V8 stores in a field without an object. */
+function headHashOf(view: DataView, from: number, to: number, revision: number, subOperation: number): number {
+  return xxh32(view, from, to, checksumSeed(revision, subOperation)) | 0;
 }
 
 function checksumSeed(revision: number, subOperation: number): number {

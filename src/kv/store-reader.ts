@@ -25,6 +25,7 @@ import type {
   RangeResult,
   RecordView,
   VersionEntry,
+  ValueRead,
 } from './types.ts';
 import { History } from './versions/history.ts';
 import { KeyIndex, VisibleKeys } from './versions/key-index.ts';
@@ -39,7 +40,7 @@ export interface FolderResult extends RangeResult {
 }
 
 /** Heap of a version, and of a key besides its bytes, as measured with a million keys. */
-const VERSION_HEAP_BYTES = 96;
+const VERSION_HEAP_BYTES = 104;
 const KEY_HEAP_BYTES = 32;
 /** Work of counting a range, which walks the chunks of the index at both its ends. */
 const WORK_OF_COUNT = 128;
@@ -188,6 +189,17 @@ export class StoreReader {
       });
     }
     return { revision, entries: yield* this.#entriesOf(query, page), count, more: page.more };
+  }
+
+  /** Reads values from the disk. Throws ERR_CORRUPT if one is damaged. */
+  verifyValues({ start, end, revision, limit }: ValueRead): void {
+    let left = limit || Infinity;
+    this.#visible.visit(start, false, end, (latest) => {
+      const version = versionAt(latest, revision || this.lastRevision);
+      if (version === null) return true;
+      this.history.storedEntry(version);
+      return --left > 0;
+    });
   }
 
   /** Visits the newest version of each visible key of a range, while `visit` returns true. */

@@ -20,6 +20,7 @@
  * store.get('a')?.modRevision; // 1
  */
 import { invariant } from '../errors.ts';
+import { storedChecksum } from './checksum.ts';
 import { compareKeys, isRegistryKey } from './keys.ts';
 import { evaluate, type Evaluation } from './nested/evaluation.ts';
 import type { NestedTxn } from './nested/types.ts';
@@ -108,6 +109,8 @@ export class KvStore extends StoreReader {
   #ended: { readonly revision: number; readonly keys: readonly ReadonlySet<ByteKey>[] }[] = [];
   /** Records read so far while the index is rebuilt; null otherwise. */
   #restoring: Restoration | null = null;
+  /** Checksum of the stored settings record; 0 without one. */
+  #settingsChecksum = 0;
 
   constructor(
     view: RecordView,
@@ -133,6 +136,11 @@ export class KvStore extends StoreReader {
   get settings(): StoreSettings {
     const { keepRevisions, keepMs, quotaBytes } = this.#retention;
     return { keepRevisions, keepMs, quotaBytes };
+  }
+
+  /** Part of the history and the settings record in the sum of the state. */
+  get sum(): number {
+    return (this.#restoring?.sum ?? this.history.sum) + this.#settingsChecksum;
   }
 
   get state(): KvState {
@@ -528,6 +536,7 @@ export class KvStore extends StoreReader {
     const record = encodeSettings(this.#retention.record);
     this.#view.put(settingsKey(), record);
     this.history.mixRecord(record);
+    this.#settingsChecksum = storedChecksum(record);
   }
 
   /** Drops versions that are due, oldest first. Called after a command that counts as one write. */
@@ -583,12 +592,12 @@ export class KvStore extends StoreReader {
 
   /**
    * Reads one stored history record. Records must come in key order; call `restored` after the last
-   * one. Keeps no reference to the record's memory.
+   * one. Keeps no reference to the record's memory. `skipsChecksum`: see `RecordReader.read`.
    */
-  restore(key: Uint8Array, record: Uint8Array): void {
+  restore(key: Uint8Array, record: Uint8Array, skipsChecksum = false): void {
     invariant(this.lastRevision === 0, 'a store is restored before it is used');
     this.#restoring ??= new Restoration();
-    this.#restoring.add(key, record);
+    this.#restoring.add(key, record, skipsChecksum);
   }
 
   /**
@@ -599,6 +608,7 @@ export class KvStore extends StoreReader {
     invariant(this.lastRevision === 0, 'a store is restored before it is used');
     this.#restoring ??= new Restoration();
     this.#restoring.settings = decodeSettings(record);
+    this.#settingsChecksum = storedChecksum(record);
   }
 
   /** Builds the index. Throws ERR_CORRUPT if the records and `state` contradict each other. */
@@ -615,7 +625,7 @@ export class KvStore extends StoreReader {
       this.index.build(part);
       for (const { key, lease } of part) if (lease !== null) this.leaseKeys.move(key, null, lease);
     });
-    yield* this.history.restore(restoration.versions, state.compactedRevision, state.digest);
+    yield* this.history.restore(restoration, state.compactedRevision, state.digest);
     this.gaps = new RevisionGaps(restoration.versions, state.compactedRevision, restoration.settings?.importedRevision);
   }
 

@@ -72,6 +72,14 @@ export interface KeyRange {
   readonly end: ByteKey | null;
 }
 
+/** Values that a write may read. */
+export interface ValueRead extends KeyRange {
+  /** Absent or 0: the current revision. */
+  readonly revision?: number;
+  /** Only the first keys of the range. Absent or 0: all. */
+  readonly limit?: number;
+}
+
 export interface RangeQuery extends KeyRange {
   /** Maximum number of entries to return. */
   readonly limit: number;
@@ -141,6 +149,11 @@ export interface RecordView {
    * leave this method out.
    */
   putLater?(key: Uint8Array, bytes: number, make: () => Uint8Array, fresh: boolean): void;
+  /**
+   * Takes the report that the record under `key` is damaged or missing, before the reader throws
+   * `error`. `owner`: the key of a user to which the record belongs, if that is known.
+   */
+  damaged?(key: Uint8Array, error: Error, owner?: ByteKey): void;
 }
 
 /**

@@ -118,6 +118,13 @@ export class Coordinator {
     return [...counted.flatMap((table) => table.digest), this.once.digest];
   }
 
+  /** Part of all tables in the sum of the state. */
+  get sum(): number {
+    let sum = this.once.digest;
+    for (const table of this.#tables.values()) sum += table.sum;
+    return sum;
+  }
+
   /** Reads one stored record. Returns false if it belongs to none of these tables. */
   restore(key: Uint8Array, value: Uint8Array): boolean {
     if (key[0] === TABLES.once) {

@@ -11,8 +11,7 @@
  * machine.restored();
  *
  * for (const entry of committed) results.push(machine.apply(entry));
- * machine.writeMeta();
- * store.state.seal({ index: machine.appliedIndex, term: machine.appliedTerm });
+ * store.state.seal(machine.writeMeta());
  * ```
  *
  * An error thrown by `apply` or `restore` means that this replica cannot continue:
@@ -22,7 +21,7 @@
  * - ERR_CORRUPT: damaged data
  */
 import { KvorumError, invariant } from '../errors.ts';
-import { xxh32 } from '../kv/checksum.ts';
+import { storedChecksum, xxh32 } from '../kv/checksum.ts';
 import { isHistoryKey } from '../kv/record.ts';
 import { finish, type Sliced } from '../kv/slices.ts';
 import { KvStore, isSettingsKey } from '../kv/store.ts';
@@ -575,13 +574,27 @@ export class Machine {
 
   /**
    * Stores the meta record, and everything else that is written once for each batch. Call it after
-   * the last `apply` and before `seal`.
+   * the last `apply`. Returns the position for `seal`.
    */
-  writeMeta(): void {
+  writeMeta(): { readonly index: number; readonly term: number; readonly sum: number } {
     invariant(this.#ready, 'the machine must be restored before it writes');
     invariant(!this.isApplying, 'the meta record is written between two entries');
     this.#coordinator.once.writeWindows();
-    this.#view.put(metaKey(), this.#encodeMeta());
+    const meta = this.#encodeMeta();
+    this.#view.put(metaKey(), meta);
+    return { index: this.#appliedIndex, term: this.#appliedTerm, sum: this.#sumWith(meta) };
+  }
+
+  /**
+   * Sum of the records that this state has when all its writes are stored: the value of `StateSum`
+   * for them. Replicas at the same applied index have the same one. Cheap at any moment.
+   */
+  sum(): number {
+    return this.#sumWith(this.#encodeMeta());
+  }
+
+  #sumWith(meta: Uint8Array): number {
+    return (this.kv.sum + this.#coordinator.sum + storedChecksum(meta)) >>> 0;
   }
 
   #encodeMeta(): Uint8Array {
@@ -600,7 +613,7 @@ export class Machine {
    * Digest of everything that was ever written and dropped, and of time, configuration and
    * position: sixteen hexadecimal digits. Replicas at the same applied index have the same one.
    *
-   * Cheap at any moment. To check the records on disk, use `StateDigest`.
+   * Cheap at any moment. It does not show that a stored record is missing: `sum` does.
    */
   digest(): string {
     return digestOf(this.#encodeMeta(), this.#coordinator.digest(this.#featureLevel));
@@ -608,12 +621,13 @@ export class Machine {
 
   /**
    * Reads one stored record. Records must come in key order; call `restored` after the last one.
-   * Keeps no reference to the record's memory.
+   * Keeps no reference to the record's memory. `skipsValue`: accepts a version of a key whose value
+   * is damaged. Then only `sum` shows whether the rest of the record was intact.
    */
-  restore(record: StateRecord): void {
+  restore(record: StateRecord, skipsValue = false): void {
     invariant(!this.#ready, 'a machine is restored before it is used');
     if (isHistoryKey(record.key)) {
-      this.kv.restore(record.key, record.value);
+      this.kv.restore(record.key, record.value, skipsValue);
       return;
     }
     // Copies, because the memory of the record is not ours. The other records are few.
@@ -623,6 +637,12 @@ export class Machine {
     else if (isSettingsKey(key)) this.kv.restoreSettings(value);
     else if (!this.#coordinator.restore(key, value))
       throw new KvorumError('ERR_DATA_VERSION', `The state has a record of unknown kind ${key[0] ?? 'none'}`);
+  }
+
+  /** Sum of the records that `restore` has read. Known before `restored` relies on them. */
+  get restoredSum(): number {
+    const meta = this.#restoredMeta;
+    return (this.kv.sum + this.#coordinator.sum + (meta === null ? 0 : storedChecksum(encodeMeta(meta)))) >>> 0;
   }
 
   /** Builds the index from the records. Throws ERR_CORRUPT if they contradict each other. */

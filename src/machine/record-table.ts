@@ -59,6 +59,11 @@ export class RecordTable<T> implements RecordsOf<T> {
     return [this.#digestLow, this.#digestHigh];
   }
 
+  /** Sum of the checksums of the current records, modulo 2^32. */
+  get sum(): number {
+    return this.#digestLow;
+  }
+
   get(name: string): T | undefined {
     return this.#kept.get(name)?.record;
   }

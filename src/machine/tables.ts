@@ -147,9 +147,14 @@ export class StoredDedupRecords implements DedupRecords {
 
   get(name: string): DedupRecord {
     const key = recordKey(TABLES.once, name);
-    const bytes = this.#view.get(key);
-    if (bytes === undefined) throw new KvorumError('ERR_CORRUPT', `The stored result of ${name} is missing`);
-    return decodeOnce(decodeRecord(key, bytes).value);
+    try {
+      const bytes = this.#view.get(key);
+      if (bytes === undefined) throw new KvorumError('ERR_CORRUPT', `The stored result of ${name} is missing`);
+      return decodeOnce(decodeRecord(key, bytes).value);
+    } catch (error) {
+      if (KvorumError.is(error, 'ERR_CORRUPT')) this.#view.damaged?.(key, error);
+      throw error;
+    }
   }
 
   set(name: string, record: DedupRecord): void {

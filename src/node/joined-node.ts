@@ -17,7 +17,8 @@ import type { PeerRuntime } from './peers/peer-runtime.ts';
 import type { ClusterMap } from './platform/cluster-map.ts';
 import type { Platform } from './platform/platform.ts';
 import { AckedIndexRecorder } from './replica/acked-index-recorder.ts';
-import { DIGEST_PROTOCOL, describeDifference, ReplicaComparison } from './replica/replica-comparison.ts';
+import { Repairer } from './replica/repair/repairer.ts';
+import { describeDifference, ReplicaComparison } from './replica/replica-comparison.ts';
 import type { Replica } from './replica/replica.ts';
 import { Transfer } from './replica/transfer.ts';
 
@@ -26,6 +27,7 @@ export interface JoinedNode {
   readonly clusterId: string;
   readonly replica: Replica;
   readonly comparison: ReplicaComparison;
+  readonly repairer: Repairer;
   readonly stalls: StallMonitor;
   readonly services: GroupApi;
   readonly transfer: Transfer;
@@ -61,6 +63,8 @@ export interface JoinedNodeOptions {
   readonly forget: (id: NodeId) => void;
   /** This node was removed from its cluster. */
   readonly removed: (error: KvorumError) => void;
+  /** The state of this node cannot be used, and there is no other member to repair it from. */
+  readonly lost: (error: KvorumError) => void;
 }
 
 export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
@@ -97,19 +101,29 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     wallTime: () => env.wallTime(),
     staged: options.staged,
   });
+  const peers = {
+    id: identity.id,
+    protocolOf: (id: NodeId): number | null => {
+      const hello = transport.peer(id)?.hello;
+      return hello === undefined ? null : protocolWith(hello);
+    },
+    send: (to: NodeId, parts: readonly Uint8Array[]): void => void send(to, 'client', parts),
+  };
+  const repairer = new Repairer({ ...peers, name, logger, replica, now: () => env.now(), fail: options.lost });
   const joined: JoinedNode = {
     clusterId: map.clusterId,
     replica,
     services,
+    repairer,
     comparison: new ReplicaComparison({
-      id: identity.id,
+      ...peers,
       members: () => replica.core.status().configuration,
-      send: (to, parts) => {
-        const hello = transport.peer(to)?.hello;
-        if (hello !== undefined && (protocolWith(hello) ?? 0) >= DIGEST_PROTOCOL) send(to, 'client', parts);
-      },
-      // The node goes on: a defect of this check must not stop a cluster.
+      state: () =>
+        replica.trust.mark !== null || replica.loading || replica.machine.isApplying ? null : replica.machine,
       differs: (difference) => logger.error({ node: name }, describeDifference(difference, replica.machine.members)),
+      outvoted: (index) => {
+        if (!replica.loading) replica.trust.outvoted(index);
+      },
     }),
     stalls: new StallMonitor({
       name,
@@ -117,7 +131,6 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       replica,
       store: runtime.store,
       tickMs: options.inspectEveryMs,
-      isWrong: () => joined.comparison.isWrong,
       stalled: () => services.stalled(),
     }),
     exporter: new SnapshotExporter({
@@ -129,14 +142,22 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       completed: (timeMs) => lastBackup.record(timeMs),
     }),
     lastBackup,
-    diskChecker: new DiskChecker({ env, store: runtime.store }),
-    transfer: new Transfer({ env, replica, bootEpoch, send }),
+    diskChecker: new DiskChecker({
+      name,
+      logger,
+      env,
+      replica,
+      store: runtime.store,
+      group: runtime.store.group(group),
+    }),
+    transfer: new Transfer({ env, replica, bootEpoch, repairer, send }),
     members: new MemberManager({
       ...context,
       map,
       replica,
       electionTimeoutMs: timing.electionTimeoutMs,
       limits,
+      isTrusted: (id) => repairer.standingOf(id) === 'trusted',
       supportedLevel: runtime.supportedLevel,
       secret: () => runtime.credentials.secret,
       audit: runtime.audit,

@@ -4,6 +4,7 @@
  */
 import { Counter, Gauge, type Registry } from 'prom-client';
 import { STALL_REASONS } from '../api/replica-status.ts';
+import type { DiskChecker } from './inspect/disk-checker.ts';
 import type { StallMonitor } from './inspect/stall-monitor.ts';
 import type { Store } from '../storage/types.ts';
 import type { Transport } from '../transport/types.ts';
@@ -19,6 +20,7 @@ export interface MetricsSources {
   readonly remote: RemoteServer;
   /** Secrets that this node accepts. It proves the first one. */
   readonly secrets: () => readonly string[];
+  readonly diskChecker: Pick<DiskChecker, 'hasLogDamage'>;
   readonly comparison: ReplicaComparison;
   readonly stalls: StallMonitor;
   readonly lastBackup: LastBackup;
@@ -72,6 +74,12 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   gauge('kvorum_kv_keys', 'Keys in the store.', () => replica.machine.kv.keyCount);
   gauge('kvorum_replica_diverged', '1 if the states of members differ.', () =>
     comparison.difference === null ? 0 : 1,
+  );
+  gauge('kvorum_replica_untrusted', '1 while the state of this member is marked as damaged or diverged.', () =>
+    replica.trust.mark === null ? 0 : 1,
+  );
+  gauge('kvorum_log_damaged', '1 if the last check of the files has found damage in the log.', () =>
+    sources.diskChecker.hasLogDamage ? 1 : 0,
   );
   const stalled: Gauge = new Gauge({
     name: 'kvorum_replica_stalled',
@@ -140,6 +148,11 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
       },
     });
   };
+  total(
+    'kvorum_replica_repairs_total',
+    'Repairs of the state in the life of this member.',
+    () => replica.trust.repairs,
+  );
   total('kvorum_store_batches_total', 'Batches written to the store.', () => store.stats().batches);
   total('kvorum_store_synced_batches_total', 'Batches written with an fsync.', () => store.stats().syncedBatches);
   total('kvorum_store_written_bytes_total', 'Bytes written to the store.', () => store.stats().bytesWritten);

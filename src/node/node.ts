@@ -6,6 +6,7 @@ import type { Registry } from 'prom-client';
 import type { Budget } from '../budget.ts';
 import { KvorumError } from '../errors.ts';
 import type { ByteKey } from '../kv/types.ts';
+import { members as idsIn } from '../raft/configuration.ts';
 import type { NodeId, SoftState } from '../raft/types.ts';
 import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
@@ -45,6 +46,8 @@ import { raftOptions } from './replica/raft-options.ts';
 import { readinessOf } from './readiness.ts';
 import { RemoteServer } from './remote/server.ts';
 import type { NodeServer } from './types/server.ts';
+import { lostAlone } from './replica/repair/repairer.ts';
+import { StateTrust } from './replica/repair/state-trust.ts';
 import { Replica } from './replica/replica.ts';
 import { permitFormatOf } from './platform/data-format.ts';
 import { stageRefusal } from './platform/starts.ts';
@@ -85,6 +88,8 @@ const GROUP = 1;
 /** A multiple of `KEEPER_EVERY_MS`, so that the periodic tasks share their wake-ups. */
 const NOTE_EVERY_MS = 200;
 const DRAIN_TIMEOUT_MS = 2000;
+/** Longest time that a start waits for a repair. It is longer than the search for a donor. */
+const REPAIR_WAIT_MS = 10_000;
 /** Longest time that a closing node waits for the others to learn that it leaves. */
 const LEAVE_TIMEOUT_MS = 1000;
 
@@ -318,6 +323,9 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       throw new KvorumError('ERR_CLOSED', 'the node is closed', options);
     }
     if (this.#joined === null) throw new KvorumError('ERR_NO_LEADER', 'the node has not joined its cluster yet');
+    // An unusable state must not even decide who may call.
+    const { trust } = this.#joined.replica;
+    if (!trust.isUsable) throw trust.refusal!;
     return action(this.#joined);
   }
 
@@ -360,7 +368,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       joining: this.#startup.joining !== null,
       clusterId: this.clusterId,
       replica: this.#joined?.replica ?? null,
-      isWrong: this.#joined?.comparison.isWrong ?? false,
       stall: this.#joined?.stalls.reason ?? null,
     });
   }
@@ -389,9 +396,15 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
    * the node then.
    */
   async join(): Promise<void> {
+    const { failure } = this.#runtime.store.group(GROUP).state;
+    if (failure !== null && this.#startup.bootstrap.map === null) throw failure;
     const { admission, memory } = await this.#openPeerPort();
     const map = await this.#startup.enter(this.#runtime.transport);
     const replica = await this.#openReplica(map.clusterId);
+    const { mark, isUsable } = replica.trust;
+    if (!isUsable && idsIn(replica.core.status().configuration).every((id) => id === this.id)) {
+      throw lostAlone(mark!.reason);
+    }
     this.#tickClock(replica);
     this.#loop.add(replica);
     const joined = createJoinedNode({
@@ -409,6 +422,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       removed: (error) => {
         if (this.#closing === null) this.#loop.fail(error);
       },
+      lost: (error) => this.#loop.fail(error),
     });
     this.#joined = joined;
     joined.members.configurationChanged();
@@ -418,17 +432,24 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     this.#loop.start();
     // The first members are linked before their cluster exists.
     replica.peersLinked(idsOf(this.#runtime.transport));
-    const members = [...replica.machine.members, ...map.members];
-    joined.discovery.start(members.map(({ peerId, name, address }) => ({ peerId, name, addresses: [address] })));
+    const known = [...replica.machine.members, ...map.members];
+    joined.discovery.start(known.map(({ peerId, name, address }) => ({ peerId, name, addresses: [address] })));
     this.#startBeats(joined);
-    const { logger, name } = this.#options;
+    const { logger, name, signal } = this.#options;
     logger.info({ node: name, id: this.id, cluster: map.clusterId, address: this.address }, 'joined the cluster');
+    // The first calls of a program follow its start at once, and a withdrawn member refuses them.
+    const hasEnded = (): boolean => this.#closing !== null || this.#failure !== null || signal?.aborted === true;
+    if (mark !== null)
+      await until(this.#runtime.env, () => replica.trust.refusal === null || hasEnded(), REPAIR_WAIT_MS);
   }
 
   #openReplica(clusterId: string): Promise<Replica> {
     const { clock, env, identity, store, transport } = this.#runtime;
-    const { limits, timing, tracer } = this.#options;
+    const { limits, logger, name, timing, tracer } = this.#options;
+    // A mark can be set in the middle of a turn, whose writes belong together.
+    const staged = (): void => env.soon(() => this.#commitLater(true));
     return Replica.open({
+      trust: new StateTrust({ name, logger, records: store.node, staged }),
       tracer,
       env,
       wallTime: () => clock.now(),
@@ -449,8 +470,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
         this.#joined?.services.applied(effects, now);
         this.#joined?.inspector.recorder.applied(effects);
       },
-      digested: (index, digest) => this.#joined?.comparison.add(index, digest),
+      entryApplied: (machine) => this.#joined?.comparison.entryApplied(machine),
+      isDisputed: () =>
+        this.#joined?.comparison.isDisputed((id) => this.#joined?.repairer.standingOf(id) === 'trusted') === true,
+      repairFailed: (error) => this.#joined?.repairer.failed(error),
       stateReplaced: () => {
+        this.#joined?.comparison.stateReplaced();
         this.#joined?.services.stateReplaced();
         this.#joined?.inspector.recorder.stateReplaced();
       },
@@ -464,13 +489,14 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     });
   }
 
-  #registerMetrics({ stalls, comparison, lastBackup, replica, services, discovery }: JoinedNode): void {
+  #registerMetrics({ stalls, comparison, diskChecker, lastBackup, replica, services, discovery }: JoinedNode): void {
     const { store, transport, links } = this.#runtime;
     const secrets = (): readonly string[] => this.#runtime.credentials.secrets;
     const remote = this.#remote;
     registerMetrics(this.registry, {
       stalls,
       comparison,
+      diskChecker,
       lastBackup,
       replica,
       services,
@@ -483,12 +509,23 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     discovery.dht.register(this.registry);
   }
 
-  #startBeats({ inspector, notes, members, replica, services, stalls }: JoinedNode): void {
+  #startBeats(joined: JoinedNode): void {
+    const { comparison, diskChecker, inspector, notes, members, repairer, replica, services, stalls } = joined;
     const { env } = this.#runtime;
+    replica.trust.subscribe(() => {
+      stalls.update();
+      // A leader hands over without waiting for the next beat.
+      env.soon(() => this.#closing === null && this.#failure === null && repairer.tick());
+    });
+    repairer.tick();
+    stalls.update();
     const note = (): void => {
       if (notes.tick(env.now())) this.#commitLater();
       inspector.tick();
       stalls.tick();
+      repairer.tick();
+      diskChecker.tick();
+      if (replica.caughtUp) comparison.tick(env.now());
       this.#tickClock(replica);
       this.#checkClock(replica);
       this.#checkBudget();

@@ -92,7 +92,7 @@ export class PeerDispatcher {
         if (frame[0] === FRAME.proposeResult) return replica.resultFrame(from, decodeAnswers(frame));
         if (this.#options.copies.frame(frame)) return;
         if (this.#options.secrets.frame(from, (id) => isMember(replica, id), frame)) return;
-        if (joined.comparison.frame(from, frame)) return;
+        if (joined.comparison.frame(from, frame) || joined.repairer.frame(from, frame)) return;
         if (frame[0] === FRAME.stored) return notes.stored(from, decodeStored(frame));
         if (transfer.frame(from, frame) || members.frame(from, frame) || inspector.frame(from, frame)) return;
         throw new KvorumError('ERR_INVALID_ARGUMENT', `a client frame of unknown kind ${frame[0] ?? 'none'}`);

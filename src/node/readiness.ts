@@ -13,21 +13,18 @@ export interface NodeState {
   readonly clusterId: string;
   /** Null until the node has joined its cluster. */
   readonly replica: Replica | null;
-  /** The state differs from that of a majority. */
-  readonly isWrong: boolean;
   readonly stall: StallReason | null;
 }
 
-export function readinessOf({
-  failure,
-  closing,
-  listening,
-  joining,
-  clusterId,
-  replica,
-  isWrong,
-  stall,
-}: NodeState): Readiness {
+/** The mark itself may name a key, and readiness needs no credentials. */
+const STATES = {
+  trusted: 'no difference from a majority',
+  diverged: 'the state differs from that of a majority, and awaits its repair',
+  damaged: 'the state is damaged, and awaits its repair',
+  degraded: 'the state is damaged, and no member can repair it: only verified records are served',
+} as const;
+
+export function readinessOf({ failure, closing, listening, joining, clusterId, replica, stall }: NodeState): Readiness {
   const checks: { name: string; ok: boolean; detail: string }[] = [];
   const check = (name: string, ok: boolean, detail: string): void => void checks.push({ name, ok, detail });
   check('running', failure === null, failure?.message ?? 'no failure');
@@ -44,11 +41,11 @@ export function readinessOf({
     check('joined', true, `cluster ${clusterId}`);
     check('leader', leader !== null, leader === null ? 'no leader is known' : `${named} leads`);
     check('caught-up', replica.caughtUp, `applied ${appliedIndex} of ${committed} known to be committed`);
-    // The next check reports a diverged member.
-    const isStuck = stall !== null && stall !== 'diverged';
+    const { mark, standing } = replica.trust;
+    // The next check reports a withdrawn member.
+    const isStuck = stall !== null && standing !== 'withdrawn';
     check('applying', !isStuck, isStuck ? `stalled: ${STALL_REASONS[stall]}` : 'committed entries can be applied');
-    const advice = 'the state differs from that of a majority: replace this member with an empty data directory';
-    check('same-state', !isWrong, isWrong ? advice : 'no difference from a majority');
+    check('same-state', standing !== 'withdrawn', STATES[standing === 'withdrawn' ? mark!.kind : standing]);
   }
   return { ready: checks.every(({ ok }) => ok), checks };
 }

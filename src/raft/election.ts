@@ -8,6 +8,12 @@ import { voteResult } from './quorum.ts';
 import type { RaftState } from './state.ts';
 import type { NodeId, TimeoutNow, VoteRequest, VoteResponse } from './types.ts';
 
+/**
+ * Election time-outs that a node lets pass while it stands back. It cannot wait for ever: if it has
+ * the longest log of a majority, no other node can win before it has replicated that log.
+ */
+const PASSED_TIMEOUTS = 3;
+
 /** Asks whether this node could win an election, without changing any term. */
 export function startPreVote(state: RaftState): void {
   state.role = 'preCandidate';
@@ -100,7 +106,8 @@ export function tickElection(state: RaftState): void {
   if (!hinted && state.electionElapsed < state.electionTimeout) return;
   state.crashHintIn = null;
   if (state.role !== 'follower') state.failedElections++;
-  if (state.promotable && !state.diskStalled) startPreVote(state);
+  const isPassing = state.standsBack && state.passedTimeouts++ < PASSED_TIMEOUTS;
+  if (state.promotable && !state.diskStalled && !isPassing) startPreVote(state);
   // This node cannot campaign: it waits for another time-out, without a leader.
   else becomeLeaderless(state);
 }
@@ -129,7 +136,7 @@ export function onPeerLost(state: RaftState, id: NodeId): void {
   // With lease reads, votes (this node's own too) stay bound for as long as without the hint.
   const bound = leaseReads ? Math.max(0, electionTicks - state.ticksSinceLeader) : 0;
   state.crashHintIn = bound + wait;
-  if (state.crashHintIn === 0 && state.promotable && !state.diskStalled) startPreVote(state);
+  if (state.crashHintIn === 0 && state.promotable && !state.diskStalled && !state.standsBack) startPreVote(state);
 }
 
 /**
@@ -222,7 +229,7 @@ export function onVoteResponse(state: RaftState, response: VoteResponse): void {
  */
 export function onTimeoutNow(state: RaftState, message: TimeoutNow): void {
   invariant(message.term === state.term, 'TimeoutNow of another term');
-  if (state.role === 'leader' || !state.promotable || state.diskStalled) return;
+  if (state.role === 'leader' || !state.promotable || state.diskStalled || state.standsBack) return;
   // The leader has given up its lease for this transfer, so the promise not to vote is void.
   state.ticksSinceLeader = Infinity;
   startElection(state, true);

@@ -104,6 +104,27 @@ export function onInstallSnapshot(state: RaftState, message: InstallSnapshot): v
   accept(state, message.from, Math.max(index, state.commit));
 }
 
+/**
+ * Replaces a damaged state by the snapshot of another member. If the log has the snapshot's entry,
+ * the whole log stays: the entries after it were acknowledged, and may be committed by that.
+ *
+ * The snapshot is committed in a term up to `senderTerm`. So the leader of this node's term has its
+ * entry, unless the sender is in a later term.
+ */
+export function restore(state: RaftState, snapshot: SnapshotMeta, senderTerm: number): boolean {
+  const { index, term } = snapshot;
+  if (senderTerm > state.term || index < state.applying.applied) return false;
+  if (state.log.matches(index, term)) {
+    state.commitTo(index);
+    state.applying.skipTo(index);
+    state.restored = snapshot;
+  } else if (state.role === 'follower') install(state, snapshot);
+  else return false;
+  // The leader may be waiting for the end of a snapshot of its own.
+  if (state.role === 'follower' && state.leader !== null) accept(state, state.leader, state.commit);
+  return true;
+}
+
 function install(state: RaftState, snapshot: SnapshotMeta): void {
   const { index, term, configuration } = snapshot;
   invariant(index > state.commit, `A snapshot at ${index} would replace newer state (${state.commit})`);

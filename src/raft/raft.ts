@@ -29,7 +29,7 @@
 import { invariant, KvorumError } from '../errors.ts';
 import { countOwnVote, onPeerLost, onPeersLinked, onTimeoutNow, onVoteRequest, onVoteResponse } from './election.ts';
 import { refuseVote, tickElection } from './election.ts';
-import { onAppend, onHeartbeat, onInstallSnapshot, onReadIndexResponse, tickReads } from './follower.ts';
+import { onAppend, onHeartbeat, onInstallSnapshot, onReadIndexResponse, restore, tickReads } from './follower.ts';
 import { announceCommit, onHeartbeatResponse, onReadIndexRequest } from './leader.ts';
 import { propose, readIndex, tickLeader, transferLeadership } from './leader.ts';
 import { ticksUntilDue } from './quiet-ticks.ts';
@@ -50,6 +50,7 @@ import type {
   RaftOptions,
   RaftStatus,
   Ready,
+  SnapshotMeta,
 } from './types.ts';
 
 /**
@@ -205,6 +206,14 @@ class Raft implements RaftCore {
     invariant(index <= applying.applied, `Compaction up to ${index}, but only ${applying.applied} is applied`);
     log.compact(index);
     configurations.compact(index);
+  }
+
+  standBack(isOn: boolean): void {
+    this.#state.standsBack = isOn;
+  }
+
+  restore(snapshot: SnapshotMeta, senderTerm: number): boolean {
+    return restore(this.#state, snapshot, senderTerm);
   }
 
   configurationAt(index: number): Configuration {

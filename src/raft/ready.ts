@@ -51,6 +51,7 @@ export class ReadyBuilder {
       state.readStates.length > 0 ||
       state.snapshotRequests.length > 0 ||
       state.snapshot !== null ||
+      state.restored !== null ||
       state.log.hasUnstable ||
       state.configurations.changed ||
       this.#hardStateChanged ||
@@ -73,8 +74,8 @@ export class ReadyBuilder {
     }
     const committed = this.#takeCommitted();
     const entries = state.log.hasUnstable ? state.log.takeUnstable() : NOTHING;
-    const mustSync =
-      entries.length > 0 || state.snapshot !== null || state.term !== this.#term || state.vote !== this.#vote;
+    const hasSnapshot = state.snapshot !== null || state.restored !== null;
+    const mustSync = entries.length > 0 || hasSnapshot || state.term !== this.#term || state.vote !== this.#vote;
     const seq = state.writes.add(state.log.lastIndex, state.term, state.vote, mustSync, state.ticks);
     const ready: Ready = {
       seq,
@@ -82,6 +83,7 @@ export class ReadyBuilder {
       hardState: this.#takeHardState(),
       entries,
       snapshot: state.snapshot,
+      restored: state.restored,
       configurations: state.configurations.takeChanged(),
       mustSync,
       committed,
@@ -90,7 +92,7 @@ export class ReadyBuilder {
       readStates: state.readStates.length > 0 ? state.readStates : NOTHING,
       snapshotRequests: state.snapshotRequests.length > 0 ? state.snapshotRequests : NOTHING,
     };
-    state.snapshot = null;
+    state.snapshot = state.restored = null;
     if (state.messages.length > 0) state.messages = [];
     if (state.messagesAfterPersist.length > 0) state.messagesAfterPersist = [];
     if (state.readStates.length > 0) state.readStates = [];

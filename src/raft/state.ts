@@ -88,6 +88,10 @@ export class RaftState {
   votes = new Map<NodeId, boolean>();
   /** Ticks until the pre-vote that a crash hint caused; null for none. */
   crashHintIn: number | null = null;
+  /** See `RaftCore.standBack`. */
+  standsBack = false;
+  /** Election time-outs that this node has let pass since it knew a leader, as it stands back. */
+  passedTimeouts = 0;
 
   // Content of the next Ready.
   messages: Message[] = [];
@@ -95,6 +99,7 @@ export class RaftState {
   readStates: ReadState[] = [];
   snapshotRequests: SnapshotRequest[] = [];
   snapshot: SnapshotMeta | null = null;
+  restored: SnapshotMeta | null = null;
 
   constructor(options: RaftOptions, reader: LogReader, initial: InitialState) {
     this.options = options;
@@ -169,6 +174,7 @@ export class RaftState {
     if (leader === this.leader) return;
     this.leader = leader;
     this.crashHintIn = null;
+    if (leader !== null) this.passedTimeouts = 0;
     for (const token of this.followerReads.drain()) this.readStates.push({ token, index: null });
   }
 

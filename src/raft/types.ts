@@ -343,6 +343,8 @@ export interface Ready {
    * part that conflicts with it.
    */
   readonly snapshot: SnapshotMeta | null;
+  /** Snapshot from `restore` whose entry the log has. It replaces the state, and the log stays. */
+  readonly restored: SnapshotMeta | null;
   /** Complete list to store if it changed, else null. */
   readonly configurations: readonly IndexedConfiguration[] | null;
   /**
@@ -559,6 +561,17 @@ export interface RaftCore {
    * gone.
    */
   compacted(index: number): void;
+  /**
+   * While on, this node leaves elections to the others: it ignores TimeoutNow, and campaigns only
+   * if there is no leader for several election time-outs. It votes and appends as before.
+   */
+  standBack(isOn: boolean): void;
+  /**
+   * Replaces the applied state by the snapshot of any member, whose term was `senderTerm`. The next
+   * Ready has it as `restored`, or as `snapshot` if the log lacks its entry. Returns false, and
+   * changes nothing, if the snapshot is older than the applied state or this node cannot take it.
+   */
+  restore(snapshot: SnapshotMeta, senderTerm: number): boolean;
   /** Configuration in force at an applied index, which must be at least firstIndex - 1. */
   configurationAt(index: number): Configuration;
   status(): RaftStatus;

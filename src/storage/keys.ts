@@ -11,8 +11,9 @@
  * | `03` group                | configurations that are still needed                            |
  * | `04` group                | log record: compacted index and term, last index, data bytes    |
  * | `05` group                | state record: generation in use, applied position               |
- * | `06` group                | snapshot being received: generation, source, index, term        |
+ * | `06` group                | snapshot being received: generation, source, index, term, sum   |
  * | `07` group                | snapshot that the log begins after: generation, index, term     |
+ * | `08` group                | sum of the state: generation and index that it belongs to, sum  |
  * | `10` group index          | term of the run of entries that starts at this index            |
  * | `11` group index count    | extent: `count` entry records, the first of them at `index`     |
  * | `20` group generation key | record of the replicated state, or a pointer into a value file  |
@@ -30,6 +31,7 @@ export const KIND = {
   stateMeta: 0x05,
   receiving: 0x06,
   installed: 0x07,
+  sum: 0x08,
   term: 0x10,
   entry: 0x11,
   state: 0x20,

@@ -12,6 +12,7 @@ import { KvorumError, invariant } from '../errors.ts';
 import { pack, unpack } from '../msgpack.ts';
 import type { Entry, EntryKind } from '../raft/types.ts';
 import { readU32BE, readU32LE, readU64LE, writeU32BE, writeU32LE, writeU64LE } from './bytes.ts';
+import { KIND, STATE_PREFIX_BYTES } from './keys.ts';
 
 export const RECORD_VERSION = 1;
 
@@ -22,17 +23,39 @@ export const ENTRY_HEADER_BYTES = 22;
 
 const ENTRY_KINDS: readonly EntryKind[] = ['noop', 'command', 'config'];
 
-/** Creates the error for damaged data. Its message tells the operator what to do. */
+/** Creates the error for damaged data. */
 export function corrupt(what: string, cause?: unknown): KvorumError {
-  return damaged(
-    `${what}. This data directory can no longer be trusted: copy it elsewhere, do not delete files in it, and do not start ` +
-      `this member with an empty directory. The other members continue without it; docs/storage.md describes how to recover.`,
-    cause,
-  );
+  return new KvorumError('ERR_CORRUPT', what, cause === undefined ? {} : { cause });
 }
 
-function damaged(what: string, cause?: unknown): KvorumError {
-  return new KvorumError('ERR_CORRUPT', what, cause === undefined ? {} : { cause });
+/** A record of the state at which damage was found, by the state machine's key. */
+export interface DamagedRecord {
+  readonly key: Uint8Array;
+  /** The value as it was read, which may be wrong. */
+  readonly value: Uint8Array;
+  /** The damage begins after this record, and hides its own keys. */
+  readonly isBefore?: boolean;
+}
+
+/** RecordDamage is an ERR_CORRUPT that knows its record, so that a report can name the key. */
+export class RecordDamage extends KvorumError {
+  readonly #record: DamagedRecord;
+
+  constructor(what: string, record: DamagedRecord, cause?: unknown) {
+    super('ERR_CORRUPT', what, cause === undefined ? {} : { cause });
+    this.#record = record;
+  }
+
+  get record(): DamagedRecord {
+    return this.#record;
+  }
+}
+
+/** Copies a record of the database for a report. Undefined if it is no record of the state. */
+export function damagedRecord(key: Uint8Array, stored: Uint8Array, isBefore = false): DamagedRecord | undefined {
+  if (key[0] !== KIND.state && key[0] !== KIND.pointer) return undefined;
+  const value = new Uint8Array(stored.subarray(RECORD_HEADER_BYTES));
+  return { key: new Uint8Array(key.subarray(STATE_PREFIX_BYTES)), value, isBefore };
 }
 
 function newerVersion(what: string, version: number): KvorumError {
@@ -43,12 +66,12 @@ function newerVersion(what: string, version: number): KvorumError {
   );
 }
 
-function verify(bytes: Uint8Array, seed: number, what: string, failure = corrupt): void {
-  if (bytes.length < RECORD_HEADER_BYTES) throw failure(`${what} is truncated (${bytes.length} bytes)`);
-  if (crc32(bytes.subarray(4), seed) !== readU32LE(bytes, 0)) throw failure(`${what} fails its checksum`);
+function verify(bytes: Uint8Array, seed: number, what: string): void {
+  if (bytes.length < RECORD_HEADER_BYTES) throw corrupt(`${what} is truncated (${bytes.length} bytes)`);
+  if (crc32(bytes.subarray(4), seed) !== readU32LE(bytes, 0)) throw corrupt(`${what} fails its checksum`);
   const version = bytes[4] as number;
   if (version > RECORD_VERSION) throw newerVersion(what, version);
-  if (version === 0) throw failure(`${what} has no layout version`);
+  if (version === 0) throw corrupt(`${what} has no layout version`);
 }
 
 // Records of log entries.
@@ -93,9 +116,9 @@ function writeEntry(bytes: Uint8Array, at: number, entry: Entry): void {
  * wrote it.
  */
 export function decodeEntry(bytes: Uint8Array): Entry {
-  verify(bytes, 0, 'an entry record', damaged);
+  verify(bytes, 0, 'an entry record');
   const kind = ENTRY_KINDS[bytes[5] as number];
-  if (bytes.length < ENTRY_HEADER_BYTES || kind === undefined) throw damaged('an entry record is malformed');
+  if (bytes.length < ENTRY_HEADER_BYTES || kind === undefined) throw corrupt('an entry record is malformed');
   return {
     index: readU64LE(bytes, 14),
     term: readU64LE(bytes, 6),
@@ -184,7 +207,13 @@ export function completeState(key: Uint8Array, bytes: Uint8Array): Uint8Array {
 
 /** Returns the value, a view of `bytes`. `key` is the state machine's own key. */
 export function decodeState(key: Uint8Array, bytes: Uint8Array): Uint8Array {
-  verify(bytes, crc32(key), 'a state record');
+  try {
+    verify(bytes, crc32(key), 'a state record');
+  } catch (error) {
+    if (!KvorumError.is(error, 'ERR_CORRUPT')) throw error;
+    const value = new Uint8Array(bytes.subarray(RECORD_HEADER_BYTES));
+    throw new RecordDamage(error.message, { key: new Uint8Array(key), value });
+  }
   return bytes.subarray(RECORD_HEADER_BYTES);
 }
 

@@ -23,8 +23,19 @@ export function isShortage(error: unknown): boolean {
   return CODES.has(code) || TEXTS.test(message);
 }
 
-/** Returns the error of a failed read: ERR_OVERLOADED for a shortage, else ERR_CORRUPT. */
+/** Ends or beginnings of messages about missing permissions: of Node.js, and of LevelDB. */
+const DENIED =
+  /^E(?:ACCES|PERM|ROFS):|(?:Permission denied|Operation not permitted|Read-only file system|Access is denied\.?)\s*$/;
+
+/**
+ * Returns the error of a failed read: ERR_OVERLOADED for a shortage, ERR_CONFIG for a missing
+ * permission, else ERR_CORRUPT. Only the last one may cause a repair, which deletes the file.
+ */
 export function readErrorOf(name: string, cause: unknown): KvorumError {
+  if (DENIED.test(messageOf(cause))) {
+    const message = `${name} cannot be read (${messageOf(cause)}): give the user of the node access to its data directory`;
+    return new KvorumError('ERR_CONFIG', message, { cause });
+  }
   if (!isShortage(cause)) return corrupt(`${name} cannot be read: ${messageOf(cause)}`, cause);
   const message = `${name} cannot be read for lack of file descriptors or memory (${messageOf(cause)}); retry later`;
   return new KvorumError('ERR_OVERLOADED', message, { cause });

@@ -6,26 +6,30 @@ import { KvorumError, invariant } from '../errors.ts';
 import type { GroupId, SnapshotMeta } from '../raft/types.ts';
 import { stateKey } from './keys.ts';
 import { encodeState } from './record.ts';
-import type { SnapshotId, SnapshotReceiver, StateRecord } from './types.ts';
-import type { WriteQueue } from './write-queue.ts';
+import { openGeneration } from './state-snapshot.ts';
+import type { StorePart } from './store-part.ts';
+import type { SnapshotId, SnapshotReceiver, StateRecord, StateSnapshot } from './types.ts';
 
 export interface ReceiverOwner {
-  install(meta: SnapshotMeta): void;
+  /** Awaited after each write. Rejects if the reception must not go on. */
+  written(): Promise<void> | undefined;
+  install(): void;
   discard(): void;
 }
 
 export class Receiver implements SnapshotReceiver {
   readonly id: SnapshotId;
   readonly generation: number;
-  readonly #queue: WriteQueue;
+  /** The database in use, or a spare one. */
+  readonly part: StorePart;
   readonly #group: GroupId;
   readonly #owner: ReceiverOwner;
   #after: Uint8Array | null = null;
   #writing = 0;
   #retired = false;
 
-  constructor(queue: WriteQueue, group: GroupId, generation: number, id: SnapshotId, owner: ReceiverOwner) {
-    this.#queue = queue;
+  constructor(part: StorePart, group: GroupId, generation: number, id: SnapshotId, owner: ReceiverOwner) {
+    this.part = part;
     this.#group = group;
     this.generation = generation;
     this.id = id;
@@ -50,17 +54,23 @@ export class Receiver implements SnapshotReceiver {
     const last = records.at(-1);
     if (last === undefined) return;
     for (const { key, value } of records) {
-      this.#queue.put(stateKey(this.#group, this.generation, key), encodeState(key, value));
+      this.part.queue.put(stateKey(this.#group, this.generation, key), encodeState(key, value));
     }
     this.#after = last.key.slice();
     this.#writing++;
     await new Promise<void>((resolve, reject) => {
-      this.#queue.commit(false, (error) => {
+      this.part.queue.commit(false, (error) => {
         this.#writing--;
         if (error === null) resolve();
         else reject(error);
       });
     });
+    await this.#owner.written();
+  }
+
+  open(): StateSnapshot {
+    const { index, term, sum } = this.id;
+    return openGeneration(this.part.engine, this.#group, { generation: this.generation, index, term, sum });
   }
 
   stageInstall(meta: SnapshotMeta): void {
@@ -71,7 +81,7 @@ export class Receiver implements SnapshotReceiver {
       'install of another snapshot than was received',
     );
     this.#retired = true;
-    this.#owner.install(meta);
+    this.#owner.install();
   }
 
   discard(): void {

@@ -9,10 +9,16 @@ import type { AppliedPosition, StateRecord, StateSnapshot } from './types.ts';
 /** Number of records fetched at once. Even small ones make only a fraction of a chunk of 1 MiB. */
 const FETCH_RECORDS = 1000;
 
-export function decodePosition(record: Uint8Array, group: GroupId): Generation {
+/**
+ * Decodes the records of position and sum. Earlier releases advance the position and leave the sum
+ * as it is, so a sum counts only for the position that it names.
+ */
+export function decodePosition(record: Uint8Array, sumRecord: Uint8Array | undefined, group: GroupId): Generation {
   const what = `the record of the applied position of group ${group}`;
   const [generation, index, term] = decodeNumbers(record, 3, what) as [number, number, number];
-  return { generation, index, term };
+  if (sumRecord === undefined) return { generation, index, term };
+  const [sumGeneration, sumIndex, sum] = decodeNumbers(sumRecord, 3, `the sum of the state of group ${group}`);
+  return { generation, index, term, ...(sumGeneration === generation && sumIndex === index && { sum }) };
 }
 
 type Generation = AppliedPosition & { readonly generation: number };
@@ -26,11 +32,21 @@ export function openStateSnapshot(engine: Engine, group: GroupId, current: Gener
     // Reads the position from the engine, because a batch in flight may be visible before its
     // callbacks run.
     const record = reader.get(groupKey(KIND.stateMeta, group));
-    const stored = record === undefined ? { generation: 1, index: 0, term: 0 } : decodePosition(record, group);
-    const { generation, index, term } = current === null || current.generation === stored.generation ? stored : current;
+    const stored =
+      record === undefined
+        ? { generation: 1, index: 0, term: 0 }
+        : decodePosition(record, reader.get(groupKey(KIND.sum, group)), group);
+    const { generation, ...position } = current === null || current.generation === stored.generation ? stored : current;
     const iterator = reader.iterate(stateRange(group, generation));
-    return new Snapshot({ index, term }, iterator, (key) => stateKey(group, generation, key));
+    return new Snapshot(position, iterator, (key) => stateKey(group, generation, key));
   });
+}
+
+/** Opens a generation that is not in use yet. */
+export function openGeneration(engine: Engine, group: GroupId, { generation, ...position }: Generation): StateSnapshot {
+  return new Snapshot(position, engine.iterate(stateRange(group, generation)), (key) =>
+    stateKey(group, generation, key),
+  );
 }
 
 class Snapshot implements StateSnapshot {

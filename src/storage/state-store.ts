@@ -9,12 +9,12 @@
  * Appended records and their erasures are most of all writes. They wait in queues instead of the
  * map of the overlay, and each unit has a part of both queues.
  */
-import { invariant } from '../errors.ts';
-import type { GroupId, SnapshotMeta } from '../raft/types.ts';
+import { invariant, KvorumError } from '../errors.ts';
+import type { GroupId } from '../raft/types.ts';
 import { byteString } from './bytes.ts';
 import { firstOf } from './engine.ts';
 import type { Engine, EngineBatch } from './engine.ts';
-import { KIND, STATE_PREFIX_BYTES, groupEnd, groupKey, keyGeneration, stateKey, stateRange } from './keys.ts';
+import { KIND, STATE_PREFIX_BYTES, groupEnd, groupKey, keyAfter, keyGeneration, stateKey, stateRange } from './keys.ts';
 import type { GroupRecords } from './log-store.ts';
 import { RecordQueue } from './record-queue.ts';
 import {
@@ -26,11 +26,13 @@ import {
   encodeNumbers,
   encodeState,
   encodeValue,
+  RECORD_HEADER_BYTES,
   stateBody,
 } from './record.ts';
-import type { Reclaimer } from './reclaimer.ts';
 import { Receiver } from './snapshot-receiver.ts';
+import type { StateDatabase } from './state-database.ts';
 import { decodePosition, openStateSnapshot } from './state-snapshot.ts';
+import type { StorePart } from './store-part.ts';
 import type {
   AppliedPosition,
   ScanOptions,
@@ -83,12 +85,10 @@ interface Unit {
 }
 
 export class GroupState implements StateStore, BatchWriter {
-  readonly #engine: Engine;
-  readonly #queue: WriteQueue;
-  readonly #reclaimer: Reclaimer;
+  readonly #logPart: StorePart;
+  /** Null if the engine of the log holds the state too. */
+  readonly #database: StateDatabase | null;
   readonly #group: GroupId;
-  /** Queue of the log if it has an engine of its own, or null. */
-  readonly #logQueue: WriteQueue | null;
   #generation = 1;
   /** Nothing was written to the generation in use since the engine was opened. */
   #isAsOpened = true;
@@ -118,21 +118,31 @@ export class GroupState implements StateStore, BatchWriter {
   #interrupted: { readonly id: SnapshotId; readonly generation: number } | null = null;
   /** Number of installed snapshots whose switch is not staged yet. */
   #switches = 0;
+  /** Resolves when an installed spare database is in use; null unless one waits for that. */
+  #promoted: Promise<void> | null = null;
   /** Generations to delete once the batch that abandons them is written. */
   #retired: { readonly batch: number; readonly generation: number }[] = [];
 
-  constructor(
-    engine: Engine,
-    queue: WriteQueue,
-    reclaimer: Reclaimer,
-    group: GroupId,
-    logQueue: WriteQueue | null = null,
-  ) {
-    this.#engine = engine;
-    this.#queue = queue;
-    this.#reclaimer = reclaimer;
+  constructor(logPart: StorePart, database: StateDatabase | null, group: GroupId) {
+    this.#logPart = logPart;
+    this.#database = database;
     this.#group = group;
-    this.#logQueue = logQueue;
+  }
+
+  get #part(): StorePart {
+    return this.#database === null ? this.#logPart : this.#database.part;
+  }
+
+  get #engine(): Engine {
+    return this.#part.engine;
+  }
+
+  get #queue(): WriteQueue {
+    return this.#part.queue;
+  }
+
+  get failure(): KvorumError | null {
+    return this.#database?.failure ?? null;
   }
 
   get flushed(): AppliedPosition {
@@ -148,7 +158,7 @@ export class GroupState implements StateStore, BatchWriter {
   }
 
   get isApart(): boolean {
-    return this.#logQueue !== null;
+    return this.#database !== null;
   }
 
   get isFlushing(): boolean {
@@ -222,8 +232,8 @@ export class GroupState implements StateStore, BatchWriter {
   prepareFlush(stepBytes: number): boolean {
     const [unit] = this.#units;
     if (unit === undefined || unit.bytes <= MAX_STEPS_AT_ONCE * stepBytes) return false;
-    if (!this.isApart || this.isFlushing || this.#switches > 0 || this.#appendedStaged === unit.appendedEnd)
-      return false;
+    if (!this.isApart || this.isFlushing || this.#switches > 0 || this.failure !== null) return false;
+    if (this.#appendedStaged === unit.appendedEnd) return false;
     const prepared = (this.#prepared ??= { batch: this.#queue.prepare(), first: this.#appendedStaged, bytes: 0 });
     for (let bytes = 0; bytes < stepBytes && this.#appendedStaged < unit.appendedEnd;) {
       const length = this.#stageAppended(prepared.batch);
@@ -234,7 +244,7 @@ export class GroupState implements StateStore, BatchWriter {
   }
 
   stageFlush(maxBytes: number): number {
-    if (this.#switches > 0) return 0;
+    if (this.#switches > 0 || this.failure !== null) return 0;
     // If another batch came between, as for a snapshot that arrives, the unit is staged at once.
     if (this.#prepared !== null && !this.#queue.adopt(this.#prepared.bytes))
       this.#appendedStaged = this.#prepared.first;
@@ -275,15 +285,21 @@ export class GroupState implements StateStore, BatchWriter {
     return bytes;
   }
 
-  async scan(visit: (record: StateRecord) => void, { from, to, hasOwnChecksum }: ScanOptions = {}): Promise<void> {
+  async scan(visit: (record: StateRecord) => void, options: ScanOptions = {}): Promise<void> {
+    const { from, to, hasOwnChecksum, isLenient = false } = options;
+    if (this.#promoted !== null) await this.#promoted;
+    if (this.failure !== null) throw this.failure;
     invariant(
       this.#overlay.size + this.#appended.size + this.#erased.size === 0,
       'scan of a state with unflushed units',
     );
     const range = stateRange(this.#group, this.#generation, from, to);
     // Only this scan verifies the checksums of LevelDB's blocks.
-    if (this.#isAsOpened && (await this.#engine.scanOpened?.(range, decoding(visit, hasOwnChecksum))) === true) return;
-    const take = decoding(visit);
+    const isFast = this.#isAsOpened && !isLenient;
+    if (isFast && (await this.#engine.scanOpened?.(range, decoding(visit, hasOwnChecksum))) === true) return;
+    const take = isLenient
+      ? decoding(visit, hasOwnChecksum, (_key, stored) => stored.subarray(RECORD_HEADER_BYTES))
+      : decoding(visit);
     const iterator = this.#engine.iterate(range);
     try {
       let fetched = await iterator.next(SCAN_RECORDS);
@@ -308,35 +324,69 @@ export class GroupState implements StateStore, BatchWriter {
     return openStateSnapshot(this.#engine, this.#group, this.isApart ? current : null);
   }
 
-  async receiveSnapshot(id: SnapshotId): Promise<SnapshotReceiver> {
-    const earlier = this.#receiver ?? this.#interrupted;
+  async locateDamage(key: Uint8Array): Promise<string | null> {
+    try {
+      await this.#engine.scanOpened?.(stateRange(this.#group, this.#generation, key, keyAfter(key)), () => undefined);
+      return null;
+    } catch (error) {
+      // After any other error, such as of a closed store, the place is just not known.
+      return KvorumError.is(error, 'ERR_CORRUPT') ? error.message : null;
+    }
+  }
+
+  receiveSnapshot(id: SnapshotId): Promise<SnapshotReceiver> {
+    return this.#receive(id, null);
+  }
+
+  receiveRepair(id: SnapshotId): Promise<SnapshotReceiver> {
+    return this.#receive(id, this.#database);
+  }
+
+  /** `spares`: the database whose spare one takes the snapshot; null for the database in use. */
+  async #receive(id: SnapshotId, spares: StateDatabase | null): Promise<SnapshotReceiver> {
+    // The files of an installed spare database must be in their place first.
+    if (this.#promoted !== null) await this.#promoted;
+    const earlier = this.#receiver ?? (this.#interrupted && { ...this.#interrupted, part: this.#part });
     this.#interrupted = null;
     // Stops the earlier receiver. Its writes in progress must land before the last key is looked
     // up.
     this.#receiver?.retire();
-    let generation: number;
-    if (earlier !== null && sameSnapshot(earlier.id, id)) {
-      generation = earlier.generation;
-    } else {
-      if (earlier !== null) this.#retireGeneration(earlier.generation);
-      generation = this.#nextGeneration++;
-      const record = encodeValue([generation, id.source, id.index, id.term]);
-      this.#queue.put(groupKey(KIND.receiving, this.#group), record);
+    const isResumed =
+      earlier !== null &&
+      sameSnapshot(earlier.id, id) &&
+      (earlier.part === this.#part) === (spares === null) &&
+      earlier.part.queue.poisoned === null;
+    if (earlier !== null && !isResumed) this.#discard(earlier);
+    const generation = isResumed ? earlier.generation : this.#nextGeneration++;
+    const part = isResumed ? earlier.part : spares === null ? this.#part : await spares.openSpare(generation);
+    if (!isResumed) {
+      const fields = [generation, id.source, id.index, id.term, id.sum ?? null];
+      part.queue.put(groupKey(KIND.receiving, this.#group), encodeValue(fields));
     }
-    const receiver = new Receiver(this.#queue, this.#group, generation, id, {
-      install: (meta) => this.#install(generation, meta),
-      discard: () => this.#discard(generation),
+    const receiver: Receiver = new Receiver(part, this.#group, generation, id, {
+      written: () => spares?.checkRoom(),
+      install: () => this.#install(receiver),
+      discard: () => {
+        this.#discard(receiver);
+        // A failure poisons the store, which the next commit reports.
+        this.#queue.commit(false, () => undefined);
+      },
     });
     this.#receiver = receiver;
-    await new Promise<void>((resolve, reject) => {
-      this.#queue.commit(false, (error) => (error === null ? resolve() : reject(error)));
-    });
-    const last = await firstOf(this.#engine, {
-      ...stateRange(this.#group, generation),
-      reverse: true,
-      keysOnly: true,
-    });
-    receiver.resumeAfter(last === undefined ? null : last[0].slice(STATE_PREFIX_BYTES));
+    try {
+      await new Promise<void>((resolve, reject) => {
+        part.queue.commit(false, (error) => (error === null ? resolve() : reject(error)));
+      });
+      const last = await firstOf(part.engine, {
+        ...stateRange(this.#group, generation),
+        reverse: true,
+        keysOnly: true,
+      });
+      receiver.resumeAfter(last === undefined ? null : last[0].slice(STATE_PREFIX_BYTES));
+    } catch (error) {
+      receiver.discard();
+      throw error;
+    }
     return receiver;
   }
 
@@ -364,7 +414,7 @@ export class GroupState implements StateStore, BatchWriter {
     }
     while ((this.#retired[0]?.batch ?? Infinity) <= number) {
       const dead = this.#retired.shift();
-      if (dead !== undefined) this.#reclaimer.addGeneration(this.#group, dead.generation);
+      if (dead !== undefined) this.#part.reclaimer.addGeneration(this.#group, dead.generation);
     }
   }
 
@@ -374,21 +424,26 @@ export class GroupState implements StateStore, BatchWriter {
    */
   async load(records: GroupRecords, installed?: Uint8Array): Promise<void> {
     const group = this.#group;
+    const snapshot = installed === undefined ? null : decodeInstalled(installed, group);
+    // A spare database must not have the number that the log has decided for.
+    this.#nextGeneration = (snapshot?.generation ?? 1) + 1;
+    if (this.failure !== null) return;
     const meta = records.get(KIND.stateMeta);
     if (meta !== undefined) {
-      const position = decodePosition(meta, group);
-      this.#generation = position.generation;
-      this.#flushed = { index: position.index, term: position.term };
+      const { generation, ...position } = decodePosition(meta, records.get(KIND.sum), group);
+      this.#generation = generation;
+      this.#flushed = position;
       this.#sealed = this.#flushed;
     }
     const receiving = records.get(KIND.receiving);
     if (receiving !== undefined) {
       const what = `the record of the snapshot that group ${group} receives`;
-      const [generation, source, index, term] = decodeValue(receiving, what) as [number, string, number, number];
-      this.#interrupted = { id: { source, index, term }, generation };
+      type Fields = [generation: number, source: string, index: number, term: number, sum?: number | null];
+      const [generation, source, index, term, sum] = decodeValue(receiving, what) as Fields;
+      this.#interrupted = { id: { source, index, term, sum: sum ?? undefined }, generation };
     }
-    const isSwitched = installed !== undefined && this.#finishInstall(installed);
-    let newest = Math.max(this.#generation, this.#interrupted?.generation ?? 0);
+    const isSwitched = snapshot !== null && this.#finishInstall(snapshot);
+    let newest = Math.max(this.#generation, this.#interrupted?.generation ?? 0, snapshot?.generation ?? 0);
     const to = groupEnd(KIND.state, group);
     let from = stateKey(group, 0);
     for (;;) {
@@ -400,7 +455,7 @@ export class GroupState implements StateStore, BatchWriter {
         if (meta === undefined && !isSwitched)
           throw corrupt(`group ${group} has state, but the record of its applied position is missing`);
       } else if (generation !== this.#interrupted?.generation) {
-        this.#reclaimer.addGeneration(group, generation);
+        this.#part.reclaimer.addGeneration(group, generation);
       }
       from = stateKey(group, generation + 1);
     }
@@ -448,17 +503,17 @@ export class GroupState implements StateStore, BatchWriter {
     return full.length + record.length;
   }
 
-  #stagePosition(position: AppliedPosition, generation = this.#generation): void {
-    const record = encodeNumbers(generation, position.index, position.term);
-    this.#queue.put(groupKey(KIND.stateMeta, this.#group), record);
+  #stagePosition({ index, term, sum }: AppliedPosition, generation = this.#generation): void {
+    this.#queue.put(groupKey(KIND.stateMeta, this.#group), encodeNumbers(generation, index, term));
+    if (sum !== undefined) this.#queue.put(groupKey(KIND.sum, this.#group), encodeNumbers(generation, index, sum));
   }
 
-  #install(generation: number, meta: SnapshotMeta): void {
+  #install({ generation, part, id }: Receiver): void {
     const old = this.#generation;
     this.#isAsOpened = false;
     this.#receiver = null;
     this.#generation = generation;
-    this.#flushed = { index: meta.index, term: meta.term };
+    this.#flushed = positionOf(id);
     this.#sealed = this.#flushed;
     this.#appendedStaged = this.#appended.end;
     this.#erasedStaged = this.#erased.end;
@@ -473,47 +528,56 @@ export class GroupState implements StateStore, BatchWriter {
     this.#openBytes = 0;
     this.#overlayBytes = 0;
     const position = this.#flushed;
+    const isSpare = part !== this.#part;
     const stageSwitch = (): void => {
       this.#stagePosition(position, generation);
       // Another snapshot may have begun to arrive.
       if (this.#receiver === null) this.#queue.delete(groupKey(KIND.receiving, this.#group));
-      this.#retireGeneration(old);
+      if (!isSpare) this.#retireGeneration(old);
     };
-    if (this.#logQueue === null) stageSwitch();
-    else this.#installWithLog(this.#logQueue, generation, position, stageSwitch);
+    if (this.#database === null) stageSwitch();
+    else this.#installWithLog(this.#database, isSpare ? part : null, generation, stageSwitch);
   }
 
   /**
-   * Switches to a snapshot when the log has an engine of its own. The batch that resets the log
-   * also names the snapshot, whose records are on disk. This batch decides: the switch follows it,
-   * or the next start finishes the installation.
+   * Switches to a snapshot when the log has an engine of its own. A batch of the log names the
+   * snapshot, whose records are on disk. This batch decides: the switch follows it, or the next
+   * start finishes the installation.
    */
-  #installWithLog(
-    log: WriteQueue,
-    generation: number,
-    { index, term }: AppliedPosition,
-    stageSwitch: () => void,
-  ): void {
+  #installWithLog(database: StateDatabase, spare: StorePart | null, generation: number, stageSwitch: () => void): void {
+    const { queue: log } = this.#logPart;
+    const { index, term } = this.#flushed;
     log.put(groupKey(KIND.installed, this.#group), encodeNumbers(generation, index, term));
     this.#switches++;
-    log.join({
-      beforeWrite: () => undefined,
-      written: () => {
-        this.#switches--;
-        stageSwitch();
-        // A failure poisons the store, which the next commit reports.
-        this.#queue.commit(true, () => undefined);
-      },
+    const finish = (): void => {
+      this.#switches--;
+      stageSwitch();
+      // A failure poisons the store, which the next commit reports.
+      this.#queue.commit(true, () => undefined);
+    };
+    if (spare === null) return log.join({ beforeWrite: () => undefined, written: finish });
+    const decided = new Promise<void>((written) =>
+      log.join({ beforeWrite: () => undefined, written: () => written() }),
+    );
+    this.#promoted = decided.then(async () => {
+      await database.promote(spare, generation);
+      // These were about the batches of the old database.
+      this.#retired = [];
+      this.#joined = false;
+      this.#isAsOpened = true;
+      this.#promoted = null;
+      finish();
     });
+    // The next scan gets the error.
+    this.#promoted.catch(() => undefined);
   }
 
   /** Returns false if the state has reached the installed snapshot already. */
-  #finishInstall(installed: Uint8Array): boolean {
-    const what = `the record of the snapshot that group ${this.#group} has installed`;
-    const [generation, index, term] = decodeNumbers(installed, 3, what) as [number, number, number];
+  #finishInstall({ generation, index, term }: InstalledSnapshot): boolean {
     if (this.#flushed.index >= index) return false;
+    const received = this.#interrupted?.generation === generation ? this.#interrupted.id : { index, term };
     this.#generation = generation;
-    this.#flushed = { index, term };
+    this.#flushed = positionOf(received);
     this.#sealed = this.#flushed;
     this.#interrupted = null;
     this.#stagePosition(this.#flushed);
@@ -521,12 +585,11 @@ export class GroupState implements StateStore, BatchWriter {
     return true;
   }
 
-  #discard(generation: number): void {
+  #discard({ generation, part }: Pick<Receiver, 'generation' | 'part'>): void {
     this.#receiver = null;
+    if (part !== this.#part) return this.#database?.dropSpare(part);
     this.#queue.delete(groupKey(KIND.receiving, this.#group));
     this.#retireGeneration(generation);
-    // A failure poisons the store, which the next commit reports.
-    this.#queue.commit(false, () => undefined);
   }
 
   /**
@@ -554,6 +617,7 @@ function valueOf(operation: Operation): Uint8Array | null {
 function decoding(
   visit: (record: StateRecord) => void,
   hasOwnChecksum: ScanOptions['hasOwnChecksum'] = () => false,
+  bodyOf = stateBody,
 ): (full: Uint8Array, stored: Uint8Array) => void {
   // A scan of tables passes the same view for all keys of the same length.
   let last: Uint8Array | null = null;
@@ -561,8 +625,23 @@ function decoding(
   return (full, stored) => {
     if (full !== last) key = full.subarray(STATE_PREFIX_BYTES);
     last = full;
-    visit({ key, value: hasOwnChecksum(key) ? stateBody(key, stored) : decodeState(key, stored) });
+    visit({ key, value: hasOwnChecksum(key) ? bodyOf(key, stored) : decodeState(key, stored) });
   };
+}
+
+interface InstalledSnapshot extends AppliedPosition {
+  readonly generation: number;
+}
+
+/** Decodes the log's record of the last installed snapshot. */
+export function decodeInstalled(record: Uint8Array, group: GroupId): InstalledSnapshot {
+  const what = `the record of the snapshot that group ${group} has installed`;
+  const [generation, index, term] = decodeNumbers(record, 3, what) as [number, number, number];
+  return { generation, index, term };
+}
+
+function positionOf({ index, term, sum }: AppliedPosition): AppliedPosition {
+  return sum === undefined ? { index, term } : { index, term, sum };
 }
 
 function sameSnapshot(a: SnapshotId, b: SnapshotId): boolean {

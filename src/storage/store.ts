@@ -7,10 +7,10 @@
  * is never ahead of the log, whichever of the two is written first. A directory of format 2 has one
  * engine and one queue for both.
  */
+import { KvorumError } from '../errors.ts';
 import type { GroupId } from '../raft/types.ts';
 import { decodeLink } from './chain.ts';
 import type { ChainLink } from './chain.ts';
-import { DATA_FORMAT, FIRST_DATA_FORMAT, LOG_FILES_FORMAT } from './directory/directory-marker.ts';
 import { collect } from './engine.ts';
 import type { Engine, EngineRecord } from './engine.ts';
 import { FIRST_BULK_KIND, KIND, keyGroup, kindKey } from './keys.ts';
@@ -18,11 +18,10 @@ import { GroupLog } from './log-store.ts';
 import { StoredNodeRecords } from './node-records.ts';
 import { corrupt } from './record.ts';
 import type { NodeRecords } from './types.ts';
-import { Reclaimer } from './reclaimer.ts';
-import { GroupState } from './state-store.ts';
+import { failedPart, StateDatabase, type SpareFiles } from './state-database.ts';
+import { decodeInstalled, GroupState } from './state-store.ts';
+import { closePart, makePart, type StorePart } from './store-part.ts';
 import type { GroupStore, Store, StoreStats } from './types.ts';
-import { ValueEngine } from './value-files/value-engine.ts';
-import { WriteQueue } from './write-queue.ts';
 import type { CommitCallback } from './write-queue.ts';
 
 interface StoredGroup extends GroupStore {
@@ -30,41 +29,36 @@ interface StoredGroup extends GroupStore {
   readonly state: GroupState;
 }
 
-/** An engine with its write queue. */
-export interface StorePart {
-  readonly engine: Engine;
-  readonly queue: WriteQueue;
-  readonly reclaimer: Reclaimer;
-}
-
 export interface StoreParts {
+  readonly format: number;
   readonly log: StorePart;
-  /** The same object as `log` if one engine holds both. */
-  readonly state: StorePart;
+  /** Null if the engine of the log holds the state too. */
+  readonly database: StateDatabase | null;
 }
 
 export class EngineStore implements Store {
+  readonly format: number;
   readonly node: NodeRecords;
   checkFiles?: NonNullable<Store['checkFiles']>;
   diskSpace?: NonNullable<Store['diskSpace']>;
   readonly #log: StorePart;
-  readonly #state: StorePart;
+  readonly #parts: StoreParts;
   readonly #groups: Map<GroupId, StoredGroup>;
   readonly #found: readonly GroupId[];
   #closed: Promise<void> | null = null;
 
   /** Use `openStore` instead. */
-  constructor({ log, state }: StoreParts, node: NodeRecords, groups: Map<GroupId, StoredGroup>) {
-    this.#log = log;
-    this.#state = state;
+  constructor(parts: StoreParts, node: NodeRecords, groups: Map<GroupId, StoredGroup>) {
+    this.format = parts.format;
+    this.#log = parts.log;
+    this.#parts = parts;
     this.node = node;
     this.#groups = groups;
     this.#found = [...groups.keys()].sort((a, b) => a - b);
   }
 
-  get format(): number {
-    if (this.#state === this.#log) return FIRST_DATA_FORMAT;
-    return this.#state.engine instanceof ValueEngine ? DATA_FORMAT : LOG_FILES_FORMAT;
+  get #state(): StorePart {
+    return this.#parts.database?.part ?? this.#log;
   }
 
   get poisoned(): Error | null {
@@ -83,7 +77,7 @@ export class EngineStore implements Store {
   group(id: GroupId): GroupStore {
     let group = this.#groups.get(id);
     if (group === undefined) {
-      group = makeGroup({ log: this.#log, state: this.#state }, id);
+      group = makeGroup(this.#parts, id);
       this.#groups.set(id, group);
     }
     return group;
@@ -126,32 +120,27 @@ export class EngineStore implements Store {
 
   async #close(): Promise<void> {
     // A written log batch may stage changes of the state.
-    for (const { queue, reclaimer, engine } of new Set([this.#log, this.#state])) {
-      await queue.close();
-      await reclaimer.close();
-      await engine.close();
-    }
+    await closePart(this.#log);
+    await this.#parts.database?.close();
   }
 }
 
-function makePart(engine: Engine, link: ChainLink | null, syncsAll = false): StorePart {
-  const queue = new WriteQueue(engine, link, { syncsAll });
-  const reclaimer = new Reclaimer(engine, queue);
-  queue.setBackground(reclaimer);
-  return { engine, queue, reclaimer };
-}
-
-function makeGroup({ log, state }: StoreParts, id: GroupId): StoredGroup {
+function makeGroup({ log, database }: StoreParts, id: GroupId): StoredGroup {
   return {
     log: new GroupLog(log.engine, log.queue, log.reclaimer, id),
-    state: new GroupState(state.engine, state.queue, state.reclaimer, id, log === state ? null : log.queue),
+    state: new GroupState(log, database, id),
   };
 }
 
 export interface StoreEngines {
+  readonly format: number;
   readonly log: Engine;
-  /** The same engine as `log` in data format 2. */
-  readonly state: Engine;
+  /** The same engine as `log` in data format 2. An error: the database could not be opened. */
+  readonly state: Engine | KvorumError;
+  /** Used only if the log has an engine of its own. */
+  readonly spares: SpareFiles;
+  /** See `OpenOptions`. */
+  readonly outlivesState?: boolean | undefined;
   /**
    * The last batch that the scanner found in the write-ahead files of the state's engine. The
    * recovered data must reach at least to that batch.
@@ -167,9 +156,15 @@ export async function openStore(engines: StoreEngines): Promise<EngineStore> {
   try {
     return await load(engines);
   } catch (error) {
-    for (const engine of new Set([engines.log, engines.state])) await engine.close();
+    for (const engine of new Set([engines.log, engines.state])) if (!KvorumError.is(engine)) await engine.close();
     throw error;
   }
+}
+
+/** Returns the generation of the last snapshot that the log has decided for; 0 if there is none. */
+export async function installedGeneration(log: Engine): Promise<number> {
+  const [found] = await collect(log, { from: kindKey(KIND.installed), to: kindKey(KIND.installed + 1) });
+  return found === undefined ? 0 : decodeInstalled(found[1], keyGroup(found[0])).generation;
 }
 
 /** The small records of an engine. */
@@ -199,49 +194,82 @@ async function readSmallRecords(engine: Engine): Promise<SmallRecords> {
   return { link, node, groups };
 }
 
-async function load({ log, state, lastScanned = null }: StoreEngines): Promise<EngineStore> {
+async function load(engines: StoreEngines): Promise<EngineStore> {
+  const { log, state, spares, format } = engines;
   const ofLog = await readSmallRecords(log);
-  const ofState = log === state ? ofLog : await readSmallRecords(state);
-  if (lastScanned !== null && (ofState.link === null || ofState.link.number < lastScanned.number)) {
-    throw corrupt(
-      `the write-ahead files held batches up to ${lastScanned.number}, but LevelDB recovered only batches up to ${ofState.link?.number ?? 0}`,
-    );
-  }
-
   const logPart = makePart(log, ofLog.link);
-  // The log may forget entries as soon as the state that contains them is written.
-  const statePart = log === state ? logPart : makePart(state, ofState.link, true);
-  if (statePart !== logPart) {
-    logPart.queue.poisonWith(statePart.queue);
-    statePart.queue.poisonWith(logPart.queue);
-  }
-  const parts = { log: logPart, state: statePart };
   const node = new StoredNodeRecords(logPart.queue);
   for (const [key, value] of ofLog.node) node.load(key, value);
-  const groups = new Map<GroupId, StoredGroup>();
-  for (const id of new Set([...ofLog.groups.keys(), ...ofState.groups.keys()])) {
-    const group = makeGroup(parts, id);
-    const logRecords = ofLog.groups.get(id) ?? NO_RECORDS;
-    await group.log.load(logRecords);
-    await group.state.load(ofState.groups.get(id) ?? NO_RECORDS, logRecords.get(KIND.installed));
-    checkPosition(id, group);
-    groups.set(id, group);
+  const logs = new Map<GroupId, GroupLog>();
+  const logOf = async (id: GroupId): Promise<GroupLog> => {
+    if (logs.has(id)) return logs.get(id)!;
+    const loaded = new GroupLog(log, logPart.queue, logPart.reclaimer, id);
+    await loaded.load(ofLog.groups.get(id) ?? NO_RECORDS);
+    logs.set(id, loaded);
+    return loaded;
+  };
+  for (const id of ofLog.groups.keys()) await logOf(id);
+
+  const loadStates = async (database: StateDatabase | null, ofState: SmallRecords['groups']): Promise<EngineStore> => {
+    const groups = new Map<GroupId, StoredGroup>();
+    for (const id of new Set([...ofLog.groups.keys(), ...ofState.keys()])) {
+      const group = { log: await logOf(id), state: new GroupState(logPart, database, id) };
+      await group.state.load(ofState.get(id) ?? NO_RECORDS, ofLog.groups.get(id)?.get(KIND.installed));
+      if (group.state.failure === null) checkStateReachesLog(id, group);
+      groups.set(id, group);
+    }
+    return new EngineStore({ format, log: logPart, database }, node, groups);
+  };
+
+  let store: EngineStore;
+  let statePart = logPart;
+  try {
+    if (KvorumError.is(state)) throw state;
+    const ofState = log === state ? ofLog : await readSmallRecords(state);
+    checkRecovered(ofState.link, engines.lastScanned ?? null);
+    // The log may forget entries as soon as the state that contains them is written.
+    if (log !== state) statePart = makePart(state, ofState.link, true);
+    store = await loadStates(
+      log === state ? null : new StateDatabase(statePart, logPart.queue, spares),
+      ofState.groups,
+    );
+  } catch (error) {
+    if (log === state || engines.outlivesState !== true || !KvorumError.is(error, 'ERR_CORRUPT')) throw error;
+    if (statePart !== logPart) await closePart(statePart);
+    else if (!KvorumError.is(state)) await state.close();
+    statePart = failedPart(error, log);
+    const database = new StateDatabase(statePart, logPart.queue, spares);
+    statePart.queue.poison(error);
+    store = await loadStates(database, new Map());
   }
+  for (const id of store.groups()) checkLogReachesState(id, store.group(id));
   for (const { queue } of new Set([logPart, statePart])) queue.wake();
-  return new EngineStore(parts, node, groups);
+  return store;
+}
+
+function checkRecovered(recovered: ChainLink | null, lastScanned: ChainLink | null): void {
+  if (lastScanned === null || (recovered?.number ?? 0) >= lastScanned.number) return;
+  throw corrupt(
+    `the write-ahead files held batches up to ${lastScanned.number}, but LevelDB recovered only batches up to ${recovered?.number ?? 0}`,
+  );
 }
 
 const NO_RECORDS: ReadonlyMap<number, Uint8Array> = new Map();
 
-/**
- * Checks that the state is within the range of the log. Entries are applied when they are on disk,
- * and the log is compacted only up to the state on disk.
- */
-function checkPosition(id: GroupId, { log, state }: StoredGroup): void {
-  const { index, term } = state.flushed;
+/** The log is compacted only up to the state on disk. So an older state has lost writes. */
+function checkStateReachesLog(id: GroupId, { log, state }: GroupStore): void {
+  const { index } = state.flushed;
   if (index < log.firstIndex() - 1) {
     throw corrupt(`the state of group ${id} is at ${index}, but its log begins only at ${log.firstIndex()}`);
   }
+}
+
+/**
+ * Entries are applied when they are on disk. So a log without the last applied entry has lost
+ * entries, and perhaps a vote. No repair of the state can mend that.
+ */
+function checkLogReachesState(id: GroupId, { log, state }: GroupStore): void {
+  const { index, term } = state.flushed;
   if (index > log.lastIndex()) {
     throw corrupt(`the state of group ${id} is at ${index}, but its log ends at ${log.lastIndex()}`);
   }

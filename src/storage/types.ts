@@ -7,6 +7,8 @@
  * It uses callbacks instead of promises. So the replica loop runs unchanged in the simulator, where
  * a write ends when the simulator decides.
  */
+import type { DamagedRecord } from './record.ts';
+import type { KvorumError } from '../errors.ts';
 import type { Entry, GroupId, HardState, IndexedConfiguration, LogReader, SnapshotMeta } from '../raft/types.ts';
 
 export interface Store {
@@ -69,6 +71,9 @@ export interface CheckedPart {
   readonly totalBytes: number;
   /** The file, the offset and the reason; null if the part is intact. */
   readonly damage: string | null;
+  /** The damaged file has a part of the log, which no other member can replace. */
+  readonly isOfLog?: boolean;
+  readonly record?: DamagedRecord | undefined;
 }
 
 export interface StoreStats {
@@ -128,6 +133,8 @@ export interface LogStore extends LogReader {
 export interface AppliedPosition {
   readonly index: number;
   readonly term: number;
+  /** Sum of the records, by the state machine. Absent if an earlier release wrote the position. */
+  readonly sum?: number | undefined;
 }
 
 /**
@@ -168,6 +175,8 @@ export interface ScanOptions {
   readonly to?: Uint8Array | undefined;
   /** True if the visitor verifies a checksum of key and value, so the scan may skip its own. */
   readonly hasOwnChecksum?: ((key: Uint8Array) => boolean) | undefined;
+  /** Passes such records on unverified, also from a block of LevelDB that fails its checksum. */
+  readonly isLenient?: boolean | undefined;
 }
 
 /**
@@ -181,6 +190,13 @@ export interface StateStore extends StateView {
    * empty.
    */
   readonly flushed: AppliedPosition;
+  /**
+   * The damage for which the database of the state could not be opened, or takes no more writes.
+   * Null while it works. The log is not affected, and `receiveRepair` replaces the database.
+   */
+  readonly failure: KvorumError | null;
+  /** Reads a record from its file. Resolves with the file and the offset if it is damaged there. */
+  locateDamage(key: Uint8Array): Promise<string | null>;
   /**
    * Ends a unit: the writes since the last seal belong to entries up to `position`. If the previous
    * unit is not staged and has fewer than `mergeBelowBytes`, the writes join it. Then the values
@@ -222,14 +238,18 @@ export interface StateStore extends StateView {
    * of the same `id`; data of any other one is deleted.
    */
   receiveSnapshot(id: SnapshotId): Promise<SnapshotReceiver>;
+  /**
+   * As `receiveSnapshot`, but into a spare database, since LevelDB can neither compact nor delete
+   * the records of a damaged table. Its installation replaces all files of the state. Without
+   * `isApart` the log is in those files, so this is the same as `receiveSnapshot`.
+   */
+  receiveRepair(id: SnapshotId): Promise<SnapshotReceiver>;
 }
 
 /** Identifies a snapshot on its sender, so that an interrupted transfer can be resumed. */
-export interface SnapshotId {
+export interface SnapshotId extends AppliedPosition {
   /** Member id of the sender and a number that is unique there, for example `"5:17"`. */
   readonly source: string;
-  readonly index: number;
-  readonly term: number;
 }
 
 export interface StateSnapshot {
@@ -248,10 +268,13 @@ export interface SnapshotReceiver {
   readonly after: Uint8Array | null;
   /** Stores records in key order. Resolves when they are written (not synced). */
   write(records: readonly StateRecord[]): Promise<void>;
+  /** Opens the stored records, to verify them before the installation. Must be closed. */
+  open(): StateSnapshot;
   /**
-   * Stages the switch to the snapshot for the next synced `Store.commit`, which must include the
-   * log's `reset` and `configurations`. From now on `get`, `scan` and `flushed` refer to the
-   * snapshot, and the overlay is empty. The old generation is deleted in the background.
+   * Stages the switch to the snapshot for the next synced `Store.commit`. Unless the log has the
+   * snapshot's entry, that commit must include its `reset` and `configurations`. From now on `scan`
+   * and `flushed` refer to the snapshot, and the overlay is empty; `get` follows when a scan has
+   * begun. The old generation is deleted in the background.
    */
   stageInstall(meta: SnapshotMeta): void;
   /** Aborts the reception and deletes the received data in the background. */
@@ -266,4 +289,6 @@ export interface OpenOptions {
    * no log.
    */
   readonly log?: (message: string) => void;
+  /** Opens the log even if the state is damaged: see `StateStore.failure`. Default: false. */
+  readonly outlivesState?: boolean;
 }

@@ -58,7 +58,7 @@ export class WriteQueue {
   #closing = false;
   #whenIdle: (() => void) | null = null;
   #background: BackgroundWork | null = null;
-  #partner: WriteQueue | null = null;
+  #whenPoisoned: ((cause: unknown) => void) | null = null;
   #batches = 0;
   #syncedBatches = 0;
   #bytesWritten = 0;
@@ -86,9 +86,9 @@ export class WriteQueue {
     return !this.#isBatchRequested && (this.#batch !== null || this.#participants.length > 0);
   }
 
-  /** Stops the other queue as well if a write of this one fails. */
-  poisonWith(other: WriteQueue): void {
-    this.#partner = other;
+  /** Sets the listener that learns why this queue stops writing. */
+  whenPoisoned(listener: (cause: unknown) => void): void {
+    this.#whenPoisoned = listener;
   }
 
   /** Number of the batch that is being staged, or of the next one. */
@@ -196,7 +196,7 @@ export class WriteQueue {
     );
     this.#batch = null;
     this.#participants = [];
-    this.#partner?.poison(cause);
+    this.#whenPoisoned?.(cause);
   }
 
   /** Writes all committed batches, refuses later commits, and resolves when the disk is idle. */

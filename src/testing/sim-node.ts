@@ -231,7 +231,7 @@ export class SimNode {
     const platform: NodePlatform = {
       env: process,
       pid: this.starts,
-      openStore: () => openMemoryStore({ disk: this.disk }),
+      openStore: ({ outlivesState }) => openMemoryStore({ disk: this.disk, outlivesState }),
       createTransport: async ({ listen, credential, wallTime, handlers }) =>
         network.createTransport({ address: listen, credential, wallTime, handlers, process }),
       createKey: () => Promise.resolve(seededKey(random.bytes(32))),

@@ -83,6 +83,7 @@ function ready(more: Partial<Ready>): Ready {
     hardState: null,
     entries: [],
     snapshot: null,
+    restored: null,
     configurations: null,
     mustSync: false,
     committed: [],

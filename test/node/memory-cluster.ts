@@ -16,6 +16,7 @@ import { openMemoryStore, type CrashOptions, type MemoryStore } from '../../src/
 import { MemoryNetwork } from '../../src/transport/memory-transport.ts';
 import type { Channel, Hello, Transport } from '../../src/transport/types.ts';
 import { VirtualTime } from '../../src/testing/virtual-time.ts';
+import { trustOf } from './trusted.ts';
 
 const SECRET = 'a secret that all nodes share';
 const CLUSTER = '4711';
@@ -126,6 +127,7 @@ export class MemoryNode {
       clusterId: CLUSTER,
       bootEpoch,
       store: group,
+      trust: trustOf(this.store.node),
       raft: TEST_RAFT,
       limits: { ...TEST_LIMITS, ...limits },
       send: (to, channel, parts) => this.transport.send(to, channel, parts),

@@ -5,6 +5,7 @@ import type { PendingRead } from '../../src/node/replica/reads.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
 import { VirtualTime } from '../../src/testing/virtual-time.ts';
 import { storeOf } from '../kv/store-of.ts';
+import { trustOf } from './trusted.ts';
 
 /** Replica of a cluster at level 1; transactions need a later level. */
 function replicaAt(levels: { own: number; cluster: number }) {
@@ -14,6 +15,7 @@ function replicaAt(levels: { own: number; cluster: number }) {
     group: 1,
     machine,
     loading: false,
+    trust: trustOf(),
     read: ({ done }: PendingRead) => {
       machine.featureLevel = levels.cluster;
       done(null);

@@ -2,6 +2,9 @@ import { describe, expect, it, vi } from 'vitest';
 import type { SnapshotMeta } from '../../src/raft/types.ts';
 import { openMemoryStore, type MemoryStore } from '../../src/storage/memory/memory-store.ts';
 import { readErrorOf } from '../../src/storage/shortage.ts';
+import type { StateStore } from '../../src/storage/types.ts';
+import { encodeRecord, recordKey } from '../../src/machine/record-table.ts';
+import { TABLES } from '../../src/machine/tables.ts';
 import { Snapshots } from '../../src/node/replica/snapshots.ts';
 
 const configuration = { voters: ['1', '2'], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -14,6 +17,10 @@ interface End {
   readonly received: SnapshotMeta[];
   /** Transfers whose end was reported to the core. */
   readonly ended: { readonly index: number; readonly ok: boolean }[];
+}
+
+function rethrow(error: unknown): never {
+  throw error;
 }
 
 function end(store: MemoryStore, self: string, bootEpoch: number, now = (): number => 0): End {
@@ -31,10 +38,11 @@ function end(store: MemoryStore, self: string, bootEpoch: number, now = (): numb
       describe: (index) => ({ index, term: 1, configuration }),
       sent: (_to, index, ok) => void ended.push({ index, ok }),
       undecided: () => false,
-      received: (_from, _term, meta) => void received.push(meta),
-      failed: (error) => {
-        throw error;
-      },
+      needsRepair: () => false,
+      received: ({ meta }) => void received.push(meta),
+      damaged: rethrow,
+      repairFailed: rethrow,
+      failed: rethrow,
     },
     times,
   );
@@ -45,11 +53,17 @@ async function turn(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
+/** Stores a record with a right checksum, since a sender verifies what it reads. */
+function putRecord(state: StateStore, name: string, value: unknown): void {
+  const key = recordKey(TABLES.counters, name);
+  state.put(key, encodeRecord(key, value).bytes);
+}
+
 /** Returns a store whose state is one record, applied at `index`. */
 async function filled(index: number, value: string): Promise<MemoryStore> {
   const store = await openMemoryStore();
   const { state } = store.group(1);
-  state.put(Buffer.from('key'), Buffer.from(value));
+  putRecord(state, 'key', value);
   state.seal({ index, term: 1 });
   state.stageFlush(1000);
   await new Promise<void>((resolve) => store.commit(true, () => resolve()));
@@ -169,7 +183,7 @@ describe('Snapshots', () => {
   it('does not take a repeated answer for that to the next chunk', async () => {
     const store = await openMemoryStore();
     const { state } = store.group(1);
-    for (let i = 0; i < 9; i++) state.put(Buffer.from(`key ${i}`), Buffer.alloc(50_000));
+    for (let i = 0; i < 9; i++) putRecord(state, `key ${i}`, Buffer.alloc(50_000));
     state.seal({ index: 5, term: 1 });
     state.stageFlush(Infinity);
     await new Promise<void>((resolve) => store.commit(true, () => resolve()));

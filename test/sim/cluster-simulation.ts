@@ -34,6 +34,9 @@ const CONVERGENCE_MS = 60_000;
 const FLUSHED_MS = 3000;
 /** Members that have caught up are promoted one after the other, and others are removed. */
 const MAX_FLUSH_ROUNDS = 30;
+/** Virtual milliseconds for the background check of the largest simulated state, and a repair. */
+const HEALING_MS = 300_000;
+const LOOK_MS = 3000;
 const GROUP = 1;
 /** From time zero to January 2027: since 2026 the numbers of a new cluster count from the clock. */
 const TO_2027_MS = 100_000_000_000;
@@ -200,6 +203,7 @@ export class ClusterSimulation {
       () => this.#cluster.nodes.every((node) => this.#faults.lost(node) || ready(node)),
       'all nodes are ready',
     );
+    await this.#healed();
     await this.#settle(this.#upgrade.finish(this.#asking, ready), 'the upgrade is finished');
     this.#clients.stop();
     this.#stage.stopped = true;
@@ -214,6 +218,15 @@ export class ClusterSimulation {
     this.#check();
     await this.#compareReplicas();
     return quietMs;
+  }
+
+  /** Waits until each member has found its damage, also where no read meets it, and is repaired. */
+  async #healed(): Promise<void> {
+    for (let waitedMs = 0; !(await this.#faults.states.isHealed(this.#faults.damaged)); waitedMs += LOOK_MS) {
+      if (waitedMs >= HEALING_MS) throw new Error(`a damaged member does not heal\n${this.#trace.grid()}`);
+      const end = this.#cluster.now + LOOK_MS;
+      await this.#until(() => this.#cluster.now >= end, 'a repair', 2 * LOOK_MS);
+    }
   }
 
   /**

@@ -2,12 +2,13 @@
 import { Random } from '../../src/testing/random.ts';
 import type { SimCluster } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
-import { MemberFaults, MEMBER_KINDS, type MemberKind } from './member-faults.ts';
+import { MemberFaults, MEMBER_KINDS, takesVote, type MemberKind } from './member-faults.ts';
 import type { Observer } from './observer.ts';
 import { MOMENTS, type Moment } from './coverage-marks.ts';
 import * as shapes from './partitions.ts';
 import { Partitions, type Link } from './partitions.ts';
 import type { FaultKind, Plan, PlannedFault } from './plan.ts';
+import { STATE_KINDS, StateFaults, type StateKind } from './state-faults.ts';
 
 /** Current state of the network and the disks. The cluster reads it for every frame and write. */
 export interface Conditions {
@@ -34,6 +35,7 @@ export class Faults {
   readonly conditions: Conditions = { loss: 0, extraDelayMs: 0, writeFactor: new Map() };
   /** Nodes with a flipped byte on their disk. They may stop for good, or fail to start. */
   readonly damaged = new Set<SimNode>();
+  readonly states: StateFaults;
   readonly #cluster: SimCluster;
   readonly #observer: Observer;
   readonly #plan: Plan;
@@ -57,6 +59,13 @@ export class Faults {
     this.#plan = plan;
     this.#partitions = new Partitions(cluster);
     this.#members = new MemberFaults(cluster, observer, log);
+    this.states = new StateFaults({
+      cluster,
+      observer,
+      keepsWholeLog: plan.limits.logKeepBytes > 2 ** 24,
+      isLeaving: ({ name }) => this.#members.leaving.has(name),
+      restartLater: (node, afterMs) => this.startLater(node, afterMs),
+    });
     this.#log = log;
     this.conditions.loss = plan.network.loss;
     observer.marks.onMoment = (moment, node, other) => this.#moment(moment, node, other);
@@ -163,7 +172,10 @@ export class Faults {
   /** Returns a description of the fault, or null if it cannot be injected into this node. */
   #dispatch(kind: FaultKind, rng: Random, victim: SimNode): string | null {
     const { nodes } = this.#cluster;
-    if (isMemberKind(kind)) return this.#members.inject(kind, rng, victim);
+    if (isStateKind(kind)) return this.states.inject(kind, rng, victim);
+    if (isMemberKind(kind)) {
+      return takesVote(kind) && this.states.isAnchor(victim) ? null : this.#members.inject(kind, rng, victim);
+    }
     switch (kind) {
       case 'crash':
         return this.#crash(victim, rng.pick([0, 0, 0, 1, 2, 5, Infinity]), rng);
@@ -364,6 +376,7 @@ export class Faults {
     if (node.state !== 'running' || !this.#formed) return null;
     node.crash({ keepUnsynced: Infinity });
     this.damaged.add(node);
+    this.#observer.mayBeMarked.add(node);
     if (rng.chance(0.5) && node.disk.logFiles?.damage((below) => rng.between(0, below - 1)) === true) {
       this.startLater(node, rng.float() * 300);
       return `${node.name}, in the log`;
@@ -446,6 +459,10 @@ export class Faults {
 
 function isMemberKind(kind: FaultKind): kind is MemberKind {
   return (MEMBER_KINDS as readonly string[]).includes(kind);
+}
+
+function isStateKind(kind: FaultKind): kind is StateKind {
+  return (STATE_KINDS as readonly string[]).includes(kind);
 }
 
 function codeOf(error: Error | null): string {

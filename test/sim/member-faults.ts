@@ -21,6 +21,10 @@ export const MEMBER_KINDS = [
 
 export type MemberKind = (typeof MEMBER_KINDS)[number];
 
+export function takesVote(kind: MemberKind): boolean {
+  return kind !== 'member-join' && kind !== 'member-learn' && kind !== 'member-promote';
+}
+
 /**
  * Error codes with which a join may fail for good: the requested name was taken, or the member to
  * replace was gone.
@@ -44,6 +48,8 @@ export class MemberFaults {
   /** Pending changes that may remove a voter. */
   #taking = 0;
   #isQuiet = false;
+  /** Names of the nodes whose vote a requested change takes, or took. */
+  readonly leaving = new Set<string>();
 
   constructor(cluster: SimCluster, observer: Observer, log: (line: string) => void) {
     this.#cluster = cluster;
@@ -54,6 +60,7 @@ export class MemberFaults {
 
   /** Returns null if the fault cannot be injected. */
   inject(kind: MemberKind, rng: Random, victim: SimNode): string | null {
+    if (takesVote(kind)) this.leaving.add(victim.name);
     switch (kind) {
       case 'member-join':
         return this.#join({}, rng);

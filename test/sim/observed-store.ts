@@ -184,6 +184,10 @@ function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode)
     get heapBytes() {
       return state.heapBytes;
     },
+    get failure() {
+      return state.failure;
+    },
+    locateDamage: (key) => state.locateDamage(key),
     get isApart() {
       return state.isApart;
     },
@@ -213,6 +217,11 @@ function observeState(state: StateStore, marks: CoverageMarks, simNode: SimNode)
       if (receiver.after !== null) marks.hit('a snapshot is resumed');
       return observeReceiver(receiver, marks, simNode);
     },
+    async receiveRepair(id) {
+      marks.receiving(simNode, 'begun');
+      marks.moment('snapshot-begun', simNode);
+      return observeReceiver(await state.receiveRepair(id), marks, simNode);
+    },
   };
 }
 
@@ -228,6 +237,7 @@ function observeReceiver(receiver: SnapshotReceiver, marks: CoverageMarks, simNo
       marks.receiving(simNode, 'between chunks');
       marks.moment('snapshot-chunk', simNode);
     },
+    open: () => receiver.open(),
     stageInstall(meta) {
       receiver.stageInstall(meta);
       marks.receiving(simNode, 'switching');

@@ -29,6 +29,9 @@ import { imageOf, LogShadow, observeStore } from './observed-store.ts';
 import { CoverageMarks } from './coverage-marks.ts';
 import { checkServices, checkState } from './state-invariants.ts';
 
+/** Kinds of the frames that begin a snapshot, and that carry its records. */
+const SNAPSHOT_CONTENT = [1, 3];
+
 export class Observer implements World {
   readonly marks = new CoverageMarks();
   readonly committed: (Entry | undefined)[] = [];
@@ -52,6 +55,11 @@ export class Observer implements World {
   onViolation: (error: Error) => void = (error) => {
     throw error;
   };
+  /** Nodes whose stored state was damaged at some time. A mark on any other is a false alarm. */
+  readonly mayBeMarked = new Set<SimNode>();
+  /** Nodes whose state differs from the others, although it passes all checks of a start. */
+  readonly diverged = new Set<SimNode>();
+  onRepaired: (node: SimNode) => void = () => {};
   readonly #invariants: readonly Invariant[] = allInvariants();
   /** Invariants that check every input, and invariants that check every event. */
   readonly #checking = this.#invariants.flatMap((one) => (one.check === undefined ? [] : [one.check.bind(one)]));
@@ -69,6 +77,11 @@ export class Observer implements World {
     let node = this.#nodes.get(id);
     if (node === undefined) this.#nodes.set(id, (node = new ObservedNode(this, id)));
     return node;
+  }
+
+  /** Returns the replica of a node that runs and has joined. */
+  replicaOf(simNode: SimNode): Replica | undefined {
+    return this.nodes.find((node) => node.simNode === simNode && node.up)?.parts?.replica;
   }
 
   /** Replaces member ids, which are long numbers, by names. */
@@ -130,6 +143,10 @@ export class Observer implements World {
     return Object.assign(transport, {
       send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean => {
         const sent = send(to, channel, parts);
+        const isState = channel === 'snapshot' && SNAPSHOT_CONTENT.includes(parts[0]![0]!);
+        if (isState && this.replicaOf(simNode)?.trust.mark !== null) {
+          this.onViolation(new Error(`${simNode.name} is marked, and sends its state`));
+        }
         if (channel === 'client' && parts[0]?.[0] === FRAME.propose) {
           this.marks.moment('forwarded', simNode, this.node(to).simNode);
         }
@@ -251,6 +268,23 @@ export class ObservedNode implements NodeView {
   joined(parts: { readonly replica: Replica; readonly services: GroupApi }): void {
     this.#parts = parts;
     this.#servicesChecked = 0;
+    const { trust } = parts.replica;
+    let { repairs } = trust;
+    const changed = (): void => {
+      const [observer, simNode] = [this.#observer, this.simNode!];
+      if (trust.repairs > repairs) {
+        observer.marks.hit('a state is repaired');
+        observer.onRepaired(simNode);
+      }
+      ({ repairs } = trust);
+      if (trust.mark === null) return;
+      observer.marks.hit(`marked: ${trust.mark.kind}, ${trust.standing}${trust.isUsable ? '' : ', unusable'}`);
+      if (this.#core?.status().role === 'leader') observer.marks.hit('a leader is marked');
+      if (observer.mayBeMarked.has(simNode)) return;
+      observer.onViolation(new Error(`${simNode.name} has no damage, and is marked: ${trust.mark.reason}`));
+    };
+    trust.subscribe(changed);
+    changed();
   }
 
   get options(): RaftOptions {
@@ -348,6 +382,8 @@ export class ObservedNode implements NodeView {
         this.log.compact(index);
         input(() => core.compacted(index));
       },
+      standBack: (isOn) => input(() => core.standBack(isOn)),
+      restore: (snapshot, senderTerm) => input(() => core.restore(snapshot, senderTerm)),
       configurationAt: (index) => core.configurationAt(index),
       status: () => core.status(),
     };
@@ -372,12 +408,14 @@ export class ObservedNode implements NodeView {
   #ready(core: RaftCore): Ready {
     const ready = core.ready();
     this.#status = null;
-    if (ready.snapshot !== null) {
-      const { index } = ready.snapshot;
-      this.#installing = ready.snapshot;
-      this.#toApply = this.#toApply.filter((entry) => entry.index > index);
-      this.log.reset(ready.snapshot);
+    if (ready.snapshot !== null || ready.restored !== null) {
+      this.#installing = ready.snapshot ?? ready.restored;
+      this.#toApply = [];
     }
+    if (ready.restored !== null && ready.restored.index < this.log.lastIndex()) {
+      this.#observer.marks.hit('a repair keeps later entries');
+    }
+    if (ready.snapshot !== null) this.log.reset(ready.snapshot);
     this.#truncation(ready);
     this.log.append(ready.entries);
     this.lastVote = this.log.hardState.vote;
@@ -444,8 +482,9 @@ export class ObservedNode implements NodeView {
     const machine = this.#parts?.replica.machine;
     if (machine === undefined) return;
     if (machine.isApplying) return this.#observer.marks.hit('an entry is applied in slices');
+    const isDiverged = this.#observer.diverged.has(this.simNode!);
     this.#observer.guard(() => {
-      this.#observer.stateReached(machine.appliedIndex, machine.digest());
+      if (!isDiverged) this.#observer.stateReached(machine.appliedIndex, machine.digest());
       checkState(machine);
     });
     if (this.simNode !== null) {
@@ -455,7 +494,7 @@ export class ObservedNode implements NodeView {
 
   /** Runs between two turns, when all parts of the node have been told of the applied entries. */
   #checkServices(): void {
-    if (this.#parts === null || this.#parts.replica.loading) return;
+    if (this.#parts === null || this.#parts.replica.loading || !this.#parts.replica.trust.isUsable) return;
     const { replica, services } = this.#parts;
     const { machine } = replica;
     if (machine.isApplying || machine.appliedIndex <= this.#servicesChecked) return;

@@ -9,6 +9,7 @@ import type { Slicing } from '../../src/node/platform/platform.ts';
 import { Random } from '../../src/testing/random.ts';
 import { MEMBER_KINDS, type MemberKind } from './member-faults.ts';
 import { MOMENTS, SHARD_MOMENTS, type Moment } from './coverage-marks.ts';
+import { STATE_KINDS, type StateKind } from './state-faults.ts';
 
 export const FAULT_KINDS = [
   'crash',
@@ -38,11 +39,11 @@ export const FAULT_KINDS = [
   'transfer',
 ] as const;
 
-export type FaultKind = (typeof FAULT_KINDS)[number] | MemberKind;
+export type FaultKind = (typeof FAULT_KINDS)[number] | MemberKind | StateKind;
 
 /**
  * Faults that may damage the disk of a node for good. If members come and go, such a node looks
- * like one that was removed.
+ * like one that was removed. Beside damaged states, it could leave no healthy majority.
  */
 const NOT_WITH_CHURN: readonly FaultKind[] = ['wipe', 'disk-flip'];
 
@@ -177,7 +178,8 @@ export function drawPlan(seed: number): Plan {
   const lagging = shape.chance(0.3);
   const sleepy = shape.chance(0.2);
   const drift = shape.pick([0, 0, 0.01, 0.1]);
-  const faults = withChurn(drawFaults(rates, times, faultPhaseMs, { early, lagging, sleepy }), churn, faultPhaseMs);
+  const others = withChurn(drawFaults(rates, times, faultPhaseMs, { early, lagging, sleepy }), churn, faultPhaseMs);
+  const faults = nodes < 3 ? others : withDamage(others, new Random(seed + 0.3125 * 2 ** 32), faultPhaseMs);
   return {
     seed,
     nodes,
@@ -324,6 +326,41 @@ function withChurn(faults: PlannedFault[], random: Random, faultPhaseMs: number)
     const moment = moments && random.chance(0.3) ? random.pick(MOMENTS) : null;
     coming.push({ kind: random.pick(kinds), atMs: at, moment, seed: random.uint32() });
   }
+  return joined(faults, coming);
+}
+
+/** In four of ten seeds the state of a minority is damaged, and faults strike at its repair. */
+function withDamage(faults: PlannedFault[], random: Random, faultPhaseMs: number): PlannedFault[] {
+  if (!random.chance(0.4)) return faults;
+  const meanMs = random.pick([500, 1500, 4000]);
+  const kinds = STATE_KINDS.filter((kind) => kind !== 'state-spare' && random.chance(0.6));
+  const disturbed = random.pick([0, 0.3, 0.8]);
+  const coming: Omit<PlannedFault, 'number'>[] = [];
+  for (let atMs = 0; ;) {
+    atMs += -Math.log(1 - random.float()) * meanMs;
+    if (atMs >= faultPhaseMs) break;
+    coming.push({
+      kind: random.pick(kinds.length > 0 ? kinds : ['state-flip']),
+      atMs,
+      moment: null,
+      seed: random.uint32(),
+    });
+    if (!random.chance(disturbed)) continue;
+    const kind = random.pick<FaultKind>([
+      ...BREAKING,
+      'power-out',
+      'transfer',
+      'state-flip',
+      'state-spare',
+      'state-spare',
+    ]);
+    const moment = kind === 'state-spare' ? 'snapshot-chunk' : random.pick(AT_SNAPSHOT);
+    coming.push({ kind, atMs, moment, seed: random.uint32() });
+  }
+  return joined(faults, coming);
+}
+
+function joined(faults: PlannedFault[], coming: Omit<PlannedFault, 'number'>[]): PlannedFault[] {
   const staying = faults.filter(({ kind }) => !NOT_WITH_CHURN.includes(kind));
   return [...staying, ...coming].toSorted((a, b) => a.atMs - b.atMs).map((fault, number) => ({ ...fault, number }));
 }

@@ -5,7 +5,7 @@ import { MemoryLogFiles } from '../../src/storage/log-files/memory-log-files.ts'
 import type { LogWrite } from '../../src/storage/log-files/memory-log-files.ts';
 import { openStore } from '../../src/storage/store.ts';
 import type { EngineStore } from '../../src/storage/store.ts';
-import { MemoryDisk, openMemoryStore } from '../../src/storage/memory/memory-store.ts';
+import { MemoryDisk, openMemoryStore, sparesOf } from '../../src/storage/memory/memory-store.ts';
 import type { LogFileName } from '../../src/storage/log-files/log-files.ts';
 import { applyTo, commit, entries, entry, seeded, text } from './harness.ts';
 
@@ -36,7 +36,7 @@ async function open(files: MemoryLogFiles, seed = 1, state = new MemoryDisk()): 
     },
     (message) => messages.push(message),
   );
-  return { store: await openStore({ log, state: state.engine() }), messages };
+  return { store: await openStore({ format: 3, log, state: state.engine(), spares: sparesOf(state) }), messages };
 }
 
 /** Files after `count` batches of an entry each. The last one, `write`, has not landed. */

@@ -5,7 +5,7 @@
 import { describe, expect, test } from 'vitest';
 import { EMPTY_CONFIGURATION } from '../../src/raft/configuration.ts';
 import type { ChainLink } from '../../src/storage/chain.ts';
-import { MemoryDisk, openMemoryStore } from '../../src/storage/memory/memory-store.ts';
+import { MemoryDisk, openMemoryStore, sparesOf } from '../../src/storage/memory/memory-store.ts';
 import { openStore } from '../../src/storage/store.ts';
 import type { StoreEngines } from '../../src/storage/store.ts';
 import { bytes, commit, entries, text } from './harness.ts';
@@ -23,7 +23,7 @@ async function diskWithBatches(count: number): Promise<MemoryDisk> {
 
 function engines(disk: MemoryDisk, lastScanned: ChainLink): StoreEngines {
   const engine = disk.engine();
-  return { log: engine, state: engine, lastScanned };
+  return { format: 2, log: engine, state: engine, spares: sparesOf(disk), lastScanned };
 }
 
 function seen(number: number): ChainLink {

@@ -97,3 +97,10 @@ test('the records of a dropped snapshot are deleted after the shortage that has 
 
   expect(disk.keys().filter(([kind]) => kind === KIND.state)).toEqual([]);
 });
+
+test.each([
+  'IO error: /data/db/000005.ldb: Permission denied',
+  "EACCES: permission denied, open '/data/db/00000001.val'",
+])('a missing permission is no damage, since a repair would delete the file: %s', (message) => {
+  expect(readErrorOf('a file', new Error(message)).code).toBe('ERR_CONFIG');
+});

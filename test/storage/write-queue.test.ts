@@ -151,7 +151,7 @@ describe('damage found when reading', () => {
       return store.disk;
     };
     const flip = (value: Uint8Array): Uint8Array => value.with(value.length - 1, (value.at(-1) as number) ^ 1);
-    const damaged = { code: 'ERR_CORRUPT', message: expect.stringContaining('copy it elsewhere') as string };
+    const damaged = { code: 'ERR_CORRUPT', message: expect.stringContaining('fails its checksum') as string };
 
     let disk = await make();
     disk.damage(extentKey(1, 2, 1), flip);

@@ -1,6 +1,6 @@
 /**
  * Stored versions of all keys: their records in the view, the order in which they are dropped,
- * their size, and a running digest of all changes.
+ * their size, their sum, and a running digest of all changes.
  *
  * A version is dropped when the version that superseded it is due. If that one is a tombstone and
  * still the newest version of its key, both are dropped, and the key with them. Otherwise the
@@ -49,6 +49,7 @@ export class History {
   #compactedRevision = 0;
   #digestLow = 0;
   #digestHigh = 0;
+  #sum = 0;
   /**
    * Versions that superseded a version which is still stored, oldest first: a queue from #head on.
    */
@@ -86,6 +87,11 @@ export class History {
 
   get digest(): readonly [number, number] {
     return [this.#digestLow, this.#digestHigh];
+  }
+
+  /** Sum of the head hashes of all stored versions, modulo 2^32. */
+  get sum(): number {
+    return this.#sum;
   }
 
   /** Number of superseded versions that are still stored. */
@@ -130,10 +136,8 @@ export class History {
   storedEntry(version: KeyVersion): KvEntry {
     const { modRevision, subOperation, size } = version;
     this.#meter.total += workOfRecord(size);
-    const record = this.#view.get(historyKey(modRevision, subOperation));
-    if (record === undefined) throw missing(modRevision, subOperation);
     const reader = this.#reader;
-    reader.read(modRevision, subOperation, record);
+    this.#read(modRevision, subOperation, version);
     const { value, contentType } = reader;
     reader.release();
     invariant(value.length === size, 'a record has the size of its version');
@@ -211,11 +215,8 @@ export class History {
 
   /** Returns null for the revision of an empty store. */
   #readChange(revision: number, subOperation: number): Change | null {
-    const record = this.#view.get(historyKey(revision, subOperation));
-    if (record === undefined && revision === EMPTY_REVISION && subOperation === 0) return null;
-    if (record === undefined) throw missing(revision, subOperation);
+    if (!this.#read(revision, subOperation, null)) return null;
     const reader = this.#reader;
-    reader.read(revision, subOperation, record);
     const { version } = reader;
     const deleted = version === 0;
     const entry: KvEntry = {
@@ -229,6 +230,25 @@ export class History {
     };
     reader.release();
     return { type: deleted ? 'delete' : 'put', entry, subOperation };
+  }
+
+  /**
+   * Reads a record into the reader, and reports damage to the view. Returns false for the revision
+   * of an empty store. `version`: the version whose record is expected, if it is known.
+   */
+  #read(revision: number, subOperation: number, version: KeyVersion | null): boolean {
+    const key = historyKey(revision, subOperation);
+    try {
+      const record = this.#view.get(key);
+      if (record === undefined && version === null && revision === EMPTY_REVISION && subOperation === 0) return false;
+      if (record === undefined) throw damaged(revision, subOperation, 'is missing');
+      this.#reader.read(revision, subOperation, record);
+      if (version === null || version.headHash === this.#reader.headHash) return true;
+      throw damaged(revision, subOperation, 'is not the one that was written');
+    } catch (error) {
+      if (KvorumError.is(error, 'ERR_CORRUPT')) this.#view.damaged?.(key, error, version?.key);
+      throw error;
+    }
   }
 
   /** Returns the first place in the queue that is not before this change. */
@@ -283,6 +303,8 @@ export class History {
     this.#writer.reuseLast();
     this.#bytes += costOf(version.key, version.size);
     this.#mixDigest(this.#writer.checksum, modRevision);
+    version.headHash = this.#writer.headHash;
+    this.#sum = (this.#sum + version.headHash) | 0;
     if (version.older !== null) this.#superseding.push(version);
     if (subOperation > 0) this.#countWrite(modRevision, subOperation);
   }
@@ -340,6 +362,7 @@ export class History {
     this.#meter.total += workOfRecord(0);
     this.#bytes -= costOf(version.key, version.size);
     this.#mixDigest(version.subOperation, ~version.modRevision);
+    this.#sum = (this.#sum - version.headHash) | 0;
   }
 
   #trim(): void {
@@ -367,7 +390,7 @@ export class History {
    * of its key.
    */
   *restore(
-    versions: readonly KeyVersion[],
+    { versions, sum }: { readonly versions: readonly KeyVersion[]; readonly sum: number },
     compactedRevision: number,
     digest: readonly [number, number],
   ): Sliced<void> {
@@ -377,6 +400,7 @@ export class History {
     this.#superseding = [];
     this.#head = 0;
     this.#bytes = 0;
+    this.#sum = sum;
     yield* inParts(0, versions.length, (from, to) => {
       for (const version of versions.slice(from, to)) {
         const { key, size, modRevision, subOperation } = version;
@@ -398,6 +422,6 @@ function entryOf(version: KeyVersion, value: Uint8Array, contentType: string | n
   return { key, value, createRevision, modRevision, version: version.version, lease, contentType };
 }
 
-function missing(revision: number, subOperation: number): KvorumError {
-  return new KvorumError('ERR_CORRUPT', `The history record of revision ${revision}.${subOperation} is missing`);
+function damaged(revision: number, subOperation: number, what: string): KvorumError {
+  return new KvorumError('ERR_CORRUPT', `The history record of revision ${revision}.${subOperation} ${what}`);
 }

@@ -16,6 +16,8 @@ export class KeyVersion implements KeyMeta {
   lease: string | null;
   /** Version that this one superseded; null once it is dropped. */
   older: KeyVersion | null;
+  /** Term of its record in the sum of the state; set when the record is written or restored. */
+  headHash = 0;
 
   constructor(
     key: ByteKey,

@@ -11,18 +11,20 @@ export class Restoration {
   /** Versions in order of (modRevision, subOperation). */
   readonly versions: KeyVersion[] = [];
   settings: SettingsRecord | null = null;
+  /** Sum of the head hashes of the versions, modulo 2^32. */
+  sum = 0;
   readonly #reader = new RecordReader();
   readonly #authors = new Map<string, string>();
 
   /**
    * Reads one history record. Records must come in key order. The caller may overwrite the record
-   * afterwards.
+   * afterwards. `skipsChecksum`: see `RecordReader.read`.
    */
-  add(key: Uint8Array, record: Uint8Array): void {
+  add(key: Uint8Array, record: Uint8Array, skipsChecksum: boolean): void {
     const revision = historyKeyRevision(key);
     const subOperation = historyKeySubOperation(key);
     const reader = this.#reader;
-    reader.read(revision, subOperation, record);
+    reader.read(revision, subOperation, record, skipsChecksum);
     const { author } = reader;
     const version = new (versionClass(author))(
       reader.key,
@@ -35,6 +37,8 @@ export class Restoration {
       null,
       author === null ? null : shared(this.#authors, author),
     );
+    version.headHash = reader.headHash;
+    this.sum = (this.sum + version.headHash) | 0;
     this.versions.push(version);
   }
 

@@ -348,6 +348,7 @@ export class RequestHandler {
       throw invalid(`consistency must be linearizable or stale, not ${String(consistency)}`);
     }
     const timeoutMs = checkTimeout(options.timeoutMs);
+    this.#checkTrust();
     if (consistency === 'stale' && this.#replica.loading) {
       throw new KvorumError('ERR_OVERLOADED', 'this node is loading a snapshot; retry soon');
     }
@@ -357,7 +358,14 @@ export class RequestHandler {
     // A snapshot may have begun to replace the state, or an entry may be applied in part.
     while (this.#replica.loading || this.machine.isApplying)
       await this.#barrier(startedAt + timeoutMs, options.signal, true);
+    this.#checkTrust();
     this.#timer?.read(this.env.now() - startedAt);
+  }
+
+  /** Throws ERR_UNAVAILABLE while the member is withdrawn. It refuses stale reads too. */
+  #checkTrust(): void {
+    const { refusal } = this.#replica.trust;
+    if (refusal !== null) throw refusal;
   }
 
   /** Error for the calls that need the local state, while the replica is stalled. */

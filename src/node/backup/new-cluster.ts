@@ -107,7 +107,7 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
 
 async function copyState(store: Store, { log, state }: GroupStore, { position, records }: Origin): Promise<void> {
   const { index, term } = position;
-  const receiver = await state.receiveSnapshot({ source: 'backup', index, term });
+  const receiver = await state.receiveSnapshot({ source: 'backup', ...position });
   for await (const chunk of records) await receiver.write(chunk);
   receiver.stageInstall({ index, term, configuration: EMPTY_CONFIGURATION });
   log.reset(index, term);
@@ -157,9 +157,8 @@ function largestNumber(machine: Machine, wallTime: number, above: number | null)
 
 /** Writes the applied state, so that memory stays bounded. */
 async function flush(store: Store, { state }: GroupStore, machine: Machine): Promise<void> {
-  machine.writeMeta();
+  state.seal(machine.writeMeta());
   machine.takeEffects();
-  state.seal({ index: machine.appliedIndex, term: machine.appliedTerm });
   while (state.stageFlush(FLUSH_BYTES) > 0) await commitAll(store);
 }
 

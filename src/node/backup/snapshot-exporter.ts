@@ -3,11 +3,12 @@
  * on disk is read by an iterator, so writes neither wait for the export nor change it.
  */
 import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
-import { KvorumError, invariant } from '../../errors.ts';
+import { KvorumError } from '../../errors.ts';
 import { decodeMeta, isMetaKey, keyBeforeMeta } from '../../machine/meta.ts';
 import { snapshotFile } from '../../storage/snapshot-file/snapshot-writer.ts';
 import type { StateSnapshot, StateStore } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
+import { readSteps, verified } from '../replica/repair/verified-snapshot.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import type { Snapshot } from '../../api/snapshot.ts';
@@ -20,7 +21,9 @@ const LOOK_MS = 10;
 export interface SnapshotExporterOptions {
   readonly env: Environment;
   readonly clusterId: string;
-  readonly replica: Pick<Replica, 'machine' | 'loading'>;
+  readonly replica: Pick<Replica, 'machine' | 'loading' | 'trust'> & {
+    readonly damage: Pick<Replica['damage'], 'snapshotDamaged'>;
+  };
   readonly state: StateStore;
   /** Resolves when the state machine has everything that was acknowledged before. */
   readonly confirm: (options: CallOptions) => Promise<void>;
@@ -36,6 +39,11 @@ export class SnapshotExporter {
 
   constructor(options: SnapshotExporterOptions) {
     this.#options = options;
+    const { trust } = options.replica;
+    // The readers notice that their files are incomplete.
+    trust.subscribe(() => {
+      if (trust.refusal !== null) for (const state of this.#open) this.#close(state);
+    });
   }
 
   /**
@@ -69,6 +77,7 @@ export class SnapshotExporter {
         let error: Error | null = null;
         if (signal?.aborted === true) error = signal.reason as Error;
         else if (this.#closed) error = new KvorumError('ERR_CLOSED', 'the node is closed');
+        else if (replica.trust.refusal !== null) error = replica.trust.refusal;
         else if (replica.loading || state.flushed.index < index) {
           if (env.now() < deadline) return;
           error = new KvorumError('ERR_TIMEOUT', 'the state was not written to disk in time');
@@ -84,20 +93,25 @@ export class SnapshotExporter {
     const { completed, env, replica } = this.#options;
     const policy = replica.machine.access?.record.policy ?? null;
     const takenMs = Math.round(env.wallTime());
-    const state = this.#options.state.openSnapshot();
+    const state = this.#reporting(verified(this.#options.state.openSnapshot()));
     this.#open.add(state);
     try {
       const { records } = await state.read(keyBeforeMeta(), 1);
       const record = records.find(({ key }) => isMetaKey(key));
-      invariant(record !== undefined, 'the state on disk has a meta record');
+      if (record === undefined)
+        throw this.#report(new KvorumError('ERR_CORRUPT', 'the meta record of the state is missing'));
       const { time, featureLevel, kv } = decodeMeta(record.value);
-      const { index, term } = state.position;
+      const { index, term, sum } = state.position;
       const { clusterId } = this.#options;
-      const header = { clusterId, index, term, revision: kv.revision, time, featureLevel };
+      const header = { clusterId, index, term, revision: kv.revision, time, featureLevel, sum };
       return {
         revision: kv.revision,
         file: snapshotFile(header, state),
-        content: () => contentOf(state, kv, policy),
+        content: async () => {
+          // The content is only a part of the records, so the sum needs a pass of its own.
+          for await (const _ of readSteps(state));
+          return await contentOf(state, kv, policy);
+        },
         completed: () => completed(takenMs),
         close: () => this.#close(state),
       };
@@ -105,6 +119,24 @@ export class SnapshotExporter {
       this.#close(state);
       throw error;
     }
+  }
+
+  /** Returns a snapshot whose damage marks this member, and is not only the error of its reader. */
+  #reporting(state: StateSnapshot): StateSnapshot {
+    const reporting: StateSnapshot = {
+      position: state.position,
+      read: (after, maxBytes) =>
+        state.read(after, maxBytes).catch((error: unknown) => {
+          throw this.#open.has(reporting) ? this.#report(error) : error;
+        }),
+      close: () => state.close(),
+    };
+    return reporting;
+  }
+
+  #report(error: unknown): unknown {
+    if (KvorumError.is(error, 'ERR_CORRUPT')) this.#options.replica.damage.snapshotDamaged(error);
+    return error;
   }
 
   #close(state: StateSnapshot): void {

@@ -28,8 +28,6 @@ export interface StallMonitorOptions {
   readonly store: Pick<Store, 'stats'>;
   /** Interval of `tick`. A tick counts as this time, however late it comes. */
   readonly tickMs: number;
-  /** The state differs from that of a majority. */
-  readonly isWrong: () => boolean;
   /** Called when a stall begins, after `Replica.stallError` is set. */
   readonly stalled: () => void;
 }
@@ -63,7 +61,13 @@ export class StallMonitor {
     const hasProgress = isApplying || appliedIndex !== this.#appliedIndex;
     this.#behindMs = cause === null || hasProgress ? 0 : this.#behindMs + tickMs;
     this.#appliedIndex = appliedIndex;
-    if (this.#options.isWrong()) this.#set('diverged');
+    this.update(cause);
+  }
+
+  /** Begins or ends a stall. Called by each tick, and at once when the trust has changed. */
+  update(cause = this.#causeOfLag()): void {
+    const { mark, standing } = this.#options.replica.trust;
+    if (standing === 'withdrawn') this.#set(mark!.kind);
     else if (this.#writeMs >= HUNG_WRITE_MS) this.#set('disk');
     else this.#set(this.#behindMs >= BEHIND_MS ? cause : null);
   }

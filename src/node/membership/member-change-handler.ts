@@ -40,6 +40,7 @@ export interface MemberChangeHandlerOptions {
   readonly replica: Replica;
   readonly bootEpoch: number;
   readonly electionTimeoutMs: number;
+  readonly isTrusted: (id: NodeId) => boolean;
   readonly send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]) => boolean;
   readonly calls: Pick<RequestHandler, 'propose'>;
   /** Highest feature level that a member supports; null while it is not connected. */
@@ -85,8 +86,8 @@ export class MemberChangeHandler {
 
   /** Returns a roll call for a new request. Every change of the voters must pass one. */
   rollCall(): RollCall {
-    const { electionTimeoutMs, env, replica } = this.#options;
-    return new RollCall({ status: () => replica.core.status(), now: () => env.now(), electionTimeoutMs });
+    const { electionTimeoutMs, env, isTrusted, replica } = this.#options;
+    return new RollCall({ status: () => replica.core.status(), now: () => env.now(), electionTimeoutMs, isTrusted });
   }
 
   /** Carries out a change. Rejects as documented for `Members`. */

@@ -27,6 +27,8 @@ export interface MemberManagerOptions extends NodeContext {
   readonly replica: Replica;
   readonly electionTimeoutMs: number;
   readonly limits: Limits;
+  /** False for a member whose state is marked. */
+  readonly isTrusted: (id: NodeId) => boolean;
   /** Highest feature level that this node supports. */
   readonly supportedLevel: number;
   secret(): string | null;
@@ -64,6 +66,7 @@ export class MemberManager {
       env,
       replica,
       bootEpoch,
+      isTrusted: options.isTrusted,
       electionTimeoutMs: options.electionTimeoutMs,
       send: (to, channel, parts) => transport.send(to, channel, parts),
       calls: new RequestHandler(replica, env, options.limits),

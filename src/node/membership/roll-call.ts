@@ -16,11 +16,13 @@ export interface RollCallOptions {
   readonly now: () => number;
   /** Time that the voters have to answer. */
   readonly electionTimeoutMs: number;
+  /** False for a member whose state is marked, and needs another member for its repair. */
+  readonly isTrusted: (id: NodeId) => boolean;
 }
 
 /** Reason why a change cannot be proposed now. */
 export interface Shortfall {
-  /** ERR_VOTERS_UNREACHABLE, which names the voters that have not answered. */
+  /** ERR_VOTERS_UNREACHABLE with the voters that have not answered, or ERR_MEMBERSHIP_BUSY. */
   readonly error: KvorumError;
   /** False while the missing answers may still arrive. */
   readonly isFinal: boolean;
@@ -47,6 +49,11 @@ export class RollCall {
     // Raft refuses an invalid change by itself, and a change that is not joint keeps the voters.
     if (typeof next === 'string' || !isJoint(next)) return null;
     const { voters } = next;
+    const { isTrusted } = this.#options;
+    const isDonor = (id: NodeId): boolean =>
+      isTrusted(id) && status.progress.find((one) => one.id === id)?.active !== false;
+    if (!voters.some(isTrusted) && status.configuration.voters.some(isDonor))
+      return { isFinal: false, error: onlyDamaged() };
     const { round, atMs } = this.#startOf(status, voters);
     const others = status.progress.filter(({ id }) => voters.includes(id));
     const missing = others.filter(({ active, ackedRound }) => !active || ackedRound <= round);
@@ -70,6 +77,13 @@ export class RollCall {
     this.#starts.set(voters.join(), start);
     return start;
   }
+}
+
+function onlyDamaged(): KvorumError {
+  return new KvorumError(
+    'ERR_MEMBERSHIP_BUSY',
+    'nothing was changed, because the states of all new voters are damaged: try again after their repair',
+  );
 }
 
 function votersUnreachable(voters: readonly string[], unreachable: readonly string[], isFinal: boolean): KvorumError {

@@ -25,6 +25,7 @@ export const FRAME = {
   digest: 15,
   shardLoads: 16,
   clock: 17,
+  standing: 18,
 } as const;
 
 export function packFrame(kind: number, body: readonly unknown[]): Uint8Array[] {

@@ -53,6 +53,7 @@ export class PeerRuntime {
     openStore: () => Promise<Store> = () =>
       platform.openStore({
         directory: options.dataDir,
+        outlivesState: true,
         log: (message) => options.logger.warn({ node: options.name }, message),
       }),
   ): Promise<PeerRuntime> {

@@ -5,7 +5,7 @@
 import type { PrivateKey } from '@libp2p/interface';
 import type { Registry } from 'prom-client';
 import type { createRaft } from '../../raft/raft.ts';
-import type { Store } from '../../storage/types.ts';
+import type { OpenOptions, Store } from '../../storage/types.ts';
 import type { Credential, Transport, TransportHandlers } from '../../transport/types.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 import type { AuditLogOptions } from './audit/audit-log.ts';
@@ -33,7 +33,7 @@ export interface Platform {
   readonly maxClients?: number;
   /** Memory of the container or machine. Default: any amount. */
   readonly memoryLimitBytes?: number;
-  openStore(options: { readonly directory: string; log(message: string): void }): Promise<Store>;
+  openStore(options: OpenOptions): Promise<Store>;
   createTransport(options: {
     readonly privateKey: PrivateKey;
     readonly listen: string;

@@ -1,12 +1,66 @@
-/** Builds the state machine of a group from its records on disk. */
+/** Builds the state machine of a group from its records on disk, and verifies their sum. */
+import { KvorumError } from '../../errors.ts';
 import { isHistoryKey } from '../../kv/record.ts';
+import type { RecordView } from '../../kv/types.ts';
 import { Machine } from '../../machine/machine.ts';
-import type { GroupStore } from '../../storage/types.ts';
+import { checkSum } from '../../machine/state-sum.ts';
+import { RecordDamage } from '../../storage/record.ts';
+import type { GroupStore, StateStore } from '../../storage/types.ts';
 
-/** `turn`: waited for between the steps that build the index, on a node that is running. */
-export async function loadMachine(store: GroupStore, stepWork?: number, turn?: () => Promise<void>): Promise<Machine> {
-  const machine = new Machine(store.state, { stepWork });
-  await store.state.scan((record) => machine.restore(record), { hasOwnChecksum: isHistoryKey });
-  for (const steps = machine.restoredInSteps(); steps.next().done !== true;) await turn?.();
+export interface LoadOptions {
+  readonly stepWork?: number | undefined;
+  /** Waited for between the steps that build the index, on a node that is running. */
+  readonly turn?: () => Promise<void>;
+  /** Takes the damage that a machine meets when it reads a record later. */
+  readonly damaged?: (machine: Machine, ...report: Parameters<NonNullable<RecordView['damaged']>>) => void;
+  /**
+   * Accepts versions of keys whose values are damaged, if the sum proves that all else is intact.
+   * Reading such a value fails later.
+   */
+  readonly isLenient?: boolean;
+}
+
+/** Rejects with ERR_CORRUPT if a record is damaged, missing or superfluous. */
+export async function loadMachine({ state }: GroupStore, options: LoadOptions = {}): Promise<Machine> {
+  const { isLenient = false } = options;
+  const machine = createMachine(state, options);
+  await state.scan(
+    (record) => {
+      try {
+        machine.restore(record, isLenient);
+      } catch (error) {
+        if (!KvorumError.is(error, 'ERR_CORRUPT')) throw error;
+        throw new RecordDamage(error.message, { key: new Uint8Array(record.key), value: new Uint8Array(record.value) });
+      }
+    },
+    { hasOwnChecksum: isHistoryKey, isLenient },
+  );
+  const { flushed } = state;
+  // Comes first, since the tables of an incomplete state may contradict each other in any way.
+  checkSum(machine.restoredSum, flushed);
+  for (const steps = machine.restoredInSteps(); steps.next().done !== true;) await options.turn?.();
+  if (machine.appliedIndex === flushed.index) return machine;
+  const message = `the records of the state are at log index ${machine.appliedIndex}, but its position is ${flushed.index}`;
+  throw new KvorumError('ERR_CORRUPT', message);
+}
+
+/** Returns a machine without records, which stands in for a state that cannot be loaded. */
+export function emptyMachine({ state }: GroupStore): Machine {
+  const machine = new Machine(state);
+  machine.restored();
+  return machine;
+}
+
+function createMachine(state: StateStore, { stepWork, damaged }: LoadOptions): Machine {
+  const view: RecordView = {
+    get: (key) => state.get(key),
+    put: (key, value) => state.put(key, value),
+    delete: (key) => state.delete(key),
+    append: (key, value) => state.append(key, value),
+    erase: (key) => state.erase(key),
+    ...(state.putLater !== undefined && { putLater: state.putLater.bind(state) }),
+    damaged: (key, error, owner) => damaged?.(machine, key, error, owner),
+  };
+  const machine: Machine = new Machine(view, { stepWork });
   return machine;
 }

@@ -55,6 +55,8 @@ export interface ProposalPipelineOptions {
   readonly applier: Pick<Applier, 'isBehind' | 'takesFreeing'>;
   readonly budget: Budget;
   readonly costOf: (operation: Operation) => Cost;
+  /** Returns the error for a command that this leader could not apply; null for any other. */
+  readonly refusalOf?: (command: Uint8Array) => KvorumError | null;
   /** Asks the loop for a turn. */
   readonly wake: () => void;
 }
@@ -98,7 +100,7 @@ export class ProposalPipeline {
     for (const batch of this.#unapplied) window.addAll(batch.window);
     const takesOthers = delayMs === 0 && !window.hasLong && !congested();
     const admits = window.admitter({ takesFreeing: applier.takesFreeing, takesOthers, hasRoom: this.#hasRoom });
-    const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES, admits);
+    const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES, admits).filter(this.#isApplicable);
     this.#isHoldingBack = proposals.queued > 0;
     if (taken.length === 0) return;
     // The other callers of the batch need not wait for a long entry.
@@ -131,6 +133,13 @@ export class ProposalPipeline {
     this.#unapplied.push({ lastIndex, window });
     this.#gate.appended(lastIndex, batch.length, now);
   }
+
+  /** Ends a proposal that is refused. */
+  readonly #isApplicable = (proposal: Proposal): boolean => {
+    const refusal = this.#options.refusalOf?.(proposal.data) ?? null;
+    if (refusal !== null) proposal.done(refusal, null);
+    return refusal === null;
+  };
 
   /** Queued proposals must not wait for the memory that they take themselves. */
   readonly #hasRoom = (): boolean => {

@@ -202,6 +202,14 @@ export class Proposals {
     }
   }
 
+  /** This node stops applying entries, so it will not learn the results of the appended ones. */
+  abandonAppended(): void {
+    for (const [index, waiter] of this.#waiting) {
+      this.#waiting.delete(index);
+      waiter.proposal.done(outcomeUnknown('this member has stopped applying entries for a repair'), null);
+    }
+  }
+
   /**
    * Records that the proposals were sent to `to`. Returns the number that the answer will carry.
    */

@@ -25,7 +25,7 @@ import type {
   SnapshotMeta,
   SoftState,
 } from '../../raft/types.ts';
-import type { GroupStore, SnapshotReceiver } from '../../storage/types.ts';
+import type { GroupStore } from '../../storage/types.ts';
 import type { Tracer } from '../../tracing.ts';
 import type { Channel } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
@@ -40,8 +40,10 @@ import { LogCompactor } from './log-compactor.ts';
 import { Snapshots } from './snapshots.ts';
 import { StateClock } from './state-clock.ts';
 import { StateFlusher } from './state-flusher.ts';
-import { loadMachine } from './load-machine.ts';
-import { COMPARE_EVERY } from './replica-comparison.ts';
+import { DamageReporter } from './repair/damage-reporter.ts';
+import type { StateTrust } from './repair/state-trust.ts';
+import { describeDamage } from './repair/verified-snapshot.ts';
+import { SnapshotInstaller } from './snapshot-installer.ts';
 import { ProposalPipeline } from './proposal-pipeline.ts';
 import { clusterIdBytes, decodeMessage, MessageEncoder } from './wire.ts';
 
@@ -61,6 +63,7 @@ export interface ReplicaOptions {
   readonly clusterId: string;
   readonly bootEpoch: number;
   readonly store: GroupStore;
+  readonly trust: StateTrust;
   readonly raft: Omit<RaftOptions, 'group' | 'id' | 'bootEpoch' | 'random'>;
   readonly limits: ReplicaLimits;
   readonly budget: Budget;
@@ -76,8 +79,12 @@ export interface ReplicaOptions {
    * callers.
    */
   applied(effects: readonly Effect[], now: number): void;
-  /** Takes the digest of the state at each multiple of `COMPARE_EVERY`. */
-  digested?(index: number, digest: string): void;
+  /** Called after each entry, before the next one changes the state. */
+  entryApplied?(machine: Machine): void;
+  /** True while this state differs from another one, and no majority says which is right. */
+  isDisputed?(): boolean;
+  /** A repair has failed. The member will ask for another one. */
+  repairFailed?(error: unknown): void;
   /**
    * The state of a snapshot has replaced the state machine's. Effects of the entries between are
    * never reported.
@@ -121,6 +128,8 @@ export class Replica {
   readonly clock: StateClock;
   /** Error for the calls that need the state, while `StallMonitor` finds that it cannot follow. */
   stallError: KvorumError | null = null;
+  readonly trust: StateTrust;
+  readonly damage: DamageReporter;
   readonly #options: ReplicaOptions;
   readonly #env: Environment;
   readonly #store: GroupStore;
@@ -133,15 +142,15 @@ export class Replica {
   readonly #longReads: LongReads;
   readonly #applier: Applier;
   readonly #snapshots: Snapshots;
+  readonly #installer: SnapshotInstaller;
   readonly #flusher: StateFlusher;
   readonly #compactor: LogCompactor;
   #machine: Machine;
   #soft: SoftState = { role: 'follower', leader: null };
   /** Configuration that `configurationChanged` has reported last as applied. */
   #configuration: Machine['configuration'];
-  /** A complete snapshot that waits for the decision of the core. */
-  #received: { meta: SnapshotMeta; receiver: SnapshotReceiver } | null = null;
-  #loading = false;
+  /** This member has asked for a repair, which must not be older than its state. */
+  #awaitsRepair = false;
   #lastSweep = 0;
   #unreachable = new Set<NodeId>();
   #term: number;
@@ -155,11 +164,15 @@ export class Replica {
    * Opens the group from its store. The log must have its first entries (see `stageFirstEntries`).
    */
   static async open(options: ReplicaOptions): Promise<Replica> {
-    return new Replica(options, await loadMachine(options.store, options.slicing?.stepWork));
+    const damage = new DamageReporter(options.store, options.trust, options.slicing?.stepWork);
+    return new Replica(options, damage, await damage.loadAtStart());
   }
 
-  private constructor(options: ReplicaOptions, machine: Machine) {
+  private constructor(options: ReplicaOptions, damage: DamageReporter, machine: Machine) {
     this.#options = options;
+    this.trust = options.trust;
+    this.damage = damage;
+    damage.current = () => (this.loading ? null : this.#machine);
     this.group = options.group;
     this.#env = options.env;
     this.#store = options.store;
@@ -170,7 +183,8 @@ export class Replica {
     const initial: InitialState = {
       hardState: log.hardState,
       configurations: log.configurations,
-      appliedIndex: state.flushed.index,
+      // A state that could not be opened has no position.
+      appliedIndex: Math.max(state.flushed.index, log.firstIndex() - 1),
     };
     this.#core = options.createCore(
       {
@@ -196,6 +210,7 @@ export class Replica {
       longReads: this.#longReads,
       maxOverlayBytes,
       stepWork: options.slicing?.stepWork,
+      isPaused: () => this.#isPaused,
       entryApplied: (entry, result) => this.#entryApplied(entry, result),
       entriesApplied: (effects, now) => this.#entriesApplied(effects, now),
     });
@@ -216,6 +231,7 @@ export class Replica {
       applier: this.#applier,
       budget: options.budget,
       costOf: (operation) => costOfCommand(operation, this.#machine.kv),
+      refusalOf: (command) => (this.trust.mark === null ? null : damage.refusalOf(command)),
       wake: () => options.wake(),
     });
     this.#reads = new Reads({ maxPending, retryAfterMs: READ_RETRY_MS });
@@ -232,13 +248,32 @@ export class Replica {
           this.#core.snapshotSent(to, index, ok);
           options.wake();
         },
-        undecided: () => this.#received !== null,
-        received: (from, term, snapshot, receiver) => this.#snapshotReceived(from, term, snapshot, receiver),
+        undecided: () => this.#installer.isUndecided || this.#installer.isRepairing,
+        needsRepair: () => this.trust.mark !== null,
+        received: (snapshot) => this.#installer.received(snapshot),
+        damaged: (error) => damage.snapshotDamaged(error),
+        repairFailed: (error) => options.repairFailed?.(error),
         failed: (error) => options.failed(error),
       },
       { stalledAfterMs: SNAPSHOT_STALLED_MS, keepMs: SNAPSHOT_KEPT_MS },
     );
+    this.#installer = new SnapshotInstaller({
+      group: options.group,
+      id: options.id,
+      core: this.#core,
+      store: options.store,
+      trust: this.trust,
+      appliedIndex: () => this.#machine.appliedIndex,
+      turn: () => this.budget.sharedTurn(),
+      input: (action) => this.#input(action),
+      load: () => damage.load({ turn: () => this.budget.sharedTurn() }),
+      loaded: (loaded) => this.#loaded(loaded),
+      repairFailed: (error) => options.repairFailed?.(error),
+      failed: (error) => options.failed(error),
+    });
     this.#compactor = new LogCompactor(options.store, this.#core, this.#snapshots, options.limits.logKeepBytes);
+    this.#core.standBack(this.trust.refusal !== null);
+    this.trust.subscribe(() => this.#trustChanged());
     this.#hurryFirstElection();
   }
 
@@ -275,7 +310,7 @@ export class Replica {
 
   /** The state of a received snapshot is being loaded: the state machine is out of date. */
   get loading(): boolean {
-    return this.#loading;
+    return this.#installer.isLoading;
   }
 
   get term(): number {
@@ -284,10 +319,15 @@ export class Replica {
 
   /**
    * Term in which this node leads and has applied an entry of its own, so no entry of an earlier
-   * term is pending. Null otherwise.
+   * term is pending. Null otherwise, and while its state has no say.
    */
   get leaderTerm(): number | null {
-    return this.#soft.role === 'leader' && this.#machine.appliedTerm === this.#term ? this.#term : null;
+    return this.#isActingLeader && this.#machine.appliedTerm === this.#term ? this.#term : null;
+  }
+
+  /** A withdrawn member may lead, to replicate its log. It appends no command then. */
+  get #isActingLeader(): boolean {
+    return this.#soft.role === 'leader' && this.trust.refusal === null;
   }
 
   /** A leader is known, and the entries that were committed when it was found are applied. */
@@ -347,6 +387,7 @@ export class Replica {
       read.done(new KvorumError('ERR_CLOSED', 'the node is closed'));
       return;
     }
+    if (this.trust.refusal !== null) return read.done(this.trust.refusal);
     this.#reads.add(read, isStale);
     this.#options.wake();
   }
@@ -354,13 +395,14 @@ export class Replica {
   /** Runs a read of the local state when memory and time allow it. */
   readLong<T>(read: LongRead<T>): void {
     if (this.#closed) return read.reject(new KvorumError('ERR_CLOSED', 'the node is closed'));
+    if (this.trust.refusal !== null) return read.reject(this.trust.refusal);
     this.#longReads.add(read);
     this.#options.wake();
   }
 
   /** Proposes a change of the members. Only the leader can. */
   proposeConfig(change: ConfigurationChange): ProposeConfigResult {
-    if (this.#closed) return { status: 'notLeader', leader: null };
+    if (this.#closed || this.trust.refusal !== null) return { status: 'notLeader', leader: null };
     this.#options.beforeInput();
     const result = this.#core.proposeConfig(change);
     this.#options.wake();
@@ -377,6 +419,67 @@ export class Replica {
     const started = this.#core.transferLeadership(to);
     this.#options.wake();
     return started;
+  }
+
+  // Repair.
+
+  /** A repair is arriving, or is being verified or loaded. */
+  get isRepairing(): boolean {
+    return this.#snapshots.isReceivingRepair || this.#installer.isRepairing;
+  }
+
+  /** Number of repairs that have begun to replace the files of the state, in this process. */
+  get replacements(): number {
+    return this.#installer.replacements;
+  }
+
+  /** Index that the state of a repair must have reached. It stays fixed during `awaitRepair`. */
+  get repairIndex(): number {
+    return Math.max(this.#machine.appliedIndex, this.#core.status().applied);
+  }
+
+  /** While on, no entry is applied. The log goes on. */
+  awaitRepair(isOn: boolean): void {
+    if (isOn === this.#awaitsRepair) return;
+    this.#awaitsRepair = isOn;
+    if (isOn) this.#proposals.abandonAppended();
+    this.#options.wake();
+  }
+
+  /** Sends the state to a member that asks for a repair, once it is on disk up to `index`. */
+  donate(to: NodeId, index: number): void {
+    if (this.#closed || this.loading || !this.#maySpread) return;
+    this.#reading(() => this.#snapshots.donate(to, this.#term, index, this.#store.log.firstIndex()));
+  }
+
+  /** A copy of a disputed state would be a second vote for it, and outvote the other state. */
+  get #maySpread(): boolean {
+    return this.trust.mark === null && this.#options.isDisputed?.() !== true;
+  }
+
+  get #isPaused(): boolean {
+    return this.#awaitsRepair || !this.trust.isUsable || this.#installer.isRepairing;
+  }
+
+  #trustChanged(): void {
+    if (this.#closed) return;
+    const { mark, refusal, isUsable } = this.trust;
+    this.#input(() => {
+      this.#core.standBack(refusal !== null);
+      if (mark !== null) this.#snapshots.stopSending();
+    });
+    if (refusal === null) this.#awaitsRepair = false;
+    if (!isUsable) this.#proposals.abandonAppended();
+  }
+
+  /** Runs an action that reads the state. Damage marks the member, and does not stop it. */
+  #reading(action: () => void): void {
+    try {
+      action();
+    } catch (error) {
+      if (!KvorumError.is(error, 'ERR_CORRUPT')) throw error;
+      this.damage.snapshotDamaged(error);
+    }
   }
 
   // Peers.
@@ -398,7 +501,7 @@ export class Replica {
 
   /** Takes proposals of a node that believes this one leads. */
   proposeFrame(from: NodeId, frame: ProposeFrame): void {
-    this.#pipeline.proposeFrame(from, frame, !this.#closed && this.#soft.role === 'leader');
+    this.#pipeline.proposeFrame(from, frame, !this.#closed && this.#isActingLeader);
     this.#options.wake();
   }
 
@@ -442,6 +545,8 @@ export class Replica {
     this.#core.clock(now);
     this.#core.tick();
     this.#snapshots.tick();
+    const { failure } = this.#store.state;
+    if (failure !== null && this.trust.isUsable && !this.loading) this.trust.lost(describeDamage(failure));
     if (now - this.#lastSweep >= SWEEP_EVERY_MS) {
       this.#lastSweep = now;
       this.#proposals.sweep(now, this.#pipeline.unsent);
@@ -456,13 +561,14 @@ export class Replica {
    * applied, its state is as new as the leader's was.
    */
   #probe(now: number): void {
-    if (this.#caughtUp || this.#probing || this.#loading || this.#soft.leader === null) return;
+    if (this.#caughtUp || this.#probing || this.loading || this.#soft.leader === null) return;
+    if (this.trust.refusal !== null) return;
     this.#probing = true;
     this.#reads.add({
       deadline: now + PROBE_TIMEOUT_MS,
       done: (error) => {
         this.#probing = false;
-        this.#caughtUp = error === null && this.#soft.leader !== null && !this.#loading;
+        this.#caughtUp = error === null && this.#soft.leader !== null && !this.loading;
       },
     });
   }
@@ -484,8 +590,8 @@ export class Replica {
     this.#core.clock(now);
     for (let round = 0; ; round++) {
       // Entries are applied while the disk works, so a write of this turn begins first.
-      if (!work.sync && !this.#loading) this.#applier.apply(this.#machine, now);
-      this.#pipeline.submit(now, this.#soft);
+      if (!work.sync && !this.loading) this.#apply(now);
+      if (this.#soft.role !== 'leader' || this.#isActingLeader) this.#pipeline.submit(now, this.#soft);
       const token = this.#reads.startRound(now);
       if (token !== null) this.#core.readIndex(token);
       if (!this.#core.hasReady()) break;
@@ -499,15 +605,34 @@ export class Replica {
     this.#unreachable.clear();
     if (this.#proposals.hasWaiting) this.#applier.lookAhead(this.#machine, this.#foreseen);
     this.#pipeline.sendAnswers();
-    if (this.#loading) return work;
+    this.#refuseReads();
+    if (this.loading) return work;
     // Reads continue after this turn, so they are answered only if it ends between two entries.
     if (!this.#machine.isApplying) this.#reads.applied(this.#machine.appliedIndex);
     this.#applier.endTurn(this.#machine);
-    const flush = this.#received === null ? this.#flusher.stage(now, work.sync) : 'none';
+    const flush = this.#installer.isUndecided ? 'none' : this.#flusher.stage(now, work.sync);
     if (flush === 'staged') work.staged = true;
     if (this.#compactor.stage()) work.staged = true;
     if (flush === 'preparing' || this.#applier.canRun) this.#continue();
     return work;
+  }
+
+  #apply(now: number): void {
+    try {
+      this.#applier.apply(this.#machine, now);
+    } catch (error) {
+      if (!this.damage.isReported(error)) throw error;
+      // The entry has needed a damaged record, and is applied in part.
+      this.trust.lost(this.trust.mark?.reason ?? error.message);
+    }
+  }
+
+  /** Ends the reads that were waiting when this member withdrew. */
+  #refuseReads(): void {
+    const { refusal } = this.trust;
+    if (refusal === null) return;
+    this.#reads.close(refusal);
+    this.#longReads.close(refusal);
   }
 
   /** Asks for the turn of the next slice. */
@@ -520,7 +645,7 @@ export class Replica {
   #handle(ready: Ready, work: TurnWork): void {
     const { log } = this.#store;
     if (ready.softState !== null) this.#changeRole(ready.softState);
-    if (ready.snapshot !== null) this.#install(ready.snapshot, work);
+    if (ready.snapshot !== null || ready.restored !== null) this.#install(ready, work);
     if (ready.entries.length > 0) log.append(ready.entries);
     if (ready.hardState !== null) {
       this.#term = ready.hardState.term;
@@ -541,7 +666,13 @@ export class Replica {
     });
     this.#applier.add(ready.committed);
     for (const state of ready.readStates) this.#reads.confirmed(state);
-    for (const { to, term } of ready.snapshotRequests) this.#snapshots.start(to, term, log.firstIndex());
+    for (const { to, term } of ready.snapshotRequests) this.#sendSnapshot(to, term);
+  }
+
+  #sendSnapshot(to: NodeId, term: number): void {
+    const { log } = this.#store;
+    if (this.#maySpread) this.#reading(() => this.#snapshots.start(to, term, log.firstIndex()));
+    if (!this.#maySpread) this.#core.snapshotSent(to, 0, false);
   }
 
   #changeRole(next: SoftState): void {
@@ -550,7 +681,7 @@ export class Replica {
     if (next.leader === null) this.#caughtUp = false;
     else this.#hasHadLeader = true;
     if (next.leader !== before.leader) this.#reads.restartRound();
-    if (next.role !== 'leader') this.#snapshots.stopSending();
+    if (before.role === 'leader' && next.role !== 'leader') this.#snapshots.stopSending();
     this.#pipeline.roleChanged(next, next.leader !== before.leader);
     this.#probe(this.#env.now());
     this.#options.softStateChanged(next);
@@ -565,7 +696,7 @@ export class Replica {
   }
 
   #entryApplied({ index, term }: Entry, result: CommandResult | null): void {
-    if (index % COMPARE_EVERY === 0) this.#options.digested?.(index, this.#machine.digest());
+    this.#options.entryApplied?.(this.#machine);
     if (this.#soft.role === 'leader') this.#pipeline.entryApplied(result);
     if (!this.#proposals.hasWaiting) return;
     // Proposals wait for room by an estimate. If the keys have grown since then, the estimate is
@@ -595,63 +726,32 @@ export class Replica {
     return { index, term, configuration: this.#core.configurationAt(index) };
   }
 
-  #snapshotReceived(from: NodeId, term: number, meta: SnapshotMeta, receiver: SnapshotReceiver): void {
-    if (this.#closed || this.#received !== null || this.#loading) {
-      receiver.discard();
-      return;
-    }
-    this.#received = { meta, receiver };
-    this.#guard(() => {
-      this.#core.step({
-        type: 'InstallSnapshot',
-        group: this.group,
-        from,
-        to: this.#options.id,
-        term,
-        snapshot: meta,
-      });
-    });
-    // The next Ready has the core's decision. A turn follows at once, so that a refused snapshot is
-    // not kept.
+  #install(ready: Ready, work: TurnWork): void {
+    work.persisted.push(this.#installer.install(ready));
+    this.#caughtUp = false;
+    this.#flusher.reset();
+    this.#applier.reset();
+    work.staged = true;
+    work.sync = true;
+  }
+
+  #loaded(machine: Machine): void {
+    const { appliedIndex, appliedTerm } = machine;
+    this.#machine = machine;
+    this.#configuration = machine.configuration;
+    this.#core.applied(appliedIndex);
+    this.#proposals.snapshotInstalled(appliedIndex, appliedTerm);
+    // A repair may cover the last batch of a leader, for which the next batch waits.
+    if (this.#soft.role === 'leader') this.#pipeline.applied(appliedIndex, [], this.#env.now());
+    this.#options.stateReplaced();
+    this.#options.configurationChanged();
     this.#options.wake();
   }
 
-  #install(snapshot: SnapshotMeta, work: TurnWork): void {
-    const received = this.#received;
-    invariant(
-      received !== null && received.meta.index === snapshot.index && received.meta.term === snapshot.term,
-      'the core switches to a snapshot that was not received',
-    );
-    this.#received = null;
-    received.receiver.stageInstall(snapshot);
-    this.#store.log.reset(snapshot.index, snapshot.term);
-    this.#loading = true;
-    this.#caughtUp = false;
-    this.#flusher.reset();
-    this.#applier.skipTo(snapshot.index);
-    work.staged = true;
-    work.sync = true;
-    work.persisted.push(() => this.#load(snapshot.index));
-  }
-
-  #load(index: number): void {
-    loadMachine(this.#store, this.#options.slicing?.stepWork, () => this.budget.sharedTurn())
-      .then((machine) => {
-        if (this.#closed) return;
-        invariant(machine.appliedIndex === index, 'the state of a snapshot is not at its index');
-        this.#machine = machine;
-        this.#configuration = machine.configuration;
-        this.#loading = false;
-        this.#core.applied(index);
-        this.#proposals.snapshotInstalled(index, machine.appliedTerm);
-        this.#options.stateReplaced();
-        this.#options.configurationChanged();
-        this.#options.wake();
-      })
-      .catch((error: unknown) => {
-        // The budget closes with the node, which then has no use for the state.
-        if (!KvorumError.is(error, 'ERR_CLOSED')) this.#options.failed(error);
-      });
+  /** Runs an input of the core. A turn follows at once, and has the core's decision. */
+  #input(action: () => void): void {
+    this.#guard(action);
+    this.#options.wake();
   }
 
   #guard(action: () => void): void {
@@ -665,9 +765,7 @@ export class Replica {
 
   /** Drops a received snapshot that the core has refused. The loop calls this after each turn. */
   afterTurn(): void {
-    if (this.#received === null || this.#core.hasReady()) return;
-    this.#received.receiver.discard();
-    this.#received = null;
+    this.#installer.afterTurn();
   }
 
   /** Ends all pending proposals and reads. The store drops staged operations. */
@@ -678,5 +776,6 @@ export class Replica {
     this.#reads.close(error);
     this.#longReads.close(error);
     this.#snapshots.close();
+    this.#installer.close();
   }
 }

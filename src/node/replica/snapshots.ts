@@ -13,6 +13,10 @@
  * All frames of a transfer carry the sender's boot epoch and a number. So an answer to an earlier
  * process of the sender never counts for a transfer with the same number. A broken transfer begins
  * anew. While the sender still holds the same snapshot, the receiver continues where it was.
+ *
+ * The leader sends a snapshot to a follower that its log cannot reach. Any member donates one to a
+ * member that asks for a repair. The sender verifies what it reads, and withholds the last chunk of
+ * a damaged state.
  */
 import { KvorumError } from '../../errors.ts';
 import { pack } from '../../msgpack.ts';
@@ -20,11 +24,14 @@ import type { GroupId, NodeId, SnapshotMeta } from '../../raft/types.ts';
 import { isShortage } from '../../storage/shortage.ts';
 import type { SnapshotReceiver, StateRecord, StateSnapshot, StateStore } from '../../storage/types.ts';
 import { isCount, malformedFrame, unpackBody } from '../peers/frame-kinds.ts';
+import { verified } from './repair/verified-snapshot.ts';
 
 const FRAME = { begin: 1, resume: 2, chunk: 3, ack: 4 } as const;
 
 /** Bytes of records in one chunk. */
 const CHUNK_BYTES = 256 * 1024;
+/** A repair that is silent for this long begins anew, at the same donor or at another one. */
+const REPAIR_SILENT_MS = 2000;
 
 export interface SnapshotHost {
   readonly group: GroupId;
@@ -42,10 +49,25 @@ export interface SnapshotHost {
    * none may begin.
    */
   undecided(): boolean;
+  /** The state of this member is marked, so each snapshot that arrives is a repair. */
+  needsRepair(): boolean;
   /** All chunks are received and written. */
-  received(from: NodeId, term: number, snapshot: SnapshotMeta, receiver: SnapshotReceiver): void;
+  received(snapshot: ReceivedSnapshot): void;
+  /** A snapshot of the own state could not be read, because it is damaged. */
+  damaged(error: KvorumError): void;
+  /** A repair could not be stored. The state in use and the log are not affected. */
+  repairFailed(error: unknown): void;
   /** The disk failed. */
   failed(error: unknown): void;
+}
+
+export interface ReceivedSnapshot {
+  readonly from: NodeId;
+  /** Term of the sender. */
+  readonly term: number;
+  readonly meta: SnapshotMeta;
+  readonly receiver: SnapshotReceiver;
+  readonly isRepair: boolean;
 }
 
 interface Outgoing {
@@ -85,6 +107,7 @@ interface Incoming {
   readonly transfer: number;
   readonly term: number;
   readonly meta: SnapshotMeta;
+  readonly isRepair: boolean;
   receiver: SnapshotReceiver | null;
   seq: number;
   busy: boolean;
@@ -154,8 +177,23 @@ export class Snapshots {
     return this.#incoming?.meta.index ?? 0;
   }
 
+  /** A snapshot that repairs this member is arriving, and makes progress. */
+  get isReceivingRepair(): boolean {
+    const incoming = this.#incoming;
+    if (incoming === null || !incoming.isRepair) return false;
+    return incoming.busy || this.#host.now() - incoming.heardAt < REPAIR_SILENT_MS;
+  }
+
+  /** A member asks for a repair by a state that has reached `index`. It repeats the request. */
+  donate(to: NodeId, term: number, index: number, firstIndex: number): void {
+    const outgoing = this.#outgoing.get(to);
+    const isSilent = outgoing?.reading === false && this.#host.now() - outgoing.heardAt >= REPAIR_SILENT_MS;
+    if (isSilent) this.#fail(outgoing);
+    if (this.#host.state.flushed.index >= index) this.start(to, term, Math.max(firstIndex, index + 1), true);
+  }
+
   /** The core asks for a snapshot for `to` that reaches at least `firstIndex` - 1. */
-  start(to: NodeId, term: number, firstIndex: number): void {
+  start(to: NodeId, term: number, firstIndex: number, isDonation = false): void {
     if (this.#closed || this.#outgoing.has(to)) return;
     this.#delivered.delete(to);
     const kept = this.#kept.get(to);
@@ -167,7 +205,7 @@ export class Snapshots {
       ({ snapshot, meta, source } = kept);
     } else {
       kept?.snapshot.close();
-      snapshot = this.#host.state.openSnapshot();
+      snapshot = verified(this.#host.state.openSnapshot());
       meta = this.#host.describe(snapshot.position.index);
       source = `${this.#host.self}:${this.#host.bootEpoch}:${this.#nextTransfer}`;
     }
@@ -189,7 +227,9 @@ export class Snapshots {
     this.#outgoing.set(to, outgoing);
     const { bootEpoch } = this.#host;
     const configuration = JSON.stringify(meta.configuration);
-    this.#send(to, FRAME.begin, bootEpoch, [transfer, term, source, meta.index, meta.term, configuration]);
+    // Earlier releases ignore the fields after the configuration.
+    const fields = [transfer, term, source, meta.index, meta.term, configuration, snapshot.position.sum ?? null];
+    this.#send(to, FRAME.begin, bootEpoch, [...fields, isDonation]);
   }
 
   /** `bootEpoch`: that of the sender of the transfer. */
@@ -255,12 +295,13 @@ export class Snapshots {
       })
       .catch((error: unknown) => {
         outgoing.reading = false;
-        if (!isShortage(error)) return this.#host.failed(error);
         // The chunks so far may have gaps, so the next transfer must not resume this one.
         outgoing.snapshot.close();
         if (this.#outgoing.get(outgoing.to) !== outgoing) return;
         this.#outgoing.delete(outgoing.to);
         this.#host.sent(outgoing.to, outgoing.meta.index, false);
+        if (KvorumError.is(error, 'ERR_CORRUPT')) this.#host.damaged(error);
+        else if (!isShortage(error)) this.#host.failed(error);
       });
   }
 
@@ -288,7 +329,7 @@ export class Snapshots {
   }
 
   #keep(outgoing: Outgoing): void {
-    if (this.#closed || this.#kept.has(outgoing.to) || this.#outgoing.has(outgoing.to)) {
+    if (this.#closed || this.#host.needsRepair() || this.#kept.has(outgoing.to) || this.#outgoing.has(outgoing.to)) {
       outgoing.snapshot.close();
       return;
     }
@@ -299,11 +340,11 @@ export class Snapshots {
   // Receiver.
 
   #begin(from: NodeId, bootEpoch: number, transfer: number, fields: unknown[]): void {
-    const [term, source, index, indexTerm, configuration] = fields;
+    const [term, source, index, indexTerm, configuration, sum = null, isDonation] = fields;
     if (!isCount(term) || typeof source !== 'string' || !isCount(index) || !isCount(indexTerm)) {
       throw malformedFrame('snapshot');
     }
-    if (typeof configuration !== 'string') throw malformedFrame('snapshot');
+    if (typeof configuration !== 'string' || (sum !== null && !isCount(sum))) throw malformedFrame('snapshot');
     let meta: SnapshotMeta;
     try {
       meta = { index, term: indexTerm, configuration: JSON.parse(configuration) as SnapshotMeta['configuration'] };
@@ -313,31 +354,56 @@ export class Snapshots {
     // A write of the previous transfer may still be in flight. Its receiver is not used again, and
     // the sender repeats the request.
     if (this.#incoming?.busy === true || this.#host.undecided()) return;
+    const isRepair = this.#host.needsRepair();
+    // A donor need not be the leader, so the core must not take its snapshot for a message.
+    if (isDonation === true && !isRepair) return;
     const incoming: Incoming = {
       from,
       bootEpoch,
       transfer,
       term,
       meta,
+      isRepair,
       receiver: null,
       seq: 0,
       busy: true,
       heardAt: this.#host.now(),
     };
     this.#incoming = incoming;
-    this.#host.state.receiveSnapshot({ source, index, term: indexTerm }).then(
+    const { state } = this.#host;
+    const id = { source, index, term: indexTerm, sum: sum ?? undefined };
+    (isRepair ? state.receiveRepair(id) : state.receiveSnapshot(id)).then(
       (receiver) => {
-        incoming.busy = false;
-        if (this.#closed) return;
         incoming.receiver = receiver;
-        this.#send(from, FRAME.resume, bootEpoch, [transfer, receiver.after]);
+        if (this.#continues(incoming)) this.#send(from, FRAME.resume, bootEpoch, [transfer, receiver.after]);
       },
-      (error: unknown) => {
-        // After a shortage, the sender repeats its request.
-        if (isShortage(error)) incoming.busy = false;
-        else this.#host.failed(error);
-      },
+      (error: unknown) => this.#receiveFailed(incoming, error),
     );
+  }
+
+  /** Ends a write of a transfer. Returns false if the transfer was given up meanwhile. */
+  #continues(incoming: Incoming): boolean {
+    incoming.busy = false;
+    incoming.heardAt = this.#host.now();
+    if (this.#closed || this.#incoming !== incoming) return false;
+    if (incoming.isRepair === this.#host.needsRepair()) return true;
+    this.#dropIncoming();
+    return false;
+  }
+
+  /** The sender repeats its request, unless this node stops. */
+  #receiveFailed(incoming: Incoming, error: unknown): void {
+    incoming.busy = false;
+    if (this.#closed || this.#incoming !== incoming) return;
+    this.#dropIncoming();
+    if (incoming.isRepair) this.#host.repairFailed(error);
+    else if (KvorumError.is(error, 'ERR_CORRUPT')) this.#host.damaged(error);
+    else if (!isShortage(error) && this.#host.state.failure === null) this.#host.failed(error);
+  }
+
+  #dropIncoming(): void {
+    this.#incoming?.receiver?.discard();
+    this.#incoming = null;
   }
 
   #chunk(from: NodeId, bootEpoch: number, transfer: number, [seq, last, flat]: unknown[]): void {
@@ -358,16 +424,21 @@ export class Snapshots {
     incoming.heardAt = this.#host.now();
     receiver.write(records).then(
       () => {
-        incoming.busy = false;
-        if (this.#closed || this.#incoming !== incoming) return;
+        if (!this.#continues(incoming)) return;
         incoming.seq++;
         if (last) {
           this.#incoming = null;
-          this.#host.received(from, incoming.term, incoming.meta, receiver);
+          this.#host.received({
+            from,
+            term: incoming.term,
+            meta: incoming.meta,
+            receiver,
+            isRepair: incoming.isRepair,
+          });
         }
         this.#send(from, FRAME.ack, bootEpoch, [transfer, seq]);
       },
-      (error: unknown) => this.#host.failed(error),
+      (error: unknown) => this.#receiveFailed(incoming, error),
     );
   }
 
@@ -389,8 +460,7 @@ export class Snapshots {
     if (incoming === null || incoming.busy || now - incoming.heardAt <= this.#times.keepMs) return;
     // The sender has given the transfer up too. This node has caught up by the log, or will get
     // another snapshot.
-    this.#incoming = null;
-    incoming.receiver?.discard();
+    this.#dropIncoming();
   }
 
   /** The link to `peer` closed. */
@@ -399,13 +469,13 @@ export class Snapshots {
     if (outgoing !== undefined) this.#fail(outgoing);
   }
 
-  /** This node no longer leads, so it sends no snapshots. */
+  /** This node no longer leads, or its state was marked. Only the former may resume a transfer. */
   stopSending(): void {
     this.#delivered.clear();
-    for (const outgoing of Array.from(this.#outgoing.values())) {
-      this.#outgoing.delete(outgoing.to);
-      if (!outgoing.reading) this.#keep(outgoing);
-    }
+    for (const outgoing of Array.from(this.#outgoing.values())) this.#fail(outgoing);
+    if (!this.#host.needsRepair()) return;
+    for (const kept of this.#kept.values()) kept.snapshot.close();
+    this.#kept.clear();
   }
 
   close(): void {

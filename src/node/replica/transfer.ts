@@ -8,6 +8,7 @@ import type { Channel } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
 import { decodeTransfer, decodeTransferResult, encodeTransfer, encodeTransferResult } from './forwarding.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
+import type { Repairer } from './repair/repairer.ts';
 import type { Replica } from './replica.ts';
 
 /** Interval of checks for a new leader: too short to notice, too long to cost anything. */
@@ -17,6 +18,7 @@ export interface TransferOptions {
   readonly env: Environment;
   readonly replica: Replica;
   readonly bootEpoch: number;
+  readonly repairer: Pick<Repairer, 'standingOf' | 'successor'>;
   send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
 }
 
@@ -57,7 +59,12 @@ export class Transfer {
   }
 
   #begin(to: NodeId | null): void {
-    if (this.#options.replica.transferLeadership(to)) return;
+    const { repairer, replica } = this.#options;
+    const successor = to ?? repairer.successor();
+    if (to !== null && repairer.standingOf(to) === 'withdrawn') {
+      throw new KvorumError('ERR_UNAVAILABLE', `member ${to} cannot lead before its state is repaired; retry later`);
+    }
+    if (replica.transferLeadership(successor)) return;
     throw new KvorumError(
       'ERR_INVALID_ARGUMENT',
       to === null ? 'there is no other voter that could lead' : `member ${to} is no voter that could lead`,

@@ -52,6 +52,8 @@ export class DataDirectory {
   readonly logPath: string;
   #marker: Marker;
   #lock: DirectoryLock | null = null;
+  /** Nothing was stored in this directory when it was checked. */
+  #isUnused = false;
 
   private constructor(path: string, marker: Marker) {
     this.path = path;
@@ -131,17 +133,22 @@ export class DataDirectory {
     const logNames = await usable(this.path, () => readdir(this.logPath));
     const isUnused =
       this.#marker.state !== 'ready' && (await this.#holdsNoData(names)) && (await isEmpty(this.logPath, logNames));
+    this.#isUnused = isUnused;
     if (isUnused && this.#lock?.isSystemWide === true) {
       // A power failure during the first start may have left LevelDB's files empty.
       await usable(this.path, async () => {
         for (const name of names) await rm(join(this.databasePath, name));
         for (const name of logNames) await rm(join(this.logPath, name));
       });
-    } else if (!isUnused && !names.includes('CURRENT')) {
-      throw corrupt(`${this.databasePath} has lost its file CURRENT`);
     } else if (!isUnused && this.format > FIRST_DATA_FORMAT && !logNames.some((name) => name.endsWith('.log'))) {
       throw corrupt(`${this.logPath} has lost its files`);
     }
+  }
+
+  /** Throws ERR_CORRUPT if the database is gone, in whose place LevelDB would create a new one. */
+  async checkDatabase(): Promise<void> {
+    if (this.#isUnused || (await usable(this.path, () => readdir(this.databasePath))).includes('CURRENT')) return;
+    throw corrupt(`${this.databasePath} has lost its file CURRENT`);
   }
 
   /**

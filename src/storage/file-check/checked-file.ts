@@ -1,5 +1,6 @@
 /** Common parts of the checks of single files: reading in parts, and the error for damage. */
 import { open, type FileHandle } from 'node:fs/promises';
+import type { DamagedRecord } from '../record.ts';
 
 /** Bytes that are read at once: about a millisecond of work. */
 export const PART_BYTES = 64 * 1024;
@@ -12,8 +13,11 @@ export interface FilePart {
 
 /** A file differs from what was written to it. The message has the offset and the reason. */
 export class Damage extends Error {
-  constructor(offset: number, reason: string) {
+  record: DamagedRecord | undefined;
+
+  constructor(offset: number, reason: string, record?: DamagedRecord) {
     super(`damaged at offset ${offset}: ${reason}`);
+    this.record = record;
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import { existsSync, statSync } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { KvorumError } from '../../errors.ts';
 import { LOG_BLOCK_BYTES, damageInBlocks } from '../leveldb/leveldb-log.ts';
@@ -22,8 +22,8 @@ export interface StorePaths {
   /** Directory of LevelDB. */
   readonly databasePath: string;
   readonly logPath: string;
-  /** Log files in use; none in data format 2. */
-  readonly logFiles: () => readonly Readonly<LogFile>[];
+  /** Log files in use; null in data format 2, where LevelDB has the log. */
+  readonly logFiles: () => readonly Readonly<LogFile>[] | null;
   /** Value files in use, which are beside the files of LevelDB; none before data format 4. */
   readonly valueFiles: () => Iterable<Readonly<ValueFile>>;
 }
@@ -46,25 +46,27 @@ export async function* checkFiles(store: StorePaths): AsyncGenerator<CheckedPart
   const isChecked = new Set<string>();
   const missing = new Set<string>();
   let totalBytes = 0;
+  const isLogInDatabase = store.logFiles() === null;
   for (let round = 1; round <= MAX_ROUNDS; round++) {
     let files: readonly FileToCheck[];
     try {
       files = (await list(store)).filter(({ path }) => !isChecked.has(path));
     } catch (error) {
       if (!KvorumError.is(error, 'ERR_CORRUPT')) throw error;
-      yield { bytes: 0, records: 0, totalBytes, damage: error.message };
+      yield { bytes: 0, records: 0, totalBytes, damage: error.message, isOfLog: isLogInDatabase };
       return;
     }
     if (files.length === 0) return;
     for (const { bytes } of files) totalBytes += bytes;
     for (const file of files) {
       const { path } = file;
+      const isOfLog = isLogInDatabase || dirname(path) === store.logPath;
       if (existsSync(path)) {
         isChecked.add(path);
-        for await (const part of checkTwice(file)) yield { ...part, totalBytes };
+        for await (const part of checkTwice(file)) yield { ...part, totalBytes, isOfLog };
       } else if (missing.has(path)) {
         isChecked.add(path);
-        yield { bytes: 0, records: 0, totalBytes, damage: `${basename(path)} is missing` };
+        yield { bytes: 0, records: 0, totalBytes, damage: `${basename(path)} is missing`, isOfLog };
       } else {
         // It was deleted after the list was made, or the next round finds it in the list again.
         missing.add(path);
@@ -74,7 +76,7 @@ export async function* checkFiles(store: StorePaths): AsyncGenerator<CheckedPart
 }
 
 async function list({ databasePath, logPath, logFiles, valueFiles }: StorePaths): Promise<readonly FileToCheck[]> {
-  const files: FileToCheck[] = logFiles().map((file) => {
+  const files: FileToCheck[] = (logFiles() ?? []).map((file) => {
     const { mark, end } = file;
     return { path: join(logPath, fileName(file)), bytes: end, check: (handle) => checkLogFile(handle, mark, end) };
   });
@@ -111,7 +113,7 @@ async function* checkTwice(file: FileToCheck): AsyncGenerator<Part, void, undefi
     } catch (error) {
       if (!(error instanceof Damage)) throw error;
       if (reading === 2) {
-        yield { bytes: 0, records: 0, damage: `${basename(file.path)} is ${error.message}` };
+        yield { bytes: 0, records: 0, damage: `${basename(file.path)} is ${error.message}`, record: error.record };
         return;
       }
     } finally {

@@ -10,6 +10,7 @@ import type { FileHandle } from 'node:fs/promises';
 import { readU32LE } from '../bytes.ts';
 import { crc32c, unmask } from '../crc32c.ts';
 import { KEY_SUFFIX_BYTES } from '../leveldb/leveldb-manifest.ts';
+import { damagedRecord } from '../record.ts';
 import { Damage, PART_BYTES, readAt, type FilePart } from './checked-file.ts';
 import { damageOf } from './record-check.ts';
 import { decompress } from './snappy.ts';
@@ -19,6 +20,7 @@ const MAGIC = Buffer.from('57fb808b247547db', 'hex');
 export const TRAILER_BYTES = 5;
 const COMPRESSION = { none: 0, snappy: 1 } as const;
 const PUT = 1;
+const NOTHING = new Uint8Array(0);
 /** Limit of a decompressed block, which has at least one record. */
 const MAX_BLOCK_BYTES = 1024 * 1024 * 1024;
 
@@ -46,37 +48,48 @@ export async function* checkTable(file: FileHandle, size: number): AsyncGenerato
   if (!footer.subarray(-MAGIC.length).equals(MAGIC)) throw new Damage(footerAt, 'the table has no footer');
   yield { bytes: FOOTER_BYTES, records: 0 };
 
-  /** Reads neighbouring blocks. */
-  const read = async (blocks: readonly Handle[]): Promise<readonly Uint8Array[]> => {
+  /** Reads neighbouring blocks. Each is verified when its turn comes. */
+  const read = async (blocks: readonly Handle[]): Promise<readonly (() => Uint8Array)[]> => {
     const [first, last] = [blocks[0] as Handle, blocks.at(-1) as Handle];
     if (endOf(last) > footerAt) throw new Damage(footerAt, 'the table names a block beyond its end');
     const bytes = await readAt(file, first.offset, endOf(last) - first.offset);
-    return blocks.map((block) =>
-      contentsOf(bytes.subarray(block.offset - first.offset, endOf(block) - first.offset), block.offset),
+    return blocks.map(
+      (block) => () =>
+        contentsOf(bytes.subarray(block.offset - first.offset, endOf(block) - first.offset), block.offset),
     );
   };
+  const readOne = async (block: Handle): Promise<Uint8Array> => (await read([block]))[0]!();
 
   const handles = new BlockReader(footer, footerAt);
   const [metaIndex, index] = [handles.handle(), handles.handle()];
-  for (const meta of [metaIndex, ...handlesIn(metaIndex, (await read([metaIndex]))[0]!)]) {
+  for (const meta of [metaIndex, ...handlesIn(metaIndex, await readOne(metaIndex))]) {
     // Such as the filter, which says whether the table has a key.
-    await read([meta]);
+    await readOne(meta);
     yield { bytes: meta.size + TRAILER_BYTES, records: 0 };
   }
-  const blocks = handlesIn(index, (await read([index]))[0]!);
+  const blocks = handlesIn(index, await readOne(index));
   yield { bytes: index.size + TRAILER_BYTES, records: 0 };
 
+  // The keys of a damaged block are unknown, so its report names the record before it.
+  let [lastKey, lastValue]: readonly [Uint8Array, Uint8Array] = [NOTHING, NOTHING];
   for (let from = 0; from < blocks.length;) {
     const part = neighbours(blocks, from);
     let records = 0;
-    for (const [i, contents] of (await read(part)).entries()) {
-      const { offset } = part[i] as Handle;
-      visit(contents, offset, (key, value) => {
-        records++;
-        if (key[key.length - KEY_SUFFIX_BYTES] !== PUT) return;
-        const reason = damageOf(key.subarray(0, -KEY_SUFFIX_BYTES), value);
-        if (reason !== null) throw new Damage(offset, reason);
-      });
+    try {
+      for (const [i, contents] of (await read(part)).entries()) {
+        const { offset } = part[i] as Handle;
+        visit(contents(), offset, (key, value) => {
+          records++;
+          if (key[key.length - KEY_SUFFIX_BYTES] !== PUT) return;
+          lastKey = key.subarray(0, -KEY_SUFFIX_BYTES);
+          lastValue = value;
+          const reason = damageOf(lastKey, value);
+          if (reason !== null) throw new Damage(offset, reason, damagedRecord(lastKey, value));
+        });
+      }
+    } catch (error) {
+      if (error instanceof Damage) error.record ??= damagedRecord(lastKey, lastValue, true);
+      throw error;
     }
     yield { bytes: endOf(part.at(-1) as Handle) - (part[0] as Handle).offset, records };
     from += part.length;

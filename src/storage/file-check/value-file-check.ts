@@ -1,5 +1,6 @@
 /** Checks a value file: the checksum of each record that the store still needs. */
 import type { FileHandle } from 'node:fs/promises';
+import { damagedRecord } from '../record.ts';
 import type { Pointer } from '../value-files/value-index.ts';
 import { Damage, readAt, type FilePart } from './checked-file.ts';
 import { damageOf } from './record-check.ts';
@@ -10,8 +11,9 @@ export async function* checkValueFile(
   pointers: readonly Pointer[],
 ): AsyncGenerator<FilePart, void, undefined> {
   for (const { name, at, length } of pointers) {
-    const reason = damageOf(Buffer.from(name, 'latin1'), await readAt(file, at, length));
-    if (reason !== null) throw new Damage(at, reason);
+    const [key, stored] = [Buffer.from(name, 'latin1'), await readAt(file, at, length)];
+    const reason = damageOf(key, stored);
+    if (reason !== null) throw new Damage(at, reason, damagedRecord(key, stored));
     yield { bytes: length, records: 0 };
   }
 }

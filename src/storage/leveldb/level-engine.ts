@@ -12,6 +12,7 @@ import type {
   RecordVisitor,
 } from '../engine.ts';
 import type { KeyBounds } from '../keys.ts';
+import { corrupt } from '../record.ts';
 import { readErrorOf, ShortageGuard } from '../shortage.ts';
 import { scanTables } from './table-scan.ts';
 
@@ -63,6 +64,14 @@ function unreadable(error: unknown): unknown {
   // Errors of synchronous gets have the text of LevelDB's status, but no code.
   const isStatus = error instanceof Error && /^(?:Corruption|IO error): /.test(error.message);
   return isStatus ? readErrorOf('a table of LevelDB', error) : error;
+}
+
+/** A compaction that meets a damaged or missing table makes LevelDB refuse all later writes. */
+function writeErrorOf(error: unknown): Error {
+  const message = messageOf(error);
+  const isDamage = /^Corruption: |\.(?:ldb|sst): (?:No such file|The system cannot find)/.test(message);
+  if (isDamage) return corrupt(`LevelDB cannot compact its tables: ${message}`, error);
+  return error instanceof Error ? error : new Error(message);
 }
 
 /**
@@ -220,7 +229,7 @@ class LevelBatch implements EngineBatch {
   write(_sync: boolean, callback: (error: Error | null) => void): void {
     this.#write().then(
       () => callback(null),
-      (error: unknown) => callback(error instanceof Error ? error : new Error(String(error))),
+      (error: unknown) => callback(writeErrorOf(error)),
     );
   }
 

@@ -7,9 +7,11 @@ import { randomInt } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
 import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises';
 import { KvorumError, messageOf } from '../../errors.ts';
+import type { ChainLink } from '../chain.ts';
 import { DataDirectory } from '../directory/data-directory.ts';
-import { DATA_FORMAT, FIRST_DATA_FORMAT, LOG_FILES_FORMAT } from '../directory/directory-marker.ts';
+import { DATA_FORMAT, FIRST_DATA_FORMAT, LOG_FILES_FORMAT, usable } from '../directory/directory-marker.ts';
 import { permittedFormat } from '../directory/format-permit.ts';
+import { createSpare, isPromotionDue, promoteSpare, removeSpares } from '../directory/spare-directory.ts';
 import type { Engine } from '../engine.ts';
 import { checkFiles } from '../file-check/file-check.ts';
 import { DiskLogFiles } from '../log-files/disk-log-files.ts';
@@ -20,8 +22,9 @@ import { deleteMovedLog, moveLog } from '../log-files/move-log.ts';
 import { openLevelEngine } from './level-engine.ts';
 import { corrupt } from '../record.ts';
 import { isShortage, ShortageGuard } from '../shortage.ts';
-import { openStore } from '../store.ts';
-import type { OpenOptions, Store } from '../types.ts';
+import type { SpareFiles } from '../state-database.ts';
+import { installedGeneration, openStore } from '../store.ts';
+import type { DiskSpace, OpenOptions, Store } from '../types.ts';
 import { openValueEngine, type ValueEngine } from '../value-files/value-engine.ts';
 import { scanWriteAheadFiles } from './wal-scanner.ts';
 import type { ScanResult } from './wal-scanner.ts';
@@ -44,45 +47,149 @@ import type { ScanResult } from './wal-scanner.ts';
  * - ERR_CONFIG: it cannot be created, read or written
  */
 export async function openLevelStore(options: OpenOptions): Promise<Store> {
+  try {
+    return await open(options);
+  } catch (error) {
+    throw KvorumError.is(error, 'ERR_CORRUPT') ? corrupt(`${error.message}. ${ADVICE}`, error.cause) : error;
+  }
+}
+
+const ADVICE =
+  'This data directory can no longer be trusted: copy it elsewhere, do not delete files in it, and do not start this ' +
+  'member with an empty directory. The other members continue without it; docs/repair.md describes how to recover.';
+
+async function open(options: OpenOptions): Promise<Store> {
   const log = options.log ?? (() => undefined);
   const directory = await DataDirectory.prepare(options.directory, log);
-  const opened: Engine[] = [];
+  const { databasePath, logPath } = directory;
+  const opened = new Set<Engine>();
   const guard = new ShortageGuard(log);
-  try {
-    const { last: lastScanned, torn } = await scanStableFiles(directory);
+  const hasLogFiles = directory.format > FIRST_DATA_FORMAT;
+  let lastScanned: ChainLink | null = null;
+  let values: ValueEngine | null = null;
+
+  const openDatabase = async (): Promise<Engine> => {
+    await directory.checkDatabase();
+    const { last, torn } = await scanStableFiles(directory);
     if (torn !== null) log(torn);
-    const state = await openEngine(directory, guard);
-    opened.push(state);
-    guard.keepSpare(directory.databasePath);
-    const files = new DiskLogFiles(directory.logPath, LOG_FILES, guard);
-    const logEngine =
-      directory.format === FIRST_DATA_FORMAT
-        ? await upgraded(directory, state, files, log)
-        : await openLogEngine({ ...LOG_OPTIONS, files }, log);
-    if (logEngine !== null) opened.push(logEngine);
+    lastScanned = last;
+    const engine = await openEngine(directory, guard);
+    opened.add(engine);
+    return engine;
+  };
+  const withValues = async (engine: Engine, path: string): Promise<Engine> => {
+    if (directory.format < DATA_FORMAT) return engine;
+    try {
+      const files = new DiskLogFiles(path, VALUE_FILES, guard);
+      const outer = await openValueEngine(engine, { ...VALUE_OPTIONS, files, nextTurn });
+      if (path === databasePath) values = outer;
+      return outer;
+    } catch (error) {
+      await engine.close();
+      throw error;
+    }
+  };
+  /** Returns damage of the state instead of throwing it, since the log may be intact. */
+  const orDamage = async (engine: Promise<Engine>): Promise<Engine | KvorumError> => {
+    try {
+      return await engine;
+    } catch (error) {
+      if (!hasLogFiles || !KvorumError.is(error, 'ERR_CORRUPT')) throw error;
+      return error;
+    }
+  };
+
+  try {
+    // LevelDB's lock comes before the first write to the log files.
+    let state = await orDamage(openDatabase());
+    const owner = KvorumError.is(state) ? await directory.owner() : null;
+    if (owner !== null) throw directory.inUse(owner);
+    guard.keepSpare(databasePath);
+    const files = new DiskLogFiles(logPath, LOG_FILES, guard);
+    const logEngine = hasLogFiles
+      ? await openLogEngine({ ...LOG_OPTIONS, files }, log)
+      : await upgraded(directory, state as Engine, files, log);
+    if (logEngine !== null) opened.add(logEngine);
     await directory.opened();
-    if (logEngine !== null) await deleteMovedLog(state);
-    const values = logEngine === null ? null : await withValueFiles(directory, state, logEngine, guard);
-    const store = await openStore({ log: logEngine ?? state, state: values ?? state, lastScanned });
-    const { databasePath, logPath } = directory;
+    if (logEngine !== null) {
+      const generation = await installedGeneration(logEngine);
+      if (await usable(directory.path, () => isPromotionDue(databasePath, generation))) {
+        if (!KvorumError.is(state)) await state.close();
+        await usable(directory.path, () => promoteSpare(databasePath, generation));
+        state = await orDamage(openDatabase());
+      }
+      await usable(directory.path, () => removeSpares(databasePath));
+      // A later format needs no migration: the large records that LevelDB has stay there.
+      if (directory.format < DATA_FORMAT && permittedFormat(logEngine) >= DATA_FORMAT)
+        await directory.upgraded(DATA_FORMAT);
+      const level = state;
+      if (!KvorumError.is(level))
+        state = await orDamage(deleteMovedLog(level).then(() => withValues(level, databasePath)));
+      if (KvorumError.is(state) && !KvorumError.is(level)) await level.close();
+    }
+    const spares: SpareFiles = {
+      create: async (generation) => {
+        const path = await createSpare(databasePath, generation);
+        return await withValues(await reopen(path, guard), path);
+      },
+      checkRoom: () => checkRoom(databasePath),
+      remove: () => removeSpares(databasePath),
+      promote: async (generation) => {
+        values = null;
+        await guard.outlast(() => promoteSpare(databasePath, generation));
+        return await withValues(await reopen(databasePath, guard), databasePath);
+      },
+    };
+    const { format } = directory;
+    const { outlivesState } = options;
+    const store = await openStore({
+      format,
+      log: logEngine ?? (state as Engine),
+      state,
+      spares,
+      lastScanned,
+      outlivesState,
+    });
     store.checkFiles = () =>
       checkFiles({
         databasePath,
         logPath,
-        logFiles: () => logEngine?.files ?? [],
+        logFiles: () => logEngine?.files ?? null,
         valueFiles: () => values?.files ?? [],
       });
-    store.diskSpace = async () => {
-      const { bavail, blocks, bsize } = await statfs(databasePath);
-      return { freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
-    };
+    store.diskSpace = () => diskSpaceOf(databasePath);
     return closingDirectory(store, directory, guard);
   } catch (error) {
     guard.close();
     for (const engine of opened) await engine.close();
-    await (opened.length === 0 ? directory.release() : directory.closed());
+    await (opened.size === 0 ? directory.release() : directory.closed());
     throw error;
   }
+}
+
+/** Opens a database of a running store. LevelDB has the reason of a failure in the cause. */
+function reopen(path: string, guard: ShortageGuard): Promise<Engine> {
+  return guard.outlast(() =>
+    openLevelEngine(path, guard).catch((error: unknown) => {
+      throw (error as Error).cause ?? error;
+    }),
+  );
+}
+
+/** Free space that a repair leaves to the log: a member whose log cannot grow stops. */
+const LOG_RESERVE_BYTES = 48 * 1024 * 1024;
+
+async function diskSpaceOf(path: string): Promise<DiskSpace> {
+  const { bavail, blocks, bsize } = await statfs(path);
+  return { freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
+}
+
+async function checkRoom(path: string): Promise<void> {
+  const { freeBytes } = await diskSpaceOf(path);
+  if (freeBytes >= LOG_RESERVE_BYTES) return;
+  throw new Error(
+    `the disk has only ${freeBytes} free bytes, which are kept for the log: make room for a second copy of the state`,
+  );
 }
 
 /**
@@ -112,24 +219,6 @@ async function upgraded(
   await directory.upgraded(LOG_FILES_FORMAT);
   log(`moved the log of ${directory.path} out of LevelDB, into files of its own`);
   return engine;
-}
-
-/**
- * Returns null if the directory stays in format 3. A later format needs no migration: the large
- * records that LevelDB has stay there.
- */
-async function withValueFiles(
-  directory: DataDirectory,
-  state: Engine,
-  log: Engine,
-  guard: ShortageGuard,
-): Promise<ValueEngine | null> {
-  if (directory.format < DATA_FORMAT) {
-    if (permittedFormat(log) < DATA_FORMAT) return null;
-    await directory.upgraded(DATA_FORMAT);
-  }
-  const files = new DiskLogFiles(directory.databasePath, VALUE_FILES, guard);
-  return await openValueEngine(state, { ...VALUE_OPTIONS, files, nextTurn });
 }
 
 /** A smaller record shares a block of LevelDB with its neighbours, and is compressed with them. */

@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import type { RecordVisitor } from '../engine.ts';
 import { Damage } from '../file-check/checked-file.ts';
 import type { KeyBounds } from '../keys.ts';
-import { corrupt } from '../record.ts';
+import { corrupt, damagedRecord, RecordDamage } from '../record.ts';
 import { compareBytes } from '../../bytes.ts';
 import { readLiveFiles, type TableKeys } from './leveldb-manifest.ts';
 import { TableCursor } from './table-cursor.ts';
@@ -77,7 +77,11 @@ async function merge(tables: readonly OpenTable[], range: KeyBounds, visit: Reco
     const next = waiting[0];
     if (next !== undefined && (first === undefined || compareBytes(first.cursor.key, next.smallest) >= 0)) {
       waiting.shift();
-      const cursor = await reading(next, () => TableCursor.open(next.file, next.size, range));
+      const cursor = await reading(
+        next,
+        () => done,
+        () => TableCursor.open(next.file, next.size, range),
+      );
       if (cursor !== null) active.push({ table: next, cursor });
       continue;
     }
@@ -86,29 +90,38 @@ async function merge(tables: readonly OpenTable[], range: KeyBounds, visit: Reco
     // Up to here, no other table has a record.
     const limits = [next?.smallest, second?.cursor.key].filter((key) => key !== undefined).toSorted(compareBytes);
     const limit = limits[0];
-    const isLast = await reading(table, async () => {
-      do {
-        const { key } = cursor;
-        if (done === null || compareBytes(key, done) !== 0) {
-          if (done?.length === key.length) done.set(key);
-          else done = key.slice();
-          const pause = cursor.isPut ? visit(key, cursor.value()) : undefined;
-          if (pause !== undefined) await pause;
-        }
-        if (!cursor.next() && !(await cursor.nextBlock())) return true;
-      } while (limit === undefined || compareBytes(cursor.key, limit) < 0);
-      return false;
-    });
+    const isLast = await reading(
+      table,
+      () => done,
+      async () => {
+        do {
+          const { key } = cursor;
+          if (done === null || compareBytes(key, done) !== 0) {
+            if (done?.length === key.length) done.set(key);
+            else done = key.slice();
+            const pause = cursor.isPut ? visit(key, cursor.value()) : undefined;
+            if (pause !== undefined) await pause;
+          }
+          if (!cursor.next() && !(await cursor.nextBlock())) return true;
+        } while (limit === undefined || compareBytes(cursor.key, limit) < 0);
+        return false;
+      },
+    );
     if (isLast) active = active.filter((other) => other !== first);
   }
 }
 
-/** Names the file in an error. */
-async function reading<T>({ path }: OpenTable, action: () => Promise<T>): Promise<T> {
+/** Names the file in an error, and the last key that was read before. */
+async function reading<T>({ path }: OpenTable, lastKey: () => Uint8Array | null, action: () => Promise<T>): Promise<T> {
   try {
     return await action();
   } catch (error) {
-    if (error instanceof Damage) throw corrupt(`${path} cannot be read: ${error.message}`, error);
+    if (error instanceof Damage) {
+      const what = `${path} cannot be read: ${error.message}`;
+      const key = lastKey();
+      const record = key === null ? undefined : damagedRecord(key, new Uint8Array(0), true);
+      throw record === undefined ? corrupt(what, error) : new RecordDamage(what, record, error);
+    }
     throw error;
   }
 }

@@ -53,8 +53,12 @@ export class MemoryLogFiles implements LogFiles {
     return Promise.resolve();
   }
 
+  get names(): readonly LogFileName[] {
+    return [...this.#files.values()].map(({ name }) => name).toSorted((a, b) => a.number - b.number);
+  }
+
   list(): Promise<readonly LogFileName[]> {
-    return Promise.resolve([...this.#files.values()].map(({ name }) => name).toSorted((a, b) => a.number - b.number));
+    return Promise.resolve(this.names);
   }
 
   size(file: LogFileName): Promise<number> {

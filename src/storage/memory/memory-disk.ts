@@ -73,6 +73,8 @@ export class MemoryDisk {
   #open = false;
   #dead = false;
   #opened = 0;
+  /** Spare database of a repair, on a disk of its own. */
+  #spare: { readonly generation: number; readonly disk: MemoryDisk } | null = null;
 
   constructor(options: MemoryDiskOptions = {}) {
     this.#options = options;
@@ -151,6 +153,7 @@ export class MemoryDisk {
     }
     keep -= this.#unsynced.length;
     for (const write of this.#inFlight) if (keep-- > 0) survivor.#apply(write.operations);
+    if (this.#spare !== null) survivor.#spare = { ...this.#spare, disk: this.#spare.disk.crash(options) };
     this.#inFlight = [];
     this.#dead = true;
     return survivor;
@@ -163,7 +166,41 @@ export class MemoryDisk {
     other.#opened = this.#opened;
     other.#logFiles = other.#copyFiles(this.#logFiles);
     other.#valueFiles = this.#valueFiles.copy((write) => other.#startValues(write));
+    if (this.#spare !== null) {
+      other.#spare = { ...this.#spare, disk: this.#spare.disk.copy({ ...options, hasLogFiles: false }) };
+    }
     return other;
+  }
+
+  /** Generation of the spare database; null if there is none. */
+  get spareGeneration(): number | null {
+    return this.#spare?.generation ?? null;
+  }
+
+  get spare(): MemoryDisk | null {
+    return this.#spare?.disk ?? null;
+  }
+
+  /** Returns the empty disk of a new spare database. */
+  createSpare(generation: number): MemoryDisk {
+    this.#spare = { generation, disk: new MemoryDisk({ ...this.#options, hasLogFiles: false }) };
+    // A process that has crashed may still run the rest of a chain of promises.
+    this.#spare.disk.#dead = this.#dead;
+    return this.#spare.disk;
+  }
+
+  removeSpare(): void {
+    this.#spare = null;
+  }
+
+  /** Replaces the records and the value files by those of the spare database. */
+  promoteSpare(): void {
+    invariant(this.#spare !== null, 'there is no spare database');
+    const { disk } = this.#spare;
+    this.#tree = disk.#tree.clone();
+    this.#valueFiles = disk.#valueFiles.copy((write) => this.#startValues(write));
+    this.#unsynced = [];
+    this.#spare = null;
   }
 
   #copyFiles(files: MemoryLogFiles | null): MemoryLogFiles | null {
@@ -217,6 +254,11 @@ export class MemoryDisk {
   /** Returns the keys of all stored records in order. For tests. */
   keys(): Uint8Array[] {
     return this.#tree.valuesArray().map(([key]) => key);
+  }
+
+  /** Stores a record that no store has written, to simulate damage. */
+  insert(key: Uint8Array, value: Uint8Array): void {
+    this.#tree.set(byteString(key), [key, value]);
   }
 
   /** Removes a record, to simulate its loss. */

@@ -1,10 +1,14 @@
 /**
  * The store in memory: the same queue, log and state as on LevelDB, over a disk that tests control.
  */
+import { KvorumError } from '../../errors.ts';
+import { DATA_FORMAT, FIRST_DATA_FORMAT } from '../directory/directory-marker.ts';
+import type { Engine } from '../engine.ts';
 import { MemoryDisk } from './memory-disk.ts';
 import type { CrashOptions, MemoryDiskOptions } from './memory-disk.ts';
 import { openLogEngine } from '../log-files/log-scan.ts';
-import { openStore } from '../store.ts';
+import type { SpareFiles } from '../state-database.ts';
+import { installedGeneration, openStore } from '../store.ts';
 import type { StoreEngines } from '../store.ts';
 import type { Store } from '../types.ts';
 import { openValueEngine } from '../value-files/value-engine.ts';
@@ -18,6 +22,8 @@ export interface MemoryStoreOptions extends MemoryDiskOptions {
    * disk.
    */
   readonly disk?: MemoryDisk;
+  /** See `OpenOptions`. */
+  readonly outlivesState?: boolean | undefined;
 }
 
 export interface MemoryStore extends Store {
@@ -45,7 +51,7 @@ export interface MemoryStore extends Store {
  */
 export async function openMemoryStore(options: MemoryStoreOptions = {}): Promise<MemoryStore> {
   const disk = options.disk ?? new MemoryDisk(options);
-  const store = await openStore(await openEngines(disk));
+  const store = await openStore({ ...(await openEngines(disk)), outlivesState: options.outlivesState });
   return Object.assign(store, {
     disk,
     crash: (crash?: CrashOptions) => openMemoryStore({ disk: disk.crash(crash) }),
@@ -58,13 +64,30 @@ const GROW_BYTES = 2048;
 /** Small limits, so that simulations have large records, and move them. */
 const VALUE_OPTIONS = { largeBytes: 256, fileBytes: 4096, nextTurn: () => Promise.resolve() };
 
+function withValues(disk: MemoryDisk, inner = disk.engine()): Promise<Engine> {
+  return openValueEngine(inner, { ...VALUE_OPTIONS, files: disk.valueFiles });
+}
+
+export function sparesOf(disk: MemoryDisk): SpareFiles {
+  return {
+    create: (generation) => withValues(disk.createSpare(generation)),
+    remove: () => Promise.resolve(disk.removeSpare()),
+    promote: () => {
+      disk.promoteSpare();
+      return withValues(disk);
+    },
+  };
+}
+
 /** Opens the engines of a disk without the checks of a store. */
 export async function openEngines(disk: MemoryDisk): Promise<StoreEngines> {
+  const spares = sparesOf(disk);
   const state = disk.engine();
-  if (disk.logFiles === null) return { log: state, state };
+  if (disk.logFiles === null) return { format: FIRST_DATA_FORMAT, log: state, state, spares };
   let random = state.nonce;
+  let log: Engine;
   try {
-    const log = await openLogEngine({
+    log = await openLogEngine({
       files: disk.logFiles,
       // Differs between starts, and is the same in each run of a simulation.
       random: () => (random = (Math.imul(random, 1_664_525) + 1_013_904_223) >>> 0),
@@ -73,9 +96,17 @@ export async function openEngines(disk: MemoryDisk): Promise<StoreEngines> {
       fileBytes: FILE_BYTES,
       growBytes: GROW_BYTES,
     });
-    return { log, state: await openValueEngine(state, { ...VALUE_OPTIONS, files: disk.valueFiles }) };
+    if (disk.spareGeneration === (await installedGeneration(log))) disk.promoteSpare();
+    else disk.removeSpare();
   } catch (error) {
     await state.close();
     throw error;
+  }
+  try {
+    return { format: DATA_FORMAT, log, state: await withValues(disk, state), spares };
+  } catch (error) {
+    await state.close();
+    if (!KvorumError.is(error, 'ERR_CORRUPT')) throw error;
+    return { format: DATA_FORMAT, log, state: error, spares };
   }
 }

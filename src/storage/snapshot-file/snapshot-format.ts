@@ -40,6 +40,8 @@ export interface SnapshotHeader {
   /** State-machine time: that of the last command, in milliseconds since the epoch. */
   readonly time: number;
   readonly featureLevel: number;
+  /** Sum of the records. Absent in the files of earlier releases. */
+  readonly sum?: number | undefined;
 }
 
 const BEGINNING = Buffer.from('{"kvorum":"snapshot","format":');
@@ -77,8 +79,8 @@ export function parseHeader(line: Uint8Array): SnapshotHeader {
   }
   const isValid = typeof clusterId === 'string' && NUMBERS.every((name) => Number.isSafeInteger(fields[name]));
   if (!isValid) throw damagedAt(0, 'its first line is incomplete');
-  const { index, term, revision, time, featureLevel } = fields as unknown as SnapshotHeader;
-  return { clusterId, index, term, revision, time, featureLevel };
+  const { index, term, revision, time, featureLevel, sum } = fields as unknown as SnapshotHeader;
+  return { clusterId, index, term, revision, time, featureLevel, ...(Number.isSafeInteger(sum) && { sum }) };
 }
 
 export function encodeChunk(records: readonly StateRecord[]): Buffer {

@@ -14,7 +14,7 @@ import { byteString } from '../bytes.ts';
 import type { Engine, EngineBatch, EngineIterator, EngineRange, EngineReader, RecordVisitor } from '../engine.ts';
 import { KIND, STATE_PREFIX_BYTES, kindKey, withKind, type KeyBounds } from '../keys.ts';
 import { VALUE_FILES, type LogFiles } from '../log-files/log-files.ts';
-import { corrupt, decodeState } from '../record.ts';
+import { corrupt, decodeState, RecordDamage } from '../record.ts';
 import { isShortage, readErrorOf } from '../shortage.ts';
 import { decodePointer, encodePointer, isPointer } from './pointer-record.ts';
 import { ValueBatch, type ValueBatchOwner } from './value-batch.ts';
@@ -64,7 +64,8 @@ function pointerOf(index: ValueIndex, key: Uint8Array, stored: Uint8Array): Omit
   const { number, at, length } = decodePointer(key, stored);
   const file = index.files.get(number);
   if (file !== undefined && at + length <= file.size) return { file, at, length };
-  throw corrupt(`${VALUE_FILES.nameOf({ number, mark: 0 })} is ${file === undefined ? 'missing' : 'too short'}`);
+  const what = `${VALUE_FILES.nameOf({ number, mark: 0 })} is ${file === undefined ? 'missing' : 'too short'}`;
+  throw new RecordDamage(what, { key: new Uint8Array(key.subarray(STATE_PREFIX_BYTES)), value: new Uint8Array(0) });
 }
 
 export class ValueEngine implements Engine {
@@ -132,7 +133,7 @@ export class ValueEngine implements Engine {
       if (pointer === undefined) throw corrupt('the pointer of a large record is missing');
       const record = this.#read(pointer);
       // Callers of this scan rely on the checksums of LevelDB's blocks, which a file lacks.
-      decodeState(key.subarray(STATE_PREFIX_BYTES), record);
+      verifyRecord(key, record, pointer);
       const pause = visit(key, record);
       if ((bytes += record.length) < STEP_BYTES) return pause;
       bytes = 0;
@@ -249,6 +250,16 @@ export class ValueEngine implements Engine {
   #removeUnused(): void {
     if (this.#isClosed || !this.#hasWritten) return;
     for (const file of this.#index.takeUnused()) this.#options.files.remove(file);
+  }
+}
+
+/** Throws ERR_CORRUPT with the file and the offset of a damaged record. */
+function verifyRecord(key: Uint8Array, record: Uint8Array, { file, at }: Pointer): void {
+  try {
+    decodeState(key.subarray(STATE_PREFIX_BYTES), record);
+  } catch (error) {
+    if (!(error instanceof RecordDamage)) throw error;
+    throw new RecordDamage(`${VALUE_FILES.nameOf(file)} is damaged at offset ${at}: ${error.message}`, error.record);
   }
 }
 

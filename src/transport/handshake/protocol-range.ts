@@ -10,9 +10,10 @@ export type ProtocolRange = readonly [oldest: number, newest: number];
  * Versions that this release supports. Version 2 adds the reports of load
  * (`node/inspect/stats-frames.ts`) and the digests of replicas
  * (`node/replica/replica-comparison.ts`), version 3 the loads of shards
- * (`node/inspect/load-frames.ts`).
+ * (`node/inspect/load-frames.ts`), version 4 the repair of a state
+ * (`node/replica/repair/repairer.ts`).
  */
-export const PROTOCOL_RANGE: ProtocolRange = [1, 3];
+export const PROTOCOL_RANGE: ProtocolRange = [1, 4];
 
 /**
  * Returns the versions that a peer supports, from `extra.protocols` in its Hello. A peer of the

@@ -45,8 +45,8 @@ export const elections = inArea('raft', [
     name: 'vote-not-synced',
     file: READY,
     about: 'A new term or vote needs an fsync, not just a write (a disk that drops unsynced data).',
-    find: 'entries.length > 0 || state.snapshot !== null || state.term !== this.#term || state.vote !== this.#vote;',
-    replace: 'entries.length > 0 || state.snapshot !== null;',
+    find: 'entries.length > 0 || hasSnapshot || state.term !== this.#term || state.vote !== this.#vote;',
+    replace: 'entries.length > 0 || hasSnapshot;',
   },
   {
     name: 'own-vote-before-disk',
@@ -103,8 +103,8 @@ export const elections = inArea('raft', [
     file: ELECTION,
     about:
       'A node that was cut off asks before it raises its term, or it deposes a healthy leader when it returns (thesis §9.6).',
-    find: 'if (state.promotable && !state.diskStalled) startPreVote(state);\n  // This node cannot campaign',
-    replace: 'if (state.promotable && !state.diskStalled) startElection(state, false);\n  // This node cannot campaign',
+    find: '!isPassing) startPreVote(state);',
+    replace: '!isPassing) startElection(state, false);',
   },
   {
     name: 'blank-replica-votes',

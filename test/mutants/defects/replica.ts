@@ -10,6 +10,7 @@ const APPLIER = 'src/node/replica/pacing/applier.ts';
 const PROPOSALS = 'src/node/replica/proposals.ts';
 const READS = 'src/node/replica/reads.ts';
 const SNAPSHOTS = 'src/node/replica/snapshots.ts';
+const INSTALLER = 'src/node/replica/snapshot-installer.ts';
 const SUBMISSION = 'src/node/replica/proposal-pipeline.ts';
 
 export const replica = inArea('replica', [
@@ -59,8 +60,8 @@ export const replica = inArea('replica', [
     name: 'meta-record-not-written',
     file: APPLIER,
     about: 'The applied index is stored with the state, in the same unit.',
-    find: '    machine.writeMeta();\n',
-    replace: '',
+    find: 'seal(machine.writeMeta(), ',
+    replace: 'seal({ index: machine.appliedIndex, term: machine.appliedTerm }, ',
   },
   {
     name: 'read-sees-part-of-an-entry',
@@ -85,17 +86,17 @@ export const replica = inArea('replica', [
   },
   {
     name: 'log-kept-under-snapshot',
-    file: REPLICA,
+    file: INSTALLER,
     about: 'A snapshot that is switched to replaces the log (Raft §7).',
-    find: '    this.#store.log.reset(snapshot.index, snapshot.term);\n',
+    find: '    if (snapshot !== null) this.#options.store.log.reset(meta.index, meta.term);\n',
     replace: '',
   },
   {
     name: 'applied-to-the-state-before-a-snapshot',
-    file: REPLICA,
+    file: INSTALLER,
     about: 'While the state of a snapshot is read in nothing is applied: the machine of before is of the past.',
-    find: 'this.#loading = true;',
-    replace: 'this.#loading = false;',
+    find: "return this.#phase === 'loading';",
+    replace: 'return false;',
   },
   {
     name: 'result-of-another-entry',
@@ -197,6 +198,38 @@ export const replica = inArea('replica', [
     file: 'src/node/platform/identity.ts',
     about: 'Nothing is sent before the new boot epoch is on disk, or a restart could use the same one twice.',
     find: '  await commit(store);\n',
+    replace: '',
+  },
+  {
+    name: 'repair-forgets-the-log',
+    file: 'src/raft/follower.ts',
+    about: 'A repair keeps the acknowledged entries after its snapshot.',
+    find: '    state.restored = snapshot;',
+    replace: `    state.commit = index;
+    state.writes.clip(index);
+    state.log.reset(index, term, index);
+    state.configurations.reset(index, snapshot.configuration);
+    state.snapshot = snapshot;`,
+  },
+  {
+    name: 'start-ignores-the-sum',
+    file: 'src/node/replica/load-machine.ts',
+    about: 'A start finds a missing or altered record by the sum of the state.',
+    find: '  checkSum(machine.restoredSum, flushed);',
+    replace: '',
+  },
+  {
+    name: 'snapshot-ignores-the-sum',
+    file: 'src/node/replica/repair/verified-snapshot.ts',
+    about: 'A state that lacks a record is neither sent whole nor taken for intact.',
+    find: 'if (read.done && isGapless) checkSum(sum.value, snapshot.position);',
+    replace: '',
+  },
+  {
+    name: 'verdict-is-ignored',
+    file: 'src/node/replica/replica-comparison.ts',
+    about: 'A member that differs from a majority is marked.',
+    find: 'if (outvoted.has(this.#options.id)) this.#options.outvoted(index);',
     replace: '',
   },
 ]);

@@ -152,8 +152,8 @@ export const storage = inArea('storage', [
     name: 'recovery-not-compared',
     file: 'src/storage/store.ts',
     about: 'The recovered data ends where the write-ahead files end.',
-    find: 'if (lastScanned !== null && (ofState.link === null || ofState.link.number < lastScanned.number)) {',
-    replace: 'if (lastScanned !== null && ofState.link === null) {',
+    find: '(recovered?.number ?? 0) >= lastScanned.number) return;',
+    replace: 'recovered !== null) return;',
   },
   {
     name: 'state-apart-not-synced',
@@ -187,7 +187,7 @@ export const storage = inArea('storage', [
     name: 'checksum-not-compared',
     file: RECORD,
     about: 'Every record carries a checksum, and it is compared.',
-    find: 'if (crc32(bytes.subarray(4), seed) !== readU32LE(bytes, 0)) throw failure(`${what} fails its checksum`);',
+    find: 'if (crc32(bytes.subarray(4), seed) !== readU32LE(bytes, 0)) throw corrupt(`${what} fails its checksum`);',
     replace: '',
   },
   {

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { SnapshotExporter } from '../../../src/node/backup/snapshot-exporter.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import { VirtualTime } from '../../../src/testing/virtual-time.ts';
+import { trustOf } from '../trusted.ts';
 
 test('a node that no longer writes its state refuses snapshots in time, again and again', async () => {
   const time = new VirtualTime();
@@ -11,7 +12,7 @@ test('a node that no longer writes its state refuses snapshots in time, again an
     env,
     clusterId: '77',
     state,
-    replica: { loading: false, machine: { appliedIndex: 5 } } as never,
+    replica: { loading: false, trust: trustOf(), machine: { appliedIndex: 5 } } as never,
     confirm: () => Promise.resolve(),
     completed: () => undefined,
   });

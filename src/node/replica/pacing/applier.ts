@@ -32,6 +32,8 @@ export interface ApplierOptions {
   readonly longReads: LongReads;
   readonly maxOverlayBytes: number;
   readonly stepWork: number | undefined;
+  /** True while no entry may be applied. */
+  isPaused(): boolean;
   /** Takes the result of each entry at once. No result is kept, since each can have megabytes. */
   entryApplied(entry: Entry, result: CommandResult | null): void;
   /** Takes the effects of the entries that a slice has finished. */
@@ -84,7 +86,7 @@ export class Applier {
 
   get #canApply(): boolean {
     const [first] = this.#entries;
-    return first !== undefined && (this.#steps !== null || this.#fits(first));
+    return first !== undefined && !this.#options.isPaused() && (this.#steps !== null || this.#fits(first));
   }
 
   /**
@@ -100,9 +102,9 @@ export class Applier {
     for (const entry of entries) this.#entries.push(entry);
   }
 
-  /** A snapshot replaces the state up to `index`, with all that is applied in part. */
-  skipTo(index: number): void {
-    this.#entries = this.#entries.filter((entry) => entry.index > index);
+  /** A snapshot replaces the state. The core hands out the entries after it anew. */
+  reset(): void {
+    this.#entries = [];
     this.#steps = this.#ahead = null;
     this.#options.longReads.restart();
   }
@@ -159,8 +161,7 @@ export class Applier {
   }
 
   #seal(machine: Machine, now: number): void {
-    machine.writeMeta();
-    this.#options.state.seal({ index: machine.appliedIndex, term: machine.appliedTerm }, MERGE_BELOW_BYTES);
+    this.#options.state.seal(machine.writeMeta(), MERGE_BELOW_BYTES);
     this.#options.flusher.applied(now);
   }
 

@@ -1,0 +1,215 @@
+/**
+ * Repairer gets a marked member healthy again. It hands over the lead, finds a donor among the
+ * other members, and asks it for its state. Without a donor, the member serves what it can verify.
+ *
+ * ```
+ * marked member                                         other member
+ *   standing {standing, applied, wanted}, each tick  ──▶  if trusted, and `wanted` is an index,
+ *                                                    ◀──  standing; and a snapshot (snapshots.ts)
+ * ```
+ */
+import type { Logger } from '../../../api/kvorum-node.ts';
+import { KvorumError, messageOf } from '../../../errors.ts';
+import type { NodeId } from '../../../raft/types.ts';
+import { FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
+import type { Replica } from '../replica.ts';
+import { STANDINGS, type Standing } from './state-trust.ts';
+
+/** First version of the protocol between peers with this frame, and with sums in digests. */
+export const REPAIR_PROTOCOL = 4;
+
+/** Age from which the standing of a member is unknown. Marked members repeat theirs each tick. */
+const STANDING_KEPT_MS = 2000;
+/** Time without a sign of a healthy member, after which this one serves what it can verify. */
+const DONOR_WAIT_MS = 5000;
+/** Time for a donor to flush its state and to begin. Then the next donor is asked. */
+const DONOR_TURN_MS = 3000;
+/** Time for which a leader only hands over, and goes on answering the writes in its log. */
+const HANDOVER_MS = 1000;
+/** Pause after a failed repair. It doubles, since each attempt may fill the disk again. */
+const FIRST_PAUSE_MS = 1000;
+const MAX_PAUSE_MS = 60_000;
+/** Interval of the log line of a member that has found no donor. */
+const REMINDER_MS = 10 * 60_000;
+
+export interface RepairerOptions {
+  readonly id: NodeId;
+  readonly name: string;
+  readonly logger: Logger;
+  readonly replica: Replica;
+  now(): number;
+  /** Version of the protocol with a peer; null if it is not linked. */
+  protocolOf(id: NodeId): number | null;
+  send(to: NodeId, parts: readonly Uint8Array[]): void;
+  /** Stops the node. */
+  fail(error: KvorumError): void;
+}
+
+interface PeerStanding {
+  readonly standing: Standing;
+  readonly appliedIndex: number;
+  readonly atMs: number;
+}
+
+export class Repairer {
+  readonly #options: RepairerOptions;
+  readonly #peers = new Map<NodeId, PeerStanding>();
+  /** Times since this member is marked; null while it is trusted. */
+  #marked: { readonly sinceMs: number; donorSeenMs: number; remindedMs: number } | null = null;
+  #asked: { readonly id: NodeId; readonly sinceMs: number } | null = null;
+  #pause = { untilMs: 0, nextMs: FIRST_PAUSE_MS };
+
+  constructor(options: RepairerOptions) {
+    this.#options = options;
+  }
+
+  /** Returns the standing of a member. A member that says nothing counts as trusted. */
+  standingOf(id: NodeId): Standing {
+    if (id === this.#options.id) return this.#options.replica.trust.standing;
+    return this.#known(id)?.standing ?? 'trusted';
+  }
+
+  /** Returns the voter that should lead after this one; null if no other voter can. */
+  successor(): NodeId | null {
+    const { configuration, progress } = this.#options.replica.core.status();
+    const rank = (id: NodeId): number => (this.standingOf(id) === 'trusted' ? 1 : 0);
+    const able = progress.filter(
+      ({ id, active, state }) =>
+        active && state !== 'snapshot' && configuration.voters.includes(id) && this.standingOf(id) !== 'withdrawn',
+    );
+    return able.toSorted((a, b) => rank(b.id) - rank(a.id) || b.match - a.match)[0]?.id ?? null;
+  }
+
+  /** Called periodically, and soon after the trust has changed. */
+  tick(): void {
+    const { replica } = this.#options;
+    const { trust } = replica;
+    if (trust.mark === null) return this.#trusted();
+    const now = this.#options.now();
+    const marked = (this.#marked ??= { sinceMs: now, donorSeenMs: now, remindedMs: -Infinity });
+    const others = this.#others();
+    if (others.length === 0 && !trust.isUsable && !replica.isRepairing)
+      return this.#options.fail(lostAlone(trust.mark.reason));
+    const healthy = others.filter((id) => this.#isHealthy(id));
+    const hasDonor = healthy.length > 0 || replica.isRepairing;
+    if (hasDonor) marked.donorSeenMs = now;
+    const haveAllAnswered = others.every((id) => this.#known(id) !== undefined);
+    const lacksDonor = !hasDonor && (haveAllAnswered || now - marked.donorSeenMs >= DONOR_WAIT_MS);
+    trust.setLacksDonor(lacksDonor);
+    const donors = healthy.filter((id) => this.#known(id) !== undefined);
+    const hasWaited = lacksDonor || now - marked.sinceMs >= DONOR_WAIT_MS;
+    if (donors.length === 0 && hasWaited && !replica.isRepairing && now - marked.remindedMs >= REMINDER_MS) {
+      marked.remindedMs = now;
+      this.#logLack(healthy.length > 0);
+    }
+    const isHandingOver = trust.standing === 'withdrawn' && this.#handOver() && now - marked.sinceMs < HANDOVER_MS;
+    const donor = isHandingOver ? null : this.#chooseDonor(donors, now);
+    replica.awaitRepair(donor !== null || replica.isRepairing);
+    for (const id of others) this.#sendStanding(id, id === donor ? replica.repairIndex : null);
+  }
+
+  #trusted(): void {
+    // The only member of a cluster never withdraws, not even until the next tick.
+    this.#options.replica.trust.setLacksDonor(this.#others().length === 0);
+    if (this.#marked === null) return;
+    this.#marked = this.#asked = null;
+    this.#pause = { untilMs: 0, nextMs: FIRST_PAUSE_MS };
+    for (const id of this.#others()) this.#sendStanding(id, null);
+  }
+
+  /** A repair could not be stored or verified. */
+  failed(error: unknown): void {
+    const { logger, name, now } = this.#options;
+    const { nextMs } = this.#pause;
+    this.#pause = { untilMs: now() + nextMs, nextMs: Math.min(MAX_PAUSE_MS, 2 * nextMs) };
+    logger.warn({ node: name, err: error }, `a repair failed, retrying in ${nextMs / 1000} s: ${messageOf(error)}`);
+  }
+
+  /** Returns false for a frame of another kind. Throws for a malformed one. */
+  frame(from: NodeId, bytes: Uint8Array): boolean {
+    if (bytes[0] !== FRAME.standing) return false;
+    const [code, appliedIndex, wanted] = unpackBody(bytes, 'standing');
+    const standing = isCount(code) ? STANDINGS[code] : undefined;
+    if (standing === undefined || !isCount(appliedIndex) || (wanted !== null && !isCount(wanted))) {
+      throw malformedFrame('standing');
+    }
+    const { now, replica } = this.#options;
+    if (!this.#others().includes(from)) return true;
+    this.#peers.set(from, { standing, appliedIndex, atMs: now() });
+    if (standing === 'trusted' || replica.trust.mark !== null) return true;
+    this.#sendStanding(from, null);
+    if (wanted !== null) replica.donate(from, wanted);
+    return true;
+  }
+
+  #others(): readonly NodeId[] {
+    const { id: ownId, replica } = this.#options;
+    const { voters, votersOutgoing, learners } = replica.core.status().configuration;
+    const others = new Set([...voters, ...votersOutgoing, ...learners]);
+    others.delete(ownId);
+    for (const id of this.#peers.keys()) if (!others.has(id)) this.#peers.delete(id);
+    return [...others];
+  }
+
+  #known(id: NodeId): PeerStanding | undefined {
+    const peer = this.#peers.get(id);
+    return peer !== undefined && this.#options.now() - peer.atMs < STANDING_KEPT_MS ? peer : undefined;
+  }
+
+  /**
+   * True if a member can do the work of this one. It cannot if it needs a snapshot to catch up. A
+   * member of an earlier release can, although it is no donor.
+   */
+  #isHealthy(id: NodeId): boolean {
+    const { protocolOf, replica } = this.#options;
+    const protocol = protocolOf(id);
+    if (protocol === null || protocol < REPAIR_PROTOCOL) return protocol !== null;
+    const peer = this.#known(id);
+    return peer?.standing === 'trusted' && peer.appliedIndex >= replica.core.status().firstIndex - 1;
+  }
+
+  /** Returns true if this member leads, and has asked another one to take over. */
+  #handOver(): boolean {
+    const { replica } = this.#options;
+    const successor = replica.softState.role === 'leader' ? this.successor() : null;
+    return successor !== null && replica.transferLeadership(successor);
+  }
+
+  /** Returns the member to ask now. Donors take turns, followers first: they have less work. */
+  #chooseDonor(donors: readonly NodeId[], now: number): NodeId | null {
+    const { replica } = this.#options;
+    if (replica.isRepairing || now < this.#pause.untilMs || donors.length === 0) return null;
+    const asked = this.#asked;
+    if (asked !== null && donors.includes(asked.id) && now - asked.sinceMs < DONOR_TURN_MS) return asked.id;
+    const isLeader = (id: NodeId): number => Number(id === replica.softState.leader);
+    const order = donors.toSorted((a, b) => isLeader(a) - isLeader(b));
+    const id = order[(order.indexOf(asked?.id ?? '') + 1) % order.length]!;
+    this.#asked = { id, sinceMs: now };
+    return id;
+  }
+
+  #sendStanding(to: NodeId, wanted: number | null): void {
+    const { protocolOf, replica, send } = this.#options;
+    if ((protocolOf(to) ?? 0) < REPAIR_PROTOCOL) return;
+    send(to, packFrame(FRAME.standing, [STANDINGS.indexOf(replica.trust.standing), replica.repairIndex, wanted]));
+  }
+
+  #logLack(hasOlderMembers: boolean): void {
+    const { logger, name, replica } = this.#options;
+    const next = hasOlderMembers
+      ? 'the healthy members run an earlier release: upgrade one of them, or replace this member'
+      : replica.trust.isUsable
+        ? 'this member serves the records that it can verify'
+        : 'this member serves nothing until one returns';
+    logger.error({ node: name }, `no member was found to repair the state from: ${next}; see docs/repair.md`);
+  }
+}
+
+/** Returns the error of the only member of a cluster, if its state cannot be used. */
+export function lostAlone(reason: string): KvorumError {
+  return new KvorumError(
+    'ERR_CORRUPT',
+    `the state is damaged, and there is no other member to repair it from: ${reason}. Restore a backup, or keep the ` +
+      'intact records with `kvorum recover --drop-damaged`',
+  );
+}

@@ -1,0 +1,63 @@
+/**
+ * A spare database takes the state that repairs a member, and then replaces the database in use.
+ * It is a folder inside of `db/`, and its files move up one by one: `db/` itself has the lock of
+ * the data directory, and may be a link or a mount point.
+ *
+ *     db/repair-<generation>/    is being received, or waits until the old files are deleted
+ *     db/repair-moving/          the old files are gone, and these are moving up
+ *
+ * Invariant: `db/CURRENT` exists only if `db/` has a whole database, old or new. Each step can be
+ * repeated after a crash.
+ */
+import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { PRIVATE, syncDirectory } from './directory-marker.ts';
+
+const PREFIX = 'repair-';
+const MOVING = `${PREFIX}moving`;
+const CURRENT = 'CURRENT';
+/** Files of LevelDB, and the value files. Other files in `db/` are not Kvorum's to delete. */
+const OF_DATABASE = /^(?:LOCK|LOG|LOG\.old|MANIFEST-\d+|\d+\.(?:ldb|sst|log|dbtmp)|[\da-f]{8}\.val)$/;
+
+/** Creates the empty folder of a spare database, and returns its path. */
+export async function createSpare(databasePath: string, generation: number): Promise<string> {
+  const path = join(databasePath, PREFIX + generation);
+  await mkdir(path, { mode: PRIVATE, recursive: true });
+  await syncDirectory(databasePath);
+  return path;
+}
+
+export async function removeSpares(databasePath: string): Promise<void> {
+  const names = (await readdir(databasePath)).filter((name) => name.startsWith(PREFIX));
+  for (const name of names) await rm(join(databasePath, name), { recursive: true, force: true });
+  // A later snapshot may get the generation of a deleted folder, which must not come back.
+  if (names.length > 0) await syncDirectory(databasePath);
+}
+
+/** True if the spare database of this generation has not replaced the old one completely. */
+export async function isPromotionDue(databasePath: string, generation: number): Promise<boolean> {
+  const names = await readdir(databasePath);
+  return names.includes(MOVING) || names.includes(PREFIX + generation);
+}
+
+/** Replaces the database by the spare one, or continues to. Neither may be open. */
+export async function promoteSpare(databasePath: string, generation: number): Promise<void> {
+  const moving = join(databasePath, MOVING);
+  const names = await readdir(databasePath);
+  if (!names.includes(MOVING)) {
+    await rm(join(databasePath, CURRENT), { force: true });
+    await syncDirectory(databasePath);
+    for (const name of names) if (OF_DATABASE.test(name)) await rm(join(databasePath, name), { force: true });
+    await syncDirectory(databasePath);
+    await rename(join(databasePath, PREFIX + generation), moving);
+    await syncDirectory(databasePath);
+  }
+  const left = await readdir(moving);
+  for (const step of [left.filter((name) => name !== CURRENT), left.filter((name) => name === CURRENT)]) {
+    for (const name of step) await rename(join(moving, name), join(databasePath, name));
+    await syncDirectory(moving);
+    await syncDirectory(databasePath);
+  }
+  await rmdir(moving);
+  await syncDirectory(databasePath);
+}

@@ -1,0 +1,149 @@
+/**
+ * Faults of the stored state: records of a minority are damaged, dropped or altered, on running and
+ * on stopped members, also during their repair. Each such member must heal without an operator, and
+ * no other member may ever be marked.
+ */
+import { KvorumError } from '../../src/errors.ts';
+import { loadMachine } from '../../src/node/replica/load-machine.ts';
+import { readSteps, verified } from '../../src/node/replica/repair/verified-snapshot.ts';
+import { KIND } from '../../src/storage/keys.ts';
+import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
+import type { Random } from '../../src/testing/random.ts';
+import type { SimCluster } from '../../src/testing/sim-cluster.ts';
+import type { SimNode } from '../../src/testing/sim-node.ts';
+import type { Observer } from './observer.ts';
+import * as damage from './state-damage.ts';
+
+export const STATE_KINDS = ['state-flip', 'state-drop', 'state-alter', 'state-spare', 'state-diverge'] as const;
+
+export type StateKind = (typeof STATE_KINDS)[number];
+
+export interface StateFaultsOptions {
+  readonly cluster: SimCluster;
+  readonly observer: Observer;
+  /** The log is never compacted, so no member needs a snapshot except for a repair. */
+  readonly keepsWholeLog: boolean;
+  /** A change of the members that takes this node's vote was requested, and may still happen. */
+  isLeaving(node: SimNode): boolean;
+  restartLater(node: SimNode, afterMs: number): void;
+}
+
+export class StateFaults {
+  readonly #options: StateFaultsOptions;
+  /** Nodes whose state may be damaged. */
+  readonly #suspects = new Set<SimNode>();
+  /** Voters that stay intact and stay members while there are suspects: more than the suspects. */
+  #anchors: readonly SimNode[] = [];
+
+  constructor(options: StateFaultsOptions) {
+    this.#options = options;
+    options.observer.onRepaired = (node) => {
+      this.#suspects.delete(node);
+      options.observer.diverged.delete(node);
+    };
+  }
+
+  /** True if the node must keep its vote, so that the damaged members stay a minority. */
+  isAnchor({ name }: SimNode): boolean {
+    return this.#suspects.size > 0 && this.#anchors.some((anchor) => anchor.name === name);
+  }
+
+  /** Returns null if the fault cannot be injected. */
+  inject(kind: StateKind, rng: Random, chosen: SimNode): string | null {
+    const { observer, restartLater } = this.#options;
+    const victim = this.#admit(chosen) ? chosen : [...this.#suspects].find((node) => this.#admit(node));
+    if (victim === undefined || observer.diverged.size > 0) return null;
+    // Damage after the last check of a repair would be taken for repaired.
+    if (victim.state === 'starting' || observer.replicaOf(victim)?.loading === true) return null;
+    if (kind === 'state-diverge' && (!this.#options.keepsWholeLog || this.#suspects.size > 0)) return null;
+    // A reader of the history takes a record with right checksums; only a start has the sum first.
+    const needsStart = kind === 'state-alter' || kind === 'state-diverge';
+    const isStopped = !victim.alive || (kind !== 'state-spare' && (needsStart || rng.chance(0.4)));
+    if (isStopped && victim.alive) {
+      victim.crash({ keepUnsynced: Infinity });
+      restartLater(victim, rng.float() * rng.pick([300, 3000]));
+    }
+    const done = this.#damage(kind, rng, victim, isStopped);
+    if (done === null) return null;
+    this.#suspects.add(victim);
+    observer.mayBeMarked.add(victim);
+    if (observer.replicaOf(victim)?.isRepairing === true) observer.marks.hit('damage during a repair');
+    return `${done} of ${victim.name}, which ${isStopped ? 'is stopped' : 'runs'}`;
+  }
+
+  #damage(kind: StateKind, rng: Random, victim: SimNode, isStopped: boolean): string | null {
+    const { disk } = victim;
+    // In data format 2 the other records are the log. A running store reads them never again.
+    const hasAll = isStopped && disk.logFiles !== null && rng.chance(0.2);
+    const keys = hasAll ? disk.keys().filter((key) => key[0] !== KIND.sum) : damage.stateKeys(disk);
+    switch (kind) {
+      case 'state-flip':
+        return (rng.chance(0.3) ? damage.flipValueFile(disk, rng) : null) ?? damage.flipRecord(disk, keys, rng);
+      case 'state-drop':
+        return (rng.chance(0.3) ? damage.dropValueFile(disk, rng) : null) ?? damage.dropRecord(disk, keys, rng);
+      case 'state-alter':
+        return rng.chance(0.7) ? damage.alterVersion(disk, keys, rng) : damage.addCounter(disk);
+      case 'state-spare': {
+        const { spare } = disk;
+        const done = spare && rng.pick([damage.flipRecord, damage.dropRecord])(spare, damage.stateKeys(spare), rng);
+        if (done !== null) this.#options.observer.marks.hit('a repair is damaged on its way');
+        return done && `${done} in the spare database`;
+      }
+      case 'state-diverge': {
+        if (damage.addCounter(disk) === null) return null;
+        damage.dropSum(disk);
+        this.#options.observer.diverged.add(victim);
+        return 'adds a counter and drops the sum';
+      }
+    }
+  }
+
+  /** True if the damaged members are still a minority with this one. */
+  #admit(victim: SimNode): boolean {
+    const { cluster, observer } = this.#options;
+    if (!cluster.nodes.includes(victim) || !observer.marks.hasJoined(victim)) return false;
+    if (this.#suspects.size === 0) this.#anchors = this.#chooseAnchors(victim);
+    if (this.#anchors.includes(victim)) return false;
+    return this.#suspects.has(victim) || this.#suspects.size + 1 < this.#anchors.length;
+  }
+
+  /** Returns a majority of the voters without the victim; none if there is no such majority. */
+  #chooseAnchors(victim: SimNode): readonly SimNode[] {
+    const { cluster, observer } = this.#options;
+    const running = observer.nodes.filter(({ up }) => up);
+    const latest = running.toSorted((a, b) => b.status.commit - a.status.commit)[0]?.status;
+    if (latest === undefined || latest.commit < observer.highestCommit || !latest.configurationCommitted) return [];
+    const { voters } = latest.configuration;
+    const able = voters
+      .flatMap((id) => observer.node(id).simNode ?? [])
+      .filter((node) => node !== victim && cluster.nodes.includes(node) && !this.#options.isLeaving(node));
+    const majority = Math.floor(voters.length / 2) + 1;
+    return able.length < majority ? [] : able.slice(0, majority);
+  }
+
+  /**
+   * True if no member is marked, and a start would find no damage on the disk of any member.
+   * `excused`: nodes whose log may be damaged.
+   */
+  async isHealed(excused: ReadonlySet<SimNode>): Promise<boolean> {
+    const { cluster, observer } = this.#options;
+    for (const node of cluster.nodes) {
+      if (!observer.mayBeMarked.has(node) || excused.has(node)) continue;
+      if (observer.diverged.has(node) || observer.replicaOf(node)?.trust.mark !== null) return false;
+      if (!(await isIntact(node))) return false;
+    }
+    return true;
+  }
+}
+
+async function isIntact({ disk }: SimNode): Promise<boolean> {
+  try {
+    const group = (await openMemoryStore({ disk: disk.copy({}) })).group(1);
+    await loadMachine(group);
+    for await (const _ of readSteps(verified(group.state.openSnapshot())));
+    return true;
+  } catch (error) {
+    if (KvorumError.is(error, 'ERR_CORRUPT')) return false;
+    throw error;
+  }
+}
