@@ -1,6 +1,7 @@
 /** `kvorum snapshot save | verify | restore | get | ls` */
 import { createReadStream } from 'node:fs';
 
+import type { EtcdSnapshot } from '../../src/etcd/bolt/etcd-import.ts';
 import type { SnapshotHeader } from '../../src/storage/snapshot-file/snapshot-format.ts';
 import type { Connection } from '../client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
@@ -89,12 +90,22 @@ async function saveIn(target: SnapshotTarget, file: AsyncIterable<Uint8Array>): 
   }
 }
 
-/** Reads and checks a whole snapshot. @throws KvorumError ERR_CORRUPT, ERR_DATA_VERSION */
+/** Checks a whole snapshot as a restore does. @throws KvorumError ERR_CORRUPT, ERR_DATA_VERSION */
 async function check(file: AsyncIterable<Uint8Array>): Promise<Checked> {
   const { SnapshotReader } = await import('../../src/storage/snapshot-file/snapshot-reader.ts');
+  const { checkBackup, originOfFile } = await import('../../src/node/backup/backup-check.ts');
   const reader = await SnapshotReader.open(file);
-  for await (const _ of reader.chunks());
+  await checkBackup(originOfFile(reader));
   return { ...reader.header, bytes: reader.bytes, records: reader.records };
+}
+
+/** Checks the content of a file in etcd's format as a restore does. */
+async function checkEtcd(etcd: EtcdSnapshot, bytes: number) {
+  const { checkLimits } = await import('../../src/node/backup/content-limits.ts');
+  const { checkBackup, originOfEtcdFile } = await import('../../src/node/backup/backup-check.ts');
+  await checkLimits(etcd);
+  await checkBackup(originOfEtcdFile(etcd));
+  return { format: 'etcd', revision: etcd.revision, hasChecksum: etcd.hasChecksum, bytes };
 }
 
 function shown({ revision, clusterId, time, bytes }: Checked): string {
@@ -106,16 +117,14 @@ const verify: CommandDeclaration<typeof OUTPUT_OPTION> = {
   name: 'verify',
   summary: 'check a snapshot',
   description:
-    'Read the whole snapshot and check it. Exit code 1 if any byte has changed or is missing.\nFILE may be a snapshot of etcd.',
+    'Read the whole snapshot, and check it as a restore does. Exit code 1 if a byte or a record is damaged or missing.\nFILE may be a snapshot of etcd.',
   args: [FILE],
   options: OUTPUT_OPTION,
   examples: [['kvorum snapshot verify backup.kvorum', '']],
   run: async ({ args: [given = ''], values }) => {
     const path = filePath(given, { base: process.cwd() });
     const { withEtcdSnapshot } = await import('../etcd-snapshot.ts');
-    const etcd = await fromFile(path, () =>
-      withEtcdSnapshot(path, ({ revision, hasChecksum }, bytes) => ({ format: 'etcd', revision, hasChecksum, bytes })),
-    );
+    const etcd = await fromFile(path, () => withEtcdSnapshot(path, checkEtcd));
     if (etcd !== null) {
       const verdict = etcd.hasChecksum ? 'is complete' : 'is readable, and has no SHA-256';
       const text = `${path} ${verdict}: revision ${etcd.revision} of etcd, ${showMeasuredBytes(etcd.bytes)}\n`;

@@ -6,8 +6,8 @@ import { SnapshotReader } from '../../storage/snapshot-file/snapshot-reader.ts';
 import type { Store } from '../../storage/types.ts';
 import { stageAddresses } from '../platform/addresses.ts';
 import { processId, type Platform } from '../platform/platform.ts';
+import { originOfEtcdFile, originOfFile } from './backup-check.ts';
 import { createClusterFrom, type NewCluster, type NewClusterOptions, type Origin } from './new-cluster.ts';
-import { originOf } from './store-content.ts';
 
 /** The only Raft group today. */
 export const GROUP = 1;
@@ -25,33 +25,25 @@ export interface RestoreOptions extends Pick<NewClusterOptions, 'name' | 'above'
 }
 
 /**
- * Rejects as `SnapshotReader`, `DirectoryReplacement.ofEmpty` and `createClusterFrom`. Then the
+ * Rejects as `originOfFile`, `DirectoryReplacement.ofEmpty` and `createClusterFrom`. Then the
  * directory is as it was.
  */
 export async function restoreSnapshot(options: RestoreOptions, platform: Platform): Promise<NewCluster> {
   const stream = createReadStream(options.file);
   try {
-    const reader = await SnapshotReader.open(stream);
-    const { index, term } = reader.header;
-    const origin = { position: { index, term }, records: reader.chunks(), entries: [], committed: index };
-    return await restoreFrom(origin, options, platform);
+    return await restoreFrom(originOfFile(await SnapshotReader.open(stream)), options, platform);
   } finally {
     stream.destroy();
   }
 }
 
-/**
- * Restores a file in etcd's format. The content of an etcd keeps its history and leases. That of
- * Kvorum is restored as its own snapshots are: a client whose lease went on would trust in locks
- * and shards that the file lacks. Rejects as `restoreSnapshot`.
- */
+/** Restores a file in etcd's format. Rejects as `restoreSnapshot`. */
 export async function restoreContent(
   content: StoreContent & { readonly isOfKvorum: boolean },
   options: Omit<RestoreOptions, 'file'>,
   platform: Platform,
 ): Promise<NewCluster> {
-  const origin = { ...originOf(content), isImport: !content.isOfKvorum };
-  return { ...(await restoreFrom(origin, options, platform)), revision: content.revision };
+  return { ...(await restoreFrom(originOfEtcdFile(content), options, platform)), revision: content.revision };
 }
 
 async function restoreFrom(

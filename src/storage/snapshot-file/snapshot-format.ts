@@ -114,6 +114,12 @@ export function decodeRecords(chunk: Buffer): StateRecord[] | null {
   return at === chunk.length ? records : null;
 }
 
+/** Returns where a record of `decodeRecords` begins in the file, if its chunk ends at `end`. */
+export function offsetOfRecord({ key }: StateRecord, chunk: readonly StateRecord[], end: number): number {
+  const { byteOffset, length } = chunk.at(-1)!.value;
+  return end - (byteOffset + length - key.byteOffset) - RECORD_HEAD_BYTES;
+}
+
 /** Checksum of a length field and the bytes that it announces. */
 export function frameChecksum(length: Uint8Array, body: Uint8Array): number {
   // For an empty buffer without memory, `crc32` of Node.js 22 returns 0 instead of its start value.
