@@ -1,9 +1,12 @@
 /** `kvorum recover`: a new cluster from a remaining member, if the majority is lost. */
+import { KvorumError } from '../../src/errors.ts';
 import type { NewCluster } from '../../src/node/backup/new-cluster.ts';
+import type { Losses } from '../../src/node/backup/salvage.ts';
 import type { Survivor } from '../../src/node/backup/survivor.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError, type ExitCode } from '../exit.ts';
 import { option, type Options, type Values } from '../options.ts';
+import { lossesText } from '../output/losses.ts';
 import { printable, printAnswer } from '../output/output.ts';
 import { keepOwner } from '../process/directory-owner.ts';
 import { filePath, flag, nodeName, text, type Parse } from '../parse.ts';
@@ -25,7 +28,7 @@ const OPTIONS = {
   }),
   inspect: option({
     flags: '--inspect',
-    description: 'only show how far this member has come',
+    description: 'only show how far this member has come, and what is damaged',
     parse: flag,
     fallback: false,
     callOnly: true,
@@ -35,6 +38,13 @@ const OPTIONS = {
     description: 'all other voters, none of which will ever run again',
     parse: names,
     fallback: undefined,
+    callOnly: true,
+  }),
+  dropDamaged: option({
+    flags: '--drop-damaged',
+    description: 'if the state is damaged: drop the records that cannot be verified, and list them',
+    parse: flag,
+    fallback: false,
     callOnly: true,
   }),
   yes: option({
@@ -60,6 +70,7 @@ export const recover: CommandDeclaration<typeof OPTIONS> = {
   examples: [
     ['kvorum recover --data-dir /var/lib/kvorum --inspect', 'on each remaining member'],
     ['kvorum recover --data-dir /var/lib/kvorum --lost n1,n2', 'on the most advanced one'],
+    ['kvorum recover --data-dir /var/lib/kvorum --drop-damaged', 'on the only member, if it is damaged'],
   ],
   notes:
     'Writes that this member had not received are gone. Others may appear although no client got an answer.\n' +
@@ -67,45 +78,70 @@ export const recover: CommandDeclaration<typeof OPTIONS> = {
   run: async ({ args, values }) => {
     if (args.length > 0) throw new UsageError(`unexpected argument "${args[0]}"`);
     const dataDir = values.dataDir ?? filePath('.kvorum/n1', { base: process.cwd() });
-    if (!values.inspect && values.lost === undefined) {
-      throw new UsageError('give --lost with the names of all other voters, or --inspect');
+    if (!values.inspect && !values.dropDamaged && values.lost === undefined) {
+      throw new UsageError(
+        'give --lost with the names of all other voters, or --inspect; for a damaged only member, --drop-damaged',
+      );
     }
     return await keepOwner(dataDir, () => recoverFrom(dataDir, values));
   },
 };
 
 async function recoverFrom(dataDir: string, values: Values<typeof OPTIONS>): Promise<ExitCode> {
-  const { lost, above = null } = values;
+  const { lost = [], above = null, inspect, dropDamaged } = values;
   const { realPlatform } = await import('../../src/node/platform/real-platform.ts');
   const { DirectoryReplacement } = await import('../../src/storage/directory/directory-replacement.ts');
-  const { inspectMember } = await import('../../src/node/backup/survivor.ts');
+  const { findDamage, inspectMember } = await import('../../src/node/backup/survivor.ts');
+  const { salvage } = await import('../../src/node/backup/salvage.ts');
   // Otherwise the store would create a missing directory.
   await DirectoryReplacement.checkData(dataDir);
-  const store = await realPlatform.openStore({
-    directory: dataDir,
-    log: (message) => console.error(`kvorum: ${message}`),
-  });
+  const log = (message: string): void => console.error(`kvorum: ${message}`);
+  const open = (skipsState: boolean) =>
+    realPlatform.openStore({ directory: dataDir, log, outlivesState: true, skipsState });
+  let store = await open(false);
   let replacement;
   try {
-    const survivor = await inspectMember(store, dataDir);
-    if (values.inspect || lost === undefined) {
-      await printAnswer(values, { dataDir, ...survivor }, inspected(survivor));
+    let survivor = await inspectMember(store, dataDir);
+    const damage = await findDamage(store, survivor);
+    if (damage !== null && !inspect && !dropDamaged) throw refusal(survivor, damage);
+    let salvaged = null;
+    if (damage !== null || dropDamaged) {
+      // LevelDB must not compact the files while they are read.
+      await store.close();
+      store = await open(true);
+      survivor = await inspectMember(store, dataDir);
+      salvaged = await salvage(store, dataDir);
+    }
+    const found = { damage, losses: salvaged?.losses ?? null };
+    if (inspect) {
+      await printAnswer(values, { dataDir, ...survivor, ...found }, inspected(survivor) + damageText(survivor, found));
       return EXIT.ok;
     }
     const { checkLost, recoverCluster } = await import('../../src/node/backup/recover.ts');
     const { peersAt } = await import('../../src/transport/libp2p/peer-probe.ts');
     const key = await realPlatform.createKey();
-    await checkLost(survivor, { lost, peersAt: (addresses) => peersAt(addresses, key) });
-    console.error(warnings(survivor));
+    await checkLost(survivor, { lost, isDamaged: damage !== null, peersAt: (addresses) => peersAt(addresses, key) });
+    console.error(damageText(survivor, found) + warnings(survivor, found));
     await confirm(survivor, values.yes);
     replacement = await DirectoryReplacement.ofData(dataDir);
-    const cluster = await recoverCluster(replacement, store, survivor, above, realPlatform);
-    await printAnswer(values, { dataDir, ...cluster }, recovered(survivor, cluster));
+    const cluster = await recoverCluster(replacement, store, survivor, above, realPlatform, salvaged?.origin ?? null);
+    await printAnswer(values, { dataDir, ...cluster, ...found }, recovered(survivor, cluster));
     return EXIT.ok;
   } finally {
     await store.close();
     await replacement?.close();
   }
+}
+
+interface Found {
+  readonly damage: string | null;
+  /** Null if the state is used as it is. */
+  readonly losses: Losses | null;
+}
+
+function refusal({ name }: Survivor, damage: string): KvorumError {
+  const advice = 'Use another member, or see with --inspect what is lost, and accept that with --drop-damaged';
+  return new KvorumError('ERR_CORRUPT', `the state of ${name} is damaged: ${damage}. ${advice}`);
 }
 
 function inspected({ name, isRemoved, clusterId, term, index, time, otherVoters }: Survivor): string {
@@ -117,14 +153,27 @@ function inspected({ name, isRemoved, clusterId, term, index, time, otherVoters 
   );
 }
 
-function warnings({ name, clusterId, otherVoters }: Survivor): string {
-  const others = otherVoters.map((member) => printable(member.name)).join(', ');
+function damageText({ mark }: Survivor, { damage, losses }: Found): string {
   return (
-    `This makes a new cluster from the data of ${name}. Cluster ${clusterId} ends.\n` +
-    `- Writes that ${name} had not received are gone, even if clients got an answer.\n` +
-    '- Writes may appear for which no client got an answer.\n' +
-    `- Destroy the data of ${others}. Clients that reach these nodes would find other data there.`
+    (mark === null ? '' : `The state is marked as ${mark.kind}: ${printable(mark.reason)}\n`) +
+    (damage === null || damage === mark?.reason ? '' : `The state is damaged: ${printable(damage)}\n`) +
+    (losses === null ? '' : lossesText(losses))
   );
+}
+
+function warnings({ name, clusterId, otherVoters, mark }: Survivor, { losses }: Found): string {
+  const others = otherVoters.map((member) => printable(member.name)).join(', ');
+  const lines = [`This makes a new cluster from the data of ${name}. Cluster ${clusterId} ends.`];
+  if (mark?.kind === 'diverged' && losses?.source !== 'log') {
+    lines.push(
+      `- WARNING: the state of ${name} has diverged, so any value may be wrong. Prefer another member or a backup.`,
+    );
+  }
+  if (others !== '') lines.push(`- Writes that ${name} had not received are gone, even if clients got an answer.`);
+  lines.push('- Writes may appear for which no client got an answer.');
+  if (others !== '')
+    lines.push(`- Destroy the data of ${others}. Clients that reach these nodes would find other data there.`);
+  return lines.join('\n');
 }
 
 async function confirm({ clusterId }: Survivor, given: string | undefined): Promise<void> {

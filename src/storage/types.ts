@@ -291,4 +291,6 @@ export interface OpenOptions {
   readonly log?: (message: string) => void;
   /** Opens the log even if the state is damaged: see `StateStore.failure`. Default: false. */
   readonly outlivesState?: boolean;
+  /** With `outlivesState`: leaves the files of the state alone, as if they were damaged. */
+  readonly skipsState?: boolean;
 }

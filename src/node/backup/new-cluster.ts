@@ -22,7 +22,7 @@ import { loadMachine } from '../replica/load-machine.ts';
 /** The state to begin with. */
 export interface Origin {
   readonly position: AppliedPosition;
-  /** Records of the state at this position, in key order. */
+  /** Records of the state at this position, in key order. None at index 0. */
   readonly records: AsyncIterable<readonly StateRecord[]>;
   /** Entries after the position, in order. They are applied too, committed or not. */
   readonly entries: Iterable<readonly Entry[]>;
@@ -68,7 +68,7 @@ export async function createClusterFrom(store: Store, origin: Origin, options: N
   const { group } = options;
   const { isImport = false } = origin;
   const target = store.group(group);
-  await copyState(store, target, origin);
+  if (origin.position.index > 0) await copyState(store, target, origin);
   const machine = await loadMachine(target);
   let committedRevision = machine.revision;
   for (const entries of origin.entries) {

@@ -19,6 +19,8 @@ const COPIED_BYTES = 1024 * 1024;
 export interface RecoverOptions {
   /** Names of the lost voters. */
   readonly lost: readonly string[];
+  /** A damaged state is a reason for a recovery even if no voter is lost. */
+  readonly isDamaged?: boolean;
   /** See `NewClusterOptions`. */
   readonly above: number | null;
   /** Returns the peer ids of the nodes at these addresses, null where none answers. */
@@ -31,11 +33,13 @@ export interface RecoverOptions {
  */
 export async function checkLost(
   { name, otherVoters }: Survivor,
-  { lost, peersAt }: Pick<RecoverOptions, 'lost' | 'peersAt'>,
+  { lost, peersAt, isDamaged = false }: Omit<RecoverOptions, 'above'>,
 ): Promise<void> {
   const names = otherVoters.map((member) => member.name);
   if (names.length === 0) {
-    throw new KvorumError('ERR_CONFIG', `${name} is the only voter, so nothing is lost: start it`);
+    if (isDamaged && lost.length === 0) return;
+    const advice = isDamaged ? 'no other voter is lost: name none' : 'nothing is lost: start it';
+    throw new KvorumError('ERR_CONFIG', `${name} is the only voter, so ${advice}`);
   }
   const isSame = names.length === new Set(lost).size && names.every((other) => lost.includes(other));
   if (!isSame) {
@@ -56,7 +60,8 @@ export async function checkLost(
 /**
  * Replaces the content of the survivor's directory, whose store is `old`. The old content is kept
  * in a folder of the directory. Rejects as `createClusterFrom`; then the directory is as it was.
- * Close the store and the replacement afterwards, also after an error.
+ * Close the store and the replacement afterwards, also after an error. `salvaged`: the state to
+ * use instead of that of the store.
  */
 export async function recoverCluster(
   replacement: DirectoryReplacement,
@@ -64,14 +69,15 @@ export async function recoverCluster(
   { clusterId, name, address }: Survivor,
   above: number | null,
   platform: Platform,
+  salvaged: Origin | null,
 ): Promise<NewCluster & { readonly kept: string | null }> {
   const cluster = await buildStore(replacement, platform, async (store) => {
     const secret = loadSecret(old);
     if (secret !== null) stageSecret(store, secret);
     copyAddresses(old, store);
-    return await withOriginOf(old, (origin) =>
-      createClusterFrom(store, origin, { ...optionsOf(platform), name, address, above }),
-    );
+    const create = (origin: Origin): Promise<NewCluster> =>
+      createClusterFrom(store, origin, { ...optionsOf(platform), name, address, above });
+    return await (salvaged === null ? withOriginOf(old, create) : create(salvaged));
   });
   const kept = await replacement.commit(`cluster-${clusterId}`);
   await old.close();
@@ -105,7 +111,7 @@ async function* recordsOf(snapshot: StateSnapshot): AsyncGenerator<readonly Stat
   }
 }
 
-function* entriesAfter({ log }: GroupStore, index: number): Generator<readonly Entry[], void, undefined> {
+export function* entriesAfter({ log }: GroupStore, index: number): Generator<readonly Entry[], void, undefined> {
   const end = log.lastIndex() + 1;
   for (let from = index + 1; from < end;) {
     const entries = log.entries(from, end, COPIED_BYTES);

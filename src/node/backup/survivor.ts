@@ -7,6 +7,9 @@ import type { MemberRecord } from '../../machine/types.ts';
 import { EMPTY_CONFIGURATION, isVoter } from '../../raft/configuration.ts';
 import type { GroupStore, Store } from '../../storage/types.ts';
 import { loadMemberId } from '../platform/identity.ts';
+import { loadMachine } from '../replica/load-machine.ts';
+import { loadMark, type Mark } from '../replica/repair/state-trust.ts';
+import { describeDamage } from '../replica/repair/verified-snapshot.ts';
 import { ANY_ADDRESS, GROUP } from './restore.ts';
 
 export interface Survivor {
@@ -23,6 +26,8 @@ export interface Survivor {
   readonly address: string;
   /** The address is '' for a voter whose removal has begun. */
   readonly otherVoters: readonly MemberRecord[];
+  /** Null if the member has trusted its state. */
+  readonly mark: Mark | null;
 }
 
 /** Log bytes that are read at once. */
@@ -57,7 +62,19 @@ export async function inspectMember(store: Store, path: string): Promise<Survivo
     time: lastTime(group),
     address: own.address === '' ? ANY_ADDRESS : own.address,
     otherVoters: known.filter((member) => member !== own && isVoter(configuration, member.id)),
+    mark: loadMark(store.node),
   };
+}
+
+/** Loads the state. Returns its first damage, or that of its mark; null without any. */
+export async function findDamage(store: Store, { mark }: Survivor): Promise<string | null> {
+  try {
+    await loadMachine(store.group(GROUP));
+    return mark?.kind === 'damaged' ? mark.reason : null;
+  } catch (error) {
+    if (KvorumError.is(error, 'ERR_CORRUPT')) return describeDamage(error);
+    throw error;
+  }
 }
 
 function lastTime({ log, state }: GroupStore): number {
@@ -71,6 +88,12 @@ function lastTime({ log, state }: GroupStore): number {
     }
     if (time > 0) return time;
   }
-  const meta = state.get(metaKey());
-  return meta === undefined ? 0 : decodeMeta(meta).time;
+  try {
+    const meta = state.get(metaKey());
+    return meta === undefined ? 0 : decodeMeta(meta).time;
+  } catch (error) {
+    // `findDamage` reports it.
+    if (KvorumError.is(error, 'ERR_CORRUPT')) return 0;
+    throw error;
+  }
 }

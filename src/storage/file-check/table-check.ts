@@ -15,7 +15,7 @@ import { Damage, PART_BYTES, readAt, type FilePart } from './checked-file.ts';
 import { damageOf } from './record-check.ts';
 import { decompress } from './snappy.ts';
 
-const FOOTER_BYTES = 48;
+export const FOOTER_BYTES = 48;
 const MAGIC = Buffer.from('57fb808b247547db', 'hex');
 export const TRAILER_BYTES = 5;
 const COMPRESSION = { none: 0, snappy: 1 } as const;
@@ -25,7 +25,7 @@ const NOTHING = new Uint8Array(0);
 const MAX_BLOCK_BYTES = 1024 * 1024 * 1024;
 
 /** Place of a block in the file. */
-interface Handle {
+export interface Handle {
   readonly offset: number;
   /** Without the trailer. */
   readonly size: number;
@@ -147,7 +147,7 @@ function visit(block: Uint8Array, offset: number, found: (key: Uint8Array, value
   }
 }
 
-class BlockReader {
+export class BlockReader {
   readonly #bytes: Uint8Array;
   readonly #offset: number;
   #at = 0;

@@ -69,6 +69,7 @@ async function open(options: OpenOptions): Promise<Store> {
   let values: ValueEngine | null = null;
 
   const openDatabase = async (): Promise<Engine> => {
+    if (options.skipsState === true && hasLogFiles) throw corrupt('the state was not opened');
     await directory.checkDatabase();
     const { last, torn } = await scanStableFiles(directory);
     if (torn !== null) log(torn);

@@ -31,14 +31,16 @@ export interface LogFileEnd {
 
 /**
  * Calls `visit` with each record up to the first invalid data. `visit` gets at least the first
- * `neededBytes` of a record: a copy of a long one costs more than its checksums.
+ * `neededBytes` of a record: a copy of a long one costs more than its checksums. `from`: offset of
+ * the first record.
  */
 export function readLogFile(
   file: Uint8Array,
   visit: (record: Uint8Array, offset: number) => void,
   neededBytes = Infinity,
+  from = 0,
 ): LogFileEnd {
-  let at = 0;
+  let at = from;
   let fragments: Uint8Array[] = [];
   let bytes = 0;
   let start = 0;

@@ -17,6 +17,8 @@ export interface LiveFiles {
   readonly tables: ReadonlyMap<number, number>;
   /** The same tables, with the keys between which they have records. */
   readonly keys: readonly TableKeys[];
+  /** The last edit is incomplete or damaged, and is left out. */
+  readonly isTorn: boolean;
 }
 
 export interface TableKeys {
@@ -94,6 +96,7 @@ export async function readLiveFiles(directory: string): Promise<LiveFiles> {
     previousLogNumber,
     tables: new Map(Array.from(tables.values(), ({ number, size }) => [number, size])),
     keys: [...tables.values()],
+    isTorn: !end.clean,
   };
 }
 

@@ -89,6 +89,7 @@ describe('refusals', () => {
     time: 0,
     address: 'n3:1',
     isRemoved: false,
+    mark: null,
     otherVoters: [voter('n1'), voter('n2')],
   };
   const nobody = async (addresses: readonly string[]) => addresses.map(() => null);

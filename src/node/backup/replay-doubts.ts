@@ -1,0 +1,74 @@
+/**
+ * Follows the doubts about a salvaged state through the log entries after it. A write that depends
+ * on the state may have another outcome than in the old cluster, so what it may write is uncertain.
+ */
+import { allSteps } from '../../kv/nested/check.ts';
+import type { ByteKey, KeyRange } from '../../kv/types.ts';
+import { ACCESS_KEY } from '../../machine/access/policy.ts';
+import { decodeCommand } from '../../machine/command.ts';
+import { nameOfRecord } from '../../machine/record-name.ts';
+import { recordKey } from '../../machine/record-table.ts';
+import { TABLES } from '../../machine/tables.ts';
+import type { Operation } from '../../machine/types.ts';
+import type { Entry } from '../../raft/types.ts';
+
+/**
+ * Fate of the current value of a key. `lost`: the key is deleted. `uncertain`: the key has the last
+ * value or deletion that is known, which a lost write may have replaced.
+ */
+export type KeyFate = 'intact' | 'lost' | 'uncertain';
+
+export interface Doubts {
+  readonly fates: Map<ByteKey, KeyFate>;
+  /** All known keys. */
+  readonly keys: Set<ByteKey>;
+  /** Names of the uncertain records that are no keys. */
+  readonly others: Set<string>;
+  /** A retry of a write may not be recognized, or a counter may include later entries already. */
+  readonly areResultsLost: boolean;
+}
+
+export function followEntries(entries: Iterable<readonly Entry[]>, doubts: Doubts): void {
+  const { fates, keys } = doubts;
+  const isAffected = (key: ByteKey): boolean => (fates.get(key) ?? 'intact') !== 'intact';
+  for (const some of entries) {
+    for (const { kind, data } of some) {
+      if (kind !== 'command') continue;
+      const { operation, once } = decodeCommand(data);
+      const mayDiffer = isAffected(ACCESS_KEY) || (once !== null && doubts.areResultsLost);
+      if (operation.type === 'counterAdd' && (mayDiffer || doubts.areResultsLost)) {
+        doubts.others.add(nameOfRecord(recordKey(TABLES.counters, operation.name)));
+      }
+      const isCertain = !mayDiffer && isUnconditional(operation);
+      for (const target of targetsOf(operation)) {
+        const isInRange = (key: ByteKey, { start, end }: KeyRange): boolean =>
+          key >= start && (end === null || key < end);
+        for (const key of typeof target === 'string' ? [target] : [...keys].filter((one) => isInRange(one, target))) {
+          keys.add(key);
+          // A retry writes nothing, and its first attempt may be the lost write.
+          if (!isCertain || (once !== null && isAffected(key))) fates.set(key, 'uncertain');
+          else if (isAffected(key) && key !== ACCESS_KEY) fates.set(key, 'intact');
+        }
+      }
+    }
+  }
+}
+
+function isUnconditional(operation: Operation): boolean {
+  if (operation.type === 'put') return operation.condition === null && operation.lease === null;
+  return operation.type === 'delete' ? operation.condition === null : operation.type === 'deleteRange';
+}
+
+/** Returns the keys and ranges that an operation may write, in any of its branches. */
+function targetsOf(operation: Operation): readonly (ByteKey | KeyRange)[] {
+  const steps =
+    operation.type === 'txn' || operation.type === 'shardsTxn'
+      ? [...operation.then, ...operation.otherwise]
+      : operation.type === 'nestedTxn'
+        ? allSteps(operation)
+        : [operation];
+  return steps.flatMap((step): (ByteKey | KeyRange)[] => {
+    if (step.type !== 'put' && step.type !== 'delete' && step.type !== 'deleteRange') return [];
+    return ['key' in step ? step.key : step];
+  });
+}
