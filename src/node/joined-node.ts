@@ -3,6 +3,7 @@ import type { KvorumError } from '../errors.ts';
 import type { NodeId } from '../raft/types.ts';
 import { protocolWith } from '../transport/handshake/protocol-range.ts';
 import type { Channel } from '../transport/types.ts';
+import { KeptPolicy } from './api/access/kept-policy.ts';
 import { GroupApi } from './api/group-api.ts';
 import { LastBackup } from './backup/last-backup.ts';
 import { SnapshotExporter } from './backup/snapshot-exporter.ts';
@@ -37,6 +38,7 @@ export interface JoinedNode {
   readonly inspector: Inspector;
   readonly exporter: SnapshotExporter;
   readonly lastBackup: LastBackup;
+  readonly keptPolicy: KeptPolicy;
   readonly diskChecker: DiskChecker;
 }
 
@@ -85,6 +87,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     tickMs: options.inspectEveryMs,
     unhealthy: () => unhealthyMembers({ id: identity.id, replica, transport, discovery: joined.discovery }),
   });
+  const keptPolicy = new KeptPolicy({ replica, records: runtime.store.node, staged: options.staged });
   const services = new GroupApi({
     replica,
     env,
@@ -94,6 +97,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     timer: inspector.stats,
     clusterId: map.clusterId,
     secrets: () => runtime.credentials.secrets,
+    rules: () => keptPolicy.rules(),
     reportLoads: (lease, loads) => inspector.shardLoads.report(lease, loads),
   });
   const lastBackup = new LastBackup({
@@ -142,6 +146,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       completed: (timeMs) => lastBackup.record(timeMs),
     }),
     lastBackup,
+    keptPolicy,
     diskChecker: new DiskChecker({
       name,
       logger,

@@ -521,6 +521,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     stalls.update();
     const note = (): void => {
       if (notes.tick(env.now())) this.#commitLater();
+      joined.keptPolicy.tick();
       inspector.tick();
       stalls.tick();
       repairer.tick();
@@ -631,6 +632,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     // Watchers continue at another node.
     this.#joined?.services.close();
     this.#joined?.inspector.close();
+    if (this.#failure === null) this.#joined?.keptPolicy.tick();
     this.#leaving.abort();
     this.#joined?.members.close(new KvorumError('ERR_CLOSED', 'the node is closed'));
     const env = this.#runtime.env;

@@ -1,4 +1,5 @@
 /** All calls of one Raft group, built around its replica. */
+import type { AccessRules } from '../../machine/access/policy.ts';
 import type { Effect } from '../../machine/types.ts';
 import { AccessApi } from './access/access-api.ts';
 import { AccessGate } from './access/access-gate.ts';
@@ -49,6 +50,8 @@ export interface GroupApiOptions {
   readonly clusterId: string;
   /** Secrets that this node accepts. */
   readonly secrets: () => readonly string[];
+  /** Returns the access policy in force; null without one. */
+  readonly rules: () => AccessRules | null;
 }
 
 export class GroupApi implements Coordination {
@@ -76,7 +79,7 @@ export class GroupApi implements Coordination {
   constructor(options: GroupApiOptions) {
     const { replica, env, limits, warn } = options;
     this.#options = options;
-    const gate = new AccessGate(() => replica.machine.access, replica.clock.wallTime);
+    const gate = new AccessGate(options.rules, replica.clock.wallTime);
     const calls = new RequestHandler(replica, env, limits, options.timer, gate);
     const background = new RequestHandler(replica, env, limits, null, gate);
     this.access = new AccessApi({ calls, gate, clusterId: options.clusterId, secrets: options.secrets });

@@ -104,7 +104,7 @@ export class AccessApi implements NodeAccess {
   }
 
   policy(): AccessPolicy | null {
-    return this.#options.calls.machine.access?.record.policy ?? null;
+    return this.#options.gate.rules?.record.policy ?? null;
   }
 
   async get(options: CallOptions = {}): Promise<AccessAnswer> {
@@ -280,7 +280,7 @@ export class AccessApi implements NodeAccess {
   }
 
   explain(name: string, needs: readonly Need[]): string | null {
-    const { access } = this.#options.calls.machine;
+    const access = this.#options.gate.rules;
     const principal = { name, tokenId: null };
     const missing = access?.missing(principal, needs) ?? null;
     return missing === null || access === null ? null : access.explain(principal, missing);
@@ -294,7 +294,7 @@ export class AccessApi implements NodeAccess {
     const caller = currentCaller();
     if (caller === null) return true;
     if (this.hasExpired(caller)) return false;
-    const { access } = this.#options.calls.machine;
+    const access = this.#options.gate.rules;
     // Tokens are created under a policy, so this node lags.
     if (access === null) return caller.tokenId === null || needs.length === 0;
     return access.refusal(caller, needs) === null;

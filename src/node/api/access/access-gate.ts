@@ -30,6 +30,11 @@ export class AccessGate {
     this.#recentMs = wallTime();
   }
 
+  /** Policy in force; null without one. */
+  get rules(): AccessRules | null {
+    return this.#rules();
+  }
+
   /** Returns the time by which tokens expire. */
   now(): number {
     return this.#wallTime();

@@ -1,0 +1,53 @@
+/**
+ * KeptPolicy has a copy of the access policy beside the log. A member that has lost its state still
+ * serves its metrics and its view of the cluster, and decides by this copy who may see them.
+ */
+import { AccessRules, type AccessRecord } from '../../../machine/access/policy.ts';
+import type { NodeRecords } from '../../../storage/types.ts';
+import type { Replica } from '../../replica/replica.ts';
+
+const RECORD = 'access/kept';
+
+interface Kept {
+  readonly revision: number;
+  /** JSON, since the names of principals are keys of objects, which msgpack may change. */
+  readonly record: string;
+}
+
+export interface KeptPolicyOptions {
+  readonly replica: Pick<Replica, 'machine' | 'trust' | 'loading'>;
+  readonly records: NodeRecords;
+  /** Something was staged for the next commit of the store, which need not be synced. */
+  readonly staged: () => void;
+}
+
+export class KeptPolicy {
+  readonly #options: KeptPolicyOptions;
+  #kept: Kept | undefined;
+  #rules: AccessRules | null = null;
+
+  constructor(options: KeptPolicyOptions) {
+    this.#options = options;
+    this.#kept = options.records.get(RECORD) as Kept | undefined;
+  }
+
+  /** Returns the policy of the state, or the copy while the state cannot be used. */
+  rules(): AccessRules | null {
+    const { replica } = this.#options;
+    if (replica.trust.isUsable || this.#kept === undefined) return replica.machine.access;
+    return (this.#rules ??= new AccessRules(JSON.parse(this.#kept.record) as AccessRecord));
+  }
+
+  /** Renews the copy if the policy has changed. Called periodically. */
+  tick(): void {
+    const { records, replica, staged } = this.#options;
+    const { machine } = replica;
+    const revision = machine.accessRevision;
+    if (revision === (this.#kept?.revision ?? 0) || replica.trust.mark !== null || replica.loading) return;
+    const { access } = machine;
+    this.#kept = access === null ? undefined : { revision, record: JSON.stringify(access.record) };
+    this.#rules = null;
+    records.set(RECORD, this.#kept);
+    staged();
+  }
+}
