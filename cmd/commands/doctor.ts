@@ -53,7 +53,8 @@ export const doctor: CommandDeclaration<typeof OPTIONS> = {
   description:
     'Check all nodes of the cluster, and show what to do about each problem. It changes nothing and works without a leader.\n' +
     'Exit code 1 if a check has failed. A warning does not change the exit code.\n' +
-    'With --deep, each node uses at most a tenth of its disk and processor for the check. Ctrl-C ends it.',
+    'With --deep, each node uses at most a tenth of its disk and processor for the check. Ctrl-C ends it.\n' +
+    'A member that finds damage in its state then repairs itself.',
   args: [],
   options: OPTIONS,
   examples: [

@@ -96,7 +96,7 @@ async function view(
   const { clusterAt } = await import('../output/cluster-view.ts');
   try {
     const cluster = await clusterAt(connection, endpoint);
-    const ready = await attempt(connection, endpoint, { method: 'GET', path: '/readyz' });
+    const ready = await attempt(connection, endpoint, { method: 'GET', path: '/readyz?verbose' });
     const checks = new TextDecoder().decode(ready.body);
     const own = cluster.members.find(({ name }) => name === cluster.name);
     const leads = cluster.leader === cluster.name;
@@ -109,9 +109,9 @@ async function view(
       revision: cluster.revision,
       appliedIndex: own?.appliedIndex ?? null,
       health: ready.status === 200 ? 'ready' : 'not ready',
-      error: failedChecks(checks),
+      error: problemsIn(checks),
     };
-    return { node, cluster, isStalled: checks.includes('[-]applying') };
+    return { node, cluster, isStalled: /^\[-\](?:applying|same-state) /mu.test(checks) };
   } catch (error) {
     const node: NodeStatus = {
       name: null,
@@ -128,9 +128,13 @@ async function view(
   }
 }
 
-/** Returns the details of the failed checks in an answer of `/readyz`; null for none. */
-function failedChecks(text: string): string | null {
-  return Array.from(text.matchAll(/^\[-\]\S+ failed: (.*)$/gm), ([, detail]) => detail).join('; ') || null;
+/**
+ * Returns the details of the failed checks in an answer of `/readyz`, and the damage of a degraded
+ * member, which is ready. Null for none.
+ */
+function problemsIn(text: string): string | null {
+  const problems = text.matchAll(/^(?:\[-\]\S+ failed: |\[\+\]same-state ok: (?=the state is damaged))(.*)$/gm);
+  return Array.from(problems, ([, detail]) => detail).join('; ') || null;
 }
 
 /**

@@ -59,6 +59,8 @@ const MAX_BACKUP_HOURS = 26;
 const MAX_BACKUP_AHEAD_HOURS = 1;
 
 const CHANGE_OF_SECRET = manual('Changing the secret', 'operations.md');
+export const DAMAGED = manual('A corrupt data directory', 'operations.md');
+const DIFFERING = manual('Replicas differ', 'troubleshooting.md');
 const STALLED = manual('Stalled member', 'troubleshooting.md');
 const TLS = manual('TLS', 'operations.md');
 
@@ -82,11 +84,13 @@ const CHECKS: Readonly<Record<string, Check>> = {
 
   voters: ({ members, nodes }) => {
     const voters = members.filter(({ role }) => role === 'voter');
+    // A node without a state knows no members.
+    if (voters.length === 0) return null;
     const down = voters.filter(({ health }) => health === 'unreachable');
     const survives = Math.ceil(voters.length / 2) - 1;
     const problems: Problem[] = [];
-    // A diverged voter still stores entries.
-    const mute = nodes.filter((node) => stallOf(node) !== null && stallOf(node) !== 'diverged');
+    // A voter that awaits its repair still votes, and stores entries.
+    const mute = nodes.filter((node) => stallOf(node) !== null && !awaitsRepair(node));
     const stalled = voters.filter(
       (voter) => !down.includes(voter) && mute.some(({ cluster }) => cluster.name === voter.name),
     );
@@ -129,6 +133,8 @@ const CHECKS: Readonly<Record<string, Check>> = {
     // A node that receives nothing commits nothing, and has applied all that it knows.
     const highest = Math.max(...nodes.map(({ metrics }) => metrics?.max('kvorum_raft_commit_index') ?? 0));
     return each(nodes, 'all have applied what is committed', (node) => {
+      // The check `replicas` reports it.
+      if (awaitsRepair(node)) return null;
       const stall = stallOf(node);
       // A member that gets a snapshot recovers by itself.
       if (stall !== null) return (stall === 'snapshot' ? warn : fail)(`is stalled: ${STALL_REASONS[stall]}`, STALLED);
@@ -144,11 +150,25 @@ const CHECKS: Readonly<Record<string, Check>> = {
   },
 
   replicas: ({ nodes }) =>
-    each(nodes, 'the states that were compared are equal', ({ metrics }) =>
-      metrics?.max('kvorum_replica_diverged') === 1
-        ? fail('the states of members differ', 'the log of the node names the member: replace it')
-        : null,
-    ),
+    each(nodes, 'the states that were compared are equal', (node) => {
+      const { cluster, metrics } = node;
+      if (metrics?.max('kvorum_log_damaged') === 1)
+        return fail('its log is damaged', adviceToReplace(cluster.name, isOnlyVoter(nodes)));
+      // A member of an earlier release has no mark, and does not repair itself.
+      const untrusted = metrics?.max('kvorum_replica_untrusted') ?? null;
+      const stall = stallOf(node);
+      if (stall !== null && awaitsRepair(node)) {
+        const help = `it repairs itself while a healthy member runs; if this lasts, ${DAMAGED}`;
+        return fail(STALL_REASONS[stall], untrusted === null ? adviceToReplace(cluster.name, false) : help);
+      }
+      if (untrusted === 1) {
+        const message =
+          'its state is damaged, and no member can repair it: it serves only the records that it can verify';
+        return fail(message, `start a healthy member, and it repairs itself; if there is none, ${DAMAGED}`);
+      }
+      if (metrics?.max('kvorum_replica_diverged') !== 1) return null;
+      return fail('the states of members differ', `a member that differs from a majority repairs itself; ${DIFFERING}`);
+    }),
 
   versions: ({ cluster: { featureLevel }, members }) => {
     const known = members.flatMap(({ version }) => (typeof version === 'string' ? [version] : []));
@@ -309,6 +329,28 @@ const CHECKS: Readonly<Record<string, Check>> = {
   },
 };
 
+/** Returns the advice for damage that a member cannot repair, such as that of its log. */
+export function adviceToReplace(name: string, isAlone: boolean): string {
+  return isAlone
+    ? 'save what can be read: `kvorum snapshot save FILE`; then restore that, or the last backup: `kvorum snapshot restore`'
+    : `move the content of its data directory aside, and replace the member: \`kvorum start --name ${name} --replace ${name} …\``;
+}
+
+export function isOnlyVoter(nodes: readonly NodeReport[]): boolean {
+  return newestView(nodes).members.filter(({ role }) => role === 'voter').length === 1;
+}
+
+/** A stalled member may have a term that it cannot tell the others, or no list of members. */
+export function newestView(nodes: readonly NodeReport[]): Cluster {
+  const following = nodes.filter((node) => stallOf(node) === null);
+  return newestOf((following.length > 0 ? following : nodes).map((node) => node.cluster))!;
+}
+
+function awaitsRepair(node: NodeReport): boolean {
+  const stall = stallOf(node);
+  return stall === 'damaged' || stall === 'diverged';
+}
+
 function stallOf({ metrics }: NodeReport): StallReason | null {
   const reasons = Object.keys(STALL_REASONS) as StallReason[];
   return reasons.find((reason) => metrics?.max('kvorum_replica_stalled', `reason="${reason}"`) === 1) ?? null;
@@ -327,9 +369,7 @@ export function examine(
   nowMs: number,
   clearText: readonly string[] = [],
 ): readonly Finding[] {
-  // A stalled member may have a term that it cannot tell the others.
-  const following = nodes.filter((node) => stallOf(node) === null);
-  const cluster = newestOf((following.length > 0 ? following : nodes).map((node) => node.cluster))!;
+  const cluster = newestView(nodes);
   const members = cluster.members.filter(({ role }) => role !== 'agent');
   const sources = { nodes, cluster, members, nowMs, clearText };
   return Object.entries(CHECKS).flatMap(([check, run]): readonly Finding[] => {

@@ -1,11 +1,11 @@
 /** `kvorum doctor --deep`: lets each node read its files, and reports damage. */
 import { KvorumError } from '../../src/errors.ts';
 import type { DiskCheckReport } from '../../src/api/disk-check.ts';
-import type { Connection } from '../client.ts';
+import { attempt, type Connection } from '../client.ts';
 import { download } from '../download.ts';
-import { newestOf } from '../output/cluster-view.ts';
 import { showMeasuredBytes } from '../parse.ts';
-import type { Finding, NodeReport } from './checks.ts';
+import { adviceToReplace, DAMAGED, isOnlyVoter, newestView, type Finding, type NodeReport } from './checks.ts';
+import { Metrics } from './metrics-text.ts';
 
 const CHECK = 'files';
 
@@ -18,19 +18,23 @@ export async function checkFiles(
   nodes: readonly NodeReport[],
   progress: Progress,
 ): Promise<readonly Finding[]> {
-  const { members } = newestOf(nodes.map(({ cluster }) => cluster))!;
+  const { members } = newestView(nodes);
   const roleOf = (name: string): string | undefined => members.find((member) => member.name === name)?.role;
   const withData = nodes.filter(({ cluster }) => roleOf(cluster.name) !== 'agent');
-  const isAlone = members.filter(({ role }) => role === 'voter').length < 2;
+  const isAlone = isOnlyVoter(nodes);
   const parts = new Map(withData.map(({ cluster }) => [cluster.name, 0]));
   const results = await Promise.all(
-    withData.map(async ({ cluster: { name }, endpoint }): Promise<Finding | DiskCheckReport> => {
+    withData.map(async (node): Promise<Finding | DiskCheckReport> => {
+      const { name } = node.cluster;
       try {
-        const report = await checkNode(connection, endpoint, ({ bytes, totalBytes }) => {
+        const report = await checkNode(connection, node.endpoint, ({ bytes, totalBytes }) => {
           parts.set(name, Math.min(1, bytes / Math.max(totalBytes, 1)));
           progress(parts);
         });
-        return report.damage.length === 0 ? report : damaged(name, report.damage, isAlone);
+        const { damage } = report;
+        if (damage.length === 0) return report;
+        const message = `${name}: ${damage[0]}${damage.length > 1 ? `; ${damage.length - 1} more` : ''}`;
+        return { check: CHECK, level: 'fail', message, help: await adviceFor(connection, node, isAlone) };
       } catch (error) {
         return unchecked(name, error);
       }
@@ -64,12 +68,15 @@ async function checkNode(
   throw new KvorumError('ERR_UNAVAILABLE', 'the node ended the check early');
 }
 
-function damaged(name: string, damage: readonly string[], isAlone: boolean): Finding {
-  const more = damage.length > 1 ? `; ${damage.length - 1} more` : '';
-  const help = isAlone
-    ? 'save what can be read: `kvorum snapshot save FILE`; then restore that, or the last backup: `kvorum snapshot restore`'
-    : `move the content of its data directory aside, and replace the member: \`kvorum start --name ${name} --replace ${name} …\``;
-  return { check: CHECK, level: 'fail', message: `${name}: ${damage[0]}${more}`, help };
+/** The metrics of the node say whether the damage is in its log, or in its state. */
+async function adviceFor(connection: Connection, { cluster, endpoint }: NodeReport, isAlone: boolean): Promise<string> {
+  const answer = await attempt(connection, endpoint, { method: 'GET', path: '/metrics' }).catch(() => null);
+  if (answer?.status !== 200) return DAMAGED;
+  // An earlier release has no such metric, and repairs nothing.
+  if (new Metrics(answer.body.toString('utf8')).max('kvorum_log_damaged') !== 0)
+    return adviceToReplace(cluster.name, isAlone);
+  if (isAlone) return `without another member, it serves only the records that it can verify: ${DAMAGED}`;
+  return 'the member repairs itself from another one: repeat `kvorum doctor`, and look for errors of its disk (`dmesg`)';
 }
 
 function unchecked(name: string, error: unknown): Finding {

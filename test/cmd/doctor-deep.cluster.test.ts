@@ -62,17 +62,28 @@ const report = (fields: object): string =>
   `${JSON.stringify({ bytes: 5, totalBytes: 5, records: 1, damage: [], done: true, ...fields })}\n`;
 const answers: readonly (readonly [string, string, Failure])[] = [
   [
-    'damage in a cluster: the member is replaced',
-    'n1: a is damaged at offset 7; 1 more → move the content of its data directory aside, and replace the member: `kvorum start --name n1 --replace n1 …`',
-    (_, response) => !!response.end(report({ done: false }) + report({ damage: ['a is damaged at offset 7', 'b'] })),
-  ],
-  [
     'a node that stops meanwhile',
     'n1: not checked: the node ended the check early → repeat `kvorum doctor --deep`',
     (_, response) => !!response.end(report({ done: false })),
   ],
   ['a node of an older version', 'n1: not checked: detail of ERR_NOT_FOUND → upgrade the node', () => false],
 ];
+
+test.each([
+  ['of the state', 'kvorum_log_damaged{group="1"} 0', /^the member repairs itself from another one/u],
+  ['of the log', 'kvorum_log_damaged{group="1"} 1', /replace the member: `kvorum start --name n1 --replace n1 …`$/u],
+  ['at an earlier release', '', /replace the member: `kvorum start --name n1 --replace n1 …`$/u],
+])('the advice for damage %s in a cluster', async (_, metrics, help) => {
+  const reports = report({ done: false }) + report({ damage: ['a is damaged at offset 7', 'b'] });
+  const body = new Map([
+    ['/v1/disk-check', reports],
+    ['/metrics', metrics],
+  ]);
+  fake.failure = ({ path }, response) => body.has(path) && !!response.end(body.get(path));
+  expect((await deep(fake.url)).findings).toMatchObject([
+    { level: 'fail', message: 'n1: a is damaged at offset 7; 1 more', help: expect.stringMatching(help) },
+  ]);
+});
 
 test.each(answers)('%s', async (_, shown, failure) => {
   fake.failure = (request, response) => request.path === '/v1/disk-check' && failure(request, response);

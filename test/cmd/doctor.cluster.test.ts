@@ -57,6 +57,25 @@ test('the term of a stalled member does not hide the leader of the others', () =
   expect(examine(nodes, NOW).find(({ check }) => check === 'leader')).toMatchObject({ level: 'ok' });
 });
 
+test.each([
+  [{ 'replica_stalled{reason="damaged"}': 1, replica_untrusted: 1 }, 'its state is damaged', /^it repairs itself/u],
+  [{ 'replica_stalled{reason="diverged"}': 1, replica_untrusted: 1 }, 'its state differs', /^it repairs itself/u],
+  [{ replica_untrusted: 1 }, 'its state is damaged, and no member can', /^start a healthy member/u],
+  [{ log_damaged: 1, replica_untrusted: 0 }, 'its log is damaged', /--replace n3/u],
+  // An earlier release has no mark.
+  [{ 'replica_stalled{reason="diverged"}': 1 }, 'its state differs', /--replace n3/u],
+])('a member with %j is one failure, and still counts for the majority', (metrics, message, help) => {
+  const findings = examine([...healthy.slice(0, 2), node('n3', { metrics })], NOW);
+  expect(findings.filter(({ level }) => level !== 'ok')).toEqual([
+    {
+      check: 'replicas',
+      level: 'fail',
+      message: expect.stringContaining(`n3: ${message}`),
+      help: expect.stringMatching(help),
+    },
+  ]);
+});
+
 test('a node without metrics does not pass for healthy', () => {
   const findings = examine([...healthy.slice(0, 2), { ...node('n3'), metrics: null }], NOW);
   expect(findings.filter(({ level }) => level !== 'ok')).toMatchObject([

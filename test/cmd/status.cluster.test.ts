@@ -1,0 +1,36 @@
+/** Tests the column HEALTH of `kvorum status`. */
+import { expect, onTestFinished, test } from 'vitest';
+
+import { readinessOf, type NodeState } from '../../src/node/readiness.ts';
+import { FakeNode } from './fake-node.ts';
+import { inProcess } from './in-process.ts';
+
+test.each([
+  ['trusted', /ready$/mu],
+  ['withdrawn', /not ready \(the state is damaged, and awaits its repair\)$/mu],
+  ['degraded', / {2}ready \(the state is damaged, and no member can repair it: .*\)$/mu],
+])('shows the health of a %s member', async (standing, shown) => {
+  const replica = {
+    softState: { leader: '1' },
+    core: { status: () => ({ commit: 1 }) },
+    machine: { appliedIndex: 1, members: [] },
+    caughtUp: true,
+    trust: { standing, mark: { kind: 'damaged' } },
+  };
+  const state = {
+    failure: null,
+    closing: false,
+    listening: true,
+    joining: false,
+    clusterId: '7',
+    stall: null,
+    replica,
+  };
+  const { ready, checks } = readinessOf(state as unknown as NodeState);
+  const lines = checks.map(({ name, ok, detail }) => `[${ok ? '+' : '-'}]${name} ${ok ? 'ok' : 'failed'}: ${detail}\n`);
+  const fake = await FakeNode.start();
+  onTestFinished(() => fake.close());
+  fake.failure = ({ path }, response) =>
+    path === '/readyz' && !!response.writeHead(ready ? 200 : 503).end(lines.join(''));
+  expect((await inProcess(['status', '--endpoints', fake.url])).stdout).toMatch(shown);
+});
