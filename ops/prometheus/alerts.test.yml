@@ -106,6 +106,58 @@ tests:
               summary: 'n1 applies nothing: it waits for its disk'
               description: The member refuses streams and reads, and does not count for the majority.
 
+  - name: a single repair of three minutes pages nobody
+    interval: 1m
+    input_series:
+      - { series: 'kvorum_replica_untrusted{job="kvorum", instance="n1"}', values: '0 1 1 1 0x8' }
+      - { series: 'kvorum_replica_stalled{job="kvorum", instance="n1", reason="diverged"}', values: '0 1 1 1 0x8' }
+      - { series: 'kvorum_replica_diverged{job="kvorum", instance="n2"}', values: '0 1 1 1 1 0x7' }
+      - { series: 'kvorum_replica_repairs_total{job="kvorum", instance="n1"}', values: '4 4 4 4 5x8' }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: KvorumReplicaDiverged, exp_alerts: [] }
+      - { eval_time: 3m, alertname: KvorumRepairOverdue, exp_alerts: [] }
+      - { eval_time: 4m, alertname: KvorumReplicaDiverged, exp_alerts: [] }
+      - { eval_time: 4m, alertname: KvorumRepeatedRepairs, exp_alerts: [] }
+      - { eval_time: 10m, alertname: KvorumRepairOverdue, exp_alerts: [] }
+      - { eval_time: 10m, alertname: KvorumRepeatedRepairs, exp_alerts: [] }
+      - { eval_time: 10m, alertname: KvorumMemberStalled, exp_alerts: [] }
+
+  - name: a mark lasts, repairs repeat, and a log is damaged
+    interval: 1m
+    input_series:
+      - { series: 'kvorum_replica_untrusted{job="kvorum", instance="n1"}', values: '0 1x11' }
+      - { series: 'kvorum_replica_stalled{job="kvorum", instance="n1", reason="damaged"}', values: '0 1x11' }
+      - { series: 'kvorum_replica_repairs_total{job="kvorum", instance="n2"}', values: '0 1x4 2x6' }
+      # A replaced member counts from 0 again.
+      - { series: 'kvorum_replica_repairs_total{job="kvorum", instance="n3"}', values: '5x4 0x7' }
+      - { series: 'kvorum_log_damaged{job="kvorum", instance="n3"}', values: '0 0 1x10' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: KvorumLogDamaged, exp_alerts: [] }
+      - { eval_time: 5m, alertname: KvorumRepairOverdue, exp_alerts: [] }
+      - { eval_time: 5m, alertname: KvorumRepeatedRepairs, exp_alerts: [] }
+      - { eval_time: 10m, alertname: KvorumMemberStalled, exp_alerts: [] }
+      - eval_time: 7m
+        alertname: KvorumRepairOverdue
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvorum, instance: n1 }
+            exp_annotations:
+              summary: n1 has not repaired its state
+              description: It needs a healthy member, and room for a second copy of the state. See its log.
+      - eval_time: 7m
+        alertname: KvorumRepeatedRepairs
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum, instance: n2 }
+            exp_annotations:
+              summary: n2 has repaired its state 2 times in a day
+              description: Its disk or its memory is failing. Move the member to another machine.
+      - eval_time: 3m
+        alertname: KvorumLogDamaged
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum, instance: n3 }
+            exp_annotations:
+              summary: The log of n3 is damaged
+              description: The member cannot repair its log, and may not start again. Replace it.
+
   - name: the store fills up, applies late and refuses
     interval: 1m
     input_series:
@@ -143,7 +195,7 @@ tests:
           - exp_labels: { severity: critical, job: kvorum }
             exp_annotations:
               summary: The states of members differ
-              description: The log of each node names the member. Replace it.
+              description: No member is being repaired. The log of each node names the members that differ.
       - eval_time: 11m
         alertname: KvorumRefusedRequests
         exp_alerts:

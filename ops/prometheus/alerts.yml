@@ -66,15 +66,42 @@ groups:
           description: 'Entries behind: {{ $value }}. See the log of the node, and check its network and disk.'
 
       - alert: KvorumReplicaDiverged
-        expr: max by (job, cell) (kvorum_replica_diverged) == 1
+        # A member that differs from a majority is marked, and has the next alert if that lasts.
+        expr: >-
+          max by (job, cell) (kvorum_replica_diverged) == 1
+          unless on (job, cell) kvorum_replica_untrusted == 1
+        for: 1m
         labels: { severity: critical }
         annotations:
           summary: 'The states of members differ{{ with $labels.cell }} in cell {{ . }}{{ end }}'
-          description: The log of each node names the member. Replace it.
+          description: No member is being repaired. The log of each node names the members that differ.
+
+      - alert: KvorumRepairOverdue
+        expr: kvorum_replica_untrusted == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} has not repaired its state'
+          description: It needs a healthy member, and room for a second copy of the state. See its log.
+
+      - alert: KvorumRepeatedRepairs
+        # The counter survives restarts. `increase` extrapolates, and can make two repairs of one.
+        expr: kvorum_replica_repairs_total - min_over_time(kvorum_replica_repairs_total[1d]) > 1
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has repaired its state {{ $value }} times in a day'
+          description: Its disk or its memory is failing. Move the member to another machine.
+
+      - alert: KvorumLogDamaged
+        expr: kvorum_log_damaged == 1
+        labels: { severity: warning }
+        annotations:
+          summary: 'The log of {{ $labels.instance }} is damaged'
+          description: The member cannot repair its log, and may not start again. Replace it.
 
       - alert: KvorumMemberStalled
-        # A diverged member has the alert above.
-        expr: kvorum_replica_stalled{reason!="diverged"} == 1
+        # A member that awaits its repair has KvorumRepairOverdue.
+        expr: kvorum_replica_stalled{reason!~"damaged|diverged"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
