@@ -1,7 +1,8 @@
 /**
- * Damage to the data of a stopped node. The node must refuse to start with a code that gives the
- * reason, or its peers must refuse it. Its old data is then restored. At most a minority of the
- * nodes is out at a time.
+ * Damage to the data of a stopped node. If only its state is damaged, the node must repair it
+ * before it serves. Otherwise it must refuse to start with a code that gives the reason, or its
+ * peers must refuse it, and its old data is then restored. At most a minority of the nodes is out
+ * at a time.
  */
 import { rmSync, truncateSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -16,12 +17,13 @@ import { startAgain, startAndSee, WrongUnderFault } from './starting.ts';
 const SPARE_TIMEOUT_MS = 3000;
 const REFUSAL_TIMEOUT_MS = 10_000;
 const CORRUPT = 'ERR_CORRUPT';
+const REPAIRS = 'kvorum_replica_repairs_total';
 const REPLACED = 'ERR_MEMBER_REPLACED';
 
 export interface Damage {
   /** Description for the report; null if there was nothing to damage. */
   readonly what: string | null;
-  /** Error codes with which the node may stop itself. */
+  /** Error codes with which the node may stop itself. None: it must repair itself. */
   readonly codes: readonly string[];
 }
 
@@ -59,6 +61,7 @@ async function isSpare(lab: Lab, node: LabNode): Promise<boolean> {
  */
 export async function damaged(lab: Lab, node: LabNode, damage: (node: LabNode) => Damage): Promise<Fault | null> {
   outOf(lab).add(node);
+  const repairs = (await metricOf(node, REPAIRS)) ?? 0;
   await node.kill('SIGKILL');
   const aside = asidePath(node.dataDir, 'undamaged');
   copyDirectory(node.dataDir, aside);
@@ -69,6 +72,10 @@ export async function damaged(lab: Lab, node: LabNode, damage: (node: LabNode) =
     outOf(lab).delete(node);
     await startAgain(node);
     return null;
+  }
+  if (codes.length === 0) {
+    rmSync(aside, { recursive: true });
+    return await repairing(lab, node, what, repairs);
   }
   expectEnds(node, codes);
   const start = await startAndSee(node, REFUSAL_TIMEOUT_MS);
@@ -87,6 +94,24 @@ export async function damaged(lab: Lab, node: LabNode, damage: (node: LabNode) =
       if (start.kind === 'ready') throw new WrongUnderFault(`${node.name} served again, ${what}`);
       if (start.kind === 'ended' && !codes.includes(start.code)) {
         throw new WrongUnderFault(`${node.name}, ${what}, ended with ${start.code} where ${codes.join(' or ')} is due`);
+      }
+    },
+  };
+}
+
+/** Starts a node with a damaged state. Other faults may delay its repair beyond `heal`. */
+async function repairing(lab: Lab, node: LabNode, what: string, repairsBefore: number): Promise<Fault> {
+  const start = await startAndSee(node, REFUSAL_TIMEOUT_MS);
+  const repairs = start.kind === 'ready' ? await metricOf(node, REPAIRS) : null;
+  lab.log(`${node.name}, ${what}: ${start.kind === 'ended' ? start.code : start.kind}`);
+  return {
+    what: `${node.name} ${what}`,
+    heal: async () => {
+      outOf(lab).delete(node);
+      await startAgain(node);
+      if (start.kind === 'ended') throw new WrongUnderFault(`${node.name}, ${what}, ended with ${start.code}`);
+      if (repairs !== null && repairs <= repairsBefore) {
+        throw new WrongUnderFault(`${node.name} served without a repair, ${what}`);
       }
     },
   };
@@ -121,11 +146,11 @@ export function truncatedFile(chance: Chance): (node: LabNode) => Damage {
       case 'manifest': {
         const [file = ''] = filesOf(dataDir, /^MANIFEST-/);
         truncateSync(file, chance.between(0, 20));
-        return { what: `with a truncated ${path.basename(file)}`, codes: [CORRUPT] };
+        return { what: `with a truncated ${path.basename(file)}`, codes: [] };
       }
       case 'current':
         writeFileSync(path.join(dataDir, 'db/CURRENT'), '');
-        return { what: 'with an empty CURRENT', codes: [CORRUPT] };
+        return { what: 'with an empty CURRENT', codes: [] };
       default: {
         // The damage looks like a torn tail: only its peers know the node's last index.
         const { file = '', batches = [] } = log ?? {};
@@ -157,7 +182,7 @@ export const corruptByte: Nemesis = {
 export const truncated: Nemesis = {
   name: 'truncated-file',
   about:
-    "LevelDB's manifest or CURRENT, or half of the last log file of a stopped node is cut off; it or its peers must refuse",
+    "LevelDB's manifest or CURRENT, or half of the last log file of a stopped node is cut off; it must repair its state, or be refused for its log",
   probe: always,
   async inject(lab) {
     const node = await followerOf(lab);
