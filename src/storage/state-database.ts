@@ -5,10 +5,11 @@
  * The batch of the log that names the generation of a spare database decides for it. The files are
  * exchanged after that batch, or by the next start.
  */
-import { KvorumError, invariant } from '../errors.ts';
+import { KvorumError, invariant, messageOf } from '../errors.ts';
 import { decodeLink } from './chain.ts';
 import type { Engine } from './engine.ts';
 import { CHAIN_KEY } from './keys.ts';
+import { corrupt } from './record.ts';
 import { closePart, makePart, type StorePart } from './store-part.ts';
 import type { WriteQueue } from './write-queue.ts';
 
@@ -55,6 +56,7 @@ export class StateDatabase {
   #watch(part: StorePart): void {
     part.queue.whenPoisoned((cause) => {
       if (KvorumError.is(cause, 'ERR_CORRUPT')) this.#failure = cause;
+      else if (isMissingFile(cause)) this.#failure = corrupt(`a file of the state is gone: ${messageOf(cause)}`, cause);
       else this.#logQueue.poison(cause);
     });
   }
@@ -122,6 +124,11 @@ export class StateDatabase {
     this.#work = result.catch(() => undefined);
     return result;
   }
+}
+
+/** LevelDB's errors have only the text of the system. */
+function isMissingFile(error: unknown): boolean {
+  return /no such file or directory/iu.test(messageOf(error));
 }
 
 /** Returns the part for a database that could not be opened. Each use of it throws `failure`. */

@@ -28,6 +28,8 @@ export async function createSpare(databasePath: string, generation: number): Pro
 }
 
 export async function removeSpares(databasePath: string): Promise<void> {
+  // The damage may be that `db/` itself was deleted under the running member.
+  await mkdir(databasePath, { mode: PRIVATE, recursive: true });
   const names = (await readdir(databasePath)).filter((name) => name.startsWith(PREFIX));
   for (const name of names) await rm(join(databasePath, name), { recursive: true, force: true });
   // A later snapshot may get the generation of a deleted folder, which must not come back.

@@ -47,14 +47,14 @@ const TAG = {
  * @throws KvorumError ERR_CORRUPT
  */
 export async function readLiveFiles(directory: string): Promise<LiveFiles> {
-  const current = (await readFile(join(directory, 'CURRENT'), 'utf8')).trimEnd();
+  const current = new TextDecoder().decode(await readWhole(join(directory, 'CURRENT'))).trimEnd();
   if (!/^MANIFEST-\d+$/.test(current)) throw corrupt(`${join(directory, 'CURRENT')} does not name a MANIFEST`);
   const path = join(directory, current);
   let logNumber = 0;
   let previousLogNumber = 0;
   /** By level and number, because a table can change its level. */
   const tables = new Map<string, TableKeys>();
-  const end = readLogFile(await readManifest(path), (record, offset) => {
+  const end = readLogFile(await readWhole(path), (record, offset) => {
     const edit = new EditReader(record, `${path} at offset ${offset}`);
     while (!edit.done) {
       const tag = edit.varint();
@@ -100,7 +100,7 @@ export async function readLiveFiles(directory: string): Promise<LiveFiles> {
   };
 }
 
-async function readManifest(path: string): Promise<Uint8Array> {
+async function readWhole(path: string): Promise<Uint8Array> {
   try {
     return await readFile(path);
   } catch (error) {

@@ -1,0 +1,27 @@
+/** A file of the state that is deleted under a running store is damage, not a disk failure. */
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
+import { applyTo, bytes, commit, entries, temporaryDirectory } from './harness.ts';
+
+test('a write that finds its directory gone ends the state, and the log goes on', async () => {
+  const directory = await temporaryDirectory();
+  const store = await openLevelStore({ directory, outlivesState: true });
+  onTestFinished(async () => {
+    await store.close();
+    await rm(directory, { recursive: true });
+  });
+  const group = store.group(1);
+  group.log.append(entries(1, 2, 1));
+  await commit(store);
+  await rm(join(directory, 'db'), { recursive: true });
+
+  group.state.put(bytes('key'), bytes('large'.repeat(1000)));
+  applyTo(group, 2, 1);
+  await expect(commit(store)).rejects.toThrow('ENOENT');
+  expect(group.state.failure).toMatchObject({ code: 'ERR_CORRUPT' });
+  group.log.append(entries(3, 3, 1));
+  expect(await new Promise((resolve) => store.commit(true, resolve))).toBeNull();
+  expect(group.log.lastIndex()).toBe(3);
+});
