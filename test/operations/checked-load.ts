@@ -130,7 +130,7 @@ export class CheckedLoad {
     this.#figures.slowestMs = Math.max(this.#figures.slowestMs, performance.now() - startMs);
   }
 
-  /** Rejects unless this client reads all writes that are acknowledged, and the watches get them. */
+  /** Rejects unless this client reads all acknowledged writes, and the watches get them. */
   async verify(client: Client): Promise<void> {
     for (const [prefix, count] of new Map(this.#acknowledged)) {
       for (let at = 0; at < count;) {

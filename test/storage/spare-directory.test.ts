@@ -1,4 +1,5 @@
 /** The exchange of a database for its spare one: after any interruption, the new state is whole. */
+import type * as fs from 'node:fs/promises';
 import { cp, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -10,7 +11,7 @@ import { applyTo, bytes, commit, entries, temporaryDirectory, text } from './har
 const hook = vi.hoisted(() => ({ beforeStep: null as ((path: string) => Promise<void>) | null }));
 
 vi.mock('node:fs/promises', async (original) => {
-  const actual = await original<typeof import('node:fs/promises')>();
+  const actual = await original<typeof fs>();
   const observed =
     <A extends unknown[]>(step: (path: string, ...rest: A) => Promise<void>) =>
     async (path: string, ...rest: A): Promise<void> => {
@@ -70,7 +71,7 @@ test('a crash before any step of the exchange leaves the new state, the log and 
   hook.beforeStep = null;
   await store.close();
 
-  // At least: CURRENT, manifest, write-ahead file and value file of both, and two steps of the folder.
+  // CURRENT, manifest, write-ahead file and value file of both, and two steps of the folder.
   expect(crashes.length).toBeGreaterThanOrEqual(10);
   const whole = { records: recordsOf('new'), index: 7, lastIndex: 9, others: ['notes'] };
   for (const crash of [...crashes, directory]) {

@@ -1,10 +1,11 @@
-/** Embedded members on real disks repair their damaged states. `npm run operations` has all cases. */
+/** Embedded members on real disks repair their damaged states. The damage drill has more cases. */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
+import type { Registry } from 'prom-client';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { accessOf } from '../../src/api/access.ts';
@@ -53,7 +54,7 @@ async function stop(...names: readonly string[]): Promise<void> {
 }
 
 async function metric(node: EmbeddedNode, name: string): Promise<number> {
-  const text = await node.registry.metrics();
+  const text = await (node.registry as Registry).metrics();
   return Number(new RegExp(`^kvorum_${name}(?:\\{.*\\})? (\\S+)$`, 'mu').exec(text)?.[1]);
 }
 
@@ -121,6 +122,16 @@ test('a leader that `doctor --deep` finds damaged is repaired, and its embedded 
   await expectRepaired(node, 1);
   expect(lock.signal.aborted).toBe(false);
   expect(await doctor(urlOf('n2'), '--deep')).toEqual([]);
+}, 120_000);
+
+test('a running member repairs itself if its db/ is deleted altogether', async () => {
+  const node = await running.get('n3')!;
+  STATE_DAMAGE['delete-db'](dirOf('n3'));
+  const report = await (await fetch(`${node.url}/v1/disk-check`)).text();
+  expect(report).toMatch(/CURRENT cannot be read.*"done":true/u);
+  await expectRepaired(node, 1);
+  await stop('n3');
+  await expectRepaired(await start('n3'), 1);
 }, 120_000);
 
 test('a member without a state keeps its directory locked, and its access policy in force', async () => {
