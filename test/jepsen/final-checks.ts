@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 
 import { until } from '../integration/until.ts';
+import { WITH_DAMAGED_STATE } from './faults/equipment.ts';
 import { callNode } from './http-client.ts';
 import type { KvClient } from './kv-client.ts';
 import type { RunningLab } from './lab.ts';
@@ -114,14 +115,14 @@ function differences(left: ReadonlyMap<string, StoredEntry>, right: ReadonlyMap<
   return found;
 }
 
-/** Errors in the logs that no fault excuses: broken invariants and uncaught errors. */
+/** Errors in the logs that no fault excuses: broken invariants, uncaught errors, false marks. */
 export function findInLogs(lab: RunningLab): string[] {
   const pattern = /ERR_INVARIANT|ERR_INTERNAL|uncaught error|unhandled/i;
   return lab.nodes.flatMap((node) =>
     node
       .logs()
       .split('\n')
-      .filter((line) => pattern.test(line))
+      .filter((line) => pattern.test(line) || (line.includes('state was marked as') && !WITH_DAMAGED_STATE.has(node)))
       .slice(0, MAX_SHOWN)
       .map((line) => `${node.name} logged: ${line.slice(0, 500)}`),
   );

@@ -63,6 +63,8 @@ export const EXCUSES: ReadonlySet<string> = new Set([
   'ERR_TIMEOUT',
   'ERR_QUOTA',
   'ERR_REQUEST_TIMEOUT',
+  // The member awaits its repair. `findInLogs` reports a mark without damage.
+  'ERR_UNAVAILABLE',
   // The node is about to stop, and answers the last requests with the reason.
   'ERR_STORE_POISONED',
   'ERR_CORRUPT',

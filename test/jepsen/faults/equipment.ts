@@ -133,3 +133,6 @@ export function expectEnds(node: LabNode, codes: readonly string[]): void {
   if (codes.length === 0) expected.delete(node);
   else expected.set(node, codes);
 }
+
+/** Nodes whose state a fault has damaged. No other node may ever be marked. */
+export const WITH_DAMAGED_STATE = new WeakSet<LabNode>();

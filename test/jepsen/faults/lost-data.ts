@@ -9,7 +9,7 @@ import path from 'node:path';
 
 import { until } from '../../integration/until.ts';
 import type { Chance, Fault, Lab, LabNode, Nemesis } from '../types.ts';
-import { expectEnds, mayLoseOne, outOf, shimOf, wellNodes } from './equipment.ts';
+import { expectEnds, mayLoseOne, outOf, shimOf, wellNodes, WITH_DAMAGED_STATE } from './equipment.ts';
 import { asidePath, copyDirectory, emptyDirectory, filesOf, flipBit, liveLog, positionMidLog } from './files.ts';
 import { metricOf } from './metric.ts';
 import { startAgain, startAndSee, WrongUnderFault } from './starting.ts';
@@ -101,15 +101,18 @@ export async function damaged(lab: Lab, node: LabNode, damage: (node: LabNode) =
 
 /** Starts a node with a damaged state. Other faults may delay its repair beyond `heal`. */
 async function repairing(lab: Lab, node: LabNode, what: string, repairsBefore: number): Promise<Fault> {
+  WITH_DAMAGED_STATE.add(node);
   const start = await startAndSee(node, REFUSAL_TIMEOUT_MS);
-  const repairs = start.kind === 'ready' ? await metricOf(node, REPAIRS) : null;
   lab.log(`${node.name}, ${what}: ${start.kind === 'ended' ? start.code : start.kind}`);
   return {
     what: `${node.name} ${what}`,
     heal: async () => {
       outOf(lab).delete(node);
-      await startAgain(node);
-      if (start.kind === 'ended') throw new WrongUnderFault(`${node.name}, ${what}, ended with ${start.code}`);
+      const last = await startAndSee(node, REFUSAL_TIMEOUT_MS);
+      for (const each of [start, last]) {
+        if (each.kind === 'ended') throw new WrongUnderFault(`${node.name}, ${what}, ended with ${each.code}`);
+      }
+      const repairs = last.kind === 'ready' ? await metricOf(node, REPAIRS) : null;
       if (repairs !== null && repairs <= repairsBefore) {
         throw new WrongUnderFault(`${node.name} served without a repair, ${what}`);
       }
