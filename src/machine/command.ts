@@ -112,6 +112,8 @@ export function kindsOf(...types: (keyof typeof COMMAND_KINDS)[]): ReadonlySet<n
   return new Set(types.map((type) => COMMAND_KINDS[type].kind));
 }
 
+const UPGRADES: ReadonlySet<number> = new Set([COMMAND_KINDS.upgrade.kind]);
+
 /** Tells the kind of a command without decoding it. */
 export function hasKind(bytes: Uint8Array, kinds: ReadonlySet<number>): boolean {
   return kinds.has(((bytes[KIND_AT] as number) << 8) | (bytes[KIND_AT + 1] as number));
@@ -120,6 +122,10 @@ export function hasKind(bytes: Uint8Array, kinds: ReadonlySet<number>): boolean 
 /** The command renews a lease: if it is refused, its owner loses all that hangs on the lease. */
 export function isKeepAlive(bytes: Uint8Array): boolean {
   return hasKind(bytes, KEEP_ALIVES);
+}
+
+export function isUpgrade(bytes: Uint8Array): boolean {
+  return hasKind(bytes, UPGRADES);
 }
 
 /**

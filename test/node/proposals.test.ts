@@ -119,10 +119,12 @@ describe('Proposals', () => {
     expect(weighed.queuedBytes).toBe(0);
   });
 
-  it('has twice the room for renewals of leases', () => {
+  it.each([
+    { type: 'leaseRenew', leases: ['7'] },
+    { type: 'upgrade', level: 6 },
+  ] as const)('has twice the room for $type', (operation) => {
     const proposals = new Proposals({ maxPending: 4, maxQueuedBytes: 10_000 });
     const renewal = (): Probe => {
-      const operation = { type: 'leaseRenew', leases: ['7'] } as const;
       const data = encodeCommand({
         version: 1,
         group: 1,
