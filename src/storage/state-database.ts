@@ -100,7 +100,7 @@ export class StateDatabase {
         this.#part = makePart(engine, link === undefined ? null : decodeLink(link), true);
       } catch (error) {
         this.#logQueue.poison(error);
-        throw this.#logQueue.poisoned;
+        throw this.#logQueue.poisoned ?? error;
       }
       this.#failure = null;
       this.#watch(this.#part);

@@ -1,10 +1,10 @@
 /** The sum that a machine keeps while it writes, against the records that it has written. */
-import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Machine } from '../../src/machine/machine.ts';
 import { StateSum } from '../../src/machine/state-sum.ts';
 import type { StateRecord } from '../../src/machine/types.ts';
 import { MemoryView } from '../kv/memory-view.ts';
+import * as fc from '../property.ts';
 import { start } from './harness.ts';
 import { RandomLog, stepArbitrary, type Step } from './random-log.ts';
 

@@ -70,7 +70,7 @@ function fullKey({ disk }: SimNode, key: Uint8Array): Uint8Array {
 
 /** Flips the last bit of a record, which is in its value. */
 function flip(node: SimNode, key: Uint8Array): void {
-  node.disk.damage(fullKey(node, key), (value) => value.with(-1, value.at(-1)! ^ 1));
+  node.disk.damage(fullKey(node, key), (value) => value.with(value.length - 1, value.at(-1)! ^ 1));
 }
 
 function drop(node: SimNode, key: Uint8Array): void {

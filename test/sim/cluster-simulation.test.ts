@@ -45,6 +45,10 @@ const REACHED = [
   'a watch meets a compacted revision',
   'a watch continues on another node',
   'a snapshot with locks is installed',
+  'a state is repaired',
+  'a repair keeps later entries',
+  'a repair is damaged on its way',
+  'a leader is marked',
   'an upgrade is refused',
   'an upgrade is finished in the fault phase',
   'a node is upgraded in the quiet phase',
@@ -70,6 +74,8 @@ describe('whole clusters under faults', () => {
     for (const kind of ['crash', 'power-out', 'pause', 'wipe', 'disk-flip', 'halves', 'one-way', 'clock-jump']) {
       expect(totals.faults[kind], kind).toBeGreaterThan(0);
     }
+    for (const kind of ['state-flip', 'state-drop', 'state-alter'])
+      expect(totals.faults[kind], kind).toBeGreaterThan(0);
     expect(totals.snapshots).toBeGreaterThan(0);
     // The same is true of a coverage mark that is never hit.
     for (const what of REACHED) expect(totals.marks[what] ?? 0, what).toBeGreaterThan(0);

@@ -94,6 +94,8 @@ export class Faults {
   }
 
   #moment(moment: Moment, node: SimNode, other: SimNode | null): void {
+    const damage = moment === 'snapshot-chunk' && !this.#isEnded ? this.states.chunkStored(node) : null;
+    if (damage !== null) this.#log(`fault ${damage} of ${node.name}, in its repair`);
     const first = this.#waiting.get(moment)?.[0];
     if (first === undefined || this.#isEnded || first.skip-- > 0) return;
     this.#waiting.get(moment)?.shift();

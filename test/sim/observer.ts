@@ -41,6 +41,11 @@ export class Observer implements World {
    */
   readonly committedAt: (number | undefined)[] = [];
   readonly electedAt = new Map<number, number>();
+  /**
+   * Virtual milliseconds at which a replica first knew that the entry is committed. A renewal
+   * behind a long entry is answered from then on, before that entry is applied completely.
+   */
+  readonly decidedAt: number[] = [];
   /** Digest of the state at each index, from the first replica that applied it. */
   readonly digests = new Map<number, string>();
   /** Virtual milliseconds. */
@@ -175,7 +180,7 @@ export class Observer implements World {
   }
 
   check(node: ObservedNode): void {
-    this.highestCommit = Math.max(this.highestCommit, node.status.commit);
+    while (this.highestCommit < node.status.commit) this.decidedAt[++this.highestCommit] = this.now();
     try {
       for (const check of this.#checking) check(node, this);
     } catch (error) {

@@ -333,7 +333,7 @@ function withChurn(faults: PlannedFault[], random: Random, faultPhaseMs: number)
 function withDamage(faults: PlannedFault[], random: Random, faultPhaseMs: number): PlannedFault[] {
   if (!random.chance(0.4)) return faults;
   const meanMs = random.pick([500, 1500, 4000]);
-  const kinds = STATE_KINDS.filter((kind) => kind !== 'state-spare' && random.chance(0.6));
+  const kinds = STATE_KINDS.filter(() => random.chance(0.6));
   const disturbed = random.pick([0, 0.3, 0.8]);
   const coming: Omit<PlannedFault, 'number'>[] = [];
   for (let atMs = 0; ;) {
@@ -346,15 +346,8 @@ function withDamage(faults: PlannedFault[], random: Random, faultPhaseMs: number
       seed: random.uint32(),
     });
     if (!random.chance(disturbed)) continue;
-    const kind = random.pick<FaultKind>([
-      ...BREAKING,
-      'power-out',
-      'transfer',
-      'state-flip',
-      'state-spare',
-      'state-spare',
-    ]);
-    const moment = kind === 'state-spare' ? 'snapshot-chunk' : random.pick(AT_SNAPSHOT);
+    const kind = random.pick<FaultKind>([...BREAKING, 'power-out', 'transfer']);
+    const moment = random.pick(AT_SNAPSHOT);
     coming.push({ kind, atMs, moment, seed: random.uint32() });
   }
   return joined(faults, coming);

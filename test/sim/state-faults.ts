@@ -14,7 +14,7 @@ import type { SimNode } from '../../src/testing/sim-node.ts';
 import type { Observer } from './observer.ts';
 import * as damage from './state-damage.ts';
 
-export const STATE_KINDS = ['state-flip', 'state-drop', 'state-alter', 'state-spare', 'state-diverge'] as const;
+export const STATE_KINDS = ['state-flip', 'state-drop', 'state-alter', 'state-diverge', 'state-in-repair'] as const;
 
 export type StateKind = (typeof STATE_KINDS)[number];
 
@@ -35,6 +35,9 @@ export class StateFaults {
   /** Voters that stay intact and stay members while there are suspects: more than the suspects. */
   #anchors: readonly SimNode[] = [];
 
+  /** Faults that wait for the next repair. */
+  readonly #armed: Random[] = [];
+
   constructor(options: StateFaultsOptions) {
     this.#options = options;
     options.observer.onRepaired = (node) => {
@@ -50,6 +53,10 @@ export class StateFaults {
 
   /** Returns null if the fault cannot be injected. */
   inject(kind: StateKind, rng: Random, chosen: SimNode): string | null {
+    if (kind === 'state-in-repair') {
+      this.#armed.push(rng);
+      return 'waits for a repair';
+    }
     const { observer, restartLater } = this.#options;
     const victim = this.#admit(chosen) ? chosen : [...this.#suspects].find((node) => this.#admit(node));
     if (victim === undefined || observer.diverged.size > 0) return null;
@@ -58,7 +65,7 @@ export class StateFaults {
     if (kind === 'state-diverge' && (!this.#options.keepsWholeLog || this.#suspects.size > 0)) return null;
     // A reader of the history takes a record with right checksums; only a start has the sum first.
     const needsStart = kind === 'state-alter' || kind === 'state-diverge';
-    const isStopped = !victim.alive || (kind !== 'state-spare' && (needsStart || rng.chance(0.4)));
+    const isStopped = !victim.alive || needsStart || rng.chance(0.4);
     if (isStopped && victim.alive) {
       victim.crash({ keepUnsynced: Infinity });
       restartLater(victim, rng.float() * rng.pick([300, 3000]));
@@ -67,11 +74,31 @@ export class StateFaults {
     if (done === null) return null;
     this.#suspects.add(victim);
     observer.mayBeMarked.add(victim);
-    if (observer.replicaOf(victim)?.isRepairing === true) observer.marks.hit('damage during a repair');
     return `${done} of ${victim.name}, which ${isStopped ? 'is stopped' : 'runs'}`;
   }
 
-  #damage(kind: StateKind, rng: Random, victim: SimNode, isStopped: boolean): string | null {
+  /**
+   * A member has stored a chunk of a snapshot. If that is a repair, damages the new state or the old
+   * one at once: the verification follows in the same instant.
+   */
+  chunkStored(node: SimNode): string | null {
+    const { observer } = this.#options;
+    const isRepairing = this.#suspects.has(node) && observer.replicaOf(node)?.isRepairing === true;
+    const rng = isRepairing ? this.#armed.shift() : undefined;
+    if (rng === undefined) return null;
+    const disk = (rng.chance(0.7) ? node.disk.spare : null) ?? node.disk;
+    const done = rng.pick([damage.flipRecord, damage.dropRecord])(disk, damage.stateKeys(disk), rng);
+    if (done !== null)
+      observer.marks.hit(disk === node.disk ? 'damage during a repair' : 'a repair is damaged on its way');
+    return done;
+  }
+
+  #damage(
+    kind: Exclude<StateKind, 'state-in-repair'>,
+    rng: Random,
+    victim: SimNode,
+    isStopped: boolean,
+  ): string | null {
     const { disk } = victim;
     // In data format 2 the other records are the log. A running store reads them never again.
     const hasAll = isStopped && disk.logFiles !== null && rng.chance(0.2);
@@ -83,12 +110,6 @@ export class StateFaults {
         return (rng.chance(0.3) ? damage.dropValueFile(disk, rng) : null) ?? damage.dropRecord(disk, keys, rng);
       case 'state-alter':
         return rng.chance(0.7) ? damage.alterVersion(disk, keys, rng) : damage.addCounter(disk);
-      case 'state-spare': {
-        const { spare } = disk;
-        const done = spare && rng.pick([damage.flipRecord, damage.dropRecord])(spare, damage.stateKeys(spare), rng);
-        if (done !== null) this.#options.observer.marks.hit('a repair is damaged on its way');
-        return done && `${done} in the spare database`;
-      }
       case 'state-diverge': {
         if (damage.addCounter(disk) === null) return null;
         damage.dropSum(disk);

@@ -38,16 +38,16 @@ interface Digests {
 export interface ReplicaComparisonOptions {
   readonly id: NodeId;
   /** Current members with a replica, this node included. */
-  members(): { readonly voters: readonly NodeId[]; readonly learners: readonly NodeId[] };
+  readonly members: () => { readonly voters: readonly NodeId[]; readonly learners: readonly NodeId[] };
   /** Returns the own state; null while it is marked, is being replaced, or is within an entry. */
-  state(): ComparedState | null;
+  readonly state: () => ComparedState | null;
   /** Version of the protocol with a peer; null if it is not linked. */
-  protocolOf(id: NodeId): number | null;
-  send(to: NodeId, parts: readonly Uint8Array[]): void;
+  readonly protocolOf: (id: NodeId) => number | null;
+  readonly send: (to: NodeId, parts: readonly Uint8Array[]) => void;
   /** Called when states begin to differ, and again when a majority shows which ones are wrong. */
-  differs(difference: ReplicaDifference): void;
+  readonly differs: (difference: ReplicaDifference) => void;
   /** The state of this node differs from that of a majority. */
-  outvoted(index: number): void;
+  readonly outvoted: (index: number) => void;
 }
 
 export interface ReplicaDifference {

@@ -449,7 +449,7 @@ export class Replica {
   /** Sends the state to a member that asks for a repair, once it is on disk up to `index`. */
   donate(to: NodeId, index: number): void {
     if (this.#closed || this.loading || !this.#maySpread) return;
-    this.#reading(() => this.#snapshots.donate(to, this.#term, index, this.#store.log.firstIndex()));
+    this.damage.opening(() => this.#snapshots.donate(to, this.#term, index, this.#store.log.firstIndex()));
   }
 
   /** A copy of a disputed state would be a second vote for it, and outvote the other state. */
@@ -470,16 +470,6 @@ export class Replica {
     });
     if (refusal === null) this.#awaitsRepair = false;
     if (!isUsable) this.#proposals.abandonAppended();
-  }
-
-  /** Runs an action that reads the state. Damage marks the member, and does not stop it. */
-  #reading(action: () => void): void {
-    try {
-      action();
-    } catch (error) {
-      if (!KvorumError.is(error, 'ERR_CORRUPT')) throw error;
-      this.damage.snapshotDamaged(error);
-    }
   }
 
   // Peers.
@@ -671,7 +661,7 @@ export class Replica {
 
   #sendSnapshot(to: NodeId, term: number): void {
     const { log } = this.#store;
-    if (this.#maySpread) this.#reading(() => this.#snapshots.start(to, term, log.firstIndex()));
+    if (this.#maySpread) this.damage.opening(() => this.#snapshots.start(to, term, log.firstIndex()));
     if (!this.#maySpread) this.#core.snapshotSent(to, 0, false);
   }
 

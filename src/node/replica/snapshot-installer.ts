@@ -20,16 +20,16 @@ export interface SnapshotInstallerOptions {
   readonly store: GroupStore;
   readonly trust: StateTrust;
   /** Index up to which the state machine in use has applied entries. */
-  appliedIndex(): number;
+  readonly appliedIndex: () => number;
   /** Resolves when a step of background work may run. */
-  turn(): Promise<void>;
+  readonly turn: () => Promise<void>;
   /** Runs an input of the core, and asks the loop for a turn. */
-  input(action: () => void): void;
-  load(): Promise<Machine>;
-  loaded(machine: Machine): void;
-  repairFailed(error: unknown): void;
+  readonly input: (action: () => void) => void;
+  readonly load: () => Promise<Machine>;
+  readonly loaded: (machine: Machine) => void;
+  readonly repairFailed: (error: unknown) => void;
   /** An error after which this node must stop. */
-  failed(error: unknown): void;
+  readonly failed: (error: unknown) => void;
 }
 
 export class SnapshotInstaller {

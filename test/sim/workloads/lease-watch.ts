@@ -93,9 +93,8 @@ export class LeaseWatch {
     }
     for (const told of this.#gone) {
       const life = rules.lives.get(told.lease);
-      const ended = life === undefined || life.endedAt === null ? undefined : rules.steps[life.endedAt];
-      if (life === undefined || ended === undefined || ended.at > told.toldAt)
-        contradict({ ...told, gone: true }, life);
+      const endedAt = this.#stage.observer.decidedAt[life?.endedAt ?? -1];
+      if (endedAt === undefined || endedAt > told.toldAt) contradict({ ...told, gone: true }, life);
     }
   }
 }

@@ -86,6 +86,16 @@ export class DamageReporter {
     }
   }
 
+  /** Runs an action that opens a snapshot. Damage marks the member, and does not stop it. */
+  opening(action: () => void): void {
+    try {
+      action();
+    } catch (error) {
+      if (!KvorumError.is(error, 'ERR_CORRUPT')) throw error;
+      this.snapshotDamaged(error);
+    }
+  }
+
   /** Takes an ERR_CORRUPT from a snapshot of the state. */
   snapshotDamaged(error: Error): void {
     if (!(error instanceof RecordDamage) || error.record.isBefore === true)

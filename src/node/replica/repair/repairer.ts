@@ -37,12 +37,12 @@ export interface RepairerOptions {
   readonly name: string;
   readonly logger: Logger;
   readonly replica: Replica;
-  now(): number;
+  readonly now: () => number;
   /** Version of the protocol with a peer; null if it is not linked. */
-  protocolOf(id: NodeId): number | null;
-  send(to: NodeId, parts: readonly Uint8Array[]): void;
+  readonly protocolOf: (id: NodeId) => number | null;
+  readonly send: (to: NodeId, parts: readonly Uint8Array[]) => void;
   /** Stops the node. */
-  fail(error: KvorumError): void;
+  readonly fail: (error: KvorumError) => void;
 }
 
 interface PeerStanding {
