@@ -106,13 +106,12 @@ export function checkedCommand(bytes: Uint8Array, group: GroupId): Command | Kvo
 }
 
 const KEEP_ALIVES = kindsOf('leaseRenew', 'shardsSync');
+const UPGRADES = kindsOf('upgrade');
 const RELEASES = kindsOf('leaseRevoke', 'leaseExpire', 'lockRelease', 'lockCancel', 'shardsLeave', 'delete');
 
 export function kindsOf(...types: (keyof typeof COMMAND_KINDS)[]): ReadonlySet<number> {
   return new Set(types.map((type) => COMMAND_KINDS[type].kind));
 }
-
-const UPGRADES: ReadonlySet<number> = new Set([COMMAND_KINDS.upgrade.kind]);
 
 /** Tells the kind of a command without decoding it. */
 export function hasKind(bytes: Uint8Array, kinds: ReadonlySet<number>): boolean {

@@ -68,8 +68,8 @@ const ofMembers = inArea('replica', [
     name: 'clock-of-member-ends-tokens',
     file: 'src/node/api/group-api.ts',
     about: 'Access tokens are made and expire by the clock of the cluster.',
-    find: 'replica.machine.access, replica.clock.wallTime)',
-    replace: 'replica.machine.access, () => env.wallTime())',
+    find: 'options.rules, replica.clock.wallTime)',
+    replace: 'options.rules, () => env.wallTime())',
   },
   {
     name: 'clock-ahead-forgets-revocations',
