@@ -205,8 +205,7 @@ export class ClusterSimulation {
     );
     await this.#healed();
     await this.#settle(this.#upgrade.finish(this.#asking, ready), 'the upgrade is finished');
-    this.#clients.stop();
-    this.#stage.stopped = true;
+    this.#stopClients();
     await this.#settle(clients, 'every client has its answer');
     await this.#settle(this.#clients.readAll(), 'a read of every key on every node');
     for (const workload of this.#workloads) await this.#settle(workload.finish(), 'the rest of a workload');
@@ -220,10 +219,17 @@ export class ClusterSimulation {
     return quietMs;
   }
 
+  #stopClients(): void {
+    this.#clients.stop();
+    this.#stage.stopped = true;
+  }
+
   /** Waits until each member has found its damage, also where no read meets it, and is repaired. */
   async #healed(): Promise<void> {
     for (let waitedMs = 0; !(await this.#faults.states.isHealed(this.#faults.damaged)); waitedMs += LOOK_MS) {
       if (waitedMs >= HEALING_MS) throw new Error(`a damaged member does not heal\n${this.#trace.grid()}`);
+      // The background check is due later the more data there is, so endless writes would put it off.
+      if (waitedMs > LOOK_MS) this.#stopClients();
       const end = this.#cluster.now + LOOK_MS;
       await this.#until(() => this.#cluster.now >= end, 'a repair', 2 * LOOK_MS);
     }
