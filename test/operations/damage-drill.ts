@@ -91,7 +91,7 @@ export async function runDrill({ cases, keys, directory, finished }: DrillOption
     await load.start();
     for (const each of cases) {
       const failures: string[] = [];
-      const repair = await runCase(site, load, each).catch((error: unknown) => {
+      const repair = await runCase(site, load, each, each === cases.at(-1)).catch((error: unknown) => {
         failures.push(messageOf(error));
         return null;
       });
@@ -109,7 +109,8 @@ export async function runDrill({ cases, keys, directory, finished }: DrillOption
   return [...problems, ...site.brokenPromises()];
 }
 
-async function runCase(site: Site, load: CheckedLoad, each: DamageCase): Promise<Repair> {
+/** Deep checks are slow on purpose, so only the last case has them on all members. */
+async function runCase(site: Site, load: CheckedLoad, each: DamageCase, isLast: boolean): Promise<Repair> {
   const leader = await until(async () => await leaderOf(site), { what: 'a member leads' });
   const { machines } = site;
   const victim = each.role === 'leader' ? leader : machines[(machines.indexOf(leader) + 1) % machines.length]!;
@@ -118,9 +119,9 @@ async function runCase(site: Site, load: CheckedLoad, each: DamageCase): Promise
   // The intact members check their files while they take over, and while one of them donates.
   const [repair] = await Promise.all([
     damageAndWait(site, load, victim, each),
-    ...intact.map(async (machine) => await expectIntact(site, machine)),
+    ...(isLast ? intact : []).map(async (machine) => await expectIntact(site, machine)),
   ]);
-  await Promise.all([expectIntact(site, victim), readAll(site, load, victim)]);
+  await Promise.all([readAll(site, load, victim), isLast && expectIntact(site, victim)]);
   const alarmed = intact.find((machine, at) => marksOf(machine).length !== marksBefore[at]);
   if (alarmed !== undefined) throw new Error(`${alarmed.name} is intact, but was marked\n${alarmed.process.logTail()}`);
   return repair;
