@@ -6,6 +6,7 @@ import type { Calls, Send } from './calls/caller.ts';
 import type { CallKind } from './calls/retry.ts';
 import { leaseNow, within } from './environment.ts';
 import type { Host } from './transport/host.ts';
+import { Holds } from './locks/holds.ts';
 import type { Renewal } from './locks/keep-alive.ts';
 import { KeyLeases } from './locks/key-leases.ts';
 import { runOptions } from './calls/run-options.ts';
@@ -23,6 +24,7 @@ export class ClientContext {
   /** Prefix of all names that this client uses (`Client.scoped`). */
   readonly scope: string;
   readonly keyLeases: KeyLeases;
+  readonly holds: Holds;
   /** Node or agent in the same process, null for none. */
   readonly host: Host | null;
   /** Same as `ClientTransport.announce`. Does nothing if the node is in another process. */
@@ -42,12 +44,19 @@ export class ClientContext {
     announce: NonNullable<ClientTransport['announce']> = () => undefined,
     scope = '',
     keyLeases = new KeyLeases(caller),
+    holds = new Holds(),
   ) {
     this.caller = caller;
     this.scope = scope;
     this.keyLeases = keyLeases;
+    this.holds = holds;
     this.host = host;
     this.announce = announce;
+  }
+
+  /** Context of the same client without a scope. */
+  get root(): ClientContext {
+    return this;
   }
 
   /** Runs a call with the options of the user. An invalid option is a rejection. */
@@ -131,7 +140,7 @@ export class ClientContext {
     return { ttlMs: answer.ttlMs, sentAt };
   }
 
-  /** Rejects pending calls, closes all handles and ends the sessions. */
+  /** Drains shards and locks, rejects pending calls, closes all handles and ends the sessions. */
   close(): Promise<void> {
     return (this.#closing ??= this.#close());
   }
@@ -144,9 +153,12 @@ export class ClientContext {
       await Promise.all(closed);
     };
     if (this.#workers.size > 0) await closeAll(this.#workers);
+    const drained = this.holds.close();
+    if (drained !== null) await drained;
     const { caller } = this;
     caller.stop();
     await within(caller.environment, caller.options.closeTimeoutMs, this.#closeHandles(closeAll));
+    this.holds.claims.close();
     await caller.close();
     if (errors.length > 0) throw errors[0];
   }

@@ -22,7 +22,8 @@ import { Counter } from './counter.ts';
 import { durationMs } from './duration.ts';
 import type { Duration } from './duration.ts';
 import { Election } from './locks/election.ts';
-import type { CampaignOptions, Term } from './locks/election.ts';
+import type { CampaignOptions } from './locks/election.ts';
+import type { Term } from './locks/term.ts';
 import { Endpoints } from './transport/endpoints.ts';
 import type { Discovery } from './transport/endpoints.ts';
 import { entriesOf, entryOf, entryOrNull, keyEntryOf } from './entry.ts';
@@ -33,7 +34,7 @@ import { refuseOthers } from './unknown-options.ts';
 import { openLease } from './locks/lease.ts';
 import { runOptions } from './calls/run-options.ts';
 import type { Lease, LeaseOptions } from './locks/lease.ts';
-import { acquireLock, Locks } from './locks/lock.ts';
+import { Locks } from './locks/lock.ts';
 import type { Lock, LockOptions, SemaphoreOptions } from './locks/lock.ts';
 import { Members } from './members.ts';
 import type {
@@ -48,7 +49,7 @@ import type {
 } from './options.ts';
 import { withErrorOutcome } from './calls/retry.ts';
 import { ScopedContext } from './scope.ts';
-import { whileHeld } from './locks/acquire.ts';
+import { withLockRuntime } from './locks/lock-loader.ts';
 import { Services } from './services/services.ts';
 import type { ShardSpaceInfo } from './shards/messages.ts';
 import { listSpaces, ShardSpace } from './shards/space.ts';
@@ -373,14 +374,14 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * await using lock = await client.lock('orders/42', { ttl: '15s', wait: '5s', signal });
    */
   lock(name: string, options: LockOptions = {}): Promise<Lock> {
-    return acquireLock(this.#context, name, options, undefined);
+    return withLockRuntime(({ acquireLock }) => acquireLock(this.#context, name, options, undefined));
   }
 
   /**
    * Runs `work` while holding a lock, and releases the lock afterwards, also if `work` throws.
    * Resolves with the result of `work`. Rejects as `lock` does, or with the error of `work`.
-   * `lock.signal` aborts when the lock is lost: pass it on, because `work` is not stopped
-   * otherwise.
+   * `lock.signal` aborts when the lock is lost or the client is closed: pass it on, because `work`
+   * is not stopped otherwise.
    *
    * @example
    * const paid = await client.withLock('orders/42', { wait: '5s' }, (lock) =>
@@ -391,13 +392,13 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   withLock<T>(name: string, options: LockOptions, work: (lock: Lock) => T | Promise<T>): Promise<T>;
   withLock<T>(name: string, ...more: WithHold<LockOptions, Lock, T>): Promise<T> {
     const [options, work] = more.length === 1 ? [{}, more[0]] : more;
-    return whileHeld(() => this.lock(name, options), work);
+    return withLockRuntime(({ whileHeld }) => whileHeld(() => this.lock(name, options), work));
   }
 
   /**
    * Waits until this client is elected, runs `work` as the leader, and resigns afterwards, also if
    * `work` throws. Resolves with the result of `work`. `term.signal` aborts when the leadership is
-   * lost.
+   * lost or the client is closed.
    *
    * @example
    * await client.withElection('outbox-relay', async (term) => {
@@ -408,15 +409,15 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   withElection<T>(name: string, options: CampaignOptions, work: (term: Term) => T | Promise<T>): Promise<T>;
   withElection<T>(name: string, ...more: WithHold<CampaignOptions, Term, T>): Promise<T> {
     const [options, work] = more.length === 1 ? [{}, more[0]] : more;
-    return whileHeld(() => this.election(name).campaign(options), work);
+    return withLockRuntime(({ whileHeld }) => whileHeld(() => this.election(name).campaign(options), work));
   }
 
   /**
-   * Acquires one of the `permits` permits of a semaphore. All users of the name must pass the same
-   * number. Resolves and rejects as `lock` does.
+   * Acquires one of the `permits` permits of a semaphore. Resolves and rejects as `lock` does.
+   * While the name is in use with another number of permits, it counts as held.
    */
   semaphore(name: string, permits: number, options: SemaphoreOptions = {}): Promise<Lock> {
-    return acquireLock(this.#context, name, options, permits);
+    return withLockRuntime(({ acquireLock }) => acquireLock(this.#context, name, options, permits));
   }
 
   /** Returns an election, to campaign in it or to observe its leader. Sends nothing. */
@@ -476,6 +477,10 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * Closes the client: pending calls reject with ERR_CLOSED, watches end, locks are released,
    * leases are revoked. Waits for the cluster for at most `closeTimeout`; locks and leases that
    * could not be released by then end with their TTL. May be repeated.
+   *
+   * Before that, it aborts the signals of the functions of `withLock` and `withElection`, and waits
+   * for them for up to `closeTimeout`. They can still make calls, but acquire nothing. If a
+   * function has not ended by then, its lock is not released, and expires.
    */
   close(): Promise<void> {
     return this.#context.close();

@@ -83,11 +83,13 @@ export type {
 export type { DeleteEvent, PutEvent, ResyncBatch, Watch, WatchBatch, WatchOptions } from './watch.ts';
 export type { ObserveOptions, Subscription } from './calls/subscription.ts';
 export type { Lease, LeaseOptions } from './locks/lease.ts';
-export type { AcquireOptions, Hold } from './locks/acquire.ts';
+export type { AcquireOptions } from './locks/acquire-options.ts';
+export type { Hold } from './locks/hold.ts';
 export type { Lock, LockOptions, Locks, SemaphoreOptions } from './locks/lock.ts';
 export { checkFence, claimFence, FENCE_SQL } from './locks/fence.ts';
 export type { PostgresDatabase, SqliteDatabase, TokenHolder } from './locks/fence.ts';
-export type { CampaignOptions, Election, Term } from './locks/election.ts';
+export type { CampaignOptions, Election } from './locks/election.ts';
+export type { Term } from './locks/term.ts';
 export type { Barrier } from './locks/barrier.ts';
 export type { Counter } from './counter.ts';
 export type { Members } from './members.ts';

@@ -35,7 +35,7 @@ export class ScopedContext extends ClientContext {
 
   /** Throws ERR_INVALID_ARGUMENT for a prefix that is empty or reserved. */
   constructor(parent: ClientContext, prefix: string) {
-    const root = parent instanceof ScopedContext ? parent.#root : parent;
+    const root = parent.root;
     const scope = parent.scope + checkPrefix(prefix, parent.scope);
     super(
       new ScopedCalls(root.caller, new Scope(scope)),
@@ -43,8 +43,13 @@ export class ScopedContext extends ClientContext {
       (service, instance, record) => root.announce(scope + service, instance, record),
       scope,
       root.keyLeases,
+      root.holds,
     );
     this.#root = root;
+  }
+
+  override get root(): ClientContext {
+    return this.#root;
   }
 
   override get isClosing(): boolean {

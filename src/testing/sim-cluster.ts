@@ -9,6 +9,8 @@ import { Cells } from '../client/cells/cells.ts';
 import { initCells } from '../client/cells/init-cells.ts';
 import type { Client } from '../client/client.ts';
 import { durationMs, type Duration } from '../client/duration.ts';
+import { provideLockRuntime } from '../client/locks/lock-loader.ts';
+import * as lockRuntime from '../client/locks/lock-runtime.ts';
 import { provideRegistrations } from '../client/services/registration-loader.ts';
 import * as registrations from '../client/services/registration.ts';
 import { provideShardRuntime } from '../client/shards/runtime-loader.ts';
@@ -62,6 +64,7 @@ export type SimJoinOptions = Pick<NodeOptions, 'role' | 'replaces' | 'joinToken'
   readonly cell?: number | undefined;
 };
 
+provideLockRuntime(lockRuntime);
 provideRegistrations(registrations);
 provideShardRuntime(shardRuntime);
 

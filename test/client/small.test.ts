@@ -21,13 +21,14 @@ const MAX_BYTES = 186_000;
 const MAX_COMPRESSED_BYTES = 48_000;
 
 /**
- * Files that are loaded on first use: `kvorum://` endpoints, registrations of instances, health
- * checks by TCP, instances and requests of shard spaces, tracing, cells, and the addresses of a
- * name.
+ * Files that are loaded on first use: `kvorum://` endpoints, locks, registrations of instances,
+ * health checks by TCP, instances and requests of shard spaces, tracing, cells, and the addresses
+ * of a name.
  */
 const LAZY = new Set([
   "src/client/cells/connect-cells.ts './open-cells.ts'",
   "src/client/transport/stream-endpoints.ts '../stream/open.ts'",
+  "src/client/locks/lock-loader.ts './lock-runtime.ts'",
   "src/client/services/registration-loader.ts './registration.ts'",
   "src/client/shards/runtime-loader.ts './runtime.ts'",
   "src/client/connect.ts './transport/traced-fetch.ts'",

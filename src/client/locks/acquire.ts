@@ -3,93 +3,22 @@
  * the grant by a lease. Each grant has a fencing token.
  */
 import { DEFAULT_TTL_MS, MAX_WAIT_MS } from '../../api/call-table/client-limits.ts';
-import { invalidOption, KvorumError } from '../../errors.ts';
-import type { Attempt, ClientTransport, Grant, GrantRequest } from '../transport/api.ts';
+import { invalidOption, invariant, KvorumError } from '../../errors.ts';
+import type { Grant, GrantRequest } from '../transport/api.ts';
 import { Backoff } from '../calls/backoff.ts';
 import type { RunOptions } from '../calls/caller.ts';
 import type { ClientContext, AddCleanup } from '../client-context.ts';
 import { durationMs } from '../duration.ts';
-import type { Duration } from '../duration.ts';
-import { KeepAlive } from './keep-alive.ts';
-import type { Renewal } from './keep-alive.ts';
+import type { AcquireOptions } from './acquire-options.ts';
+import { HoldHandle } from './hold.ts';
+import type { Hold, HoldParts } from './hold.ts';
 import { releaseOrExpire, LeaseHandle, openLease, undoUnanswered } from './lease.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { Lease } from './lease.ts';
 import type { CallOptions } from '../options.ts';
 import { isTransient } from '../calls/retry.ts';
-
-/** Options of the calls that wait in a queue: for a lock, a semaphore or an election. */
-export interface AcquireOptions extends CallOptions {
-  /**
-   * TTL of the lease that holds the lock: 1 s to 24 h. The client renews it after a third of the
-   * TTL. Default '15s'.
-   */
-  readonly ttl?: Duration | undefined;
-  /**
-   * How long to wait in the queue, on top of `timeout`. Default 0: the call does not wait.
-   * `Infinity`: until `signal` is aborted.
-   *
-   * Nodes limit a wait to one minute, so a longer wait consists of several requests. A lease keeps
-   * the position in the queue between them. A lease of your own (`lease`) does not, because it
-   * could then acquire a lock that nobody waits for any more.
-   *
-   * A wait of more than a minute also survives an outage of the cluster. If the outage lasts longer
-   * than `ttl`, the client loses its position and joins the queue again.
-   */
-  readonly wait?: Duration | undefined;
-  /**
-   * Lease (or its id) that holds the lock, instead of one made for it. The lock is lost when the
-   * lease ends. Releasing the lock keeps the lease.
-   *
-   * After an abort, or an error with outcome `unknown`, the lease may hold the lock: acquire again
-   * with the same lease, or revoke the lease.
-   */
-  readonly lease?: Lease | string | undefined;
-  /**
-   * Description of the holder, shown to all clients: any JSON up to 4 KiB. Default: `owner` of the
-   * client.
-   */
-  readonly owner?: unknown;
-}
-
-/** A held lock, permit or leadership. The client renews it until it is released or lost. */
-export interface Hold extends AsyncDisposable {
-  readonly name: string;
-  /**
-   * Prefix of the client that holds the lock (`Client.scoped`), empty for none. It is part of the
-   * key of a fence in a database.
-   */
-  readonly scope?: string;
-  /**
-   * Fencing token: larger than that of every earlier holder of the name. Pass it to the protected
-   * resource, which must refuse smaller tokens. A process that was paused does not notice that its
-   * lock has expired.
-   */
-  readonly token: number;
-  /** Id of the lease that holds the lock. */
-  readonly lease: string;
-  /**
-   * Aborts when the lock may be lost, or was released; always before the cluster can grant the lock
-   * to another client. Its `reason` is the error that `guard` throws.
-   */
-  readonly signal: AbortSignal;
-  /**
-   * Throws ERR_LOCK_LOST if the lock may be lost, or was released. It reads the clock itself, since
-   * a stalled event loop delays timers and `signal`.
-   */
-  guard(): void;
-  /**
-   * Returns the milliseconds until the lock counts as lost unless a renewal succeeds; 0 once it is
-   * lost.
-   */
-  remaining(): number;
-  /**
-   * Releases the lock. Retries until the cluster answers or the lease must have expired, and
-   * resolves after `closeTimeout` of the client at the latest. May be repeated, also after the lock
-   * was lost.
-   */
-  close(): Promise<void>;
-}
+import { Tenancy } from './tenancy.ts';
+import type { GrantCalls, HoldCalls } from './tenancy.ts';
 
 /**
  * Part of the TTL that must remain when `acquire` returns. Otherwise the client renews the lease
@@ -97,26 +26,8 @@ export interface Hold extends AsyncDisposable {
  */
 const FRESH = 0.9;
 
-export interface GrantCalls {
-  /** Name in messages, such as `lock "orders/42"`. */
-  readonly what: string;
-  acquire(transport: ClientTransport, request: GrantRequest, attempt: Attempt): Promise<Grant>;
-  /** Absent for barriers, which hold nothing after the wait. */
-  release?(transport: ClientTransport, grant: Grant, attempt: Attempt): Promise<unknown>;
-}
-
-export interface HoldCalls extends GrantCalls {
-  renew(transport: ClientTransport, grant: Grant, attempt: Attempt): Promise<{ readonly ttlMs: number }>;
-  release(transport: ClientTransport, grant: Grant, attempt: Attempt): Promise<unknown>;
-}
-
 /** A grant with the last renewal of its lease. */
-interface FreshGrant {
-  readonly grant: Grant;
-  readonly life: Renewal;
-  /** Lease made for this lock because of a long wait. It is revoked with the lock. */
-  readonly ownLease: LeaseHandle | null;
-}
+type FreshGrant = Pick<HoldParts, 'grant' | 'life' | 'ownLease'>;
 
 /**
  * Acquires a lock. Rejects with ERR_LOCK_HELD when the wait is over, with ERR_LOCK_LOST if the lock
@@ -126,14 +37,45 @@ export function acquire<H extends HoldHandle>(
   context: ClientContext,
   options: AcquireOptions,
   calls: HoldCalls,
-  Handle: new (...parts: ConstructorParameters<typeof HoldHandle>) => H,
+  Handle: new (context: ClientContext, parts: HoldParts) => H,
 ): Promise<H> {
   return context.runWithCleanup(async (addCleanup) => {
-    const { grant, life, ownLease } = await acquireFresh(context, options, calls, addCleanup);
-    const lease = ownLease ?? options.lease ?? null;
-    const lostWith = lease !== null && typeof lease === 'object' ? lease : null;
-    return new Handle(context, calls, grant, life, lostWith, ownLease);
+    const tenancy = new Tenancy(context, options, calls);
+    try {
+      const fresh = await whileOpen(context, tenancy.options, tenancy.sideOf, async (stoppable) => {
+        if (tenancy.hasSpentGrant) await tenancy.releaseSpent(stoppable);
+        return acquireFresh(context, stoppable, tenancy, addCleanup);
+      });
+      return new Handle(context, { ...fresh, tenancy });
+    } catch (error) {
+      tenancy.fail(error);
+      throw error;
+    }
   });
+}
+
+/** Runs an acquisition. Its wait also ends when the client drains its locks, or `lease` ends. */
+async function whileOpen<T>(
+  { holds }: ClientContext,
+  options: AcquireOptions,
+  lease: Lease | null,
+  run: (options: AcquireOptions) => Promise<T>,
+): Promise<T> {
+  holds.refuseIfClosing();
+  lease?.guard();
+  options.signal?.throwIfAborted();
+  if ((options.wait ?? 0) === 0) return run(options);
+  const wait = new AbortController();
+  const signals = [options.signal, lease?.signal];
+  const onAbort = (): void => wait.abort(signals.find((signal) => signal?.aborted)?.reason);
+  for (const signal of signals) signal?.addEventListener('abort', onAbort);
+  holds.waits.add(wait);
+  try {
+    return await run({ ...options, signal: wait.signal });
+  } finally {
+    holds.waits.delete(wait);
+    for (const signal of signals) signal?.removeEventListener('abort', onAbort);
+  }
 }
 
 /**
@@ -150,7 +92,8 @@ export async function whileHeld<H extends Hold, T>(
   const held = await hold();
   let result: T;
   try {
-    result = await work(held);
+    invariant(held instanceof HoldHandle, 'the client makes all its handles');
+    result = await HoldHandle.run(held, () => work(held));
   } catch (error) {
     // The error of `work` matters more than that of the release: the lock ends with its lease.
     await held.close().catch(() => undefined);
@@ -163,7 +106,9 @@ export async function whileHeld<H extends Hold, T>(
 /** Waits for a grant that is not held afterwards: enters a barrier. */
 export function passBarrier(context: ClientContext, options: AcquireOptions, calls: GrantCalls): Promise<Grant> {
   return context.runWithCleanup(async (addCleanup) => {
-    const { grant, ownLease } = await waitForGrant(context, options, calls, addCleanup);
+    const { grant, ownLease } = await whileOpen(context, options, null, (stoppable) =>
+      waitForGrant(context, stoppable, calls, addCleanup),
+    );
     await ownLease?.close();
     return grant;
   });
@@ -172,10 +117,12 @@ export function passBarrier(context: ClientContext, options: AcquireOptions, cal
 async function acquireFresh(
   context: ClientContext,
   options: AcquireOptions,
-  calls: HoldCalls,
+  tenancy: Tenancy,
   addCleanup: AddCleanup,
 ): Promise<FreshGrant> {
-  const { grant, sentAt, ownLease } = await waitForGrant(context, options, calls, addCleanup);
+  const { calls } = tenancy;
+  const { grant, sentAt, ownLease } = await waitForGrant(context, options, calls, addCleanup, tenancy.isInherited);
+  tenancy.granted(grant);
   const { ttlMs } = grant;
   const { lease, once } = options;
   const holder = ownLease ?? (lease instanceof LeaseHandle ? lease : null);
@@ -185,19 +132,19 @@ async function acquireFresh(
   const isNew = lease === undefined && typeof once !== 'object';
   const since = holder?.sentAt ?? (isNew ? sentAt : -Infinity);
   // A lease handle renews itself, and the lock is held no longer than its deadline.
-  if (holder !== null || context.leaseNow() - since < ttlMs * (1 - FRESH))
-    return { grant, life: { ttlMs, sentAt: since }, ownLease };
+  const isFresh = holder !== null || context.leaseNow() - since < ttlMs * (1 - FRESH);
+  // The answer to an idempotency key may name a grant that has ended long ago, and a side lease
+  // gets its grant even if the shared lease has ended.
+  const isCertain = typeof once !== 'object' && tenancy.unwatchedLease === undefined;
+  if (isFresh && isCertain) return { grant, life: { ttlMs, sentAt: since }, ownLease };
   try {
     const life = await context.renew(ttlMs, context.leaseNow() + ttlMs, options.signal, (transport, attempt) =>
-      calls.renew(transport, grant, attempt),
+      tenancy.renew(transport, grant, attempt),
     );
     return { grant, life, ownLease };
   } catch (error) {
-    addCleanup(
-      releaseOrExpire(context, context.leaseNow() + ttlMs, (transport, attempt) =>
-        calls.release(transport, grant, attempt),
-      ),
-    );
+    const released = tenancy.release(grant, context.leaseNow() + ttlMs);
+    addCleanup(Promise.allSettled([released]).then(() => ownLease?.close()));
     if (!KvorumError.is(error)) throw error;
     throw new KvorumError(
       'ERR_LOCK_LOST',
@@ -220,6 +167,7 @@ async function waitForGrant(
   options: AcquireOptions,
   calls: GrantCalls,
   addCleanup: AddCleanup,
+  isInherited = false,
 ): Promise<WaitResult> {
   const { caller } = context;
   const { owner = caller.options.owner, signal } = options;
@@ -232,6 +180,8 @@ async function waitForGrant(
   let ownLease: LeaseHandle | null = null;
   /** The cluster has answered once. Only then does a long wait survive an outage. */
   let hasAnswered = given !== undefined;
+  /** A node may cancel the wait of an earlier caller late, and with it the wait of this one. */
+  let mayBeCancelled = isInherited;
   try {
     for (let turn = 1; ; turn++) {
       const began = context.now();
@@ -260,7 +210,17 @@ async function waitForGrant(
         });
         return { grant, sentAt, ownLease };
       } catch (error) {
-        if (!KvorumError.is(error) || context.now() >= until) throw error;
+        const resizing = resizingError(error, calls);
+        if (resizing !== null) {
+          if (context.now() >= until) throw resizing;
+          await caller.pause(Math.min(backoff.next(), until - context.now()), signal);
+          continue;
+        }
+        if (!KvorumError.is(error) || signal?.aborted === true || context.now() >= until) throw error;
+        if (error.code === 'ERR_LEASE_NOT_FOUND' && mayBeCancelled) {
+          mayBeCancelled = false;
+          continue;
+        }
         if (error.code === 'ERR_LOCK_HELD') {
           // Waits once more, unless the time is over or the node answered without waiting.
           if (turnMs < MAX_WAIT_MS || context.now() - began < turnMs / 2) throw error;
@@ -284,6 +244,19 @@ async function waitForGrant(
     if (ownLease !== null) addCleanup(ownLease.close());
     throw error;
   }
+}
+
+/**
+ * Returns ERR_LOCK_HELD if a semaphore was refused because its users have another number of
+ * permits, otherwise null. The queue belongs to those users, so the caller has to ask again. Nodes
+ * of all releases give this reason in the message only.
+ */
+function resizingError(error: unknown, { what, permits }: GrantCalls): KvorumError | null {
+  if (permits === undefined || !KvorumError.is(error, 'ERR_INVALID_ARGUMENT')) return null;
+  const [, inUse] = / is in use as a semaphore of (\d+)(?: \(attempt [^)]*\))?$/u.exec(error.message) ?? [];
+  if (inUse === undefined) return null;
+  const message = `${what} is in use with ${inUse} permits, not ${permits}: it changes when its holders are done`;
+  return new KvorumError('ERR_LOCK_HELD', message, { details: { holder: null }, cause: error });
 }
 
 /**
@@ -314,95 +287,4 @@ function releaseUnanswered(
 function onceOf({ once }: CallOptions, part: number | string): Pick<CallOptions, 'once'> {
   if (once === undefined) return {};
   return typeof once === 'object' && part !== 1 ? { once: { key: `${once.key}:${part}` } } : { once };
-}
-
-export class HoldHandle implements Hold {
-  readonly name: string;
-  readonly scope: string;
-  readonly token: number;
-  readonly lease: string;
-  readonly #context: ClientContext;
-  readonly #calls: HoldCalls;
-  readonly #grant: Grant;
-  readonly #life: KeepAlive;
-  readonly #ownLease: LeaseHandle | null;
-  #closing: Promise<void> | null = null;
-
-  /** The lock is lost when `lease` ends. `ownLease` is revoked when the lock is released. */
-  constructor(
-    context: ClientContext,
-    calls: HoldCalls,
-    grant: Grant,
-    life: Renewal,
-    lease: Lease | null,
-    ownLease: LeaseHandle | null,
-  ) {
-    this.name = grant.name;
-    this.scope = context.scope;
-    this.token = grant.token;
-    this.lease = grant.lease;
-    this.#context = context;
-    this.#calls = calls;
-    this.#grant = grant;
-    this.#ownLease = ownLease;
-    const onLeaseLost = (): void => this.#life.end(this.#life.lostError('its lease has ended'));
-    this.#life = new KeepAlive({
-      environment: context.caller.environment,
-      what: calls.what,
-      lostCode: 'ERR_LOCK_LOST',
-      ...life,
-      renew: (deadline, signal) =>
-        context.renew(this.#life.ttlMs, deadline, signal, (transport, attempt) =>
-          calls.renew(transport, grant, attempt),
-        ),
-      onEnd: () => {
-        lease?.signal.removeEventListener('abort', onLeaseLost);
-        if (this.#closing === null) context.untrack(this);
-      },
-    });
-    context.track(this);
-    lease?.signal.addEventListener('abort', onLeaseLost, { once: true });
-    if (lease?.signal.aborted === true) onLeaseLost();
-  }
-
-  protected get context(): ClientContext {
-    return this.#context;
-  }
-
-  get signal(): AbortSignal {
-    return this.#life.signal;
-  }
-
-  guard(): void {
-    this.#life.guard();
-  }
-
-  remaining(): number {
-    return this.#life.remaining();
-  }
-
-  close(): Promise<void> {
-    return (this.#closing ??= this.#close());
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
-  }
-
-  async #close(): Promise<void> {
-    const endsBy = this.#life.endsBy();
-    this.#life.end(new KvorumError('ERR_LOCK_LOST', `${this.#calls.what} was released`));
-    try {
-      // Releases the lock before its lease: a lock that ends with its lease counts as lost, and its
-      // lock delay applies.
-      if (!this.#life.isGone) {
-        await releaseOrExpire(this.#context, endsBy, (transport, attempt) =>
-          this.#calls.release(transport, this.#grant, attempt),
-        );
-      }
-      await this.#ownLease?.close();
-    } finally {
-      this.#context.untrack(this);
-    }
-  }
 }

@@ -4,8 +4,8 @@ import type { BarrierInfo } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { CallOptions } from '../options.ts';
 import { ACQUIRE, CALL, checkCalls } from '../calls/unknown-options.ts';
-import { passBarrier } from './acquire.ts';
-import type { AcquireOptions } from './acquire.ts';
+import type { AcquireOptions } from './acquire-options.ts';
+import { withLockRuntime } from './lock-loader.ts';
 
 /** A barrier: a point that a fixed number of parties must reach before any of them continues. */
 export class Barrier {
@@ -28,14 +28,16 @@ export class Barrier {
    */
   async enter({ wait = Infinity, ...options }: AcquireOptions = {}): Promise<{ readonly token: number }> {
     const { name, parties } = this;
-    const { token } = await passBarrier(
-      this.#context,
-      { ...options, wait },
-      {
-        what: `barrier ${JSON.stringify(name)}`,
-        acquire: (transport, request, attempt) =>
-          transport.call('barriers', 'enter', [name, { ...request, parties }], attempt),
-      },
+    const { token } = await withLockRuntime(({ passBarrier }) =>
+      passBarrier(
+        this.#context,
+        { ...options, wait },
+        {
+          what: `barrier ${JSON.stringify(name)}`,
+          acquire: (transport, request, attempt) =>
+            transport.call('barriers', 'enter', [name, { ...request, parties }], attempt),
+        },
+      ),
     );
     return { token };
   }

@@ -4,8 +4,9 @@ import type { ClientContext } from '../client-context.ts';
 import type { Duration } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
 import { ACQUIRE, CALL, checkCalls, OBSERVE } from '../calls/unknown-options.ts';
-import { acquire, HoldHandle } from './acquire.ts';
-import type { AcquireOptions, Hold, HoldCalls } from './acquire.ts';
+import type { AcquireOptions } from './acquire-options.ts';
+import { withLockRuntime } from './lock-loader.ts';
+import type { Term } from './term.ts';
 import { observe } from '../calls/subscription.ts';
 import type { ObserveOptions, Subscription } from '../calls/subscription.ts';
 
@@ -19,33 +20,6 @@ export interface CampaignOptions extends AcquireOptions {
    */
   readonly wait?: Duration | undefined;
 }
-
-/** A term as leader: from the election until it resigns or is lost. */
-export interface Term extends Hold {
-  /**
-   * Replaces the value that observers see. Rejects with ERR_LOCK_LOST if this client is no longer
-   * the leader.
-   */
-  proclaim(value: string, options?: CallOptions): Promise<void>;
-  /** Ends the term: the same as `close`. */
-  resign(): Promise<void>;
-}
-
-class TermHandle extends HoldHandle implements Term {
-  async proclaim(value: string, options: CallOptions = {}): Promise<void> {
-    this.guard();
-    const { name, token } = this;
-    await this.context.run('write', options, (transport, attempt) =>
-      transport.call('elections', 'proclaim', [name, { token, value }], attempt),
-    );
-  }
-
-  resign(): Promise<void> {
-    return this.close();
-  }
-}
-
-checkCalls(TermHandle.prototype, { proclaim: [1, CALL] });
 
 /** Leader election under a name, from `client.election`. At most one candidate leads at a time. */
 export class Election {
@@ -70,16 +44,7 @@ export class Election {
    * }
    */
   async campaign({ value, wait = Infinity, ...options }: CampaignOptions = {}): Promise<Term> {
-    const { name } = this;
-    const calls: HoldCalls = {
-      what: `election ${JSON.stringify(name)}`,
-      acquire: (transport, request, attempt) =>
-        transport.call('elections', 'campaign', [name, { ...request, value }], attempt),
-      // Renews by token, not by lease: an operator may have broken the election and kept the lease.
-      renew: (transport, { token }, attempt) => transport.call('locks', 'renew', [name, { token }], attempt),
-      release: (transport, { token }, attempt) => transport.call('elections', 'resign', [name, { token }], attempt),
-    };
-    return acquire(this.#context, { ...options, wait }, calls, TermHandle);
+    return withLockRuntime(({ campaign }) => campaign(this.#context, this.name, value, { ...options, wait }));
   }
 
   /** Reads the current leader and its value. */

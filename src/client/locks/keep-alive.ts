@@ -57,6 +57,8 @@ const GONE: ReadonlySet<ErrorCode> = new Set<ErrorCode>(['ERR_LOCK_LOST', 'ERR_L
 export class KeepAlive {
   readonly #options: KeepAliveOptions;
   readonly #controller = new AbortController();
+  /** Cancels pending renewals. */
+  #renewals = this.#controller;
   #ttlMs = 0;
   #sentAt = -Infinity;
   /** Deadline after which it counts as lost (`leaseNow`). */
@@ -88,7 +90,7 @@ export class KeepAlive {
   /** Throws if it is lost or released, even if the timers are late. */
   guard(): void {
     this.#checkDeadline();
-    if (this.#error !== null) throw this.#error;
+    this.#controller.signal.throwIfAborted();
   }
 
   /**
@@ -96,7 +98,7 @@ export class KeepAlive {
    */
   remaining(): number {
     this.#checkDeadline();
-    return this.#error === null ? this.#deadline - this.#now() : 0;
+    return this.#controller.signal.aborted ? 0 : this.#deadline - this.#now();
   }
 
   /** True if the cluster reported that it has ended, so that there is nothing to release. */
@@ -111,6 +113,15 @@ export class KeepAlive {
     return this.#now() + this.#ttlMs + EXPIRY_DELAY_MS;
   }
 
+  /** Ends it for its holder, but goes on renewing until `end`: the holder needs time to stop. */
+  interrupt(error: KvorumError): void {
+    if (this.#controller.signal.aborted) return;
+    this.#renewals = new AbortController();
+    this.#controller.abort(error);
+    // The abort may have cancelled a renewal.
+    void this.renew();
+  }
+
   /** Ends the renewals: it was lost, or released by its holder. */
   end(error: KvorumError): void {
     if (this.#error !== null) return;
@@ -118,6 +129,7 @@ export class KeepAlive {
     this.#cancelRenewal();
     this.#cancelDeadline();
     this.#controller.abort(error);
+    this.#renewals.abort(error);
     this.#options.onEnd?.();
   }
 
@@ -157,7 +169,7 @@ export class KeepAlive {
     this.#checkDeadline();
     if (this.#error !== null) return;
     try {
-      const renewal = await this.#options.renew(this.#deadline, this.#controller.signal);
+      const renewal = await this.#options.renew(this.#deadline, this.#renewals.signal);
       // An acknowledgement after the deadline proves that the cluster has kept the lease, but it
       // does not revive the handle. `guard` throws and `signal` is aborted from the deadline on,
       // and code that has seen either has stopped for good. A handle must not be lost for one part

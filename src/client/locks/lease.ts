@@ -7,6 +7,7 @@ import type { ClientContext, AddCleanup } from '../client-context.ts';
 import { durationMs } from '../duration.ts';
 import type { Duration } from '../duration.ts';
 import { within } from '../environment.ts';
+import { drainAll } from './holds.ts';
 import { EXPIRY_DELAY_MS, KeepAlive } from './keep-alive.ts';
 import type { CallOptions } from '../options.ts';
 import { runOptions } from '../calls/run-options.ts';
@@ -50,6 +51,10 @@ export interface Lease extends AsyncDisposable {
    * Revokes the lease, which ends its keys and locks at once. Retries until the cluster answers or
    * the lease must have expired, and resolves after `closeTimeout` of the client at the latest. May
    * be repeated.
+   *
+   * If functions of `withLock` or `withElection` run on the lease, it first aborts their signals
+   * and waits for them for up to `closeTimeout`. If one has not ended by then, the lease expires
+   * instead.
    */
   close(): Promise<void>;
 }
@@ -59,6 +64,7 @@ export class LeaseHandle implements Lease {
   readonly #context: ClientContext;
   readonly #life: KeepAlive;
   #closing: Promise<void> | null = null;
+  #isClosing = false;
 
   constructor(context: ClientContext, id: string, life: { readonly ttlMs: number; readonly sentAt: number }) {
     this.id = id;
@@ -73,10 +79,15 @@ export class LeaseHandle implements Lease {
           transport.call('leases', 'renew', [id], attempt),
         ),
       onEnd: () => {
-        if (this.#closing === null) context.untrack(this);
+        if (!this.#isClosing) this.#forget();
       },
     });
     context.track(this);
+    context.holds.leases.set(id, this);
+  }
+
+  get context(): ClientContext {
+    return this.#context;
   }
 
   get ttlMs(): number {
@@ -108,16 +119,36 @@ export class LeaseHandle implements Lease {
     return this.close();
   }
 
+  /** Ends the renewals without a revocation, so that lock delays apply. */
+  expire(): void {
+    this.#life.end(this.#life.lostError('it is no longer renewed'));
+  }
+
+  #forget(): void {
+    const { leases } = this.#context.holds;
+    if (leases.get(this.id) === this) leases.delete(this.id);
+    this.#context.untrack(this);
+  }
+
   async #close(): Promise<void> {
-    const endsBy = this.#life.endsBy();
+    this.#isClosing = true;
+    // A lock that is granted on this id before the revocation must count as lost.
+    this.#context.holds.leases.set(this.id, this);
+    const holds = this.#context.holds.of(this.id);
+    // First, so that the locks do not count as lost when the signal aborts.
+    const drained = holds.length === 0 ? null : drainAll(holds, 'its lease was closed');
     this.#life.end(new KvorumError('ERR_LEASE_NOT_FOUND', `lease ${this.id} was closed`));
+    const revoke: Send<unknown> = (transport, attempt) => transport.call('leases', 'revoke', [this.id], attempt);
     try {
-      if (!this.#life.isGone)
-        await releaseOrExpire(this.#context, endsBy, (transport, attempt) =>
-          transport.call('leases', 'revoke', [this.id], attempt),
-        );
+      const isIdle = drained === null || (await drained);
+      // The handles of the locks report the errors of their releases.
+      const released = Promise.allSettled(holds.flatMap((hold) => hold.released(this.id) ?? []));
+      if (isIdle && !this.#life.isGone) {
+        await releaseOrExpire(this.#context, this.#life.endsBy(), revoke);
+      }
+      await released;
     } finally {
-      this.#context.untrack(this);
+      this.#forget();
     }
   }
 }

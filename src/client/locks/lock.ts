@@ -1,12 +1,11 @@
 /** Locks, read/write locks and semaphores. */
 import type { LockInfo, LockMode } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
-import { durationMs } from '../duration.ts';
 import type { Duration } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
 import { CALL, checkCalls } from '../calls/unknown-options.ts';
-import { acquire, HoldHandle } from './acquire.ts';
-import type { AcquireOptions, Hold, HoldCalls } from './acquire.ts';
+import type { AcquireOptions } from './acquire-options.ts';
+import type { Hold } from './hold.ts';
 
 /** Options of `client.lock` and `client.withLock`. */
 export interface LockOptions extends AcquireOptions {
@@ -42,29 +41,6 @@ export type SemaphoreOptions = Omit<LockOptions, 'mode'>;
 export interface Lock extends Hold {
   /** Releases the lock: the same as `close`. */
   release(): Promise<void>;
-}
-
-class LockHandle extends HoldHandle implements Lock {
-  release(): Promise<void> {
-    return this.close();
-  }
-}
-
-export async function acquireLock(
-  context: ClientContext,
-  name: string,
-  { mode, delay, ...options }: LockOptions,
-  permits: number | undefined,
-): Promise<Lock> {
-  const delayMs = delay === undefined ? undefined : durationMs('delay', delay);
-  const calls: HoldCalls = {
-    what: `${permits === undefined ? 'lock' : 'semaphore'} ${JSON.stringify(name)}`,
-    acquire: (transport, request, attempt) =>
-      transport.call('locks', 'acquire', [name, { ...request, mode, permits, delayMs }], attempt),
-    renew: (transport, { token }, attempt) => transport.call('locks', 'renew', [name, { token }], attempt),
-    release: (transport, { token }, attempt) => transport.call('locks', 'release', [name, { token }], attempt),
-  };
-  return acquire(context, options, calls, LockHandle);
 }
 
 /** Inspects and breaks locks, semaphores, elections and barriers of all clients. */

@@ -1,4 +1,4 @@
-/** Watches the functions that work under locks. It knows nothing about the grants of the cluster. */
+/** Watches the functions that work under locks. It does not know the grants of the cluster. */
 
 export interface Work {
   readonly who: string;

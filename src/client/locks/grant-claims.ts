@@ -1,0 +1,94 @@
+/**
+ * GrantClaims gives each grant at most one live handle.
+ *
+ * The cluster answers all requests of a lease for a name with the same grant, so that a retry or a
+ * restarted process finds its lock again. It cannot tell a retry from a second caller. So a caller
+ * claims the pair of lease and name in its client first.
+ *
+ * A grant can outlast its handle, because a shared lease goes on: the handle was lost, its release
+ * failed, or its caller gave up before the answer. The claim then stays until the next caller takes
+ * it over, or until its sweep has released the grant.
+ */
+import { leaseNow } from '../environment.ts';
+import type { ClientEnvironment } from '../environment.ts';
+
+/** Cleanup of a grant without a handle. */
+export interface Sweep {
+  /** Time before each attempt. */
+  readonly afterMs: number;
+  /** Resolves with whether the sweep is complete. Never rejects. */
+  run(claim: GrantClaim): Promise<boolean>;
+}
+
+export class GrantClaims {
+  readonly #claims = new Map<string, GrantClaim>();
+
+  /** Returns null if another caller has the claim. */
+  take(environment: ClientEnvironment, key: string): GrantClaim | null {
+    const earlier = this.#claims.get(key);
+    if (earlier?.isBusy === true) return null;
+    earlier?.drop();
+    const claim = new GrantClaim(environment, earlier, () => this.#claims.delete(key));
+    this.#claims.set(key, claim);
+    return claim;
+  }
+
+  /** Cancels all sweeps. The client is closed, and its leases end. */
+  close(): void {
+    for (const claim of this.#claims.values()) claim.drop();
+  }
+}
+
+export class GrantClaim {
+  /**
+   * Token of a grant whose handle has ended. No other handle may get that grant: a release of the
+   * token may still be on its way.
+   */
+  spentToken: number | null;
+  /** True if an earlier caller may have left a grant or a waiter behind. */
+  readonly isInherited: boolean;
+  readonly #environment: ClientEnvironment;
+  readonly #onDrop: () => void;
+  #busyUntil = Infinity;
+  #isDropped = false;
+  #cancelSweep: (() => void) | null = null;
+
+  constructor(environment: ClientEnvironment, earlier: GrantClaim | undefined, onDrop: () => void) {
+    this.spentToken = earlier?.spentToken ?? null;
+    this.isInherited = earlier !== undefined;
+    this.#environment = environment;
+    this.#onDrop = onDrop;
+  }
+
+  get isBusy(): boolean {
+    return leaseNow(this.#environment) < this.#busyUntil;
+  }
+
+  /** True once the grant has ended, or another caller has taken over. */
+  get isDropped(): boolean {
+    return this.#isDropped;
+  }
+
+  /** Ends the claim. The lease holds nothing that needs a sweep. */
+  drop(): void {
+    if (this.#isDropped) return;
+    this.#isDropped = true;
+    this.#cancelSweep?.();
+    this.#onDrop();
+  }
+
+  /** Leaves a grant that may still exist. The next caller can take over after `delayMs`. */
+  leave(sweep: Sweep, delayMs = 0): void {
+    if (this.#isDropped) return;
+    this.#busyUntil = Math.min(this.#busyUntil, leaseNow(this.#environment) + delayMs);
+    if (this.#cancelSweep === null) this.#schedule(sweep);
+  }
+
+  #schedule(sweep: Sweep): void {
+    const attempt = async (): Promise<void> => {
+      if (await sweep.run(this)) this.drop();
+      else if (!this.#isDropped) this.#schedule(sweep);
+    };
+    this.#cancelSweep = this.#environment.after(sweep.afterMs, () => void attempt(), true);
+  }
+}

@@ -1,0 +1,205 @@
+/** The handle of a held lock, permit or leadership, and the drain of the work under it. */
+import { KvorumError } from '../../errors.ts';
+import type { Grant } from '../transport/api.ts';
+import type { ClientContext } from '../client-context.ts';
+import { within } from '../environment.ts';
+import type { Drainable } from './holds.ts';
+import { KeepAlive } from './keep-alive.ts';
+import type { Renewal } from './keep-alive.ts';
+import type { Lease, LeaseHandle } from './lease.ts';
+import type { Tenancy } from './tenancy.ts';
+
+/** A held lock, permit or leadership. The client renews it until it is released or lost. */
+export interface Hold extends AsyncDisposable {
+  readonly name: string;
+  /**
+   * Prefix of the client that holds the lock (`Client.scoped`), empty for none. It is part of the
+   * key of a fence in a database.
+   */
+  readonly scope?: string;
+  /**
+   * Fencing token: larger than that of every earlier holder of the name. Pass it to the protected
+   * resource, which must refuse smaller tokens. A process that was paused does not notice that its
+   * lock has expired.
+   */
+  readonly token: number;
+  /** Id of the lease that holds the lock. */
+  readonly lease: string;
+  /**
+   * Aborts when the lock may be lost, or was released; always before the cluster can grant the lock
+   * to another client. Also aborts when its client or lease is closed. Its `reason` is the error
+   * that `guard` throws.
+   */
+  readonly signal: AbortSignal;
+  /**
+   * Throws ERR_LOCK_LOST if the lock may be lost, or was released. It reads the clock itself, since
+   * a stalled event loop delays timers and `signal`.
+   */
+  guard(): void;
+  /**
+   * Returns the milliseconds until the lock counts as lost unless a renewal succeeds; 0 once it is
+   * lost.
+   */
+  remaining(): number;
+  /**
+   * Releases the lock. Retries until the cluster answers or the lease must have expired, and
+   * resolves after `closeTimeout` of the client at the latest. May be repeated, also after the lock
+   * was lost.
+   */
+  close(): Promise<void>;
+}
+
+export interface HoldParts {
+  readonly grant: Grant;
+  /** Last renewal of the lease. */
+  readonly life: Renewal;
+  /** Lease made for this lock because of a long wait. It is revoked with the lock. */
+  readonly ownLease: LeaseHandle | null;
+  readonly tenancy: Tenancy;
+}
+
+export class HoldHandle implements Hold {
+  readonly name: string;
+  readonly scope: string;
+  readonly token: number;
+  readonly lease: string;
+  readonly #context: ClientContext;
+  readonly #tenancy: Tenancy;
+  readonly #grant: Grant;
+  readonly #life: KeepAlive;
+  readonly #ownLease: LeaseHandle | null;
+  /** The lock is lost when one of these leases ends. */
+  readonly #leases: readonly Lease[];
+  readonly #onLeaseLost = (): void => this.#life.end(this.#life.lostError('its lease has ended'));
+  readonly #drainable: Drainable;
+  /** Resolves when the function under the lock has ended. Null while none runs. */
+  #work: Promise<void> | null = null;
+  #draining: Promise<boolean> | null = null;
+  #closing: Promise<void> | null = null;
+  #isReleased = false;
+
+  constructor(context: ClientContext, { grant, life, ownLease, tenancy }: HoldParts) {
+    this.name = grant.name;
+    this.scope = context.scope;
+    this.token = grant.token;
+    this.lease = grant.lease;
+    this.#context = context;
+    this.#tenancy = tenancy;
+    this.#grant = grant;
+    this.#ownLease = ownLease;
+    this.#leases = [ownLease, tenancy.lease].filter((lease) => lease !== null);
+    this.#drainable = {
+      isWorking: () => this.#work !== null,
+      drain: (reason) => (this.#draining ??= this.#drain(reason)),
+      released: (lease) => (lease === this.lease ? null : this.#closing),
+    };
+    this.#life = new KeepAlive({
+      environment: context.caller.environment,
+      what: tenancy.calls.what,
+      lostCode: 'ERR_LOCK_LOST',
+      ...life,
+      renew: (deadline, signal) =>
+        context.renew(this.#life.ttlMs, deadline, signal, (transport, attempt) =>
+          tenancy.renew(transport, grant, attempt),
+        ),
+      onEnd: () => this.#onEnd(),
+    });
+    context.track(this);
+    // The revocation of the shared lease would not release a side lease.
+    if (tenancy.isSide) tenancy.list('add', grant, this.#drainable);
+    for (const lease of this.#leases) lease.signal.addEventListener('abort', this.#onLeaseLost, { once: true });
+    if (this.#leases.some((lease) => lease.signal.aborted)) this.#onLeaseLost();
+  }
+
+  /** Runs the function of `withLock` or `withElection`, unless the lock has already ended. */
+  static async run<T>(hold: HoldHandle, work: () => T | Promise<T>): Promise<T> {
+    hold.#tenancy.refuseIfClosing();
+    hold.guard();
+    const { promise, resolve } = Promise.withResolvers<void>();
+    hold.#work = promise;
+    hold.#tenancy.list('add', hold.#grant, hold.#drainable);
+    try {
+      return await work();
+    } finally {
+      hold.#work = null;
+      resolve();
+    }
+  }
+
+  protected get context(): ClientContext {
+    return this.#context;
+  }
+
+  get signal(): AbortSignal {
+    return this.#life.signal;
+  }
+
+  guard(): void {
+    this.#life.guard();
+  }
+
+  remaining(): number {
+    // A lease that finds its time over ends the lock, so the leases come first.
+    return Math.min(...this.#leases.map((lease) => lease.remaining()), this.#life.remaining());
+  }
+
+  close(): Promise<void> {
+    return (this.#closing ??= this.#close());
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #ignoreLeases(): void {
+    for (const lease of this.#leases) lease.signal.removeEventListener('abort', this.#onLeaseLost);
+  }
+
+  #onEnd(): void {
+    this.#ignoreLeases();
+    if (this.#isReleased) return;
+    this.#context.untrack(this);
+    // A program need not close a lost handle, so its lease must end by itself.
+    this.#ownLease?.expire();
+    // A function keeps the claim until it has ended.
+    if (this.#work !== null) return;
+    this.#tenancy.list('delete', this.#grant, this.#drainable);
+    if (this.#life.isGone) this.#tenancy.drop();
+    else this.#tenancy.lose(this.#grant);
+  }
+
+  async #drain(reason: string): Promise<boolean> {
+    const work = this.#work;
+    if (work !== null) {
+      const { environment, options } = this.#context.caller;
+      // The renewals of the lock also renew a lease whose handle is closed.
+      this.#ignoreLeases();
+      this.#life.interrupt(new KvorumError('ERR_LOCK_LOST', `${this.#tenancy.calls.what} ends: ${reason}`));
+      await within(environment, options.closeTimeoutMs, work);
+      if (this.#work !== null && !this.#isReleased) {
+        this.#life.end(this.#life.lostError(reason));
+        return false;
+      }
+    }
+    // `withLock` or `close()` of the handle reports the error.
+    this.close().catch(() => undefined);
+    return true;
+  }
+
+  async #close(): Promise<void> {
+    if (this.#isReleased) return;
+    this.#isReleased = true;
+    const endsBy = this.#life.endsBy();
+    this.#life.end(new KvorumError('ERR_LOCK_LOST', `${this.#tenancy.calls.what} was released`));
+    this.#tenancy.list('delete', this.#grant, this.#drainable);
+    try {
+      // Releases the lock before its lease: a lock that ends with its lease counts as lost, and its
+      // lock delay applies.
+      if (this.#life.isGone) this.#tenancy.drop();
+      else await this.#tenancy.release(this.#grant, endsBy);
+      await this.#ownLease?.close();
+    } finally {
+      this.#context.untrack(this);
+    }
+  }
+}

@@ -1,0 +1,76 @@
+/** Requests and handles of locks and elections. `lock-loader.ts` loads this file on first use. */
+import { CALL, checkCalls } from '../calls/unknown-options.ts';
+import type { ClientContext } from '../client-context.ts';
+import { durationMs } from '../duration.ts';
+import type { CallOptions } from '../options.ts';
+import { acquire } from './acquire.ts';
+import type { AcquireOptions } from './acquire-options.ts';
+import { HoldHandle } from './hold.ts';
+import type { Lock, LockOptions } from './lock.ts';
+import type { HoldCalls } from './tenancy.ts';
+import type { Term } from './term.ts';
+
+export { passBarrier, whileHeld } from './acquire.ts';
+
+class LockHandle extends HoldHandle implements Lock {
+  release(): Promise<void> {
+    return this.close();
+  }
+}
+
+export async function acquireLock(
+  context: ClientContext,
+  name: string,
+  { mode, delay, ...options }: LockOptions,
+  permits: number | undefined,
+): Promise<Lock> {
+  const delayMs = delay === undefined ? undefined : durationMs('delay', delay);
+  const calls: HoldCalls = {
+    what: `${permits === undefined ? 'lock' : 'semaphore'} ${JSON.stringify(name)}`,
+    name,
+    permits,
+    delayMs: delayMs ?? 0,
+    acquire: (transport, request, attempt) =>
+      transport.call('locks', 'acquire', [name, { ...request, mode, permits, delayMs }], attempt),
+    renew: (transport, { token }, attempt) => transport.call('locks', 'renew', [name, { token }], attempt),
+    release: (transport, held, attempt) =>
+      transport.call('locks', 'release', [held.name, { token: held.token }], attempt),
+  };
+  return acquire(context, options, calls, LockHandle);
+}
+
+class TermHandle extends HoldHandle implements Term {
+  async proclaim(value: string, options: CallOptions = {}): Promise<void> {
+    this.guard();
+    const { name, token } = this;
+    await this.context.run('write', options, (transport, attempt) =>
+      transport.call('elections', 'proclaim', [name, { token, value }], attempt),
+    );
+  }
+
+  resign(): Promise<void> {
+    return this.close();
+  }
+}
+
+checkCalls(TermHandle.prototype, { proclaim: [1, CALL] });
+
+export function campaign(
+  context: ClientContext,
+  name: string,
+  value: string | undefined,
+  options: AcquireOptions,
+): Promise<Term> {
+  const calls: HoldCalls = {
+    what: `election ${JSON.stringify(name)}`,
+    name,
+    delayMs: 0,
+    acquire: (transport, request, attempt) =>
+      transport.call('elections', 'campaign', [name, { ...request, value }], attempt),
+    // Renews by token, not by lease: an operator may have broken the election and kept the lease.
+    renew: (transport, { token }, attempt) => transport.call('locks', 'renew', [name, { token }], attempt),
+    release: (transport, held, attempt) =>
+      transport.call('elections', 'resign', [held.name, { token: held.token }], attempt),
+  };
+  return acquire(context, options, calls, TermHandle);
+}

@@ -1,0 +1,218 @@
+/**
+ * Tenancy is the relation of one caller to the lease that it has passed, from its request to the
+ * end of its grant.
+ *
+ * The first caller for a name gets the claim (grant-claims.ts), and uses the lease. Each further
+ * caller uses a **side lease** of its own, so the cluster treats it like another process: it queues
+ * in order, shares a read lock, or takes a second permit. Its lock ends with the shared lease.
+ */
+import { DEFAULT_TTL_MS } from '../../api/call-table/client-limits.ts';
+import { KvorumError } from '../../errors.ts';
+import type { Attempt, ClientTransport, Grant, GrantRequest } from '../transport/api.ts';
+import type { Calls, RunOptions } from '../calls/caller.ts';
+import { isTransient, withErrorOutcome } from '../calls/retry.ts';
+import { runOptions } from '../calls/run-options.ts';
+import type { ClientContext } from '../client-context.ts';
+import type { AcquireOptions } from './acquire-options.ts';
+import type { GrantClaim } from './grant-claims.ts';
+import type { Drainable, Holds } from './holds.ts';
+import { EXPIRY_DELAY_MS } from './keep-alive.ts';
+import { LeaseHandle, releaseOrExpire } from './lease.ts';
+import type { Lease } from './lease.ts';
+
+export interface GrantCalls {
+  /** Name in messages, such as `lock "orders/42"`. */
+  readonly what: string;
+  /** Permits of a semaphore. */
+  readonly permits?: number | undefined;
+  acquire(transport: ClientTransport, request: GrantRequest, attempt: Attempt): Promise<Grant>;
+  /** Absent for barriers, which hold nothing after the wait. */
+  release?(transport: ClientTransport, grant: Grant, attempt: Attempt): Promise<unknown>;
+}
+
+export interface HoldCalls extends GrantCalls {
+  readonly name: string;
+  /** Lock delay. */
+  readonly delayMs: number;
+  renew(transport: ClientTransport, grant: Grant, attempt: Attempt): Promise<{ readonly ttlMs: number }>;
+  release(transport: ClientTransport, grant: Pick<Grant, 'name' | 'token'>, attempt: Attempt): Promise<unknown>;
+}
+
+export class Tenancy {
+  readonly calls: HoldCalls;
+  /** Options with which the caller asks the cluster. */
+  readonly options: AcquireOptions;
+  /** Handle of the lease that the caller has passed, if this process has one. */
+  readonly lease: Lease | null;
+  /** True if the caller has passed a lease, but uses a side lease. */
+  readonly isSide: boolean;
+  readonly #context: ClientContext;
+  readonly #leaseId: string | undefined;
+  /** Holds of the client that renews the lease, which may be another client of this process. */
+  readonly #home: Holds;
+  /** Claim of the passed lease. */
+  readonly #claim: GrantClaim | null = null;
+  /** Claims of an idempotency key, and of a lease that was made for this lock. */
+  readonly #others: (GrantClaim | null)[] = [];
+  #ttlMs: number;
+  #isGranted = false;
+
+  constructor(context: ClientContext, options: AcquireOptions, calls: HoldCalls) {
+    const { lease, once } = options;
+    this.calls = calls;
+    const own = typeof lease === 'string' ? context.holds.leases.get(lease) : undefined;
+    this.lease = typeof lease === 'object' ? lease : own instanceof LeaseHandle ? own : null;
+    this.#context = context;
+    this.#leaseId = typeof lease === 'object' ? lease.id : lease;
+    this.#home = this.lease instanceof LeaseHandle ? this.lease.context.holds : context.holds;
+    this.#ttlMs = this.lease?.ttlMs ?? DEFAULT_TTL_MS;
+    let isFurther = false;
+    if (this.#leaseId !== undefined) {
+      this.#claim = this.#take(this.#leaseId);
+      isFurther = this.#claim === null;
+    } else if (typeof once === 'object') {
+      // Requests with the same idempotency key get the same grant, too.
+      this.#others.push(this.#take(JSON.stringify(once.key)));
+      isFurther = this.#others[0] === null;
+    }
+    this.isSide = isFurther && lease !== undefined;
+    this.options = isFurther
+      ? { ...options, lease: undefined, once: undefined, ttl: this.lease?.ttlMs ?? options.ttl }
+      : options;
+  }
+
+  /** Shared lease of a caller with a side lease. The cluster does not end its wait with it. */
+  get sideOf(): Lease | null {
+    return this.isSide ? this.lease : null;
+  }
+
+  /** Id of the shared lease of a caller with a side lease, if no handle here reports its end. */
+  get unwatchedLease(): string | undefined {
+    return this.isSide && this.lease === null ? this.#leaseId : undefined;
+  }
+
+  get isInherited(): boolean {
+    return this.#claim?.isInherited ?? false;
+  }
+
+  get hasSpentGrant(): boolean {
+    return (this.#claim?.spentToken ?? null) !== null;
+  }
+
+  /** Releases the grant of an earlier handle, so that the lease gets a new token. */
+  async releaseSpent(options: AcquireOptions): Promise<void> {
+    if (this.#claim === null) return;
+    const run = { ...runOptions(options), once: undefined };
+    await withErrorOutcome('none', this.#releaseSpent(this.#claim, this.#context.caller, this.calls.name, run));
+  }
+
+  granted({ lease, ttlMs }: Grant): void {
+    this.#ttlMs = ttlMs;
+    this.#isGranted = true;
+    // A program can pass `lock.lease` to another call.
+    if (this.#claim === null) this.#others.push(this.#take(lease, this.#context.holds));
+  }
+
+  /** Ends an acquisition that has failed. */
+  fail(error: unknown): void {
+    const isUntouched = KvorumError.is(error) && error.outcome === 'none' && !this.isInherited && !this.hasSpentGrant;
+    if (isUntouched) this.#claim?.drop();
+    else this.#leave(0);
+    // The caller may repeat its idempotency key.
+    if (!this.#isGranted) this.#dropOthers();
+  }
+
+  /** Ends the tenancy of a grant that no longer exists. */
+  drop(): void {
+    this.#claim?.drop();
+    this.#dropOthers();
+  }
+
+  /** Ends the tenancy of a lost handle. As in the cluster, the lock delay passes first. */
+  lose({ token }: Grant): void {
+    if (this.#claim !== null) this.#claim.spentToken = token;
+    this.#leave(this.calls.delayMs);
+  }
+
+  /** Releases the grant: see `releaseOrExpire`. */
+  release(grant: Grant, endsBy: number): Promise<void> {
+    if (this.#claim !== null) this.#claim.spentToken = grant.token;
+    this.#leave(0);
+    return releaseOrExpire(this.#context, endsBy, async (transport, attempt) => {
+      await this.calls.release(transport, { name: this.calls.name, token: grant.token }, attempt);
+      this.drop();
+    });
+  }
+
+  /** Sends one renewal. A side lease also renews a shared lease that has no handle here. */
+  async renew(transport: ClientTransport, grant: Grant, attempt: Attempt): Promise<{ readonly ttlMs: number }> {
+    const shared = this.unwatchedLease;
+    if (shared !== undefined) await transport.call('leases', 'renew', [shared], attempt);
+    return this.calls.renew(transport, grant, attempt);
+  }
+
+  /** Lets the client and the leases of a grant drain `hold`, or no longer. */
+  list(action: 'add' | 'delete', { lease }: Grant, hold: Drainable): void {
+    this.#context.holds[action](lease, hold);
+    if (this.#leaseId !== undefined) this.#home[action](this.#leaseId, hold);
+  }
+
+  /** Throws ERR_CLOSED if this client, or that of the lease, has begun to drain its locks. */
+  refuseIfClosing(): void {
+    this.#context.holds.refuseIfClosing();
+    this.#home.refuseIfClosing();
+  }
+
+  #take(source: string, { claims } = this.#home): GrantClaim | null {
+    const { caller, scope } = this.#context;
+    return claims.take(caller.environment, `${source} ${scope}${this.calls.name}`);
+  }
+
+  #dropOthers(): void {
+    for (const claim of this.#others) claim?.drop();
+  }
+
+  #leave(delayMs: number): void {
+    // The grant ends when it would have ended with a lease of its own.
+    const afterMs = this.#ttlMs + EXPIRY_DELAY_MS + this.calls.delayMs;
+    this.#claim?.leave({ afterMs, run: (claim) => this.#sweep(claim) }, delayMs);
+    // Such a grant expires by itself, and no caller takes it over.
+    for (const claim of this.#others) claim?.leave({ afterMs, run: () => Promise.resolve(true) }, Infinity);
+  }
+
+  async #sweep(claim: GrantClaim): Promise<boolean> {
+    // The lease may outlive the client of the caller, and may belong to another scope.
+    const { caller } = this.lease instanceof LeaseHandle ? this.lease.context.root : this.#context.root;
+    const name = this.#context.scope + this.calls.name;
+    if (caller.closing !== null || this.lease?.signal.aborted === true) return true;
+    try {
+      // Without a handle of the lease, an unknown grant may belong to another process.
+      if (claim.spentToken === null && this.lease !== null) {
+        const { holders, queue } = await caller.run('read', {}, (transport, attempt) =>
+          transport.call('locks', 'get', [name], attempt),
+        );
+        if (claim.isDropped) return true;
+        if (queue.some(({ lease }) => lease === this.#leaseId)) return false;
+        claim.spentToken = holders.find(({ lease }) => lease === this.#leaseId)?.token ?? null;
+      }
+      await this.#releaseSpent(claim, caller, name, {});
+      return true;
+    } catch (error) {
+      // After a refusal, the grant ends with its lease.
+      return !KvorumError.is(error) || !isTransient(error);
+    }
+  }
+
+  async #releaseSpent(claim: GrantClaim, caller: Calls, name: string, run: RunOptions): Promise<void> {
+    const token = claim.spentToken;
+    if (token === null) return;
+    try {
+      await caller.run('idempotent', run, (transport, attempt) =>
+        this.calls.release(transport, { name, token }, attempt),
+      );
+    } catch (error) {
+      if (!KvorumError.is(error, 'ERR_LOCK_LOST')) throw error;
+    }
+    claim.spentToken = null;
+  }
+}
