@@ -1,5 +1,6 @@
 /** Holds a lock, leadership or a registration while a command runs. */
 import { DEFAULT_TTL_MS, MAX_TTL_MS, MIN_TTL_MS } from '../src/api/limits.ts';
+import { REAL_ENVIRONMENT } from '../src/client/environment.ts';
 import type { Hold } from '../src/client/index.ts';
 import { KvorumError } from '../src/errors.ts';
 import { EXIT, reportError, type ExitCode } from './exit.ts';
@@ -9,6 +10,7 @@ import { duration, json } from './parse.ts';
 import { ProcessTree } from './process/process-tree.ts';
 import { hasTerminal as isOnTerminal } from './process/shutdown.ts';
 import { exitCodeOfSignal, Signals } from './process/signals.ts';
+import { watchDeadline } from './stop-deadline.ts';
 
 export const HOLDING_OPTIONS = {
   ttl: option({
@@ -31,7 +33,7 @@ export const HOLDING_OPTIONS = {
 export const COMMAND_OPTIONS = {
   killAfter: option({
     flags: '--kill-after <duration>',
-    description: 'after a loss, the command and its child processes get SIGTERM, and SIGKILL after this time',
+    description: 'longest time from SIGTERM to SIGKILL, if the command has to be stopped',
     parse: duration(0, 3_600_000),
     fallback: 5000,
     shown: '5s',
@@ -57,7 +59,9 @@ export interface Holding {
   /** Variables for the command, in addition to `KVORUM_FENCE` and `KVORUM_LEASE`. */
   readonly environment: Readonly<Record<string, string>>;
   readonly killAfterMs: number;
-  /** Time limit for the release. */
+  /** TTL and lock delay of a lock or leadership. Absent if no successor waits for the end. */
+  readonly expiry?: { readonly ttlMs: number; readonly delayMs: number };
+  /** Time limit for the release: `--timeout`. */
   readonly releaseMs: number;
   readonly json: boolean;
   /** Acquires again after a loss. */
@@ -102,7 +106,7 @@ export async function hold(holding: Holding): Promise<ExitCode> {
         await giveBack(holding, held);
         return code;
       }
-      report(lossOf(held), holding);
+      report(lossOf(holding, held), holding);
       // The next acquisition does not wait for this: the old handle is useless.
       held.close().catch(() => undefined);
       if (!holding.again || signals.endSignal !== null) return code;
@@ -166,13 +170,27 @@ async function runCommand(holding: Holding, held: Held, signals: Signals): Promi
   const stop = (): void => void (ending ??= tree.end(holding.killAfterMs));
   held.signal.addEventListener('abort', stop, { once: true });
   if (held.signal.aborted) stop();
+  let isCutOff = false;
+  const unwatch =
+    holding.expiry &&
+    watchDeadline(REAL_ENVIRONMENT, held, {
+      ...holding.expiry,
+      killAfterMs: holding.killAfterMs,
+      timeoutMs: holding.releaseMs,
+      stop: () => {
+        isCutOff = true;
+        stop();
+      },
+      kill: () => tree.signal('SIGKILL'),
+    });
   const code = await tree.exited;
   // Read before the listener is removed, because reading it checks the clock again.
-  const lost = held.signal.aborted;
+  const lost = held.signal.aborted || isCutOff;
   held.signal.removeEventListener('abort', stop);
   // A signal ends the command only. Processes that it has started must not go on without the lock.
   if (lost || signals.endSignal !== null) stop();
   await ending;
+  unwatch?.();
   return lost ? { code: EXIT.lost, lost } : { code, lost };
 }
 
@@ -236,13 +254,13 @@ async function giveBack(holding: Holding, held: Held): Promise<void> {
   }
 }
 
-function lossOf(held: Held): unknown {
+function lossOf({ what }: Holding, held: Held): unknown {
   try {
     held.guard();
   } catch (error) {
     return error;
   }
-  return new KvorumError('ERR_LOCK_LOST', `${held.name} was lost`);
+  return new KvorumError('ERR_LOCK_LOST', `${what} was given up: it could not be renewed in time`);
 }
 
 function report(error: unknown, { json: asJson }: Holding): void {

@@ -97,6 +97,7 @@ export const elect: CommandDeclaration<typeof OPTIONS> = {
         command,
         environment: { KVORUM_ELECTION: name },
         killAfterMs: values.killAfter,
+        expiry: { ttlMs: ttl, delayMs: 0 },
         releaseMs: values.timeout,
         json: values.output === 'json',
         again: !values.once,

@@ -126,6 +126,7 @@ export const lock: CommandDeclaration<typeof OPTIONS> = {
         command,
         environment: { KVORUM_LOCK: name },
         killAfterMs: values.killAfter,
+        expiry: { ttlMs: ttl, delayMs: delay },
         releaseMs: values.timeout,
         json: values.output === 'json',
         again: false,

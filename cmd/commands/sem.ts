@@ -13,7 +13,7 @@ import { integer } from '../parse.ts';
 const OPTIONS = {
   permits: option({
     flags: '--permits <n>',
-    description: 'number of permits; the same for all processes',
+    description: 'number of permits; a process with another number waits until the name is unused',
     parse: integer(1, MAX_PERMITS),
     fallback: undefined,
     callOnly: true,
@@ -44,6 +44,7 @@ export const sem: CommandDeclaration<typeof OPTIONS> = {
         command,
         environment: { KVORUM_LOCK: name },
         killAfterMs: values.killAfter,
+        expiry: { ttlMs: ttl, delayMs: delay },
         releaseMs: values.timeout,
         json: values.output === 'json',
         again: false,

@@ -90,6 +90,19 @@ test('a process that was stopped for longer than its time to live finds the lock
   expect(first.stderr).toMatch(/^kvorum: ERR_LOCK_LOST: lock "paused" was lost: .*\n$/);
 });
 
+test('a command that is cut off gets SIGTERM, and is dead before its lock expires', async () => {
+  const shell = await Shell.start();
+  const notes = await Notes.create();
+  const stubborn = `trap 'echo asked >> ${notes.file}' TERM; echo started >> ${notes.file}; while :; do sleep 0.05; done`;
+  // Only the deadline of the lock can end this command within the time of the test.
+  const held = shell.begin('lock', 'a', '--ttl', TTL, '--kill-after', '1h', '--', 'sh', '-c', stubborn);
+  await notes.says('started');
+  for (const node of shell.cluster.nodes) await node.kill('SIGKILL');
+  expect(await held.code).toBe(70);
+  expect(notes.lines()).toEqual(['started', 'asked']);
+  expect(held.stderr).toContain('ERR_LOCK_LOST');
+});
+
 test('a command that will not stop is killed', async () => {
   const shell = await Shell.start();
   const notes = await Notes.create();
