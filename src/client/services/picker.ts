@@ -181,7 +181,8 @@ export class Picker implements AsyncDisposable {
   /**
    * Runs `request` with an instance, and reports its latency or failure. Resolves with the result
    * of `request`, or rejects with its error; nothing is retried. `isFailure` selects the errors
-   * that are the fault of the instance. Default: all.
+   * that are the fault of the instance. Default: all. A `Response` with a status of 500 or more
+   * counts as a failure too, and is returned.
    */
   async use<T>(
     request: (instance: ServiceInstance) => T | Promise<T>,
@@ -192,7 +193,8 @@ export class Picker implements AsyncDisposable {
     const began = this.#context.now();
     try {
       const result = await request(instance);
-      this.succeeded(instance, this.#context.now() - began);
+      if (isServerError(result)) this.failed(instance, this.#context.now() - began);
+      else this.succeeded(instance, this.#context.now() - began);
       return result;
     } catch (error) {
       if (isFailure(error)) this.failed(instance, this.#context.now() - began);
@@ -265,6 +267,11 @@ export class Picker implements AsyncDisposable {
     this.#ready = handled(Promise.withResolvers<this>());
     this.#ready.reject(error);
   }
+}
+
+/** The tag also fits the `Response` of other realms and packages, and does not load `fetch`. */
+function isServerError(result: unknown): boolean {
+  return Object.prototype.toString.call(result) === '[object Response]' && (result as Response).status >= 500;
 }
 
 function byGossip(host: Host): (instance: ServiceInstance) => HealthHint {
