@@ -102,7 +102,7 @@ export type { ServiceSummary } from './services/service-catalog.ts';
 export { ShardSpace } from './shards/space.ts';
 export type { ShardWatchOptions } from './shards/space.ts';
 export type { ShardInstance } from './shards/instance.ts';
-export type { ShardJoinOptions, ShardSpaceOptions } from './shards/options.ts';
+export type { ShardCheck, ShardJoinOptions, ShardSpaceOptions } from './shards/options.ts';
 export type { EndOfShard, Shard, ShardErrorContext } from './shards/shard.ts';
 export type { RouteTarget, ShardOwner } from './shards/routing.ts';
 export type { ShardInstanceInfo, ShardMap, ShardSpaceInfo, ShardSpaceSettings, ShardState } from './shards/messages.ts';

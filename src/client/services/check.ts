@@ -106,7 +106,7 @@ function probeOf(check: Exclude<HealthCheck, { readonly ttl: Duration }>, addres
 function urlOf(http: string, address: string): string {
   const base = /^https?:\/\//u.test(address) ? address : `http://${address}`;
   try {
-    const { href, protocol } = new URL(http, base);
+    const { href, protocol } = new URL(http, address === '' ? undefined : base);
     if (protocol === 'http:' || protocol === 'https:') return href;
   } catch {
     // `new URL` throws only a TypeError, for invalid text.

@@ -10,6 +10,7 @@ import type { RunOptions } from '../calls/caller.ts';
 import type { ClientContext } from '../client-context.ts';
 import { durationMs } from '../duration.ts';
 import type { Duration } from '../duration.ts';
+import { sleep, within } from '../environment.ts';
 import { openLease } from '../locks/lease.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { Lease, LeaseHandle } from '../locks/lease.ts';
@@ -21,6 +22,7 @@ import { encodeRecord } from './instance-encoding.ts';
 import { checkName, instanceKey, instanceOf, MAX_NOTE_BYTES, recordFault, STATUSES, statusFault } from './instance.ts';
 import type { InstanceRecord, InstanceStatus } from './instance.ts';
 import { warnOfLoopback } from './loopback-warning.ts';
+import { Withdrawals } from './withdrawals.ts';
 
 /** Options of `services.register`. */
 export interface RegisterOptions extends Omit<CallOptions, 'once'> {
@@ -73,7 +75,7 @@ export interface RegisterOptions extends Omit<CallOptions, 'once'> {
  *   address: '10.0.0.7:8080',
  *   check: { http: '/healthz' },
  * });
- * await me.report('warning', 'draining');
+ * await me.drain(); // before the server stops
  * await me.close();
  */
 export interface Registration extends AsyncDisposable {
@@ -82,7 +84,10 @@ export interface Registration extends AsyncDisposable {
   readonly instance: string;
   /** Id of the lease. It changes when a lost registration was restored. */
   readonly lease: string;
-  /** The worse of the reported status and the result of the health check. */
+  /**
+   * The worse of the reported status and the result of the health check. Critical while an instance
+   * of this client, with this address, has withdrawn from the shard space of this name.
+   */
   readonly status: InstanceStatus;
   /**
    * Aborts when the registration was closed or has ended for good: another process registered its
@@ -99,6 +104,12 @@ export interface Registration extends AsyncDisposable {
    */
   report(status: InstanceStatus, note?: string): Promise<void>;
   /**
+   * Takes the instance out of all pickers, so that its server can stop without failing a request.
+   * Reports `warning` with the note `draining`, and then waits for `delay`, in which the pickers
+   * learn of that. Default '1s'. Waits at most 2 s longer for a cluster that does not answer.
+   */
+  drain(delay?: Duration): Promise<void>;
+  /**
    * Removes the instance from the registry. With a lease made for it, revokes the lease, and
    * retries until the cluster answers or the lease must have expired. With a lease of yours,
    * removes the instance only, within the timeout of a call. If that rejects, the instance stays
@@ -113,11 +124,14 @@ export interface Registration extends AsyncDisposable {
  */
 const MAX_LEASES = 8;
 const MAX_TURNS = 5;
+/** Time for which `drain` waits for its write: longer than a change of the leader. */
+const DRAIN_WRITE_MS = 2000;
 
 export class RegistrationHandle implements Registration {
   readonly name: string;
   readonly instance: string;
   readonly #context: ClientContext;
+  readonly #withdrawals: Withdrawals;
   readonly #key: string;
   readonly #record: Omit<InstanceRecord, keyof CheckResult>;
   readonly #ttlMs: number;
@@ -125,6 +139,16 @@ export class RegistrationHandle implements Registration {
   readonly #given: Lease | string | null;
   readonly #check: RunningCheck;
   readonly #controller = new AbortController();
+  /** Makes `client.close()` remove the instance at once, and not after the drain of shards. */
+  readonly #firstToClose = {
+    close: (): Promise<void> => {
+      const closing = this.close();
+      // The client waits for the result later, within its time limit.
+      closing.catch(() => undefined);
+      this.#context.track({ close: () => closing });
+      return Promise.resolve();
+    },
+  };
   #own: LeaseHandle | null = null;
   #leases: string[] = [];
   #reported: CheckResult = { status: 'passing', note: null };
@@ -161,6 +185,7 @@ export class RegistrationHandle implements Registration {
     this.name = name;
     this.instance = instance;
     this.#context = context;
+    this.#withdrawals = new Withdrawals(context);
     this.#key = instanceKey(name, instance);
     const since = environment.wallNow?.();
     this.#record = { address, version, weight, metadata, node, since: since && Math.floor(since) };
@@ -169,7 +194,7 @@ export class RegistrationHandle implements Registration {
     const fault = recordFault({ ...this.#record, ...this.#reported });
     if (fault !== null) throw invalidOption(...fault);
     this.#check = startCheck(environment, check, address, checker, (finding) => {
-      this.#checked = { ...finding, note: finding.note === null ? null : clipped(finding.note) };
+      this.#checked = { ...finding, note: finding.note === null ? null : clipNote(finding.note) };
       this.#changed();
     });
   }
@@ -180,6 +205,7 @@ export class RegistrationHandle implements Registration {
    */
   async begin(options: RegisterOptions): Promise<void> {
     this.#context.track(this);
+    this.#withdrawals.subscribe(() => this.#changed(), this.signal);
     try {
       const run = runOptions(options);
       const lease = await this.#leaseId(options);
@@ -190,6 +216,7 @@ export class RegistrationHandle implements Registration {
       this.guard();
       this.#setWritten(wanted);
       this.#hasStarted = true;
+      this.#context.trackWorker(this.#firstToClose);
       this.#scheduleCheck();
       this.#changed();
       void warnOfLoopback(this.#context, this.name, this.#record.address);
@@ -230,6 +257,14 @@ export class RegistrationHandle implements Registration {
     return promise;
   }
 
+  async drain(delay: Duration = '1s'): Promise<void> {
+    const delayMs = durationMs('delay', delay);
+    const { environment } = this.#context.caller;
+    // After an error the write is repeated, and an instance that is not registered gets no request.
+    await within(environment, DRAIN_WRITE_MS, this.report('warning', 'draining'));
+    await sleep(environment, delayMs);
+  }
+
   close(): Promise<void> {
     return (this.#closing ??= this.#close());
   }
@@ -239,6 +274,8 @@ export class RegistrationHandle implements Registration {
   }
 
   get #worse(): CheckResult {
+    const withdrawal = this.#withdrawals.reasonOf(this.name, this.#record.address);
+    if (withdrawal !== null) return { status: 'critical', note: clipNote(`withdrawn: ${withdrawal}`) };
     const rank = ({ status }: CheckResult): number => STATUSES.indexOf(status);
     return rank(this.#checked) > rank(this.#reported) ? this.#checked : this.#reported;
   }
@@ -479,6 +516,7 @@ export class RegistrationHandle implements Registration {
     if (this.#ended !== null) return;
     this.#ended = error;
     this.#context.announce(this.name, this.instance, null);
+    this.#context.untrack(this.#firstToClose);
     this.#check.stop();
     this.#cancelCheck();
     this.#fail(error);
@@ -515,7 +553,7 @@ export class RegistrationHandle implements Registration {
 const CONTENT_TYPE = 'application/json';
 
 /** Shortens a note to its maximum size. */
-function clipped(note: string): string {
+export function clipNote(note: string): string {
   const written = note.toWellFormed();
   const { read } = new TextEncoder().encodeInto(written, new Uint8Array(MAX_NOTE_BYTES));
   return written.slice(0, read);

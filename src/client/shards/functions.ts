@@ -1,6 +1,7 @@
 /** Functions of the user, prepared for the instance that calls them. */
 import type { ClientEnvironment } from '../environment.ts';
 import { warn } from '../warning.ts';
+import type { InstanceHealth } from './instance-health.ts';
 import { invalid } from './options.ts';
 import type { ShardJoinOptions } from './options.ts';
 import { checkFunction } from './runtime-options.ts';
@@ -8,7 +9,11 @@ import type { ReportError, ShardFunctions } from './shard.ts';
 import { acquireWith } from './worker.ts';
 
 /** Returns the functions of an instance. Throws ERR_INVALID_ARGUMENT (`details.option`). */
-export function functionsOf(options: ShardJoinOptions, environment: ClientEnvironment): ShardFunctions {
+export function functionsOf(
+  options: ShardJoinOptions,
+  environment: ClientEnvironment,
+  health: InstanceHealth,
+): ShardFunctions {
   const { onAcquire, worker } = options;
   const onError = reporting(options.onError);
   if ((onAcquire === undefined) === (worker === undefined)) {
@@ -16,13 +21,19 @@ export function functionsOf(options: ShardJoinOptions, environment: ClientEnviro
   }
   if (worker !== undefined) {
     checkFunction('worker', worker);
-    return { onAcquire: acquireWith(worker, environment, onError), onError };
+    return { onAcquire: acquireWith(worker, { environment, onError, health }), onError };
   }
   checkFunction('onAcquire', onAcquire);
   return {
     onAcquire: async (shard) => {
-      const end = await onAcquire(shard);
-      return typeof end === 'function' ? end : () => undefined;
+      try {
+        const end = await onAcquire(shard);
+        health.worked(shard);
+        return typeof end === 'function' ? end : () => undefined;
+      } catch (error) {
+        health.failed(shard, error);
+        throw error;
+      }
     },
     onError,
   };

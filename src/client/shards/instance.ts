@@ -1,6 +1,8 @@
 /** An instance of a service in a shard space, from `join` to `close`. */
-import { DEFAULT_INSTANCE_TTL_MS } from '../../api/limits.ts';
+import { DEFAULT_INSTANCE_TTL_MS, MAX_INSTANCE_BYTES } from '../../api/limits.ts';
+import { TRIAL_VERSION } from '../../api/shard-failures.ts';
 import { KvorumError } from '../../errors.ts';
+import { utf8 } from '../bytes.ts';
 import { Backoff } from '../calls/backoff.ts';
 import { RateMeter } from '../calls/rate-meter.ts';
 import type { Attempt, ClientTransport } from '../transport/api.ts';
@@ -9,29 +11,36 @@ import type { ClientContext } from '../client-context.ts';
 import { pause, within } from '../environment.ts';
 import { releaseOrExpire, undoUnanswered } from '../locks/lease.ts';
 import { isTransient } from '../calls/retry.ts';
+import type { InstanceHealth } from './instance-health.ts';
 import { InstanceLease } from './instance-lease.ts';
 import { shardOfKey } from './key-hash.ts';
 import { MapFeed } from './map-feed.ts';
 import type { ClockReading, ShardsJoinAnswer, ShardsJoinRequest } from './messages.ts';
 import { NotOwnerError } from './not-owner.ts';
+import type { ShardCheck } from './options.ts';
 import { OwnedShards } from './owned-shards.ts';
 import type { OwnershipOptions } from './ownership.ts';
 import { checkFunction, checkKey } from './runtime-options.ts';
 import type { Shard, ShardFunctions } from './shard.ts';
+import { TrialShards } from './trial-shards.ts';
+import { Withdrawal } from './withdrawal.ts';
 
 /**
  * An instance that has joined a shard space. If its lease is lost, the instance joins again under a
- * new lease and starts without shards.
+ * new lease and starts without shards. If it cannot work while another instance can, it withdraws:
+ * it leaves the space, and returns with back-off.
  */
 export interface ShardInstance extends AsyncDisposable {
   readonly name: string;
-  /** Id of the lease. Changes when the instance has lost its lease and joined again. */
+  /** Id of the lease. Changes when the instance joins again, after a loss or a withdrawal. */
   readonly lease: string;
   /**
    * Whether the lease is alive, by the clock of this instance. False from its loss until the
    * instance has joined again, and after the end.
    */
   readonly isAlive: boolean;
+  /** Why the instance has withdrawn, until it has passed a trial and returned. Otherwise null. */
+  readonly withdrawal: string | null;
   /**
    * Clock of the cluster in milliseconds since 1970: the median of the voters' clocks, as of the
    * last renewal of the lease. With nodes of earlier releases, null before the first renewal.
@@ -71,6 +80,8 @@ export interface ShardInstance extends AsyncDisposable {
 
 export interface InstanceOptions extends ShardFunctions {
   readonly request: ShardsJoinRequest;
+  readonly health: InstanceHealth;
+  readonly check?: ShardCheck | undefined;
   readonly onClock?: ((reading: ClockReading) => void) | undefined;
 }
 
@@ -79,7 +90,7 @@ export interface InstanceOptions extends ShardFunctions {
  * again.
  */
 const MAX_WAITING = 10_000;
-/** Time limit for a pending join when the instance is closed. */
+/** Time limit of `close` for a pending join, and for the removal of a failure record. */
 const JOIN_GRACE_MS = 1000;
 
 export class InstanceHandle implements ShardInstance {
@@ -90,7 +101,11 @@ export class InstanceHandle implements ShardInstance {
   readonly #meter: RateMeter;
   readonly #closed = new AbortController();
   readonly #unsubscribe: () => void;
+  readonly #withdrawal: Withdrawal;
+  readonly #trials: TrialShards;
   #lease: InstanceLease | null = null;
+  /** True while the withdrawal decides when the instance joins. */
+  #isWithdrawn = false;
   #shardCount = 0;
   #waiting = 0;
   /** Settles when no join is pending. */
@@ -104,7 +119,27 @@ export class InstanceHandle implements ShardInstance {
     this.#context = context;
     this.#options = options;
     this.#meter = new RateMeter(context.caller.environment);
-    this.#feed = MapFeed.of(context, options.request.space);
+    const { request, health, check } = options;
+    this.#feed = MapFeed.of(context, request.space);
+    if (check !== undefined) health.startCheck(check, request.address);
+    this.#withdrawal = new Withdrawal(context, {
+      request,
+      health,
+      signal: this.signal,
+      map: () => this.#feed.map,
+      lease: () => (this.isAlive ? this.lease : null),
+      held: () => this.#shards.held,
+      leave: () => this.#withdraw(),
+      join: (isTrial) => this.#return(isTrial),
+      report: (error) => this.#report(error),
+      warn: (error) => options.onError(error, { space: request.space, step: 'join', shard: null }),
+    });
+    this.#trials = new TrialShards(context.caller.environment, {
+      map: () => this.#feed.map,
+      release: (shard, trialLease) => {
+        if (trialLease !== this.lease) this.#shards.get(shard)?.release();
+      },
+    });
     this.#unsubscribe = this.#feed.subscribe(() => this.#follow());
     context.trackWorker(this);
   }
@@ -119,6 +154,10 @@ export class InstanceHandle implements ShardInstance {
 
   get isAlive(): boolean {
     return this.#lease?.isAlive === true;
+  }
+
+  get withdrawal(): string | null {
+    return this.#withdrawal.reason;
   }
 
   get clusterTime(): number | null {
@@ -144,7 +183,7 @@ export class InstanceHandle implements ShardInstance {
    * Joins for the first time. Rejects with ERR_CLOSED if the client was closed, and as every write.
    */
   async join(run: RunOptions): Promise<void> {
-    this.#joining = this.#join(run);
+    this.#joining = this.#join(this.#options.request, run);
     try {
       await this.#joining;
       this.signal.throwIfAborted();
@@ -173,10 +212,10 @@ export class InstanceHandle implements ShardInstance {
     return this.close();
   }
 
-  async #join(run: RunOptions): Promise<void> {
-    const { request, onAcquire, onError } = this.#options;
+  async #join(request: ShardsJoinRequest, run: RunOptions): Promise<void> {
+    const { onAcquire, onError, health } = this.#options;
     const { environment } = this.#context.caller;
-    const { answer, sentAt } = await this.#ask(run);
+    const { answer, sentAt } = await this.#ask(request, run);
     const options: OwnershipOptions = {
       environment,
       onAcquire,
@@ -187,6 +226,7 @@ export class InstanceHandle implements ShardInstance {
       meter: this.#meter,
       isLeaseAlive: () => lease.isAlive,
       release: (ownership) => lease.release(ownership),
+      giveUp: (shard) => health.giveUp(shard),
     };
     const lease = new InstanceLease(this.#context, answer, {
       space: request.space,
@@ -207,8 +247,10 @@ export class InstanceHandle implements ShardInstance {
    * Sends the join. If its answer comes too late, the instance leaves at once, because nothing
    * works on its shards.
    */
-  #ask(run: RunOptions): Promise<{ readonly answer: ShardsJoinAnswer; readonly sentAt: number }> {
-    const { request } = this.#options;
+  #ask(
+    request: ShardsJoinRequest,
+    run: RunOptions,
+  ): Promise<{ readonly answer: ShardsJoinAnswer; readonly sentAt: number }> {
     const { space, name, ttlMs = DEFAULT_INSTANCE_TTL_MS } = request;
     return this.#context.runWithCleanup(async (addCleanup) => {
       const ask = (transport: ClientTransport, attempt: Attempt): Promise<ShardsJoinAnswer> =>
@@ -233,6 +275,7 @@ export class InstanceHandle implements ShardInstance {
     const holding = this.#feed.holding(this.lease);
     if (holding !== null) this.#lease?.update(holding);
     if (this.#lost.length > 0) this.#revokeKept();
+    this.#trials.follow();
   }
 
   /** A cluster that was down has missed the revocations, and has given each lease a whole TTL. */
@@ -271,21 +314,53 @@ export class InstanceHandle implements ShardInstance {
 
   #leaseEnded(lease: InstanceLease): void {
     this.#shards.lose('was lost with the lease of the instance');
-    if (!this.signal.aborted) this.#joining = this.#joinAgain(lease);
+    if (!this.signal.aborted && !this.#isWithdrawn) this.#joining = this.#joinAgain(lease);
   }
 
   /** Never rejects. */
   async #joinAgain(lost: InstanceLease): Promise<void> {
+    await this.#revoke(lost);
+    await this.#keepJoining(this.#options.request);
+  }
+
+  /** The cluster may have kept a lost lease, and shards with it. Never rejects. */
+  async #revoke(lost: InstanceLease): Promise<void> {
+    this.#lost.push(lost);
+    await lost.revoke('the instance joins again').catch((error: unknown) => this.#report(error));
+  }
+
+  /** Hands over all shards, and does not join again. Never rejects. */
+  async #withdraw(): Promise<void> {
+    this.#isWithdrawn = true;
+    await this.#joining;
+    const lease = this.#lease!;
+    const isLeaving = this.#beginLeaving();
+    this.#shards.drain();
+    await this.#awaitLeaving(lease, isLeaving);
+    await this.#revoke(lease);
+  }
+
+  /** Joins after `#withdraw`. Never rejects. */
+  #return(isTrial: boolean): Promise<void> {
+    if (this.signal.aborted) return Promise.resolve();
+    const { request } = this.#options;
+    const hasRoom = utf8(`${request.name}${request.address ?? ''}${TRIAL_VERSION}`).length <= MAX_INSTANCE_BYTES;
+    this.#isWithdrawn = isTrial;
+    this.#shards.resume();
+    return (this.#joining = this.#keepJoining(
+      isTrial && hasRoom ? { ...request, appVersion: TRIAL_VERSION } : request,
+    ));
+  }
+
+  /** Never rejects. */
+  async #keepJoining(request: ShardsJoinRequest): Promise<void> {
     const { caller } = this.#context;
     const backoff = new Backoff(caller.environment, caller.options.backoff);
-    this.#lost.push(lost);
-    // The cluster may have kept the old lease, and shards with it.
-    await lost.revoke('the instance joins again').catch((error: unknown) => this.#report(error));
     while (!this.signal.aborted) {
       try {
         // One write without a time limit: a second one could leave a lease behind that no instance
         // uses.
-        await this.#join({ signal: this.signal, timeoutMs: Infinity });
+        await this.#join(request, { signal: this.signal, timeoutMs: Infinity });
         return;
       } catch (error) {
         this.#report(error);
@@ -307,6 +382,7 @@ export class InstanceHandle implements ShardInstance {
   /** The instance does not join again. */
   #end(reason: string): void {
     this.#closed.abort(new KvorumError('ERR_CLOSED', reason));
+    this.#options.health.stop();
   }
 
   /** Nothing new starts. */
@@ -318,23 +394,39 @@ export class InstanceHandle implements ShardInstance {
   async #close(): Promise<void> {
     const { environment } = this.#context.caller;
     const lease = this.#lease;
-    const isLeaving = lease?.isAlive === true;
-    // Before the shards drain: no release may be sent without it.
-    if (isLeaving) lease.leave(!this.#shards.isEmpty);
+    const isLeaving = this.#beginLeaving();
     this.#stop('the instance was closed');
     try {
       if (this.#joining !== null) await within(environment, JOIN_GRACE_MS, this.#joining);
-      await within(environment, lease?.drainTimeoutMs ?? 0, this.#shards.ended());
-      if (!isLeaving) return;
+      await this.#awaitLeaving(lease, isLeaving);
       // If the cluster cannot be reached, the lease is revoked or expires.
-      await within(environment, lease.ttlMs, lease.ended);
-      if (lease.isAlive) await lease.revoke('the instance was closed');
+      if (isLeaving && lease?.isAlive === true) await lease.revoke('the instance was closed');
+      const { running } = this.#withdrawal;
+      if (running !== null) await within(environment, JOIN_GRACE_MS, running);
     } finally {
       this.#forget();
     }
   }
 
+  /**
+   * Must come before the shards drain: no release may be sent without it. Returns false if the
+   * lease has ended.
+   */
+  #beginLeaving(): boolean {
+    if (this.#lease?.isAlive !== true) return false;
+    this.#lease.leave(!this.#shards.isEmpty);
+    return true;
+  }
+
+  /** Waits a bounded time for the drains, and for the end of the lease. */
+  async #awaitLeaving(lease: InstanceLease | null, isLeaving: boolean): Promise<void> {
+    const { environment } = this.#context.caller;
+    await within(environment, lease?.drainTimeoutMs ?? 0, this.#shards.ended());
+    if (isLeaving && lease !== null) await within(environment, lease.ttlMs, lease.ended);
+  }
+
   #forget(): void {
+    this.#trials.stop();
     this.#unsubscribe();
     this.#context.untrack(this);
   }

@@ -3,8 +3,19 @@ import type { KvorumError } from '../../errors.ts';
 import { invalidOption } from '../../errors.ts';
 import type { Duration } from '../duration.ts';
 import type { CallOptions } from '../options.ts';
+import type { CheckTiming } from '../services/check.ts';
 import type { ClockReading } from './messages.ts';
 import type { EndOfShard, ReportError, Shard } from './shard.ts';
+
+/**
+ * Health check of an instance in a shard space. `run`, `http` and `tcp` are as in `HealthCheck`.
+ */
+export type ShardCheck = (
+  | { readonly run: (signal: AbortSignal) => Promise<unknown> }
+  | { readonly http: string }
+  | { readonly tcp: true | string }
+) &
+  Omit<CheckTiming, 'failures'>;
 
 interface JoinSettings extends Omit<CallOptions, 'once'> {
   /** Address under which `route` reaches the instance, for example `10.0.0.7:8080`. */
@@ -24,7 +35,15 @@ interface JoinSettings extends Omit<CallOptions, 'once'> {
   readonly drainTimeout?: Duration | undefined;
   /** Number of shards of a new space: a power of two from 16 to 16,384. Default 256. */
   readonly shards?: number | undefined;
-  /** Called when a function of yours fails, or a join after a loss. Default: a process warning. */
+  /**
+   * Checks what the work needs, such as its database. If the check keeps failing while another
+   * instance is healthy, this instance withdraws. Default: only errors of your functions count.
+   */
+  readonly check?: ShardCheck | undefined;
+  /**
+   * Called when a function of yours fails, when the instance withdraws, and when a join after a
+   * loss fails. Default: a process warning.
+   */
   readonly onError?: ReportError | undefined;
   /** @internal Gets the times of the cluster: before the first shard, and at each renewal. */
   readonly onClock?: ((reading: ClockReading) => void) | undefined;
@@ -34,7 +53,7 @@ interface AcquireShards {
   /**
    * Starts the work on a shard, after this instance has become its only owner. Returns the function
    * that ends the work. If it throws, it is called again, with back-off. After a minute of errors
-   * the shard is released.
+   * the shard is released. If most shards fail, the instance withdraws.
    */
   readonly onAcquire: (shard: Shard) => EndOfShard | void | Promise<EndOfShard | void>;
   readonly worker?: undefined;
@@ -44,7 +63,7 @@ interface WorkOnShards {
   /**
    * Runs for as long as this instance owns the shard, and returns soon after `shard.draining` has
    * aborted. If it ends early, it is called again, with back-off. After a minute of errors the
-   * shard is released.
+   * shard is released. If most shards fail, the instance withdraws.
    */
   readonly worker: (shard: Shard) => unknown;
   readonly onAcquire?: undefined;

@@ -28,6 +28,11 @@ export class OwnedShards {
     return [...this.#ownerships.values()].filter(({ isOpen }) => isOpen).toSorted((a, b) => a.number - b.number);
   }
 
+  /** Ownerships that do not drain, also those that are being acquired. */
+  get held(): readonly Ownership[] {
+    return [...this.#ownerships.values()].filter(({ draining }) => !draining.aborted);
+  }
+
   /** Applies the grants and drains of the cluster. Returns whether a shard has begun to drain. */
   update({ owned, draining }: Holding, lease: InstanceLease, options: OwnershipOptions): boolean {
     const listed = new Set<number>();
@@ -74,6 +79,11 @@ export class OwnedShards {
   drain(): void {
     this.#isClosing = true;
     for (const ownership of this.#ownerships.values()) ownership.drain();
+  }
+
+  /** Ends `drain`: new shards start again. */
+  resume(): void {
+    this.#isClosing = false;
   }
 
   lose(reason: string): void {

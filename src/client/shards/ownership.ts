@@ -34,6 +34,8 @@ export interface OwnershipOptions extends ShardFunctions {
   readonly meter: RateMeter;
   /** Reports to the cluster that the work on the shard has stopped. Called at most once. */
   release(ownership: ShardOwnership): void;
+  /** Called after each error of `onAcquire` once it has failed for long. May release the shard. */
+  giveUp(shard: Shard): void;
 }
 
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
@@ -213,8 +215,8 @@ export class Ownership implements Shard {
         this.#report(error, 'onAcquire');
       }
       failingSince ??= environment.now();
-      if (environment.now() - failingSince >= MAX_FAILING_MS) this.drain();
-      else await pause(environment, backoff.next(), this.#draining.signal);
+      if (environment.now() - failingSince >= MAX_FAILING_MS) this.#options.giveUp(this);
+      await pause(environment, backoff.next(), this.#draining.signal);
     }
   }
 

@@ -3,6 +3,7 @@ import { KvorumError } from '../../errors.ts';
 import type { ClientContext } from '../client-context.ts';
 import { runOptions } from '../calls/run-options.ts';
 import { functionsOf } from './functions.ts';
+import { InstanceHealth } from './instance-health.ts';
 import { InstanceHandle } from './instance.ts';
 import type { ShardInstance } from './instance.ts';
 import { MapFeed } from './map-feed.ts';
@@ -20,11 +21,18 @@ export async function joinSpace(
   options: ShardJoinOptions,
 ): Promise<ShardInstance> {
   const { environment } = context.caller;
-  const functions = functionsOf(options, environment);
+  const health = new InstanceHealth(environment);
+  const functions = functionsOf(options, environment, health);
   const request = joinRequest(space, options, environment);
   const { timeout, signal } = options;
   const run = runOptions({ ...(timeout !== undefined && { timeout }), ...(signal !== undefined && { signal }) });
-  const instance = new InstanceHandle(context, { request, ...functions, onClock: options.onClock });
+  const instance = new InstanceHandle(context, {
+    request,
+    ...functions,
+    health,
+    check: options.check,
+    onClock: options.onClock,
+  });
   await instance.join(run);
   return instance;
 }

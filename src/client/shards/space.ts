@@ -201,6 +201,7 @@ checkCalls(ShardSpace.prototype, {
       ttl: 1,
       drainTimeout: 1,
       shards: 1,
+      check: 1,
       onAcquire: 1,
       worker: 1,
       onError: 1,

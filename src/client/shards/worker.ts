@@ -2,13 +2,20 @@
 import { Backoff } from '../calls/backoff.ts';
 import { pause } from '../environment.ts';
 import type { ClientEnvironment } from '../environment.ts';
+import type { InstanceHealth } from './instance-health.ts';
 import { isStop, MAX_FAILING_MS } from './shard.ts';
 import type { EndOfShard, ReportError, Shard } from './shard.ts';
 
 export type Worker = (shard: Shard) => unknown;
 
+interface WorkerOptions {
+  readonly environment: ClientEnvironment;
+  readonly onError: ReportError;
+  readonly health: InstanceHealth;
+}
+
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
-/** Running time after which a worker restarts without a long backoff. */
+/** Running time after which a worker counts as working, and restarts without a long backoff. */
 const STEADY_MS = 10_000;
 
 /**
@@ -16,13 +23,9 @@ const STEADY_MS = 10_000;
  * ownership waits for it. A worker that ends early is called again, with back-off. After a minute
  * of errors the shard is released.
  */
-export function acquireWith(
-  worker: Worker,
-  environment: ClientEnvironment,
-  onError: ReportError,
-): (shard: Shard) => Promise<EndOfShard> {
+export function acquireWith(worker: Worker, options: WorkerOptions): (shard: Shard) => Promise<EndOfShard> {
   return async (shard) => {
-    const stopped = keepWorking(worker, shard, environment, onError);
+    const stopped = keepWorking(worker, shard, options);
     return () => stopped;
   };
 }
@@ -31,25 +34,28 @@ export function acquireWith(
 async function keepWorking(
   worker: Worker,
   shard: Shard,
-  environment: ClientEnvironment,
-  onError: ReportError,
+  { environment, onError, health }: WorkerOptions,
 ): Promise<void> {
   const backoff = new Backoff(environment, BACKOFF);
   let failingSince: number | null = null;
   while (!shard.draining.aborted) {
     const startedAt = environment.now();
     let hasFailed = false;
+    const cancel = environment.after(STEADY_MS, () => health.worked(shard), true);
     try {
       await worker(shard);
+      health.worked(shard);
     } catch (error) {
       hasFailed = true;
+      health.failed(shard, error);
       if (!isStop(error, shard)) onError(error, { space: shard.space, step: 'worker', shard });
     }
+    cancel();
     const now = environment.now();
     if (!hasFailed || now - startedAt >= STEADY_MS) failingSince = null;
     if (hasFailed) failingSince ??= now;
     if (now - startedAt >= STEADY_MS) backoff.reset();
-    if (failingSince !== null && now - failingSince >= MAX_FAILING_MS) shard.release();
+    if (failingSince !== null && now - failingSince >= MAX_FAILING_MS) health.giveUp(shard);
     await pause(environment, backoff.next(), shard.draining);
   }
 }

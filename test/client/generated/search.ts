@@ -10,12 +10,14 @@
 import { parseArgs } from 'node:util';
 
 import { playLocks } from './lock-programs.ts';
+import { playShards } from './shard-case.ts';
 
 /** Plays one seed, and resolves with its faults. `log` gets the events. */
 type Generator = (seed: number, log?: (line: string) => void) => Promise<readonly string[]>;
 
 const GENERATORS: Readonly<Record<string, Generator>> = {
   locks: playLocks,
+  shards: playShards,
 };
 const SHOWN_SEEDS = 20;
 

@@ -304,3 +304,28 @@ describe('after any faults every picker has the passing instances of the registr
     await cluster.run(Promise.allSettled(clients.map((each) => each.close())));
   });
 });
+
+test.each([
+  [500, ['a']],
+  [404, []],
+])('a Response with status %i is returned, and ejects the instances %j', async (status, ejected) => {
+  const client = await started();
+  for (const instance of ['a', 'b']) await register(client, instance);
+  const picker = await cluster.run(client.services.pick('payments', { ejection: { consecutiveFailures: 1 } }).ready());
+  const statuses = new Set<number>();
+  for (let i = 0; i < 10; i++) {
+    const response = await picker.use(({ instance }) => new Response(null, instance === 'a' ? { status } : {}));
+    statuses.add(response.status);
+  }
+  expect([statuses, picker.setAside]).toEqual([new Set([200, status]), ejected]);
+});
+
+test('an instance that has drained is in no picker, and a drain without a cluster ends', async () => {
+  const client = await started();
+  const [a, b] = [await register(client, 'a'), await register(client, 'b')];
+  const picker = await cluster.run(cluster.client().services.pick('payments').ready());
+  await cluster.run(a.drain());
+  expect(picker.instances.map(({ instance }) => instance)).toEqual(['b']);
+  for (const node of cluster.nodes) node.pause();
+  await cluster.run(b.drain(), 3100);
+});

@@ -1,0 +1,231 @@
+/**
+ * Withdrawal gives the work of an instance that cannot work to its peers, and brings it back:
+ *
+ * 1. failing: the instance stores a failure record, and keeps its shards.
+ * 2. withdrawn: a peer has had no record for a while, and the instance has failed since. It leaves
+ *    the space, and its registrations are critical.
+ * 3. on trial: after a back-off it joins for a few shards. If they fail, it is withdrawn again.
+ * 4. returned: it joins for its share.
+ *
+ * Invariant: an instance stores its own record before it reads those of its peers. So two instances
+ * never withdraw in favour of each other, and in a failure of all no instance withdraws.
+ */
+import type { FailingInstance, Failure } from '../../api/shard-failures.ts';
+import { KvorumError } from '../../errors.ts';
+import type { ClientContext } from '../client-context.ts';
+import { pause } from '../environment.ts';
+import type { ClientEnvironment } from '../environment.ts';
+import { Services } from '../services/services.ts';
+import { Withdrawals } from '../services/withdrawals.ts';
+import { FailureRecord } from './failure-record.ts';
+import type { InstanceHealth } from './instance-health.ts';
+import type { ShardMap, ShardsJoinRequest } from './messages.ts';
+import type { Shard } from './shard.ts';
+import { isOnTrial } from './trial-shards.ts';
+
+/** The instance, as its withdrawal needs it. No function rejects. */
+export interface Member {
+  readonly request: ShardsJoinRequest;
+  readonly health: InstanceHealth;
+  /** Aborts when the instance is closed. */
+  readonly signal: AbortSignal;
+  map(): ShardMap | null;
+  /** Null unless the lease is alive. */
+  lease(): string | null;
+  /** Shards that do not drain. */
+  held(): readonly Shard[];
+  /** Hands over all shards, and stays out of the space. */
+  leave(): Promise<void>;
+  /** Resolves when the instance has joined, or was closed. */
+  join(isTrial: boolean): Promise<void>;
+  /** Reports an error, unless the cluster is only unreachable. */
+  report(error: unknown): void;
+  /** Reports an error in any case. */
+  warn(error: unknown): void;
+}
+
+/** Interval at which an instance looks at its state, while it fails or is withdrawn. */
+const LOOK_MS = 1000;
+/** Longer interval in a large space, in which each failing instance reads all records. */
+const LOOK_MS_PER_INSTANCE = 10;
+/** Time before the first trial. It doubles with each failure. */
+const FIRST_BACKOFF_MS = 10_000;
+/** Longer than the minute for which a trial may delay balancing. Also ends a row of failures. */
+const MAX_BACKOFF_MS = 300_000;
+/** Longest back-off while all peers fail. */
+const NEEDED_BACKOFF_MS = 30_000;
+/** Time after which a trial without shards is passed. Peers of earlier releases hand over none. */
+const TRIAL_WAIT_MS = 10_000;
+/** Time after which a trial without errors is passed. It must end before balancing begins. */
+const TRIAL_MS = 30_000;
+
+export class Withdrawal {
+  /** Settles when the record is gone, null if the instance does not fail. Never rejects. */
+  running: Promise<void> | null = null;
+  readonly #environment: ClientEnvironment;
+  readonly #member: Member;
+  readonly #record: FailureRecord;
+  readonly #withdrawals: Withdrawals;
+  #reason: string | null = null;
+  #backoffMs = FIRST_BACKOFF_MS;
+  #returnedAt = -Infinity;
+  /** Message of the last error with the records, so that it is reported once. */
+  #lastError: string | null = null;
+
+  constructor(context: ClientContext, member: Member) {
+    this.#environment = context.caller.environment;
+    this.#member = member;
+    this.#record = new FailureRecord(new Services(context), member.request.space, member.signal);
+    this.#withdrawals = new Withdrawals(context);
+    this.#setReason(null);
+    member.health.onFailure = () => void (this.running ??= this.#run());
+  }
+
+  /** Null unless the instance is withdrawn or on trial. */
+  get reason(): string | null {
+    return this.#reason;
+  }
+
+  get #isClosed(): boolean {
+    return this.#member.signal.aborted;
+  }
+
+  async #run(): Promise<void> {
+    const member = this.#member;
+    do {
+      const failing = await this.#awaitHealthyPeer();
+      member.health.isRecorded = false;
+      if (failing !== null) await this.#stayOut(failing);
+      await this.#attempt(() => this.#record.remove());
+    } while (!this.#isClosed && member.health.failure(member.held()) !== null);
+    this.running = null;
+  }
+
+  /** Returns null if the instance has recovered before, or was closed. */
+  async #awaitHealthyPeer(): Promise<FailingInstance | null> {
+    const member = this.#member;
+    const { health, request } = member;
+    /** By lease: time since which each read has found the peer without a record. */
+    let healthySince = new Map<string, number>();
+    let first: Failure | null = null;
+    for (;;) {
+      await this.#pause();
+      const failure = health.failure(member.held());
+      if (failure === null || this.#isClosed) return null;
+      // Messages may differ each time, and each change would be a write.
+      if (first === null || first.cause !== failure.cause) first = failure;
+      const lease = member.lease();
+      const record = { ...first, name: request.name, lease: lease ?? '', state: 'failing' } as const;
+      const peers = lease === null ? null : await this.#attempt(() => this.#store(record));
+      health.isRecorded = peers !== null;
+      const now = this.#environment.now();
+      const before = healthySince;
+      healthySince = new Map(peers?.map((peer) => [peer, before.get(peer) ?? now]));
+      const dueAt = Math.min(...healthySince.values()) + health.patienceMs;
+      const lasting = now >= dueAt && member.lease() === lease ? health.failure(member.held(), dueAt) : null;
+      if (lasting !== null && !this.#isClosed) return { ...record, ...lasting, state: 'withdrawn' };
+    }
+  }
+
+  /** Stores the record of this instance. Returns the leases of the peers without a record. */
+  async #store(record: FailingInstance): Promise<readonly string[]> {
+    await this.#record.set(record);
+    const failing = await this.#record.failingLeases();
+    return this.#peers(record.lease).filter((lease) => !failing.has(lease));
+  }
+
+  #peers(ownLease: string): readonly string[] {
+    const instances = this.#member.map()?.instances ?? [];
+    return instances.flatMap((each) => (each.leaving || isOnTrial(each) || each.lease === ownLease ? [] : each.lease));
+  }
+
+  /** Resolves when the instance has returned, or was closed. */
+  async #stayOut(failing: FailingInstance): Promise<void> {
+    const member = this.#member;
+    if (this.#environment.now() - this.#returnedAt >= MAX_BACKOFF_MS) this.#backoffMs = FIRST_BACKOFF_MS;
+    let record = failing;
+    for (;;) {
+      this.#setReason(record.reason);
+      const { name, reason } = record;
+      const message = `instance ${JSON.stringify(name)} cannot work, and leaves its shards to the others: ${reason}`;
+      member.warn(new KvorumError('ERR_UNAVAILABLE', message));
+      await Promise.all([this.#publish(record), member.leave()]);
+      if (!(await this.#awaitTrial(record))) break;
+      const failure = await this.#trial();
+      if (this.#isClosed) break;
+      if (failure === null) {
+        await member.leave();
+        break;
+      }
+      record = { ...failing, ...failure };
+    }
+    member.health.reset();
+    await member.join(false);
+    this.#returnedAt = this.#environment.now();
+    if (!this.#isClosed) this.#setReason(null);
+  }
+
+  #publish(record: FailingInstance): Promise<unknown> {
+    return this.#attempt(() => this.#record.set(record));
+  }
+
+  /** Returns false if the instance was closed, or must return at once: the space has no other. */
+  async #awaitTrial(record: FailingInstance): Promise<boolean> {
+    const environment = this.#environment;
+    // The random part separates instances that have failed together.
+    const dueAt = environment.now() + this.#backoffMs * (1 - 0.25 * environment.random());
+    this.#backoffMs = Math.min(MAX_BACKOFF_MS, 2 * this.#backoffMs);
+    let readAt = environment.now() + NEEDED_BACKOFF_MS;
+    for (;;) {
+      await this.#pause();
+      if (this.#isClosed || this.#peers(record.lease).length === 0) return false;
+      let isNeeded = false;
+      if (environment.now() >= readAt) {
+        isNeeded = (await this.#attempt(() => this.#store(record)))?.length === 0;
+        readAt = environment.now() + NEEDED_BACKOFF_MS;
+      }
+      if (this.#member.health.failure([]) === null && (isNeeded || environment.now() >= dueAt)) return true;
+    }
+  }
+
+  /** Returns null if the instance has passed. */
+  async #trial(): Promise<Failure | null> {
+    const member = this.#member;
+    member.health.reset();
+    await member.join(true);
+    const beginsAt = this.#environment.now() + (member.map()?.stabilizationMs ?? 0);
+    let hadShards = false;
+    for (;;) {
+      await pause(this.#environment, LOOK_MS, member.signal);
+      if (this.#isClosed || member.lease() === null)
+        return { cause: 'work', reason: 'the lease of its trial was lost' };
+      const held = member.held();
+      // The shards come from several peers, and the first one alone may fail everywhere.
+      const verdict = member.health.verdict(hadShards ? held : []);
+      if (verdict !== null) return verdict === 'passed' ? null : verdict;
+      hadShards = held.length > 0;
+      if (this.#environment.now() >= beginsAt + (hadShards ? TRIAL_MS : TRIAL_WAIT_MS)) return null;
+    }
+  }
+
+  #setReason(reason: string | null): void {
+    this.#reason = reason;
+    this.#withdrawals.set(this.#member.request, reason);
+  }
+
+  #pause(): Promise<void> {
+    const count = this.#member.map()?.instances.length ?? 0;
+    return pause(this.#environment, Math.max(LOOK_MS, count * LOOK_MS_PER_INSTANCE), this.#member.signal);
+  }
+
+  /** Returns null after an error. */
+  async #attempt<T>(call: () => Promise<T>): Promise<T | null> {
+    try {
+      return await call();
+    } catch (error) {
+      if (String(error) !== this.#lastError) this.#member.report(error);
+      this.#lastError = String(error);
+      return null;
+    }
+  }
+}

@@ -1,0 +1,186 @@
+/** Tests instances that cannot work on a simulated cluster: who withdraws, and who must not. */
+import { afterEach, describe, expect, test } from 'vitest';
+
+import { failingInstances, TRIAL_VERSION } from '../../../src/api/shard-failures.ts';
+import type { FailingInstance } from '../../../src/api/shard-failures.ts';
+import type { ShardCheck, ShardMap } from '../../../src/client/index.ts';
+import { simCluster } from '../../../src/testing/index.ts';
+import type { SimCluster } from '../../../src/testing/index.ts';
+import { playShards } from '../generated/shard-case.ts';
+import { ShardProgram, ShardWorld, SPACE } from '../generated/shard-program.ts';
+import type { ProgramStyle } from '../generated/shard-program.ts';
+
+let cluster: SimCluster;
+let world: ShardWorld;
+
+afterEach(() => cluster?.close());
+
+type Three = readonly [ShardProgram, ShardProgram, ShardProgram];
+
+async function three(style: ProgramStyle, shards = 64, poisoned: readonly number[] = []): Promise<Three> {
+  cluster = await simCluster({ nodes: 1 });
+  world = new ShardWorld(cluster, shards);
+  for (const shard of poisoned) world.poisoned.add(shard);
+  const programs = ['a', 'b', 'c'].map((name) => new ShardProgram(world, name, style));
+  await cluster.run(Promise.all(programs.map((program) => program.join({ address: `${program.name}:1` }))));
+  await cluster.advance('15s');
+  return programs as unknown as Three;
+}
+
+const map = (): Promise<ShardMap> => cluster.run(cluster.client().shards(SPACE).get());
+const tokens = async (): Promise<unknown> => (await map()).owners.map(({ token }) => token);
+const isServed = (): boolean => world.unserved.length === 0;
+
+async function records(): Promise<FailingInstance[]> {
+  return failingInstances((await cluster.run(cluster.client().services.list(`${SPACE}.failing`))).instances);
+}
+
+const STYLES = [
+  ['check', { hasCheck: true }],
+  ['work', { hasWorker: true }],
+] as const;
+
+describe.each(STYLES)('found by its %s', (cause, style) => {
+  test('a failing instance withdraws from shards and registry, says why, and returns', async () => {
+    const [a] = await three(style);
+    const register = (address: string) => cluster.run(a.client.services.register(SPACE, { address }));
+    const [own, other] = [await register('a:1'), await register('a:2')];
+    a.isBroken = true;
+    await cluster.until(isServed, 'the others serve all shards', 25_000);
+    await cluster.advance(100);
+    expect(a.instance).toMatchObject({ withdrawal: 'no database', isAlive: false });
+    expect(await records()).toMatchObject([{ name: 'a', state: 'withdrawn', cause, reason: 'no database' }]);
+    expect(String(a.errors.at(-1))).toContain('"a" cannot work, and leaves its shards to the others: no database');
+    const { instances } = await cluster.run(a.client.services.list(SPACE, { passing: true }));
+    expect(instances.map(({ instance }) => instance)).toEqual([other.instance]);
+
+    a.isBroken = false;
+    await cluster.until(() => a.instance!.owned.length === 21, 'it has its share', 40_000);
+    expect([a.instance!.withdrawal, own.status, await records()]).toEqual([null, 'passing', []]);
+  });
+
+  test('if all instances fail, no shard moves, also when they recover one after the other', async () => {
+    const programs = await three(style);
+    const before = await tokens();
+    for (const program of programs) program.isBroken = true;
+    await cluster.advance('3m');
+    expect((await records()).map(({ state }) => state)).toEqual(['failing', 'failing', 'failing']);
+    for (const program of programs) {
+      program.isBroken = false;
+      await cluster.advance('1s');
+    }
+    await cluster.advance('40s');
+    expect([await tokens(), await records(), isServed()]).toEqual([before, [], true]);
+  });
+
+  test('failures of 8 s move no shard', async () => {
+    const [a] = await three(style);
+    const before = await tokens();
+    for (let round = 0; round < 4; round++) {
+      a.isBroken = true;
+      await cluster.advance('8s');
+      a.isBroken = false;
+      await cluster.advance(25_000 + round * 1300);
+    }
+    expect(await tokens()).toEqual(before);
+  });
+
+  test('the last instance stays, and a withdrawn one returns to a space without others', async () => {
+    const [a, b, c] = await three(style);
+    a.isBroken = true;
+    await cluster.until(() => a.instance!.withdrawal !== null, 'it withdraws');
+    await cluster.run(Promise.all([b.client.close(), c.client.close()]));
+    await cluster.advance('5s');
+    const before = await map();
+    expect(before.instances).toMatchObject([{ name: 'a', appVersion: null }]);
+    await cluster.advance('2m');
+    expect((await map()).owners).toEqual(before.owners);
+  });
+});
+
+test('an instance that stays broken is tried on three shards, with growing pauses', async () => {
+  const [a] = await three({ hasWorker: true }, 256);
+  a.isBroken = true;
+  await cluster.until(isServed, 'the others serve all shards');
+  const trials = new Map<string, number>();
+  let most = 0;
+  const stop = new AbortController();
+  const watching = (async () => {
+    for await (const { instances, owners } of cluster.client().shards(SPACE).watch({ signal: stop.signal })) {
+      const trial = instances.find(({ appVersion }) => appVersion === TRIAL_VERSION);
+      if (trial !== undefined) trials.set(trial.lease, trial.since);
+      const lease = instances.find(({ name }) => name === 'a')?.lease;
+      most = Math.max(most, owners.filter((owner) => owner.lease === lease).length);
+    }
+  })();
+  await cluster.advance('200s');
+  stop.abort();
+  await cluster.run(watching);
+  const times = [...trials.values()];
+  const pauses = times.slice(1).map((time, at) => time - times[at]!);
+  expect([most, pauses.length]).toEqual([3, 3]);
+  expect(pauses).toEqual(pauses.toSorted((one, other) => one - other));
+});
+
+test('a shard that fails everywhere drives out no instance, even one that has no other shard', async () => {
+  cluster = await simCluster({ nodes: 1 });
+  world = new ShardWorld(cluster, 16);
+  world.poisoned.add(5);
+  const programs = Array.from({ length: 16 }, (_, at) => new ShardProgram(world, `i${at}`));
+  const instances = await cluster.run(Promise.all(programs.map((program) => program.join())));
+  const leases = instances.map(({ lease }) => lease);
+  await cluster.advance('5m');
+  expect([instances.map(({ lease }) => lease), await records()]).toEqual([leases, []]);
+});
+
+test('an instance that fails only on new shards withdraws', async () => {
+  const [a, , c] = await three({});
+  a.isBroken = true;
+  await cluster.run(c.client.close());
+  await cluster.until(() => a.instance!.withdrawal !== null, 'it withdraws', 120_000);
+  await cluster.until(isServed, 'the other serves all shards', 5000);
+});
+
+test('a recovered instance relieves peers that all fail, without its long back-off', async () => {
+  const [a, b, c] = await three({ hasWorker: true }, 16);
+  a.isBroken = true;
+  await cluster.advance('6m');
+  [a.isBroken, b.isBroken, c.isBroken] = [false, true, true];
+  await cluster.until(isServed, 'it serves all shards', 90_000);
+});
+
+test('an instance that is closed while it is withdrawn leaves nothing, and stays critical', async () => {
+  const [a] = await three({ hasCheck: true });
+  const registration = await cluster.run(a.client.services.register(SPACE, { address: 'a:1' }));
+  a.isBroken = true;
+  await cluster.until(isServed, 'the others serve all shards');
+  await cluster.run(a.instance!.close());
+  expect([await records(), registration.status]).toEqual([[], 'critical']);
+  a.isBroken = false;
+  await cluster.advance('30s');
+  expect((await map()).instances).toHaveLength(2);
+});
+
+test('a client that closes leaves the registry before its shards have drained', async () => {
+  const [a, b] = await three({ slowMs: 5000 });
+  await cluster.run(a.client.services.register(SPACE, { address: 'a:1' }));
+  const closed = a.client.close();
+  await cluster.advance(100);
+  expect((await cluster.run(b.client.services.list(SPACE))).instances).toEqual([]);
+  expect([...world.working.values()]).toContain(a);
+  await cluster.run(closed);
+});
+
+test.each([[null], [{}], [{ ttl: '5s' }], [{ run: 1 }], [{ tcp: true }], [{ http: '/healthz' }]])(
+  'the check %j is refused',
+  async (check) => {
+    cluster = await simCluster({ nodes: 1 });
+    const space = cluster.client().shards(SPACE);
+    const joining = space.join({ check: check as ShardCheck, onAcquire: () => undefined });
+    await expect(cluster.run(joining)).rejects.toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
+  },
+);
+
+test('generated programs are served, and nothing moves without a reason', async () => {
+  for (let seed = 1; seed <= 15; seed++) expect(await playShards(seed), `seed ${seed}`).toEqual([]);
+});
