@@ -6,6 +6,7 @@
 import type { RegisterOptions, Registration } from '../client/index.ts';
 import { pause } from '../client/environment.ts';
 import { KvorumError } from '../errors.ts';
+import { NO_DATABASE } from './health/readiness.ts';
 import type { Readiness } from './health/readiness.ts';
 import type { KitContext, KitInstance } from './types.ts';
 
@@ -17,8 +18,6 @@ const CHECK_MS = 5000;
 const RECHECK_MS = 1000;
 /** Failures in a row after which the instance is critical. One success makes it passing. */
 const FAILURES = 3;
-/** The error itself changes more often, and may contain addresses. `/readyz` has it. */
-const NOTE = 'the database does not answer';
 
 export type RegistryEntry = Pick<RegisterOptions, 'address' | 'version' | 'weight'>;
 
@@ -99,6 +98,10 @@ export class InstanceRegistration {
     while (this.#registration !== null) {
       await this.#untilLost(this.#registration);
       if (this.#isClosed || this.#instance.signal.aborted) return;
+      if (this.#instance.withdrawal !== null) {
+        await pause(environment, RETRY_MS, this.#instance.signal);
+        continue;
+      }
       try {
         await this.#register();
         // `close` may have been called meanwhile. It ends the new entry.
@@ -142,7 +145,7 @@ export class InstanceRegistration {
 
   /** Does not wait: the client repeats the write until it succeeds, or the registration is lost. */
   #report(): void {
-    const [status, note] = this.#isCritical ? (['critical', NOTE] as const) : (['passing'] as const);
+    const [status, note] = this.#isCritical ? (['critical', NO_DATABASE] as const) : (['passing'] as const);
     this.#registration?.report(status, note).catch((error: unknown) => {
       if (!KvorumError.is(error, 'ERR_REGISTRATION_LOST')) this.#context.report(error, { part: 'registration' });
     });

@@ -118,7 +118,7 @@ export class ServiceLifecycle {
   async #startCell(cell: CellParts, options: ShardHostOptions, repeat: Repeat): Promise<void> {
     const { address, version, weight } = options;
     for (const part of cell.all) await repeat(async () => await part.start?.(version));
-    const instance = await repeat(() => cell.shards.join(options));
+    const instance = await repeat(() => cell.shards.join({ ...options, check: this.#readiness.check }));
     for (const part of cell.all) await repeat(async () => await part.joined?.());
     if (address !== undefined && cell === this.#parts.home) {
       await this.#register(instance, { address, version, weight }, repeat);

@@ -6,7 +6,7 @@
  * cluster from a space without work.
  */
 import { MAX_SPACE_BYTES } from '../api/limits.ts';
-import type { EndOfShard, Shard, ShardInstance } from '../client/index.ts';
+import type { EndOfShard, Shard, ShardCheck, ShardInstance } from '../client/index.ts';
 import { Backoff } from '../client/calls/backoff.ts';
 import { isTransient } from '../client/calls/retry.ts';
 import { pause } from '../client/environment.ts';
@@ -31,6 +31,8 @@ export interface ShardHostOptions {
   readonly address?: string | undefined;
   readonly version?: string | undefined;
   readonly weight?: number | undefined;
+  /** Check of the database. A standby has no work to give away, and does not run it. */
+  readonly check?: ShardCheck | undefined;
 }
 
 /** The clock of the service, and whether the instance has a flow or a handler. */
@@ -93,6 +95,9 @@ export class ShardHost {
       get isAlive() {
         return membership().instance.isAlive;
       },
+      get withdrawal() {
+        return membership().instance.withdrawal;
+      },
       get signal() {
         return membership().instance.signal;
       },
@@ -130,6 +135,7 @@ export class ShardHost {
     const instance = await client.shards(isStandby ? service + STANDBY_SPACE : service).join({
       ...options,
       signal,
+      check: isStandby ? undefined : options.check,
       shards: isStandby ? STANDBY_SHARDS : SHARDS / (cell?.count ?? 1),
       ttl: LEASE_TTL,
       drainTimeout: DRAIN_TIMEOUT,

@@ -42,7 +42,7 @@ export interface KitCell extends CellPlace {
 }
 
 /** This instance in the cluster. Its lease changes when it begins or ends to stand by. */
-export type KitInstance = Pick<ShardInstance, 'name' | 'lease' | 'isAlive' | 'owned' | 'signal'>;
+export type KitInstance = Pick<ShardInstance, 'name' | 'lease' | 'isAlive' | 'withdrawal' | 'owned' | 'signal'>;
 
 /**
  * Context that the parts of a service share. On cells, each cell has a context and parts of its

@@ -2,11 +2,17 @@
 import { Gauge } from 'prom-client';
 
 import { within } from '../../client/environment.ts';
+import type { ShardCheck } from '../../client/index.ts';
 import { messageOf } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
 
 /** Longest time that the database may take to answer. */
 const DATABASE_TIMEOUT_MS = 2000;
+
+/** Short enough for a handoff within 30 s, even if hanging queries use up the drain timeout. */
+const CHECK_INTERVAL_MS = 2500;
+/** The error itself changes more often, and may contain addresses. `/readyz` has it. */
+export const NO_DATABASE = 'the database does not answer';
 
 export interface ReadyState {
   readonly isReady: boolean;
@@ -48,6 +54,16 @@ export class Readiness {
     registry.registerMetric(up);
   }
 
+  /** Check by which the instance withdraws from its shards. Undefined without a database. */
+  get check(): ShardCheck | undefined {
+    const run = async (): Promise<void> => {
+      if ((await this.databaseProblem()) !== null) throw new Error(NO_DATABASE);
+    };
+    // The time limit of `databaseProblem` comes first.
+    const timeout = DATABASE_TIMEOUT_MS + 250;
+    return this.#context.database === null ? undefined : { run, timeout, interval: CHECK_INTERVAL_MS };
+  }
+
   /** The instance has joined, and its address is registered. */
   started(isProducer = false): void {
     this.#isProducer = isProducer;
@@ -83,7 +99,9 @@ export class Readiness {
         reason: `ok, but the instance has no lease in ${names}: flows and events of ${share} wait`,
       };
     }
-    const lost = `the instance has lost its lease${names === '' ? '' : ` in ${names}`} and joins again`;
+    const withdrawal = away[0]!.instance?.withdrawal ?? null;
+    const what = withdrawal === null ? 'lost its lease' : `withdrawn (${withdrawal})`;
+    const lost = `the instance has ${what}${names === '' ? '' : ` in ${names}`} and joins again`;
     if (database === null) return { isReady: false, reason: lost };
     return { isReady: true, reason: `ok, but ${lost}: transactions work, flows and events wait` };
   }
@@ -106,7 +124,7 @@ export class Readiness {
       .query('select 1')
       .then(
         () => null,
-        (error: unknown) => `the database does not answer: ${messageOf(error)}`,
+        (error: unknown) => `${NO_DATABASE}: ${messageOf(error)}`,
       )
       .finally(() => {
         this.#asking = null;
