@@ -102,7 +102,9 @@ async function examineCluster(
   const { examine } = await import('../doctor/checks.ts');
   const { nodes, clearText } = await reports(connection);
   const others = isAlone ? await checkOtherCells(connection, nodes[0]!.endpoint) : [];
-  const findings = [...examine(nodes, Date.now(), clearText), ...others, ...modes];
+  const { checkShards } = await import('../doctor/shard-checks.ts');
+  const shards = await checkShards(connection, nodes);
+  const findings = [...examine(nodes, Date.now(), clearText), ...shards, ...others, ...modes];
   if (deep) {
     const { checkFiles } = await import('../doctor/deep-check.ts');
     findings.push(...(await checkFiles(connection, nodes, showProgress)));

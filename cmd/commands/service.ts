@@ -1,6 +1,7 @@
 /** `kvorum service register | list | watch | deregister` */
 import { MAX_WEIGHT } from '../../src/api/limits.ts';
-import type { HealthCheck, Registration, ServiceInstance, ServiceSummary } from '../../src/client/index.ts';
+import type { Registration, ServiceInstance, ServiceSummary } from '../../src/client/index.ts';
+import { CHECK_OPTIONS, checkOf } from '../check-options.ts';
 import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
@@ -11,6 +12,7 @@ import { option, type Options, type Values } from '../options.ts';
 import { printable, table, printAnswer } from '../output/output.ts';
 import { allPages } from '../output/pages.ts';
 import { duration, flag, integer, json, text } from '../parse.ts';
+import { runRegistered } from '../process/registered-command.ts';
 import { Signals } from '../process/signals.ts';
 
 /** Answer of `GET /v1/services/{name}`. */
@@ -59,42 +61,21 @@ const REGISTER_OPTIONS = {
     fallback: undefined,
     callOnly: true,
   }),
-  checkHttp: option({
-    flags: '--check-http <url>',
-    description: 'health check: this URL, or path at its address, must answer with status 2xx',
-    parse: text,
-    fallback: undefined,
-    callOnly: true,
-  }),
-  checkTcp: option({
-    flags: '--check-tcp',
-    description: 'health check: its address must accept connections',
-    parse: flag,
-    fallback: false,
-    callOnly: true,
-  }),
-  checkInterval: option({
-    flags: '--check-interval <duration>',
-    description: 'pause between two checks',
-    parse: duration(100, 24 * 3_600_000),
-    fallback: 5000,
-    shown: '5s',
-    callOnly: true,
-  }),
-  checkTimeout: option({
-    flags: '--check-timeout <duration>',
-    description: 'longest time for a check, after which it has failed',
-    parse: duration(1, 3_600_000),
-    fallback: 2000,
-    shown: '2s',
-    callOnly: true,
-  }),
+  ...CHECK_OPTIONS,
   checkFailures: option({
     flags: '--check-failures <n>',
     description: 'number of failures in a row that make the instance critical',
     parse: integer(1, 1000),
     fallback: 3,
     shown: '3',
+    callOnly: true,
+  }),
+  drainDelay: option({
+    flags: '--drain-delay <duration>',
+    description: 'at SIGTERM, time in which callers learn that the instance drains, before the command gets the signal',
+    parse: duration(0, 3_600_000),
+    fallback: 1000,
+    shown: '1s',
     callOnly: true,
   }),
   ttl: HOLDING_OPTIONS.ttl,
@@ -126,34 +107,39 @@ const register: CommandDeclaration<typeof REGISTER_OPTIONS> = {
     const { address, instance, serviceVersion, weight, metadata, ttl } = values;
     if (address === undefined) throw new UsageError('--address is missing: the address of the instance');
     if (instance !== undefined) checkName(instance);
-    const check = checkOf(values);
+    const probe = checkOf(values);
+    const check = probe && { ...probe, failures: values.checkFailures };
     const given: { instance?: string } = instance === undefined ? {} : { instance };
-    return await withClient(values, (client) =>
-      hold({
+    const common = {
+      command,
+      killAfterMs: values.killAfter,
+      releaseMs: values.timeout,
+      json: values.output === 'json',
+    };
+    return await withClient(values, (client) => {
+      const begin = (signal: AbortSignal): Promise<Registration> =>
+        client.services.register(name, {
+          address,
+          weight,
+          ttl,
+          signal,
+          ...given,
+          ...(serviceVersion !== undefined && { version: serviceVersion }),
+          // The client reports metadata that is not an object.
+          ...(metadata !== undefined && { metadata: metadata as Record<string, unknown> }),
+          ...(check !== undefined && { check }),
+        });
+      if (command.length > 0)
+        return runRegistered({ ...common, address, drainDelayMs: values.drainDelay, register: begin });
+      return hold({
+        ...common,
         what: `service ${printableName(name)}`,
-        command,
-        environment: { KVORUM_SERVICE: name, KVORUM_ADDRESS: address },
-        killAfterMs: values.killAfter,
-        releaseMs: values.timeout,
-        json: values.output === 'json',
+        environment: {},
         again: false,
         describe: (held) => describe(held as HeldService),
-        acquire: async (signal) =>
-          new HeldService(
-            await client.services.register(name, {
-              address,
-              weight,
-              ttl,
-              signal,
-              ...given,
-              ...(serviceVersion !== undefined && { version: serviceVersion }),
-              // The client reports metadata that is not an object.
-              ...(metadata !== undefined && { metadata: metadata as Record<string, unknown> }),
-              ...(check !== undefined && { check }),
-            }),
-          ),
-      }),
-    );
+        acquire: async (signal) => new HeldService(await begin(signal)),
+      });
+    });
   },
 };
 
@@ -172,10 +158,6 @@ class HeldService implements Held {
 
   get lease(): string {
     return this.registration.lease;
-  }
-
-  get environment(): Readonly<Record<string, string>> {
-    return { KVORUM_INSTANCE: this.registration.instance };
   }
 
   get signal(): AbortSignal {
@@ -203,15 +185,6 @@ function describe({ registration }: HeldService): { json: object; line: string; 
     line: instance,
     words: `registered as ${printableName(instance)}, lease ${lease}; Ctrl-C deregisters it`,
   };
-}
-
-function checkOf(values: Values<typeof REGISTER_OPTIONS>): HealthCheck | undefined {
-  const timing = { interval: values.checkInterval, timeout: values.checkTimeout, failures: values.checkFailures };
-  if (values.checkHttp !== undefined && values.checkTcp) {
-    throw new UsageError('give --check-http or --check-tcp, not both');
-  }
-  if (values.checkHttp !== undefined) return { http: values.checkHttp, ...timing };
-  return values.checkTcp ? { tcp: true, ...timing } : undefined;
 }
 
 const LOOK_OPTIONS = {

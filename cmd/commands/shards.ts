@@ -100,7 +100,7 @@ const list: CommandDeclaration<typeof LIST_OPTIONS> = {
   summary: 'show shard spaces, or the instances and shards of one',
   description:
     'Show all shard spaces, or one of them: its instances, with the number of their shards, and the shards that are ' +
-    'draining, waiting, or without an owner.\n' +
+    'draining, waiting, or without an owner. Instances that fail or have withdrawn are shown with the reason.\n' +
     'A shard waits if its owners were lost repeatedly soon after they got it.',
   args: [['[SPACE]', 'name of a shard space']],
   options: LIST_OPTIONS,
@@ -119,7 +119,10 @@ const list: CommandDeclaration<typeof LIST_OPTIONS> = {
       return EXIT.ok;
     }
     const map = (await ask(values, space, { method: 'GET' })) as ShardMap;
-    await printAnswer(values, map, values.all ? showShards(map) : showSpace(map));
+    const { readFailing } = await import('../shard-failures.ts');
+    const failing = await readFailing(connectionOf(values), space);
+    const json = failing.length === 0 ? map : { ...map, failing };
+    await printAnswer(values, json, values.all ? showShards(map) : showSpace(map, failing));
     return EXIT.ok;
   },
 };

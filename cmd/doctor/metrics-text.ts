@@ -19,10 +19,23 @@ export class Metrics {
     return values.length === 0 ? null : Math.max(...values);
   }
 
+  /** Returns the labels of each sample of a metric. */
+  labels(name: string): readonly Readonly<Record<string, string>>[] {
+    return this.#samples.filter((sample) => sample.name === name).map(({ labels }) => labelsOf(labels));
+  }
+
   /** Returns the values of a metric in the order of the text. */
   all(name: string, label = ''): readonly number[] {
     return this.#samples
       .filter((sample) => sample.name === name && sample.labels.includes(label))
       .map(({ value }) => value);
   }
+}
+
+function labelsOf(text: string): Record<string, string> {
+  const pairs = Array.from(text.matchAll(/(\w+)="((?:[^"\\]|\\.)*)"/g), ([, name = '', value = '']) => [
+    name,
+    value.replaceAll(/\\(.)/g, (_, escaped: string) => (escaped === 'n' ? '\n' : escaped)),
+  ]);
+  return Object.fromEntries(pairs) as Record<string, string>;
 }

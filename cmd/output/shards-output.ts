@@ -1,4 +1,5 @@
 /** Shard maps as text. */
+import type { FailingInstance } from '../../src/api/shard-failures.ts';
 import type { ShardInstance, ShardMap, ShardOwner, ShardSpaceInfo, ShardUpdate } from '../../src/api/shards.ts';
 import { showDuration } from '../../src/duration-text.ts';
 import { printableName } from './lock-output.ts';
@@ -18,8 +19,8 @@ export function showSpaces(spaces: readonly ShardSpaceInfo[]): string {
   );
 }
 
-/** Instances with the number of their shards, then the shards that are not at work. */
-export function showSpace(map: ShardMap): string {
+/** Instances with the number of their shards, those that fail, and the shards not at work. */
+export function showSpace(map: ShardMap, failing: readonly FailingInstance[] = []): string {
   const { space, shards, paused, instances, owners } = map;
   const balancing = paused ? ', balancing is paused' : '';
   const count = instances.length === 1 ? '1 instance' : `${instances.length} instances`;
@@ -28,6 +29,8 @@ export function showSpace(map: ShardMap): string {
   const parts = [head];
   if (shown.length > 0)
     parts.push(table(['INSTANCE', 'ADDRESS', 'VERSION', 'WEIGHT', 'SHARDS', 'DRAINING', 'LEASE', ''], shown));
+  const reasons = failing.map(({ name, state, reason }) => [printable(name), state, printable(reason)]);
+  if (reasons.length > 0) parts.push(table(['CANNOT WORK', 'STATE', 'REASON'], reasons));
   const idle = idleRows(map);
   if (idle.length > 0) parts.push(table(['SHARD', 'STATE', 'OWNER', 'NEXT OWNER'], idle));
   return parts.join('\n');

@@ -8,9 +8,12 @@ import {
   MAX_WEIGHT,
   MIN_TTL_MS,
 } from '../../src/api/limits.ts';
-import type { Shard, ShardInstance, ShardJoinOptions, ShardSpace } from '../../src/client/index.ts';
+import { TRIAL_VERSION } from '../../src/api/shard-failures.ts';
+import type { Client, Shard, ShardInstance, ShardJoinOptions, ShardSpace } from '../../src/client/index.ts';
+import type { FailureRecord } from '../../src/client/shards/failure-record.ts';
 import { showDuration } from '../../src/duration-text.ts';
 import { KvorumError } from '../../src/errors.ts';
+import { CHECK_OPTIONS, checkOf } from '../check-options.ts';
 import { withClient } from '../cluster-client.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS } from '../connection.ts';
@@ -75,9 +78,10 @@ const OPTIONS = {
     fallback: undefined,
     callOnly: true,
   }),
+  ...CHECK_OPTIONS,
   restart: option({
     flags: '--restart',
-    description: 'start the worker again whenever it has ended, with back-off',
+    description: 'start the worker again whenever it has ended, with back-off; on trial if it keeps failing',
     parse: flag,
     fallback: false,
     callOnly: true,
@@ -130,7 +134,7 @@ export const run: CommandDeclaration<typeof OPTIONS> = {
     if (values.instance !== undefined) checkName(values.instance);
     const signals = new Signals();
     try {
-      return await withClient(values, (client) => new Supervisor(client.shards(space), values, command, signals).run());
+      return await withClient(values, (client) => new Supervisor(client, space, values, command, signals).run());
     } finally {
       signals.close();
     }
@@ -141,6 +145,10 @@ const MIN_PAUSE_MS = 1000;
 const MAX_PAUSE_MS = 30_000;
 /** A worker that ran for this long starts again after the shortest pause. */
 const STEADY_MS = 60_000;
+/** Early failures in a row after which the next worker begins on trial. */
+const FAILURES_FOR_TRIAL = 2;
+/** Time for which a worker on trial must run with its shards. */
+const TRIAL_MS = 10_000;
 /** One Ctrl-C often arrives twice. */
 const DUPLICATE_WINDOW_MS = 1000;
 /**
@@ -149,8 +157,19 @@ const DUPLICATE_WINDOW_MS = 1000;
  */
 const FLUSH_MS = 500;
 
-/** Runs one worker after the other, each as a new instance under the same name. */
+/** How a worker has ended. `hasPassed`: it was stopped at the end of its trial. */
+interface WorkerEnd {
+  readonly code: ExitCode;
+  readonly hasPassed: boolean;
+}
+
+/**
+ * Runs one worker after the other, each as a new instance under the same name. A worker that keeps
+ * failing is withdrawn, and returns on trial. The worker knows its lease, so it starts once more
+ * after the trial.
+ */
 class Supervisor {
+  readonly #client: Client;
   readonly #space: ShardSpace;
   readonly #values: RunValues;
   readonly #command: readonly string[];
@@ -158,9 +177,12 @@ class Supervisor {
   /** Aborts when a signal has asked for the end. */
   readonly #end = new AbortController();
   #name: string | undefined;
+  #lease = '';
+  #record: FailureRecord | null = null;
 
-  constructor(space: ShardSpace, values: RunValues, command: readonly string[], signals: Signals) {
-    this.#space = space;
+  constructor(client: Client, space: string, values: RunValues, command: readonly string[], signals: Signals) {
+    this.#client = client;
+    this.#space = client.shards(space);
     this.#values = values;
     this.#command = command;
     this.#signals = signals;
@@ -175,44 +197,89 @@ class Supervisor {
   async run(): Promise<ExitCode> {
     this.#signals.listenToAll();
     let pauseMs = MIN_PAUSE_MS;
+    let failures = 0;
+    let trialMs: number | null = null;
     for (let isFirst = true; ; isFirst = false) {
       const startedAt = performance.now();
-      const code = await this.#runWorker(isFirst);
+      const { code, hasPassed }: WorkerEnd = await this.#runWorker(isFirst, trialMs);
       const canStart = code !== COMMAND_NOT_FOUND && code !== COMMAND_NOT_STARTED;
       if (!this.#values.restart || !canStart || this.#end.signal.aborted) return code;
-      if (performance.now() - startedAt >= STEADY_MS) pauseMs = MIN_PAUSE_MS;
+      trialMs = null;
+      if (hasPassed) continue;
+      const isSteady = performance.now() - startedAt >= STEADY_MS;
+      if (isSteady) pauseMs = MIN_PAUSE_MS;
+      failures = isSteady || code === EXIT.ok || code === EXIT.lost ? 0 : failures + 1;
       this.#report(`the worker ended with exit code ${code}; it starts again in ${showDuration(pauseMs)}`);
       this.#signals.setHandler(() => this.#end.abort());
+      const isWithdrawn = failures >= FAILURES_FOR_TRIAL;
+      if (isWithdrawn) await this.#withdraw(code).catch((error: unknown) => this.#reportError(error));
       if (!(await this.#pause(pauseMs))) return code;
       pauseMs = Math.min(MAX_PAUSE_MS, pauseMs * 2);
+      if (isWithdrawn) trialMs = await this.#trialMs();
     }
   }
 
-  /** Joins, runs a worker, and hands over its shards. */
-  async #runWorker(isFirst: boolean): Promise<ExitCode> {
+  async #withdraw(code: ExitCode): Promise<void> {
+    const { FailureRecord } = await import('../../src/client/shards/failure-record.ts');
+    this.#record ??= new FailureRecord(this.#client.services, this.#space.name, this.#end.signal);
+    const reason = `the worker ended with exit code ${code}`;
+    await this.#record.set({ name: this.#name ?? '', lease: this.#lease, state: 'withdrawn', cause: 'exit', reason });
+  }
+
+  /** Returns the length of a trial. Null if no other instance is known that serves the shards. */
+  async #trialMs(): Promise<number | null> {
+    try {
+      const { instances, stabilizationMs } = await this.#space.get({ signal: this.#end.signal });
+      const hasPeer = instances.some(({ appVersion, leaving }) => !leaving && appVersion !== TRIAL_VERSION);
+      return hasPeer ? stabilizationMs + TRIAL_MS : null;
+    } catch (error) {
+      this.#reportError(error);
+      return null;
+    }
+  }
+
+  #reportError(error: unknown): void {
+    if (!this.#end.signal.aborted) reportError(error, { json: this.#isJson });
+  }
+
+  /** Joins, runs a worker, and hands over its shards. `trialMs`: null unless it is on trial. */
+  async #runWorker(isFirst: boolean, trialMs: number | null): Promise<WorkerEnd> {
+    if (trialMs === null) this.#record?.remove().catch((error: unknown) => this.#reportError(error));
     const started = Promise.withResolvers<(shard: Shard) => ReturnType<ShardWorker['acquire']>>();
     const instance = await this.#join(isFirst, {
       ...this.#joinOptions(),
+      ...(trialMs !== null && { version: TRIAL_VERSION }),
       onAcquire: async (shard) => (await started.promise)(shard),
       onError: (error) => reportError(error, { json: this.#isJson }),
     });
-    if (instance === null) return exitCodeOfSignal(this.#signals.endSignal ?? 'SIGTERM');
+    if (instance === null) return { code: exitCodeOfSignal(this.#signals.endSignal ?? 'SIGTERM'), hasPassed: false };
     this.#name = instance.name;
     const { lease } = instance;
+    this.#lease = lease;
     const worker = this.#start(instance);
     started.resolve((shard) => {
-      // The worker may have given this lease to others, such as the service registry.
-      if (instance.lease !== lease) worker.lose(`lease ${lease} of the instance was lost`);
+      // The worker may have given this lease to others, such as the service registry. With a
+      // check, each withdrawal changes the lease, and the worker must go on to be checked.
+      const isChecked = checkOf(this.#values) !== undefined;
+      if (instance.lease !== lease && !isChecked) worker.lose(`lease ${lease} of the instance was lost`);
       return worker.acquire(shard);
     });
     this.#passSignals(instance, worker);
+    let hasPassed = false;
+    const pass = (): void => {
+      hasPassed = true;
+      this.#report('the worker has passed its trial; it starts again for its whole share');
+      this.#finish(instance, worker);
+    };
+    const trial = trialMs === null ? undefined : setTimeout(pass, trialMs);
     const code = await worker.exited;
+    clearTimeout(trial);
     await this.#within(
       instance.abandon(),
       'the shards could not be handed over in time; other instances get them later',
     );
     await Promise.race([worker.flushed, delay(FLUSH_MS)]);
-    return worker.hasLost ? EXIT.lost : code;
+    return { code: worker.hasLost ? EXIT.lost : code, hasPassed };
   }
 
   #joinOptions(): Omit<ShardJoinOptions, 'onAcquire' | 'worker' | 'onError'> {
@@ -220,6 +287,7 @@ class Supervisor {
     return {
       weight,
       ttl,
+      check: checkOf(this.#values),
       signal: this.#end.signal,
       ...(this.#name !== undefined && { instance: this.#name }),
       ...(address !== undefined && { address }),
@@ -278,13 +346,18 @@ class Supervisor {
       }
       askedAt = performance.now();
       this.#end.abort();
-      instance
-        .close()
-        .catch((error: unknown) => reportError(error, { json: this.#isJson }))
-        .finally(() => worker.finish());
+      this.#finish(instance, worker);
     };
     this.#signals.setHandler(onSignal);
     if (this.#signals.endSignal !== null) onSignal(this.#signals.endSignal);
+  }
+
+  /** Drains all shards, and then ends the worker. */
+  #finish(instance: ShardInstance, worker: ShardWorker): void {
+    instance
+      .close()
+      .catch((error: unknown) => reportError(error, { json: this.#isJson }))
+      .finally(() => worker.finish());
   }
 
   /** Returns false if a signal has asked for the end. */

@@ -1,6 +1,8 @@
 /** Shard spaces: instances of a service, and the shards that each of them owns. */
 import type { JSX } from 'preact';
 
+import { FAILING_SUFFIX, failingInstances } from '../../src/api/shard-failures.ts';
+import type { FailingInstance, FailureEntry } from '../../src/api/shard-failures.ts';
 import { address, open } from '../address-bar.ts';
 import { Age, Empty, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
@@ -67,6 +69,11 @@ function AllSpaces(): JSX.Element {
   );
 }
 
+function useFailing(space: string): readonly FailingInstance[] {
+  const path = `/v1/services/${encodeURIComponent(space + FAILING_SUFFIX)}`;
+  return failingInstances(useLoad<{ readonly instances: readonly FailureEntry[] }>(path).data?.instances ?? []);
+}
+
 /** Shows nothing to a caller that may not read the space. */
 function SpaceState({ space, version }: Pick<ShardSpace, 'space' | 'version'>): JSX.Element | null {
   const { data } = useLoad<ShardMap>(`/v1/shards/${encodeURIComponent(space)}`, { stamp: version });
@@ -78,6 +85,7 @@ function OneSpace({ name }: { readonly name: string }): JSX.Element {
   const loaded = useLoad<ShardMap>(`/v1/shards/${encodeURIComponent(name)}`);
   const { data, error } = loaded;
   const selected = address.value.options['shard'];
+  const failing = useFailing(name);
   // A member of an older version has no loads.
   const loads = useLoad<{ readonly loads: Loads }>(`/v1/shards/${encodeURIComponent(name)}/load`).data?.loads ?? [];
   const hasLoads = loads.some((load) => load !== null);
@@ -95,6 +103,7 @@ function OneSpace({ name }: { readonly name: string }): JSX.Element {
       {data === null && error === null && <Loading rows={8} needsLeader />}
       {data !== null && (
         <div class="grid">
+          {failing.length > 0 && <FailingInstances failing={failing} />}
           <section class="card span-12">
             <header>
               <h2>{count(data.shards)} shards</h2>
@@ -158,6 +167,38 @@ function OneSpace({ name }: { readonly name: string }): JSX.Element {
         </div>
       )}
     </>
+  );
+}
+
+function FailingInstances({ failing }: { readonly failing: readonly FailingInstance[] }): JSX.Element {
+  return (
+    <section class="card span-12">
+      <header>
+        <h2>Instances that cannot work</h2>
+      </header>
+      <table>
+        <thead>
+          <tr>
+            <th scope="col">Instance</th>
+            <th scope="col">State</th>
+            <th scope="col">Reason</th>
+          </tr>
+        </thead>
+        <tbody>
+          {failing.map(({ lease, name, state, reason }) => (
+            <tr key={lease}>
+              <td>
+                <Name text={name} />
+              </td>
+              <td>
+                <span class="chip warn">{state === 'withdrawn' ? 'Withdrawn' : 'Failing'}</span>
+              </td>
+              <td>{reason}</td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </section>
   );
 }
 

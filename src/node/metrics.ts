@@ -135,7 +135,7 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
     () => store.group(replica.group).state.overlayBytes,
   );
 
-  registerShardMetrics(registry, () => coordinator().shards.table);
+  registerShardMetrics(registry, () => coordinator().shards.table, kv);
 
   const total = (name: string, help: string, value: () => number): void => {
     const metric: Counter = new Counter({

@@ -2,7 +2,12 @@
  * Tests `kvorum shards` as processes with a real cluster: workers share the shards, and lose them
  * when they end.
  */
-import { expect, test } from 'vitest';
+import { once } from 'node:events';
+import { appendFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+
+import { expect, onTestFinished, test } from 'vitest';
 
 import type { ShardMap, ShardUpdate } from '../../src/api/shards.ts';
 import { kvorum } from '../cmd/cli.ts';
@@ -269,3 +274,44 @@ function isAlive(pid: number): boolean {
     throw error;
   }
 }
+
+test('a worker that keeps failing is withdrawn, and returns on three shards before it gets its share', async () => {
+  const shell = await smallShell();
+  const [notes, mended] = [await Notes.create(), await Notes.create()];
+  const space = await Space.create(shell, 'orders');
+  const [sh, option, script] = honest(notes, 'b') as [string, string, string];
+  const a = shell.begin('shards', 'run', 'orders', '--instance', 'a', '--', ...honest(notes, 'a'));
+  await space.settles({ a: SHARDS });
+  const b = space.run('b', [sh, option, `[ -s ${mended.file} ] || exit 9; ${script}`], '--restart');
+  const listed = async (): Promise<string> => (await shell.run('shards', 'list', 'orders')).stdout;
+  await b.says(/it starts again in 2s$/m, 'stderr');
+  appendFileSync(mended.file, 'yes\n');
+  await space.settles({ a: SHARDS - 3, b: 3 });
+  expect(await listed()).toMatch(/^b +withdrawn +the worker ended with exit code 9$/m);
+  await space.settles({ a: SHARDS / 2, b: SHARDS / 2 });
+  expect(await listed()).not.toContain('withdrawn');
+  for (const running of [a, b]) running.kill('SIGTERM');
+  expect([await a.code, await b.code]).toEqual([0, 0]);
+});
+
+test('a worker whose check fails gives its shards away, and runs on', async () => {
+  const shell = await smallShell();
+  const notes = await Notes.create();
+  const space = await Space.create(shell, 'orders');
+  let status = 200;
+  const server = createServer((_, response) => response.writeHead(status).end());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
+  const a = space.run('a', honest(notes, 'a'));
+  const b = space.run('b', honest(notes, 'b'), '--check-http', url, '--check-interval', '200ms');
+  await space.settles({ a: SHARDS / 2, b: SHARDS / 2 });
+  status = 503;
+  await space.settles({ a: SHARDS });
+  await b.says(/cannot work, and leaves its shards to the others: .* answered 503$/m, 'stderr');
+  status = 200;
+  a.kill('SIGTERM');
+  await space.settles({ b: SHARDS });
+  b.kill('SIGTERM');
+  expect([await a.code, await b.code]).toEqual([0, 0]);
+});

@@ -341,6 +341,16 @@ test('lists show no waiter of a lock without one, and no activity of a space wit
   await page.getByRole('link', { name: 'Shards' }).click();
   await page.getByRole('row', { name: 'idle' }).getByText('No instances').waitFor();
   await page.getByRole('row', { name: 'orders' }).getByText('Active').waitFor();
+
+  const failure = {
+    address: '-',
+    status: 'critical',
+    note: 'no database',
+    metadata: { name: 'shop-2', cause: 'check' },
+  };
+  await put('/v1/kv/_kvorum/services/orders.failing/7', JSON.stringify(failure));
+  await page.getByRole('link', { name: 'orders' }).click();
+  await page.getByRole('row', { name: 'shop-2 Withdrawn no database' }).waitFor();
 });
 
 test('a line of hex fits its card, and the API docs break no word on a phone', async () => {
