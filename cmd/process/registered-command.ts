@@ -2,7 +2,6 @@
  * Runs the command of `kvorum service register`. A signal that asks for the end first takes the
  * instance out of all pickers, and reaches the command after that.
  */
-import { REAL_ENVIRONMENT, within } from '../../src/client/environment.ts';
 import type { Registration } from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { EXIT, reportError, type ExitCode } from '../exit.ts';
@@ -98,6 +97,7 @@ async function deregister(options: RegisteredCommand, registration: Registration
     () => (failure = null),
     (error: unknown) => (failure = error),
   );
+  const { REAL_ENVIRONMENT, within } = await import('../../src/client/environment.ts');
   await within(REAL_ENVIRONMENT, options.releaseMs, closed);
   if (failure !== null) reportError(failure, options);
 }

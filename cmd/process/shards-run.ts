@@ -8,7 +8,6 @@ import {
   MAX_WEIGHT,
   MIN_TTL_MS,
 } from '../../src/api/limits.ts';
-import { TRIAL_VERSION } from '../../src/api/shard-failures.ts';
 import type { Client, Shard, ShardInstance, ShardJoinOptions, ShardSpace } from '../../src/client/index.ts';
 import type { FailureRecord } from '../../src/client/shards/failure-record.ts';
 import { showDuration } from '../../src/duration-text.ts';
@@ -228,6 +227,7 @@ class Supervisor {
 
   /** Returns the length of a trial. Null if no other instance is known that serves the shards. */
   async #trialMs(): Promise<number | null> {
+    const { TRIAL_VERSION } = await import('../../src/api/shard-failures.ts');
     try {
       const { instances, stabilizationMs } = await this.#space.get({ signal: this.#end.signal });
       const hasPeer = instances.some(({ appVersion, leaving }) => !leaving && appVersion !== TRIAL_VERSION);
@@ -244,6 +244,7 @@ class Supervisor {
 
   /** Joins, runs a worker, and hands over its shards. `trialMs`: null unless it is on trial. */
   async #runWorker(isFirst: boolean, trialMs: number | null): Promise<WorkerEnd> {
+    const { TRIAL_VERSION } = await import('../../src/api/shard-failures.ts');
     if (trialMs === null) this.#record?.remove().catch((error: unknown) => this.#reportError(error));
     const started = Promise.withResolvers<(shard: Shard) => ReturnType<ShardWorker['acquire']>>();
     const instance = await this.#join(isFirst, {
