@@ -67,6 +67,20 @@ describe('close()', () => {
     expect(cluster.now - began).toBeGreaterThan(25_000);
   });
 
+  test('during a renewal goes on renewing', async () => {
+    const { cluster, client, link, run, sleep, tokens } = await world();
+    const result = client.withLock('payout', { ttl: '1s' }, (lock) => aborted(lock).then(() => sleep(4000)));
+    await cluster.advance(100);
+    link.isCut = true;
+    await cluster.advance(300);
+    link.isCut = false;
+    const closed = client.close();
+    await cluster.advance(3900);
+    expect(await tokens('payout')).toHaveLength(1);
+    await run(Promise.all([closed, result]));
+    expect(await tokens('payout')).toEqual([]);
+  });
+
   test('inside the function resolves, and does not release under it', async () => {
     const { client, run, tokens } = await world();
     const token = await run(client.withLock('payout', (lock) => client.close().then(() => lock.token)));
@@ -250,6 +264,14 @@ describe('a semaphore with another number of permits', () => {
     await expect(run(client.semaphore('exports', 5, { wait }))).rejects.toMatchObject({ code: 'ERR_LOCK_HELD' });
     expect(cluster.now - began).toBeGreaterThanOrEqual(wait);
     expect(cluster.now - began).toBeLessThan(wait + 100);
+  });
+
+  test('does not let a restarted process wait for the permit of its stored lease', async () => {
+    const { cluster, client, link, run } = await world();
+    const { id } = await run(client.lease({ ttl: '1h' }));
+    await run(client.semaphore('exports', 3, { lease: id }));
+    link.isCut = true;
+    expect(await run(cluster.client().semaphore('exports', 5, { lease: id }))).toMatchObject({ lease: id });
   });
 
   test('differs from a name of another kind, which is still an error', async () => {

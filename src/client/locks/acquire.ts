@@ -121,7 +121,7 @@ async function acquireFresh(
   addCleanup: AddCleanup,
 ): Promise<FreshGrant> {
   const { calls } = tenancy;
-  const { grant, sentAt, ownLease } = await waitForGrant(context, options, calls, addCleanup, tenancy.isInherited);
+  const { grant, sentAt, ownLease } = await waitForGrant(context, options, calls, addCleanup, tenancy);
   tenancy.granted(grant);
   const { ttlMs } = grant;
   const { lease, once } = options;
@@ -167,7 +167,7 @@ async function waitForGrant(
   options: AcquireOptions,
   calls: GrantCalls,
   addCleanup: AddCleanup,
-  isInherited = false,
+  tenancy?: Tenancy,
 ): Promise<WaitResult> {
   const { caller } = context;
   const { owner = caller.options.owner, signal } = options;
@@ -180,6 +180,7 @@ async function waitForGrant(
   let ownLease: LeaseHandle | null = null;
   /** The cluster has answered once. Only then does a long wait survive an outage. */
   let hasAnswered = given !== undefined;
+  const isInherited = tenancy?.isInherited ?? false;
   /** A node may cancel the wait of an earlier caller late, and with it the wait of this one. */
   let mayBeCancelled = isInherited;
   try {
@@ -211,6 +212,8 @@ async function waitForGrant(
         return { grant, sentAt, ownLease };
       } catch (error) {
         const resizing = resizingError(error, calls);
+        const isRefused = resizing !== null || (isInherited && KvorumError.is(error, 'ERR_LOCK_HELD'));
+        if (isRefused && (await tenancy?.releaseObstacle(options)) === true) continue;
         if (resizing !== null) {
           if (context.now() >= until) throw resizing;
           await caller.pause(Math.min(backoff.next(), until - context.now()), signal);

@@ -33,9 +33,9 @@ export class GrantClaims {
     return claim;
   }
 
-  /** Cancels all sweeps. The client is closed, and its leases end. */
+  /** Cancels all sweeps, since the client is closed. Other clients may still use its leases. */
   close(): void {
-    for (const claim of this.#claims.values()) claim.drop();
+    for (const claim of this.#claims.values()) claim.endSweeps();
   }
 }
 
@@ -51,6 +51,7 @@ export class GrantClaim {
   readonly #onDrop: () => void;
   #busyUntil = Infinity;
   #isDropped = false;
+  #maySweep = true;
   #cancelSweep: (() => void) | null = null;
 
   constructor(environment: ClientEnvironment, earlier: GrantClaim | undefined, onDrop: () => void) {
@@ -73,8 +74,13 @@ export class GrantClaim {
   drop(): void {
     if (this.#isDropped) return;
     this.#isDropped = true;
-    this.#cancelSweep?.();
+    this.endSweeps();
     this.#onDrop();
+  }
+
+  endSweeps(): void {
+    this.#maySweep = false;
+    this.#cancelSweep?.();
   }
 
   /** Leaves a grant that may still exist. The next caller can take over after `delayMs`. */
@@ -85,9 +91,10 @@ export class GrantClaim {
   }
 
   #schedule(sweep: Sweep): void {
+    if (!this.#maySweep) return;
     const attempt = async (): Promise<void> => {
       if (await sweep.run(this)) this.drop();
-      else if (!this.#isDropped) this.#schedule(sweep);
+      else this.#schedule(sweep);
     };
     this.#cancelSweep = this.#environment.after(sweep.afterMs, () => void attempt(), true);
   }

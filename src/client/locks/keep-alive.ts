@@ -168,8 +168,9 @@ export class KeepAlive {
   async renew(): Promise<void> {
     this.#checkDeadline();
     if (this.#error !== null) return;
+    const { signal } = this.#renewals;
     try {
-      const renewal = await this.#options.renew(this.#deadline, this.#renewals.signal);
+      const renewal = await this.#options.renew(this.#deadline, signal);
       // An acknowledgement after the deadline proves that the cluster has kept the lease, but it
       // does not revive the handle. `guard` throws and `signal` is aborted from the deadline on,
       // and code that has seen either has stopped for good. A handle must not be lost for one part
@@ -177,7 +178,8 @@ export class KeepAlive {
       this.#checkDeadline();
       if (this.#error === null) this.#setRenewed(renewal);
     } catch (error) {
-      if (this.#error !== null) return;
+      // The reason of an abort is no answer of the cluster.
+      if (signal.aborted) return;
       if (KvorumError.is(error) && GONE.has(error.code)) {
         this.#isGone = true;
         this.end(this.lostError(error.message));

@@ -8,7 +8,7 @@
  */
 import { DEFAULT_TTL_MS } from '../../api/call-table/client-limits.ts';
 import { KvorumError } from '../../errors.ts';
-import type { Attempt, ClientTransport, Grant, GrantRequest } from '../transport/api.ts';
+import type { Attempt, ClientTransport, Grant, GrantRequest, LockInfo } from '../transport/api.ts';
 import type { Calls, RunOptions } from '../calls/caller.ts';
 import { isTransient, withErrorOutcome } from '../calls/retry.ts';
 import { runOptions } from '../calls/run-options.ts';
@@ -106,6 +106,28 @@ export class Tenancy {
     await withErrorOutcome('none', this.#releaseSpent(this.#claim, this.#context.caller, this.calls.name, run));
   }
 
+  /**
+   * After a refusal: releases a grant that the lease still has with another mode or number of
+   * permits, for which the caller would wait in vain. Resolves with whether there was such a grant.
+   */
+  async releaseObstacle(options: AcquireOptions): Promise<boolean> {
+    const claim = this.#claim;
+    if (claim === null) return false;
+    const { caller } = this.#context;
+    const run = { ...runOptions(options), once: undefined };
+    try {
+      const { holders } = await this.#look(caller, this.calls.name, run);
+      claim.spentToken = this.#tokenIn(holders);
+      if (claim.spentToken === null) return false;
+      await this.#releaseSpent(claim, caller, this.calls.name, run);
+      return true;
+    } catch (error) {
+      // The caller must not ask again while a release may be on its way.
+      if (claim.spentToken !== null || !KvorumError.is(error)) throw error;
+      return false;
+    }
+  }
+
   granted({ lease, ttlMs }: Grant): void {
     this.#ttlMs = ttlMs;
     this.#isGranted = true;
@@ -188,12 +210,10 @@ export class Tenancy {
     try {
       // Without a handle of the lease, an unknown grant may belong to another process.
       if (claim.spentToken === null && this.lease !== null) {
-        const { holders, queue } = await caller.run('read', {}, (transport, attempt) =>
-          transport.call('locks', 'get', [name], attempt),
-        );
+        const { holders, queue } = await this.#look(caller, name, {});
         if (claim.isDropped) return true;
         if (queue.some(({ lease }) => lease === this.#leaseId)) return false;
-        claim.spentToken = holders.find(({ lease }) => lease === this.#leaseId)?.token ?? null;
+        claim.spentToken = this.#tokenIn(holders);
       }
       await this.#releaseSpent(claim, caller, name, {});
       return true;
@@ -201,6 +221,14 @@ export class Tenancy {
       // After a refusal, the grant ends with its lease.
       return !KvorumError.is(error) || !isTransient(error);
     }
+  }
+
+  #look(caller: Calls, name: string, run: RunOptions): Promise<LockInfo> {
+    return caller.run('read', run, (transport, attempt) => transport.call('locks', 'get', [name], attempt));
+  }
+
+  #tokenIn(holders: LockInfo['holders']): number | null {
+    return holders.find(({ lease }) => lease === this.#leaseId)?.token ?? null;
   }
 
   async #releaseSpent(claim: GrantClaim, caller: Calls, name: string, run: RunOptions): Promise<void> {
