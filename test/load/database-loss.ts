@@ -12,7 +12,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import pg from 'pg';
 
+import type { PastShardOwner } from '../../src/api/inspect.ts';
 import { connect } from '../../src/client/index.ts';
+import type { ShardState } from '../../src/client/shards/messages.ts';
 import { postgres, service } from '../../src/kit/index.ts';
 import type { Flow } from '../../src/kit/index.ts';
 import { until } from '../integration/until.ts';
@@ -82,6 +84,18 @@ async function timed(what: string, condition: () => Promise<boolean>): Promise<n
   return ms;
 }
 
+/** `left`: the owner has withdrawn. `expired`: it lost its lease, as on an overloaded machine. */
+async function endsOf(url: string, moved: readonly ShardState[]): Promise<Record<string, number>> {
+  const counts: Record<string, number> = {};
+  for (const { shard, token } of moved) {
+    const answer = await fetch(`${url}/v1/shards/orders/history?shard=${shard}`);
+    const { owners } = (await answer.json()) as { readonly owners: readonly PastShardOwner[] };
+    const end = owners.find((owner) => owner.token === token)?.end ?? 'unknown';
+    counts[end] = (counts[end] ?? 0) + 1;
+  }
+  return counts;
+}
+
 async function prove(isSilent: boolean): Promise<boolean> {
   const { Cluster, STABLE } = await import('../integration/cluster.ts');
   const { PostgresServer } = await import('../integration/postgres.ts');
@@ -135,10 +149,11 @@ async function prove(isSilent: boolean): Promise<boolean> {
   await timed(`all had no database for ${OUTAGE_MS / 1000} s, the waiting orders are booked`, isBooked);
   await until(async () => (await client.services.list('orders.failing')).instances.length === 0, { what: 'health' });
   const { owners } = await space.get();
-  const moved = owners.filter(({ shard, token }) => before.owners[shard]!.token !== token).length;
+  const moved = before.owners.filter(({ shard, token }) => owners[shard]!.token !== token);
   const twice = (await count('*')) - placed;
-  console.log(`shards moved in that outage: ${moved}; orders booked twice: ${twice} of ${placed}`);
-  return ms <= CONTINUE_WITHIN_MS && moved === 0 && twice === 0;
+  console.log(`shards moved in that outage: ${moved.length}; orders booked twice: ${twice} of ${placed}`);
+  if (moved.length > 0) console.log('their ownerships ended as', await endsOf(url, moved));
+  return ms <= CONTINUE_WITHIN_MS && moved.length === 0 && twice === 0;
 }
 
 const [mode, ...rest] = process.argv.slice(2);
