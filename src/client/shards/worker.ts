@@ -17,6 +17,11 @@ interface WorkerOptions {
 const BACKOFF = { baseMs: 100, maxMs: 10_000 };
 /** Running time after which a worker counts as working, and restarts without a long backoff. */
 const STEADY_MS = 10_000;
+/**
+ * After an error, a worker counts as working once it has run twice as long as before, and this much
+ * longer. Otherwise two short failures, some seconds apart, would look like one that lasts.
+ */
+const RECOVERED_MS = 2000;
 
 /**
  * Turns a worker into an `onAcquire`: the worker starts with the ownership, and the end of the
@@ -38,10 +43,11 @@ async function keepWorking(
 ): Promise<void> {
   const backoff = new Backoff(environment, BACKOFF);
   let failingSince: number | null = null;
+  let provenAfterMs = STEADY_MS;
   while (!shard.draining.aborted) {
     const startedAt = environment.now();
     let hasFailed = false;
-    const cancel = environment.after(STEADY_MS, () => health.worked(shard), true);
+    const cancel = environment.after(provenAfterMs, () => health.worked(shard), true);
     try {
       await worker(shard);
       health.worked(shard);
@@ -54,7 +60,8 @@ async function keepWorking(
     const now = environment.now();
     if (!hasFailed || now - startedAt >= STEADY_MS) failingSince = null;
     if (hasFailed) failingSince ??= now;
-    if (now - startedAt >= STEADY_MS) backoff.reset();
+    if (now - startedAt >= provenAfterMs) backoff.reset();
+    provenAfterMs = Math.min(STEADY_MS, 2 * (now - startedAt) + RECOVERED_MS);
     if (failingSince !== null && now - failingSince >= MAX_FAILING_MS) health.giveUp(shard);
     await pause(environment, backoff.next(), shard.draining);
   }

@@ -133,6 +133,18 @@ test('a shard that fails everywhere drives out no instance, even one that has no
   expect([instances.map(({ lease }) => lease), await records()]).toEqual([leases, []]);
 });
 
+test('short failures of a worker, with work between them, do not add up', async () => {
+  const [a] = await three({ hasWorker: true });
+  const before = await tokens();
+  for (let round = 0; round < 6; round++) {
+    a.isBroken = true;
+    await cluster.advance('1s');
+    a.isBroken = false;
+    await cluster.advance('7s');
+  }
+  expect(await tokens()).toEqual(before);
+});
+
 test('an instance that fails only on new shards withdraws', async () => {
   const [a, , c] = await three({});
   a.isBroken = true;
