@@ -14,7 +14,7 @@ import { HoldHandle } from './hold.ts';
 import type { Hold, HoldParts } from './hold.ts';
 import { releaseOrExpire, LeaseHandle, openLease, undoUnanswered } from './lease.ts';
 import { runOptions } from '../calls/run-options.ts';
-import type { Lease } from './lease.ts';
+import type { LockLease } from './holds.ts';
 import type { CallOptions } from '../options.ts';
 import { isTransient } from '../calls/retry.ts';
 import { Tenancy } from './tenancy.ts';
@@ -58,7 +58,7 @@ export function acquire<H extends HoldHandle>(
 async function whileOpen<T>(
   { holds }: ClientContext,
   options: AcquireOptions,
-  lease: Lease | null,
+  lease: LockLease | null,
   run: (options: AcquireOptions) => Promise<T>,
 ): Promise<T> {
   holds.refuseIfClosing();

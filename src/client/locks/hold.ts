@@ -3,10 +3,10 @@ import { KvorumError } from '../../errors.ts';
 import type { Grant } from '../transport/api.ts';
 import type { ClientContext } from '../client-context.ts';
 import { within } from '../environment.ts';
-import type { Drainable } from './holds.ts';
+import type { Drainable, LockLease } from './holds.ts';
 import { KeepAlive } from './keep-alive.ts';
 import type { Renewal } from './keep-alive.ts';
-import type { Lease, LeaseHandle } from './lease.ts';
+import type { LeaseHandle } from './lease.ts';
 import type { Tenancy } from './tenancy.ts';
 
 /** A held lock, permit or leadership. The client renews it until it is released or lost. */
@@ -69,7 +69,7 @@ export class HoldHandle implements Hold {
   readonly #life: KeepAlive;
   readonly #ownLease: LeaseHandle | null;
   /** The lock is lost when one of these leases ends. */
-  readonly #leases: readonly Lease[];
+  readonly #leases: readonly LockLease[];
   readonly #onLeaseLost = (): void => this.#life.end(this.#life.lostError('its lease has ended'));
   readonly #drainable: Drainable;
   /** Resolves when the function under the lock has ended. Null while none runs. */

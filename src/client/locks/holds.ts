@@ -4,6 +4,10 @@
  */
 import { KvorumError } from '../../errors.ts';
 import { GrantClaims } from './grant-claims.ts';
+import type { Lease } from './lease.ts';
+
+/** A lease, as the locks on it need it. They are lost when its signal aborts. */
+export type LockLease = Pick<Lease, 'ttlMs' | 'signal' | 'guard' | 'remaining'>;
 
 /** A lock that cannot simply end with its lease. */
 export interface Drainable {
@@ -21,7 +25,7 @@ export interface Drainable {
 export class Holds {
   readonly claims = new GrantClaims();
   /** Handles of the leases that this client renews or is closing, by id. */
-  readonly leases = new Map<string, object>();
+  readonly leases = new Map<string, LockLease>();
   /** Controllers of the acquisitions that wait in a queue. */
   readonly waits = new Set<AbortController>();
   readonly #byLease = new Map<string, Set<Drainable>>();

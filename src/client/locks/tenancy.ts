@@ -15,10 +15,9 @@ import { runOptions } from '../calls/run-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { AcquireOptions } from './acquire-options.ts';
 import type { GrantClaim } from './grant-claims.ts';
-import type { Drainable, Holds } from './holds.ts';
+import type { Drainable, Holds, LockLease } from './holds.ts';
 import { EXPIRY_DELAY_MS } from './keep-alive.ts';
 import { LeaseHandle, releaseOrExpire } from './lease.ts';
-import type { Lease } from './lease.ts';
 
 export interface GrantCalls {
   /** Name in messages, such as `lock "orders/42"`. */
@@ -43,7 +42,7 @@ export class Tenancy {
   /** Options with which the caller asks the cluster. */
   readonly options: AcquireOptions;
   /** Handle of the lease that the caller has passed, if this process has one. */
-  readonly lease: Lease | null;
+  readonly lease: LockLease | null;
   /** True if the caller has passed a lease, but uses a side lease. */
   readonly isSide: boolean;
   readonly #context: ClientContext;
@@ -61,7 +60,7 @@ export class Tenancy {
     const { lease, once } = options;
     this.calls = calls;
     const own = typeof lease === 'string' ? context.holds.leases.get(lease) : undefined;
-    this.lease = typeof lease === 'object' ? lease : own instanceof LeaseHandle ? own : null;
+    this.lease = typeof lease === 'object' ? lease : (own ?? null);
     this.#context = context;
     this.#leaseId = typeof lease === 'object' ? lease.id : lease;
     this.#home = this.lease instanceof LeaseHandle ? this.lease.context.holds : context.holds;
@@ -82,7 +81,7 @@ export class Tenancy {
   }
 
   /** Shared lease of a caller with a side lease. The cluster does not end its wait with it. */
-  get sideOf(): Lease | null {
+  get sideOf(): LockLease | null {
     return this.isSide ? this.lease : null;
   }
 

@@ -3,11 +3,15 @@
  *
  * Invariant: a sync acknowledges a version only after the drain timers of all its draining shards
  * have started. The cluster starts its own timer when the sync arrives, so this side ends first.
+ *
+ * Invariant: no request that can end the lease is sent while a function works under a lock on it.
  */
 import { KvorumError } from '../../errors.ts';
 import type { Attempt, ClientTransport } from '../transport/api.ts';
 import type { Rates } from '../calls/rate-meter.ts';
 import type { ClientContext } from '../client-context.ts';
+import { drainAll } from '../locks/holds.ts';
+import type { LockLease } from '../locks/holds.ts';
 import { KeepAlive } from '../locks/keep-alive.ts';
 import { releaseOrExpire } from '../locks/lease.ts';
 import type { Holding } from './local-map.ts';
@@ -54,6 +58,12 @@ export class InstanceLease {
   readonly #options: InstanceLeaseOptions;
   readonly #instance: ShardInstanceRequest;
   readonly #life: KeepAlive;
+  /** Aborts when the lease has ended, or is about to: it then bears no new lock. */
+  readonly #ending = new AbortController();
+  readonly #forLocks: LockLease;
+  #mayEnd = Promise.resolve(true);
+  /** True while locks keep the instance from leaving. Its releases wait, too. */
+  #isHeldBack = false;
   /** Newest version whose changes have been processed. */
   #version: number;
   /** Token by shard, until the cluster has acknowledged the release. */
@@ -93,10 +103,16 @@ export class InstanceLease {
         context.renew(this.#life.ttlMs, deadline, signal, (transport, attempt) => this.#sync(transport, attempt)),
       onEnd: () => {
         this.#cancelSync();
+        this.#endLocks();
+        this.#unlist();
         resolve();
         options.onEnd();
       },
     });
+    const { signal } = this.#ending;
+    const remaining = (): number => (signal.aborted ? 0 : this.remaining());
+    this.#forLocks = { ttlMs, signal, remaining, guard: () => signal.throwIfAborted() };
+    context.holds.leases.set(lease, this.#forLocks);
     const { time } = answer;
     if (time !== undefined) this.#readClock({ ...answer, time }, sentAt);
   }
@@ -115,7 +131,17 @@ export class InstanceLease {
 
   /** Reads the clock itself. */
   get isAlive(): boolean {
-    return this.#life.remaining() > 0;
+    return this.remaining() > 0;
+  }
+
+  /** After `leave`: resolves with false if work under a lock goes on, so the lease must expire. */
+  get mayEnd(): Promise<boolean> {
+    return this.#mayEnd;
+  }
+
+  /** Returns the milliseconds until the lease counts as lost unless a renewal succeeds. */
+  remaining(): number {
+    return this.#life.remaining();
   }
 
   /**
@@ -141,29 +167,61 @@ export class InstanceLease {
   }
 
   /**
-   * Reports to the cluster that the instance leaves, together with the next releases. The lease
-   * ends when all shards are released.
+   * Drains the locks, and then reports to the cluster that the instance leaves, together with the
+   * next releases. The lease ends when all shards are released.
    */
   leave(hasShards: boolean): void {
-    this.#isLeaving = true;
-    this.#syncWithin(hasShards ? ACKNOWLEDGE_AFTER_MS : 0);
+    const report = (): boolean => {
+      this.#isHeldBack = false;
+      this.#isLeaving = true;
+      this.#syncWithin(hasShards ? ACKNOWLEDGE_AFTER_MS : 0);
+      return true;
+    };
+    this.#isHeldBack = true;
+    this.#mayEnd = this.#drainLocks()?.then((isIdle) => isIdle && report()) ?? Promise.resolve(report());
   }
 
   /**
-   * Ends the lease at once, with all its ownerships. Retries until the cluster answers or the lease
-   * must have ended.
+   * Ends the lease with all its ownerships, as soon as its locks have drained. If they do not, it
+   * expires. Retries until the cluster answers or the lease must have ended.
    */
   async revoke(reason: string): Promise<void> {
-    const endsBy = this.#life.endsBy();
+    const drained = this.#drainLocks();
     this.#life.end(new KvorumError('ERR_LEASE_NOT_FOUND', `lease ${this.id} was revoked: ${reason}`));
     if (this.#life.isGone) return;
     const request = { ...this.#instance, abandon: true };
+    const { leases } = this.#context.holds;
+    // A lock that is granted on this id before the revocation must count as lost.
+    if (!leases.has(this.id)) leases.set(this.id, this.#forLocks);
     try {
-      await releaseOrExpire(this.#context, endsBy, (transport, attempt) => transport.shardsLeave(request, attempt));
+      if (drained !== null && !(await drained)) return;
+      await releaseOrExpire(this.#context, this.#life.endsBy(), (transport, attempt) =>
+        transport.shardsLeave(request, attempt),
+      );
     } catch (error) {
       // The space was deleted, so the instance had left.
       if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
+    } finally {
+      this.#unlist();
     }
+  }
+
+  /** Resolves with whether all work under the locks has ended. Null if there is none. */
+  #drainLocks(): Promise<boolean> | null {
+    const holds = this.#context.holds.of(this.id);
+    // First, so that these locks are renewed while they drain.
+    const drained = holds.length === 0 ? null : drainAll(holds, 'its instance leaves the shard space');
+    this.#endLocks();
+    return drained;
+  }
+
+  #endLocks(): void {
+    this.#ending.abort(new KvorumError('ERR_LEASE_NOT_FOUND', `lease ${this.id} ends with its instance`));
+  }
+
+  #unlist(): void {
+    const { leases } = this.#context.holds;
+    if (leases.get(this.id) === this.#forLocks) leases.delete(this.id);
   }
 
   #syncWithin(delayMs: number): void {
@@ -193,7 +251,7 @@ export class InstanceLease {
 
   async #sync(transport: ClientTransport, attempt: Attempt): Promise<ShardSyncAnswer> {
     const isLeaving = this.#isLeaving;
-    const released = this.#someReleases();
+    const released = this.#isHeldBack ? [] : this.#someReleases();
     const loads = this.#options.takeLoads();
     const request = {
       ...this.#instance,

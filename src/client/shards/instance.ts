@@ -68,7 +68,8 @@ export interface ShardInstance extends AsyncDisposable {
   /**
    * Leaves the space. Hands over each shard as soon as its running calls have ended, and does not
    * wait for the next owners. Takes at most the drain timeout, or the TTL of the lease if the
-   * cluster cannot be reached. May be repeated.
+   * cluster cannot be reached. May be repeated. Locks on the lease drain first, as in
+   * `Lease.close`.
    */
   close(): Promise<void>;
   /**
@@ -422,7 +423,7 @@ export class InstanceHandle implements ShardInstance {
   async #awaitLeaving(lease: InstanceLease | null, isLeaving: boolean): Promise<void> {
     const { environment } = this.#context.caller;
     await within(environment, lease?.drainTimeoutMs ?? 0, this.#shards.ended());
-    if (isLeaving && lease !== null) await within(environment, lease.ttlMs, lease.ended);
+    if (isLeaving && lease !== null && (await lease.mayEnd)) await within(environment, lease.ttlMs, lease.ended);
   }
 
   #forget(): void {

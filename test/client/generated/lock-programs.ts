@@ -1,11 +1,12 @@
 /**
  * Generates programs that use locks, semaphores and elections: with shared clients and leases,
  * nested calls, aborts, `close()` at any moment, functions that throw or are slow, and cut links.
+ * Some locks are on the lease of an instance of a shard space, which closes or is abandoned.
  *
  * A function obeys its signal in time. After a loss, that is within the lock delay. After `close()`
  * on a sound link, it is within `closeTimeout` and half of the TTL.
  */
-import type { Client, Hold, Lease } from '../../../src/client/index.ts';
+import type { Client, Hold, Lease, ShardInstance } from '../../../src/client/index.ts';
 import { KvorumError } from '../../../src/errors.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
 import { Random } from '../../../src/testing/random.ts';
@@ -37,6 +38,7 @@ interface Program {
   readonly name: string;
   readonly clients: readonly Client[];
   readonly lease: Lease;
+  readonly instance: ShardInstance | null;
   readonly hasCuts: boolean;
 }
 
@@ -97,6 +99,12 @@ class LockWorld {
     );
     const clients = linked.map(({ client }) => client);
     const lease = await this.#cluster.run(clients[0]!.lease({ ttl: TTL_MS }));
+    const joining = { shards: 16, ttl: TTL_MS, onAcquire: () => undefined, onError: () => undefined };
+    const instance = random.chance(0.3) ? await this.#cluster.run(clients[0]!.shards('space').join(joining)) : null;
+    if (instance !== null && random.chance(0.6)) {
+      const end = random.pick(['close', 'abandon'] as const);
+      this.#sometime(() => void this.#close(`instance of ${name} (${end})`, { close: () => instance[end]() }));
+    }
     const hasCuts = random.chance(0.4);
     for (let left = hasCuts ? random.pick([1, 2]) : 0; left > 0; left--) {
       const { link } = random.pick(linked);
@@ -109,7 +117,7 @@ class LockWorld {
     }
     if (random.chance(0.35)) this.#sometime(() => void this.#close(name, random.pick(clients)));
     if (random.chance(0.15)) this.#sometime(() => void this.#close(`lease of ${name}`, lease));
-    return { name, clients, lease, hasCuts };
+    return { name, clients, lease, instance, hasCuts };
   }
 
   #sometime(task: () => void): void {
@@ -119,7 +127,7 @@ class LockWorld {
     this.#cluster.time.schedule((this.#random.chance(0.5) ? at : at - (at % 250)) - this.#cluster.now, task);
   }
 
-  #close(what: string, closable: Client | Lease): Promise<void> {
+  #close(what: string, closable: Pick<Lease, 'close'>): Promise<void> {
     this.#log(`${what}: close`);
     return this.#watch(`close of ${what}`, closable.close());
   }
@@ -141,8 +149,8 @@ class LockWorld {
     const kind = random.pick(this.#kinds);
     const client = random.pick(program.clients);
     // An id says nothing about the process, so only the client that made the lease knows it.
-    const id = client === program.clients[0] ? program.lease.id : null;
-    const lease = random.pick([null, program.lease, program.lease, id]) ?? undefined;
+    const id = client === program.clients[0] ? (program.instance?.lease ?? program.lease.id) : null;
+    const lease = random.pick([null, program.lease, program.instance === null ? program.lease : id, id]) ?? undefined;
     // A nested call without a limit could wait for its own caller.
     const wait = random.pick(isNested ? [0, 500] : [0, 500, 5000, Infinity]);
     const abort = new AbortController();

@@ -173,6 +173,34 @@ test('an instance that is closed while it is withdrawn leaves nothing, and stays
   expect((await map()).instances).toHaveLength(2);
 });
 
+describe.each(['closes', 'is abandoned', 'withdraws', 'loses its client'] as const)('an instance that %s', (how) => {
+  test.each([
+    ['ends', 1000],
+    ['outlasts closeTimeout', 7000],
+  ])('keeps a lock on its lease for a function that %s', async (_, lagMs) => {
+    const [a, b] = await three({ hasCheck: true }, 16);
+    const { lease } = a.instance!;
+    const events: string[] = [];
+    const first = a.client.withLock('l', { lease }, async ({ signal }) => {
+      await new Promise((resolve) => signal.addEventListener('abort', resolve));
+      await new Promise<void>((resolve) => void cluster.time.schedule(lagMs, resolve));
+      events.push('a ends');
+    });
+    const plain = await cluster.run(a.client.lock('plain', { lease }));
+    await cluster.advance(100);
+    const next = b.client.withLock('l', { wait: '50s' }, () => events.push(`b begins, ${plain.signal.aborted}`));
+    a.isBroken = how === 'withdraws';
+    const ends = {
+      closes: () => a.instance!.close(),
+      'is abandoned': () => a.instance!.abandon(),
+      withdraws: () => Promise.resolve(),
+      'loses its client': () => a.client.close(),
+    };
+    await cluster.run(Promise.all([ends[how](), next, Promise.allSettled([first])]));
+    expect(events).toEqual(['a ends', 'b begins, true']);
+  });
+});
+
 test('a client that closes leaves the registry before its shards have drained', async () => {
   const [a, b] = await three({ slowMs: 5000 });
   await cluster.run(a.client.services.register(SPACE, { address: 'a:1' }));
