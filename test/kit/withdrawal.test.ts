@@ -4,6 +4,7 @@ import { afterEach, expect, test } from 'vitest';
 import { simCluster } from '../../src/testing/index.ts';
 import type { SimCluster } from '../../src/testing/index.ts';
 import { watchedDatabase } from './health/watched-database.ts';
+import type { WatchedDatabase } from './health/watched-database.ts';
 import { simService } from './sim.ts';
 
 let cluster: SimCluster;
@@ -48,4 +49,29 @@ test.each(['refuses', 'hangs'])('an instance whose database %s withdraws, unless
   expect(await state()).toEqual({ shards: [128, 128], passing: ['10.0.0.0:80', '10.0.0.1:80'] });
   expect(errors).toEqual([expect.stringContaining('leaves its shards to the others: the database does not answer')]);
   await cluster.run(Promise.all(services.map((each) => each.close())));
+});
+
+async function two(): Promise<{ database: WatchedDatabase; passing: () => Promise<number> }> {
+  cluster = await simCluster({ nodes: 1 });
+  const client = cluster.client();
+  const databases = [watchedDatabase(cluster), watchedDatabase(cluster)] as const;
+  const services = databases.map(({ db }) => simService(cluster, 'orders', { db, onError: () => undefined }));
+  await cluster.run(Promise.all(services.map((each, at) => each.start({ address: `10.0.0.${at}:80` }))));
+  await cluster.advance('5s');
+  const passing = async (): Promise<number> =>
+    (await cluster.run(client.services.list('orders', { passing: true }))).instances.length;
+  return { database: databases[0], passing };
+}
+
+test('a withdrawn instance that becomes a standby is passing again when its database answers', async () => {
+  const { database, passing } = await two();
+  database.answer = () => Promise.reject(new Error('refused'));
+  await cluster.advance('25s');
+  const space = cluster.client().shards('orders');
+  await cluster.run(space.join({ instance: 'worker', onAcquire: () => undefined }));
+  await cluster.advance('5s');
+  expect(await passing()).toBe(1);
+  database.answer = () => Promise.resolve();
+  await cluster.advance('10s');
+  expect(await passing()).toBe(2);
 });

@@ -28,7 +28,7 @@ export class Withdrawals {
     OF_CLIENT.set(root, this.#state);
   }
 
-  /** Null: an instance has joined the space. An instance that is only closed has not recovered. */
+  /** Null: the instance has joined the space, or was closed. */
   set({ space, address }: Place, reason: string | null): void {
     const key = this.#keyOf({ space, address });
     if (reason === null) this.#state.reasons.delete(key);

@@ -39,7 +39,7 @@ export interface ShardInstance extends AsyncDisposable {
    * instance has joined again, and after the end.
    */
   readonly isAlive: boolean;
-  /** Why the instance has withdrawn, until it has passed a trial and returned. Otherwise null. */
+  /** Why the instance has withdrawn, until it has returned or was closed. Otherwise null. */
   readonly withdrawal: string | null;
   /**
    * Clock of the cluster in milliseconds since 1970: the median of the voters' clocks, as of the

@@ -162,7 +162,8 @@ export class Withdrawal {
     member.health.reset();
     await member.join(false);
     this.#returnedAt = this.#environment.now();
-    if (!this.#isClosed) this.#setReason(null);
+    // Also after `close`: nothing else would clear it, and a registration may outlive the instance.
+    this.#setReason(null);
   }
 
   #publish(record: FailingInstance): Promise<unknown> {

@@ -161,13 +161,13 @@ test('a recovered instance relieves peers that all fail, without its long back-o
   await cluster.until(isServed, 'it serves all shards', 90_000);
 });
 
-test('an instance that is closed while it is withdrawn leaves nothing, and stays critical', async () => {
+test('an instance that is closed while it is withdrawn leaves nothing, also in the registry', async () => {
   const [a] = await three({ hasCheck: true });
   const registration = await cluster.run(a.client.services.register(SPACE, { address: 'a:1' }));
   a.isBroken = true;
   await cluster.until(isServed, 'the others serve all shards');
   await cluster.run(a.instance!.close());
-  expect([await records(), registration.status]).toEqual([[], 'critical']);
+  expect([await records(), registration.status]).toEqual([[], 'passing']);
   a.isBroken = false;
   await cluster.advance('30s');
   expect((await map()).instances).toHaveLength(2);
