@@ -121,7 +121,7 @@ export class Withdrawal {
       const now = this.#environment.now();
       const before = healthySince;
       healthySince = new Map(peers?.map((peer) => [peer, before.get(peer) ?? now]));
-      const dueAt = Math.min(...healthySince.values()) + health.patienceMs;
+      const dueAt = Math.min(...healthySince.values()) + health.patienceMs(member.held());
       const lasting = now >= dueAt && member.lease() === lease ? health.failure(member.held(), dueAt) : null;
       if (lasting !== null && !this.#isClosed) return { ...record, ...lasting, state: 'withdrawn' };
     }

@@ -5,7 +5,7 @@
  * - Two functions never work on one shard.
  * - While one instance is healthy, all shards are served within a bounded time.
  * - While all instances fail, and when they recover, no shard moves.
- * - An instance that fails only briefly, or only on one shard, never leaves the space.
+ * - An instance that fails only briefly, or only on a few shards, never leaves the space.
  * - An instance that has recovered gets its share.
  */
 import { messageOf } from '../../../src/errors.ts';
@@ -26,7 +26,7 @@ export async function playShards(seed: number, log: Log = () => undefined): Prom
   const cluster = await simCluster({ seed, nodes: 1 });
   const random = new Random(seed);
   try {
-    await new ShardCase(new ShardWorld(cluster, random.pick([16, 16, 32])), random, log).run();
+    await new ShardCase(new ShardWorld(cluster, random.pick([16, 16, 16, 16, 32, 32, 64])), random, log).run();
     return [];
   } catch (error) {
     return [messageOf(error)];
@@ -54,10 +54,13 @@ class ShardCase {
   async run(): Promise<void> {
     const random = this.#random;
     const { cluster, poisoned, shards } = this.#world;
-    if (random.chance(0.3)) poisoned.add(random.uint32() % shards);
+    // Several only in a large space, so that they are never most shards of an instance.
+    const count = shards === 64 ? random.pick([2, 3, 4]) : Number(random.chance(0.3));
+    while (poisoned.size < count) poisoned.add(random.uint32() % shards);
     this.#log(`${shards} shards, poisoned: ${[...poisoned].join()}`);
     for (let left = random.pick([2, 3, 3, 4]); left > 0; left--) await this.#start(false);
     await this.#expectShares();
+    if (count > 1) await cluster.advance('4m');
     if (random.chance(0.3)) await this.#outage();
     for (let round = random.pick([1, 1, 2]); round > 0; round--) {
       for (let left = random.pick([1, 2, 4]); left > 0; left--) {

@@ -3,7 +3,7 @@ import { afterEach, describe, expect, test } from 'vitest';
 
 import { failingInstances, TRIAL_VERSION } from '../../../src/api/shard-failures.ts';
 import type { FailingInstance } from '../../../src/api/shard-failures.ts';
-import type { ShardCheck, ShardMap } from '../../../src/client/index.ts';
+import type { Shard, ShardCheck, ShardMap } from '../../../src/client/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 import { playShards } from '../generated/shard-case.ts';
@@ -131,6 +131,37 @@ test('a shard that fails everywhere drives out no instance, even one that has no
   const leases = instances.map(({ lease }) => lease);
   await cluster.advance('5m');
   expect([instances.map(({ lease }) => lease), await records()]).toEqual([leases, []]);
+});
+
+test('a few shards that fail everywhere drive out no instance', async () => {
+  const programs = await three({ ttlMs: 20_000 }, 256, [1, 2, 3, 4]);
+  const leases = (): unknown => programs.map(({ instance }) => instance!.lease);
+  const before = leases();
+  await cluster.advance('10m');
+  expect([leases(), isServed()]).toEqual([before, true]);
+});
+
+test('no shard moves in an outage that polling workers notice one after the other', async () => {
+  cluster = await simCluster({ nodes: 1 });
+  let downAt = Infinity;
+  const poll = async ({ number, draining }: Shard, offsetMs: number): Promise<void> => {
+    // The polls of an instance are spread over 28 s of each minute.
+    const dueAt = downAt + offsetMs + (number % 8) * 4000;
+    if (cluster.now >= dueAt) throw new Error('no database');
+    if (!draining.aborted) await new Promise<void>((resolve) => void cluster.time.schedule(1000, resolve));
+  };
+  for (const offsetMs of [0, 20_000]) {
+    const worker = async (shard: Shard): Promise<void> => {
+      while (!shard.draining.aborted) await poll(shard, offsetMs);
+    };
+    const space = cluster.client().shards(SPACE);
+    await cluster.run(space.join({ shards: 16, worker, onError: () => undefined }));
+  }
+  await cluster.advance('40s');
+  const before = await tokens();
+  downAt = cluster.now;
+  await cluster.advance('2m');
+  expect([await tokens(), (await records()).length]).toEqual([before, 2]);
 });
 
 test('short failures of a worker, with work between them, do not add up', async () => {
