@@ -75,3 +75,27 @@ test('a withdrawn instance that becomes a standby is passing again when its data
   await cluster.advance('10s');
   expect(await passing()).toBe(2);
 });
+
+test('an instance stays if one query hangs for good, or if its database is slow', async () => {
+  const { database, passing } = await two();
+  const space = cluster.client().shards('orders');
+  const before = await cluster.run(space.get());
+  database.answer = () => {
+    database.answer = () => Promise.resolve();
+    return new Promise(() => undefined);
+  };
+  await cluster.advance('30s');
+  for (const slowMs of [2500, 6000]) {
+    database.answer = () => new Promise<void>((resolve) => void cluster.time.schedule(slowMs, resolve));
+    await cluster.advance('40s');
+  }
+  expect([await cluster.run(space.get()), await passing()]).toEqual([before, 2]);
+});
+
+test('a database that never answers gets five queries', async () => {
+  const { database } = await two();
+  database.asked = 0;
+  database.answer = () => new Promise(() => undefined);
+  await cluster.advance('3m');
+  expect(database.asked).toBe(5);
+});

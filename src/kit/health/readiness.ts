@@ -9,6 +9,11 @@ import type { KitContext } from '../types.ts';
 /** Longest time that the database may take to answer. */
 const DATABASE_TIMEOUT_MS = 2000;
 
+/** Time after which a query without an answer is repeated. It doubles with each open query. */
+const ASK_AGAIN_MS = 5000;
+/** Most open queries, so that they cannot use up a pool. */
+const MAX_OPEN_QUERIES = 5;
+
 /** Short enough for a handoff within 30 s, even if hanging queries use up the drain timeout. */
 const CHECK_INTERVAL_MS = 2500;
 /** The error itself changes more often, and may contain addresses. `/readyz` has it. */
@@ -26,6 +31,9 @@ export class Readiness {
   #isProducer = false;
   /** Running check of the database: a second request waits for the same answer. */
   #asking: Promise<string | null> | null = null;
+  #openQueries = 0;
+  /** Time of the last good answer that came too late for its check. */
+  #lateAnswerAt = -Infinity;
 
   /** `cells`: the contexts of all cells. */
   constructor(context: KitContext, cells: readonly KitContext[] = [context], registry = context.metrics.registry) {
@@ -57,7 +65,9 @@ export class Readiness {
   /** Check by which the instance withdraws from its shards. Undefined without a database. */
   get check(): ShardCheck | undefined {
     const run = async (): Promise<void> => {
-      if ((await this.databaseProblem()) !== null) throw new Error(NO_DATABASE);
+      const since = this.#context.environment.now() - 2 * CHECK_INTERVAL_MS;
+      // A slow database may answer between two checks.
+      if ((await this.databaseProblem()) !== null && this.#lateAnswerAt < since) throw new Error(NO_DATABASE);
     };
     // The time limit of `databaseProblem` comes first.
     const timeout = DATABASE_TIMEOUT_MS + 250;
@@ -120,15 +130,34 @@ export class Readiness {
   async databaseAnswer(): Promise<string | null> {
     const { database } = this.#context;
     if (database === null) return null;
-    this.#asking ??= database
-      .query('select 1')
-      .then(
+    this.#asking ??= this.#ask(() => database.query('select 1')).finally(() => {
+      this.#asking = null;
+    });
+    return await this.#asking;
+  }
+
+  /** One connection may hang for good, so it asks again. The first answer counts. Never rejects. */
+  async #ask(query: () => Promise<unknown>): Promise<string | null> {
+    const { promise, resolve } = Promise.withResolvers<string | null>();
+    const { environment } = this.#context;
+    let cancel: (() => void) | undefined;
+    const send = async (): Promise<void> => {
+      const dueAt = environment.now() + DATABASE_TIMEOUT_MS;
+      this.#openQueries++;
+      const problem = await query().then(
         () => null,
         (error: unknown) => `${NO_DATABASE}: ${messageOf(error)}`,
-      )
-      .finally(() => {
-        this.#asking = null;
-      });
-    return await this.#asking;
+      );
+      this.#openQueries--;
+      if (problem === null && environment.now() >= dueAt) this.#lateAnswerAt = environment.now();
+      resolve(problem);
+    };
+    const ask = (): void => {
+      if (this.#openQueries < MAX_OPEN_QUERIES) void send();
+      const again = (): void => void (this.#phase !== 'closing' && ask());
+      cancel = environment.after(ASK_AGAIN_MS * 2 ** (this.#openQueries - 1), again, true);
+    };
+    ask();
+    return await promise.finally(() => cancel?.());
   }
 }
