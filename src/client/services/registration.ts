@@ -105,8 +105,9 @@ export interface Registration extends AsyncDisposable {
   report(status: InstanceStatus, note?: string): Promise<void>;
   /**
    * Takes the instance out of all pickers, so that its server can stop without failing a request.
-   * Reports `warning` with the note `draining`, and then waits for `delay`, in which the pickers
-   * learn of that. Default '1s'. Waits at most 2 s longer for a cluster that does not answer.
+   * Reports `warning` with the note `draining`, unless the instance is `critical`. Then waits for
+   * `delay`, in which the pickers learn of that. Default '1s'. Waits at most 2 s longer for a
+   * cluster that does not answer.
    */
   drain(delay?: Duration): Promise<void>;
   /**
@@ -260,8 +261,9 @@ export class RegistrationHandle implements Registration {
   async drain(delay: Duration = '1s'): Promise<void> {
     const delayMs = durationMs('delay', delay);
     const { environment } = this.#context.caller;
+    const { status, note } = this.status === 'critical' ? this.#worse : ({ status: 'warning', note: 'draining' } as const);
     // After an error the write is repeated, and an instance that is not registered gets no request.
-    await within(environment, DRAIN_WRITE_MS, this.report('warning', 'draining'));
+    await within(environment, DRAIN_WRITE_MS, this.report(status, note ?? undefined));
     await sleep(environment, delayMs);
   }
 

@@ -232,6 +232,15 @@ describe.each(['closes', 'is abandoned', 'withdraws', 'loses its client'] as con
   });
 });
 
+test('a critical registration stays critical while it drains', async () => {
+  cluster = await simCluster({ nodes: 1 });
+  const { services } = cluster.client();
+  const registration = await cluster.run(services.register(SPACE, { address: 'a:1' }));
+  await cluster.run(registration.report('critical', 'disk full'));
+  await cluster.run(registration.drain());
+  expect((await cluster.run(services.list(SPACE))).instances).toMatchObject([{ status: 'critical', note: 'disk full' }]);
+});
+
 test('a client that closes leaves the registry before its shards have drained', async () => {
   const [a, b] = await three({ slowMs: 5000 });
   await cluster.run(a.client.services.register(SPACE, { address: 'a:1' }));
