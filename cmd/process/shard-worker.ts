@@ -2,13 +2,15 @@
  * Worker process of `kvorum shards run`. It reads `acquire SHARD TOKEN` and `drain SHARD TOKEN`
  * from its standard input, and prints `released SHARD TOKEN` when it has finished with a shard.
  *
- * Invariant: a worker that may still work on a shard that it has lost is stopped.
+ * Invariant: a worker that may still work on a shard that it has lost is stopped. If the lease
+ * cannot be renewed, the worker is dead before it expires.
  */
 import type { Readable, Writable } from 'node:stream';
 
 import type { Shard } from '../../src/client/index.ts';
 import type { ShardOwnership } from '../../src/api/shards.ts';
 import type { ExitCode } from '../exit.ts';
+import type { StopOptions } from '../stop-deadline.ts';
 import { ProcessTree } from './process-tree.ts';
 import { ReleaseLines, type Sifted } from './release-lines.ts';
 
@@ -17,6 +19,8 @@ export interface WorkerOptions {
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** From the end of standard input to SIGTERM, and from there to SIGKILL. */
   readonly killAfterMs: number;
+  /** Watches the deadline of the current lease. Returns a function that ends the watch. */
+  readonly watchLease?: (actions: Pick<StopOptions, 'stop' | 'kill'>) => () => void;
   /** Receives the output of the worker, except for releases. */
   readonly output: Writable;
   /** Reports what went wrong, as one sentence. */
@@ -51,6 +55,8 @@ export class ShardWorker {
   /** By shard number. */
   readonly #works = new Map<number, Work>();
   readonly #timers = new Set<NodeJS.Timeout>();
+  /** Set while the worker has shards. */
+  #unwatch: (() => void) | undefined;
   #hasExited = false;
   #isStopping = false;
   #hasLost = false;
@@ -92,6 +98,10 @@ export class ShardWorker {
     };
     this.#works.set(shard.number, work);
     this.#send('acquire', shard);
+    this.#unwatch ??= this.#options.watchLease?.({
+      stop: () => this.lose('the lease of the instance could not be renewed in time'),
+      kill: () => this.kill('SIGKILL'),
+    });
     if (shard.signal.aborted) onLoss();
     else shard.signal.addEventListener('abort', onLoss, { once: true });
     return async () => {
@@ -135,6 +145,10 @@ export class ShardWorker {
       return;
     }
     this.#works.delete(shard);
+    if (this.#works.size === 0) {
+      this.#unwatch?.();
+      this.#unwatch = undefined;
+    }
     work.ended.resolve();
     // A worker may release a shard that does not drain.
     work.shard.release();
@@ -172,6 +186,7 @@ export class ShardWorker {
   async #waitForExit(): Promise<ExitCode> {
     const code = await this.#tree.exited;
     this.#hasExited = true;
+    this.#unwatch?.();
     for (const timer of this.#timers) clearTimeout(timer);
     // Processes that the worker has left behind might still work on its shards, which are about to
     // get other owners.

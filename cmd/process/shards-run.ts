@@ -9,6 +9,8 @@ import {
   MIN_TTL_MS,
 } from '../../src/api/limits.ts';
 import type { Client, Shard, ShardInstance, ShardJoinOptions, ShardSpace } from '../../src/client/index.ts';
+import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
+import type { InstanceHandle } from '../../src/client/shards/instance.ts';
 import type { FailureRecord } from '../../src/client/shards/failure-record.ts';
 import { showDuration } from '../../src/duration-text.ts';
 import { KvorumError } from '../../src/errors.ts';
@@ -23,6 +25,7 @@ import { withoutSecrets } from '../commands/secret.ts';
 import { COMMAND_NOT_FOUND, COMMAND_NOT_STARTED } from './process-tree.ts';
 import { ShardWorker } from './shard-worker.ts';
 import { shardCount } from '../shards-options.ts';
+import { watchDeadline } from '../stop-deadline.ts';
 import { exitCodeOfSignal, Signals } from './signals.ts';
 
 const OPTIONS = {
@@ -148,6 +151,8 @@ const STEADY_MS = 60_000;
 const FAILURES_FOR_TRIAL = 2;
 /** Time for which a worker on trial must run with its shards. */
 const TRIAL_MS = 10_000;
+/** Interval at which a trial looks at a failing check again. */
+const TRIAL_LOOK_MS = 1000;
 /** One Ctrl-C often arrives twice. */
 const DUPLICATE_WINDOW_MS = 1000;
 /**
@@ -268,11 +273,15 @@ class Supervisor {
     this.#passSignals(instance, worker);
     let hasPassed = false;
     const pass = (): void => {
+      if (instance.isFailing) {
+        trial = setTimeout(pass, TRIAL_LOOK_MS);
+        return;
+      }
       hasPassed = true;
       this.#report('the worker has passed its trial; it starts again for its whole share');
       this.#finish(instance, worker);
     };
-    const trial = trialMs === null ? undefined : setTimeout(pass, trialMs);
+    let trial = trialMs === null ? undefined : setTimeout(pass, trialMs);
     const code = await worker.exited;
     clearTimeout(trial);
     await this.#within(
@@ -302,11 +311,11 @@ class Supervisor {
    * Returns null if a signal has asked for the end. After the first join, waits for a cluster that
    * cannot be reached.
    */
-  async #join(isFirst: boolean, options: ShardJoinOptions): Promise<ShardInstance | null> {
+  async #join(isFirst: boolean, options: ShardJoinOptions): Promise<InstanceHandle | null> {
     this.#signals.setHandler(() => this.#end.abort());
     for (;;) {
       try {
-        return await this.#space.join(options);
+        return (await this.#space.join(options)) as InstanceHandle;
       } catch (error) {
         if (this.#end.signal.aborted) return null;
         if (isFirst || exitCodeOf(error) !== EXIT.unavailable) throw error;
@@ -316,8 +325,9 @@ class Supervisor {
     }
   }
 
-  #start({ name, lease }: ShardInstance): ShardWorker {
-    const { address, killAfter } = this.#values;
+  #start(instance: InstanceHandle): ShardWorker {
+    const { name, lease } = instance;
+    const { address, killAfter, ttl, timeout } = this.#values;
     return new ShardWorker({
       command: this.#command,
       environment: {
@@ -328,6 +338,11 @@ class Supervisor {
         ...(address !== undefined && { KVORUM_ADDRESS: address }),
       },
       killAfterMs: killAfter,
+      watchLease: (actions) => {
+        const current = instance.lease;
+        const limits = { ttlMs: ttl, delayMs: 0, killAfterMs: killAfter, timeoutMs: timeout };
+        return watchDeadline(REAL_ENVIRONMENT, { remaining: () => instance.remaining(current) }, { ...limits, ...actions });
+      },
       output: process.stdout,
       report: (message) => this.#report(message),
     });

@@ -315,3 +315,37 @@ test('a worker whose check fails gives its shards away, and runs on', async () =
   b.kill('SIGTERM');
   expect([await a.code, await b.code]).toEqual([0, 0]);
 });
+
+test('a worker that is cut off is dead when its lease expires, even if it ignores SIGTERM', async () => {
+  const shell = await smallShell();
+  const notes = await Notes.create();
+  const space = await Space.create(shell, 'orders');
+  const stubborn = `trap 'echo term >> ${notes.file}' TERM; read -r _; echo works >> ${notes.file}
+    while :; do sleep 0.05; done`;
+  const a = space.run('a', ['sh', '-c', stubborn], '--ttl', '5s', '--kill-after', LONG, '--timeout', '2s');
+  await notes.says('works');
+  for (const node of shell.cluster.nodes) await node.kill('SIGKILL');
+  await notes.says('term');
+  expect(await a.code).toBe(70);
+  expect(a.stderr).toContain('the lease of the instance could not be renewed in time: the worker is stopped');
+});
+
+test('a worker does not pass its trial while its check fails', async () => {
+  const shell = await smallShell();
+  const [notes, mended] = [await Notes.create(), await Notes.create()];
+  const space = await Space.create(shell, 'orders');
+  const server = createServer((_, response) => response.writeHead(503).end());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
+  const [sh, option, script] = honest(notes, 'b') as [string, string, string];
+  const a = space.run('a', honest(notes, 'a'));
+  await space.settles({ a: SHARDS });
+  const b = space.run('b', [sh, option, `[ -s ${mended.file} ] || exit 9; ${script}`], '--restart', '--check-http', url);
+  await b.says(/it starts again in 2s$/m, 'stderr');
+  appendFileSync(mended.file, 'yes\n');
+  await b.says(/cannot work, and leaves its shards to the others/, 'stderr');
+  expect(b.stderr).not.toContain('passed its trial');
+  for (const running of [a, b]) running.kill('SIGTERM');
+  expect([await a.code, await b.code]).toEqual([0, 0]);
+});

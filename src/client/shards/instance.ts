@@ -145,6 +145,16 @@ export class InstanceHandle implements ShardInstance {
     context.trackWorker(this);
   }
 
+  /** For `kvorum shards run`: milliseconds until the lease with this id counts as lost. */
+  remaining(lease: string): number {
+    return this.#lease?.id === lease ? this.#lease.remaining() : 0;
+  }
+
+  /** For `kvorum shards run`: true while the check fails, or the instance has withdrawn. */
+  get isFailing(): boolean {
+    return this.withdrawal !== null || this.#options.health.failure([]) !== null;
+  }
+
   get name(): string {
     return this.#options.request.name;
   }
