@@ -11,7 +11,6 @@ import type { ClientEnvironment } from '../environment.ts';
 import { FETCH_CHECKER, startCheck } from '../services/check.ts';
 import type { RunningCheck } from '../services/check.ts';
 import { invalid } from './options.ts';
-import type { ShardMap } from './messages.ts';
 import type { ShardCheck } from './options.ts';
 import type { Shard } from './shard.ts';
 
@@ -20,10 +19,12 @@ const KINDS = ['run', 'http', 'tcp'];
 const MIN_PATIENCE_MS = 10_000;
 /** Time in which a peer stores a failure that it has noticed. */
 const RECORD_MS = 2000;
-/** Up to so many shards, or a quarter of those of an instance, may well fail everywhere. */
+/** So many shards may well fail everywhere. */
 const FEW_SHARDS = 8;
-/** Time by which a peer may need longer than this instance to give up a shard. */
-const GIVE_UP_SPREAD_MS = 20_000;
+/** Shortest time between two exchanges of working shards, if the first has shown nothing. */
+const EXCHANGE_MS = 60_000;
+/** Time for which a shard that has failed in a sound instance causes no further exchange. */
+const EXCUSED_MS = 3_600_000;
 /** Longest time between two uses of a resource that is inferred from the errors of workers. */
 const MAX_POLL_MS = 60_000;
 
@@ -35,24 +36,21 @@ interface Errors {
   readonly hasWorked: boolean;
 }
 
-/** A shard that was released for its errors. */
-interface GivenUp {
-  readonly at: number;
-  /** A peer that keeps the shard for this long can work on it. */
-  readonly provenAfterMs: number;
-  /** Its ownership at a peer. */
-  peer: { readonly token: number; readonly since: number } | null;
-}
-
 export class InstanceHealth {
   /** Called after each failure. */
   onFailure: () => void = () => undefined;
+  /** Returns the shards of the instance that do not drain. */
+  held: () => readonly Shard[] = () => [];
   /** True while the peers know that this instance fails. It then keeps its failing shards. */
   isRecorded = false;
   readonly #environment: ClientEnvironment;
   readonly #results = new WeakMap<Shard, Errors | 'works'>();
-  /** Shards that were released for their errors since any shard has last worked. */
-  readonly #givenUp = new Map<number, GivenUp>();
+  /** Shards that were released for their errors since any shard has last worked, and when. */
+  readonly #givenUp = new Map<number, number>();
+  /** Shards that have failed although an exchange has shown that the instance works, and when. */
+  readonly #excused = new Map<number, number>();
+  /** Time of the last exchange since any shard has worked. */
+  #exchangedAt: number | null = null;
   #check: RunningCheck | null = null;
   #checkError: string | null = null;
   #patienceMs = MIN_PATIENCE_MS;
@@ -90,10 +88,7 @@ export class InstanceHealth {
       // The first call comes before the first probe.
       if (this.#check === null) return;
       this.#checkError = note;
-      if (note === null) return;
-      // In an outage of all, peers keep shards on which they cannot work.
-      this.#givenUp.clear();
-      this.onFailure();
+      if (note !== null) this.onFailure();
     });
   }
 
@@ -104,7 +99,8 @@ export class InstanceHealth {
   worked(shard: Shard): void {
     if (shard.draining.aborted) return;
     this.#results.set(shard, 'works');
-    this.#givenUp.clear();
+    if (this.#exchangedAt !== null) for (const [number, at] of this.#givenUp) this.#excused.set(number, at);
+    this.reset();
   }
 
   failed(shard: Shard, error: unknown): void {
@@ -115,26 +111,27 @@ export class InstanceHealth {
     this.onFailure();
   }
 
-  /** Releases a shard that keeps failing, unless the whole instance fails. */
+  /**
+   * Releases a shard that keeps failing, unless the whole instance fails. From the second such
+   * shard on, it is unclear whether they or the instance are at fault. So it also releases working
+   * shards: just enough for `failure` to decide by those that balancing gives it in exchange.
+   */
   giveUp(shard: Shard): void {
     if (this.isRecorded || shard.draining.aborted) return;
-    const at = this.#environment.now();
-    const provenAfterMs = at - (this.#errorsOf(shard)?.firstAt ?? at) + GIVE_UP_SPREAD_MS;
-    if (!this.#givenUp.has(shard.number)) this.#givenUp.set(shard.number, { at, provenAfterMs, peer: null });
+    const now = this.#environment.now();
+    if (!this.#givenUp.has(shard.number)) this.#givenUp.set(shard.number, now);
     shard.release();
-  }
-
-  /** Notes since when peers have the shards that this instance has given up. */
-  follow(feed: { readonly map: ShardMap | null }, ownLease: string): void {
-    for (const [shard, givenUp] of this.#givenUp) {
-      const { lease = null, token = null } = feed.map?.owners[shard] ?? {};
-      if (lease === null || token === null || lease === ownLease) givenUp.peer = null;
-      else if (givenUp.peer?.token !== token) givenUp.peer = { token, since: this.#environment.now() };
-    }
+    const suspects = [...this.#givenUp.keys()];
+    const isNew = suspects.some((number) => now - (this.#excused.get(number) ?? -Infinity) >= EXCUSED_MS);
+    if (suspects.length < 2 || !isNew || now - (this.#exchangedAt ?? -Infinity) < EXCHANGE_MS) return;
+    this.#exchangedAt = now;
+    const working = this.held().filter((each) => this.#results.get(each) === 'works');
+    for (const each of working.slice(0, Math.min(FEW_SHARDS, Math.floor(working.length / 2)) + 1)) each.release();
   }
 
   /** Forgets the shards of an earlier lease. */
   reset(): void {
+    this.#exchangedAt = null;
     this.#givenUp.clear();
   }
 
@@ -143,13 +140,14 @@ export class InstanceHealth {
    * time `since` on count: the cause of an older error may be gone.
    *
    * An instance that loaded most shards before it broke fails on new shards only. It is found by
-   * failing on the shards that it gets in exchange for those that it has given up, unless these
-   * may fail everywhere.
+   * failing on more than a few shards in a row, some of them in exchange for those it has given up.
    */
   failure(held: readonly Shard[], since = -Infinity): Failure | null {
     if (this.#checkError !== null) return { cause: 'check', reason: this.#checkError };
     const failing = held.flatMap((shard) => this.#errorsOf(shard) ?? []).filter(({ lastAt }) => lastAt >= since);
-    const givenUpAt = this.#blamedSince(held.length);
+    const numbers = held.flatMap((shard) => (this.#errorsOf(shard) === undefined ? [] : shard.number));
+    const isMany = new Set([...this.#givenUp.keys(), ...numbers]).size > FEW_SHARDS;
+    const [givenUpAt = Infinity] = isMany && this.#givenUp.size > 1 ? this.#givenUp.values() : [];
     const isMost = failing.length > 1 && failing.length > held.length / 2;
     const shown = isMost ? failing[0] : failing.find(({ firstAt }) => firstAt > givenUpAt);
     return shown === undefined ? null : { cause: 'work', reason: shown.reason };
@@ -161,17 +159,6 @@ export class InstanceHealth {
     if (failing.length > held.length / 2) return { cause: 'work', reason: failing[0]!.reason };
     const working = held.filter((shard) => this.#results.get(shard) === 'works');
     return this.failure([]) ?? (held.length > 0 && working.length >= held.length / 2 ? 'passed' : null);
-  }
-
-  /**
-   * Returns when the first shard was given up, if the fault lies with this instance: they are many,
-   * or a peer works on one. Otherwise Infinity.
-   */
-  #blamedSince(heldCount: number): number {
-    const all = [...this.#givenUp.values()];
-    const now = this.#environment.now();
-    const worksElsewhere = all.some(({ peer, provenAfterMs }) => peer !== null && now - peer.since >= provenAfterMs);
-    return all.length > (worksElsewhere ? 1 : Math.max(FEW_SHARDS, heldCount / 4)) ? all[0]!.at : Infinity;
   }
 
   #errorsOf(shard: Shard): Errors | undefined {

@@ -286,7 +286,6 @@ export class InstanceHandle implements ShardInstance {
     const holding = this.#feed.holding(this.lease);
     if (holding !== null) this.#lease?.update(holding);
     if (this.#lost.length > 0) this.#revokeKept();
-    this.#options.health.follow(this.#feed, this.lease);
     this.#trials.follow();
   }
 

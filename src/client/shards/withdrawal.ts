@@ -78,6 +78,7 @@ export class Withdrawal {
     this.#record = new FailureRecord(new Services(context), member.request.space, member.signal);
     this.#withdrawals = new Withdrawals(context);
     this.#setReason(null);
+    member.health.held = () => member.held();
     member.health.onFailure = () => void (this.running ??= this.#run());
   }
 

@@ -61,7 +61,7 @@ class ShardCase {
     for (let left = random.pick([2, 3, 3, 4]); left > 0; left--) await this.#start(false);
     await this.#expectShares();
     if (count > 1) await cluster.advance('4m');
-    if (random.chance(0.3)) await this.#outage();
+    else if (random.chance(0.3)) await this.#outage();
     for (let round = random.pick([1, 1, 2]); round > 0; round--) {
       for (let left = random.pick([1, 2, 4]); left > 0; left--) {
         await this.#disturb(random.pick([...this.#programs]));

@@ -137,8 +137,12 @@ test('a few shards that fail everywhere drive out no instance', async () => {
   const programs = await three({ ttlMs: 20_000 }, 256, [1, 2, 3, 4]);
   const leases = (): unknown => programs.map(({ instance }) => instance!.lease);
   const before = leases();
+  const grants = world.grants.size;
   await cluster.advance('10m');
-  expect([leases(), isServed()]).toEqual([before, true]);
+  await cluster.until(isServed, 'all other shards are served', 5000);
+  expect(leases()).toEqual(before);
+  // One withdrawal would move 170 shards.
+  expect(world.grants.size - grants).toBeLessThan(150);
 });
 
 test('no shard moves in an outage that polling workers notice one after the other', async () => {
