@@ -341,7 +341,11 @@ class Supervisor {
       watchLease: (actions) => {
         const current = instance.lease;
         const limits = { ttlMs: ttl, delayMs: 0, killAfterMs: killAfter, timeoutMs: timeout };
-        return watchDeadline(REAL_ENVIRONMENT, { remaining: () => instance.remaining(current) }, { ...limits, ...actions });
+        return watchDeadline(
+          REAL_ENVIRONMENT,
+          { remaining: () => instance.remaining(current) },
+          { ...limits, ...actions },
+        );
       },
       output: process.stdout,
       report: (message) => this.#report(message),

@@ -341,7 +341,13 @@ test('a worker does not pass its trial while its check fails', async () => {
   const [sh, option, script] = honest(notes, 'b') as [string, string, string];
   const a = space.run('a', honest(notes, 'a'));
   await space.settles({ a: SHARDS });
-  const b = space.run('b', [sh, option, `[ -s ${mended.file} ] || exit 9; ${script}`], '--restart', '--check-http', url);
+  const b = space.run(
+    'b',
+    [sh, option, `[ -s ${mended.file} ] || exit 9; ${script}`],
+    '--restart',
+    '--check-http',
+    url,
+  );
   await b.says(/it starts again in 2s$/m, 'stderr');
   appendFileSync(mended.file, 'yes\n');
   await b.says(/cannot work, and leaves its shards to the others/, 'stderr');

@@ -261,7 +261,8 @@ export class RegistrationHandle implements Registration {
   async drain(delay: Duration = '1s'): Promise<void> {
     const delayMs = durationMs('delay', delay);
     const { environment } = this.#context.caller;
-    const { status, note } = this.status === 'critical' ? this.#worse : ({ status: 'warning', note: 'draining' } as const);
+    const { status, note } =
+      this.status === 'critical' ? this.#worse : ({ status: 'warning', note: 'draining' } as const);
     // After an error the write is repeated, and an instance that is not registered gets no request.
     await within(environment, DRAIN_WRITE_MS, this.report(status, note ?? undefined));
     await sleep(environment, delayMs);

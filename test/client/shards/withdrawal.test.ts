@@ -242,7 +242,9 @@ test('a critical registration stays critical while it drains', async () => {
   const registration = await cluster.run(services.register(SPACE, { address: 'a:1' }));
   await cluster.run(registration.report('critical', 'disk full'));
   await cluster.run(registration.drain());
-  expect((await cluster.run(services.list(SPACE))).instances).toMatchObject([{ status: 'critical', note: 'disk full' }]);
+  expect((await cluster.run(services.list(SPACE))).instances).toMatchObject([
+    { status: 'critical', note: 'disk full' },
+  ]);
 });
 
 test('a client that closes leaves the registry before its shards have drained', async () => {
