@@ -1,6 +1,5 @@
 /** Holds a lock, leadership or a registration while a command runs. */
 import { DEFAULT_TTL_MS, MAX_TTL_MS, MIN_TTL_MS } from '../src/api/limits.ts';
-import { REAL_ENVIRONMENT } from '../src/client/environment.ts';
 import type { Hold } from '../src/client/index.ts';
 import { KvorumError } from '../src/errors.ts';
 import { EXIT, reportError, type ExitCode } from './exit.ts';
@@ -10,7 +9,6 @@ import { duration, json } from './parse.ts';
 import { ProcessTree } from './process/process-tree.ts';
 import { hasTerminal as isOnTerminal } from './process/shutdown.ts';
 import { exitCodeOfSignal, Signals } from './process/signals.ts';
-import { watchDeadline } from './stop-deadline.ts';
 
 export const HOLDING_OPTIONS = {
   ttl: option({
@@ -42,6 +40,8 @@ export const COMMAND_OPTIONS = {
 } satisfies Options;
 
 const DUPLICATE_WINDOW_MS = 1000;
+/** SIGHUP is not among them: many servers read their configuration again, and go on. */
+const DRAINING_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set(['SIGTERM', 'SIGINT', 'SIGQUIT']);
 
 /** Handle of a lock, leadership or registration, as far as `hold` needs it. */
 export type Held = Pick<Hold, 'name' | 'lease' | 'signal' | 'guard' | 'remaining' | 'close'> & {
@@ -49,6 +49,8 @@ export type Held = Pick<Hold, 'name' | 'lease' | 'signal' | 'guard' | 'remaining
   readonly token: number | null;
   /** Additional variables for the command, known only after the acquisition. */
   readonly environment?: Readonly<Record<string, string>>;
+  /** Turns callers away. A signal that asks for the end reaches the command after that. */
+  drain?(): Promise<void>;
 };
 
 export interface Holding {
@@ -149,6 +151,12 @@ function heldBy(what: string, error: KvorumError): KvorumError {
 
 /** Runs the command with the terminal, pipes and files of this process. */
 async function runCommand(holding: Holding, held: Held, signals: Signals): Promise<Ended> {
+  // Loaded late, so that the other commands start faster.
+  const [{ REAL_ENVIRONMENT }, { watchDeadline }] = await Promise.all([
+    import('../src/client/environment.ts'),
+    import('./stop-deadline.ts'),
+  ]);
+  if (signals.endSignal !== null) return { code: exitCodeOfSignal(signals.endSignal), lost: false };
   held.guard();
   // On a terminal the command stays in the group in the foreground, which gets Ctrl-C and may read.
   const hasTerminal = isOnTerminal();
@@ -161,10 +169,13 @@ async function runCommand(holding: Holding, held: Held, signals: Signals): Promi
     hasOwnGroup: !hasTerminal,
     report: (message) => console.error(`kvorum: ${message}`),
   });
+  let drained: Promise<void> | undefined;
   signals.setHandler((signal) => {
     // Ctrl-C reaches all processes in the foreground by itself. Passed on, it would reach the
     // command twice.
-    if (!hasTerminal || (signal !== 'SIGINT' && signal !== 'SIGQUIT')) tree.signalCommand(signal);
+    if (hasTerminal && (signal === 'SIGINT' || signal === 'SIGQUIT')) return;
+    if (held.drain === undefined || !DRAINING_SIGNALS.has(signal)) tree.signalCommand(signal);
+    else void (drained ??= held.drain()).then(() => tree.signalCommand(signal));
   });
   let ending: Promise<void> | undefined;
   const stop = (): void => void (ending ??= tree.end(holding.killAfterMs));

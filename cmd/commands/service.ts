@@ -12,7 +12,6 @@ import { option, type Options, type Values } from '../options.ts';
 import { printable, table, printAnswer } from '../output/output.ts';
 import { allPages } from '../output/pages.ts';
 import { duration, flag, integer, json, text } from '../parse.ts';
-import { runRegistered } from '../process/registered-command.ts';
 import { Signals } from '../process/signals.ts';
 
 /** Answer of `GET /v1/services/{name}`. */
@@ -110,36 +109,33 @@ const register: CommandDeclaration<typeof REGISTER_OPTIONS> = {
     const probe = checkOf(values);
     const check = probe && { ...probe, failures: values.checkFailures };
     const given: { instance?: string } = instance === undefined ? {} : { instance };
-    const common = {
-      command,
-      killAfterMs: values.killAfter,
-      releaseMs: values.timeout,
-      json: values.output === 'json',
-    };
-    return await withClient(values, (client) => {
-      const begin = (signal: AbortSignal): Promise<Registration> =>
-        client.services.register(name, {
-          address,
-          weight,
-          ttl,
-          signal,
-          ...given,
-          ...(serviceVersion !== undefined && { version: serviceVersion }),
-          // The client reports metadata that is not an object.
-          ...(metadata !== undefined && { metadata: metadata as Record<string, unknown> }),
-          ...(check !== undefined && { check }),
-        });
-      if (command.length > 0)
-        return runRegistered({ ...common, address, drainDelayMs: values.drainDelay, register: begin });
-      return hold({
-        ...common,
+    return await withClient(values, (client) =>
+      hold({
         what: `service ${printableName(name)}`,
-        environment: {},
+        command,
+        environment: { KVORUM_SERVICE: name, KVORUM_ADDRESS: address },
+        killAfterMs: values.killAfter,
+        releaseMs: values.timeout,
+        json: values.output === 'json',
         again: false,
         describe: (held) => describe(held as HeldService),
-        acquire: async (signal) => new HeldService(await begin(signal)),
-      });
-    });
+        acquire: async (signal) =>
+          new HeldService(
+            await client.services.register(name, {
+              address,
+              weight,
+              ttl,
+              signal,
+              ...given,
+              ...(serviceVersion !== undefined && { version: serviceVersion }),
+              // The client reports metadata that is not an object.
+              ...(metadata !== undefined && { metadata: metadata as Record<string, unknown> }),
+              ...(check !== undefined && { check }),
+            }),
+            values.drainDelay,
+          ),
+      }),
+    );
   },
 };
 
@@ -147,9 +143,11 @@ const register: CommandDeclaration<typeof REGISTER_OPTIONS> = {
 class HeldService implements Held {
   readonly token = null;
   readonly registration: Registration;
+  readonly #drainDelayMs: number;
 
-  constructor(registration: Registration) {
+  constructor(registration: Registration, drainDelayMs: number) {
     this.registration = registration;
+    this.#drainDelayMs = drainDelayMs;
   }
 
   get name(): string {
@@ -158,6 +156,10 @@ class HeldService implements Held {
 
   get lease(): string {
     return this.registration.lease;
+  }
+
+  get environment(): Readonly<Record<string, string>> {
+    return { KVORUM_INSTANCE: this.registration.instance };
   }
 
   get signal(): AbortSignal {
@@ -171,6 +173,10 @@ class HeldService implements Held {
   /** Infinite, because a registration renews itself after its lease was lost. */
   remaining(): number {
     return this.signal.aborted ? 0 : Infinity;
+  }
+
+  drain(): Promise<void> {
+    return this.registration.drain(this.#drainDelayMs);
   }
 
   close(): Promise<void> {
