@@ -4,10 +4,14 @@
  */
 import { KvorumError } from '../../errors.ts';
 import { GrantClaims } from './grant-claims.ts';
-import type { Lease } from './lease.ts';
 
 /** A lease, as the locks on it need it. They are lost when its signal aborts. */
-export type LockLease = Pick<Lease, 'ttlMs' | 'signal' | 'guard' | 'remaining'>;
+export interface LockLease {
+  readonly ttlMs: number;
+  readonly signal: AbortSignal;
+  guard(): void;
+  remaining(): number;
+}
 
 /** A lock that cannot simply end with its lease. */
 export interface Drainable {
