@@ -228,7 +228,7 @@ export class ClusterSimulation {
   async #healed(): Promise<void> {
     for (let waitedMs = 0; !(await this.#faults.states.isHealed(this.#faults.damaged)); waitedMs += LOOK_MS) {
       if (waitedMs >= HEALING_MS) throw new Error(`a damaged member does not heal\n${this.#trace.grid()}`);
-      // The background check is due later the more data there is, so endless writes would put it off.
+      // More data makes the background check due later, so endless writes would put it off.
       if (waitedMs > LOOK_MS) this.#stopClients();
       const end = this.#cluster.now + LOOK_MS;
       await this.#until(() => this.#cluster.now >= end, 'a repair', 2 * LOOK_MS);

@@ -78,8 +78,8 @@ export class StateFaults {
   }
 
   /**
-   * A member has stored a chunk of a snapshot. If that is a repair, damages the new state or the old
-   * one at once: the verification follows in the same instant.
+   * A member has stored a chunk of a snapshot. If that is a repair, damages the new state or the
+   * old one at once: the verification follows in the same instant.
    */
   chunkStored(node: SimNode): string | null {
     const { observer } = this.#options;
