@@ -298,7 +298,8 @@ export class Faults {
     this.#resting.add(node);
     this.#cluster.time.schedule(afterMs, () => {
       if (!this.#resting.delete(node) || node.alive) return;
-      if (this.lost(node)) return;
+      // A node that was closing may have been reborn meanwhile, at the same address.
+      if (this.lost(node) || !this.#cluster.nodes.includes(node)) return;
       this.#members.direct(node);
       void node.start();
     });
