@@ -56,14 +56,14 @@ describe('the protocol', () => {
   });
 
   test('with a version that this node does not support: refused with both ranges and the side to upgrade', () => {
-    expect(speaks(4, 5)).toEqual({
+    expect(speaks(5, 6)).toEqual({
       ok: false,
       code: 'ERR_WRONG_PROTOCOL',
       message:
-        'b speaks versions 4 to 5 of the protocol, this node versions 1 to 3: upgrade this node to the version of b',
+        'b speaks versions 5 to 6 of the protocol, this node versions 1 to 4: upgrade this node to the version of b',
     });
     expect(speaks(0, 0)).toMatchObject({
-      message: 'b speaks version 0 of the protocol, this node versions 1 to 3: upgrade b to the version of this node',
+      message: 'b speaks version 0 of the protocol, this node versions 1 to 4: upgrade b to the version of this node',
     });
   });
 });
@@ -125,7 +125,7 @@ describe('a member of a formed cluster', () => {
 
   const refused: [string, PeerRecord | undefined, Partial<Hello>, string, RegExp][] = [
     ['an older protocol', undefined, { protocol: 0 }, 'ERR_WRONG_PROTOCOL', /upgrade b to the version of this node/],
-    ['a newer protocol', undefined, { protocol: 4 }, 'ERR_WRONG_PROTOCOL', /upgrade this node to the version of b/],
+    ['a newer protocol', undefined, { protocol: 5 }, 'ERR_WRONG_PROTOCOL', /upgrade this node to the version of b/],
     [
       'another cluster',
       undefined,
@@ -257,7 +257,7 @@ describe('a client', () => {
   });
 
   test.each([
-    [{ protocol: 4 }, 'ERR_WRONG_PROTOCOL'],
+    [{ protocol: 5 }, 'ERR_WRONG_PROTOCOL'],
     [{ clusterId: '43' }, 'ERR_WRONG_CLUSTER'],
     [{ name: 'b' }, 'ERR_FORBIDDEN'],
     [{ peerId: 'p-b' }, 'ERR_FORBIDDEN'],
