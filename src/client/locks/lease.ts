@@ -125,9 +125,13 @@ export class LeaseHandle implements Lease {
   }
 
   #forget(): void {
+    this.#unlist();
+    this.#context.untrack(this);
+  }
+
+  #unlist(): void {
     const { leases } = this.#context.holds;
     if (leases.get(this.id) === this) leases.delete(this.id);
-    this.#context.untrack(this);
   }
 
   async #close(): Promise<void> {
@@ -143,12 +147,11 @@ export class LeaseHandle implements Lease {
       const isIdle = drained === null || (await drained);
       // The handles of the locks report the errors of their releases.
       const released = Promise.allSettled(holds.flatMap((hold) => hold.released(this.id) ?? []));
-      if (isIdle && !this.#life.isGone) {
-        await releaseOrExpire(this.#context, this.#life.endsBy(), revoke);
-      }
+      if (!isIdle || this.#life.isGone) this.#unlist();
+      else await releaseOrExpire(this.#context, this.#life.endsBy(), revoke, () => this.#unlist());
       await released;
     } finally {
-      this.#forget();
+      this.#context.untrack(this);
     }
   }
 }
@@ -156,12 +159,19 @@ export class LeaseHandle implements Lease {
 /**
  * Sends a release or revocation until the cluster answers, or until `endsBy` (`leaseNow`), when the
  * lease has expired anyway. Resolves after `closeTimeout` of the client at the latest. Rejects with
- * errors that a retry cannot cure.
+ * errors that a retry cannot cure. `onEnd` is called after the last attempt, which may be later.
  */
-export async function releaseOrExpire(context: ClientContext, endsBy: number, send: Send<unknown>): Promise<void> {
+export async function releaseOrExpire(
+  context: ClientContext,
+  endsBy: number,
+  send: Send<unknown>,
+  onEnd?: () => void,
+): Promise<void> {
   const { environment, options } = context.caller;
   const errors: unknown[] = [];
-  const given = retryRelease(context, endsBy, send).catch((error: unknown) => errors.push(error));
+  const given = retryRelease(context, endsBy, send)
+    .catch((error: unknown) => errors.push(error))
+    .then(onEnd);
   await within(environment, options.closeTimeoutMs, given);
   if (errors.length > 0) throw errors[0];
 }

@@ -194,15 +194,16 @@ export class InstanceLease {
     // A lock that is granted on this id before the revocation must count as lost.
     if (!leases.has(this.id)) leases.set(this.id, this.#forLocks);
     try {
-      if (drained !== null && !(await drained)) return;
-      await releaseOrExpire(this.#context, this.#life.endsBy(), (transport, attempt) =>
-        transport.shardsLeave(request, attempt),
+      if (drained !== null && !(await drained)) return this.#unlist();
+      await releaseOrExpire(
+        this.#context,
+        this.#life.endsBy(),
+        (transport, attempt) => transport.shardsLeave(request, attempt),
+        () => this.#unlist(),
       );
     } catch (error) {
       // The space was deleted, so the instance had left.
       if (!KvorumError.is(error, 'ERR_NOT_FOUND')) throw error;
-    } finally {
-      this.#unlist();
     }
   }
 

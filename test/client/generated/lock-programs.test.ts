@@ -5,6 +5,6 @@ import { playLocks } from './lock-programs.ts';
 
 test('no more functions work than there are permits, and no call hangs', { timeout: 120_000 }, async () => {
   // The high seeds have rare interleavings: with ended leases, and with grants without a handle.
-  const seeds = [...Array.from({ length: 60 }, (_, index) => index + 1), 1145, 2638, 2667, 3155, 4531];
+  const seeds = [...Array.from({ length: 60 }, (_, index) => index + 1), 909, 1145, 2638, 2667, 3155, 4531];
   for (const seed of seeds) expect(await playLocks(seed), `seed ${seed}`).toEqual([]);
 });
