@@ -1,19 +1,20 @@
 /** Runs many seeds one after the other, for the workers of the command and for the tests. */
 import { CellsFailure, CellsSimulation } from './cells/cells-simulation.ts';
 import { ClusterSimulation, SimulationFailure, type SimulationReport } from './cluster-simulation.ts';
-import { drawPlan, drawShardPlan, type Plan } from './plan.ts';
+import { drawDamagePlan, drawPlan, drawShardPlan, type Plan } from './plan.ts';
 import { Simulation, SimulationFailure as CoreFailure, type SimulationReport as CoreReport } from './simulation.ts';
 
 /**
  * - `cluster`: whole nodes on virtual time.
  * - `shards`: small clusters whose only clients are instances of a service that share shards.
+ * - `damage`: short runs with few calls, in each of which stored states are damaged.
  * - `cells`: services of the kit on two cells.
  * - `core`: Raft cores alone, on a network that also duplicates and reorders, with learners and
  *   joint configurations.
  */
-export type Layer = 'cluster' | 'shards' | 'cells' | 'core';
+export type Layer = 'cluster' | 'shards' | 'damage' | 'cells' | 'core';
 /** Layers whose seeds have a plan, which can be shrunk. */
-export type PlannedLayer = 'cluster' | 'shards';
+export type PlannedLayer = 'cluster' | 'shards' | 'damage';
 
 export interface Totals {
   seeds: number;
@@ -87,7 +88,7 @@ async function totalsOf(layer: Layer, seed: number): Promise<Totals> {
 }
 
 export function planOf(layer: PlannedLayer, seed: number): Plan {
-  return layer === 'shards' ? drawShardPlan(seed) : drawPlan(seed);
+  return { cluster: drawPlan, shards: drawShardPlan, damage: drawDamagePlan }[layer](seed);
 }
 
 export function runCluster(seed: number, layer: PlannedLayer = 'cluster'): Promise<SimulationReport> {

@@ -179,7 +179,8 @@ export function drawPlan(seed: number): Plan {
   const sleepy = shape.chance(0.2);
   const drift = shape.pick([0, 0, 0.01, 0.1]);
   const others = withChurn(drawFaults(rates, times, faultPhaseMs, { early, lagging, sleepy }), churn, faultPhaseMs);
-  const faults = nodes < 3 ? others : withDamage(others, new Random(seed + 0.3125 * 2 ** 32), faultPhaseMs);
+  const damage = new Random(seed + 0.3125 * 2 ** 32);
+  const faults = nodes >= 3 && damage.chance(0.4) ? withDamage(others, damage, faultPhaseMs) : others;
   return {
     seed,
     nodes,
@@ -246,6 +247,31 @@ export function drawShardPlan(seed: number): Plan {
     upgradeAtMs: null,
     coordination: { ...plan.coordination, ...none, shards: random.between(1, 4), thinkMs: random.pick([50, 200]) },
     faults: [...cut.faults, ...drawHandoffFaults(random, faultPhaseMs, plan.faults.length)],
+  };
+}
+
+/** Short plan with few calls, and with damage in any case. Many seeds run in little time. */
+export function drawDamagePlan(seed: number): Plan {
+  const plan = drawPlan(seed);
+  const random = new Random(seed + 0.875 * 2 ** 32);
+  const faultPhaseMs = 5000;
+  const nodes = random.pick([3, 3, 3, 3, 3, 4, 5]);
+  const kinds = [random.pick(['transactions', 'watchers', 'leases', 'locks', 'increments'])];
+  const cut = cutPlan(plan, { faultPhaseMs, clients: 2, kinds });
+  let { faults } = cut;
+  while (!faults.some(({ kind }) => kind.startsWith('state-') && kind !== 'state-in-repair')) {
+    faults = withDamage([...faults], random, faultPhaseMs);
+  }
+  return {
+    ...cut,
+    nodes,
+    clockRates: Array.from({ length: nodes }, (_, at) => plan.clockRates[at] ?? 1),
+    timing: { ...plan.timing, tickMs: 50 },
+    thinkMs: 100,
+    largeValues: false,
+    upgradeAtMs: null,
+    coordination: { ...cut.coordination, thinkMs: 300 },
+    faults,
   };
 }
 
@@ -329,9 +355,8 @@ function withChurn(faults: PlannedFault[], random: Random, faultPhaseMs: number)
   return joined(faults, coming);
 }
 
-/** In four of ten seeds the state of a minority is damaged, and faults strike at its repair. */
+/** The state of a minority is damaged, and faults strike at its repair. */
 function withDamage(faults: PlannedFault[], random: Random, faultPhaseMs: number): PlannedFault[] {
-  if (!random.chance(0.4)) return faults;
   const meanMs = random.pick([500, 1500, 4000]);
   const kinds = STATE_KINDS.filter(() => random.chance(0.6));
   const disturbed = random.pick([0, 0.3, 0.8]);

@@ -2,7 +2,7 @@
  *   npm run sim
  *       runs as many seeds as a minute allows
  *   npm run sim -- --seeds 1000 [--from S] [--minutes M] [--jobs J]
- *       [--layer cluster|core|shards|cells|both]
+ *       [--layer cluster|core|shards|damage|cells|both]
  *   npm run sim -- --churn 72h [--from S]
  *       simulates so many hours of steady use, and checks that nothing grows
  *   npm run sim -- --seed N [--grid]
@@ -36,6 +36,7 @@ const USAGE = `Usage: npm run sim -- [options]
   --minutes M      stop after so many minutes (default: 1 without --seeds, else no limit)
   --layer L        cluster: whole nodes; core: Raft cores alone; both (default);
                    shards: small clusters whose only clients share the shards of a service;
+                   damage: short runs, each with damaged states;
                    cells: services of the kit on two cells
   --jobs J         workers (default: one a processor)
   --keep-going     go on after a failure
@@ -50,6 +51,7 @@ const SHRINK_MS = 120_000;
 const LAYERS: Readonly<Record<Layer, string>> = {
   cluster: 'whole clusters',
   shards: 'clusters with shards',
+  damage: 'clusters with damaged states',
   cells: 'services on cells',
   core: 'Raft cores',
 };
@@ -188,6 +190,7 @@ async function many(): Promise<number> {
   const totals: Record<Layer, Totals> = {
     cluster: noTotals(),
     shards: noTotals(),
+    damage: noTotals(),
     cells: noTotals(),
     core: noTotals(),
   };
@@ -224,8 +227,8 @@ async function many(): Promise<number> {
 }
 
 function layerOf(text: string): Layer {
-  if (text === 'cluster' || text === 'core' || text === 'shards' || text === 'cells') return text;
-  return usage(`--layer is cluster, core, shards, cells or both, not ${text}`);
+  if (Object.hasOwn(LAYERS, text)) return text as Layer;
+  return usage(`--layer is cluster, core, shards, damage, cells or both, not ${text}`);
 }
 
 /** Keeps one worker busy until no task is left. */
