@@ -152,10 +152,7 @@ function heldBy(what: string, error: KvorumError): KvorumError {
 /** Runs the command with the terminal, pipes and files of this process. */
 async function runCommand(holding: Holding, held: Held, signals: Signals): Promise<Ended> {
   // Loaded late, so that the other commands start faster.
-  const [{ REAL_ENVIRONMENT }, { watchDeadline }] = await Promise.all([
-    import('../src/client/environment.ts'),
-    import('./stop-deadline.ts'),
-  ]);
+  const { watchRealDeadline } = await import('./stop-deadline.ts');
   if (signals.endSignal !== null) return { code: exitCodeOfSignal(signals.endSignal), lost: false };
   held.guard();
   // On a terminal the command stays in the group in the foreground, which gets Ctrl-C and may read.
@@ -184,7 +181,7 @@ async function runCommand(holding: Holding, held: Held, signals: Signals): Promi
   let isCutOff = false;
   const unwatch =
     holding.expiry &&
-    watchDeadline(REAL_ENVIRONMENT, held, {
+    watchRealDeadline(held, {
       ...holding.expiry,
       killAfterMs: holding.killAfterMs,
       timeoutMs: holding.releaseMs,

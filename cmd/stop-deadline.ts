@@ -1,5 +1,5 @@
 /** Stops a command whose lock cannot be renewed, so that it is dead before a successor starts. */
-import type { ClientEnvironment } from '../src/client/environment.ts';
+import { REAL_ENVIRONMENT, type ClientEnvironment } from '../src/client/environment.ts';
 import type { Hold } from '../src/client/index.ts';
 import { safePart } from '../src/client/locks/keep-alive.ts';
 
@@ -67,3 +67,8 @@ export function watchDeadline(
   check();
   return () => cancel?.();
 }
+
+export type WatchDeadline = (held: Pick<Hold, 'remaining'>, options: StopOptions) => () => void;
+
+/** `watchDeadline` on the clock of this process. */
+export const watchRealDeadline: WatchDeadline = (held, options) => watchDeadline(REAL_ENVIRONMENT, held, options);

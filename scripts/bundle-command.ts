@@ -25,7 +25,8 @@ const START = join(root, 'cmd', 'commands', 'start.ts');
 const LIBRARY = '../../src/index.ts';
 
 /** Small modules that every command with a client loads. */
-const CLIENT_BASE = /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|name-addresses)\.ts$/u;
+const CLIENT_BASE =
+  /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|name-addresses|duration-text)\.ts$/u;
 
 const common = {
   platform: 'node',

@@ -9,7 +9,6 @@ import {
   MIN_TTL_MS,
 } from '../../src/api/limits.ts';
 import type { Client, Shard, ShardInstance, ShardJoinOptions, ShardSpace } from '../../src/client/index.ts';
-import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
 import type { InstanceHandle } from '../../src/client/shards/instance.ts';
 import type { FailureRecord } from '../../src/client/shards/failure-record.ts';
 import { showDuration } from '../../src/duration-text.ts';
@@ -25,7 +24,7 @@ import { withoutSecrets } from '../commands/secret.ts';
 import { COMMAND_NOT_FOUND, COMMAND_NOT_STARTED } from './process-tree.ts';
 import { ShardWorker } from './shard-worker.ts';
 import { shardCount } from '../shards-options.ts';
-import { watchDeadline } from '../stop-deadline.ts';
+import type { WatchDeadline } from '../stop-deadline.ts';
 import { exitCodeOfSignal, Signals } from './signals.ts';
 
 const OPTIONS = {
@@ -134,9 +133,12 @@ export const run: CommandDeclaration<typeof OPTIONS> = {
     const { checkName } = await import('../keys.ts');
     checkName(space);
     if (values.instance !== undefined) checkName(values.instance);
+    const { watchRealDeadline } = await import('../stop-deadline.ts');
     const signals = new Signals();
     try {
-      return await withClient(values, (client) => new Supervisor(client, space, values, command, signals).run());
+      return await withClient(values, (client) =>
+        new Supervisor(client, space, values, command, signals, watchRealDeadline).run(),
+      );
     } finally {
       signals.close();
     }
@@ -178,13 +180,22 @@ class Supervisor {
   readonly #values: RunValues;
   readonly #command: readonly string[];
   readonly #signals: Signals;
+  readonly #watchDeadline: WatchDeadline;
   /** Aborts when a signal has asked for the end. */
   readonly #end = new AbortController();
   #name: string | undefined;
   #lease = '';
   #record: FailureRecord | null = null;
 
-  constructor(client: Client, space: string, values: RunValues, command: readonly string[], signals: Signals) {
+  constructor(
+    client: Client,
+    space: string,
+    values: RunValues,
+    command: readonly string[],
+    signals: Signals,
+    watchDeadline: WatchDeadline,
+  ) {
+    this.#watchDeadline = watchDeadline;
     this.#client = client;
     this.#space = client.shards(space);
     this.#values = values;
@@ -341,11 +352,7 @@ class Supervisor {
       watchLease: (actions) => {
         const current = instance.lease;
         const limits = { ttlMs: ttl, delayMs: 0, killAfterMs: killAfter, timeoutMs: timeout };
-        return watchDeadline(
-          REAL_ENVIRONMENT,
-          { remaining: () => instance.remaining(current) },
-          { ...limits, ...actions },
-        );
+        return this.#watchDeadline({ remaining: () => instance.remaining(current) }, { ...limits, ...actions });
       },
       output: process.stdout,
       report: (message) => this.#report(message),
