@@ -111,3 +111,7 @@ describe('a plan', () => {
     expect((await shrink(plan, failure, () => false)).cut).toEqual({});
   });
 });
+
+test('a first member that was removed before it has joined stops', async () => {
+  expect(await runSeed('damage', 138_415_160)).toMatchObject({ marks: { 'a removed member stopped': 1 } });
+});

@@ -80,7 +80,7 @@ const LOG_EVERY_MS = 5000;
  * Refusals that are final: waiting does not help, because this node cannot become a member as it
  * is.
  */
-const FATAL = ['ERR_MEMBER_REPLACED', 'ERR_BOOTSTRAP_CONFLICT', 'ERR_WRONG_CLUSTER'] as const;
+const FATAL = ['ERR_MEMBER_REPLACED', 'ERR_MEMBER_REMOVED', 'ERR_BOOTSTRAP_CONFLICT', 'ERR_WRONG_CLUSTER'] as const;
 
 function isFatal(code: string): code is (typeof FATAL)[number] {
   return (FATAL as readonly string[]).includes(code);
@@ -290,9 +290,8 @@ export class Bootstrap {
   /**
    * Resolves with the map when it is on disk; at once if it was there at the start.
    *
-   * Rejects with ERR_BOOTSTRAP_CONFLICT, ERR_MEMBER_REPLACED, ERR_WRONG_CLUSTER or ERR_WRONG_SECRET
-   * (all other members refused this node), each with advice; with the signal's reason; or with the
-   * store's error.
+   * Rejects with a code of `FATAL`, or with ERR_WRONG_SECRET (all other members refused this node),
+   * each with advice; with the signal's reason; or with the store's error.
    */
   async run(transport: Transport, { signal }: { signal?: AbortSignal | undefined } = {}): Promise<ClusterMap> {
     this.#transport = transport;
