@@ -2,6 +2,7 @@
  * Batches requests of one node. All requests of a turn share one command, and later requests are
  * gathered while that command is in progress. Requests that can wait are gathered for longer.
  */
+import { MAX_TIMEOUT_MS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
 import { runAs } from '../platform/caller.ts';
 import type { Environment } from '../platform/env.ts';
@@ -130,7 +131,8 @@ export class TurnBatch<I, O> {
       );
     const requests = batch.map(({ request }) => request);
     // The command is that of the node: its requests may have several callers.
-    runAs(null, () => this.#options.propose(requests, Math.max(0, deadline - env.now())))
+    // A rounding error must not exceed the longest timeout.
+    runAs(null, () => this.#options.propose(requests, Math.min(MAX_TIMEOUT_MS, Math.max(0, deadline - env.now()))))
       .then((answers) => {
         for (const [at, one] of batch.entries()) one.done(null, answers[at] as O);
       })
