@@ -6,9 +6,11 @@
  *
  * Raft messages of members are excluded, because Raft does not tolerate a peer with the secret that
  * lies about its log. These frames are only decoded (`decodeMessage`). The same frames from an
- * agent, which has no part in Raft, are all refused.
+ * agent, which has no part in Raft, are all refused. Digests are forged in the name of one member
+ * only: a state is wrong by definition if a majority says so.
  */
 import { KvorumError } from '../../src/errors.ts';
+import { FRAME } from '../../src/node/peers/frame-kinds.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
 import { clusterIdBytes, decodeMessage } from '../../src/node/replica/wire.ts';
 import { Random } from '../../src/testing/random.ts';
@@ -34,6 +36,7 @@ interface Sent {
 const MAX_OF_A_KIND = 40;
 const SECRET = { type: 'secret' } as const;
 const AGENT = 'a1';
+const LIAR = 'n2';
 /**
  * Maximum number of members after forged gossip, including the real ones: each update is signed,
  * and signatures cannot be forged.
@@ -139,9 +142,11 @@ class Episode {
       const other = random.pick(this.#corpus.get(random.pick(kinds)) as Sent[]);
       const bytes = mutate(sent.bytes, other.bytes, random);
       const victim = random.pick(cluster.nodes);
-      const isRaft = sent.channel === 'raft' || sent.channel === 'snapshot';
+      const kind = sent.channel === 'client' ? bytes[0] : undefined;
+      // A notice of stored entries is a claim about the log, too.
+      const isRaft = sent.channel === 'raft' || sent.channel === 'snapshot' || kind === FRAME.stored;
       const sender = random.chance(0.7) ? sent.from : (idOf.get(random.pick(cluster.nodes).name) as string);
-      const from = isRaft ? (idOf.get(AGENT) as string) : sender;
+      const from = isRaft || kind === FRAME.digest ? (idOf.get(isRaft ? AGENT : LIAR) as string) : sender;
       if (sent.channel === 'raft')
         this.#tally('decoding', () => void decodeMessage(bytes, sent.from, '1', clusterBytes));
       const { frame } = this.#handlers.get(victim.name) as TransportHandlers;
