@@ -63,7 +63,7 @@ function withState({ machine }: Driver): FakeNode {
   const node = new FakeNode();
   const env = { now: () => performance.now(), wallTime: () => Date.now() };
   const readLong = (read: LongRead): void => read.resolve(finish(read.begin(machine)));
-  const replica = { machine, loading: false, readLong } as unknown as Replica;
+  const replica = { machine, loading: false, trust: { refusal: null }, readLong } as unknown as Replica;
   const calls = new RequestHandler(replica, env as never, node.limits);
   const kv = new KvApi(calls);
   const lessor = (): unknown => ({ remainingMs: () => null });
