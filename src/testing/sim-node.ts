@@ -38,6 +38,9 @@ export interface SimNodeSpec {
   readonly ended?: ((node: SimNode) => void) | undefined;
 }
 
+/** Time after which a lost message is sent again. It doubles each time, as in TCP. */
+const RESEND_MS = 200;
+
 /** State of a simulated node. */
 export type SimNodeState =
   /** It has no process. */
@@ -64,6 +67,12 @@ export class SimNode {
   starts = 0;
   /** Options for its next start. */
   options: NodeOptions;
+  /**
+   * Returns the milliseconds that the next message between this node and a client takes. Default 0.
+   * `Infinity` loses the message, which is sent again later. While all are lost, clients get
+   * neither an answer nor an error, as from a host that has vanished.
+   */
+  clientDelayMs: () => number = () => 0;
   readonly #spec: SimNodeSpec;
   #process: VirtualProcess | null = null;
   #node: Node | Agent | null = null;
@@ -206,24 +215,43 @@ export class SimNode {
    */
   call<T>(action: (node: KvorumNode) => Promise<T>): Promise<T> {
     return new Promise<T>((resolve, reject) => {
-      const process = this.#process;
-      if (process === null || !this.alive) {
-        reject(new KvorumError('ERR_CLOSED', `${this.name} is not running`));
-        return;
-      }
-      const end = (): void => void this.#calls.delete(reject);
-      this.#calls.add(reject);
-      const begin = (): void => {
-        if (this.#node === null) {
-          end();
-          reject(new KvorumError('ERR_NO_LEADER', `${this.name} is starting`));
-          return;
-        }
-        action(this.#node).finally(end).then(resolve, reject);
-      };
-      // The call has its own connection, so it may be read before data that peers sent earlier.
-      process.enter(begin, { apart: true });
+      const answer = (value: T): void => this.#transmit(() => resolve(value));
+      const refuse = (error: Error): void => this.#transmit(() => reject(error));
+      this.#transmit(() => this.#serve(action, answer, refuse));
     });
+  }
+
+  #serve<T>(
+    action: (node: KvorumNode) => Promise<T>,
+    answer: (value: T) => void,
+    refuse: (error: Error) => void,
+  ): void {
+    const process = this.#process;
+    if (process === null || !this.alive) return refuse(new KvorumError('ERR_CLOSED', `${this.name} is not running`));
+    const end = (): void => void this.#calls.delete(refuse);
+    this.#calls.add(refuse);
+    const begin = (): void => {
+      if (this.#node === null) {
+        end();
+        return refuse(new KvorumError('ERR_NO_LEADER', `${this.name} is starting`));
+      }
+      try {
+        action(this.#node).finally(end).then(answer, refuse);
+      } catch (error) {
+        end();
+        refuse(error as Error);
+      }
+    };
+    // The call has its own connection, so it may be read before data that peers sent earlier.
+    process.enter(begin, { apart: true });
+  }
+
+  /** Delivers a message between this node and a client. */
+  #transmit(deliver: () => void, resendMs = RESEND_MS): void {
+    const delayMs = this.clientDelayMs();
+    if (delayMs === 0) deliver();
+    else if (delayMs < Infinity) this.#spec.time.schedule(delayMs, deliver);
+    else this.#spec.time.schedule(resendMs, () => this.#transmit(deliver, 2 * resendMs));
   }
 
   #platform(process: VirtualProcess): NodePlatform {

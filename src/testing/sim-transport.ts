@@ -1,6 +1,6 @@
 /**
  * SimTransport connects a client to one node of a simulated cluster. The connection breaks when the
- * node's process ends, and does not answer while the process is paused.
+ * node's process ends, and does not answer while the process is paused or its messages are lost.
  */
 import { KvorumError } from '../errors.ts';
 import type {
@@ -90,19 +90,22 @@ export class SimTransport extends NodeTransport<KvorumNode> {
    */
   #breakable<T>(stream: Stream<T>, starts: number): Stream<T> {
     const simNode = this.#simNode;
-    const closed = Promise.withResolvers<null>();
+    const broken = (): Promise<never> =>
+      Promise.reject(new KvorumError('ERR_UNAVAILABLE', `the connection to ${simNode.name} broke`));
+    let isClosed = false;
+    let endNext = (): void => undefined;
     return {
-      next: () => {
-        if (simNode.starts !== starts || !simNode.alive) {
-          return Promise.reject(new KvorumError('ERR_UNAVAILABLE', `the connection to ${simNode.name} broke`));
-        }
-        const next = simNode.call(() => stream.next());
-        // A paused node does not get the call, so it cannot end it.
-        return simNode.paused ? Promise.race([next, closed.promise]) : next;
-      },
+      next: () =>
+        new Promise((resolve, reject) => {
+          if (isClosed) return resolve(null);
+          // A node that is paused or out of reach cannot end the call.
+          endNext = () => resolve(null);
+          simNode.call(() => (simNode.starts === starts ? stream.next() : broken())).then(resolve, reject);
+        }),
       close: () => {
+        isClosed = true;
         stream.close();
-        closed.resolve(null);
+        endNext();
       },
     };
   }

@@ -79,3 +79,30 @@ test('a shard map continues on another node after a crash', async () => {
   await cluster.run(client.close());
   await cluster.run(reading);
 });
+
+test('a slow link to a node delays the request and the answer', async () => {
+  cluster = await simCluster({ seed: 5 });
+  const node = cluster.node('n1');
+  node.clientDelayMs = () => 150;
+  const sentAt = cluster.now;
+  const arrivedAt = await cluster.run(node.call(() => Promise.resolve(cluster.now)));
+  expect([arrivedAt - sentAt, cluster.now - sentAt].map(Math.round)).toEqual([150, 300]);
+});
+
+test('a silent link reports no crash until it works again, and its streams can be closed', async () => {
+  cluster = await simCluster({ seed: 6, nodes: 1 });
+  const node = cluster.node('n1');
+  const client = cluster.client();
+  const watch = client.watch({ prefix: 'a' });
+  await cluster.run(watch.ready());
+  const errors: unknown[] = [];
+  node.call(() => new Promise(() => {})).catch((error: unknown) => errors.push(error));
+  node.clientDelayMs = () => Infinity;
+  node.crash();
+  await cluster.advance(2000);
+  await cluster.run(watch.close(), 1);
+  expect(errors).toEqual([]);
+  node.clientDelayMs = () => 0;
+  await cluster.advance(2000);
+  expect(errors).toMatchObject([{ code: 'ERR_CLOSED', outcome: 'unknown' }]);
+});
