@@ -276,6 +276,20 @@ export const MAX_RUN_BYTES = 1024 * 1024;
 /** Space for the other fields of a record. */
 const RESERVED_BYTES = 16 * 1024;
 
+/** Why a run needs help. A held run continues by itself when the code fits it again. */
+export interface RunHalt {
+  readonly state: 'held' | 'stuck';
+  readonly reason: string;
+}
+
+/** Decodes `RunRecord.stuck`. Null if the run needs no help. */
+export function haltOf({ stuck }: Pick<RunRecord, 'stuck'>): RunHalt | null {
+  if (stuck === undefined) return null;
+  return stuck.startsWith(HELD)
+    ? { state: 'held', reason: stuck.slice(HELD.length) }
+    : { state: 'stuck', reason: stuck };
+}
+
 /** A value as a reader of its JSON text sees it, and the parts that this text lacks. */
 export interface StoredValue {
   readonly result?: unknown;

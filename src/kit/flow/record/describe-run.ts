@@ -1,5 +1,5 @@
 /** Makes the description of a run from its journal or its record. Also runs in a browser. */
-import { HELD } from '../records.ts';
+import { haltOf } from '../records.ts';
 import type { FinishedRun, JournalEntry, RecordedStep, RunRecord } from '../records.ts';
 import type { ChildrenDescription, RunDescription, RunState, StepDescription } from './run-description.ts';
 
@@ -100,13 +100,16 @@ export function finalState({ error, isCancelled }: FinishedRun): 'finished' | 'f
 }
 
 export function stateOf({ record, entries }: OpenRun): Exclude<RunState, 'finished' | 'failed' | 'cancelled'> {
-  if (record.stuck !== undefined) return record.stuck.startsWith(HELD) ? 'held' : 'stuck';
+  const halt = haltOf(record);
+  if (halt !== null) return halt.state;
   if (record.failure !== undefined) return 'undoing';
   return entries.some(([, entry]) => isOpenWait(entry)) ? 'waiting' : 'running';
 }
 
-export function reasonOf({ record: { stuck, failure }, entries, losses }: OpenRun): string | null {
-  if (stuck !== undefined) return stuck.startsWith(HELD) ? stuck.slice(HELD.length) : stuck;
+export function reasonOf({ record, entries, losses }: OpenRun): string | null {
+  const { failure } = record;
+  const halt = haltOf(record);
+  if (halt !== null) return halt.reason;
   if (losses >= MAX_LOSSES) return lossesText(losses);
   return (
     hangingStep(entries) ??

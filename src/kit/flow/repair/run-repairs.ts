@@ -368,7 +368,7 @@ export class RunRepairs {
       ...(step !== undefined && { step }),
       ...(note !== undefined && { note }),
     };
-    journal.record = { ...journal.record, repairs: [...withRoom(journal.record.repairs ?? []), repair] };
+    journal.setRepairs([...withRoom(journal.record.repairs ?? []), repair]);
     this.#acknowledge(request);
   }
 

@@ -15,13 +15,15 @@ import {
   SIGNAL_PART,
 } from '../children/child-keys.ts';
 import { readOutcomes } from '../children/child-requests.ts';
-import { bytesOf, MAX_RUN_BYTES, parseEntry, textWithNext } from '../records.ts';
+import type { RunRepair } from '../record/run-description.ts';
+import { bytesOf, haltOf, HELD, MAX_RUN_BYTES, parseEntry, textWithNext } from '../records.ts';
 import type {
   ChildOutcome,
   ExportedRun,
   FinishedRun,
   JournalEntry,
   RunDecisions,
+  RunHalt,
   RunRecord,
   StoredMessage,
 } from '../records.ts';
@@ -147,9 +149,51 @@ export class Journal {
     return this.#record;
   }
 
-  set record(record: RunRecord) {
+  /** Null unless the run needs help. */
+  get halt(): RunHalt | null {
+    return haltOf(this.#record);
+  }
+
+  /** The run waits for code that fits it. Returns false if it was held for this reason already. */
+  hold(reason: string): boolean {
+    if (this.#record.stuck === HELD + reason) return false;
+    this.#change({ stuck: HELD + reason });
+    return true;
+  }
+
+  /** The run waits for an operator, or for an undo that keeps failing. */
+  stick(reason: string): void {
+    this.#change({ stuck: reason });
+  }
+
+  /** The run is neither held nor stuck any more. */
+  resume(): void {
+    const { stuck, ...record } = this.#record;
+    if (stuck === undefined) return;
     this.#record = record;
-    this.#unwritten.set(this.key, JSON.stringify(record));
+    this.#change({});
+  }
+
+  fail(failure: StoredError): void {
+    this.#change({ failure });
+  }
+
+  cancel(failure: StoredError): void {
+    this.#change({ failure, isCancelled: true });
+  }
+
+  /** The run stays with this version of its flow. */
+  bindVersion(flowVersion: number): void {
+    this.#change({ flowVersion });
+  }
+
+  setRepairs(repairs: readonly RunRepair[]): void {
+    this.#change({ repairs });
+  }
+
+  #change(fields: Partial<RunRecord>): void {
+    this.#record = { ...this.#record, ...fields };
+    this.#unwritten.set(this.key, JSON.stringify(this.#record));
   }
 
   /** Size of the input and the results. */

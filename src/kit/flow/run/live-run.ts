@@ -15,7 +15,6 @@ import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
 import { RunChildren } from '../children/run-children.ts';
-import { HELD } from '../records.ts';
 import type { FinishedRun } from '../records.ts';
 import { RunRepairs } from '../repair/run-repairs.ts';
 import { storedMessage, restoredError, storedError } from '../stored-error.ts';
@@ -245,13 +244,12 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       return this.#contain(() => this.#end.finishAsRecorded(recorded));
     }
     const { trace, input } = journal.record;
-    const staysStuck = journal.record.stuck?.startsWith(HELD) === false && isStuckInBackOff(journal.entries);
-    const stuck = staysStuck ? undefined : journal.record.stuck;
-    if (stuck?.startsWith(HELD) === true) this.machine.loadedAsHeld();
-    else if (stuck !== undefined) this.#clearReason();
+    const halt = journal.halt?.state === 'stuck' && isStuckInBackOff(journal.entries) ? null : journal.halt;
+    if (halt?.state === 'held') this.machine.loadedAsHeld();
+    else if (halt !== null) journal.resume();
     // Part of the commit before the first step.
-    if (needsNumber(journal.record, version)) journal.record = { ...journal.record, flowVersion: version };
-    this.repairs.begin(stuck !== undefined);
+    if (needsNumber(journal.record, version)) journal.bindVersion(version);
+    this.repairs.begin(halt !== null);
     const { transaction } = this.#owner;
     const handle = new RunHandle(this.#calls, transaction && { owner: this.#owner, run: this });
     const call = async (): Promise<unknown> => {
@@ -404,7 +402,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       this.#calls.cancel(error);
       this.#input(() => this.machine.resumed());
       this.#error = error;
-      this.journal.record = { ...this.journal.record, failure: storedError(error), isCancelled: true };
+      this.journal.cancel(storedError(error));
       if (!(await this.saveActive())) return;
       // Not before: a step that has been cut short must not look like a step that has failed.
       this.#waits.cancel(error, (key) => this.repairs.isAttempting(key), !this.replay.isComplete);
@@ -507,7 +505,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if (wasHeld && this.machine.phase !== 'held') {
       this.#cancelReplay?.();
       this.#cancelReplay = null;
-      this.#clearReason();
+      this.journal.resume();
       this.#owner.busy(this);
     }
     return effect;
@@ -580,10 +578,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if (this.#decidedAt > this.#readAt) return this.#owner.reload(this);
     const delayMs = this.machine.hasReturned ? HELD_MS : Math.min(MAX_HELD_MS, HELD_MS * 2 ** this.holds);
     this.#cancelReplay ??= this.#owner.context.environment.after(delayMs, () => this.#owner.reload(this), true);
-    if (this.journal.record.stuck !== HELD + reason) {
-      this.journal.record = { ...this.journal.record, stuck: HELD + reason };
-      this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}`));
-    }
+    if (this.journal.hold(reason)) this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}`));
     if ((await this.saveActive()) && this.machine.phase === 'held') this.#owner.idle(this);
   }
 
@@ -600,7 +595,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if (!('error' in end) || (this.undos === 'none' && !this.hasOpenChildren)) return await this.#end.finish(end);
     if (this.isStopping) return await this.#handOver();
     this.#error = end.error;
-    this.journal.record = { ...this.journal.record, failure: storedError(end.error) };
+    this.journal.fail(storedError(end.error));
     if (!(await this.saveActive())) return;
     this.machine.failed();
     if (this.hasOpenChildren) this.check();
@@ -624,7 +619,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   /** The run is stuck. It waits for another version of the code, or for an operator. */
   async halt(reason: string, cause?: unknown): Promise<void> {
     this.#input(() => this.machine.resumed());
-    this.journal.record = { ...this.journal.record, stuck: reason };
+    this.journal.stick(reason);
     this.repairs.refuseAll(reason);
     this.report(new KvorumError('ERR_RUN_STUCK', `the run is stuck: ${reason}`, { cause }));
     await this.save();
@@ -634,11 +629,6 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   /** An unexpected error of `work` halts only this run. */
   #contain(work: () => Promise<void>): void {
     work().catch((error: unknown) => this.halt(`unexpected error: ${storedMessage(error)}`, error));
-  }
-
-  #clearReason(): void {
-    const { stuck: _, ...record } = this.journal.record;
-    this.journal.record = record;
   }
 
   // Services for the parts of the run

@@ -90,7 +90,7 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
         if (unstored !== undefined) result = () => unstored.result;
         entry = journal.entries.get(name)!;
       }
-      clearStuck(run);
+      journal.resume();
       if (!(await run.save())) return false;
       if (isSettledByHand()) continue;
     }
@@ -106,7 +106,7 @@ export async function undoSteps(run: FailedRun): Promise<boolean> {
     const options = { ...common, untilSuccess: true, fields: entry, onFailure, storeFailure, progress };
     if ((await run.attempt(name, reverse, { ...options, purpose: 'undo' })) === null) return false;
     journal.set(name, { ...entry, undo: 'done', undoEnd: run.now(), ...(failures > 0 && { undoAttempts: failures }) });
-    clearStuck(run);
+    journal.resume();
     // The end of the run contains the last one.
     if (i < steps.length - 1 && !(await run.save())) return false;
   }
@@ -169,16 +169,10 @@ function undoAttempt(attempt: StepAttempt, result: unknown): UndoAttempt {
   };
 }
 
-function clearStuck({ journal }: FailedRun): void {
-  const { stuck, ...unstuck } = journal.record;
-  if (stuck !== undefined) journal.record = unstuck;
-}
-
 function stuckAfter(run: FailedRun, what: string): (failure: FailedAttempt) => void {
   return ({ error, countedAttempts, isAttempt, isLast }) => {
     if (countedAttempts !== STUCK_AFTER || !isAttempt || isLast) return;
-    const { journal } = run;
-    journal.record = { ...journal.record, stuck: `${what}: ${storedMessage(error)}` };
+    run.journal.stick(`${what}: ${storedMessage(error)}`);
     run.report(error);
     void run.save();
   };

@@ -5,7 +5,7 @@ import { REAL_ENVIRONMENT } from '../../../../client/environment.ts';
 import { randomId } from '../../../../client/random-id.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { checkPart, ServiceKeys } from '../../../keys.ts';
-import { HELD } from '../../records.ts';
+import { haltOf } from '../../records.ts';
 import type { RunDecisions, RunRecord } from '../../records.ts';
 import { putJson } from '../../repair/repair-calls.ts';
 import { requestsKey } from '../../repair/repair-request.ts';
@@ -43,8 +43,9 @@ export async function continueRun(
   const { journal } = await Journal.read(client, key);
   if (record === null || journal === null)
     throw new KvorumError('ERR_NOT_FOUND', `${what} has finished, or never began`);
-  const { run, stuck = '' } = JSON.parse(record.value) as RunRecord;
-  if (!stuck.startsWith(HELD) && !stuck.startsWith(NO_UNDO)) {
+  const { run, ...fields } = JSON.parse(record.value) as RunRecord;
+  const halt = haltOf(fields);
+  if (halt?.state !== 'held' && halt?.reason.startsWith(NO_UNDO) !== true) {
     throw new KvorumError('ERR_CAS_FAILED', `${what} is not held`);
   }
   const begun = new Set(

@@ -8,7 +8,6 @@ import { KvorumError } from '../../../../errors.ts';
 import { KitMetrics } from '../../../health/metrics.ts';
 import { ServiceKeys } from '../../../keys.ts';
 import type { KitContext, KitEnvironment } from '../../../types.ts';
-import { HELD } from '../../records.ts';
 import type { ExportedRun } from '../../records.ts';
 import { RepairInbox } from '../../repair/repair-inbox.ts';
 import { ResultLease } from '../../result-lease.ts';
@@ -109,8 +108,7 @@ export class DryRuns {
     do await sleep(context.environment, LOOK_MS);
     while (isReplaying());
     run.leave();
-    const { stuck } = journal.record;
-    if (stuck !== undefined) return steps.explain(stuck.startsWith(HELD) ? stuck.slice(HELD.length) : stuck);
+    if (journal.halt !== null) return steps.explain(journal.halt.reason);
     const [older] = run.replay.olderUnasked;
     if (older === undefined || steps.next === null || exported.entries[encodeURIComponent(steps.next)]) return warning;
     return (
