@@ -24,13 +24,14 @@ import { isStuckInBackOff, missingUndo, undoneSteps, undoSteps } from './end/und
 import { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
 import { codeOf, isBug, missingVersion, needsNumber } from './replay/flow-code.ts';
-import { Replay, REPLAY_MS } from './replay/replay.ts';
+import { Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import { RunAttempts } from './run-attempts.ts';
 import { RunCalls } from './run-calls.ts';
 import { RunHandle } from './run-handle.ts';
 import { RunMachine } from './run-machine.ts';
 import type { RunEffect, RunFacts } from './run-machine.ts';
+import { RunScheduler } from './run-scheduler.ts';
 import type {
   DeclaredFlow,
   DeclaredStep,
@@ -84,6 +85,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   readonly #calls: RunCalls;
   readonly #attempts: RunAttempts;
   readonly #end: RunEnd;
+  readonly #scheduler: RunScheduler;
   /** Null until the journal is read. */
   #loaded: { readonly journal: Journal; readonly replay: Replay } | null = null;
   /** Null until the function has returned or thrown. */
@@ -93,11 +95,6 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   /** Revisions at which the journal was read, and of the last decision of an operator. */
   #readAt = 0;
   #decidedAt = 0;
-  /** `due`: something has happened during the work of a check. */
-  #work: 'none' | 'busy' | 'due' = 'none';
-  #cancelCheck: (() => void) | null = null;
-  #cancelStill: (() => void) | null = null;
-  #cancelReplay: (() => void) | null = null;
 
   constructor(owner: RunOwner, flow: DeclaredFlow, id: string, timers: Iterable<string>, holds = 0) {
     this.#owner = owner;
@@ -110,6 +107,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.left = promise;
     this.#setLeft = resolve;
+    this.#scheduler = new RunScheduler(owner.context.environment, {
+      look: () => this.#look(),
+      work: () => this.#onQuiet(),
+    });
     const isEnding = (): boolean => this.machine.hasOutcome || this.failure !== null;
     this.#writer = new JournalWriter(owner, isEnding, () => this.leave());
     this.children = new RunChildren(owner, this);
@@ -349,7 +350,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   evict(): number | null {
     const { activity } = this.#attempts;
     // A run without attempts becomes idle during its own check.
-    const isQuiet = this.#cancelCheck === null && this.#work !== 'due' && (activity === null || this.#work === 'none');
+    const isQuiet = !this.#scheduler.isDue && (activity === null || !this.#scheduler.isWorking);
     if (!isQuiet || (activity !== null && activity !== 'pausing')) return null;
     if (activity !== null) this.#waits.store();
     const retryAt = activity === null ? null : this.#attempts.storeBackOffs();
@@ -361,15 +362,14 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.machine.left();
     if (this.hasOpenStep || this.isAttempting) this.wasAbandoned = true;
     for (const control of this.repairs.controls.values()) control.leave();
-    for (const cancel of [this.#cancelCheck, this.#cancelStill, this.#cancelReplay]) cancel?.();
+    this.#scheduler.stop();
     this.repairs.stop();
     if (!this.#attempts.isRunning) this.#setLeft();
   }
 
   /** The function has asked for something, or has got a result. */
   moved(): void {
-    this.#cancelStill?.();
-    this.#cancelStill = null;
+    this.#scheduler.moved();
     this.repairs.moved();
     this.#owner.busy(this);
   }
@@ -388,8 +388,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.#input(() => this.machine.resumed());
     if (!this.replay.isFree || this.order.hasAvailable || this.#waits.hasAny || this.repairs.hasRequests) return;
     // The check would do nothing else, and its timer would wake the process during each commit.
-    this.#cancelCheck?.();
-    this.#cancelCheck = null;
+    this.#scheduler.cancelCheck();
   }
 
   /**
@@ -429,45 +428,40 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   /** Looks for something to do when the function has reacted to its last result. */
   check(): void {
-    if (this.hasLeft || this.#cancelCheck !== null) return;
-    this.#cancelCheck = this.#owner.context.environment.after(0, () => {
-      this.#cancelCheck = null;
-      if (this.hasLeft || this.#loaded === null) return;
-      if (this.replay.quiet(this.now(), this.hasOpenStep || this.hasOpenWait)) {
-        this.moved();
-        this.check();
-        return;
-      }
-      this.#watchStill();
-      if (this.#work === 'none') void this.#onQuiet();
-      else this.#work = 'due';
-    });
+    this.#scheduler.check();
   }
 
-  #watchStill(): void {
-    if (this.replay.isStill || this.machine.isDecided || (this.replay.isFree && this.failure === null)) return;
-    this.#cancelStill ??= this.#owner.context.environment.after(REPLAY_MS, () => {
-      this.replay.stoodStill();
+  /** Returns whether the function is quiet. */
+  #look(): boolean {
+    if (this.#loaded === null) return false;
+    const { replay } = this;
+    if (replay.quiet(this.now(), this.hasOpenStep || this.hasOpenWait)) {
+      this.moved();
+      this.check();
+      return false;
+    }
+    if (replay.isStill || this.machine.isDecided || (replay.isFree && this.failure === null)) return true;
+    this.#scheduler.whenStill(() => {
+      replay.stoodStill();
       this.check();
     });
+    return true;
   }
 
   async #onQuiet(): Promise<void> {
-    this.#work = 'busy';
     try {
       if (this.repairs.hasRequests && !this.isStopping) {
         await this.repairs.read(this.journal, this.#readAt);
         this.repairs.advance();
         // The function may have moved meanwhile, and is then not quiet.
-        if (!(await this.save()) || this.#cancelCheck !== null) return;
+        if (!(await this.save()) || this.#scheduler.hasCheck) return;
       }
       await this.#perform(this.#decide());
     } catch (error) {
       this.report(error);
       this.#owner.wakeAt(this.#owner.context.environment.wallNow() + RETRY_MS, this);
     } finally {
-      if ((this.#work as string) === 'due') this.check();
-      this.#work = 'none';
+      this.#scheduler.worked();
       this.reviewPlace();
     }
   }
@@ -483,7 +477,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const { activity } = this.#attempts;
     const isWorking = activity === 'working' || (activity === null && this.machine.isDecided) || this.#calls.isStoring;
     if (isWorking) return this.#owner.busy(this);
-    if (this.#cancelCheck !== null || this.#work !== 'none') return;
+    if (this.#scheduler.hasCheck || this.#scheduler.isWorking) return;
     const isIdle = activity === 'pausing' && this.openSteps.every((name) => this.repairs.controls.has(name));
     if (isIdle && !this.repairs.hasRequests) this.#owner.idle(this);
     else this.#owner.pin(this);
@@ -503,8 +497,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const wasHeld = this.machine.phase === 'held';
     const effect = give();
     if (wasHeld && this.machine.phase !== 'held') {
-      this.#cancelReplay?.();
-      this.#cancelReplay = null;
+      this.#scheduler.cancelReplay();
       this.journal.resume();
       this.#owner.busy(this);
     }
@@ -557,7 +550,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if (this.hasOpenChildren && (await this.children.advance())) return this.check();
     if (await this.#waits.advance(this.hasOpenStep)) return this.check();
     this.#waits.store();
-    if ((await this.saveActive()) && !this.hasOpenStep && this.#cancelCheck === null) this.#owner.idle(this);
+    if ((await this.saveActive()) && !this.hasOpenStep && !this.#scheduler.hasCheck) this.#owner.idle(this);
   }
 
   async #closeChildren(): Promise<void> {
@@ -577,7 +570,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   async #hold(reason: string): Promise<void> {
     if (this.#decidedAt > this.#readAt) return this.#owner.reload(this);
     const delayMs = this.machine.hasReturned ? HELD_MS : Math.min(MAX_HELD_MS, HELD_MS * 2 ** this.holds);
-    this.#cancelReplay ??= this.#owner.context.environment.after(delayMs, () => this.#owner.reload(this), true);
+    this.#scheduler.replayAfter(delayMs, () => this.#owner.reload(this));
     if (this.journal.hold(reason)) this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}`));
     if ((await this.saveActive()) && this.machine.phase === 'held') this.#owner.idle(this);
   }
