@@ -14,8 +14,8 @@ import { removeTimers } from './run/waits/early-messages.ts';
 import type { Overruns } from './run/attempt-timeout.ts';
 import type { FailingSteps } from './run/failing-steps.ts';
 import type { KeptAttempts } from './run/kept-attempts.ts';
-import { LiveRun } from './run/live-run.ts';
-import type { DeclaredFlow, EndExtras, OwnedRun, ReadJournal, RunOwner } from './run/run-types.ts';
+import { RunShell } from './run/run-shell.ts';
+import type { DeclaredFlow, EndExtras, OwnedRun, ReadJournal, RunOwner, Shell } from './run/run-types.ts';
 import type { RunHistory } from './record/run-history.ts';
 import type { FinishedRun } from './records.ts';
 import { RepairInbox } from './repair/repair-inbox.ts';
@@ -97,17 +97,17 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #options: ShardRunsOptions;
   readonly #stop = new AbortController();
   /** By key. */
-  readonly #runs = new Map<string, LiveRun>();
+  readonly #runs = new Map<string, RunShell>();
   /** Due runs that wait for a place, by flow and id. */
   readonly #tickets = new Map<DeclaredFlow, Map<string, RunTicket>>();
   /** Runs that have left the memory because too many others waited. */
-  readonly #evicted = new WeakSet<OwnedRun>();
+  readonly #evicted = new WeakSet<Shell>();
   /** Evicted runs whose function has gone on. */
-  readonly #resumed = new WeakSet<OwnedRun>();
+  readonly #resumed = new WeakSet<Shell>();
   readonly #timers: FutureTimers;
   /** Tasks of the runs that wait for deliveries, by key. Null for a run that was evicted. */
   readonly #afterDeliveries = new Map<string, { task: (() => void) | null }>();
-  readonly #alarms = new Map<OwnedRun, { readonly due: number; readonly cancel: () => void }>();
+  readonly #alarms = new Map<Shell, { readonly due: number; readonly cancel: () => void }>();
   /** Results that this owner has written, the oldest first: key → key of the whole input. */
   readonly #results = new Map<string, string | null>();
   /** Keys of runs that have left the memory during a step or undo. */
@@ -116,7 +116,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #restarted = new Set<string>();
   /**
    * Runs that are held, stuck or backing off, and have left the memory, by key. See
-   * `LiveRun.holds`.
+   * `Shell.holds`.
    */
   readonly #absent = new Map<string, ActiveRun & { readonly holds: number; readonly timers: readonly string[] }>();
   readonly #unknownFlows: UnknownFlows;
@@ -165,7 +165,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     this.#tickets.clear();
     for (const { cancel } of this.#alarms.values()) cancel();
     const runs = [...this.#runs.values()];
-    for (const run of runs) run.stop();
+    for (const run of runs) run.live?.stop();
     await Promise.all(runs.map(({ left }) => left));
   }
 
@@ -196,9 +196,9 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   /** Runs of the shard that do more than wait, and the due runs of unknown flows. */
   *activeRuns(): Iterable<ActiveRun> {
     for (const run of this.#runs.values()) {
-      if (run.hasLeft || (this.#options.queue.isIdle(run) && !run.isStuck && !run.isAttempting)) continue;
-      const { flow, progressAt, isStuck } = run;
-      yield { flow: flow.name, progressAt, isStuck };
+      const { state, live } = run;
+      if (!run.hasLeft && (!this.#options.queue.isIdle(run) || state.isStuck || live?.isAttempting === true))
+        yield state;
     }
     for (const { flow, since } of this.#allTickets()) {
       yield { flow: flow.name, progressAt: since, isStuck: false, isQueued: true };
@@ -217,7 +217,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     return isNew && !this.#interrupted.has(key);
   }
 
-  load({ left }: OwnedRun, read: () => Promise<ReadJournal>): Promise<ReadJournal> {
+  load({ left }: Shell, read: () => Promise<ReadJournal>): Promise<ReadJournal> {
     const { loads, memory } = this.#options;
     return loads.run(this.stopping, () =>
       memory.load(read, {
@@ -337,7 +337,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     }
   }
 
-  removeTimers({ flow, id, timers }: OwnedRun): Promise<boolean> {
+  removeTimers({ flow, id, wakeUps: { timers } }: Shell): Promise<boolean> {
     return removeTimers(this.context, this.shard, { flow: flow.name, id }, [...timers].slice(0, MAX_TIMERS));
   }
 
@@ -346,9 +346,9 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     this.#wakeAgain(run);
   }
 
-  #wakeAgain(run: OwnedRun): void {
+  #wakeAgain({ shell: run }: OwnedRun): void {
     void run.left.then(() => {
-      for (const timer of run.timers) this.#wake(run.flow.name, run.id, timer, 0);
+      for (const timer of run.wakeUps.timers) this.#wake(run.flow.name, run.id, timer, 0);
     });
   }
 
@@ -371,7 +371,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     });
   }
 
-  wakeAt(due: number, run: OwnedRun): void {
+  wakeAt(due: number, { shell: run }: OwnedRun): void {
     const alarm = this.#alarms.get(run);
     if (alarm?.due === due || this.stopping.aborted) return;
     alarm?.cancel();
@@ -384,7 +384,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     this.#alarms.set(run, { due, cancel: environment.after(delayMs, ring, true) });
   }
 
-  tryPlace(run: OwnedRun, isUrgent: boolean): boolean {
+  tryPlace({ shell: run }: OwnedRun, isUrgent: boolean): boolean {
     const { queue } = this.#options;
     if (queue.tryPlace(run)) return true;
     if (isUrgent) queue.placeNext(run);
@@ -395,18 +395,18 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   idle(run: OwnedRun): void {
     const { bytes, childBytes, entries } = run.journal;
     // The function has copies of its results.
-    this.#options.queue.idle(run, RUN_BYTES + ENTRY_BYTES * entries.size + 2 * (bytes + childBytes), () =>
+    this.#options.queue.idle(run.shell, RUN_BYTES + ENTRY_BYTES * entries.size + 2 * (bytes + childBytes), () =>
       this.#evict(run),
     );
   }
 
   pin(run: OwnedRun): void {
     // A run without attempts is idle if it has said so, until it moves.
-    if (run.isAttempting || !this.#options.queue.isIdle(run)) this.#options.queue.pin(run);
+    if (run.isAttempting || !this.#options.queue.isIdle(run.shell)) this.#options.queue.pin(run.shell);
   }
 
   busy(run: OwnedRun): void {
-    this.#options.queue.busy(run);
+    this.#options.queue.busy(run.shell);
   }
 
   reload(run: OwnedRun): void {
@@ -417,14 +417,14 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   #evict(run: OwnedRun): void {
     const retryAt = run.evict();
     if (!run.hasLeft) return;
-    this.#evicted.add(run);
+    this.#evicted.add(run.shell);
     if (retryAt === null) return;
     // The waits beside a step have no timer in the cluster.
-    const due = Math.ceil(Math.min(retryAt, this.#alarms.get(run)?.due ?? Infinity));
-    void run.left.then(() => this.timer(this.context.keys.timer(due, run.flow.name, run.id, BACK_OFF_CAUSE), 0));
+    const due = Math.ceil(Math.min(retryAt, this.#alarms.get(run.shell)?.due ?? Infinity));
+    void run.shell.left.then(() => this.timer(this.context.keys.timer(due, run.flow.name, run.id, BACK_OFF_CAUSE), 0));
   }
 
-  resume(run: OwnedRun): void {
+  resume({ shell: run }: OwnedRun): void {
     if (!this.#evicted.has(run) || this.#resumed.has(run)) return;
     this.#resumed.add(run);
     void run.left.then(() => this.#wake(run.flow.name, run.id, null, 0));
@@ -446,8 +446,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     } else {
       run.note(timer, messageRevision);
       if (!hasRequests && !this.#options.queue.isPlaced(run)) return this.#enqueue(declared, id, 'due', null);
-      this.busy(run);
-      run.check();
+      this.#options.queue.busy(run);
+      run.live?.check();
     }
   }
 
@@ -471,7 +471,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     for (const tickets of this.#tickets.values()) yield* tickets.values();
   }
 
-  redeem(ticket: Ticket): LiveRun | null {
+  redeem(ticket: Ticket): RunShell | null {
     const { flow, id } = ticket as RunTicket;
     const key = this.context.keys.run(flow.name, id);
     this.#tickets.get(flow)?.delete(id);
@@ -484,7 +484,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     }
     const absent = this.#absent.get(key);
     this.#absent.delete(key);
-    const run = new LiveRun(
+    const run = new RunShell(
       this,
       flow,
       id,
@@ -498,32 +498,33 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   }
 
   /** Wakes a run that is leaving the memory. The timers of a run that has ended are gone. */
-  #wakeAfter(run: OwnedRun): void {
+  #wakeAfter(run: Shell): void {
     void run.left.then(() => {
       this.#wake(run.flow.name, run.id, null, 0);
-      if (this.#evicted.has(run)) for (const timer of run.timers) this.#wake(run.flow.name, run.id, timer, 0);
+      if (this.#evicted.has(run)) for (const timer of run.wakeUps.timers) this.#wake(run.flow.name, run.id, timer, 0);
     });
   }
 
-  #onLeft(key: string, run: LiveRun): void {
-    const { flow, id, progressAt, isStuck } = run;
+  #onLeft(key: string, run: RunShell): void {
+    const { flow, id, state, wakeUps } = run;
+    const wasAbandoned = run.live?.wasAbandoned === true;
     const isEvicted = this.#evicted.has(run);
-    const isBackingOff = isEvicted && run.wasAbandoned;
+    const isBackingOff = isEvicted && wasAbandoned;
     this.#runs.delete(key);
-    if (isStuck || isBackingOff) {
-      const [holds, timers] = isBackingOff ? [0, [...run.timers]] : [run.holds + 1, []];
-      this.#absent.set(key, { flow: flow.name, progressAt, isStuck, holds, timers });
+    if (state.isStuck || isBackingOff) {
+      const [holds, timers] = isBackingOff ? [0, [...wakeUps.timers]] : [run.holds + 1, []];
+      this.#absent.set(key, { ...state, holds, timers });
     }
-    if (run.wasAbandoned) this.#interrupted.add(key);
+    if (wasAbandoned) this.#interrupted.add(key);
     this.#alarms.get(run)?.cancel();
     this.#alarms.delete(run);
     const waiter = this.#afterDeliveries.get(key);
     if (waiter !== undefined && isEvicted) waiter.task = null;
     else this.#afterDeliveries.delete(key);
     const ticket = this.#tickets.get(flow)?.get(id);
-    if (ticket !== undefined && isEvicted) ticket.timers = new Set(run.timers);
+    if (ticket !== undefined && isEvicted) ticket.timers = new Set(wakeUps.timers);
     this.#options.queue.remove(run);
-    if (run.repairs.hasRequests) this.#wake(flow.name, id, null, 0);
+    if (run.requests.hasAny) this.#wake(flow.name, id, null, 0);
   }
 
   /** Reads the timers that are due soon. Also finds those that the watch has missed. */

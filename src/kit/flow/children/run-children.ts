@@ -75,8 +75,6 @@ export class RunChildren {
   readonly #run: ParentRun;
   /** By the name in the journal. */
   readonly #calls = new Map<string, OpenCall>();
-  /** Calls whose timer has come before the journal. Null afterwards. */
-  #earlySignals: string[] | null = [];
   /** Cell → time until which sweeps pass it over, since a request to it has failed. */
   readonly #awayUntil = new Map<KitContext, number>();
   /** The function has ended, so the run also waits for calls that it has not asked for. */
@@ -85,6 +83,15 @@ export class RunChildren {
   constructor(owner: RunOwner, run: ParentRun) {
     this.#owner = owner;
     this.#run = run;
+    const { entries } = this.#run.journal;
+    for (const [name, { children }] of entries) {
+      if (children !== undefined && children.succeeded === undefined) this.#open(name);
+    }
+    if (this.hasOpen && this.#owner.context.cell !== undefined) {
+      // While this cell was away, a child may have ended before the sleep that races it.
+      const isOverdue = [...entries.values()].some(({ order, due = Infinity }) => !order && due <= this.#run.now());
+      for (const call of this.#calls.values()) call.needsCheck = isOverdue && this.#stateOf(call).isSingle === true;
+    }
   }
 
   /** A child of the run may be open. */
@@ -107,27 +114,10 @@ export class RunChildren {
     return this.#run.journal.record.failure !== undefined;
   }
 
-  /** The run has its journal. */
-  loaded(): void {
-    const { entries } = this.#run.journal;
-    for (const [name, { children }] of entries) {
-      if (children !== undefined && children.succeeded === undefined) this.#open(name);
-    }
-    if (this.hasOpen && this.#owner.context.cell !== undefined) {
-      // While this cell was away, a child may have ended before the sleep that races it.
-      const isOverdue = [...entries.values()].some(({ order, due = Infinity }) => !order && due <= this.#run.now());
-      for (const call of this.#calls.values()) call.needsCheck = isOverdue && this.#stateOf(call).isSingle === true;
-    }
-    const timers = this.#earlySignals ?? [];
-    this.#earlySignals = null;
-    for (const timer of timers) this.wake(timer);
-  }
-
   /** A timer of the run is due. */
   wake(timer: string): void {
     const cause = timer.slice(timer.lastIndexOf('/') + 1);
     if (!cause.startsWith(CHILD_CAUSE)) return;
-    this.#earlySignals?.push(timer);
     for (const call of this.#calls.values()) {
       if (!cause.startsWith(CHILD_CAUSE + this.#stateOf(call).call)) continue;
       call.isSignalled = true;
@@ -189,28 +179,6 @@ export class RunChildren {
       }),
     );
     return true;
-  }
-
-  /**
-   * The run has ended before a restore, and so have its children. They look for their recorded ends
-   * only when something wakes them.
-   */
-  async wakeAll(journal: Journal): Promise<void> {
-    const { context, stopping: signal } = this.#owner;
-    for (const { children } of journal.entries.values()) {
-      if (children === undefined || children.succeeded !== undefined) continue;
-      const keys = new CallKeys(journal.key, children.call);
-      for (let first = 0; first < children.slotted; first += BATCH) {
-        const span = { start: keys.slot(first), end: keys.slot(first + BATCH), limit: BATCH, signal };
-        await inParallel((await context.client.list(span)).entries, ({ value }) => {
-          const { id } = JSON.parse(value) as ChildSlot;
-          return contextOf(context, id).client.txn(
-            { then: [wakeUp(context, { flow: children.flow, id })] },
-            { signal },
-          );
-        });
-      }
-    }
   }
 
   #open(name: string): OpenCall {
@@ -403,5 +371,23 @@ export class RunChildren {
 
   #report(error: unknown): void {
     if (!this.#owner.shard.signal.aborted && !(KvorumError.is(error) && isTransient(error))) this.#run.report(error);
+  }
+}
+
+/**
+ * The run has ended before a restore, and so have its children. They look for their recorded ends
+ * only when something wakes them.
+ */
+export async function wakeChildren({ context, stopping: signal }: RunOwner, journal: Journal): Promise<void> {
+  for (const { children } of journal.entries.values()) {
+    if (children === undefined || children.succeeded !== undefined) continue;
+    const keys = new CallKeys(journal.key, children.call);
+    for (let first = 0; first < children.slotted; first += BATCH) {
+      const span = { start: keys.slot(first), end: keys.slot(first + BATCH), limit: BATCH, signal };
+      await inParallel((await context.client.list(span)).entries, ({ value }) => {
+        const { id } = JSON.parse(value) as ChildSlot;
+        return contextOf(context, id).client.txn({ then: [wakeUp(context, { flow: children.flow, id })] }, { signal });
+      });
+    }
   }
 }

@@ -13,7 +13,6 @@ import { doneKey, insertDone, isDone, UNDATED } from '../../tx/done.ts';
 import type { Transaction } from '../../tx/types.ts';
 import type { RunRepair } from '../record/run-description.ts';
 import { bytesOf, MAX_RUN_BYTES } from '../records.ts';
-import type { FinishedRun } from '../records.ts';
 import type { StepOutcome } from '../run/attempts.ts';
 import type { Journal } from '../run/journal.ts';
 import { REPLAY_MS } from '../run/replay/replay.ts';
@@ -25,6 +24,7 @@ import type { ControlledRun } from './attempt-control.ts';
 import { CancelledError } from './cancelled-error.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
 import type { RepairRefusal } from './repair-request.ts';
+import type { RequestReader } from './request-reader.ts';
 import { restoredError } from '../stored-error.ts';
 import { conflict, HAS_FAILED, hasOpenChildren, IS_UNDONE } from './repair-rules.ts';
 
@@ -57,12 +57,7 @@ const DATABASE_PAUSE_MS = 2000;
 export class RunRepairs {
   readonly #owner: RunOwner;
   readonly #run: RepairedRun;
-  readonly #key: string;
-  /** Keys of the requests that were read. */
-  readonly #read = new Set<string>();
-  readonly #unanswered = new Set<ReceivedRequest>();
-  /** Unanswered requests that do not wait for the end of an attempt, the oldest first. */
-  #waiting: readonly ReceivedRequest[] = [];
+  readonly #requests: RequestReader;
   readonly #controls = new Map<string, AttemptControl>();
   /** Time at which the replay has last moved. */
   #movedAt = 0;
@@ -73,14 +68,14 @@ export class RunRepairs {
    */
   #begunUndo: string | null = null;
 
-  constructor(owner: RunOwner, run: RepairedRun, key: string) {
+  constructor(owner: RunOwner, run: RepairedRun, requests: RequestReader) {
     this.#owner = owner;
     this.#run = run;
-    this.#key = key;
+    this.#requests = requests;
   }
 
   get hasRequests(): boolean {
-    return this.#owner.repairs.of(this.#key) !== undefined;
+    return this.#requests.hasAny;
   }
 
   /** Steps and undos that are being tried, by name. */
@@ -90,7 +85,7 @@ export class RunRepairs {
 
   /** A cancel waits for the replay, and no step may begin. */
   get isCancelDue(): boolean {
-    return this.#waiting.some(({ action }) => action === 'cancel');
+    return this.#requests.waiting.some(({ action }) => action === 'cancel');
   }
 
   /** Whether a step or undo with this idempotency key is being tried. */
@@ -108,34 +103,13 @@ export class RunRepairs {
     for (const control of this.#controls.values()) control.endWaits(error);
   }
 
-  /**
-   * Reads the new requests, and answers those for runs that have ended. `journal`: the run as it
-   * was read at `revision`, or null if there was none.
-   */
-  async read(journal: Journal | null, revision: number): Promise<void> {
-    const { repairs } = this.#owner;
-    for (const key of repairs.of(this.#key) ?? []) {
-      if (this.#read.has(key)) continue;
-      const request = await repairs.read(this.#key, key);
-      if (this.#run.hasLeft) return;
-      if (request === null) continue;
-      const { createRevision = request.revision } = request;
-      if (createRevision === journal?.createRevision) {
-        this.#unanswered.add(request);
-        this.#waiting = [...this.#waiting, request].toSorted((a, b) => a.revision - b.revision);
-      } else if (createRevision <= revision) await this.#answerLate(request);
-      // Otherwise the request is for the next run of this id.
-      this.#read.add(key);
-    }
-  }
-
   /** The journal was loaded, and the function is called next. `wasStuck`: until now. */
   begin(wasStuck: boolean): void {
     this.moved();
     const { record, entries } = this.#run.journal;
     const [next] = record.failure === undefined ? [] : undoneSteps(entries);
     if (next?.[1].type === 'tx') this.#begunUndo = next[0];
-    for (const request of this.#waiting) if (wasStuck && request.action === 'retry') this.#apply(request);
+    for (const request of this.#requests.waiting) if (wasStuck && request.action === 'retry') this.#apply(request);
     this.advance();
   }
 
@@ -145,20 +119,21 @@ export class RunRepairs {
 
   /** Performs or refuses the requests whose time has come. */
   advance(): void {
-    if (this.#waiting.length === 0 || this.#run.hasLeft || this.#owner.stopping.aborted) return;
+    if (this.#requests.waiting.length === 0 || this.#run.hasLeft || this.#owner.stopping.aborted) return;
     const { environment } = this.#owner.context;
     const leftMs = this.#movedAt + REPLAY_MS - environment.now();
     const isStill = leftMs <= 0 && !this.#run.isReplaying;
-    for (const request of this.#waiting) {
-      if (this.#waiting.includes(request)) this.#perform(request, isStill || this.#run.isAtRest);
+    for (const request of this.#requests.waiting) {
+      if (this.#requests.waiting.includes(request)) this.#perform(request, isStill || this.#run.isAtRest);
     }
     this.#cancelTimer?.();
-    if (this.#waiting.length > 0 && leftMs > 0) this.#cancelTimer = environment.after(leftMs, () => this.#run.check());
+    if (this.#requests.waiting.length > 0 && leftMs > 0)
+      this.#cancelTimer = environment.after(leftMs, () => this.#run.check());
   }
 
   /** The function has ended. A cancel that has come before still counts. */
   beforeEnd(): void {
-    const cancel = this.#waiting.find(({ action }) => action === 'cancel');
+    const cancel = this.#requests.waiting.find(({ action }) => action === 'cancel');
     if (cancel !== undefined) this.#perform(cancel, true);
   }
 
@@ -170,7 +145,7 @@ export class RunRepairs {
 
   /** The run leaves the memory, and would be stuck again if the requests woke it. */
   refuseAll(reason: string): void {
-    for (const request of this.#unanswered) this.#refuse(request, conflict(`it is stuck: ${reason}`));
+    for (const request of this.#requests.unanswered) this.#refuse(request, conflict(`it is stuck: ${reason}`));
   }
 
   stop(): void {
@@ -185,14 +160,14 @@ export class RunRepairs {
     const { isCancelled, failure } = this.#run.journal.record;
     if (isCancelled === true && options.purpose === 'step') control.end();
     if (isCancelled === true && options.purpose === 'repetition') control.endWaits(restoredError(failure!));
-    for (const request of this.#waiting) if (request.action !== 'cancel') this.#perform(request, false);
+    for (const request of this.#requests.waiting) if (request.action !== 'cancel') this.#perform(request, false);
     return control;
   }
 
   release(control: AttemptControl): void {
     control.close();
     this.#controls.delete(control.name);
-    if (this.#waiting.length > 0) this.#run.check();
+    if (this.#requests.waiting.length > 0) this.#run.check();
   }
 
   /**
@@ -342,21 +317,6 @@ export class RunRepairs {
     return null;
   }
 
-  /** Answers a request whose run has ended, perhaps at an owner of an older version. */
-  async #answerLate(request: ReceivedRequest): Promise<void> {
-    const { context, repairs } = this.#owner;
-    const { flow, id } = this.#run;
-    if (request.action === 'continue') return repairs.drop(this.#key, request);
-    if (request.action !== 'restart') {
-      return this.#refuse(request, { code: 'ERR_RUN_FINISHED', message: 'it has ended before the request arrived' });
-    }
-    // An older owner repeats the last commit of a run without a guard, if it has missed the answer.
-    const entry = await context.client.get(context.keys.finished(flow.name, id));
-    const isOverwritten = entry !== null && (JSON.parse(entry.value) as FinishedRun).run === request.run;
-    if (isOverwritten) this.#refuse(request, conflict('its end was still being stored. Restart it again'));
-    else repairs.drop(this.#key, request);
-  }
-
   /** Called when the journal has the effect of the request. */
   #apply(request: ReceivedRequest): void {
     const { journal } = this.#run;
@@ -374,21 +334,21 @@ export class RunRepairs {
 
   #acknowledge(request: ReceivedRequest): void {
     this.#take(request);
-    this.#unanswered.delete(request);
+    this.#requests.unanswered.delete(request);
     this.#run.journal.consume(request.key);
     this.#owner.busy(this.#run);
-    this.#owner.repairs.answer(this.#key, request, this.#run.save());
+    this.#owner.repairs.answer(this.#requests.key, request, this.#run.save());
     this.#run.check();
   }
 
   #refuse(request: ReceivedRequest, refusal: RepairRefusal): void {
     this.#take(request);
-    this.#unanswered.delete(request);
+    this.#requests.unanswered.delete(request);
     this.#owner.repairs.refuse({ flow: this.#run.flow.name, id: this.#run.id }, request, refusal);
   }
 
   #take(request: ReceivedRequest): void {
-    this.#waiting = this.#waiting.filter((each) => each !== request);
+    this.#requests.waiting = this.#requests.waiting.filter((each) => each !== request);
   }
 }
 

@@ -7,7 +7,7 @@ import type { RunOwner } from './run-types.ts';
 const MAX_OPERATIONS = 128;
 
 export class JournalWriter {
-  journal: Journal | null = null;
+  readonly #journal: Journal;
   readonly #owner: RunOwner;
   readonly #isEnding: () => boolean;
   readonly #onLoss: () => void;
@@ -15,8 +15,9 @@ export class JournalWriter {
   #isClosed = false;
 
   /** `isEnding`: see `RunOwner.write`. `onLoss` is called when the shard was lost. */
-  constructor(owner: RunOwner, isEnding: () => boolean, onLoss: () => void) {
+  constructor(owner: RunOwner, journal: Journal, isEnding: () => boolean, onLoss: () => void) {
     this.#owner = owner;
+    this.#journal = journal;
     this.#isEnding = isEnding;
     this.#onLoss = onLoss;
   }
@@ -27,7 +28,7 @@ export class JournalWriter {
    */
   async save(): Promise<boolean> {
     // The commit that is under way may not contain the newest results.
-    while (this.journal?.hasUnwritten === true) if (!(await this.write([]))) return false;
+    while (this.#journal.hasUnwritten) if (!(await this.write([]))) return false;
     return await this.#last;
   }
 
@@ -49,9 +50,9 @@ export class JournalWriter {
   }
 
   async #write(before: Promise<boolean>, operations: readonly Operation[]): Promise<boolean> {
-    if (!(await before) || this.journal === null) return false;
+    if (!(await before)) return false;
     for (;;) {
-      const batch = this.journal.write();
+      const batch = this.#journal.write();
       const isLast = batch.isComplete && batch.operations.length + operations.length <= MAX_OPERATIONS;
       const all = isLast ? [...batch.operations, ...operations] : batch.operations;
       if (all.length > 0 && !(await this.#owner.write(all, this.#isEnding))) {

@@ -9,21 +9,20 @@
  * next owner of the shard continues the run, and need not read the runs that wait.
  */
 import type { Shard } from '../../../client/index.ts';
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
 import { RunChildren } from '../children/run-children.ts';
-import type { FinishedRun } from '../records.ts';
 import { RunRepairs } from '../repair/run-repairs.ts';
 import { storedMessage, restoredError, storedError } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
 import { outcomeOfRun, RunEnd } from './end/run-end.ts';
 import { isStuckInBackOff, missingUndo, undoneSteps, undoSteps } from './end/undo.ts';
-import { Journal } from './journal.ts';
+import type { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
+import type { LoadedRun } from './load-run.ts';
 import { codeOf, isBug, missingVersion, needsNumber } from './replay/flow-code.ts';
+import type { FlowCode } from './replay/flow-code.ts';
 import { Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import { RunAttempts } from './run-attempts.ts';
@@ -37,21 +36,13 @@ import type {
   DeclaredStep,
   FailedRun,
   OwnedRun,
-  ReadJournal,
   RunAttemptOptions,
   RunOwner,
+  Shell,
 } from './run-types.ts';
 import { RunWaits } from './waits/run-waits.ts';
 
 type Outcome = { readonly result: unknown } | { readonly error: unknown };
-
-interface FoundRun {
-  readonly journal: Journal;
-  /** See `RunOwner.isFirst`. */
-  readonly isFirst: boolean;
-  /** End that the database or the journal has recorded for the run. */
-  readonly recorded: FinishedRun | null;
-}
 
 /** Pause after an error, for example of a read of messages. */
 const RETRY_MS = 1000;
@@ -64,77 +55,58 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   readonly flow: DeclaredFlow;
   readonly id: string;
   readonly shard: Shard;
-  /** Resolves when the run has left the memory, and no step of it runs any more. */
-  readonly left: Promise<void>;
+  readonly shell: Shell;
+  readonly journal: Journal;
+  readonly replay: Replay;
   readonly repairs: RunRepairs;
   readonly children: RunChildren;
   readonly machine = new RunMachine();
-  /** Number of replays in a row after which this owner has held the run. */
-  readonly holds: number;
-  /** The run is older than this owner, or its start may be a repetition. */
-  mayBeRestored = false;
+  /** See `LoadedRun`. */
+  readonly mayBeRestored: boolean;
   /** The run has left the memory during a step or undo. */
   wasAbandoned = false;
   isParentAway = false;
-  readonly #setLeft: () => void;
   readonly #owner: RunOwner;
-  readonly #createdAt: number;
-  readonly #key: string;
+  readonly #code: FlowCode;
   readonly #waits: RunWaits;
   readonly #writer: JournalWriter;
   readonly #calls: RunCalls;
   readonly #attempts: RunAttempts;
   readonly #end: RunEnd;
   readonly #scheduler: RunScheduler;
-  /** Null until the journal is read. */
-  #loaded: { readonly journal: Journal; readonly replay: Replay } | null = null;
+  /** Revision at which the journal was read. */
+  readonly #readAt: number;
   /** Null until the function has returned or thrown. */
   #returned: { readonly outcome: Outcome; readonly handle: RunHandle } | null = null;
   /** Error with which the run has failed. Null if an earlier owner had it. */
   #error: unknown = null;
-  /** Revisions at which the journal was read, and of the last decision of an operator. */
-  #readAt = 0;
-  #decidedAt = 0;
 
-  constructor(owner: RunOwner, flow: DeclaredFlow, id: string, timers: Iterable<string>, holds = 0) {
+  constructor(owner: RunOwner, shell: Shell, loaded: LoadedRun) {
+    const { journal } = loaded;
     this.#owner = owner;
-    this.#createdAt = owner.context.environment.wallNow();
-    this.flow = flow;
-    this.id = id;
-    this.holds = holds;
     this.shard = owner.shard;
-    this.#key = owner.context.keys.run(flow.name, id);
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.left = promise;
-    this.#setLeft = resolve;
+    this.shell = shell;
+    this.flow = shell.flow;
+    this.id = shell.id;
+    this.journal = journal;
+    this.mayBeRestored = loaded.mayBeRestored;
+    this.#readAt = loaded.revision;
+    this.#code = codeOf(this.flow, journal, loaded.isFirst);
+    this.replay = new Replay(journal, this.#code.removed);
     this.#scheduler = new RunScheduler(owner.context.environment, {
       look: () => this.#look(),
       work: () => this.#onQuiet(),
     });
     const isEnding = (): boolean => this.machine.hasOutcome || this.failure !== null;
-    this.#writer = new JournalWriter(owner, isEnding, () => this.leave());
+    this.#writer = new JournalWriter(owner, journal, isEnding, () => this.leave());
     this.children = new RunChildren(owner, this);
-    this.#waits = new RunWaits(owner, this, timers, this.#writer);
+    this.#waits = new RunWaits(owner, this, this.#writer, loaded);
     this.#calls = new RunCalls(owner, this, this.#waits);
-    this.repairs = new RunRepairs(owner, this, this.#key);
+    this.repairs = new RunRepairs(owner, this, shell.requests);
     this.#end = new RunEnd(owner, this, this.#waits, this.#writer);
     this.#attempts = new RunAttempts(owner, this, () => {
-      if (this.hasLeft) this.#setLeft();
+      if (this.hasLeft) shell.setLeft();
     });
-  }
-
-  get isLoaded(): boolean {
-    return this.#loaded !== null;
-  }
-
-  get journal(): Journal {
-    if (this.#loaded === null) throw new KvorumError('ERR_INVARIANT', 'the run has no journal yet');
-    return this.#loaded.journal;
-  }
-
-  get replay(): Replay {
-    if (this.#loaded === null) throw new KvorumError('ERR_INVARIANT', 'the run has no journal yet');
-    return this.#loaded.replay;
   }
 
   get order(): ResultOrder {
@@ -149,13 +121,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return this.#calls.openSteps;
   }
 
-  get timers(): ReadonlySet<string> {
-    return this.#waits.timers;
-  }
-
   get failure(): RunFacts['failure'] {
-    const record = this.#loaded?.journal.record;
-    return record?.failure === undefined ? null : record.isCancelled === true ? 'cancel' : 'error';
+    const { record } = this.journal;
+    return record.failure === undefined ? null : record.isCancelled === true ? 'cancel' : 'error';
   }
 
   get undos(): RunFacts['undos'] {
@@ -205,7 +173,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   }
 
   get isStuck(): boolean {
-    return this.#loaded?.journal.record.stuck !== undefined;
+    return this.journal.record.stuck !== undefined;
   }
 
   /** An earlier owner may have begun the same step or undo. */
@@ -225,21 +193,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return !this.replay.isComplete && this.replay.mismatch === null && !this.hasOpenStep && !this.hasOpenWait;
   }
 
-  /** Time of the last result, also of earlier owners, in milliseconds since 1970. */
-  get progressAt(): number {
-    return this.#loaded?.journal.progressAt ?? this.#createdAt;
-  }
-
-  /** Reads the journal and calls the function of the flow. Never rejects. */
-  async begin(): Promise<void> {
-    const found = await this.#read();
-    if (found === null || this.isStopping) return this.leave();
-    const { journal, isFirst, recorded } = found;
-    const { version, work, removed } = codeOf(this.flow, journal, isFirst);
-    this.#loaded = { journal, replay: new Replay(journal, removed) };
-    this.#writer.journal = journal;
-    this.#waits.loaded();
-    this.children.loaded();
+  /** Calls the function of the flow, or ends the run as it is recorded. */
+  begin({ recorded }: LoadedRun): void {
+    const { journal } = this;
+    const { version, work } = this.#code;
     if (recorded !== null) {
       this.machine.loadedAsEnded();
       return this.#contain(() => this.#end.finishAsRecorded(recorded));
@@ -265,64 +222,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.check();
   }
 
-  /** Resolves with null if the run does not exist, or the owner has to stop. */
-  async #read(): Promise<FoundRun | null> {
-    const { context, stopping } = this.#owner;
-    const backoff = new Backoff(context.environment);
-    while (!stopping.aborted) {
-      try {
-        const { wakes } = this.#waits;
-        const { deliveredUntil } = this.#owner;
-        const { journal, revision } = await this.#owner.load(this, () => this.#readJournal());
-        this.#waits.read(revision, deliveredUntil);
-        this.#readAt = revision;
-        if (this.repairs.hasRequests) await this.repairs.read(journal, revision);
-        if (journal !== null) return await this.#lookUp(journal);
-        const isRemoved = await this.#owner.removeTimers(this);
-        if (isRemoved && wakes === this.#waits.wakes) {
-          this.leave();
-          return null;
-        }
-        // A run of this id has started meanwhile.
-        await pause(context.environment, backoff.next(), stopping);
-      } catch (error) {
-        // Other parts of the service report an outage of the database.
-        if (!stopping.aborted && context.database?.isUnavailable(error) !== true) this.report(error);
-        await pause(context.environment, backoff.next(), stopping);
-      }
-    }
-    return null;
-  }
-
-  async #readJournal(): Promise<ReadJournal> {
-    const { client } = this.#owner.context;
-    const read = await Journal.read(client, this.#key);
-    // Before the function is called, so that it gets its results in their stored order.
-    await read.journal?.readOutcomes(client);
-    return read;
-  }
-
-  async #lookUp(journal: Journal): Promise<FoundRun> {
-    const { flow, id } = this;
-    const { history, stopping } = this.#owner;
-    const isFirst = this.#owner.isFirst({ flow, id, journal });
-    this.mayBeRestored = !isFirst || journal.record.mayRepeat === true;
-    const recorded =
-      this.mayBeRestored && history !== null ? await history.endOf({ flow: flow.name, id }, journal, stopping) : null;
-    if (recorded !== null) await this.children.wakeAll(journal);
-    return { journal, isFirst, recorded: recorded ?? journal.end };
-  }
-
   // Inputs
 
-  /** A timer of the run is due. `messageRevision`: that of its last message, 0 for none. */
-  note(timer: string | null, messageRevision: number): void {
-    this.#waits.wake(timer, messageRevision);
-    if (timer !== null) this.children.wake(timer);
-  }
-
   placed(): void {
-    if (this.#loaded === null) return;
     for (const control of this.repairs.controls.values()) control.endWaitForPlace();
     this.check();
   }
@@ -333,14 +235,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.reviewPlace();
   }
 
-  /** An operator has decided something for the run at this revision. `note` follows. */
-  decided(revision: number): void {
-    this.#decidedAt = Math.max(this.#decidedAt, revision);
-  }
-
-  /** Begins nothing new. See `left`. */
+  /** Begins nothing new. See `Shell.left`. */
   stop(): void {
-    if (this.#loaded === null) return;
     this.journal.handedOver();
     void this.save();
     for (const control of this.repairs.controls.values()) control.endWaitForPlace();
@@ -364,7 +260,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     for (const control of this.repairs.controls.values()) control.leave();
     this.#scheduler.stop();
     this.repairs.stop();
-    if (!this.#attempts.isRunning) this.#setLeft();
+    if (!this.#attempts.isRunning) this.shell.setLeft();
   }
 
   /** The function has asked for something, or has got a result. */
@@ -433,7 +329,6 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   /** Returns whether the function is quiet. */
   #look(): boolean {
-    if (this.#loaded === null) return false;
     const { replay } = this;
     if (replay.quiet(this.now(), this.hasOpenStep || this.hasOpenWait)) {
       this.moved();
@@ -451,7 +346,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   async #onQuiet(): Promise<void> {
     try {
       if (this.repairs.hasRequests && !this.isStopping) {
-        await this.repairs.read(this.journal, this.#readAt);
+        await this.shell.requests.read(this.journal, this.#readAt);
         this.repairs.advance();
         // The function may have moved meanwhile, and is then not quiet.
         if (!(await this.save()) || this.#scheduler.hasCheck) return;
@@ -568,8 +463,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   /** The run stays in memory like a run that waits, and continues if its function still fits. */
   async #hold(reason: string): Promise<void> {
-    if (this.#decidedAt > this.#readAt) return this.#owner.reload(this);
-    const delayMs = this.machine.hasReturned ? HELD_MS : Math.min(MAX_HELD_MS, HELD_MS * 2 ** this.holds);
+    if (this.shell.wakeUps.decisionRevision > this.#readAt) return this.#owner.reload(this);
+    const delayMs = this.machine.hasReturned ? HELD_MS : Math.min(MAX_HELD_MS, HELD_MS * 2 ** this.shell.holds);
     this.#scheduler.replayAfter(delayMs, () => this.#owner.reload(this));
     if (this.journal.hold(reason)) this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}`));
     if ((await this.saveActive()) && this.machine.phase === 'held') this.#owner.idle(this);

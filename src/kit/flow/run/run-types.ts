@@ -9,6 +9,7 @@ import type { ChildCall } from '../children/child-call.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import type { FinishedRun, JournalEntry, WholeInput } from '../records.ts';
 import type { RepairInbox } from '../repair/repair-inbox.ts';
+import type { RequestReader } from '../repair/request-reader.ts';
 import type { QueuedRun } from '../run-queue.ts';
 import type { StoredError } from '../stored-error.ts';
 import type { FailingSteps } from './failing-steps.ts';
@@ -55,7 +56,7 @@ export interface RunOwner {
   /** Whether no step of the run can have begun before the run was read. */
   isFirst(run: Pick<OwnedRun, 'flow' | 'id' | 'journal'>): boolean;
   /** Calls a function that reads the journal of a run. Limits the reads and the memory. */
-  load(run: OwnedRun, read: () => Promise<ReadJournal>): Promise<ReadJournal>;
+  load(run: Shell, read: () => Promise<ReadJournal>): Promise<ReadJournal>;
   /**
    * Writes to the cluster. Resolves with false if the shard was lost. `isEnding`: whether the run
    * will end, so that the write must succeed in a full store, too. Called for each repetition.
@@ -66,7 +67,7 @@ export interface RunOwner {
   /** Writes the record of a run together with `operations`. */
   finish(run: OwnedRun, result: FinishedRun, operations: readonly Operation[], extras: EndExtras): Promise<boolean>;
   /** Removes the timers of a run that does not exist. Resolves with false if it exists now. */
-  removeTimers(run: OwnedRun): Promise<boolean>;
+  removeTimers(run: Shell): Promise<boolean>;
   /** Begins a run that has continued as new. */
   restart(run: OwnedRun): void;
   /** The cluster has the messages to this shard that were committed before this time. */
@@ -141,18 +142,38 @@ export interface WaitCall {
   name: string;
 }
 
-/** A run as its owner knows it. */
-export interface OwnedRun extends QueuedRun {
+/** Reasons for which the owner has woken a run. */
+export interface WakeUps {
+  /** Timers of the run in the cluster, as far as the owner knows them. */
+  readonly timers: Set<string>;
+  count: number;
+  /** Revisions of the last message, and of the last decision of an operator. */
+  messageRevision: number;
+  decisionRevision: number;
+}
+
+/** A run in memory, with or without its journal. See run-shell.ts. */
+export interface Shell extends QueuedRun {
+  readonly flow: DeclaredFlow;
+  readonly id: string;
+  /** Number of replays in a row after which this owner has held the run. */
+  readonly holds: number;
+  readonly wakeUps: WakeUps;
+  readonly requests: RequestReader;
+  /** Resolves when the run has left the memory, and no step of it runs any more. */
+  readonly left: Promise<void>;
+  setLeft(): void;
+}
+
+/** A loaded run as its owner knows it. */
+export interface OwnedRun {
+  readonly shell: Shell;
   readonly flow: DeclaredFlow;
   readonly id: string;
   readonly journal: Journal;
   readonly hasLeft: boolean;
   /** A step or undo is being tried. */
   readonly isAttempting: boolean;
-  /** Resolves when the run has left the memory, and no step of it runs any more. */
-  readonly left: Promise<void>;
-  /** Timers of the run in the cluster, as far as the owner knows them. */
-  readonly timers: ReadonlySet<string>;
   /**
    * Removes an idle run from the memory, unless it has to stay. Returns the time of its next
    * attempt, in milliseconds since 1970, or null if it does not back off.

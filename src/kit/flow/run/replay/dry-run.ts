@@ -18,6 +18,7 @@ import { FailingSteps } from '../failing-steps.ts';
 import { Journal } from '../journal.ts';
 import { KeptAttempts } from '../kept-attempts.ts';
 import { LiveRun } from '../live-run.ts';
+import { RunShell } from '../run-shell.ts';
 import type { DeclaredFlow, RunOwner } from '../run-types.ts';
 import { StallWatch } from '../stall-watch.ts';
 
@@ -25,7 +26,7 @@ import { StallWatch } from '../stall-watch.ts';
 const LOOK_MS = 1000;
 
 export class DryRuns {
-  readonly #owner: Omit<RunOwner, 'load'>;
+  readonly #owner: RunOwner;
 
   constructor(service: string, environment: KitEnvironment) {
     const context: KitContext = {
@@ -59,6 +60,7 @@ export class DryRuns {
       stopping: signal,
       isAwaited: () => true,
       isFirst: () => true,
+      load: (_, read) => read(),
       write: done,
       withRoom: done,
       finish: done,
@@ -95,10 +97,17 @@ export class DryRuns {
     const owner: RunOwner = {
       ...this.#owner,
       context: Object.create(context, { report: { value: report } }) as KitContext,
-      load: () => Promise.resolve({ journal, revision: 0 }),
     };
-    const run: LiveRun = new LiveRun(owner, steps.flowOf(flow), exported.id, []);
-    await run.begin();
+    const loaded = {
+      journal,
+      revision: 0,
+      deliveredUntil: -Infinity,
+      isFirst: true,
+      mayBeRestored: false,
+      recorded: null,
+    };
+    const run: LiveRun = new LiveRun(owner, new RunShell(owner, steps.flowOf(flow), exported.id, []), loaded);
+    run.begin(loaded);
     const isReplaying = (): boolean => {
       const { phase } = run.machine;
       // A wait with `added: 'run'` does not end here.

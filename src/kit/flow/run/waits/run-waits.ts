@@ -9,6 +9,7 @@ import { expiryTimer } from './early-messages.ts';
 import type { RunChildren } from '../../children/run-children.ts';
 import type { JournalWriter } from '../journal-writer.ts';
 import type { Journal } from '../journal.ts';
+import type { LoadedRun } from '../load-run.ts';
 import { asJson } from '../../records.ts';
 import type { JournalEntry, StoredMessage } from '../../records.ts';
 import type { ResultOrder } from '../replay/result-order.ts';
@@ -64,12 +65,8 @@ export class RunWaits {
   #lastOutrun: { readonly message: string; readonly begun: number } | null = null;
   /** Messages that an outrun wait has taken without a reaction of the function. */
   readonly #unnoticed = new Set<string>();
-  /** Number of calls of `wake`. */
-  wakes = 0;
   /** Revision up to which the messages were read. */
-  #readRevision = 0;
-  /** Revision of the last message. */
-  #messageRevision = 0;
+  #readRevision: number;
   /** The run has read all messages that were committed before this time. */
   #deliveredUntil = -Infinity;
   /** Ids of the messages that it had then. They come before the sleeps that were due. */
@@ -77,12 +74,30 @@ export class RunWaits {
   /** Time for which the run has asked for its deliveries, and whether they are in the cluster. */
   #delivery: { readonly until: number; isComplete: boolean } | null = null;
 
-  constructor(owner: RunOwner, run: WaitingRun, timers: Iterable<string>, writer: JournalWriter) {
+  /** The early messages of a run that has started do not expire any more. */
+  constructor(owner: RunOwner, run: WaitingRun, writer: JournalWriter, { revision, deliveredUntil }: LoadedRun) {
+    const { context } = owner;
+    const { flow, id, journal } = run;
     this.#owner = owner;
     this.#run = run;
-    this.timers = new Set(timers);
-    this.#timerOfNow = owner.context.keys.timer(NOW, run.flow.name, run.id, '');
+    this.timers = run.shell.wakeUps.timers;
+    this.#timerOfNow = context.keys.timer(NOW, flow.name, id, '');
     this.#writer = writer;
+    this.#readRevision = revision;
+    // The clock may have been set back.
+    if (deliveredUntil <= context.environment.wallNow()) this.#deliveredUntil = deliveredUntil;
+    const isOverdue = ({ due = Infinity, order }: JournalEntry): boolean =>
+      order === undefined && due <= this.#deliveredUntil;
+    if ([...journal.entries.values()].some(isOverdue))
+      this.#delivered = new Set(journal.messages.map((message) => message.id));
+    // The function may not ask for these waits again.
+    for (const { children, due = children?.checkAt, order } of journal.entries.values()) {
+      if (due === undefined || order !== undefined) continue;
+      this.#earlier.add(context.keys.timer(due, flow.name, id, WAIT_CAUSE));
+    }
+    for (const { id: messageId, expires } of journal.messages) {
+      if (expires !== undefined) this.#earlier.add(expiryTimer(context, { flow: flow.name, id }, messageId, expires));
+    }
   }
 
   /** No open wait or child can continue the function. */
@@ -93,37 +108,6 @@ export class RunWaits {
   /** There are open waits, abandoned or not, or children that the function waits for. */
   get hasAny(): boolean {
     return this.#waits.size > 0 || this.#run.children.isAwaited;
-  }
-
-  wake(timer: string | null, messageRevision: number): void {
-    this.wakes++;
-    if (timer !== null) this.timers.add(timer);
-    this.#messageRevision = Math.max(this.#messageRevision, messageRevision);
-  }
-
-  /** The journal and its messages were read at this revision. See `RunOwner.deliveredUntil`. */
-  read(revision: number, deliveredUntil: number): void {
-    this.#readRevision = revision;
-    // The clock may have been set back.
-    if (deliveredUntil <= this.#owner.context.environment.wallNow()) this.#deliveredUntil = deliveredUntil;
-  }
-
-  /** The run has its journal. Its early messages do not expire any more. */
-  loaded(): void {
-    const { flow, id, journal } = this.#run;
-    const isOverdue = ({ due = Infinity, order }: JournalEntry): boolean =>
-      order === undefined && due <= this.#deliveredUntil;
-    if ([...journal.entries.values()].some(isOverdue))
-      this.#delivered = new Set(journal.messages.map((message) => message.id));
-    // The function may not ask for these waits again.
-    for (const { children, due = children?.checkAt, order } of journal.entries.values()) {
-      if (due === undefined || order !== undefined) continue;
-      this.#earlier.add(this.#owner.context.keys.timer(due, flow.name, id, WAIT_CAUSE));
-    }
-    for (const { id: messageId, expires } of journal.messages) {
-      if (expires === undefined) continue;
-      this.#earlier.add(expiryTimer(this.#owner.context, { flow: flow.name, id }, messageId, expires));
-    }
   }
 
   add(name: string, request: WaitRequest, stored: JournalEntry | undefined, fields: WaitFields): Promise<unknown> {
@@ -153,7 +137,8 @@ export class RunWaits {
     this.#lastOutrun = null;
     const waits = [...this.#waits];
     const delivery = this.#delivery?.isComplete === true ? this.#delivery : null;
-    const hasNews = this.#messageRevision > this.#readRevision && waits.some(([, { type }]) => type === 'message');
+    const hasNews =
+      this.#run.shell.wakeUps.messageRevision > this.#readRevision && waits.some(([, { type }]) => type === 'message');
     if (hasNews || delivery !== null) {
       this.#readRevision = await journal.readMessages(context.client);
       if (delivery === null) return true;

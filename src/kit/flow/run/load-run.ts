@@ -1,0 +1,67 @@
+/** Reads a run whose timer is due, and finds out what may have happened to it before. */
+import { Backoff } from '../../../client/calls/backoff.ts';
+import { pause } from '../../../client/environment.ts';
+import type { Client } from '../../../client/index.ts';
+import { wakeChildren } from '../children/run-children.ts';
+import type { FinishedRun } from '../records.ts';
+import { Journal } from './journal.ts';
+import type { ReadJournal, RunOwner, Shell } from './run-types.ts';
+
+export interface LoadedRun {
+  readonly journal: Journal;
+  /** Revision of the read, and `RunOwner.deliveredUntil` before it. */
+  readonly revision: number;
+  readonly deliveredUntil: number;
+  /** See `RunOwner.isFirst`. */
+  readonly isFirst: boolean;
+  /** The run is older than this owner, or its start may be a repetition. */
+  readonly mayBeRestored: boolean;
+  /** End that the database or the journal has recorded for the run. */
+  readonly recorded: FinishedRun | null;
+}
+
+/** Resolves with null if the run does not exist, or the owner has to stop. Never rejects. */
+export async function loadRun(owner: RunOwner, run: Shell): Promise<LoadedRun | null> {
+  const { context, stopping } = owner;
+  const { flow, id, wakeUps, requests } = run;
+  const key = context.keys.run(flow.name, id);
+  const backoff = new Backoff(context.environment);
+  while (!stopping.aborted) {
+    try {
+      const { count } = wakeUps;
+      const { deliveredUntil } = owner;
+      const { journal, revision } = await owner.load(run, () => readJournal(context.client, key));
+      if (requests.hasAny) await requests.read(journal, revision);
+      if (journal !== null) return { journal, revision, deliveredUntil, ...(await lookUp(owner, run, journal)) };
+      // Otherwise a run of this id has started meanwhile.
+      if ((await owner.removeTimers(run)) && count === wakeUps.count) return null;
+    } catch (error) {
+      // Other parts of the service report an outage of the database.
+      const isExpected = stopping.aborted || context.database?.isUnavailable(error) === true;
+      if (!isExpected) context.report(error, { part: `flow ${flow.name}`, key: id });
+    }
+    await pause(context.environment, backoff.next(), stopping);
+  }
+  return null;
+}
+
+async function readJournal(client: Client, key: string): Promise<ReadJournal> {
+  const read = await Journal.read(client, key);
+  // Before the function is called, so that it gets its results in their stored order.
+  await read.journal?.readOutcomes(client);
+  return read;
+}
+
+async function lookUp(
+  owner: RunOwner,
+  { flow, id }: Shell,
+  journal: Journal,
+): Promise<Pick<LoadedRun, 'isFirst' | 'mayBeRestored' | 'recorded'>> {
+  const { history, stopping } = owner;
+  const isFirst = owner.isFirst({ flow, id, journal });
+  const mayBeRestored = !isFirst || journal.record.mayRepeat === true;
+  const recorded =
+    mayBeRestored && history !== null ? await history.endOf({ flow: flow.name, id }, journal, stopping) : null;
+  if (recorded !== null) await wakeChildren(owner, journal);
+  return { isFirst, mayBeRestored, recorded: recorded ?? journal.end };
+}

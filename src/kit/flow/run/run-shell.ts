@@ -1,0 +1,90 @@
+/**
+ * RunShell stands for a run from the moment at which it gets a place. It collects what happens
+ * while the journal is read, and then passes everything on to the LiveRun. No other part knows a
+ * run without a journal.
+ */
+import { RequestReader } from '../repair/request-reader.ts';
+import type { QueuedRun } from '../run-queue.ts';
+import { LiveRun } from './live-run.ts';
+import { loadRun } from './load-run.ts';
+import type { ActiveRun } from './run-gauges.ts';
+import type { DeclaredFlow, RunOwner, Shell, WakeUps } from './run-types.ts';
+
+export class RunShell implements Shell, QueuedRun {
+  readonly flow: DeclaredFlow;
+  readonly id: string;
+  readonly holds: number;
+  readonly wakeUps: WakeUps;
+  readonly requests: RequestReader;
+  readonly left: Promise<void>;
+  readonly setLeft: () => void;
+  /** Null until the journal is read. */
+  live: LiveRun | null = null;
+  readonly #owner: RunOwner;
+  readonly #createdAt: number;
+  /** Timers that have become due during the read. */
+  readonly #earlyTimers: string[] = [];
+  #isDropped = false;
+
+  constructor(owner: RunOwner, flow: DeclaredFlow, id: string, timers: Iterable<string>, holds = 0) {
+    this.#owner = owner;
+    this.#createdAt = owner.context.environment.wallNow();
+    this.flow = flow;
+    this.id = id;
+    this.holds = holds;
+    this.wakeUps = { timers: new Set(timers), count: 0, messageRevision: 0, decisionRevision: 0 };
+    this.requests = new RequestReader(owner, this);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.left = promise;
+    this.setLeft = resolve;
+  }
+
+  get hasLeft(): boolean {
+    return this.live?.hasLeft ?? this.#isDropped;
+  }
+
+  get state(): ActiveRun {
+    const { flow, live } = this;
+    return {
+      flow: flow.name,
+      progressAt: live?.journal.progressAt ?? this.#createdAt,
+      isStuck: live?.isStuck ?? false,
+    };
+  }
+
+  /** Reads the journal and calls the function of the flow. Never rejects. */
+  async begin(): Promise<void> {
+    const found = await loadRun(this.#owner, this);
+    if (found === null || this.#owner.stopping.aborted) {
+      this.#isDropped = true;
+      return this.setLeft();
+    }
+    this.live = new LiveRun(this.#owner, this, found);
+    for (const timer of this.#earlyTimers.splice(0)) this.live.children.wake(timer);
+    this.live.begin(found);
+  }
+
+  /** A timer of the run is due. `messageRevision`: that of its last message, 0 for none. */
+  note(timer: string | null, messageRevision: number): void {
+    const { wakeUps } = this;
+    wakeUps.count++;
+    wakeUps.messageRevision = Math.max(wakeUps.messageRevision, messageRevision);
+    if (timer === null) return;
+    wakeUps.timers.add(timer);
+    if (this.live === null) this.#earlyTimers.push(timer);
+    else this.live.children.wake(timer);
+  }
+
+  /** An operator has decided something for the run at this revision. `note` follows. */
+  decided(revision: number): void {
+    this.wakeUps.decisionRevision = Math.max(this.wakeUps.decisionRevision, revision);
+  }
+
+  placed(): void {
+    this.live?.placed();
+  }
+
+  lookForHangs(): void {
+    this.live?.lookForHangs();
+  }
+}
