@@ -13,7 +13,9 @@ import { CASES, type CaseName, type CaseOptions } from './cases.ts';
 import { CELL_FIGURES } from './cells.ts';
 import { provideEtcd, provideLoadPrograms, type EtcdTools, type LoadProgram } from './etcd-tools.ts';
 import type { Via } from './cluster.ts';
+import { hostsCommand } from './hosts/hosts-command.ts';
 import { isMemoryFileSystem, machineInfo } from './machine.ts';
+import { number } from './number-option.ts';
 import { PEER_CASES, preparePeer, type MeasurePeer, type PeerName } from './peers.ts';
 import { medians, ratios, ratioTable, table } from './report.ts';
 import type { Round } from './result.ts';
@@ -117,16 +119,6 @@ interface Flags {
   readonly output: 'text' | 'json';
 }
 
-function number(from: number, to: number, whole = true) {
-  return (text: string): number => {
-    const value = text.trim() === '' ? Number.NaN : Number(text);
-    if (!(value >= from && value <= to) || (whole && !Number.isInteger(value))) {
-      throw new InvalidArgumentError(`${whole ? 'a whole number' : 'a number'} from ${from} to ${to} is needed.`);
-    }
-    return value;
-  };
-}
-
 function byteSize(text: string): number {
   const [, count, unit = ''] = /^(\d{1,7})\s*([a-z]+)$/iu.exec(text.trim()) ?? [];
   const size = Number(count) * (UNIT_BYTES[unit.toLowerCase()] ?? 0);
@@ -157,6 +149,7 @@ Cases:
   snapshot   memory for a snapshot: of the node, and of save, verify and restore
   stages     cost of a put on the main thread of a node, by stage, in one process
   access     cost of a get and a put with an enforced access policy, beside a node without one
+  hosts      distance between the members, and sick hosts; it has its own options: hosts --help
 
 Shapes:
   put-256, put-8k, put-128k, put-900k   puts of values of this size
@@ -181,11 +174,14 @@ Examples:
   npm run bench -- failover --rounds 5 -o json`,
   )
   .showHelpAfterError('(see --help)')
+  .enablePositionalOptions()
+  .addCommand(hostsCommand())
   .argument(
     '<case>',
     'shapes, put, get, lock, watch, load, failover, restart, rest, agents, shards, console, events, flows, links, snapshot, stages or access',
     (text: string): CaseName => {
-      if (!Object.hasOwn(CASES, text)) throw new InvalidArgumentError(`Cases are ${Object.keys(CASES).join(', ')}.`);
+      if (!Object.hasOwn(CASES, text))
+        throw new InvalidArgumentError(`Cases are ${Object.keys(CASES).join(', ')}, hosts.`);
       return text as CaseName;
     },
   )

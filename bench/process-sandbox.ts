@@ -7,6 +7,7 @@ import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writ
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
 
 /**
  * Script that waits for the end of standard input, kills the remaining processes, and cleans up.
@@ -26,9 +27,19 @@ export interface ServerProcess {
   lastWords(): string;
 }
 
+/** Program that is steered through its standard input, and answers in lines. */
+export interface Dialogue {
+  /** Throws if the program has ended. */
+  writeLine(line: string): void;
+  endInput(): void;
+  /** Rejects if the program ends without a further line. */
+  readLine(): Promise<string>;
+}
+
 export class ProcessSandbox {
   readonly folder: string;
-  readonly #children = new Set<ChildProcess>();
+  /** Running processes, each with the promise of its end. */
+  readonly #children = new Map<ChildProcess, Promise<void>>();
   #logs = 0;
 
   constructor(parent: string = tmpdir()) {
@@ -96,12 +107,41 @@ export class ProcessSandbox {
     return output;
   }
 
+  converse(command: string, args: readonly string[]): Dialogue {
+    const child = spawn(command, args, { detached: true });
+    const gone = this.#own(child);
+    const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+    let errors = '';
+    const record = (text: string): void => void (errors = (errors + text).slice(-2000));
+    child.stderr.setEncoding('utf8').on('data', record);
+    child.stdin.on('error', ({ message }) => record(message));
+    const ended = (): Error => new Error(`${command} ended with ${child.exitCode ?? child.signalCode}: ${errors}`);
+    return {
+      writeLine: (line) => {
+        if (!this.#children.has(child)) throw ended();
+        child.stdin.write(`${line}\n`);
+      },
+      endInput: () => void child.stdin.end(),
+      readLine: async () => {
+        const line = await lines.next();
+        if (line.done !== true) return line.value;
+        await gone;
+        throw ended();
+      },
+    };
+  }
+
+  /** Sends SIGKILL to all processes. Resolves when they have ended. */
+  async killAll(): Promise<void> {
+    for (const child of this.#children.keys()) child.kill('SIGKILL');
+    await Promise.all(this.#children.values());
+  }
+
   #own(child: ChildProcess): Promise<void> {
-    this.#children.add(child);
     const { pid } = child;
     const file = pid === undefined ? null : join(this.folder, 'pids', String(pid));
     if (file !== null) writeFileSync(file, '');
-    return new Promise((resolve) => {
+    const gone = new Promise<void>((resolve) => {
       const ended = (): void => {
         this.#children.delete(child);
         if (file !== null) rmSync(file, { force: true });
@@ -111,10 +151,12 @@ export class ProcessSandbox {
       // `error`.
       child.once('close', ended).once('error', ended);
     });
+    this.#children.set(child, gone);
+    return gone;
   }
 
   #clear(): void {
-    for (const child of this.#children) child.kill('SIGKILL');
+    for (const child of this.#children.keys()) child.kill('SIGKILL');
     rmSync(this.folder, { recursive: true, force: true, maxRetries: 5 });
   }
 }
