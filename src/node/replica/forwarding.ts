@@ -22,7 +22,7 @@ export interface ProposeFrame {
 }
 
 /**
- * `retry`: the asked node does not lead. It has neither appended nor forwarded the command, so the
+ * `retry`: the asked node does not lead, and the command will never be committed from there. So the
  * asking node may send it elsewhere.
  */
 export interface Answer {

@@ -2,7 +2,6 @@
  * Moves proposals from the queue to a log. The leader appends them in batches, any other node
  * forwards them to the leader. Also answers the frames of nodes that forward proposals here.
  */
-import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import type { Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Cost } from '../../kv/cost.ts';
@@ -20,7 +19,7 @@ import {
 } from '../../tracing.ts';
 import type { Environment } from '../platform/env.ts';
 import { BatchGate } from './batch-gate.ts';
-import { encodePropose, type ProposeFrame, type ResultFrame } from './forwarding.ts';
+import { encodePropose, type Answer, type ProposeFrame, type ResultFrame } from './forwarding.ts';
 import type { Applier } from './pacing/applier.ts';
 import { ForwardedAnswers } from './pacing/forwarded-answers.ts';
 import { isLongCommand, ProposalWindow } from './pacing/proposal-window.ts';
@@ -34,6 +33,7 @@ const MAX_BATCH_BYTES = 4 * 1024 * 1024;
 const FORWARD_PAUSE_MS = 20;
 /** Longest wait of a forwarded proposal on this node, whatever the asking node allows. */
 const MAX_FORWARD_WAIT_MS = 60_000;
+const RETRY: Answer = { error: null, result: null, retry: true };
 
 export interface ProposalPipelineOptions {
   readonly env: Environment;
@@ -216,13 +216,15 @@ export class ProposalPipeline {
       this.#unapplied = [];
       this.#queuedWaiters = 0;
       this.#stopWait();
+      // Their nodes reach the next leader sooner, and know whether the callers still wait.
+      this.#options.proposals.handBack();
     }
     if (leaderChanged) this.#pausedForwardTo = null;
   }
 
   /** Takes proposals that another node forwards. `leads`: this node is the leader. */
   proposeFrame(from: NodeId, frame: ProposeFrame, leads: boolean): void {
-    const { core, costOf, env, proposals, send } = this.#options;
+    const { costOf, env, proposals, send } = this.#options;
     const { commands } = frame;
     const answers = new ForwardedAnswers(frame, (parts) => send(from, 'client', parts));
     const answer: ForwardedAnswers['add'] = (position, given) => {
@@ -231,12 +233,9 @@ export class ProposalPipeline {
       else this.#partlyAnswered.add(answers);
     };
     const deadline = env.now() + Math.min(frame.timeoutMs, MAX_FORWARD_WAIT_MS);
-    // The caller may have given up when this node lost the lead, so it must not pass them on late.
-    const keptUntil = env.now() + DEFAULT_TIMEOUT_MS;
-    const isAbandoned = (): boolean => env.now() >= keptUntil && core.status().role !== 'leader';
     const traces = new Map(frame.traces);
     commands.forEach((data, position) => {
-      if (!leads) return answer(position, { error: null, result: null, retry: true });
+      if (!leads) return answer(position, RETRY);
       // A command that cannot be applied would stop every replica, so it must never enter the log.
       const command = checkedCommand(data, this.#options.group);
       if (command instanceof KvorumError) return answer(position, { error: command, result: null, retry: false });
@@ -245,7 +244,11 @@ export class ProposalPipeline {
         if (span !== undefined) endCommit(span, error);
         answer(position, { error, result, retry: false });
       };
-      proposals.add({ data, cost: costOf(command.operation), deadline, isAbandoned, span, done });
+      const handBack = (): void => {
+        span?.end();
+        answer(position, RETRY);
+      };
+      proposals.add({ data, cost: costOf(command.operation), deadline, handBack, span, done });
     });
   }
 

@@ -18,6 +18,8 @@ export interface Proposal extends CostedCommand {
   readonly deadline: number;
   /** If this returns true, the proposal does not leave the queue, and ends as at its deadline. */
   readonly isAbandoned?: (() => boolean) | undefined;
+  /** Returns a forwarded proposal without an effect to its node. It is called instead of `done`. */
+  readonly handBack?: (() => void) | undefined;
   /** Span of the call, if it is traced: gets an event for each wait that ends. */
   readonly span?: Span | undefined;
   /** Called exactly once. */
@@ -35,6 +37,8 @@ interface Forwarded {
   /** Which of `proposals` still wait: a sweep ends those past their deadline. */
   readonly open: boolean[];
   openCount: number;
+  /** End of the wait for an answer, once `to` is no longer the leader. */
+  answerBy: number;
 }
 
 export interface ProposalLimits {
@@ -48,9 +52,10 @@ export function noLeader(): KvorumError {
   return new KvorumError('ERR_NO_LEADER', 'no leader was known in time, nothing was written');
 }
 
-/** Another entry is committed at the index of this one. */
-function dropped(): KvorumError {
-  return new KvorumError('ERR_NO_LEADER', 'the leader changed, the write was dropped');
+/** Ends a proposal whose entry will never be committed. Another node may propose its own again. */
+function drop({ handBack, done }: Proposal): void {
+  if (handBack !== undefined) handBack();
+  else done(new KvorumError('ERR_NO_LEADER', 'the leader changed, the write was dropped'), null);
 }
 
 export function outcomeUnknown(why: string): KvorumError {
@@ -135,6 +140,17 @@ export class Proposals {
     for (const proposal of proposals) this.#queuedBytes += proposal.data.length;
   }
 
+  /** Returns the queued proposals of other nodes to these nodes: this node no longer leads. */
+  handBack(): void {
+    const queue = this.#queue;
+    this.#queue = queue.filter(({ handBack }) => handBack === undefined);
+    for (const { data, handBack } of queue) {
+      if (handBack === undefined) continue;
+      this.#queuedBytes -= data.length;
+      handBack();
+    }
+  }
+
   /** This node has appended the proposals as leader of `term`, from `firstIndex` on. */
   appended(proposals: readonly Proposal[], firstIndex: number, term: number): void {
     for (let i = 0; i < proposals.length; i++) {
@@ -164,7 +180,7 @@ export class Proposals {
     this.#waiting.delete(index);
     // The term can be older than that of the waiter: a later leader may bring back an entry that
     // this node never had (Raft, figure 8).
-    if (waiter.term !== term) waiter.proposal.done(dropped(), null);
+    if (waiter.term !== term) drop(waiter.proposal);
     else if (result instanceof KvorumError) waiter.proposal.done(result, null);
     else waiter.proposal.done(null, result);
   }
@@ -186,7 +202,7 @@ export class Proposals {
     for (const [at, waiter] of this.#waiting) {
       if (at < index || waiter.term >= term) continue;
       this.#waiting.delete(at);
-      waiter.proposal.done(dropped(), null);
+      drop(waiter.proposal);
     }
   }
 
@@ -216,7 +232,8 @@ export class Proposals {
    */
   forward(to: NodeId, proposals: readonly Proposal[]): number {
     const request = this.#nextRequest++;
-    this.#forwarded.set(request, { to, proposals, open: proposals.map(() => true), openCount: proposals.length });
+    const open = proposals.map(() => true);
+    this.#forwarded.set(request, { to, proposals, open, openCount: proposals.length, answerBy: Infinity });
     this.#forwardedCount += proposals.length;
     return request;
   }
@@ -240,8 +257,8 @@ export class Proposals {
 
   /**
    * Takes answers to `request`, in the order of its proposals, beginning with proposal `first`.
-   * Answers marked `retry` return the proposal to the queue, since the other node neither appended
-   * nor forwarded it.
+   * Answers marked `retry` return the proposal to the queue, since it has no effect at the other
+   * node.
    */
   answered(
     from: NodeId,
@@ -266,6 +283,13 @@ export class Proposals {
     }
     if (forwarded.openCount === 0) this.#forwarded.delete(request);
     this.putBack(back);
+  }
+
+  /** `former` is no longer the leader. The proposals that it has not answered by `answerBy` end. */
+  leaderChanged(former: NodeId, answerBy: number): void {
+    for (const [, forwarded] of this.#forwarded) {
+      if (forwarded.to === former) forwarded.answerBy = Math.min(forwarded.answerBy, answerBy);
+    }
   }
 
   /** The link to `to` closed, so no answer will come. */
@@ -305,13 +329,15 @@ export class Proposals {
       waiter.proposal.done(outcomeUnknown('the entry was appended but not committed in time'), null);
     }
     for (const [request, forwarded] of this.#forwarded) {
+      const isLost = forwarded.answerBy <= now;
+      const why = isLost ? 'the leader changed after the write was forwarded' : 'the leader did not answer in time';
       for (let i = 0; i < forwarded.proposals.length; i++) {
         const proposal = forwarded.proposals[i] as Proposal;
-        if (!forwarded.open[i] || proposal.deadline > now) continue;
+        if (!forwarded.open[i] || (proposal.deadline > now && !isLost)) continue;
         forwarded.open[i] = false;
         forwarded.openCount--;
         this.#forwardedCount--;
-        proposal.done(outcomeUnknown('the leader did not answer in time'), null);
+        proposal.done(outcomeUnknown(why), null);
       }
       if (forwarded.openCount === 0) this.#forwarded.delete(request);
     }

@@ -65,6 +65,7 @@ export interface ReplicaOptions {
   readonly store: GroupStore;
   readonly trust: StateTrust;
   readonly raft: Omit<RaftOptions, 'group' | 'id' | 'bootEpoch' | 'random'>;
+  readonly electionTimeoutMs: number;
   readonly limits: ReplicaLimits;
   readonly budget: Budget;
   readonly slicing?: Slicing | undefined;
@@ -121,6 +122,13 @@ const SNAPSHOT_STALLED_MS = 10_000;
 const SNAPSHOT_KEPT_MS = 60_000;
 /** A probe for catching up is repeated after this time. */
 const PROBE_TIMEOUT_MS = 5000;
+/**
+ * Silence, in election timeouts, after which a replaced leader counts as lost. It is under 1 since
+ * another follower may have heard its last heartbeat a little earlier.
+ */
+const LOST_AFTER_TIMEOUTS = 0.75;
+/** Election timeouts in which a leader that has handed over may still answer. It may be slow. */
+const HANDOVER_TIMEOUTS = 3;
 
 export class Replica {
   readonly group: GroupId;
@@ -154,6 +162,8 @@ export class Replica {
   #lastSweep = 0;
   #unreachable = new Set<NodeId>();
   #term: number;
+  /** Time of the last message from the leader. */
+  #leaderHeardAt = 0;
   /** A read was confirmed since this node last lost its leader or its state. */
   #caughtUp = false;
   #hasHadLeader = false;
@@ -479,7 +489,9 @@ export class Replica {
     const message = decodeMessage(frame, from, this.#options.id, this.#cluster);
     if (this.#closed || message.group !== this.group) return;
     this.#guard(() => {
-      this.#core.clock(this.#env.now());
+      const now = this.#env.now();
+      if (from === this.#soft.leader) this.#leaderHeardAt = now;
+      this.#core.clock(now);
       this.#core.step(message);
     });
     this.#options.wake();
@@ -671,10 +683,25 @@ export class Replica {
     if (next.leader === null) this.#caughtUp = false;
     else this.#hasHadLeader = true;
     if (next.leader !== before.leader) this.#reads.restartRound();
+    if (next.leader !== before.leader) this.#limitWaitFor(before.leader);
     if (before.role === 'leader' && next.role !== 'leader') this.#snapshots.stopSending();
     this.#pipeline.roleChanged(next, next.leader !== before.leader);
     this.#probe(this.#env.now());
     this.#options.softStateChanged(next);
+  }
+
+  /**
+   * Limits the wait of the writes that were forwarded to a former leader. If it has fallen silent,
+   * they end now. If it has handed over, it still answers them when it has applied their entries.
+   * Only it can: the log does not say which of two equal commands is that of this node.
+   */
+  #limitWaitFor(former: NodeId | null): void {
+    const { electionTimeoutMs } = this.#options;
+    const now = this.#env.now();
+    const isLost = now - this.#leaderHeardAt >= LOST_AFTER_TIMEOUTS * electionTimeoutMs;
+    if (former !== null)
+      this.#proposals.leaderChanged(former, now + (isLost ? 0 : HANDOVER_TIMEOUTS * electionTimeoutMs));
+    this.#leaderHeardAt = now;
   }
 
   #sendAll(messages: readonly Message[]): void {

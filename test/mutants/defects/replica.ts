@@ -103,8 +103,8 @@ export const replica = inArea('replica', [
     file: PROPOSALS,
     about:
       'An entry answers the proposal at its index only if it is of the same term: another leader may have put another one there.',
-    find: 'if (waiter.term !== term) waiter.proposal.done(dropped(), null);',
-    replace: 'if (waiter.term === 0) waiter.proposal.done(dropped(), null);',
+    find: 'if (waiter.term !== term) drop(waiter.proposal);',
+    replace: 'if (waiter.term === 0) drop(waiter.proposal);',
   },
   {
     name: 'outcome-none-told-of-an-appended-entry',
