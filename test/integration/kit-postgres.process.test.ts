@@ -1,5 +1,5 @@
 /** Transactions of `kvorum/kit` on a real PostgreSQL, also while the server is killed. */
-import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 
@@ -15,6 +15,7 @@ import { ServiceKeys } from '../../src/kit/keys.ts';
 import { noteDeletion, Outbox, unpublishedMessages } from '../../src/kit/tx/outbox.ts';
 import { Transactions } from '../../src/kit/tx/transactions.ts';
 import { simCluster } from '../../src/testing/index.ts';
+import { runWithPools, tenantSuite } from '../kit/database/tenants.ts';
 import { kitEnvironment, runWithSockets, simService } from '../kit/sim.ts';
 import { Publisher } from '../kit/topic/publisher.ts';
 import { keysOfOneShard, orderEvents } from '../kit/topic/sqlite-subscriber.ts';
@@ -66,22 +67,11 @@ describe('PostgreSQL', needs('postgres'), () => {
         await database.query('truncate kit_outbox, kit_done, kvorum_fence');
         return database;
       },
-      // The database works in real time, and the cluster in virtual time.
-      settle: async (cluster, promise) => {
-        let isSettled = false;
-        const mark = (): void => {
-          isSettled = true;
-        };
-        promise.then(mark, mark);
-        while (!isSettled) {
-          await cluster.advance(1);
-          // Virtual time must not outrun a query, whose time limit would end on a busy machine.
-          await (pools.some((pool) => pool.idleCount < pool.totalCount) ? sleep(1) : turn());
-        }
-        return await promise;
-      },
+      settle: (cluster, promise) => runWithPools(cluster, promise, pools),
     });
   });
+
+  describe('with tenants', () => tenantSuite(() => server.url));
 
   test('instances that start at once create the tables together', async () => {
     const admin = open();

@@ -4,7 +4,7 @@ import { checkFence, claimFence } from '../../client/index.ts';
 import { Backoff } from '../../client/calls/backoff.ts';
 import type { ClientEnvironment } from '../../client/environment.ts';
 import { REAL_ENVIRONMENT, sleep } from '../../client/environment.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
 import {
   checkIsolation,
@@ -16,8 +16,10 @@ import {
 } from './open-transaction.ts';
 import { checkOrm, originalOf, withOrm } from './shared-pool.ts';
 import type { Orm, TransactionOf } from './shared-pool.ts';
+import { TablePlaces } from './table-places.ts';
 import { kitTables } from './tables.ts';
 import type { Table } from './tables.ts';
+import { PLAIN_QUERY } from './types.ts';
 import type { BeginOptions, Database, DatabaseOptions, QueryResult, Sql } from './types.ts';
 
 interface PostgresResult {
@@ -51,6 +53,12 @@ export interface PostgresOptions<O> extends DatabaseOptions {
    * transaction. The ORM and `postgres` must get the same `sharedPool`.
    */
   readonly orm?: O | undefined;
+  /**
+   * Schema of the kit's tables, which `start()` creates if it is missing. Tools such as
+   * `drizzle-kit push` and `prisma migrate` leave the tables alone there. Default: the tables stay
+   * where the `search_path` finds them at the start, and new ones go to its first schema.
+   */
+  readonly schema?: string | undefined;
 }
 
 /** SQLSTATE: serialization failure, deadlock. */
@@ -118,12 +126,18 @@ export function postgres<O extends Orm | undefined = undefined>(
   if (typeof (pool as PostgresPool | undefined)?.connect !== 'function') {
     throw new KvorumError('ERR_INVALID_ARGUMENT', 'postgres needs a pool: postgres(new pg.Pool({ connectionString }))');
   }
-  checkOptions('postgres', options, { environment: true, orm: true });
-  const { orm, environment = REAL_ENVIRONMENT } = options;
+  checkOptions('postgres', options, { environment: true, orm: true, schema: true });
+  const { orm, schema, environment = REAL_ENVIRONMENT } = options;
+  if (schema !== undefined && (typeof schema !== 'string' || schema === '')) {
+    throw invalidOption('schema', `must be the name of a schema, such as 'kvorum', not ${JSON.stringify(schema)}`);
+  }
   if (orm !== undefined) checkOrm(orm, pool);
-  const database: Database = new PostgresDatabase(pool, environment, orm);
+  const database: Database = new PostgresDatabase(pool, environment, orm, new TablePlaces(schema));
   return database as Database<TransactionOf<O>>;
 }
+
+/** A statement of the kit was refused, perhaps because the function has taken another role. */
+class RoleRefusal extends Error {}
 
 class PostgresDatabase implements Database {
   readonly dialect = 'postgres';
@@ -132,8 +146,15 @@ class PostgresDatabase implements Database {
   readonly #environment: ClientEnvironment;
   /** Errors of this database that say that it was unavailable. */
   readonly #outages = new WeakSet<object>();
+  readonly #places: TablePlaces;
+  /**
+   * Functions of this service change their role. To ask for the role costs a round trip, so the
+   * other services never do.
+   */
+  #hasRoles = false;
 
-  constructor(pool: PostgresPool, environment: ClientEnvironment, orm: Orm | undefined) {
+  constructor(pool: PostgresPool, environment: ClientEnvironment, orm: Orm | undefined, places: TablePlaces) {
+    this.#places = places;
     if (orm !== undefined) this.withOrm = (sql, work) => withOrm(orm, pool, sql, work);
     this.#pool = originalOf(pool);
     this.#environment = environment;
@@ -154,22 +175,20 @@ class PostgresDatabase implements Database {
 
   async #create(tables: readonly Table[]): Promise<void> {
     await this.transaction(async (sql) => {
-      const isComplete = (await missingTables(sql, tables)).length === 0;
+      const isComplete = (await this.#places.find(sql, tables)).length === 0;
       // After a statement, as with `once`: an ORM that sets its own isolation level then fails.
       await this.withOrm?.(sql, () => Promise.resolve());
       // A service whose user may not create tables needs a migration, and then starts.
       if (isComplete) return;
       await sql.query('select pg_advisory_xact_lock($1)', [CREATE_LOCK]);
-      for (const { statements } of await missingTables(sql, tables)) {
-        for (const statement of statements) await sql.query(statement);
-      }
+      await this.#places.create(sql, await this.#places.find(sql, tables));
     });
   }
 
   async query<Row = Record<string, unknown>>(text: string, values: readonly unknown[] = []): Promise<QueryResult<Row>> {
     OpenTransaction.refuseNested(this);
     checkText(text);
-    return resultOf(await this.#noted(() => this.#pool.query(text, [...values]))) as QueryResult<Row>;
+    return resultOf(await this.#noted(() => this.#qualified(this.#pool).query(text, [...values]))) as QueryResult<Row>;
   }
 
   async transaction<T>(work: (sql: Sql) => Promise<T>, options: BeginOptions = {}): Promise<T> {
@@ -180,18 +199,23 @@ class PostgresDatabase implements Database {
       try {
         return await this.#attempt(work, options);
       } catch (error) {
-        if (!CONFLICTS.includes(codeOf(error)) || attempt === MAX_ATTEMPTS) throw error;
+        if (error instanceof RoleRefusal) continue;
+        if (!CONFLICTS.includes(codeOf(error)) || attempt >= MAX_ATTEMPTS) throw error;
       }
       await sleep(this.#environment, backoff.next());
     }
   }
 
   async claim(shard: Shard): Promise<void> {
-    await this.#noted(() => claimFence(this.#pool, shard));
+    await this.#noted(() => claimFence(this.#qualified(this.#pool), shard));
   }
 
   isUnavailable(error: unknown): boolean {
     return typeof error === 'object' && error !== null && this.#outages.has(error);
+  }
+
+  #qualified(target: Pick<PostgresPool, 'query'>): Pick<PostgresPool, 'query'> {
+    return { query: (text, values) => target.query(this.#places.qualify(text), values) };
   }
 
   /**
@@ -250,13 +274,21 @@ class PostgresDatabase implements Database {
   ): Promise<T> {
     await this.#noted(async () => {
       await connection.query(`begin${isolation === undefined ? '' : ` isolation level ${isolation}`}; ${LIMITS}`);
-      if (shard !== undefined) await checkFence(connection, shard);
+      if (shard !== undefined) await checkFence(this.#qualified(connection), shard);
     });
     // Conflict or outage after which the function has at most returned to a savepoint.
     let setback = null as Error | null;
+    let hasUserStatement = false;
+    const route = (text: string, values: readonly unknown[], config?: object): Promise<QueryResult<unknown>> => {
+      hasUserStatement ||= config !== undefined;
+      if (config !== undefined) return send(connection, text, values, config);
+      const own = (): Promise<QueryResult<unknown>> => send(connection, this.#places.qualify(text), values);
+      // The marks of savepoints need no rights.
+      return hasUserStatement && !UNWINDING.test(text) ? this.#afterUser(connection, own) : own();
+    };
     const transaction = new OpenTransaction(this, this.#environment, async (text, values, config) => {
       try {
-        const answer = await this.#noted(() => send(connection, text, values, config));
+        const answer = await this.#noted(() => route(text, values, config));
         if (setback !== null && !UNWINDING.test(text)) setback = null;
         return answer;
       } catch (error) {
@@ -268,6 +300,7 @@ class PostgresDatabase implements Database {
     try {
       result = await transaction.call(work);
     } catch (error) {
+      if (transaction.failure instanceof RoleRefusal) throw transaction.failure;
       // The function or its ORM may have wrapped the conflict or the outage in an error of its own.
       if (setback !== null && CONFLICTS.includes(codeOf(setback))) throw setback;
       if (setback !== null && error instanceof Error) this.#outages.add(error);
@@ -276,6 +309,39 @@ class PostgresDatabase implements Database {
     await this.#noted(() => commit(connection));
     return result;
   }
+
+  /**
+   * Sends a statement of the kit that follows statements of the user, with the role of the pool.
+   * The role of the user then holds again, since deferred triggers run with it at the commit.
+   */
+  async #afterUser(
+    connection: PostgresConnection,
+    own: () => Promise<QueryResult<unknown>>,
+  ): Promise<QueryResult<unknown>> {
+    let first: QueryResult<unknown> | null = null;
+    if (!this.#hasRoles) {
+      first = await own().catch((error: unknown) => {
+        if (codeOf(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+        this.#hasRoles = true;
+        throw new RoleRefusal();
+      });
+      // Row-level security hides rows from a role without an error.
+      if (first.rowCount > 0) return first;
+    }
+    const role = await changeRole(connection, this.#places.role);
+    if (role === this.#places.role) return first ?? (await own());
+    const result = await own();
+    await changeRole(connection, role);
+    return result;
+  }
+}
+
+/** Sets the role for the rest of the transaction, and returns the earlier one. */
+async function changeRole(connection: PostgresConnection, role: string): Promise<string> {
+  const { rows } = await connection.query("select current_setting('role') as role, set_config('role', $1, true)", [
+    role,
+  ]);
+  return (rows[0] as { readonly role: string }).role;
 }
 
 /** Sends a text of a transaction. See `OrmSql` for `config`. */
@@ -283,7 +349,7 @@ async function send(
   connection: PostgresConnection,
   text: string,
   values: readonly unknown[],
-  config: object | undefined,
+  config: object = PLAIN_QUERY,
 ): Promise<QueryResult<unknown>> {
   // The server executes all statements of a text without parameters.
   if (values.length === 0 && text.includes(';')) {
@@ -291,7 +357,7 @@ async function send(
     for (const statement of bare.split(';')) refuseControl(statement);
   }
   const parameters = values.length === 0 ? undefined : [...values];
-  if (config === undefined) return resultOf(await connection.query(text, parameters));
+  if (config === PLAIN_QUERY) return resultOf(await connection.query(text, parameters));
   // `pg` takes an object in place of the text.
   return (await connection.query({ ...config, text } as unknown as string, parameters)) as QueryResult<unknown>;
 }
@@ -332,15 +398,6 @@ async function rolledBack(connection: PostgresConnection): Promise<boolean> {
     // The connection is lost, and the server rolls back itself.
     return false;
   }
-}
-
-async function missingTables(sql: Sql, tables: readonly Table[]): Promise<readonly Table[]> {
-  const { rows } = await sql.query<{ readonly name: string }>(
-    'select name from unnest($1::text[]) as name where to_regclass(name) is null',
-    [tables.map(({ name }) => name)],
-  );
-  const missing = new Set(rows.map(({ name }) => name));
-  return tables.filter(({ name }) => missing.has(name));
 }
 
 /** A text with several statements has several results. */

@@ -9,6 +9,8 @@ export interface Table {
   readonly statements: readonly string[];
 }
 
+export const FENCE_TABLE = 'kvorum_fence';
+
 /**
  * Column `id` of kit_outbox. It must count up by one sequence, since events are published in the
  * order of their ids.
@@ -18,10 +20,13 @@ const ID = {
   sqlite: 'integer primary key autoincrement',
 } as const;
 
-/** Tables with their indexes. Every service that uses the database has its own rows. */
+/**
+ * Tables with their indexes. Every service that uses the database has its own rows. Statements name
+ * them without a schema, after `from`, `into`, `join`, `update` or `using`: see `TablePlaces`.
+ */
 export function kitTables(dialect: Database['dialect']): readonly Table[] {
   return [
-    { name: 'kvorum_fence', statements: [FENCE_SQL.table] },
+    { name: FENCE_TABLE, statements: [FENCE_SQL.table] },
     {
       // position: 0 for a new row. topic: null for a start or a message. at: in milliseconds.
       // service: empty for a start that waits, with its messages. See held-starts.ts.

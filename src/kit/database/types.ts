@@ -15,9 +15,15 @@ export interface Sql {
   query<Row = Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<QueryResult<Row>>;
 }
 
+/** `config` of a statement that comes from `tx.query`. */
+export const PLAIN_QUERY: object = {};
+
 /** Statements of a transaction, as the kit passes them on. */
 export interface OrmSql extends Sql {
-  /** `config`: further fields of an ORM's query of `pg`. The result is then that of `pg`. */
+  /**
+   * `config` marks a statement of the user: `PLAIN_QUERY`, or the further fields of an ORM's query
+   * of `pg`, whose result is then that of `pg`. All other statements are the kit's own.
+   */
   query<Row = Record<string, unknown>>(
     text: string,
     values?: readonly unknown[],

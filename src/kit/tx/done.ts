@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 
 import type { Sql } from '../database/types.ts';
+import { OutgoingTransaction } from './outgoing.ts';
 
 /** Longer keys are stored as their hash, since indexes of PostgreSQL are limited to 2,700 bytes. */
 const MAX_KEY_BYTES = 512;
@@ -34,10 +35,11 @@ export function doneKey(service: string, kind: DoneKind, key: string): DoneKey {
  * the key is new, and otherwise the stored result: undefined or a JSON value.
  */
 export async function insertDone(
-  sql: Sql,
+  tx: Sql,
   { service, key }: DoneKey,
   at: number,
 ): Promise<{ readonly result: unknown } | null> {
+  const sql = OutgoingTransaction.ownSql(tx);
   const { rowCount } = await sql.query(
     'insert into kit_done (service, key, at) values ($1, $2, $3) on conflict do nothing',
     [service, key, at],
@@ -52,7 +54,8 @@ export async function insertDone(
 }
 
 /** Returns the row of a committed transaction, or null. Unlike a select, waits for an open one. */
-export async function findDone(sql: Sql, done: DoneKey): Promise<{ readonly result: unknown } | null> {
+export async function findDone(tx: Sql, done: DoneKey): Promise<{ readonly result: unknown } | null> {
+  const sql = OutgoingTransaction.ownSql(tx);
   const row = await insertDone(sql, done, UNDATED);
   if (row === null) await sql.query('delete from kit_done where service = $1 and key = $2', [done.service, done.key]);
   return row;

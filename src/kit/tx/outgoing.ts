@@ -64,6 +64,11 @@ export class OutgoingTransaction implements Transaction {
     return #marks in tx && tx.#marks.isUsed;
   }
 
+  /** Returns the way into a transaction for the kit's own statements. */
+  static ownSql(tx: Sql): Sql {
+    return #sql in tx ? tx.#sql : tx;
+  }
+
   /** Calls the function of the user, and waits for the statements that it has not awaited. */
   async call<T>(work: (tx: Transaction) => T | Promise<T>, { withOrm }: Database): Promise<T> {
     const settled = async (db: unknown): Promise<T> => {

@@ -5,6 +5,7 @@
  * Before a statement that may set a savepoint, the number of items is stored in the transaction.
  * A rollback restores that mark. So the database decides which savepoint a name means.
  */
+import { PLAIN_QUERY } from '../database/types.ts';
 import type { Database, OrmSql, QueryResult } from '../database/types.ts';
 
 /** These words may also occur in a string or a comment. The mark then stays as it is. */
@@ -55,7 +56,7 @@ export class SavepointMarks {
     text: string,
     values: readonly unknown[] | undefined,
     count: number,
-    config?: object,
+    config: object = PLAIN_QUERY,
   ): Promise<QueryResult<Row>> {
     if (!SAVEPOINT.test(text)) return this.#sql.query<Row>(text, values, config);
     this.#isUsed = true;

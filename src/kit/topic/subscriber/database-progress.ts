@@ -7,6 +7,7 @@ import type { Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { Database, Sql } from '../../database/types.ts';
 import { TopicKeys } from '../../keys.ts';
+import { OutgoingTransaction } from '../../tx/outgoing.ts';
 import type { RunTransaction } from '../../tx/types.ts';
 import type { KitContext, StoredEvent } from '../../types.ts';
 import { storable } from './attempts.ts';
@@ -172,8 +173,9 @@ export class DatabaseProgress implements ProgressStore {
     const result = await this.#run(
       async (tx) => {
         const step = await work(tx);
-        await this.#move(tx, step);
-        for (const event of step.park) await this.#park(tx, event);
+        const sql = OutgoingTransaction.ownSql(tx);
+        await this.#move(sql, step);
+        for (const event of step.park) await this.#park(sql, event);
         return step;
       },
       { shard: this.#shard },
@@ -199,7 +201,7 @@ export class DatabaseProgress implements ProgressStore {
   async remove({ position, event }: ParkedEvent, work?: Work<void>): Promise<void> {
     await this.#run(
       async (tx) => {
-        const { rowCount } = await tx.query(work === undefined ? REMOVE : REMOVE_FIRST, [
+        const { rowCount } = await OutgoingTransaction.ownSql(tx).query(work === undefined ? REMOVE : REMOVE_FIRST, [
           ...this.#row,
           position,
           ...(work === undefined ? [] : [storable(event.key)]),

@@ -1,0 +1,151 @@
+/** Services whose transactions change their search path, role and settings, on a real server. */
+import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
+import pg from 'pg';
+import { expect, onTestFinished, test } from 'vitest';
+
+import { kitTableStatements, postgres } from '../../../src/kit/index.ts';
+import type { Transaction } from '../../../src/kit/index.ts';
+import { simCluster } from '../../../src/testing/index.ts';
+import type { SimCluster } from '../../../src/testing/index.ts';
+import { simService } from '../sim.ts';
+import { orderEvents } from '../topic/sqlite-subscriber.ts';
+
+const TABLES = "select schemaname || '.' || tablename as name from pg_tables where tablename ~ '^(kit|kvorum)_'";
+
+/** Each test gets a database of its own on the server at `url`. */
+export function tenantSuite(url: () => string): void {
+  let databases = 0;
+
+  async function newPool(setup: string, options: pg.PoolConfig = {}): Promise<pg.Pool> {
+    const name = `tenants_${databases++}`;
+    const admin = new pg.Pool({ connectionString: url() });
+    await admin.query(`create database ${name}`).finally(() => admin.end());
+    const connectionString = Object.assign(new URL(url()), { pathname: name }).href;
+    const pool = new pg.Pool({ connectionString, ...options });
+    onTestFinished(() => pool.end());
+    await pool.query(setup);
+    return pool;
+  }
+
+  async function newShop(pool: pg.Pool, schema?: string) {
+    const cluster = await simCluster({ seed: 52, nodes: 1 });
+    const errors: unknown[] = [];
+    const shop = simService(cluster, 'shop', {
+      db: postgres(pool, { schema }),
+      onError: (error) => errors.push(error),
+    });
+    const run = <T>(promise: Promise<T>): Promise<T> => runWithPools(cluster, promise, [pool]);
+    onTestFinished(() => run(shop.close()).finally(() => cluster.close()));
+    return { shop, run, errors };
+  }
+
+  test.each([undefined, 'Our "kit"'])(
+    'the kit reaches its tables from any search path and role of a function (schema: %s)',
+    async (schema) => {
+      const role = `tenant_${databases}`;
+      const pool = await newPool(`create role ${role}; create table orders (id text); grant all on orders to ${role};
+        create table checks (role text); grant all on checks to ${role};
+        create function note() returns trigger language plpgsql as
+          $$ begin insert into public.checks values (current_user); return null; end $$;
+        create constraint trigger noted after insert on orders initially deferred for each row execute function note();
+        create function log_in() returns void language plpgsql as $$ begin set local role ${role}; end $$;
+        begin; create schema decoy; set local search_path = decoy; ${kitTableStatements('postgres').join(';')}; commit`);
+      const { shop, run, errors } = await newShop(pool, schema);
+      const changes = ['set local search_path = decoy', "set local search_path = ''", 'select log_in()'];
+      const write = async (tx: Transaction, id: string): Promise<string> => {
+        await tx.query(changes[Number(id)]!);
+        await tx.query('insert into public.orders values ($1)', [id]);
+        return id;
+      };
+      const handled = new Set<string>();
+      const { promise: allHandled, resolve } = Promise.withResolvers<void>();
+      const flow = shop.flow('checkout', async (flowRun) => {
+        const pay = async (tx: Transaction): Promise<void> =>
+          tx.publish(orderEvents.paid, { order: await write(tx, flowRun.id) });
+        await flowRun.tx('pay', pay, { undo: (tx) => write(tx, flowRun.id) });
+        throw new Error('refused');
+      });
+      shop.on(orderEvents.paid, async ({ key }, tx) => {
+        if (handled.add(await write(tx, key)).size === changes.length) resolve();
+      });
+      await run(shop.start());
+      for (const id of ['0', '1', '2']) {
+        const place = async (tx: Transaction): Promise<string> => {
+          tx.start(flow, id, undefined);
+          return await write(tx, id);
+        };
+        for (let i = 0; i < 2; i++) expect(await run(shop.tx(place, { once: id }))).toBe(id);
+        await expect(run(shop.execute(flow, id, undefined))).rejects.toThrow('refused');
+      }
+      await run(allHandled);
+      await run(shop.close());
+
+      // The request, the step, its undo and the handler.
+      expect((await pool.query('select count(*)::int from orders group by id')).rows).toEqual(
+        changes.map(() => ({ count: 4 })),
+      );
+      expect((await pool.query('select 1 from checks where role = $1', [role])).rowCount).toBe(4);
+      expect((await pool.query('select 1 from decoy.kit_outbox union all select 1 from decoy.kit_done')).rows).toEqual(
+        [],
+      );
+      const places = (await pool.query<{ name: string }>(TABLES)).rows.map(({ name }) => name.split('.')[0]);
+      expect(new Set(places)).toEqual(new Set(['decoy', schema ?? 'public']));
+      expect(errors.map(String).filter((error) => !error.includes('refused'))).toEqual([]);
+    },
+  );
+
+  test('a result is stored although row-level security hides its row from the role of the function', async () => {
+    const pool = await newPool(`create role visitor; ${kitTableStatements('postgres').join(';')};
+      grant all on kit_done to visitor; alter table kit_done enable row level security`);
+    const { shop, run } = await newShop(pool);
+    await run(shop.start());
+    const place = (tx: Transaction): Promise<number> => tx.query('set local role visitor').then(() => 7);
+    for (let i = 0; i < 2; i++) expect(await run(shop.tx(place, { once: 'a' }))).toBe(7);
+    // The statements of the function itself get no further rights.
+    const read = (tx: Transaction) => place(tx).then(() => tx.query('select * from kit_done'));
+    expect((await run(shop.tx(read))).rows).toEqual([]);
+  });
+
+  test('tables of an earlier release are used where the search path finds them', async () => {
+    const old = kitTableStatements('postgres').filter((statement) => !statement.includes('kit_runs'));
+    const pool = await newPool(`${old.join(';')}; create schema first`, { options: '-c search_path=first,public' });
+    await pool.query("insert into kit_done values ('shop', 'a', null, 0)");
+    const database = postgres(pool);
+    await database.createTables();
+    const count = await database.transaction(async (sql) => {
+      await sql.query("set local search_path = ''");
+      return (await sql.query("select 'from kit_done' as text from kit_done union all select id from kit_runs")).rows;
+    });
+    expect(count).toEqual([{ text: 'from kit_done' }]);
+    expect((await pool.query(`${TABLES} and schemaname = 'first'`)).rows).toEqual([{ name: 'first.kit_runs' }]);
+  });
+
+  test('the option schema leaves no tables behind, and its error says how to move them', async () => {
+    const pool = await newPool(
+      `${kitTableStatements('postgres').join(';')}; insert into kit_done values ('', '', '', 0)`,
+    );
+    const database = postgres(pool, { schema: 'kvorum' });
+    const error = (await database.createTables().catch((caught: unknown) => caught)) as Error;
+    expect(error).toMatchObject({ code: 'ERR_CONFIG', details: { option: 'schema' } });
+    await pool.query(/create schema .*;/u.exec(error.message)![0]);
+    await database.createTables();
+    expect((await database.query('select * from kit_done')).rowCount).toBe(1);
+    expect((await pool.query(`${TABLES} and schemaname = 'public'`)).rows).toEqual([]);
+    expect(() => postgres(pool, { schema: '' })).toThrow('schema must be the name of a schema');
+  });
+}
+
+/** The database works in real time, and the cluster in virtual time. */
+export async function runWithPools<T>(cluster: SimCluster, promise: Promise<T>, pools: readonly pg.Pool[]): Promise<T> {
+  let isSettled = false;
+  const mark = (): void => {
+    isSettled = true;
+  };
+  promise.then(mark, mark);
+  while (!isSettled) {
+    await cluster.advance(1);
+    // Virtual time must not outrun a query, whose time limit would end on a busy machine.
+    await (pools.some((pool) => pool.idleCount < pool.totalCount) ? sleep(1) : turn());
+  }
+  return await promise;
+}
