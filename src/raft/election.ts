@@ -103,13 +103,24 @@ export function tickElection(state: RaftState): void {
   state.ticksSinceLeader++;
   if (state.crashHintIn !== null && --state.crashHintIn > 0) return;
   const hinted = state.crashHintIn !== null;
-  if (!hinted && state.electionElapsed < state.electionTimeout) return;
+  if (!hinted && state.electionElapsed < state.electionTimeout && !isOwnTurn(state)) return;
   state.crashHintIn = null;
   if (state.role !== 'follower') state.failedElections++;
   const isPassing = state.standsBack && state.passedTimeouts++ < PASSED_TIMEOUTS;
   if (state.promotable && !state.diskStalled && !isPassing) startPreVote(state);
   // This node cannot campaign: it waits for another time-out, without a leader.
   else becomeLeaderless(state);
+}
+
+/**
+ * The followers of a silent leader campaign in the order of the voters, a heartbeat interval apart.
+ * So the gap is near one election time-out, where random time-outs alone take up to two. The first
+ * follower waits one interval too, because the others may have got one more heartbeat.
+ */
+function isOwnTurn({ configuration, electionElapsed, id, leader, options }: RaftState): boolean {
+  if (leader === null || electionElapsed <= options.electionTicks) return false;
+  const position = configuration.voters.filter((voter) => voter !== leader).indexOf(id);
+  return position >= 0 && electionElapsed >= options.electionTicks + (position + 1) * options.heartbeatTicks;
 }
 
 function becomeLeaderless(state: RaftState): void {

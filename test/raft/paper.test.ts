@@ -234,8 +234,6 @@ describe('§5.2 Leader election', () => {
     const seen = new Map<number, number>();
     for (let i = 0; i < 500; i++) {
       const solo = new Solo({ term: 1, options: { random: () => random.float() } });
-      // The first time-out after a message of the leader.
-      solo.step({ type: 'Heartbeat', from: '2', term: 1, commit: 0, round: 1 });
       let ticks = 0;
       for (; solo.status.role === 'follower'; ticks++) solo.tick();
       seen.set(ticks, (seen.get(ticks) ?? 0) + 1);
@@ -244,6 +242,20 @@ describe('§5.2 Leader election', () => {
     expect(Math.max(...seen.keys())).toBeLessThanOrEqual(20);
     expect(seen.size).toBeGreaterThanOrEqual(9);
     for (const count of seen.values()) expect(count).toBeLessThan(120);
+  });
+
+  test('the followers of a silent leader campaign in their order, and none before the time-out', () => {
+    const ticksOf = (id: string, random: number): number => {
+      const node = new Cluster().add(id, FIVE, { heartbeatTicks: 2, random: () => random });
+      node.start();
+      const { core } = node;
+      core.step({ type: 'Heartbeat', group: core.status().group, from: '2', to: id, term: 1, commit: 0, round: 1 });
+      let ticks = 0;
+      for (; core.status().role === 'follower'; ticks++) core.tick();
+      return ticks;
+    };
+    expect(['1', '3', '4', '5'].map((id) => ticksOf(id, 0.99))).toEqual([12, 14, 16, 18]);
+    expect(['1', '3', '4', '5'].map((id) => ticksOf(id, 0))).toEqual([10, 10, 10, 10]);
   });
 
   test('randomised time-outs make split votes rare and quickly resolved', () => {
