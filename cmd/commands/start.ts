@@ -325,6 +325,13 @@ const OPTIONS = {
     60_000,
   ),
   tick: timing('--tick <duration>', 'resolution of the clock', '10ms', 1, 1000),
+  keepLead: option({
+    flags: '--keep-lead',
+    description: 'stay the leader although another voter would serve much better',
+    parse: flag,
+    fallback: false,
+    group: TIMING,
+  }),
 } satisfies Options;
 
 function limit(flags: string, what: string, shown: string, min: number, max: number) {
@@ -483,6 +490,7 @@ function nodeOptions(values: StartValues): NodeOptions {
       metadata: values.metadata,
       auditLog: values.auditLog,
       audit: values.audit,
+      keepLead: values.keepLead || undefined,
     }),
     ...joinOptions(values, process.env),
     http: values.http === 'off' && tls === undefined ? false : httpOptions(values, tls, token),

@@ -24,7 +24,7 @@ interface NodeStatus {
   readonly revision: number | null;
   readonly appliedIndex: number | null;
   readonly health: 'ready' | 'not ready' | 'alive' | 'suspect' | 'unreachable';
-  /** Why the node is not ready, or was not reached. */
+  /** Why the node is not ready, is sick, or was not reached. */
   readonly error: string | null;
 }
 
@@ -109,7 +109,7 @@ async function view(
       revision: cluster.revision,
       appliedIndex: own?.appliedIndex ?? null,
       health: ready.status === 200 ? 'ready' : 'not ready',
-      error: problemsIn(checks),
+      error: problemsIn(checks) ?? sicknessOf(own),
     };
     return { node, cluster, isStalled: /^\[-\](?:applying|same-state) /mu.test(checks) };
   } catch (error) {
@@ -135,6 +135,10 @@ async function view(
 function problemsIn(text: string): string | null {
   const problems = text.matchAll(/^(?:\[-\]\S+ failed: |\[\+\]same-state ok: (?=the state is damaged))(.*)$/gm);
   return Array.from(problems, ([, detail]) => detail).join('; ') || null;
+}
+
+function sicknessOf(member: Member | undefined): string | null {
+  return member?.sickness === undefined ? null : `sick: slow ${member.sickness}`;
 }
 
 /**
@@ -181,6 +185,6 @@ function notAsked(member: Member): NodeStatus {
     revision: null,
     appliedIndex: member.appliedIndex,
     health: member.health === 'alive' || member.health === 'suspect' ? member.health : 'unreachable',
-    error: 'not an endpoint: reported by other nodes',
+    error: sicknessOf(member) ?? 'not an endpoint: reported by other nodes',
   };
 }

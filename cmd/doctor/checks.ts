@@ -1,4 +1,5 @@
 /** The checks of `kvorum doctor`. Each looks at what all nodes have answered. */
+import { SICKNESSES } from '../../src/api/members.ts';
 import { STALL_REASONS, type StallReason } from '../../src/api/replica-status.ts';
 import { isLoopbackHost } from '../../src/hosts.ts';
 import type { Cluster, Member } from '../output/cluster-view.ts';
@@ -62,6 +63,7 @@ const CHANGE_OF_SECRET = manual('Changing the secret', 'operations.md');
 export const DAMAGED = manual('A corrupt data directory', 'operations.md');
 const DIFFERING = manual('Replicas differ', 'troubleshooting.md');
 const STALLED = manual('Stalled member', 'troubleshooting.md');
+const SICK = manual('Sick member', 'troubleshooting.md');
 const TLS = manual('TLS', 'operations.md');
 
 const CHECKS: Readonly<Record<string, Check>> = {
@@ -147,6 +149,15 @@ const CHECKS: Readonly<Record<string, Check>> = {
       if (behind <= MAX_LAG) return null;
       return warn(`is ${behind} entries behind the others`, 'it has to catch up: see its log, and check its network');
     });
+  },
+
+  hosts: ({ nodes, members }) => {
+    const problems = members.flatMap(({ name, sickness: reported }) => {
+      const own = nodes.find(({ cluster }) => cluster.name === name)?.cluster.members;
+      const sickness = own === undefined ? reported : own.find((member) => member.name === name)?.sickness;
+      return sickness === undefined ? [] : [warn(`${name} is sick: ${SICKNESSES[sickness]}`, SICK)];
+    });
+    return problems.length > 0 ? problems : null;
   },
 
   replicas: ({ nodes }) =>

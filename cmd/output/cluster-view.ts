@@ -1,4 +1,5 @@
 /** Views of the cluster, one from each endpoint. */
+import type { Sickness } from '../../src/api/members.ts';
 import { messageOf } from '../../src/errors.ts';
 import type { Connection } from '../client.ts';
 import { explainNoResource, noNode } from '../unreachable.ts';
@@ -17,6 +18,7 @@ export interface Member {
   readonly version?: string | null;
   readonly featureLevel?: number | null;
   readonly protocols?: readonly [oldest: number, newest: number] | null;
+  readonly sickness?: Sickness;
 }
 
 /** Answer of `GET /v1/cluster`. */

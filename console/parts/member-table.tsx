@@ -86,9 +86,12 @@ export function Dot({ health, role }: Pick<Member, 'health' | 'role'>): JSX.Elem
 }
 
 function RoleText({ member, isLeader }: { readonly member: Member; readonly isLeader: boolean }): JSX.Element {
-  const { name, health, role } = member;
+  const { name, health, role, sickness } = member;
   if (health === 'unreachable') return <span class="chip warn">Unreachable{forHowLong(name)}</span>;
   if (health === 'suspect') return <span class="chip warn">Suspect</span>;
+  if (sickness !== undefined) {
+    return <span class="chip warn">{`${isLeader ? 'Leader, slow' : 'Slow'} ${sickness}`}</span>;
+  }
   if (isLeader) return <span class="chip">Leader</span>;
   const leftMs = role === 'learner' ? (progress.value.get(name)?.leftMs ?? null) : null;
   return (

@@ -31,6 +31,10 @@ export function statusOf(cluster: Cluster, catchingUp: readonly string[] = []): 
     const heading = `No leader: ${quorum.reachable} of ${quorum.voters} voters reachable`;
     return { ...common, tone: 'bad', heading, hasLeader: false };
   }
+  const sick = cluster.members.flatMap(({ name, sickness }) => (sickness ? [`${name} has a slow ${sickness}`] : []));
+  if (unreachable.length === 0 && sick.length > 0) {
+    return { ...common, tone: 'warn', heading: sick.join(', '), hasLeader: true };
+  }
   if (unreachable.length === 0) return { ...common, tone: 'live', heading: 'Cluster healthy', hasLeader: true };
   const heading =
     unreachable.length === 1 ? `${unreachable[0]} unreachable` : `${unreachable.length} members unreachable`;

@@ -214,6 +214,11 @@ export interface NodeOptions {
    */
   readonly store?: PartialOptions<StoreOptions> | undefined;
   readonly timing?: PartialOptions<Timing> | undefined;
+  /**
+   * Keeps the lead although another voter would serve much better. Default false: a leader with a
+   * slow disk, processor or network hands over.
+   */
+  readonly keepLead?: boolean | undefined;
   /** Aborts the start. The start has no time limit: bootstrap waits for every first member. */
   readonly signal?: AbortSignal | undefined;
   /**

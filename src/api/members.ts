@@ -50,7 +50,22 @@ export interface MemberInfo {
   readonly startedMs?: number | null;
   /** Network round trip to the leader; null on the leader. */
   readonly roundTripMs?: number | null;
+  /**
+   * Why another voter would lead much better than this one. Absent for a healthy member. Only
+   * voters know it of each other.
+   */
+  readonly sickness?: 'disk' | 'processor' | 'network';
 }
+
+/** Causes of a member that works, but much worse than the other voters. */
+export const SICKNESSES = {
+  disk: 'its disk is slow',
+  processor: 'its process gets too little processor time',
+  network: 'its links are slow, lose packets or are cut',
+} as const;
+
+/** Part of a host that makes a member much slower than the other voters. */
+export type Sickness = keyof typeof SICKNESSES;
 
 /**
  * Replaces the measured values of a member before two lists are compared. A watch ignores these

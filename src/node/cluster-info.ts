@@ -10,6 +10,7 @@ import { decodeMetadata } from './platform/metadata.ts';
 import type { UnhealthyMembers } from './inspect/member-status.ts';
 import type { Inspector } from './inspect/inspector.ts';
 import type { PeerDiscovery } from './dht/peer-discovery.ts';
+import type { HostMonitor } from './replica/hosts/host-monitor.ts';
 import type { Replica } from './replica/replica.ts';
 import type { ClusterInfo, Limits, MemberInfo } from '../api/kvorum-node.ts';
 import type { ReplicaStatus } from '../api/replica-status.ts';
@@ -33,6 +34,7 @@ export interface MemberSources {
   readonly discovery: PeerDiscovery;
   readonly lastSeen: LastSeen;
   readonly inspector: Inspector;
+  readonly hosts: Pick<HostMonitor, 'sicknessOf'>;
 }
 
 /** Last Hello of each peer. */
@@ -127,6 +129,7 @@ function own(sources: MemberSources, said: Member | undefined): MemberInfo {
     ...ownVersions(sources.supportedLevel),
     startedMs: sources.inspector.exchange.startedMs,
     roundTripMs: sources.inspector.exchange.roundTripMs,
+    ...sicknessField(sources, id),
   };
 }
 
@@ -156,6 +159,7 @@ function peer(
     ...(linked === undefined ? (seen?.versions ?? UNKNOWN) : versionsOf(linked.hello)),
     startedMs: reported?.startedMs ?? null,
     roundTripMs: reported?.isFresh === true ? reported.roundTripMs : null,
+    ...sicknessField(sources, id),
   };
 }
 
@@ -211,6 +215,11 @@ function roleOf(replica: Replica, id: string): 'voter' | 'learner' {
 
 function httpsField(https: string): Pick<MemberInfo, 'https'> {
   return https === '' ? {} : { https };
+}
+
+function sicknessField({ hosts }: MemberSources, id: string): Pick<MemberInfo, 'sickness'> {
+  const sickness = hosts.sicknessOf(id);
+  return sickness === null ? {} : { sickness };
 }
 
 function saidBy(member: Member | undefined): Pick<MemberInfo, 'metadata' | 'incarnation'> {

@@ -18,6 +18,7 @@ import type { PeerRuntime } from './peers/peer-runtime.ts';
 import type { ClusterMap } from './platform/cluster-map.ts';
 import type { Platform } from './platform/platform.ts';
 import { AckedIndexRecorder } from './replica/acked-index-recorder.ts';
+import { HostMonitor } from './replica/hosts/host-monitor.ts';
 import { Repairer } from './replica/repair/repairer.ts';
 import { describeDifference, ReplicaComparison } from './replica/replica-comparison.ts';
 import type { Replica } from './replica/replica.ts';
@@ -30,6 +31,7 @@ export interface JoinedNode {
   readonly comparison: ReplicaComparison;
   readonly repairer: Repairer;
   readonly stalls: StallMonitor;
+  readonly hosts: HostMonitor;
   readonly services: GroupApi;
   readonly transfer: Transfer;
   readonly members: MemberManager;
@@ -114,7 +116,20 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     send: (to: NodeId, parts: readonly Uint8Array[]): void => void send(to, 'client', parts),
   };
   const repairer = new Repairer({ ...peers, name, logger, replica, now: () => env.now(), fail: options.lost });
+  const isTrusted = (id: NodeId): boolean => repairer.standingOf(id) === 'trusted';
+  const hosts = new HostMonitor({
+    ...peers,
+    name,
+    logger,
+    env,
+    store: runtime.store,
+    replica,
+    keepsLead: runtime.options.keepLead,
+    isTrusted,
+    changed: () => joined.discovery.changed(),
+  });
   const joined: JoinedNode = {
+    hosts,
     clusterId: map.clusterId,
     replica,
     services,
@@ -155,14 +170,14 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       store: runtime.store,
       group: runtime.store.group(group),
     }),
-    transfer: new Transfer({ env, replica, bootEpoch, repairer, send }),
+    transfer: new Transfer({ env, replica, bootEpoch, repairer, hosts, send }),
     members: new MemberManager({
       ...context,
       map,
       replica,
       electionTimeoutMs: timing.electionTimeoutMs,
       limits,
-      isTrusted: (id) => repairer.standingOf(id) === 'trusted',
+      isTrusted,
       supportedLevel: runtime.supportedLevel,
       secret: () => runtime.credentials.secret,
       audit: runtime.audit,

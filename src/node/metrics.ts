@@ -3,6 +3,7 @@
  * nothing for them.
  */
 import { Counter, Gauge, type Registry } from 'prom-client';
+import { SICKNESSES } from '../api/members.ts';
 import { STALL_REASONS } from '../api/replica-status.ts';
 import type { DiskChecker } from './inspect/disk-checker.ts';
 import type { StallMonitor } from './inspect/stall-monitor.ts';
@@ -10,6 +11,7 @@ import type { Store } from '../storage/types.ts';
 import type { Transport } from '../transport/types.ts';
 import type { RemoteServer } from './remote/server.ts';
 import type { LastBackup } from './backup/last-backup.ts';
+import type { HostMonitor } from './replica/hosts/host-monitor.ts';
 import type { Replica } from './replica/replica.ts';
 import type { ReplicaComparison } from './replica/replica-comparison.ts';
 import type { GroupApi } from './api/group-api.ts';
@@ -23,6 +25,7 @@ export interface MetricsSources {
   readonly diskChecker: Pick<DiskChecker, 'hasLogDamage'>;
   readonly comparison: ReplicaComparison;
   readonly stalls: StallMonitor;
+  readonly hosts: HostMonitor;
   readonly lastBackup: LastBackup;
   readonly replica: Replica;
   readonly services: GroupApi;
@@ -91,6 +94,16 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
         stalled.set({ group, reason }, reason === sources.stalls.reason ? 1 : 0);
     },
   });
+  const sick: Gauge = new Gauge({
+    name: 'kvorum_replica_sick',
+    help: '1 while another voter would lead much better than this member, by cause.',
+    labelNames: ['group', 'cause'],
+    registers,
+    collect: () => {
+      const sickness = sources.hosts.sicknessOf(status().id);
+      for (const cause of Object.keys(SICKNESSES)) sick.set({ group, cause }, cause === sickness ? 1 : 0);
+    },
+  });
   gauge('kvorum_last_backup_seconds', 'Time of the last snapshot that this node has sent, 0 for none.', () =>
     Math.round(lastBackup.timeMs / 1000),
   );
@@ -152,6 +165,11 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
     'kvorum_replica_repairs_total',
     'Repairs of the state in the life of this member.',
     () => replica.trust.repairs,
+  );
+  total(
+    'kvorum_raft_handovers_total',
+    'Transfers of the lead because this member was sick.',
+    () => sources.hosts.handovers,
   );
   total('kvorum_store_batches_total', 'Batches written to the store.', () => store.stats().batches);
   total('kvorum_store_synced_batches_total', 'Batches written with an fsync.', () => store.stats().syncedBatches);

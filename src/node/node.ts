@@ -209,6 +209,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       env: this.#runtime.env,
       store,
       tickMs: options.timing.tickMs,
+      woke: (lateMs) => this.#joined?.hosts.meter.woke(lateMs),
       failed: (error) => this.#stopped(error),
     });
     this.#startup = new ClusterStartup({
@@ -338,12 +339,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   /** Sources of the list of members; null until this node is a member. */
   #sources(): MemberSources | null {
     if (this.#joined === null) return null;
-    const { clusterId, replica, discovery, inspector } = this.#joined;
+    const { clusterId, replica, discovery, inspector, hosts } = this.#joined;
     const { id, name } = this;
     const { addresses, env, http, https, supportedLevel, transport } = this.#runtime;
     const from = { address: addresses.advertised, http: http || null, https, transport, lastSeen: this.#lastHellos };
     const own = { id, name, nowMs: env.now(), pid: this.#platform.pid, supportedLevel };
-    return { clusterId, replica, discovery, inspector, ...from, ...own };
+    return { clusterId, replica, discovery, inspector, hosts, ...from, ...own };
   }
 
   head(): AnswerHead {
@@ -467,6 +468,8 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       wake: () => this.#loop.wake(),
       beforeInput: () => this.#loop.catchUp(),
       softStateChanged: (state) => this.#softStateChanged(state),
+      heartbeatSent: (to, round) => this.#joined?.hosts.meter.heartbeatSent(to, round),
+      heartbeatAnswered: (from, round) => this.#joined?.hosts.meter.heartbeatAnswered(from, round),
       applied: (effects, now) => {
         this.#joined?.services.applied(effects, now);
         this.#joined?.inspector.recorder.applied(effects);
@@ -490,24 +493,12 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     });
   }
 
-  #registerMetrics({ stalls, comparison, diskChecker, lastBackup, replica, services, discovery }: JoinedNode): void {
+  #registerMetrics(joined: JoinedNode): void {
     const { store, transport, links } = this.#runtime;
     const secrets = (): readonly string[] => this.#runtime.credentials.secrets;
-    const remote = this.#remote;
-    registerMetrics(this.registry, {
-      stalls,
-      comparison,
-      diskChecker,
-      lastBackup,
-      replica,
-      services,
-      store,
-      transport,
-      remote,
-      secrets,
-    });
-    registerGossipMetrics(this.registry, discovery.gossip, { links, agents: this.#agents });
-    discovery.dht.register(this.registry);
+    registerMetrics(this.registry, { ...joined, store, transport, remote: this.#remote, secrets });
+    registerGossipMetrics(this.registry, joined.discovery.gossip, { links, agents: this.#agents });
+    joined.discovery.dht.register(this.registry);
   }
 
   #startBeats(joined: JoinedNode): void {
@@ -525,6 +516,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       joined.keptPolicy.tick();
       inspector.tick();
       stalls.tick();
+      if (this.#closing === null) joined.hosts.tick();
       repairer.tick();
       diskChecker.tick();
       if (replica.caughtUp) comparison.tick(env.now());
@@ -604,6 +596,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   /** The loop has stopped after an error. Nothing is acknowledged any more. */
   #stopped(error: KvorumError): void {
     this.#failure = error;
+    this.#joined?.hosts.close();
     this.#options.logger.error(
       { node: this.name, code: error.code, err: error },
       `the node has stopped: ${error.message}`,
@@ -633,6 +626,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     // Watchers continue at another node.
     this.#joined?.services.close();
     this.#joined?.inspector.close();
+    this.#joined?.hosts.close();
     if (this.#failure === null) this.#joined?.keptPolicy.tick();
     this.#leaving.abort();
     this.#joined?.members.close(new KvorumError('ERR_CLOSED', 'the node is closed'));

@@ -106,9 +106,11 @@ export class ClusterSimulation {
         ? {}
         : { store: { keepRevisions: plan.coordination.keepRevisions } }),
       network: {
-        delayMs: () => {
+        delayMs: (from, to) => {
           const { delayMs, jitterMs } = plan.network;
-          return delayMs + network.float() * jitterMs + network.float() * this.#faults.conditions.extraDelayMs;
+          const { conditions, sickHosts } = this.#faults;
+          const usualMs = delayMs + network.float() * jitterMs;
+          return usualMs + network.float() * conditions.extraDelayMs + sickHosts.delayMs(from, to);
         },
         lose: () => {
           const { loss } = this.#faults.conditions;
@@ -117,7 +119,10 @@ export class ClusterSimulation {
       },
       writeMs: (name) => {
         const { writeMs, jitterMs } = plan.disk;
-        return (writeMs + writes.float() * jitterMs) * (this.#faults.conditions.writeFactor.get(name) ?? 1);
+        const { conditions, sickHosts } = this.#faults;
+        return (
+          (writeMs + writes.float() * jitterMs) * (conditions.writeFactor.get(name) ?? 1) + sickHosts.writeMs(name)
+        );
       },
       // Added nodes reuse the clock rates of the first ones, since the checks of time limits take
       // their bounds from those.

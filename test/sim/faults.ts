@@ -8,6 +8,7 @@ import { MOMENTS, type Moment } from './coverage-marks.ts';
 import * as shapes from './partitions.ts';
 import { Partitions, type Link } from './partitions.ts';
 import type { FaultKind, Plan, PlannedFault } from './plan.ts';
+import { SickHosts, SICKNESS_KINDS } from './sick-hosts.ts';
 import { STATE_KINDS, StateFaults, type StateKind } from './state-faults.ts';
 
 /** Current state of the network and the disks. The cluster reads it for every frame and write. */
@@ -36,6 +37,7 @@ export class Faults {
   /** Nodes with a flipped byte on their disk. They may stop for good, or fail to start. */
   readonly damaged = new Set<SimNode>();
   readonly states: StateFaults;
+  readonly sickHosts: SickHosts;
   readonly #cluster: SimCluster;
   readonly #observer: Observer;
   readonly #plan: Plan;
@@ -66,6 +68,7 @@ export class Faults {
       isLeaving: ({ name }) => this.#members.leaving.has(name),
       restartLater: (node, afterMs) => this.startLater(node, afterMs),
     });
+    this.sickHosts = new SickHosts(new Random(plan.seed));
     this.#log = log;
     this.conditions.loss = plan.network.loss;
     observer.marks.onMoment = (moment, node, other) => this.#moment(moment, node, other);
@@ -259,6 +262,13 @@ export class Faults {
         const ms = rng.between(-3_600_000, 3_600_000) * rng.pick([1, 72, 1000]);
         victim.jumpClock(ms);
         return `${victim.name} ${ms} ms`;
+      }
+      case 'sick-leader': {
+        const node = this.#cluster.leader ?? victim;
+        const sickness = rng.pick(SICKNESS_KINDS);
+        const cure = this.sickHosts.infect(this.#cluster.time, node, sickness, rng.pick([0.2, 0.5, 1]));
+        this.#later(rng.between(7000, 15_000), cure);
+        return `${node.name}: ${sickness}`;
       }
       case 'transfer':
         return this.#transfer(victim, rng);

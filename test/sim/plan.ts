@@ -39,7 +39,7 @@ export const FAULT_KINDS = [
   'transfer',
 ] as const;
 
-export type FaultKind = (typeof FAULT_KINDS)[number] | MemberKind | StateKind;
+export type FaultKind = (typeof FAULT_KINDS)[number] | MemberKind | StateKind | 'sick-leader';
 
 /**
  * Faults that may damage the disk of a node for good. If members come and go, such a node looks
@@ -180,7 +180,8 @@ export function drawPlan(seed: number): Plan {
   const drift = shape.pick([0, 0, 0.01, 0.1]);
   const others = withChurn(drawFaults(rates, times, faultPhaseMs, { early, lagging, sleepy }), churn, faultPhaseMs);
   const damage = new Random(seed + 0.3125 * 2 ** 32);
-  const faults = nodes >= 3 && damage.chance(0.4) ? withDamage(others, damage, faultPhaseMs) : others;
+  const brief = nodes >= 3 && damage.chance(0.4) ? withDamage(others, damage, faultPhaseMs) : others;
+  const faults = [...brief, ...drawSickness(new Random(seed + 0.1875 * 2 ** 32), faultPhaseMs, brief.length)];
   return {
     seed,
     nodes,
@@ -218,6 +219,13 @@ export function drawPlan(seed: number): Plan {
     coordination: drawCoordination(coordination, faultPhaseMs),
     faults,
   };
+}
+
+/** A sickness that lasts until the leader hands over. `number`: the number of the fault. */
+function drawSickness(random: Random, faultPhaseMs: number, number: number): PlannedFault[] {
+  if (faultPhaseMs < 10_000 || !random.chance(0.3)) return [];
+  const atMs = random.float() * (faultPhaseMs - 8000);
+  return [{ number, kind: 'sick-leader', atMs, moment: null, seed: random.uint32() }];
 }
 
 function drawSlicing(random: Random): Slicing | undefined {

@@ -51,6 +51,11 @@ export const Member = Type.Object({
   roundTripMs: Type.Optional(
     nullable(Type.Number({ description: 'Network round trip to the leader; null on the leader, or not reported' })),
   ),
+  sickness: Type.Optional(
+    Type.Enum(['disk', 'processor', 'network'], {
+      description: 'Why another voter would lead much better; absent for a healthy member',
+    }),
+  ),
 });
 
 export const MemberList = Type.Object({

@@ -26,6 +26,7 @@ export const FRAME = {
   shardLoads: 16,
   clock: 17,
   standing: 18,
+  hosts: 19,
 } as const;
 
 export function packFrame(kind: number, body: readonly unknown[]): Uint8Array[] {

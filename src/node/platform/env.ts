@@ -10,6 +10,8 @@ export interface Environment {
    * Milliseconds since the epoch. The leader stamps it into entries. Safety never depends on it.
    */
   wallTime(): number;
+  /** Processor time that the process has used, in milliseconds. Absent if work takes no time. */
+  cpuMs?(): number;
   /** Random number in [0, 1), uniformly distributed. */
   random(): number;
   /** Runs `task` once, after the current callback and all microtasks, before any new input. */
@@ -29,6 +31,10 @@ export interface Environment {
 export const realEnvironment: Environment = {
   now: () => performance.now(),
   wallTime: () => Date.now(),
+  cpuMs: () => {
+    const { user, system } = process.cpuUsage();
+    return (user + system) / 1000;
+  },
   random: () => Math.random(),
   soon: (task) => {
     process.nextTick(task);

@@ -103,6 +103,7 @@ export interface ResolvedOptions {
   readonly limits: Limits;
   readonly store: Partial<StoreOptions>;
   readonly timing: Timing;
+  readonly keepLead: boolean;
   readonly signal: AbortSignal | undefined;
   /** Encoded for gossip. */
   readonly metadata: Uint8Array;
@@ -168,6 +169,7 @@ const KNOWN: readonly (keyof NodeOptions)[] = [
   'limits',
   'store',
   'timing',
+  'keepLead',
   'signal',
   'metadata',
   'gossip',
@@ -240,6 +242,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     limits,
     store: numbers<Partial<StoreOptions>>('store', {}, options.store, STORE_BOUNDS),
     timing,
+    keepLead: options.keepLead ?? false,
     signal: options.signal,
     metadata: encodeMetadata(options.metadata ?? {}),
     gossip: resolveGossip(options.gossip),

@@ -13,6 +13,8 @@ export interface LoopOptions {
   readonly env: Environment;
   readonly store: Store;
   readonly tickMs: number;
+  /** The timer of the ticks has fired this long after its time. */
+  readonly woke?: (lateMs: number) => void;
   /**
    * Called once, with the error that stopped the loop. All pending proposals and reads have ended
    * by then.
@@ -34,6 +36,7 @@ export class Loop {
     this.#ticker = new Ticker({
       env: options.env,
       tickMs: options.tickMs,
+      woke: options.woke,
       ticksUntilDue: () => this.#ticksUntilDue(),
       count: (ticks) => this.#run(() => this.#count(ticks)),
       tick: () => this.#run(() => this.#tick()),

@@ -75,6 +75,8 @@ export interface ReplicaOptions {
   /** Asks the loop for the ticks that it has slept through. */
   beforeInput(): void;
   softStateChanged(state: SoftState): void;
+  heartbeatSent?(to: NodeId, round: number): void;
+  heartbeatAnswered?(from: NodeId, round: number): void;
   /**
    * Entries were applied and their proposers answered. `effects`: changes that concern waiting
    * callers.
@@ -488,6 +490,7 @@ export class Replica {
   raftFrame(from: NodeId, frame: Uint8Array): void {
     const message = decodeMessage(frame, from, this.#options.id, this.#cluster);
     if (this.#closed || message.group !== this.group) return;
+    if (message.type === 'HeartbeatResponse') this.#options.heartbeatAnswered?.(from, message.round);
     this.#guard(() => {
       const now = this.#env.now();
       if (from === this.#soft.leader) this.#leaderHeardAt = now;
@@ -709,6 +712,7 @@ export class Replica {
       invariant(message.type !== 'InstallSnapshot', 'a snapshot travels in chunks, not as a message');
       const sent = this.#options.send(message.to, 'raft', this.#encoder.encode(message));
       if (!sent && message.type === 'Append') this.#unreachable.add(message.to);
+      if (message.type === 'Heartbeat') this.#options.heartbeatSent?.(message.to, message.round);
     }
   }
 

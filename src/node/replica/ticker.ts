@@ -17,6 +17,8 @@ export interface TickerOptions {
   readonly count: (ticks: number) => void;
   /** Delivers one tick that may have an effect. */
   readonly tick: () => void;
+  /** The timer has fired this long after its time. */
+  readonly woke?: ((lateMs: number) => void) | undefined;
 }
 
 interface PeriodicTask {
@@ -42,8 +44,11 @@ export class Ticker {
     this.#timer = new DueTimer({
       env: options.env,
       due: () => this.#tasks.reduce((first, task) => Math.min(first, dueMsOf(task)), this.#tickDueMs),
-      // A timer of Node.js can fire up to a millisecond early.
-      run: (lateMs) => this.#wake(options.env.now() - Math.min(lateMs, 0)),
+      run: (lateMs) => {
+        options.woke?.(lateMs);
+        // A timer of Node.js can fire up to a millisecond early.
+        this.#wake(options.env.now() - Math.min(lateMs, 0));
+      },
     });
   }
 

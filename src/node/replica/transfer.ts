@@ -8,6 +8,7 @@ import type { Channel } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
 import { decodeTransfer, decodeTransferResult, encodeTransfer, encodeTransferResult } from './forwarding.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
+import type { HostMonitor } from './hosts/host-monitor.ts';
 import type { Repairer } from './repair/repairer.ts';
 import type { Replica } from './replica.ts';
 
@@ -19,6 +20,7 @@ export interface TransferOptions {
   readonly replica: Replica;
   readonly bootEpoch: number;
   readonly repairer: Pick<Repairer, 'standingOf' | 'successor'>;
+  readonly hosts: Pick<HostMonitor, 'chosen'>;
   send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
 }
 
@@ -31,7 +33,10 @@ export class Transfer {
     this.#options = options;
   }
 
-  /** Transfers leadership to a member, by its id or name. Rejects ERR_NOT_FOUND for any other. */
+  /**
+   * Transfers leadership for an operator: to a member, by its id or name. Rejects ERR_NOT_FOUND for
+   * any other.
+   */
   async transferTo(to: string | undefined, timeoutMs: number): Promise<{ leader: string | null }> {
     const { members } = this.#options.replica.machine;
     const member = members.find(({ id, name }) => id === to || name === to);
@@ -39,6 +44,7 @@ export class Transfer {
       throw new KvorumError('ERR_NOT_FOUND', `there is no member ${JSON.stringify(to)}`);
     }
     const leader = await this.transfer(member?.id ?? null, timeoutMs);
+    this.#options.hosts.chosen(leader, this.#options.replica.core.status().term);
     return { leader: members.find(({ id }) => id === leader)?.name ?? null };
   }
 

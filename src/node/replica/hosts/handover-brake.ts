@@ -1,0 +1,72 @@
+/**
+ * HandoverBrake keeps handovers rare. If a sickness follows the lead, or comes and goes, each
+ * handover doubles the wait for the next. And a leader that an operator has chosen stays until it
+ * gets worse.
+ */
+import { NOTICEABLE_MS, RECENT_SECONDS } from './worst-times.ts';
+
+const FIRST_WAIT_MS = 30_000;
+/** The longest wait is 64 minutes. */
+const MAX_DOUBLINGS = 7;
+/** A handover has helped if no other one follows for this time after its wait. */
+const PROOF_MS = 10 * 60_000;
+
+/** The last automatic handover of the cluster. Voters tell each other, so any leader knows it. */
+export interface LastHandover {
+  /** Term of the member that handed over. */
+  readonly term: number;
+  /** Number of handovers directly before it that did not help. */
+  readonly doublings: number;
+  readonly ageMs: number;
+}
+
+/** How well the leader serves, by its own measurements. */
+export interface OwnService {
+  readonly ms: number;
+  readonly silentVoters: number;
+}
+
+export class HandoverBrake {
+  #last: { readonly term: number; readonly doublings: number; readonly atMs: number } | null = null;
+  /** `best`: since the operator's choice; null until the times as a leader are measured. */
+  #chosen: { readonly term: number; seconds: number; best: OwnService | null } | null = null;
+
+  last(nowMs: number): LastHandover | null {
+    const last = this.#last;
+    return last === null ? null : { term: last.term, doublings: last.doublings, ageMs: nowMs - last.atMs };
+  }
+
+  learn({ term, doublings, ageMs }: LastHandover, nowMs: number): void {
+    if (term > (this.#last?.term ?? 0)) this.#last = { term, doublings, atMs: nowMs - ageMs };
+  }
+
+  /** An operator has made this member the leader of `term`. */
+  choose(term: number): void {
+    if (term >= (this.#chosen?.term ?? 0)) this.#chosen = { term, seconds: 0, best: null };
+  }
+
+  /** Called each second by the leader of `term`. Returns true if it may hand over. */
+  permits(term: number, own: () => OwnService, nowMs: number): boolean {
+    return !this.#keepsChoice(term, own) && this.#sinceWaitMs(nowMs) >= 0;
+  }
+
+  handedOver(term: number, nowMs: number): void {
+    const doublings = this.#sinceWaitMs(nowMs) >= PROOF_MS ? 0 : this.#last!.doublings + 1;
+    this.#last = { term, doublings, atMs: nowMs };
+  }
+
+  #sinceWaitMs(nowMs: number): number {
+    const last = this.#last;
+    return last === null ? Infinity : nowMs - last.atMs - FIRST_WAIT_MS * 2 ** Math.min(last.doublings, MAX_DOUBLINGS);
+  }
+
+  #keepsChoice(term: number, own: () => OwnService): boolean {
+    const chosen = this.#chosen;
+    if (chosen?.term !== term) return false;
+    if (++chosen.seconds <= RECENT_SECONDS) return true;
+    const { ms, silentVoters } = own();
+    const best = chosen.best ?? { ms, silentVoters };
+    chosen.best = { ms: Math.min(best.ms, ms), silentVoters: Math.min(best.silentVoters, silentVoters) };
+    return ms < 2 * best.ms + NOTICEABLE_MS && silentVoters <= best.silentVoters;
+  }
+}

@@ -1,0 +1,277 @@
+/**
+ * HostMonitor lets the voter that can serve best lead, and names a sick member (ADR 0049).
+ *
+ * Healthy members send nothing for this: the leader times its heartbeats, and each member its own
+ * disk and timers. A voter that sees one of these get worse begins a survey. All voters then probe
+ * each other and report their times, and each compares itself with the others.
+ */
+import type { Logger } from '../../../api/kvorum-node.ts';
+import { SICKNESSES, type Sickness } from '../../../api/members.ts';
+import type { NodeId, RaftStatus } from '../../../raft/types.ts';
+import type { Store } from '../../../storage/types.ts';
+import { FRAME } from '../../peers/frame-kinds.ts';
+import type { Environment } from '../../platform/env.ts';
+import type { Replica } from '../replica.ts';
+import { HandoverBrake, type OwnService } from './handover-brake.ts';
+import { decodeHostMessage, encodeHostMessage, HOSTS_PROTOCOL, type HostMessage } from './host-frames.ts';
+import { HostMeter } from './host-meter.ts';
+import {
+  chooseLeader,
+  hasPromisingRival,
+  serviceOf,
+  TIMES_AS_FAST,
+  type Choice,
+  type HostReport,
+} from './leader-choice.ts';
+
+/** A second ends at the first tick after this time. Ticks may come a little early. */
+const SECOND_MS = 900;
+/** So many probes meet a lost packet in nearly each second, if one packet of 20 is lost. */
+const PROBE_EVERY_MS = 50;
+/** Length of a survey after its last reason. All recent seconds of a link are then new. */
+const SURVEY_MS = 9000;
+/** Age up to which a probe asks for a survey, and a report is used. */
+const FRESH_MS = 3000;
+/** Pauses between surveys: of a sick member, and of a member that is slow like the others. */
+const SICK_PAUSE_MS = 30_000;
+const SLOW_PAUSE_MS = 10 * 60_000;
+/** Seconds for which a member leads before it hands over. It learns meanwhile who has chosen it. */
+const SETTLING_SECONDS = 3;
+/** Seconds of a survey without a better rival, after which a sick member is healthy again. */
+const RECOVERY_SECONDS = 12;
+
+export interface HostMonitorOptions {
+  readonly id: NodeId;
+  readonly name: string;
+  readonly logger: Logger;
+  readonly env: Environment;
+  readonly store: Pick<Store, 'stats'>;
+  readonly replica: Replica;
+  /** This member only names a sickness, and does not hand over. */
+  readonly keepsLead: boolean;
+  readonly isTrusted: (id: NodeId) => boolean;
+  /** Version of the protocol with a peer; null if it is not linked. */
+  readonly protocolOf: (id: NodeId) => number | null;
+  readonly send: (to: NodeId, parts: readonly Uint8Array[]) => void;
+  /** A member has become sick or healthy. */
+  readonly changed: () => void;
+}
+
+export class HostMonitor {
+  readonly meter: HostMeter;
+  /** Number of handovers that this process has begun. */
+  handovers = 0;
+  readonly #options: HostMonitorOptions;
+  readonly #brake = new HandoverBrake();
+  readonly #reports = new Map<NodeId, { readonly report: HostReport; readonly atMs: number }>();
+  readonly #sick = new Map<NodeId, Sickness>();
+  /** The other voters. Empty if this member is no voter. */
+  #others: readonly NodeId[] = [];
+  #secondMs: number;
+  /** End of the survey that this member wants, and of the survey that others have asked for. */
+  #surveyUntilMs = -Infinity;
+  #askedUntilMs = -Infinity;
+  #stopProbes: (() => void) | null = null;
+  #healthySeconds = 0;
+  /** `commit`: a second ago. A rival that lacks it would stop the writes during a transfer. */
+  #leading = { term: 0, seconds: 0, commit: 0 };
+
+  constructor(options: HostMonitorOptions) {
+    this.#options = options;
+    this.meter = new HostMeter(options.env, options.store);
+    this.#secondMs = options.env.now() - SECOND_MS;
+  }
+
+  /** Returns why another voter would lead much better than this one; null for a healthy member. */
+  sicknessOf(id: NodeId): Sickness | null {
+    return this.#sick.get(id) ?? null;
+  }
+
+  /** An operator has made a member the leader of `term`. */
+  chosen(id: NodeId, term: number): void {
+    if (id === this.#options.id) this.#brake.choose(term);
+    else this.#send([id], { type: 'chosen', term });
+  }
+
+  /** Called several times a second. */
+  tick(): void {
+    const { env, id, replica } = this.#options;
+    const now = env.now();
+    this.meter.sample();
+    if (now - this.#secondMs < SECOND_MS) return;
+    this.#secondMs = now;
+    const status = replica.core.status();
+    const { voters } = status.configuration;
+    this.#others = voters.includes(id) ? voters.filter((voter) => voter !== id) : [];
+    this.#forgetFormerVoters();
+    const isWorse = this.meter.endSecond(this.#others, replica.activeSnapshots > 0);
+    // With fewer than three voters, each commit waits for all of them.
+    if (this.#others.length < 2) return this.close();
+    const unmeasured = this.#others.filter((other) => this.meter.distanceMs(other) === Infinity);
+    if (unmeasured.length > 0) this.#send(unmeasured, { type: 'probe', sentMs: now, asksAll: false });
+    if (isWorse || this.#needsSurvey(status, now)) this.#surveyUntilMs = now + SURVEY_MS;
+    const mayHandOver = this.#mayHandOver(status, now);
+    if (now < Math.max(this.#surveyUntilMs, this.#askedUntilMs)) {
+      this.#startProbes();
+      this.#judge(status, mayHandOver, now);
+    } else this.close();
+    this.#leading.commit = status.commit;
+  }
+
+  #needsSurvey({ role, leader }: RaftStatus, now: number): boolean {
+    // Another leader may reach this member.
+    if (leader === null) return role !== 'follower' && this.#options.replica.hasHadLeader;
+    const pauseMs = now - this.#surveyUntilMs;
+    if (this.#sick.has(this.#options.id)) return pauseMs >= SICK_PAUSE_MS;
+    return role === 'leader' && pauseMs >= SLOW_PAUSE_MS && this.meter.isSlow;
+  }
+
+  #mayHandOver({ role, term, configuration }: RaftStatus, now: number): boolean {
+    if (role !== 'leader' || this.#options.keepsLead) return false;
+    if (this.#leading.term !== term) this.#leading = { term, seconds: 0, commit: 0 };
+    const isSettled = ++this.#leading.seconds > SETTLING_SECONDS && configuration.votersOutgoing.length === 0;
+    return this.#brake.permits(term, () => this.#ownService(configuration.voters), now) && isSettled;
+  }
+
+  #ownService(voters: readonly NodeId[]): OwnService {
+    const { id } = this.#options;
+    const report = this.meter.report();
+    const { ms } = serviceOf({ voters, reports: new Map([[id, report]]) }, id, 'low');
+    return { ms, silentVoters: this.#others.filter((other) => report.links.get(other) === null).length };
+  }
+
+  #judge(status: RaftStatus, mayHandOver: boolean, now: number): void {
+    const { id, isTrusted, logger, name: node, replica } = this.#options;
+    const report = this.meter.report();
+    const reports = new Map([[id, report]]);
+    for (const [from, each] of this.#reports) if (now - each.atMs < FRESH_MS) reports.set(from, each.report);
+    const hosts = { voters: status.configuration.voters, reports };
+    const better = chooseLeader(hosts, id, this.#others);
+    this.#diagnose(better === null || this.#isOnlyFar(better) ? null : better, now);
+    if (status.role === 'leader' && hasPromisingRival(hosts, id)) this.#prolongSurvey(now);
+    const able = status.progress.filter(
+      (rival) =>
+        rival.active && rival.state === 'replicate' && rival.match >= this.#leading.commit && isTrusted(rival.id),
+    );
+    const choice = mayHandOver
+      ? chooseLeader(
+          hosts,
+          id,
+          able.map((rival) => rival.id),
+        )
+      : null;
+    if (choice !== null) this.#brake.handedOver(status.term, now);
+    this.#send(this.#others, {
+      type: 'report',
+      report,
+      sickness: this.sicknessOf(id),
+      handover: this.#brake.last(now),
+    });
+    if (choice === null || !replica.transferLeadership(choice.to)) return;
+    this.handovers++;
+    logger.warn(
+      { node, cause: choice.cause },
+      `handing the lead to ${this.#nameOf(choice.to)}: ${this.#explain(choice)}`,
+    );
+  }
+
+  /** A member in a distant region hands over, but is not sick: its links were never faster. */
+  #isOnlyFar({ cause, ownMs, unreached }: Choice): boolean {
+    const distances = this.#others.map((id) => this.meter.distanceMs(id)).toSorted((a, b) => a - b);
+    const quorumMs = distances[(distances.length - 1) >> 1]!;
+    return cause === 'network' && unreached.length === 0 && ownMs < TIMES_AS_FAST * quorumMs;
+  }
+
+  #diagnose(choice: Choice | null, now: number): void {
+    const { id, logger, name: node } = this.#options;
+    const wasSick = this.#sick.has(id);
+    this.#healthySeconds = choice === null ? this.#healthySeconds + 1 : 0;
+    if (choice !== null) {
+      if (!wasSick) logger.warn({ node, cause: choice.cause }, `the member ${node} is sick: ${this.#explain(choice)}`);
+      this.#setSickness(id, choice.cause);
+    } else if (wasSick) {
+      // The survey goes on until there is a result, and the others have got it.
+      this.#prolongSurvey(now);
+      if (this.#healthySeconds < RECOVERY_SECONDS) return;
+      logger.info({ node }, 'the member is no longer sick');
+      this.#setSickness(id, null);
+    }
+  }
+
+  #prolongSurvey(now: number): void {
+    this.#surveyUntilMs = Math.max(this.#surveyUntilMs, now + FRESH_MS);
+  }
+
+  #explain({ to, cause, ownMs, rivalMs, unreached }: Choice): string {
+    const rival = this.#nameOf(to);
+    const evidence =
+      unreached.length > 0
+        ? `it does not reach ${unreached.map((id) => this.#nameOf(id)).join(' and ')}, as ${rival} does`
+        : `a commit takes it ${Math.round(ownMs)} ms, and ${rival} ${Math.ceil(rivalMs)} ms`;
+    return `${SICKNESSES[cause]}; ${evidence}`;
+  }
+
+  #nameOf(id: NodeId): string {
+    return this.#options.replica.machine.members.find((member) => member.id === id)?.name ?? id;
+  }
+
+  #setSickness(id: NodeId, sickness: Sickness | null): void {
+    if (sickness === this.sicknessOf(id)) return;
+    if (sickness === null) this.#sick.delete(id);
+    else this.#sick.set(id, sickness);
+    this.#options.changed();
+  }
+
+  #forgetFormerVoters(): void {
+    for (const id of this.#reports.keys()) if (!this.#others.includes(id)) this.peerDown(id);
+    if (this.#others.length < 2) this.#setSickness(this.#options.id, null);
+  }
+
+  #startProbes(): void {
+    const { env, protocolOf } = this.#options;
+    this.#stopProbes ??= env.every(PROBE_EVERY_MS, () => {
+      const sentMs = env.now();
+      // A member of an earlier release is not silent. Its round trip is unknown.
+      for (const id of this.#others) if ((protocolOf(id) ?? HOSTS_PROTOCOL) >= HOSTS_PROTOCOL) this.meter.asked(id);
+      this.#send(this.#others, { type: 'probe', sentMs, asksAll: sentMs < this.#surveyUntilMs });
+    });
+  }
+
+  #send(ids: readonly NodeId[], message: HostMessage): void {
+    const { protocolOf, send } = this.#options;
+    const parts = encodeHostMessage(message);
+    for (const id of ids) if ((protocolOf(id) ?? 0) >= HOSTS_PROTOCOL) send(id, parts);
+  }
+
+  /** Returns false for a frame of another kind. Throws for a malformed one. */
+  frame(from: NodeId, bytes: Uint8Array): boolean {
+    if (bytes[0] !== FRAME.hosts) return false;
+    const message = decodeHostMessage(bytes);
+    const now = this.#options.env.now();
+    // An operator may call a learner.
+    if (message.type === 'chosen') this.#brake.choose(message.term);
+    else if (!this.#others.includes(from)) return true;
+    else if (message.type === 'echo') this.meter.answered(from, message.sentMs);
+    else if (message.type === 'probe') {
+      this.#send([from], { type: 'echo', sentMs: message.sentMs });
+      if (message.asksAll) this.#askedUntilMs = now + FRESH_MS;
+    } else {
+      this.#reports.set(from, { report: message.report, atMs: now });
+      this.#setSickness(from, message.sickness);
+      if (message.handover !== null) this.#brake.learn(message.handover, now);
+    }
+    return true;
+  }
+
+  /** The link to a peer closed. The peer may return as a new process, which is not sick. */
+  peerDown(id: NodeId): void {
+    this.#reports.delete(id);
+    this.#setSickness(id, null);
+  }
+
+  /** Stops the probes. */
+  close(): void {
+    this.#stopProbes?.();
+    this.#stopProbes = null;
+  }
+}

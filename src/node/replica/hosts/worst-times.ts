@@ -1,0 +1,76 @@
+/**
+ * WorstTimes keeps the longest sample of each of the last seconds. Lost packets and pauses delay
+ * only some samples, but they do so in nearly each second. A single pause spoils one second.
+ */
+
+/** Bounds of a time, in milliseconds. */
+export interface Spread {
+  /** The time has been at least this long in five of the last six seconds. */
+  readonly low: number;
+  /** It has been at most this long in all but one or two of the last 60 seconds. */
+  readonly high: number;
+}
+
+/** A difference below this is not worth a handover, and healthy hosts have such jitter. */
+export const NOTICEABLE_MS = 20;
+export const RECENT_SECONDS = 6;
+/**
+ * With a shorter memory, one of several equally jittery hosts would look healthy by chance a few
+ * times a day.
+ */
+const KEPT_SECONDS = 60;
+
+export class WorstTimes {
+  /** Oldest first. Seconds without a sample are left out: an idle disk is neither slow nor fast. */
+  readonly #seconds: number[] = [];
+  #open: number | null = null;
+
+  record(ms: number): void {
+    if (this.#open === null || ms > this.#open) this.#open = ms;
+  }
+
+  /** Returns false if the second had no sample. */
+  endSecond(): boolean {
+    if (this.#open === null) return false;
+    if (this.#seconds.push(this.#open) > KEPT_SECONDS) this.#seconds.shift();
+    this.#open = null;
+    return true;
+  }
+
+  forgetOldest(): void {
+    this.#seconds.shift();
+  }
+
+  get spread(): Spread {
+    const { length } = this.#seconds;
+    const spared = length >= KEPT_SECONDS / 2 ? 2 : Math.min(1, length - 1);
+    const low = this.#low;
+    return { low, high: Math.max(low, ascending(this.#seconds).at(-1 - spared) ?? 0) };
+  }
+
+  /** The second longest of the recent seconds. */
+  get recentHigh(): number {
+    return this.#recent.at(-2) ?? 0;
+  }
+
+  /** Two of the last three seconds were much slower than the seconds before. */
+  get isRising(): boolean {
+    const last = this.#seconds.slice(-3).filter((ms) => ms >= NOTICEABLE_MS);
+    if (last.length < 2) return false;
+    const limit = 2 * this.#low + NOTICEABLE_MS;
+    return last.filter((ms) => ms >= limit).length >= 2;
+  }
+
+  /** Seconds before the first sample count as 0. */
+  get #low(): number {
+    return this.#recent.at(1 - RECENT_SECONDS) ?? 0;
+  }
+
+  get #recent(): number[] {
+    return ascending(this.#seconds.slice(-RECENT_SECONDS));
+  }
+}
+
+function ascending(times: readonly number[]): number[] {
+  return times.toSorted((a, b) => a - b);
+}

@@ -1,0 +1,58 @@
+/** A simulated cluster on hosts that can become sick, with a steady writer. */
+import { onTestFinished } from 'vitest';
+
+import { Random } from '../../../src/testing/random.ts';
+import { SimCluster, type SimClusterOptions } from '../../../src/testing/sim-cluster.ts';
+import type { SimNode } from '../../../src/testing/sim-node.ts';
+import { SickHosts, type SicknessKind } from '../../sim/sick-hosts.ts';
+
+export interface HostOptions extends Omit<SimClusterOptions, 'network'> {
+  /** One-way delay between two names. Default 1 ms. */
+  readonly delayMs?: (from: string, to: string) => number;
+  readonly keepLead?: boolean;
+}
+
+export async function hostCluster({ delayMs = () => 1, writeMs = () => 2, keepLead, ...options }: HostOptions = {}) {
+  const hosts = new SickHosts(new Random(options.seed ?? 1));
+  const cluster = new SimCluster({
+    ...options,
+    network: { delayMs: (from, to) => delayMs(nameOf(from), nameOf(to)) + hosts.delayMs(from, to) },
+    writeMs: (name) => writeMs(name) + hosts.writeMs(name),
+  });
+  onTestFinished(() => cluster.close());
+  const warnings: string[] = [];
+  const ignore = (): void => undefined;
+  const logger = {
+    debug: ignore,
+    info: ignore,
+    error: ignore,
+    warn: (fields: object, line: string) => void ('cause' in fields && warnings.push(line)),
+  };
+  for (const node of cluster.nodes) node.options = { ...node.options, logger, keepLead };
+  await cluster.start();
+  // The members measure their distances.
+  await cluster.advance('2s');
+  return {
+    cluster,
+    warnings,
+    infect: (node: SimNode, kind: SicknessKind, scale?: number) => hosts.infect(cluster.time, node, kind, scale),
+    term: () => Math.max(...cluster.nodes.filter(({ alive }) => alive).map(({ node }) => node.head().term)),
+    /** Writes at a node each `everyMs`. Returns the times of the writes; Infinity for a failure. */
+    async write(at: () => SimNode, forMs: number, everyMs = 100): Promise<number[]> {
+      const times: number[] = [];
+      for (const end = cluster.now + forMs; cluster.now < end; await cluster.advance(everyMs)) {
+        const startMs = cluster.now;
+        const position = times.push(Infinity) - 1;
+        const done = (): void => void (times[position] = cluster.now - startMs);
+        at()
+          .call((node) => node.put('key', 'value'))
+          .then(done, ignore);
+      }
+      return times;
+    },
+  };
+}
+
+function nameOf(address: string): string {
+  return address.split(':')[0]!;
+}

@@ -1,0 +1,235 @@
+/** The voter that can serve best leads, and nothing else moves the lead. */
+import type { Registry } from 'prom-client';
+import { describe, expect, test } from 'vitest';
+
+import { Random } from '../../../src/testing/random.ts';
+import type { SimCluster } from '../../../src/testing/sim-cluster.ts';
+import type { SimNode } from '../../../src/testing/sim-node.ts';
+import { SICKNESS_KINDS } from '../../sim/sick-hosts.ts';
+import { hostCluster } from './host-cluster.ts';
+
+/** A put at a follower crosses four links of 1 ms, and waits for a disk of 2 ms. */
+const HEALTHY_MS = 10;
+const CAUSES = { disk: 'disk', link: 'network', loss: 'network', starved: 'processor' } as const;
+/** `KVORUM_HOST_MINUTES=1440` simulates a day. */
+const MINUTES = Number(process.env['KVORUM_HOST_MINUTES'] ?? 3);
+
+function followersOf({ nodes, leader }: SimCluster): SimNode[] {
+  return nodes.filter((node) => node !== leader);
+}
+
+function sicknessesAt({ node }: SimNode): Record<string, string> {
+  return Object.fromEntries(
+    node.cluster().members.flatMap(({ name, sickness }) => (sickness ? [[name, sickness]] : [])),
+  );
+}
+
+describe('a sick leader', () => {
+  const cases = SICKNESS_KINDS.flatMap((kind) => [
+    { kind, nodes: 3, scale: 0.5 },
+    { kind, nodes: 3, scale: 1.5 },
+    { kind, nodes: 5, scale: 1 },
+  ]);
+  test.each(cases)('hands over within 10 s: $kind, $nodes members, scale $scale', async ({ kind, nodes, scale }) => {
+    const { cluster, infect, term, write } = await hostCluster({ nodes });
+    const sick = cluster.leader!;
+    const at = followersOf(cluster)[0]!;
+    await write(() => at, 2000);
+    const before = term();
+    infect(sick, kind, scale);
+    await write(() => at, 10_000);
+    expect(Math.max(...(await write(() => at, 3000)))).toBeLessThanOrEqual(HEALTHY_MS);
+    expect(term()).toBe(before + 1);
+    expect(sicknessesAt(at)).toEqual({ [sick.name]: CAUSES[kind] });
+  });
+
+  test('is named in its log and metrics until it has recovered', async () => {
+    const { cluster, infect, warnings, write } = await hostCluster();
+    const sick = cluster.leader!;
+    const at = followersOf(cluster)[0]!;
+    const cure = infect(sick, 'disk');
+    await write(() => at, 70_000, 500);
+    expect(warnings).toEqual([
+      expect.stringMatching(
+        `^the member ${sick.name} is sick: its disk is slow; a commit takes it 402 ms, and n. \\d ms$`,
+      ),
+      expect.stringMatching(/^handing the lead to n.: its disk is slow/u),
+    ]);
+    const metrics = await (sick.node.registry as Registry).metrics();
+    expect(metrics).toContain('kvorum_replica_sick{group="1",cause="disk"} 1');
+    expect(metrics).toContain('kvorum_raft_handovers_total 1');
+    cure();
+    await write(() => at, 45_000, 500);
+    expect(cluster.nodes.map(sicknessesAt)).toEqual([{}, {}, {}]);
+  });
+
+  test.each([3, 5])('hands over to a voter that reaches more of %i voters', async (nodes) => {
+    const { cluster, term, write } = await hostCluster({ nodes });
+    const at = followersOf(cluster)[0]!;
+    const before = term();
+    cluster.network.cut(cluster.leader!.address, at.address);
+    await write(() => at, 10_000);
+    expect(Math.max(...(await write(() => at, 20_000, 500)))).toBeLessThanOrEqual(HEALTHY_MS);
+    expect(term()).toBe(before + 1);
+  });
+
+  test('stays with the option keepLead, and is still named', async () => {
+    const { cluster, infect, write } = await hostCluster({ keepLead: true });
+    const sick = cluster.leader!;
+    infect(sick, 'link');
+    await write(() => sick, 20_000, 500);
+    expect(cluster.leader).toBe(sick);
+    expect(sicknessesAt(sick)).toEqual({ [sick.name]: 'network' });
+  });
+
+  test('stays if each majority needs it', async () => {
+    const { cluster, infect, write } = await hostCluster();
+    const sick = cluster.leader!;
+    followersOf(cluster)[0]!.crash();
+    infect(sick, 'disk');
+    await write(() => sick, 20_000, 500);
+    expect(cluster.leader).toBe(sick);
+  });
+
+  test('hands over although its rival was sick some minutes ago', async () => {
+    const { cluster, infect, write } = await hostCluster();
+    const leader = cluster.leader!;
+    const cure = infect(followersOf(cluster)[0]!, 'link');
+    await write(() => leader, 20_000, 1000);
+    cure();
+    await write(() => leader, 150_000, 1000);
+    infect(leader, 'link');
+    await write(() => leader, 10_000, 1000);
+    expect(cluster.leader).not.toBe(leader);
+  });
+});
+
+test('a leader in a distant region hands over, and is not called sick', async () => {
+  const delayMs = (...ends: string[]): number => (ends.includes('n3') ? 40 : 1);
+  const { cluster, warnings, write } = await hostCluster({ delayMs });
+  const far = cluster.node('n3');
+  // The choice of an operator holds for one term, and n3 alone has the whole log for the next.
+  await cluster.run(far.node.transferLeadership('n3'));
+  cluster.partition(['n1', 'n2'], ['n3']);
+  void far.node.put('key', 'value').catch(() => undefined);
+  await cluster.advance(10);
+  for (const node of cluster.nodes) node.crash({ keepUnsynced: Infinity });
+  cluster.heal();
+  for (const name of ['n2', 'n3']) void cluster.node(name).start();
+  await cluster.until(() => cluster.leader === far, 'n3 leads');
+  await cluster.start();
+  await write(() => far, 15_000, 500);
+  expect(cluster.leader).not.toBe(far);
+  expect(warnings).toEqual([expect.stringMatching(/^handing the lead to/u)]);
+});
+
+describe("an operator's choice", () => {
+  test.each([0, 1, 2])('of a distant member stands until it gets worse (asked at member %i)', async (asked) => {
+    const { cluster, infect, write } = await hostCluster({ delayMs: (...ends) => (ends.includes('n3') ? 40 : 1) });
+    const far = cluster.node('n3');
+    await cluster.run(cluster.nodes[asked]!.node.transferLeadership('n3'));
+    await write(() => far, 40_000, 1000);
+    expect(cluster.leader).toBe(far);
+    infect(far, 'link');
+    await write(() => far, 10_000, 1000);
+    expect(cluster.leader).not.toBe(far);
+  });
+});
+
+describe('no false alarm', () => {
+  test.each(SICKNESS_KINDS)('if a follower is sick: %s', async (kind) => {
+    const { cluster, infect, term, write } = await hostCluster();
+    const leader = cluster.leader!;
+    const sick = followersOf(cluster)[0]!;
+    const before = term();
+    infect(sick, kind);
+    await write(() => leader, 20_000, 250);
+    expect(term()).toBe(before);
+    expect(sicknessesAt(leader)).toEqual({ [sick.name]: CAUSES[kind] });
+  });
+
+  test.each(['disk', 'link'] as const)('if all hosts get sick at once, and recover at once: %s', async (kind) => {
+    const { cluster, infect, term, warnings, write } = await hostCluster();
+    const leader = cluster.leader!;
+    const before = term();
+    const cures = cluster.nodes.map((node) => infect(node, kind, 0.5));
+    await write(() => leader, 20_000, 250);
+    for (const cure of cures) cure();
+    await write(() => leader, 20_000, 250);
+    expect([term(), warnings]).toEqual([before, []]);
+  });
+
+  test('if the leader pauses now and then, or its followers restart', async () => {
+    const { cluster, term, write } = await hostCluster();
+    const leader = cluster.leader!;
+    const before = term();
+    for (const follower of [...followersOf(cluster), ...followersOf(cluster)]) {
+      leader.pause();
+      await write(() => leader, 800);
+      leader.resume();
+      follower.crash();
+      await write(() => leader, 7000, 250);
+      await cluster.start();
+    }
+    expect(term()).toBe(before);
+  });
+
+  test.each([0.003, 0.02, 0.1])(
+    'if each host delays %f of its writes and frames',
+    async (share) => {
+      const random = new Random(1);
+      const jitter = (): number => 1 + (random.chance(share) ? 150 * random.float() : 0);
+      const { cluster, term, warnings, write } = await hostCluster({ delayMs: jitter, writeMs: jitter });
+      const leader = cluster.leader!;
+      const before = term();
+      await write(() => leader, MINUTES * 60_000, 500);
+      expect([term(), warnings]).toEqual([before, []]);
+    },
+    MINUTES * 20_000,
+  );
+
+  test('healthy members send no probes', async () => {
+    const { cluster, write } = await hostCluster();
+    const [one, other] = followersOf(cluster) as [SimNode, SimNode];
+    await cluster.advance('5s');
+    let frames = 0;
+    const { options } = cluster.network;
+    options.lose = (from, to, channel) => {
+      if (from === one.address && to === other.address && channel === 'client') frames++;
+      return false;
+    };
+    await write(() => one, 20_000, 250);
+    // Followers still compare their clocks and their states.
+    expect(frames).toBeLessThanOrEqual(10);
+  });
+});
+
+test('a sickness that follows the lead doubles the wait for each handover', async () => {
+  let leader: string | undefined;
+  const { cluster, term } = await hostCluster({ delayMs: (...ends) => (ends.includes(leader!) ? 50 : 1) });
+  const before = term();
+  for (let second = 0; second < 480; second++) {
+    leader = cluster.leader?.name ?? leader;
+    await cluster.advance('1s');
+  }
+  // The waits are 30, 60, 120 and 240 s.
+  expect(term() - before).toBeOneOf([3, 4]);
+});
+
+test.each([3, 5])('the followers of a vanished leader elect one of %i members within 1.2 s', async (nodes) => {
+  for (let seed = 1; seed <= 4; seed++) {
+    const { cluster } = await hostCluster({ nodes, seed });
+    await cluster.advance(1000 + 23 * seed);
+    const others = followersOf(cluster);
+    const { name } = cluster.leader!;
+    cluster.partition(
+      [name],
+      others.map((node) => node.name),
+    );
+    await cluster.until(
+      () => others.every(({ node }) => ![null, name].includes(node.cluster().leader)),
+      'a leader',
+      1200,
+    );
+  }
+});
