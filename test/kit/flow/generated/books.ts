@@ -40,6 +40,8 @@ export class Books {
   /** Time of the first attempt of a slow undo. */
   undoFailsSince: number | null = null;
   calls = 0;
+  /** Time of the first call of the function. */
+  calledAt = Infinity;
   hasThrown = false;
 
   book(key: string, booking: Booking): string {

@@ -1,14 +1,20 @@
 /** Plans a world: the events of its hours, and its cases. A case is a flow, an edit and one run. */
+import { runIdOf } from '../../../../src/kit/flow/flow-schedule.ts';
 import { Random } from '../../../../src/testing/index.ts';
+import { HOUR_MS } from './books.ts';
 import { randomEdit, unchanged } from './edits.ts';
 import type { Edit } from './edits.ts';
+import { CHILD, childId, DELIVERED } from './flow-code.ts';
 import { timeoutsOf } from './model.ts';
 import { nodesOf, randomProgram } from './programs.ts';
+import { START_MS } from './site.ts';
+import { RESTORE_IS_LIKE_CRASH } from './switches.ts';
 
 /**
  * `deploy` and `rollback` change the code by a handoff; `side by side` starts the other version
  * beside the running one until the next hour. `outage`: the cluster is down until the next hour.
- * `restore`: so it is, and then it has the state of `snapshot`.
+ * `restore`: so it is, and then it has the state of `snapshot`. `move`: the service moves to
+ * another set of cells.
  */
 export type WorldEvent =
   | 'nothing'
@@ -16,6 +22,7 @@ export type WorldEvent =
   | 'handoff'
   | 'outage'
   | 'failover'
+  | 'move'
   | 'deploy'
   | 'deploy after a crash'
   | 'side by side'
@@ -23,16 +30,27 @@ export type WorldEvent =
   | 'snapshot'
   | 'restore';
 
+/**
+ * - `tx`, `producer`: a transaction of a worker, or of a producer.
+ * - `call`: `startRun` or `send` of a producer. `event`: a handler of the service.
+ */
+export type Way = 'tx' | 'producer' | 'call' | 'event';
+
 export interface PlannedMessage {
+  readonly flow: string;
+  /** The run of the case, or its child. */
+  readonly id: string;
   readonly message: string;
   readonly hour: number;
-  /** `event`: a handler of the service sends the message. */
-  readonly via: 'tx' | 'event';
+  readonly via: Way;
 }
 
 export interface FlowCase {
-  /** Name of the flow, and id of its run. */
+  readonly flow: string;
+  /** Id of the run. It begins with the name of the flow. */
   readonly id: string;
+  /** A number is the time of a schedule, shortly before `startHour`. */
+  readonly startedBy: Exclude<Way, 'event'> | number;
   readonly edit: Edit;
   readonly startHour: number;
   readonly messages: readonly PlannedMessage[];
@@ -44,6 +62,10 @@ export interface FlowCase {
 
 export interface WorldPlan {
   readonly seed: number;
+  /** Number of cells at the start, and after each move. */
+  readonly cells: readonly number[];
+  /** Cell that the outages and the restore concern. Null for all cells. */
+  readonly failingCell: number | null;
   /** By hour. */
   readonly events: readonly WorldEvent[];
   readonly cases: readonly FlowCase[];
@@ -53,27 +75,33 @@ const FAULTS = ['crash', 'crash', 'handoff', 'outage', 'failover', 'nothing'] as
 /** Faults that the released versions survive. */
 const PLAIN_FAULTS = ['crash', 'handoff', 'nothing'] as const;
 
+const CELLS = [[2], [1, 2], [2, 1]] as const;
+
 /**
  * `isPlain`: unchanged flows that released versions can run. A deploy then changes only the kit.
  */
 export function planWorld(seed: number, count: number, isPlain: boolean): WorldPlan {
   const random = new Random(seed);
-  const events = planEvents(random, seed, isPlain);
-  return {
-    seed,
-    events,
-    cases: Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, isPlain)),
-  };
+  const cells = seed % 3 === 0 && !isPlain ? CELLS[(seed / 3) % CELLS.length]! : [1];
+  const events = planEvents(random, seed, { isPlain, moves: cells.length > 1 });
+  const failingCell = cells.includes(2) && random.chance(0.6) ? random.between(0, 1) : null;
+  const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, isPlain));
+  return { seed, cells, failingCell, events, cases };
 }
 
-/** Returns cases for the given events. */
-export function planCases(seed: number, count: number, events: readonly WorldEvent[]): readonly FlowCase[] {
+/** Returns a world of one cluster with the given events. */
+export function planHours(seed: number, count: number, events: readonly WorldEvent[]): WorldPlan {
   const random = new Random(seed);
-  return Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, false));
+  const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, false));
+  return { seed, cells: [1], failingCell: null, events, cases };
 }
 
-/** The seed decides the kind of world, so that any four seeds in a row have all kinds. */
-function planEvents(random: Random, seed: number, isPlain: boolean): readonly WorldEvent[] {
+/** The seed decides the kind of world, so that any twelve seeds in a row have all kinds. */
+function planEvents(
+  random: Random,
+  seed: number,
+  { isPlain, moves }: Record<'isPlain' | 'moves', boolean>,
+): readonly WorldEvent[] {
   const faults = (from: number, to: number): WorldEvent[] =>
     Array.from({ length: random.between(from, to) }, () => random.pick<WorldEvent>(isPlain ? PLAIN_FAULTS : FAULTS));
   const deploy = random.pick(['deploy', 'deploy after a crash'] as const);
@@ -83,35 +111,67 @@ function planEvents(random: Random, seed: number, isPlain: boolean): readonly Wo
     : [deploy];
   // Work that a restore has lost is repeated by the code that has done it.
   const restore: WorldEvent[] = seed % 4 < 2 && !isPlain ? ['snapshot', ...faults(0, 1), 'restore'] : [];
-  const events: WorldEvent[] = ['nothing', ...faults(0, 2), ...change, ...restore, ...faults(2, 3)];
+  const first = [...faults(0, 2), ...change];
+  if (moves) first.splice(random.between(0, first.length), 0, 'move');
+  const events: WorldEvent[] = ['nothing', ...first, ...restore, ...faults(2, 3)];
   // The hour after an outage begins with the start of the cluster.
   return events.flatMap((event) => (event === 'outage' || event === 'restore' ? [event, 'nothing'] : [event]));
 }
 
-function planCase(random: Random, id: string, events: readonly WorldEvent[], isPlain: boolean): FlowCase {
+function planCase(random: Random, flow: string, events: readonly WorldEvent[], isPlain: boolean): FlowCase {
   const restoreHour = events.indexOf('restore');
-  const program = randomProgram(random, { isPlain, hasParallelWaits: restoreHour === -1 });
+  const hasDecisions = restoreHour === -1 || RESTORE_IS_LIKE_CRASH;
+  const program = randomProgram(random, { isPlain, hasDecisions });
   const nodes = nodesOf(program);
   const hasCacheFault = nodes.some((node) => node.type === 'cache' && node.failsOnce);
   const isEdited = !isPlain && !hasCacheFault && random.chance(0.65);
   const edit = isEdited ? randomEdit(random, program, events.includes('rollback')) : unchanged(program);
   const lastStart = events.length - 3;
   const startHour = Math.min(random.between(0, lastStart), random.between(0, lastStart));
+  const wayAt = (hour: number): Exclude<Way, 'event'> => {
+    // A restore loses the calls since its snapshot.
+    const mayCall = events[hour] !== 'outage' && (hour <= events.indexOf('snapshot') || hour > restoreHour);
+    return isPlain ? 'tx' : random.pick(['tx', 'tx', 'producer', mayCall ? 'call' : 'producer'] as const);
+  };
+  const isScheduled = startHour > 0 && !isPlain && random.chance(0.08);
+  const time = Math.floor((START_MS + (startHour - 0.1) * HOUR_MS) / 60_000) * 60_000;
+  // Only a worker's transaction names a version, and a restore must not change that of a run.
+  const needsVersion = edit.name === 'version' && !hasDecisions;
+  const startedBy = needsVersion ? 'tx' : isScheduled ? time : wayAt(startHour);
+  const id = typeof startedBy === 'number' ? runIdOf(flow, time) : flow;
   const [before, after] = [timeoutsOf(edit.before), timeoutsOf(edit.after)];
-  const messages = nodes.flatMap((node): PlannedMessage[] => {
-    if (node.type !== 'wait' || !node.isSent) return [];
+  const plan = (to: Omit<PlannedMessage, 'hour' | 'via'>, wait: string, isLate = false): PlannedMessage => {
     // A run that skips an added sleep or wait is faster than the new code.
-    const hours = Math.min(before.get(node.message) ?? Infinity, after.get(node.message) ?? Infinity, 9);
-    const hour = startHour + Math.max(random.between(0, hours - 1), random.between(0, hours - 1));
-    return [{ message: node.message, hour, via: random.chance(0.3) && !isPlain ? 'event' : 'tx' }];
+    const hours = Math.min(before.get(wait) ?? Infinity, after.get(wait) ?? Infinity, 9);
+    const inTime = Math.max(random.between(0, hours - 1), random.between(0, hours - 1));
+    const hour = startHour + (isLate ? hours + random.between(0, 1) : inTime);
+    return { ...to, hour, via: random.chance(0.3) && !isPlain ? 'event' : wayAt(hour) };
+  };
+  const messages = nodes.flatMap((node): PlannedMessage[] => {
+    if (node.type === 'step' && node.child === 'waits')
+      return [plan({ flow: CHILD.name, id: childId(id, node), message: DELIVERED }, node.effect)];
+    if (node.type !== 'wait' || !(node.isSent || node.isLate === true)) return [];
+    return [plan({ flow, id, message: node.message }, node.message, node.isLate)];
   });
   const needsOperator = nodes.some((node) => node.type === 'step' && /down|undo/u.test(node.trouble ?? ''));
   const hour = startHour + random.between(0, 3);
   const isUp = events[hour] !== 'outage' && events[hour] !== 'restore';
   const isCancelled = random.chance(0.25) && isUp && !needsOperator && !isPlain;
-  const hasChild = nodes.some((node) => node.type === 'step' && node.form === 'child');
+  // The result of such a child would answer the call, or refuse the message, of the second life.
+  const hasChild = nodes.some((node) => node.type === 'step' && (node.form === 'child' || node.child === 'waits'));
   // A restore loses a restart, like any start that no transaction has made.
-  const isRestarted = isCancelled && edit.name === 'none' && !hasChild && hour > restoreHour && random.chance(0.5);
+  const mayRestart = isCancelled && edit.name === 'none' && !hasChild && hour > restoreHour;
+  const isRestarted = mayRestart && random.chance(0.5);
   const hasRival = !isPlain && random.chance(0.2);
-  return { id, edit, startHour, messages, cancelHour: isCancelled ? hour : null, isRestarted, hasRival };
+  return {
+    flow,
+    id,
+    startedBy,
+    edit,
+    startHour,
+    messages,
+    cancelHour: isCancelled ? hour : null,
+    isRestarted,
+    hasRival,
+  };
 }

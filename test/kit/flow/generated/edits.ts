@@ -94,7 +94,8 @@ export function randomEdit(random: Random, program: Program, goesBack: boolean):
       }
     }
   }
-  if (node.type === 'step' && (node.form === 'run.child' || node.form === 'run.children')) {
+  // The message for a child has the id of that child.
+  if (node.type === 'step' && (node.form === 'run.children' || (node.form === 'run.child' && node.child !== 'waits'))) {
     // The name of a single child is its id, so that change cannot be declared.
     const was = isDeclared && node.form === 'run.children' ? node.name : undefined;
     const edit = replaced('renamed child', [{ ...node, name: 'renamed', was }], { isDeclared: was !== undefined });
@@ -108,8 +109,8 @@ export function randomEdit(random: Random, program: Program, goesBack: boolean):
   return random.pick(edits);
 }
 
-/** A new version shares no name with the old one. */
+/** A new version shares no name with the old one, except the id of a child that gets a message. */
 function rewritten(node: ProgramNode): ProgramNode {
   if (node.type === 'parallel') return { ...node, branches: node.branches.map((branch) => branch.map(rewritten)) };
-  return node.type === 'step' ? { ...node, name: `${node.name} v2` } : node;
+  return node.type === 'step' && node.child !== 'waits' ? { ...node, name: `${node.name} v2` } : node;
 }

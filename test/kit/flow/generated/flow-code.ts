@@ -12,17 +12,20 @@ import type {
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Books } from './books.ts';
 import { CHILD_HOURS } from './programs.ts';
-import type { Program, ProgramNode, SleepNode, StepNode, WaitNode } from './programs.ts';
+import type { ChildKind, Program, ProgramNode, SleepNode, StepNode, WaitNode } from './programs.ts';
 
 /** Input of a run. A restart begins its second life. */
 export interface Order {
   readonly life: number;
+  /** Number of calls of `continueAsNew` so far. */
+  readonly round?: number;
 }
 
 export interface ChildOrder extends Order {
   readonly parent: string;
   readonly effect: string;
   readonly isDeclined?: boolean;
+  readonly kind?: ChildKind | undefined;
 }
 
 export interface Surroundings {
@@ -37,50 +40,71 @@ export const BOOKS_TABLE = `create table books (
   key text primary key, id text, life int, effect text, at int, isUndo int, result text, results int);
   create index books_of_run on books (id, life)`;
 
-const CHILD: Flow<ChildOrder, string> = { name: 'child' };
+export const CHILD: Flow<ChildOrder, string> = { name: 'child' };
+export const VERSIONED_CHILD: Flow<ChildOrder, string> = { name: 'versioned child' };
+/** Message for a child that waits. */
+export const DELIVERED = 'delivered';
 /** Ends the id of a rival. See `FlowCase.hasRival`. */
 export const RIVAL = ' rival';
 const RIVAL_HOURS = 2;
-const RIVAL_STEP_MS = 30;
+/** Behind the longer step, the run of the case is still queued when the fault comes. */
+const RIVAL_STEP_MS = [30, 3000];
 const TIMEOUT_MS = 1000;
 const RETURNED = Symbol('returned');
+const CONTINUED = Symbol('continued');
 /** Attempts of a step whose answers are lost. */
 const FEW_ATTEMPTS = 2;
 
-export function flowOf(program: Program, surroundings: Surroundings): (run: Run<Order>, order: Order) => Promise<void> {
-  return async (run, order) => {
+/** The input of a scheduled run is its time. */
+export function flowOf(
+  program: Program,
+  surroundings: Surroundings,
+): (run: Run<Order>, input: Order | string) => Promise<void> {
+  const starts = [0, ...program.flatMap(({ type }, i) => (type === 'continue' ? i + 1 : []))];
+  return async (run, input) => {
     if (run.id.endsWith(RIVAL)) return await compete(run, surroundings);
-    const books = surroundings.booksOf(run.id, order.life);
+    const { life = 1, round = 0 } = typeof input === 'string' ? {} : input;
+    const books = surroundings.booksOf(run.id, life);
+    books.calledAt = Math.min(books.calledAt, surroundings.environment.wallNow());
     try {
-      await new Execution(run, order, books, surroundings).all(program);
+      await new Execution(run, { life }, books, surroundings).all(program.slice(starts[round]));
     } catch (error) {
       if (error === RETURNED) return;
+      if (error === CONTINUED) run.continueAsNew({ life, round: round + 1 });
       books.hasThrown = true;
       throw error;
     }
   };
 }
 
+/** Returns the id of the child that books the effect of a step. */
+export function childId(parent: string, { form, name, effect }: StepNode): string {
+  return `${parent} ${form === 'run.child' ? name : effect}`;
+}
+
 async function compete(run: Run<Order>, { during, environment }: Surroundings): Promise<void> {
-  const work = (): Promise<void> =>
-    during(run.id, new Promise((resolve) => void environment.after(RIVAL_STEP_MS, resolve)));
+  const ms = RIVAL_STEP_MS[Math.floor(environment.random() * RIVAL_STEP_MS.length)]!;
+  const work = (): Promise<void> => during(run.id, new Promise((resolve) => void environment.after(ms, resolve)));
   for (let hour = 0; hour <= RIVAL_HOURS; hour++) {
     if (hour > 0) await run.sleep('1h', { name: `hour ${hour}` });
     await run.step(`work ${hour}`, work);
   }
 }
 
-export function childFlow({
-  environment,
-  booksOf,
-}: Surroundings): (run: Run<ChildOrder>, order: ChildOrder) => Promise<string> {
-  return async (run, { parent, life, effect, isDeclined }) => {
+/** `step`: name of the step that books. */
+export function childFlow(
+  { environment, booksOf }: Surroundings,
+  step = 'capture',
+): (run: Run<ChildOrder>, order: ChildOrder) => Promise<string> {
+  return async (run, order) => {
+    const { parent, life, effect, isDeclined, kind = 'sleeps' } = order;
     if (isDeclined === true) throw new NonRetryableError('the card was declined');
     const books = booksOf(parent, life);
-    await run.sleep(`${CHILD_HOURS}h`);
-    return await run.step('capture', ({ key }) => books.book(key, { effect, at: environment.wallNow() }), {
-      undo: ({ key, result }) => books.reverse(key, { effect, result, results: null }),
-    });
+    const undo = ({ key, result }: UndoAttempt): void => books.reverse(key, { effect, result, results: null });
+    if (kind === 'delegates') return await run.child(CHILD, `${run.id} below`, { parent, life, effect }, { undo });
+    if (kind === 'waits') await run.waitFor(DELIVERED);
+    if (kind === 'sleeps') await run.sleep(`${CHILD_HOURS}h`);
+    return await run.step(step, ({ key }) => books.book(key, { effect, at: environment.wallNow() }), { undo });
   };
 }
 
@@ -126,6 +150,10 @@ class Execution {
         if (!node.failsOnce || !books.stored.has(node.id) || books.failedCaches.has(node.id)) return;
         books.failedCaches.add(node.id);
         throw new Error('the cache is down');
+      case 'coin': {
+        const toss = (): boolean => this.#surroundings.environment.random() < 0.5;
+        return await this.#one(sideOf(node.id, await this.#run.step(`toss ${node.id}`, toss)));
+      }
       case 'mark':
         return void books.passed.add(node.id);
       case 'throw':
@@ -133,8 +161,9 @@ class Execution {
       case 'bug':
         throw new TypeError("Cannot read properties of undefined (reading 'country')");
       case 'return':
+      case 'continue':
         // oxlint-disable-next-line typescript/only-throw-error
-        throw RETURNED;
+        throw node.type === 'return' ? RETURNED : CONTINUED;
     }
   }
 
@@ -169,18 +198,17 @@ class Execution {
 
   /** In a list, a child that fails comes before the child with the effect. */
   async #children(node: StepNode, changes: StepChanges): Promise<void> {
-    const { name, effect, form, hasUndo, trouble } = node;
+    const { name, effect, form, child: kind, hasUndo, trouble } = node;
     const run = this.#run;
-    const input = { ...this.#order, parent: run.id, effect, isDeclined: trouble === 'declined' };
+    const [flow, id] = [kind === 'has versions' ? VERSIONED_CHILD : CHILD, childId(run.id, node)];
+    const input = { ...this.#order, parent: run.id, effect, kind, isDeclined: trouble === 'declined' };
     const options = { ...changes, undo: hasUndo ? (attempt: UndoAttempt) => this.#undo(node, attempt) : undefined };
     const list = [
       { id: `${run.id} ${effect} declined`, input: { ...input, isDeclined: true } },
-      { id: `${run.id} ${effect}`, input },
+      { id, input },
     ];
     const got: unknown =
-      form === 'run.child'
-        ? await run.child(CHILD, `${run.id} ${name}`, input, options)
-        : await run.children(name, CHILD, list, options);
+      form === 'run.child' ? await run.child(flow, id, input, options) : await run.children(name, flow, list, options);
     const value = receiptOf(effect);
     const text = Array.isArray(got) ? (got as { value?: string }[]).map((each) => each.value).join('') : got;
     if (text !== value && changes.added === undefined)
@@ -277,6 +305,14 @@ class Execution {
 
 /** The step that follows a wait whose message is not needed. */
 export function noteOf(message: string, hasCome: boolean): StepNode {
-  const name = `${message} ${hasCome ? 'has come' : 'is late'}`;
+  return bookingOf(`${message} ${hasCome ? 'has come' : 'is late'}`);
+}
+
+/** The step that follows the toss of a coin. */
+export function sideOf(coin: string, isHeads: boolean): StepNode {
+  return bookingOf(`${coin} is ${isHeads ? 'heads' : 'tails'}`);
+}
+
+function bookingOf(name: string): StepNode {
   return { type: 'step', name, effect: name, form: 'call', hasUndo: true };
 }

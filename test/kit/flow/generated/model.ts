@@ -1,13 +1,15 @@
 /** Reference model: the effects of a program in a process that never fails. It knows no journal. */
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Booking, Reversal } from './books.ts';
-import { noteOf } from './flow-code.ts';
-import { CHILD_HOURS, isChild } from './programs.ts';
+import { noteOf, sideOf } from './flow-code.ts';
+import { childHours, isChild } from './programs.ts';
 import type { Program, ProgramNode, StepNode } from './programs.ts';
 
 export interface Observed {
   readonly state: string;
   readonly startedAt: number;
+  /** Round of `continueAsNew` in which the run has ended. Null if its record does not tell. */
+  readonly round: number | null;
   readonly bookings: readonly Booking[];
   readonly reversals: readonly Reversal[];
   /** See `Books`. */
@@ -19,11 +21,12 @@ const SLACK_MS = 1000;
 
 /** Follows a program, and computes the earliest time of each effect from the effects before it. */
 class Walk {
-  readonly steps = new Map<string, StepNode & { readonly notBefore: number }>();
-  /** Message → earliest time at which its wait can give up. */
+  readonly steps = new Map<string, StepNode & { readonly notBefore: number; readonly round: number }>();
+  /** Message, or effect of a child that waits → earliest time at which the wait can give up. */
   readonly timeouts = new Map<string, number>();
   end: 'finished' | 'failed' | null = null;
   results = 0;
+  round = 0;
   readonly endsAt: number;
   readonly #bookings: readonly Booking[];
 
@@ -37,11 +40,17 @@ class Walk {
     return nodes.reduce((time, node) => (this.end === null ? this.#one(node, time) : time), from);
   }
 
+  /** Of two branches that are both right, the run must have taken only one. */
+  #isBooked({ effect }: StepNode): boolean {
+    return this.#bookings.some((each) => each.effect === effect);
+  }
+
   #one(node: ProgramNode, time: number): number {
     switch (node.type) {
       case 'step': {
-        const notBefore = time + (isChild(node) ? CHILD_HOURS * HOUR_MS : 0);
-        this.steps.set(node.effect, { ...node, notBefore });
+        const notBefore = time + childHours(node) * HOUR_MS;
+        this.steps.set(node.effect, { ...node, notBefore, round: this.round });
+        if (node.child === 'waits') this.timeouts.set(node.effect, time + 2 * HOUR_MS);
         if (node.trouble === 'declined' || node.trouble === 'unanswered') this.end = 'failed';
         else if (node.isEdited !== true) this.results++;
         // The first booking counts: a restore repeats the steps, and the sleeps between them.
@@ -54,9 +63,16 @@ class Walk {
         const due = time + node.hours * HOUR_MS;
         this.timeouts.set(node.message, due);
         if (node.isNeeded && !node.isSent) this.end = 'failed';
-        const ended = node.isSent ? time : due;
-        return node.isNeeded ? ended : this.#one(noteOf(node.message, node.isSent), ended);
+        const hasCome = node.isSent || (node.isLate === true && this.#isBooked(noteOf(node.message, true)));
+        const ended = hasCome ? time : due;
+        return node.isNeeded ? ended : this.#one(noteOf(node.message, hasCome), ended);
       }
+      case 'coin':
+        return this.#one(sideOf(node.id, this.#isBooked(sideOf(node.id, true))), time);
+      case 'continue':
+        this.round++;
+        this.results = 0;
+        return time;
       case 'parallel':
         return Math.max(...node.branches.map((branch) => this.#all(branch, time)));
       case 'throw':
@@ -89,24 +105,28 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
   const walk = new Walk(program, run.startedAt, run.bookings);
   const isCancelled = run.state === 'cancelled';
   const faults = isCancelled || run.state === walk.end ? [] : [`the run is ${run.state}, not ${walk.end}`];
+  const lastRound = run.round ?? walk.round;
+  if (!isCancelled && lastRound !== walk.round) faults.push(`the run has ended in round ${lastRound}`);
   for (const { effect } of [...run.bookings, ...run.reversals]) {
     // The old code cannot know whether the new code has executed an added step.
     if (!walk.steps.has(effect) && effect !== 'new') faults.push(`${effect} is booked, but no part of the run`);
   }
-  for (const [effect, { form, hasUndo, trouble, notBefore }] of walk.steps) {
+  for (const [effect, { form, hasUndo, trouble, notBefore, round }] of walk.steps) {
     const all = run.bookings.filter((booking) => booking.effect === effect);
     const kept = all.filter(({ isLost }) => isLost !== true);
     const undos = run.reversals.filter((reversal) => reversal.effect === effect);
-    const isUndone = hasUndo && run.state !== 'finished';
+    // A round that has continued as new stays.
+    const isPast = round < lastRound;
+    const isUndone = hasUndo && run.state !== 'finished' && !isPast;
     if (kept.length > 1) faults.push(`${effect} is booked ${kept.length} times`);
-    if (all.length === 0 && !isCancelled && trouble !== 'declined') faults.push(`${effect} is missing`);
+    if (all.length === 0 && (!isCancelled || isPast) && trouble !== 'declined') faults.push(`${effect} is missing`);
     if (all.some(({ at }) => at < notBefore - SLACK_MS)) faults.push(`${effect} is booked too early`);
     // A step without an effect may get its undo, unless it is a transaction.
     const isVoid = all.length === 0 && undos.every(({ result }) => result === undefined);
     // The limit of a cancel after a restore: nothing shows that the run had come to this step.
     const mayStay = isCancelled && run.forgotten.has(effect) && undos.length === 0;
     // A cancelled child undoes its own step.
-    const mayUndo = isUndone || (isCancelled && isChild({ form }));
+    const mayUndo = isUndone || (isCancelled && !isPast && isChild({ form }));
     if (undos.length > (mayUndo ? 1 : 0) || (!isVoid && !mayStay && isUndone && undos.length !== kept.length)) {
       faults.push(`${effect} is booked ${kept.length} times, and undone ${undos.length} times`);
     }

@@ -10,6 +10,12 @@ import type { Random } from '../../../../src/testing/index.ts';
  */
 export type Trouble = 'declined' | 'unanswered' | 'down' | 'slow undo' | 'refused undo';
 
+/**
+ * A child books after a sleep, after a message (`waits`), through a grandchild that sleeps
+ * (`delegates`), or at once in a step that a deploy renames (`has versions`).
+ */
+export type ChildKind = 'sleeps' | 'waits' | 'delegates' | 'has versions';
+
 export interface StepNode extends StepChanges {
   readonly type: 'step';
   readonly name: string;
@@ -20,6 +26,7 @@ export interface StepNode extends StepChanges {
    * another run. `run.child`, `run.children`: these calls in place of a step.
    */
   readonly form: 'call' | 'tx' | 'sleeps' | 'nested' | 'child' | 'run.child' | 'run.children';
+  readonly child?: ChildKind | undefined;
   readonly hasUndo: boolean;
   readonly trouble?: Trouble | undefined;
   /** With `unanswered`: the attempts end by their `timeout`, and the provider books after that. */
@@ -43,8 +50,10 @@ export interface WaitNode extends StepChanges {
   readonly hours: number;
   /** `race`: the wait races a sleep, in place of its option `timeout`. */
   readonly form: 'timeout' | 'race' | 'race, sleep first';
-  /** The message is committed in time, or never. */
+  /** The message is committed in time. */
   readonly isSent: boolean;
+  /** The message is committed after the timeout, unless a fault has delayed the run. */
+  readonly isLate?: boolean;
   /** Without its message, the flow throws. Otherwise it books whether the message has come. */
   readonly isNeeded: boolean;
 }
@@ -56,7 +65,10 @@ export type ProgramNode =
   | { readonly type: 'parallel'; readonly branches: readonly (readonly ProgramNode[])[] }
   /** A promise of the function itself. It is slower in a replay, or fails in one. */
   | { readonly type: 'cache'; readonly id: string; readonly failsOnce: boolean }
-  | { readonly type: 'throw' | 'bug' | 'return' }
+  /** A step whose result differs each time, and a booking of that result. */
+  | { readonly type: 'coin'; readonly id: string }
+  /** `continue`: the rest of the program is the next round of `continueAsNew`. */
+  | { readonly type: 'throw' | 'bug' | 'return' | 'continue' }
   /** Notes that a run has come to the place of the edit. */
   | { readonly type: 'mark'; readonly id: string };
 
@@ -65,8 +77,8 @@ export type Program = readonly ProgramNode[];
 export interface ProgramLimits {
   /** Only flows that the released versions replay correctly. */
   readonly isPlain: boolean;
-  /** After a restore, a message may overtake a parallel step, and so change its idempotency key. */
-  readonly hasParallelWaits: boolean;
+  /** The run decides things that could come out differently a second time. */
+  readonly hasDecisions: boolean;
 }
 
 export const CHILD_HOURS = 2;
@@ -76,6 +88,11 @@ export const CHILD_CALLS = ['run.child', 'run.children'] as const;
 /** Whether a child run books the effect of the step. */
 export function isChild({ form }: Pick<StepNode, 'form'>): boolean {
   return form.includes('child');
+}
+
+/** Returns the hours for which the child of a step sleeps. */
+export function childHours({ form, child = 'sleeps' }: StepNode): number {
+  return isChild({ form }) && (child === 'sleeps' || child === 'delegates') ? CHILD_HOURS : 0;
 }
 
 export function randomProgram(random: Random, limits: ProgramLimits): Program {
@@ -102,7 +119,10 @@ class ProgramWriter {
   write(): Program {
     const random = this.#random;
     const nodes: ProgramNode[] = [];
-    for (let blocks = random.between(2, 5); blocks > 0; blocks--) nodes.push(...this.#block());
+    for (let blocks = random.between(2, 5); blocks > 0; blocks--) {
+      nodes.push(...this.#block());
+      if (random.chance(0.1)) nodes.push({ type: 'continue' });
+    }
     const end = random.float();
     if (end < 0.15) return [...nodes, { type: 'throw' }];
     if (end < 0.18 && !this.#limits.isPlain) return [...nodes, this.#step({ form: 'run.child', trouble: 'declined' })];
@@ -114,13 +134,13 @@ class ProgramWriter {
 
   #block(): ProgramNode[] {
     const random = this.#random;
-    const { isPlain } = this.#limits;
+    const { isPlain, hasDecisions } = this.#limits;
     const kind = this.#hoursLeft > 0 ? random.float() : 0.6 + 0.4 * random.float();
-    if (kind < 0.06 && !isPlain) {
+    if (kind < 0.1 && !isPlain) {
       this.#hoursLeft -= CHILD_HOURS;
-      return [this.#step({ form: random.pick(CHILD_CALLS) })];
+      return [this.#child()];
     }
-    if (kind < 0.2) return this.#sleep(this.#hours(), true);
+    if (kind < 0.22) return this.#sleep(this.#hours(), true);
     if (kind < 0.42) return [this.#wait(this.#hours(), random.chance(0.5))];
     if (kind < 0.51) return [this.#parallel()];
     if (kind < 0.56) return this.#loop();
@@ -134,7 +154,14 @@ class ProgramWriter {
       const trouble = random.pick(['down', 'slow undo', 'slow undo', 'refused undo'] as const);
       return [this.#step({ form: 'call', hasUndo: trouble !== 'down', trouble })];
     }
+    if (kind > 0.94 && hasDecisions) return [{ type: 'coin', id: this.#id() }];
     return [this.#step()];
+  }
+
+  #child(): StepNode {
+    const versions = this.#limits.hasDecisions ? (['has versions'] as const) : [];
+    const child = this.#random.pick(['sleeps', 'waits', 'waits', 'delegates', ...versions] as const);
+    return this.#step({ form: this.#random.pick(CHILD_CALLS), child });
   }
 
   #id(): string {
@@ -184,6 +211,7 @@ class ProgramWriter {
       hours,
       form: this.#limits.isPlain ? 'timeout' : form,
       isSent,
+      isLate: !isSent && !isNeeded && this.#limits.hasDecisions && this.#random.chance(0.7),
       isNeeded,
     };
   }
@@ -191,17 +219,17 @@ class ProgramWriter {
   /** Sleeps without names that run side by side need different durations. */
   #parallel(): ProgramNode {
     const random = this.#random;
-    const { isPlain, hasParallelWaits } = this.#limits;
+    const { isPlain, hasDecisions } = this.#limits;
     const count = Math.min(random.between(2, 3), Math.max(2, this.#hoursLeft));
     this.#hoursLeft -= count;
     const branches = Array.from({ length: count }, (_, i): ProgramNode[] => [
       ...(random.chance(0.5) ? [this.#step()] : []),
       ...(random.chance(0.5) && !isPlain ? [{ type: 'cache', id: this.#id(), failsOnce: false } as const] : []),
-      ...(random.chance(0.3) && hasParallelWaits
+      ...(random.chance(0.3) && hasDecisions
         ? [this.#wait(count - i, false, 'timeout')]
         : random.chance(0.7) && (!isPlain || i === 0)
           ? this.#sleep(count - i, false)
-          : [this.#step(!isPlain && random.chance(0.3) ? { form: random.pick(CHILD_CALLS) } : {})]),
+          : [!isPlain && random.chance(0.3) ? this.#child() : this.#step()]),
     ]);
     return { type: 'parallel', branches };
   }

@@ -37,29 +37,33 @@ try {
   const oldKit = released && (await releasedKit(released));
   const shown = values.case === undefined ? null : `case ${values.case}`;
   const log = (line: string): void =>
-    void ((line.startsWith('hour') || line.startsWith(`${shown}:`)) && console.log(line));
-  const sums = { cases: 0, wrong: 0, held: 0, excused: 0 };
+    void ((line.startsWith('hour') || new RegExp(`^${shown}\\b`, 'u').test(line)) && console.log(line));
+  const sums = { cases: 0, wrong: 0, held: 0, excused: 0, reads: 0, writes: 0 };
   for (let seed = first; sums.cases < total && !(values.bail && sums.wrong > 0); seed++) {
     const plan = planWorld(seed, Math.min(size, total - sums.cases), oldKit !== undefined);
-    const { faults, held, excused } = await playWorld(plan, { oldKit, log: shown === null ? undefined : log });
+    const { faults, held, excused, costs } = await playWorld(plan, { oldKit, log: shown === null ? undefined : log });
     // An unchanged flow of a release must not even be held for a while.
     const wrong = plan.cases.filter(({ id }) => faults.has(id) || (oldKit !== undefined && held.has(id)));
-    console.log(`seed ${seed}: ${wrong.length} of ${plan.cases.length} wrong (${plan.events.join(', ')})`);
+    const cells = `cells: ${plan.cells.join(' → ')}${plan.failingCell === null ? '' : `, cell ${plan.failingCell} fails`}`;
+    console.log(`seed ${seed}: ${wrong.length} of ${plan.cases.length} wrong (${cells}; ${plan.events.join(', ')})`);
     for (const { id, edit } of wrong.slice(0, SHOWN_FAULTS)) {
       console.log(
         `  ${id}, edit: ${edit.name}${edit.isDeclared ? '' : ', undeclared'}: ${faults.get(id)?.join('; ') ?? 'held'}`,
       );
     }
-    if (shown !== null) console.log(JSON.stringify(plan.cases.find(({ id }) => id === shown)));
+    if (shown !== null) console.log(JSON.stringify(plan.cases.find(({ flow }) => flow === shown)));
     sums.cases += plan.cases.length;
     sums.wrong += wrong.length;
     sums.held += held.size;
     sums.excused += excused.size;
+    sums.reads += costs.reads;
+    sums.writes += costs.writes;
   }
   const { user, system } = process.cpuUsage();
+  const each = (sum: number): number => Math.round(sum / sums.cases);
   console.log(
     `${sums.cases} cases: ${sums.wrong} wrong, ${sums.held} held for a while, ${sums.excused} not judged; ` +
-      `${Math.round((user + system) / 1e6)} s of CPU time`,
+      `a case takes ${each(sums.reads)} reads, ${each(sums.writes)} commits and ${each((user + system) / 1000)} ms of CPU time`,
   );
   process.exitCode = sums.wrong === 0 ? 0 : 1;
 } finally {

@@ -4,25 +4,27 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 
-import { put } from '../../../../src/client/index.ts';
-import type { Client, Entry } from '../../../../src/client/index.ts';
 import { listRuns } from '../../../../src/kit/flow/record/run-list.ts';
 import { readRun } from '../../../../src/kit/flow/record/read-run.ts';
 import { repairRun } from '../../../../src/kit/flow/repair/repair-calls.ts';
 import type { Repair } from '../../../../src/kit/flow/repair/repair-request.ts';
 import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
 import * as kit from '../../../../src/kit/index.ts';
-import { Random, simCluster } from '../../../../src/testing/index.ts';
+import { Random } from '../../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
 import { kitEnvironment } from '../../sim.ts';
 import { Books, HOUR_MS } from './books.ts';
-import type { FlowCase, WorldEvent, WorldPlan } from './cases.ts';
+import type { FlowCase, PlannedMessage, Way, WorldEvent, WorldPlan } from './cases.ts';
+import { Costs } from './costs.ts';
 import { EDIT_MARK } from './edits.ts';
-import { BOOKS_TABLE, childFlow, flowOf, RIVAL } from './flow-code.ts';
+import { BOOKS_TABLE, CHILD, childFlow, flowOf, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
 import type { Order, Surroundings } from './flow-code.ts';
 import { faultsOf } from './model.ts';
 import type { Observed } from './model.ts';
+import { nodesOf } from './programs.ts';
 import type { Program } from './programs.ts';
+import { Site } from './site.ts';
+import { RESTORE_IS_LIKE_CRASH } from './switches.ts';
 
 type Code = 'old' | 'new';
 type App = SimProcess<{
@@ -31,7 +33,8 @@ type App = SimProcess<{
   readonly publish: (tx: kit.Transaction, data: Note) => void;
 }>;
 
-type Note = Readonly<Record<'order' | 'message', string>>;
+type End = Pick<Observed, 'state' | 'round'>;
+type Note = Readonly<Record<'flow' | 'order' | 'message', string>>;
 
 export interface WorldResult {
   /** Id of a case → what is wrong with it. */
@@ -40,6 +43,7 @@ export interface WorldResult {
   readonly held: ReadonlySet<string>;
   /** Cases that are not judged: a restore has lost their cancel while they were being undone. */
   readonly excused: ReadonlySet<string>;
+  readonly costs: Costs;
 }
 
 export interface WorldOptions {
@@ -55,24 +59,32 @@ const MAX_HOURS = 30;
 const RELAY_LOOK_MS = 10;
 /** Room for about 20 waiting runs. Half of the processes evict the others. */
 const SMALL_IDLE_BYTES = 300_000;
-const NOTE = { type: 'object', properties: { order: { type: 'string' }, message: { type: 'string' } } } as const;
+/** Life of a row in kit_runs. The input of a scheduled run is its time. */
+const LIFE = `coalesce(input->>'life', 1)`;
+const TEXT = { type: 'string' } as const;
+const NOTE = { type: 'object', properties: { flow: TEXT, order: TEXT, message: TEXT } } as const;
+/** Reads and commits that a case may cost for each call of its flow, and for each hour. */
+const CALL_COST = 20;
+const HOUR_COST = 10;
 
 export async function playWorld(plan: WorldPlan, options: WorldOptions = {}): Promise<WorldResult> {
-  const cluster = await simCluster({ seed: plan.seed, nodes: 1 });
+  const site = new Site(plan.seed, plan.cells);
   try {
-    return await new World(cluster, plan, options).play();
+    await site.open();
+    return await new World(site, plan, options).play();
   } finally {
-    cluster.close();
+    site.cluster.close();
   }
 }
 
 class World {
+  readonly #site: Site;
   readonly #cluster: SimCluster;
   readonly #plan: WorldPlan;
   readonly #options: WorldOptions;
   readonly #random: Random;
   readonly #db: DatabaseSync;
-  readonly #operator: Client;
+  readonly #costs = new Costs();
   readonly #books = new Map<string, Books>();
   /** `ID LIFE` → time of the start. */
   readonly #startedAt = new Map<string, number>();
@@ -88,27 +100,25 @@ class World {
   /** The newest last. */
   #apps: App[] = [];
   #code: Code = 'old';
-  #snapshot: {
-    readonly at: number;
-    readonly entries: readonly Entry[];
-    readonly stored: Map<Books, Set<string>>;
-  } | null = null;
-  #skippedMs = 0;
+  #producer: SimProcess<kit.Service> | null = null;
+  #snapshot: { readonly at: number; readonly stored: Map<Books, Set<string>> } | null = null;
+  #hours = 0;
 
-  constructor(cluster: SimCluster, plan: WorldPlan, options: WorldOptions) {
-    this.#cluster = cluster;
+  constructor(site: Site, plan: WorldPlan, options: WorldOptions) {
+    this.#site = site;
+    this.#cluster = site.cluster;
     this.#plan = plan;
     this.#options = options;
     this.#random = new Random(plan.seed);
-    this.#db = cluster.database();
+    this.#db = site.cluster.database();
     this.#db.exec(BOOKS_TABLE);
-    this.#operator = cluster.client();
   }
 
   async play(): Promise<WorldResult> {
     const { events, cases } = this.#plan;
     await this.#start('old');
     await this.#cluster.advance('3s');
+    await this.#startProducer();
     const last = Math.max(
       events.length - 1,
       ...cases.flatMap(({ messages, cancelHour }) => [cancelHour ?? 0, ...messages.map(({ hour }) => hour)]),
@@ -129,14 +139,15 @@ class World {
     for (const each of cases) {
       if (left.has(each.id)) this.#fault(each.id, `after a rollback, the run stays ${left.get(each.id)}`);
       else await this.#judge(each);
+      this.#judgeCost(each);
       if (left.has(each.id + RIVAL)) this.#fault(each.id, `its rival stays ${left.get(each.id + RIVAL)}`);
     }
     for (const id of this.#excused) this.#faults.delete(id);
-    return { faults: this.#faults, held: this.#held, excused: this.#excused };
+    return { faults: this.#faults, held: this.#held, excused: this.#excused, costs: this.#costs };
   }
 
   get #now(): number {
-    return kitEnvironment(this.#cluster).wallNow() + this.#skippedMs;
+    return this.#site.now;
   }
 
   #booksOf(id: string, life: number): Books {
@@ -164,8 +175,10 @@ class World {
           maxIdleBytes,
           after: (ms: number, task: () => void) => own.after(ms === RELAY_LOOK_MS ? 500 : ms, task),
         };
+        for (const client of this.#site.clientsIn(options)) this.#costs.watch(client);
         const orders = service('orders', {
           ...options,
+          cluster: this.#site.clusterOf(options),
           environment,
           publishes: [events],
           onError: (error, { key = '' }) => this.#report(key, error),
@@ -176,19 +189,27 @@ class World {
           executeChild: (id, order) => orders.execute(child, id, order),
           during: this.#watchPlaces(),
         };
-        const child = orders.flow('child', childFlow(surroundings), this.#options.oldKit ? {} : { concurrency: 2 });
+        const isReleased = this.#options.oldKit !== undefined;
+        const child = orders.flow(CHILD.name, childFlow(surroundings), isReleased ? {} : { concurrency: 2 });
+        const [first, second] = [childFlow(surroundings), childFlow(surroundings, 'capture v2')];
+        // As the manual says, a rollback keeps the newer function.
+        if (code === 'new') orders.flow(VERSIONED_CHILD, second, { version: 2, earlier: { 1: first } });
+        else if (!isReleased) orders.flow(VERSIONED_CHILD, first, { earlier: { 2: second } });
         const flows = new Map<string, kit.Flow<Order, void>>();
-        for (const { id, edit, hasRival } of this.#plan.cases) {
-          const limit = hasRival ? { concurrency: 1 } : {};
+        for (const { flow, startedBy, edit, hasRival } of this.#plan.cases) {
+          const common = {
+            ...(hasRival && { concurrency: 1 }),
+            ...(typeof startedBy === 'number' && { cron: cronOf(startedBy) }),
+          };
           const before = flowOf(edit.before, surroundings);
           const earlier = edit.options?.version === undefined ? {} : { earlier: { 1: before } };
-          if (code === 'old') flows.set(id, orders.flow(id, before, limit));
-          else
-            flows.set(id, orders.flow(id, flowOf(edit.after, surroundings), { ...edit.options, ...earlier, ...limit }));
+          const [work, changes] =
+            code === 'old' ? [before, {}] : [flowOf(edit.after, surroundings), { ...edit.options, ...earlier }];
+          flows.set(flow, orders.flow<Order, void>(flow, work, { ...changes, ...common }));
         }
         orders.on(events.noted, ({ data }, tx) => {
-          const { order, message } = data as Note;
-          tx.send({ name: order }, order, message);
+          const { flow, order, message } = data as Note;
+          tx.send({ name: flow }, order, message);
         });
         await orders.start();
         return { orders, flows, publish: (tx: kit.Transaction, data: Note) => tx.publish(events.noted, data) };
@@ -199,12 +220,25 @@ class World {
     this.#code = code;
   }
 
+  async #startProducer(): Promise<void> {
+    this.#producer?.crash();
+    const main = async (options: kit.ServiceOptions): Promise<kit.Service> => {
+      const orders = kit.service('orders', { ...options, cluster: this.#site.clusterOf(options) });
+      await orders.start({ producer: true });
+      return orders;
+    };
+    if (this.#options.oldKit === undefined) this.#producer = await this.#cluster.startProcess(main, { db: this.#db });
+  }
+
   /** Returns `Surroundings.during` for one process. */
   #watchPlaces(): Surroundings['during'] {
     const steps = new Map<string, number>();
     return async (id, call) => {
       const flow = id.replace(RIVAL, '');
-      if ((steps.get(id === flow ? id + RIVAL : flow) ?? 0) > 0) this.#fault(flow, 'the run executes beside its rival');
+      const other = id === flow ? id + RIVAL : flow;
+      // Each cell has its own places.
+      const isBeside = (steps.get(other) ?? 0) > 0 && this.#site.clientOf(other) === this.#site.clientOf(id);
+      if (isBeside) this.#fault(flow, 'the run executes beside its rival');
       steps.set(id, (steps.get(id) ?? 0) + 1);
       await call;
       steps.set(id, steps.get(id)! - 1);
@@ -223,6 +257,14 @@ class World {
       await app.run(({ orders }) => orders.close());
       app.crash();
     }
+  }
+
+  async #move(): Promise<void> {
+    for (const app of this.#apps) await app.run(({ orders }) => orders.close());
+    this.#crash();
+    await this.#site.move({ db: this.#db });
+    await this.#start(this.#code);
+    await this.#startProducer();
   }
 
   async #replace(code: Code): Promise<void> {
@@ -246,14 +288,17 @@ class World {
     this.#options.log?.(`hour ${hour}: ${event}`);
     const isDown = event === 'outage' || event === 'restore';
     await this.#closeOlder();
-    if (isDown) cluster.cell(0).crash();
+    if (isDown) this.#site.crash(this.#plan.failingCell);
     if (hour > 0) await this.#skipHour();
-    if (events[hour - 1] === 'outage' || events[hour - 1] === 'restore') await cluster.cell(0).start();
+    if (events[hour - 1] === 'outage' || events[hour - 1] === 'restore') await this.#site.start();
     if (events[hour - 1] === 'restore') await this.#restore();
     const began = this.#now;
     await this.#commit(hour);
-    if (isDown) return;
+    // The other cells go on.
+    if (isDown) return this.#plan.failingCell === null ? undefined : await cluster.advance(QUIET_MS);
     await cluster.advance(this.#random.between(0, 40));
+    // A move refuses to begin while a repair waits.
+    if (event === 'move') await this.#move();
     const cancels = this.#cancel(hour);
     await this.#happen(event);
     await cluster.run(cancels);
@@ -266,9 +311,8 @@ class World {
   }
 
   async #skipHour(): Promise<void> {
-    const before = this.#cluster.now;
-    await this.#cluster.skip('1h');
-    this.#skippedMs += HOUR_MS - (this.#cluster.now - before);
+    this.#hours++;
+    await this.#site.skip(HOUR_MS);
     // The first release sees a jump of the time only with the next renewal of its lease.
     if (this.#options.oldKit !== undefined) await this.#cluster.advance('5s');
   }
@@ -285,29 +329,48 @@ class World {
   /** Commits the starts and messages of an hour. */
   async #commit(hour: number): Promise<void> {
     const { cases } = this.#plan;
-    for (const { id, startHour } of cases) if (startHour === hour) this.#startedAt.set(`${id} 1`, this.#now);
+    const starts = cases.filter(({ startHour }) => startHour === hour);
+    const due = cases.flatMap(({ messages }) => messages.filter((each) => each.hour === hour));
+    const startsBy = (way: Way): readonly FlowCase[] => starts.filter(({ startedBy }) => startedBy === way);
+    const sentBy = (way: Way): readonly PlannedMessage[] => due.filter(({ via }) => via === way);
+    for (const { id, startedBy } of starts)
+      this.#startedAt.set(`${id} 1`, typeof startedBy === 'number' ? startedBy : this.#now);
+    const produced = this.#producer?.call(async (orders) => {
+      await orders.tx((tx) => {
+        for (const { flow, id } of startsBy('producer')) tx.start({ name: flow }, id, { life: 1 });
+        for (const { flow, id, message } of sentBy('producer')) tx.send({ name: flow }, id, message);
+      });
+      await Promise.all([
+        ...startsBy('call').map(({ flow, id }) => orders.startRun({ name: flow }, id, { life: 1 })),
+        ...sentBy('call').map(({ flow, id, message }) =>
+          orders.send({ name: flow }, id, message).catch((error: unknown) => this.#refused(id, error)),
+        ),
+      ]);
+    });
+    await this.#cluster.run(Promise.resolve(produced));
     await this.#apps.at(-1)!.run(({ orders, flows, publish }) =>
       orders.tx((tx) => {
-        for (const { id, startHour, messages, hasRival } of cases) {
-          if (startHour === hour) tx.start(flows.get(id)!, id, { life: 1 });
-          if (startHour === hour && hasRival) tx.start(flows.get(id)!, id + RIVAL, { life: 1 });
-          for (const { message, via } of messages.filter((each) => each.hour === hour)) {
-            if (via === 'tx') tx.send({ name: id }, id, message);
-            else publish(tx, { order: id, message });
-          }
-        }
+        for (const { flow, id, hasRival } of starts) if (hasRival) tx.start(flows.get(flow)!, id + RIVAL, { life: 1 });
+        for (const { flow, id } of startsBy('tx')) tx.start(flows.get(flow)!, id, { life: 1 });
+        for (const { flow, id, message } of sentBy('tx')) tx.send({ name: flow }, id, message);
+        for (const { flow, id, message } of sentBy('event')) publish(tx, { flow, order: id, message });
       }),
     );
   }
 
+  #refused(id: string, error: unknown): void {
+    if (!kit.KvorumError.is(error, 'ERR_RUN_FINISHED')) throw error;
+    this.#report(id, error);
+  }
+
   /** Resolves with false if the state of the run does not allow the repair. */
-  #repair(id: string, repair: Repair): Promise<boolean> {
+  #repair({ flow, id }: FlowCase, repair: Repair): Promise<boolean> {
     const settings = {
       author: 'ada',
       waitMs: 0,
       environment: { ...kitEnvironment(this.#cluster), wallNow: () => this.#now },
     };
-    return repairRun(this.#operator, { service: 'orders', flow: id, id }, repair, settings).then(
+    return repairRun(this.#site.clientOf(id), { service: 'orders', flow, id }, repair, settings).then(
       () => true,
       (error: unknown) => {
         if (kit.KvorumError.is(error) && /NOT_FOUND|RUN_FINISHED|CAS_FAILED/u.test(error.code)) return false;
@@ -317,36 +380,38 @@ class World {
   }
 
   async #cancel(hour: number): Promise<void> {
-    const at = this.#now;
     const cases = this.#plan.cases.filter(({ cancelHour }) => cancelHour === hour);
     await Promise.all(
-      cases.map(async ({ id }) => (await this.#repair(id, { action: 'cancel' })) && this.#cancelledAt.set(id, at)),
+      cases.map(async (each) => {
+        if (await this.#repair(each, { action: 'cancel' })) this.#cancelledAt.set(each.id, this.#now);
+      }),
     );
   }
 
   /** Does what an operator would do: settles, restarts, and decides about replaced steps. */
   async #operate(): Promise<void> {
     const ends = this.#ends();
-    for (const { id, edit, isRestarted, messages } of this.#plan.cases) {
+    for (const each of this.#plan.cases) {
+      const { flow, id, edit, isRestarted, messages } = each;
       const books = this.#booksOf(id, 1);
       const { trouble } = books;
       books.trouble = null;
       if (trouble !== null) {
         const { step, isUndo, byHand } = trouble;
-        if (await this.#cluster.run(this.#repair(id, { action: 'settle', step, isUndo, note: 'by hand' }))) byHand();
+        if (await this.#cluster.run(this.#repair(each, { action: 'settle', step, isUndo, note: 'by hand' }))) byHand();
       }
       if (isRestarted && ends.get(`${id} 1`) === 'cancelled' && !this.#startedAt.has(`${id} 2`)) {
         const at = this.#now;
-        if (!(await this.#cluster.run(this.#repair(id, { action: 'restart', input: { life: 2 } })))) continue;
+        if (!(await this.#cluster.run(this.#repair(each, { action: 'restart', input: { life: 2 } })))) continue;
         this.#startedAt.set(`${id} 2`, at);
         await this.#apps
           .at(-1)!
           .run(({ orders }) =>
-            orders.tx((tx) => messages.forEach(({ message }) => tx.send({ name: id }, id, message))),
+            orders.tx((tx) => messages.forEach(({ message }) => tx.send({ name: flow }, id, message))),
           );
       }
       if (edit.name === 'replaced step' && this.#held.has(id) && !ends.has(`${id} 1`))
-        await this.#decide(id, edit.options!.removed![0]!);
+        await this.#decide(each, edit.options!.removed![0]!);
     }
     await this.#cluster.advance('1s');
   }
@@ -354,10 +419,10 @@ class World {
   /**
    * The run has begun the removed step, without a result. Only the provider knows what happened.
    */
-  async #decide(id: string, removed: string): Promise<void> {
+  async #decide({ flow, id }: FlowCase, removed: string): Promise<void> {
     const isBooked = this.#observe(id, 1, '').bookings.some(({ effect }) => effect === removed);
     const steps = [{ name: 'other provider', added: isBooked ? 'skip' : 'run' } as const];
-    const decided = continueRun(this.#operator, { service: 'orders', flow: id, id }, { steps });
+    const decided = continueRun(this.#site.clientOf(id), { service: 'orders', flow, id }, { steps });
     await this.#cluster.run(
       decided.catch((error: unknown) => kit.KvorumError.is(error, 'ERR_CAS_FAILED') || Promise.reject(error as Error)),
     );
@@ -401,22 +466,23 @@ class World {
     }
   }
 
-  /** A restore ends all leases, so the keys with a lease are gone. */
   async #takeSnapshot(): Promise<void> {
-    const read = async (): Promise<Entry[]> => {
-      const entries: Entry[] = [];
-      for await (const entry of this.#operator.entries({ prefix: 'kit/' }))
-        if (entry.lease === null) entries.push(entry);
-      return entries.toSorted((a, b) => a.createRevision - b.createRevision);
-    };
     const stored = new Map([...this.#books.values()].map((books) => [books, new Set(books.passed)]));
-    this.#snapshot = { at: this.#now, entries: await this.#cluster.run(read()), stored };
+    this.#snapshot = { at: this.#now, stored };
+    await this.#site.takeSnapshot();
   }
 
   async #restore(): Promise<void> {
-    const { entries, stored } = this.#snapshot!;
-    const ends = this.#ends();
     this.#crash();
+    if (!RESTORE_IS_LIKE_CRASH) this.#forget();
+    await this.#site.restore(this.#plan.failingCell);
+    await this.#start(this.#code);
+  }
+
+  /** The runs lose what they have done since the snapshot. */
+  #forget(): void {
+    const { stored } = this.#snapshot!;
+    const ends = this.#ends();
     for (const [id, at] of this.#cancelledAt)
       if (at > this.#snapshot!.at && !ends.has(`${id} 1`)) this.#excused.add(id);
     for (const { id } of this.#plan.cases) {
@@ -428,14 +494,6 @@ class World {
       books.stored = stored.get(books) ?? new Set();
       for (const id of books.passed) if (!books.stored.has(id)) books.passed.delete(id);
     }
-    await this.#cluster.run(this.#operator.deleteRange({ prefix: 'kit/' }));
-    for (let i = 0; i < entries.length; i += 100) {
-      const then = entries
-        .slice(i, i + 100)
-        .map(({ key, value, contentType }) => put(key, value, { contentType: contentType ?? undefined }));
-      await this.#cluster.run(this.#operator.txn({ then }));
-    }
-    await this.#start(this.#code);
   }
 
   /** Lets hours pass until only held and stuck runs are left. Returns them, with their reasons. */
@@ -443,7 +501,8 @@ class World {
     let before = '';
     for (let hours = 0; ; hours++) {
       await this.#hour(last + 2);
-      const { runs } = await this.#cluster.run(listRuns(this.#operator, 'orders', { limit: Infinity, now: this.#now }));
+      const lists = this.#site.clients.map((client) => listRuns(client, 'orders', { limit: Infinity, now: this.#now }));
+      const runs = (await this.#cluster.run(Promise.all(lists))).flatMap((list) => list.runs);
       const open = new Map(runs.map(({ id, state, reason }) => [id, `${state}: ${reason}`]));
       const now = [...open.keys()].toSorted().join();
       const isHalted = runs.every(({ state }) => state === 'held' || state === 'stuck');
@@ -456,16 +515,17 @@ class World {
 
   /** `ID LIFE` → state, from the table kit_runs. */
   #ends(): Map<string, string> {
-    const rows = this.#db.prepare(`select id, input->>'life' as life, state from kit_runs order by ended_at`).all();
+    const rows = this.#db.prepare(`select id, ${LIFE} as life, state from kit_runs order by ended_at`).all();
     return new Map(rows.map(({ id, life, state }) => [`${String(id)} ${Number(life)}`, String(state)]));
   }
 
-  #observe(id: string, life: number, state: string): Observed {
+  #observe(id: string, life: number, state: string, round: number | null = null): Observed {
     const books = this.#booksOf(id, life);
     const rows = this.#db.prepare('select * from books where id = ? and life = ?').all(id, life);
     const [undos, commits] = [rows.filter(({ isUndo }) => isUndo === 1), rows.filter(({ isUndo }) => isUndo === 0)];
     return {
       state,
+      round,
       forgotten: books.forgotten,
       startedAt: this.#startedAt.get(`${id} ${life}`)!,
       bookings: [
@@ -479,17 +539,17 @@ class World {
     };
   }
 
-  async #judge({ id, edit }: FlowCase): Promise<void> {
+  async #judge({ flow, id, edit }: FlowCase): Promise<void> {
     const follows = edit.follows === 'before' ? 'old' : this.#follows.get(id);
     const programs: Program[] =
       follows === undefined ? [edit.before, edit.after] : [follows === 'old' ? edit.before : edit.after];
     for (const life of this.#startedAt.has(`${id} 2`) ? [1, 2] : [1]) {
-      const states = this.#options.oldKit === undefined ? this.#statesOf(id, life) : await this.#resultsOf(id);
+      const states = this.#options.oldKit === undefined ? this.#statesOf(flow, id, life) : await this.#resultsOf(id);
       if (states.length !== 1) {
-        this.#fault(id, `kit_runs has the ends [${states.join()}]`);
+        this.#fault(id, `kit_runs has the ends ${JSON.stringify(states)}`);
         continue;
       }
-      const run = this.#observe(id, life, states[0]!);
+      const run = this.#observe(id, life, states[0]!.state, states[0]!.round);
       this.#options.log?.(`${id}: ${JSON.stringify(run)}`);
       const [fewest = []] = programs
         .map((program) => faultsOf(program, run, this.#options.oldKit === undefined))
@@ -501,20 +561,36 @@ class World {
         life === 1 && edit.name === 'none' && !this.#held.has(id) ? this.#cancelledAt.get(id) : undefined;
       const late = run.bookings.find(({ at }) => at > (cancelledAt ?? Infinity) + HOUR_MS / 2);
       if (late !== undefined) this.#fault(id, `${late.effect} is booked long after the cancel`);
+      const wasQueued = this.#booksOf(id, life).calledAt > (cancelledAt ?? Infinity) + 500;
+      if (RESTORE_IS_LIKE_CRASH && wasQueued && run.bookings.length > 0)
+        this.#fault(id, 'the run has booked, although it was cancelled before it began');
     }
   }
 
-  /** The first release has no table kit_runs. */
-  async #resultsOf(id: string): Promise<string[]> {
-    const run = await this.#cluster.run(readRun(this.#operator, { service: 'orders', flow: id, id }));
-    return run === null ? [] : [run.state];
+  #judgeCost({ flow, id, edit }: FlowCase): void {
+    const cost = this.#costs.ofCase.get(flow) ?? 0;
+    const limit = CALL_COST * nodesOf(edit.before).length + HOUR_COST * this.#hours;
+    if (cost > limit) this.#fault(id, `the case has cost ${cost} reads and commits, more than ${limit}`);
   }
 
-  #statesOf(id: string, life: number): string[] {
-    const select = `select distinct state from kit_runs where service = 'orders' and flow = ? and id = ? and input->>'life' = ?`;
+  /** The first release has no table kit_runs. */
+  async #resultsOf(id: string): Promise<readonly End[]> {
+    const run = await this.#cluster.run(readRun(this.#site.clientOf(id), { service: 'orders', flow: id, id }));
+    return run === null ? [] : [{ state: run.state, round: null }];
+  }
+
+  #statesOf(flow: string, id: string, life: number): readonly End[] {
+    const select = `select distinct state, coalesce(input->>'round', 0) as round from kit_runs
+      where service = 'orders' and flow = ? and id = ? and ${LIFE} = ?`;
     return this.#db
       .prepare(select)
-      .all(id, id, life)
-      .map(({ state }) => String(state));
+      .all(flow, id, life)
+      .map(({ state, round }) => ({ state: String(state), round: Number(round) }));
   }
+}
+
+/** Returns a schedule that has only this time in a year. */
+function cronOf(time: number): string {
+  const date = new Date(time);
+  return `${date.getUTCMinutes()} ${date.getUTCHours()} ${date.getUTCDate()} ${date.getUTCMonth() + 1} *`;
 }
