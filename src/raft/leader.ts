@@ -143,7 +143,8 @@ export function lastQuorumContact(state: RaftState, leadership: Leadership): num
 // Heartbeats and reads
 
 export function wantsRound(leadership: Leadership): boolean {
-  return leadership.heartbeatDue || (leadership.committedInTerm && leadership.reads.wantsRound);
+  const { heartbeatDue, committedInTerm, reads } = leadership;
+  return heartbeatDue || (committedInTerm && reads.wantsRound(leadership.maxReadRounds));
 }
 
 /**
@@ -175,6 +176,7 @@ export function sendRound(state: RaftState, leadership: Leadership): void {
     state.send(heartbeat);
   }
   if (leadership.committedInTerm) leadership.reads.attach(round, state.commit);
+  leadership.roundSent(round, state.nowMs);
   if (state.options.leaseReads) leadership.leaseRoundSent(round, state.nowMs);
   // A single voter is its own quorum.
   confirmRounds(state, leadership);
@@ -187,6 +189,7 @@ export function confirmRounds(state: RaftState, leadership: Leadership): void {
   for (const { index, reads } of leadership.reads.confirm(confirmed)) {
     for (const read of reads) answerRead(state, read, index);
   }
+  leadership.roundConfirmed(confirmed, state.nowMs);
   if (state.options.leaseReads) leadership.leaseRoundConfirmed(confirmed, leaseMs(state));
 }
 

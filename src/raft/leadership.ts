@@ -6,6 +6,7 @@ import { members } from './configuration.ts';
 import type { RaftLog } from './log.ts';
 import { Progress } from './progress.ts';
 import { LeaderReads } from './read-index.ts';
+import { maxInFlight, RoundTrip } from './round-trip.ts';
 import type { Configuration, NodeId, RaftOptions } from './types.ts';
 
 /**
@@ -63,8 +64,8 @@ export class UncommittedBytes {
   }
 }
 
-/** Heartbeat round that extends the lease once a quorum has answered it. */
-interface LeaseRound {
+/** Heartbeat round that a quorum has not answered yet. */
+interface SentRound {
   readonly round: number;
   readonly sentAtMs: number;
 }
@@ -80,6 +81,8 @@ export class Leadership {
   readonly progress = new Map<NodeId, Progress>();
   readonly reads = new LeaderReads();
   readonly uncommitted: UncommittedBytes;
+  /** Time from a round of heartbeats to the responses of a quorum. */
+  readonly roundTrip = new RoundTrip();
   /**
    * Earliest tick from which check-quorum counts: the election, or the last change of the
    * configuration.
@@ -116,7 +119,9 @@ export class Leadership {
   leaseUntilMs = -Infinity;
   /** Whether this leader is no voter any more and transfers leadership (reconfiguration.ts). */
   retiring = false;
-  #leaseRounds: LeaseRound[] = [];
+  #leaseRounds: SentRound[] = [];
+  /** Round whose round trip is being measured. */
+  #timedRound: SentRound | null = null;
   readonly #options: RaftOptions;
 
   /**
@@ -174,6 +179,26 @@ export class Leadership {
     for (const progress of this.progress.values()) {
       if (progress.canStopReplicating(commit, tick, 2 * this.#options.electionTicks)) this.progress.delete(progress.id);
     }
+  }
+
+  /**
+   * Limit of concurrent rounds for reads. Without distance, two keep the number of heartbeats low,
+   * and a read waits for one round trip at most. Over a distance, no request of a member waits.
+   */
+  get maxReadRounds(): number {
+    const ofMember = maxInFlight(this.roundTrip.ms);
+    return ofMember === 1 ? 2 : ofMember * (this.progress.size + 1);
+  }
+
+  roundSent(round: number, sentAtMs: number): void {
+    this.#timedRound ??= { round, sentAtMs };
+  }
+
+  /** A quorum has answered `round`. */
+  roundConfirmed(round: number, nowMs: number): void {
+    if (this.#timedRound === null || round < this.#timedRound.round) return;
+    this.roundTrip.add(this.#timedRound.sentAtMs, nowMs);
+    this.#timedRound = null;
   }
 
   leaseRoundSent(round: number, sentAtMs: number): void {

@@ -115,6 +115,10 @@ class Raft implements RaftCore {
     return ticksUntilDue(this.#state);
   }
 
+  roundTripMs(): number {
+    return this.#state.leadership?.roundTrip.ms ?? 0;
+  }
+
   announceCommit(): void {
     const { leadership } = this.#state;
     if (leadership !== null) announceCommit(this.#state, leadership);

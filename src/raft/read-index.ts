@@ -34,12 +34,6 @@ export interface ReadRound {
  * but followers that repeat their requests have none.
  */
 const MAX_PENDING_READS = 65_536;
-/**
- * Limit of concurrent rounds for reads. With two, a read waits about one round trip at most before
- * its own round leaves. The number of heartbeats then depends on the round trip time, not on the
- * number of turns with reads.
- */
-const MAX_READ_ROUNDS = 2;
 
 const NO_READS: readonly PendingRead[] = [];
 const NO_ROUNDS: readonly ReadRound[] = [];
@@ -58,9 +52,9 @@ export class LeaderReads {
     return true;
   }
 
-  /** Whether to send a round for the waiting reads. */
-  get wantsRound(): boolean {
-    return this.#waiting.length > 0 && this.#rounds.length < MAX_READ_ROUNDS;
+  /** Whether to send a round for the waiting reads, if `maxRounds` may be in flight. */
+  wantsRound(maxRounds: number): boolean {
+    return this.#waiting.length > 0 && this.#rounds.length < maxRounds;
   }
 
   /** Assigns the waiting reads to heartbeat round `round`, which is being sent. */

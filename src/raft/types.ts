@@ -505,6 +505,11 @@ export interface RaftCore {
    * Otherwise a busy leader leaves that to its next entries, or to the next tick.
    */
   announceCommit(): void;
+  /**
+   * Shortest recent time, by `clock`, in which a quorum has answered a heartbeat of this leader. 0
+   * before the first answer, and if this node does not lead.
+   */
+  roundTripMs(): number;
   /** False: `step` ignores messages of this peer, since it is not a member and a member leads. */
   listensTo(from: NodeId): boolean;
   propose(data: readonly Uint8Array[]): ProposeResult;

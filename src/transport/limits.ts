@@ -89,10 +89,10 @@ export const REFUSED_RETRY_MS = 5000;
 export const INITIAL_WINDOW_BYTES = 256 * KIB;
 
 /**
- * Maximum window of a stream. One write can be as large as the window, and a heartbeat waits behind
- * it: encrypting 1 MiB takes some 2 ms.
+ * Maximum window of a stream: it fills a link of 200 Mbit/s at a round trip of 60 ms. One write can
+ * be as large as the window, and a heartbeat waits behind it: encrypting 2 MiB takes some 4 ms.
  */
-export const MAX_WINDOW_BYTES = MIB;
+export const MAX_WINDOW_BYTES = 2 * MIB;
 
 /**
  * Number of distinct refusals remembered, so that each is reported once. The oldest is evicted

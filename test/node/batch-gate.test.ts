@@ -25,6 +25,17 @@ describe('the next batch', () => {
     expect(gate.delay(100, 100, 2)).toBe(0);
   });
 
+  test('follows after a short gap over a distance, until those of two round trips are in flight', () => {
+    const gate = new BatchGate();
+    gate.appended(1, 1, 0);
+    expect([7, 16, 48].map((roundTripMs) => gate.delay(1, 100, 1, roundTripMs))).toEqual([Infinity, 1, 2]);
+    for (let batch = 2; batch <= 32; batch++) {
+      expect(gate.delay(1, 100, 3 * batch, 48)).toBe(0);
+      gate.appended(batch, 1, 3 * batch);
+    }
+    expect(gate.delay(1, 100, 1000, 48)).toBe(Infinity);
+  });
+
   test('waits for nine tenths of the callers that were answered', () => {
     const gate = afterBatch(20, { queued: 5 });
     expect(gate.delay(22, 100, 2.5)).toBe(2);

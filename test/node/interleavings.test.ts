@@ -145,7 +145,8 @@ describe('snapshots', () => {
     expect([caughtUp(), transfers]).toEqual([true, 1]);
     // The leader compacts the log once the follower has the snapshot.
     expect(leader.replica.core.status().firstIndex).toBeGreaterThan(firstIndex);
-    expect(leader.store.group(1).log.bytes).toBeLessThan(64 * 1024);
+    // The log shrinks with each flush of the state, every 50 ms.
+    await cluster.time.run(() => leader.store.group(1).log.bytes < 64 * 1024, 50);
     stop = true;
     await cluster.settle(Promise.all(writers));
   });

@@ -5,6 +5,7 @@ import { readErrorOf } from '../../src/storage/shortage.ts';
 import type { StateStore } from '../../src/storage/types.ts';
 import { encodeRecord, recordKey } from '../../src/machine/record-table.ts';
 import { TABLES } from '../../src/machine/tables.ts';
+import { pack, unpack } from '../../src/msgpack.ts';
 import { Snapshots } from '../../src/node/replica/snapshots.ts';
 
 const configuration = { voters: ['1', '2'], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
@@ -69,6 +70,73 @@ async function filled(index: number, value: string): Promise<MemoryStore> {
   await new Promise<void>((resolve) => store.commit(true, () => resolve()));
   return store;
 }
+
+/** Returns a store whose snapshot has 40 chunks of one record. */
+async function large(): Promise<MemoryStore> {
+  const store = await openMemoryStore();
+  const { state } = store.group(1);
+  for (let i = 0; i < 40; i++) putRecord(state, `key ${i}`, Buffer.alloc(200_000));
+  state.seal({ index: 5, term: 1 });
+  state.stageFlush(Infinity);
+  await new Promise<void>((resolve) => store.commit(true, () => resolve()));
+  return store;
+}
+
+/** Carries frames both ways until none is left. Returns the most chunks that were in flight. */
+async function exchange(sender: End, receiver: End, carry: (frame: Uint8Array) => Uint8Array | null): Promise<number> {
+  const deliver = async (frames: Uint8Array[], from: string, to: End): Promise<void> => {
+    for (const frame of frames.splice(0).map(carry)) if (frame !== null) to.snapshots.frame(from, frame);
+    for (let i = 0; i < 30; i++) await turn();
+  };
+  let most = 0;
+  while (sender.sent.length > 0) {
+    most = Math.max(most, sender.sent.length);
+    await deliver(sender.sent, '1', receiver);
+    await deliver(receiver.sent, '2', sender);
+  }
+  return most;
+}
+
+describe('several chunks in flight', () => {
+  const [RESUME, CHUNK, ACK] = [2, 3, 4];
+  const fieldsOf = (frame: Uint8Array): unknown[] => unpack(frame, 1) as unknown[];
+
+  async function begun(): Promise<[End, End]> {
+    const sender = end(await large(), '1', 1);
+    sender.snapshots.start('2', 1, 1);
+    return [sender, end(await openMemoryStore(), '2', 1)];
+  }
+
+  it('are at most 4 MiB, and an acknowledgement stands for the lost ones before it', async () => {
+    const [sender, receiver] = await begun();
+    const isLost = (frame: Uint8Array): boolean =>
+      frame[0] === ACK && [2, 3, 38].includes(fieldsOf(frame)[3] as number);
+    expect(await exchange(sender, receiver, (frame) => (isLost(frame) ? null : frame))).toBe(20);
+    expect([receiver.received.length, sender.ended]).toEqual([1, [{ index: 5, ok: true }]]);
+  });
+
+  it('are not sent to an earlier release, which names no room', async () => {
+    const [sender, receiver] = await begun();
+    const asBefore = (frame: Uint8Array): Uint8Array =>
+      frame[0] === RESUME ? Buffer.concat([Uint8Array.of(RESUME), pack(fieldsOf(frame).slice(0, 4))]) : frame;
+    expect(await exchange(sender, receiver, asBefore)).toBe(1);
+    expect(sender.ended).toEqual([{ index: 5, ok: true }]);
+  });
+
+  it('are not written after a lost one, where the next transfer continues', async () => {
+    const [sender, receiver] = await begun();
+    await exchange(sender, receiver, (frame) => (frame[0] === CHUNK && fieldsOf(frame)[3] === 30 ? null : frame));
+    expect([receiver.received, sender.ended]).toEqual([[], []]);
+    sender.snapshots.peerGone('2');
+    sender.snapshots.start('2', 1, 1);
+    let chunks = 0;
+    await exchange(sender, receiver, (frame) => {
+      if (frame[0] === CHUNK) chunks++;
+      return frame;
+    });
+    expect([chunks, receiver.received.length]).toEqual([10, 1]);
+  });
+});
 
 describe('Snapshots', () => {
   it('does not take an answer to the process before for one to its own transfer of the same number', async () => {

@@ -12,20 +12,20 @@ function tokens(reads: readonly PendingRead[]): number[] {
 describe('reads on the leader', () => {
   test('wait for a round that is sent after them, and two rounds at most are under way', () => {
     const reads = new LeaderReads();
-    expect(reads.wantsRound).toBe(false);
+    expect(reads.wantsRound(2)).toBe(false);
     reads.attach(1, 10);
     expect(reads.confirm(1)).toEqual([]);
     for (const token of [1, 2]) reads.add(read(token));
-    expect(reads.wantsRound).toBe(true);
+    expect(reads.wantsRound(2)).toBe(true);
     reads.attach(2, 20);
-    expect(reads.wantsRound).toBe(false);
+    expect(reads.wantsRound(2)).toBe(false);
     reads.add(read(3));
     reads.attach(3, 30);
     reads.add(read(4));
-    expect(reads.wantsRound).toBe(false);
+    expect(reads.wantsRound(2)).toBe(false);
     const [first, ...others] = reads.confirm(2);
     expect([first?.index, tokens(first?.reads ?? []), others]).toEqual([20, [1, 2], []]);
-    expect(reads.wantsRound).toBe(true);
+    expect(reads.wantsRound(2)).toBe(true);
     reads.attach(4, 40);
     expect(reads.confirm(2)).toEqual([]);
     expect(reads.confirm(9).map(({ index, reads: done }) => [index, tokens(done)])).toEqual([
@@ -42,7 +42,7 @@ describe('reads on the leader', () => {
     reads.add(read(2));
     expect(tokens(reads.drain())).toEqual([1, 2]);
     expect(reads.drain()).toEqual([]);
-    expect(reads.wantsRound).toBe(false);
+    expect(reads.wantsRound(2)).toBe(false);
     expect(reads.confirm(1)).toEqual([]);
   });
 

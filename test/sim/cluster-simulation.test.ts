@@ -31,6 +31,8 @@ const REACHED = [
   'a follower needs compacted entries',
   'a later chunk of a snapshot',
   'reads wait across a snapshot',
+  'several batches in flight',
+  'several rounds of reads in flight',
   'ok across two elections',
   'a write without an answer took effect',
   'a write without an answer was lost',
@@ -113,5 +115,5 @@ describe('a plan', () => {
 });
 
 test('a first member that was removed before it has joined stops', async () => {
-  expect(await runSeed('damage', 138_415_160)).toMatchObject({ marks: { 'a removed member stopped': 1 } });
+  expect(await runSeed('damage', 138_415_160)).toMatchObject({ marks: { 'removed before it has joined': 1 } });
 });

@@ -76,6 +76,7 @@ export class CoverageMarks {
   maxOverlayBytes = Infinity;
   readonly #receiving = new Map<SimNode, Receiving>();
   readonly #readsOpen = new Map<SimNode, Set<number>>();
+  readonly #readAskedAt = new Map<SimNode, number>();
   readonly #leading = new Set<SimNode>();
   /** Nodes that have joined since their last start. */
   readonly #joined = new Set<SimNode>();
@@ -165,6 +166,10 @@ export class CoverageMarks {
         let open = this.#readsOpen.get(simNode);
         if (open === undefined) this.#readsOpen.set(simNode, (open = new Set()));
         open.add(event.token);
+        // A request is repeated after 100 ms at the earliest, so this is a round of its own.
+        const sinceMs = observer.now() - (this.#readAskedAt.get(simNode) ?? -Infinity);
+        if (open.size > 1 && sinceMs < 80) this.hit('several rounds of reads in flight');
+        this.#readAskedAt.set(simNode, observer.now());
         if (deposed(node, observer)) this.hit('read asked of a deposed leader');
         return this.moment('read-asked', simNode);
       }

@@ -99,6 +99,7 @@ export class MemberFaults {
     const removed = code === 'ERR_MEMBER_REMOVED';
     if (!removed && !(NOT_LET_IN.has(code) && !this.#observer.marks.hasJoined(node))) return false;
     this.#observer.marks.hit(removed ? 'a removed member stopped' : `not let in: ${code}`);
+    if (removed && !this.#observer.marks.hasJoined(node)) this.#observer.marks.hit('removed before it has joined');
     if (node === this.#reborn) this.#reborn = null;
     const at = this.#cluster.nodes.indexOf(node);
     if (at >= 0) this.#cluster.nodes.splice(at, 1);

@@ -367,6 +367,7 @@ export class ObservedNode implements NodeView {
       ticksUntilDue: () => core.ticksUntilDue(),
       step: (message) => input(() => core.step(message)),
       announceCommit: () => input(() => core.announceCommit()),
+      roundTripMs: () => core.roundTripMs(),
       listensTo: (from) => core.listensTo(from),
       propose: (data) => input(() => this.#propose(core, data)),
       proposeConfig: (change) => input(() => core.proposeConfig(change)),
@@ -401,7 +402,11 @@ export class ObservedNode implements NodeView {
   }
 
   #propose(core: RaftCore, data: readonly Uint8Array[]): ProposeResult {
+    const { commit, lastIndex } = this.status;
     const result = core.propose(data);
+    if (result.status === 'accepted' && commit < lastIndex && core.roundTripMs() >= 8) {
+      this.#observer.marks.hit('several batches in flight');
+    }
     this.#status = null;
     if (result.status === 'accepted') {
       const { firstIndex, term } = result;

@@ -1,10 +1,12 @@
 /**
  * Decides when the leader appends the next batch of proposals. A batch has a fixed price on all
- * nodes, whatever it contains, so there is one at a time, and it grows meanwhile.
+ * nodes, whatever it contains, so there is one at a time, and it grows meanwhile. Over a distance,
+ * batches follow each other at short gaps (ADR 0051).
  *
  * After a batch its callers mostly write again, so the next batch waits for them, though at most
  * for the time that a batch takes (ADR 0021). A few callers alone never wait.
  */
+import { delayBehind } from '../../raft/round-trip.ts';
 
 /** A batch of this size is appended at once, even beside another one. */
 const FULL_BATCH_COUNT = 512;
@@ -42,11 +44,12 @@ export class BatchGate {
 
   /**
    * Returns the milliseconds until a batch of the queued proposals is due: 0 if it is due now,
-   * Infinity until the last batch is applied.
+   * Infinity until a batch is applied. `roundTripMs`: the distance to a quorum.
    */
-  delay(queued: number, queuedBytes: number, now: number): number {
+  delay(queued: number, queuedBytes: number, now: number, roundTripMs = 0): number {
     if (queued >= FULL_BATCH_COUNT || queuedBytes >= FULL_BATCH_BYTES) return 0;
-    if (this.#open.length > 0) return Infinity;
+    const last = this.#open.at(-1);
+    if (last !== undefined) return delayBehind(this.#open.length, now - last.appendedAt, roundTripMs);
     if (queued >= this.#wanted) return 0;
     this.#waitUntil = Math.min(this.#waitUntil, now + this.#waitMs);
     return Math.max(0, this.#waitUntil - now);

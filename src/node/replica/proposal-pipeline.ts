@@ -88,7 +88,7 @@ export class ProposalPipeline {
 
   #append(now: number): void {
     const { applier, core, proposals, congested, clock } = this.#options;
-    const delayMs = this.#gate.delay(proposals.queued, proposals.queuedBytes, now);
+    const delayMs = this.#gate.delay(proposals.queued, proposals.queuedBytes, now, core.roundTripMs());
     // The gate waits until the last batch is applied. If that takes long, renewals go ahead: once a
     // renewal is in the log, no later expiry can end its lease.
     if (delayMs > 0 && !applier.isBehind) {

@@ -1,11 +1,16 @@
 /**
  * Linearizable reads of one group on this node (Raft thesis §6.4). The reads of one turn share a
- * read-index token, and at most one round is in flight. A read that arrives meanwhile joins the
- * next round: the current one could give it a stale answer. A round does not wait for the callers
- * of the last round: that saves a fifth of the frames, but no CPU.
+ * read-index token. An answer confirms the reads that had arrived before its token was asked for,
+ * and no others: a later read could get a stale answer.
+ *
+ * One round is in flight, and the next one grows meanwhile. Over a distance, rounds follow each
+ * other at short gaps (ADR 0051). A round does not wait for the callers of the last round: that
+ * saves a fifth of the frames, but no CPU.
  */
 import { KvorumError } from '../../errors.ts';
+import { delayBehind, RoundTrip } from '../../raft/round-trip.ts';
 import type { ReadState } from '../../raft/types.ts';
+import type { Environment } from '../platform/env.ts';
 
 export interface PendingRead {
   readonly deadline: number;
@@ -14,14 +19,10 @@ export interface PendingRead {
 }
 
 interface Round {
-  /**
-   * Tokens of the first and the last request of this round. All reads had arrived before the first
-   * request, so an answer to any of them counts.
-   */
-  readonly firstToken: number;
+  /** All reads had arrived before this token was asked for, so any later token counts too. */
   readonly token: number;
-  readonly reads: PendingRead[];
   readonly askedAt: number;
+  reads: PendingRead[];
 }
 
 interface Confirmed {
@@ -32,18 +33,32 @@ interface Confirmed {
 export interface ReadLimits {
   readonly maxPending: number;
   /**
-   * A round without an answer for this long is asked again with a new token: its messages may be
-   * lost or slow.
+   * If the last request has no answer for this long, it is repeated with a new token: its messages
+   * may be lost or slow.
    */
   readonly retryAfterMs: number;
 }
 
+export interface ReadsHost {
+  readonly env: Pick<Environment, 'after'>;
+  /** Asks the loop for a turn. */
+  wake(): void;
+}
+
 export class Reads {
+  readonly #host: ReadsHost;
   readonly #limits: ReadLimits;
   #queue: PendingRead[] = [];
-  #round: Round | null = null;
+  /** Rounds in flight, oldest first. None is empty. */
+  #rounds: Round[] = [];
+  /** Time of the last request. */
+  #askedAt = 0;
+  /** Time that a confirmation by the current leader takes. */
+  #roundTrip = new RoundTrip();
   /** Confirmed reads that wait until `index` is applied, in the order of their index. */
   #confirmed: Confirmed[] = [];
+  /** A timer will ask for the turn in which the next round is due. */
+  #hasTimer = false;
   #pending = 0;
   /**
    * The only source of tokens. They grow for the life of the process; the boot epoch tells
@@ -51,7 +66,8 @@ export class Reads {
    */
   #nextToken = 1;
 
-  constructor(limits: ReadLimits) {
+  constructor(limits: ReadLimits, host: ReadsHost) {
+    this.#host = host;
     this.#limits = limits;
   }
 
@@ -71,42 +87,55 @@ export class Reads {
     else this.#confirmed.unshift({ index: 0, reads: [read] });
   }
 
-  /**
-   * Starts the next round, or repeats the current one if it is time. Returns the token for the
-   * core, or null.
-   */
-  startRound(now: number): number | null {
-    const round = this.#round;
-    if (round !== null && round.reads.length > 0) {
-      if (now - round.askedAt < this.#limits.retryAfterMs) return null;
-      // Newer reads wait for the next round. So a late answer still counts, and reads end even if
-      // the network always takes longer than the retry interval.
-      this.#round = { ...round, token: this.#nextToken++, askedAt: now };
-      return this.#round.token;
-    }
-    this.#round = null;
-    if (this.#queue.length === 0) return null;
-    const token = this.#nextToken++;
-    this.#round = { firstToken: token, token, reads: this.#queue, askedAt: now };
-    this.#queue = [];
-    return token;
+  /** Returns the milliseconds until the next round is due; Infinity if that depends on an event. */
+  #delay(now: number): number {
+    if (this.#queue.length === 0) return Infinity;
+    const last = this.#rounds.at(-1);
+    return last === undefined ? 0 : delayBehind(this.#rounds.length, now - last.askedAt, this.#roundTrip.ms);
   }
 
-  /** Takes the core's answer. Tokens of earlier rounds were answered or given up before. */
-  confirmed(state: ReadState): void {
-    const round = this.#round;
-    if (round === null || state.token < round.firstToken || state.token > round.token) return;
-    if (state.index === null) {
-      // Unconfirmed, and no leader to ask: the round waits for its next attempt, so that a cluster
-      // without a leader is not asked in a loop.
-      return;
+  /**
+   * Starts the next round, or repeats the request if it is time. Returns the token for the core, or
+   * null.
+   */
+  startRound(now: number): number | null {
+    const delayMs = this.#delay(now);
+    if (delayMs > 0 && delayMs < Infinity) this.#wakeAfter(delayMs);
+    if (delayMs === 0) {
+      this.#rounds.push({ token: this.#nextToken, askedAt: now, reads: this.#queue });
+      this.#queue = [];
+    } else if (this.#rounds.length === 0 || now - this.#askedAt < this.#limits.retryAfterMs) {
+      return null;
     }
-    this.#round = null;
-    const last = this.#confirmed.at(-1);
-    // Indexes of later rounds are not smaller, since the commit index only grows. That of a new
-    // leader may be, but never below an acknowledged write.
-    if (last !== undefined && last.index >= state.index) last.reads.push(...round.reads);
-    else this.#confirmed.push({ index: state.index, reads: round.reads });
+    // A repeated request leaves the rounds as they are. So a late answer still counts, and reads
+    // end even if the network always takes longer than the retry interval.
+    this.#askedAt = now;
+    return this.#nextToken++;
+  }
+
+  #wakeAfter(delayMs: number): void {
+    if (this.#hasTimer) return;
+    this.#hasTimer = true;
+    this.#host.env.after(Math.ceil(delayMs), () => {
+      this.#hasTimer = false;
+      this.#host.wake();
+    });
+  }
+
+  /** Takes the core's answer. */
+  confirmed({ token, index }: ReadState, now: number): void {
+    // Unconfirmed, and no leader to ask: the rounds wait for the next request, so that a cluster
+    // without a leader is not asked in a loop.
+    if (index === null) return;
+    while (this.#rounds.length > 0 && this.#rounds[0]!.token <= token) {
+      const round = this.#rounds.shift()!;
+      if (round.token === token) this.#roundTrip.add(round.askedAt, now);
+      const last = this.#confirmed.at(-1);
+      // Indexes of later rounds are not smaller, since the commit index only grows. That of a new
+      // leader may be, but never below an acknowledged write.
+      if (last !== undefined && last.index >= index) last.reads.push(...round.reads);
+      else this.#confirmed.push({ index, reads: round.reads });
+    }
   }
 
   /** Answers the reads that waited for entries up to `index`. */
@@ -124,11 +153,11 @@ export class Reads {
     read.done(error);
   }
 
-  /** The leader changed: repeats the round at the next turn. */
+  /** The leader changed: all unconfirmed reads form one round at the next turn. */
   restartRound(): void {
-    if (this.#round === null) return;
-    this.#queue = [...this.#round.reads, ...this.#queue];
-    this.#round = null;
+    this.#queue = [...this.#rounds.flatMap((round) => round.reads), ...this.#queue];
+    this.#rounds = [];
+    this.#roundTrip = new RoundTrip();
   }
 
   sweep(now: number, hasLeader: boolean): void {
@@ -139,7 +168,8 @@ export class Reads {
       return reads.filter((read) => read.deadline > now);
     };
     this.#queue = split(this.#queue);
-    if (this.#round !== null) this.#round = { ...this.#round, reads: split(this.#round.reads) };
+    for (const round of this.#rounds) round.reads = split(round.reads);
+    if (late.length > 0) this.#rounds = this.#rounds.filter((round) => round.reads.length > 0);
     for (const group of this.#confirmed) group.reads = split(group.reads);
     for (const read of late) {
       this.#end(
@@ -152,9 +182,9 @@ export class Reads {
   }
 
   close(error: KvorumError): void {
-    const all = [...this.#queue, ...(this.#round?.reads ?? []), ...this.#confirmed.flatMap((group) => group.reads)];
+    const all = [...this.#queue, ...[...this.#rounds, ...this.#confirmed].flatMap((group) => group.reads)];
     this.#queue = [];
-    this.#round = null;
+    this.#rounds = [];
     this.#confirmed = [];
     for (const read of all) this.#end(read, error);
   }

@@ -226,7 +226,7 @@ export class Replica {
       entryApplied: (entry, result) => this.#entryApplied(entry, result),
       entriesApplied: (effects, now) => this.#entriesApplied(effects, now),
     });
-    options.budget.count(() => state.overlayBytes + this.#proposals.queuedBytes);
+    options.budget.count(() => state.overlayBytes + this.#proposals.queuedBytes + this.#snapshots.heldBytes);
     options.budget.countStored(() => this.#machine.heapBytes + state.heapBytes);
     this.#proposals = new Proposals({ maxPending, maxQueuedBytes: maxUncommittedBytes });
     this.#pipeline = new ProposalPipeline({
@@ -246,7 +246,7 @@ export class Replica {
       refusalOf: (command) => (this.trust.mark === null ? null : damage.refusalOf(command)),
       wake: () => options.wake(),
     });
-    this.#reads = new Reads({ maxPending, retryAfterMs: READ_RETRY_MS });
+    this.#reads = new Reads({ maxPending, retryAfterMs: READ_RETRY_MS }, options);
     this.#snapshots = new Snapshots(
       {
         group: options.group,
@@ -604,7 +604,7 @@ export class Replica {
         this.#options.wake();
         break;
       }
-      this.#handle(this.#core.ready(), work);
+      this.#handle(this.#core.ready(), work, now);
     }
     for (const peer of this.#unreachable) this.#core.peerUnreachable(peer);
     this.#unreachable.clear();
@@ -647,7 +647,7 @@ export class Replica {
     else this.#env.after(slicing.sliceMs, () => this.#options.wake());
   }
 
-  #handle(ready: Ready, work: TurnWork): void {
+  #handle(ready: Ready, work: TurnWork, now: number): void {
     const { log } = this.#store;
     if (ready.softState !== null) this.#changeRole(ready.softState);
     if (ready.snapshot !== null || ready.restored !== null) this.#install(ready, work);
@@ -670,7 +670,7 @@ export class Replica {
       this.#sendAll(messagesAfterPersist);
     });
     this.#applier.add(ready.committed);
-    for (const state of ready.readStates) this.#reads.confirmed(state);
+    for (const state of ready.readStates) this.#reads.confirmed(state, now);
     for (const { to, term } of ready.snapshotRequests) this.#sendSnapshot(to, term);
   }
 

@@ -5,11 +5,14 @@
  * ```
  * sender                                       receiver
  *   begin {transfer, snapshot, source, …}  ──▶   opens a receiver beside the state in use
- *                                          ◀──   resume {transfer, after}: null, or its last key
+ *                                          ◀──   resume {transfer, after, room}: `after` is its last key
  *   chunk {transfer, seq, records, last}   ──▶   writes the chunk
- *                                          ◀──   ack {transfer, seq}: one chunk is in flight
+ *                                          ◀──   ack {transfer, seq}: chunks up to `seq` are written
  *   …                                            after the last: steps InstallSnapshot
  * ```
+ * Several chunks are in flight, up to the `room` of the receiver (chunk-window.ts). Earlier
+ * releases name no room, and get one chunk at a time.
+ *
  * All frames of a transfer carry the sender's boot epoch and a number. So an answer to an earlier
  * process of the sender never counts for a transfer with the same number. A broken transfer begins
  * anew. While the sender still holds the same snapshot, the receiver continues where it was.
@@ -24,12 +27,15 @@ import type { GroupId, NodeId, SnapshotMeta } from '../../raft/types.ts';
 import { isShortage } from '../../storage/shortage.ts';
 import type { SnapshotReceiver, StateRecord, StateSnapshot, StateStore } from '../../storage/types.ts';
 import { isCount, malformedFrame, unpackBody } from '../peers/frame-kinds.ts';
+import { ChunkWindow } from './chunk-window.ts';
 import { verified } from './repair/verified-snapshot.ts';
 
 const FRAME = { begin: 1, resume: 2, chunk: 3, ack: 4 } as const;
 
 /** Bytes of records in one chunk. */
 const CHUNK_BYTES = 256 * 1024;
+/** Most bytes of chunks in flight, as for Appends. Half the queue of a link. */
+const ROOM_BYTES = 4 * 1024 * 1024;
 /** A repair that is silent for this long begins anew, at the same donor or at another one. */
 const REPAIR_SILENT_MS = 2000;
 
@@ -77,9 +83,13 @@ interface Outgoing {
   readonly snapshot: StateSnapshot;
   readonly meta: SnapshotMeta;
   readonly source: string;
-  /** -1 until the receiver has said where to begin. */
-  seq: number;
+  /** Null until the receiver has said where to begin. */
+  window: ChunkWindow | null;
+  /** Last key that was read. */
   after: Uint8Array | null;
+  /** Frame of the chunk that was read and waits for room in the window. */
+  next: readonly Uint8Array[] | null;
+  /** The last chunk was read. */
   last: boolean;
   reading: boolean;
   heardAt: number;
@@ -100,6 +110,14 @@ interface Delivered {
   readonly until: number;
 }
 
+interface Chunk {
+  readonly seq: number;
+  readonly records: readonly StateRecord[];
+  readonly last: boolean;
+  /** Length of its frame. */
+  readonly bytes: number;
+}
+
 interface Incoming {
   readonly from: NodeId;
   /** Boot epoch of the sender. */
@@ -109,7 +127,12 @@ interface Incoming {
   readonly meta: SnapshotMeta;
   readonly isRepair: boolean;
   receiver: SnapshotReceiver | null;
+  /** Number of the next chunk to arrive. */
   seq: number;
+  /** Chunks that have arrived and are not written, in order. */
+  readonly chunks: Chunk[];
+  /** Bytes of `chunks`. */
+  bytes: number;
   busy: boolean;
   heardAt: number;
 }
@@ -172,6 +195,11 @@ export class Snapshots {
     return this.#outgoing.size + (this.#incoming === null ? 0 : 1);
   }
 
+  /** Bytes of received chunks that wait for the disk. */
+  get heldBytes(): number {
+    return this.#incoming?.bytes ?? 0;
+  }
+
   /** Index of the snapshot that is being received, or kept to be resumed; 0 for none. */
   get incomingIndex(): number {
     return this.#incoming?.meta.index ?? 0;
@@ -218,8 +246,9 @@ export class Snapshots {
       snapshot,
       meta,
       source,
-      seq: -1,
+      window: null,
       after: null,
+      next: null,
       last: false,
       reading: false,
       heardAt,
@@ -234,7 +263,11 @@ export class Snapshots {
 
   /** `bootEpoch`: that of the sender of the transfer. */
   #send(to: NodeId, kind: number, bootEpoch: number, body: readonly unknown[]): boolean {
-    return this.#host.send(to, [Uint8Array.of(kind), pack([this.#host.group, bootEpoch, ...body])]);
+    return this.#host.send(to, this.#encode(kind, bootEpoch, body));
+  }
+
+  #encode(kind: number, bootEpoch: number, body: readonly unknown[]): readonly Uint8Array[] {
+    return [Uint8Array.of(kind), pack([this.#host.group, bootEpoch, ...body])];
   }
 
   /** Group of a frame on the snapshot channel. Throws ERR_INVALID_ARGUMENT. */
@@ -256,7 +289,7 @@ export class Snapshots {
         if (bootEpoch === this.#host.bootEpoch) this.#resume(from, transfer, fields);
         return;
       case FRAME.chunk:
-        return this.#chunk(from, bootEpoch, transfer, fields);
+        return this.#chunk(from, bootEpoch, transfer, fields, bytes.length);
       case FRAME.ack:
         if (bootEpoch === this.#host.bootEpoch) this.#ack(from, transfer, fields);
         return;
@@ -267,17 +300,30 @@ export class Snapshots {
 
   // Sender.
 
-  #resume(from: NodeId, transfer: number, [after]: unknown[]): void {
+  #resume(from: NodeId, transfer: number, [after, room = 0]: unknown[]): void {
     const outgoing = this.#outgoing.get(from);
-    if (outgoing === undefined || outgoing.transfer !== transfer || outgoing.seq !== -1) return;
-    if (after !== null && !(after instanceof Uint8Array)) throw malformedFrame('snapshot');
+    if (outgoing === undefined || outgoing.transfer !== transfer || outgoing.window !== null) return;
+    if ((after !== null && !(after instanceof Uint8Array)) || !isCount(room)) throw malformedFrame('snapshot');
     outgoing.after = after;
-    outgoing.seq = 0;
+    outgoing.window = new ChunkWindow(Math.min(room, ROOM_BYTES));
     outgoing.heardAt = this.#host.now();
-    this.#readAndSend(outgoing);
+    this.#read(outgoing, outgoing.window);
   }
 
-  #readAndSend(outgoing: Outgoing): void {
+  /** Sends the chunk that was read if the window has room, and then reads the next one. */
+  #sendNext(outgoing: Outgoing, window: ChunkWindow): void {
+    const { next } = outgoing;
+    if (next === null) return;
+    const bytes = next.reduce((sum, part) => sum + part.length, 0);
+    // If the link refuses the frame, the next acknowledgement tries again. Without one, `tick`
+    // notices that the transfer stalls, and begins a new one.
+    if (!window.fits(bytes) || !this.#host.send(outgoing.to, next)) return;
+    window.sent(bytes, this.#host.now());
+    outgoing.next = null;
+    if (!outgoing.last) this.#read(outgoing, window);
+  }
+
+  #read(outgoing: Outgoing, window: ChunkWindow): void {
     outgoing.reading = true;
     outgoing.snapshot
       .read(outgoing.after, CHUNK_BYTES)
@@ -289,9 +335,9 @@ export class Snapshots {
         if (tail !== undefined) outgoing.after = tail.key;
         const flat: Uint8Array[] = [];
         for (const { key, value } of records) flat.push(key, value);
-        // If the frame is not sent, `tick` notices that the transfer stalls, and begins a new one.
-        const { to, seq } = outgoing;
-        this.#send(to, FRAME.chunk, this.#host.bootEpoch, [outgoing.transfer, seq, done, flat]);
+        const body = [outgoing.transfer, window.nextSeq, done, flat];
+        outgoing.next = this.#encode(FRAME.chunk, this.#host.bootEpoch, body);
+        this.#sendNext(outgoing, window);
       })
       .catch((error: unknown) => {
         outgoing.reading = false;
@@ -307,13 +353,11 @@ export class Snapshots {
 
   #ack(from: NodeId, transfer: number, [seq]: unknown[]): void {
     const outgoing = this.#outgoing.get(from);
-    if (outgoing === undefined || outgoing.transfer !== transfer || outgoing.seq !== seq || outgoing.reading) return;
+    if (outgoing === undefined || outgoing.transfer !== transfer || !isCount(seq)) return;
+    const { window } = outgoing;
+    if (window === null || !window.acknowledged(seq, this.#host.now())) return;
     outgoing.heardAt = this.#host.now();
-    if (!outgoing.last) {
-      outgoing.seq++;
-      this.#readAndSend(outgoing);
-      return;
-    }
+    if (!outgoing.last || outgoing.next !== null || !window.isEmpty) return this.#sendNext(outgoing, window);
     this.#outgoing.delete(from);
     outgoing.snapshot.close();
     // Truncating the log to its usual length now would remove the entries written during a long
@@ -366,6 +410,8 @@ export class Snapshots {
       isRepair,
       receiver: null,
       seq: 0,
+      chunks: [],
+      bytes: 0,
       busy: true,
       heardAt: this.#host.now(),
     };
@@ -375,7 +421,8 @@ export class Snapshots {
     (isRepair ? state.receiveRepair(id) : state.receiveSnapshot(id)).then(
       (receiver) => {
         incoming.receiver = receiver;
-        if (this.#continues(incoming)) this.#send(from, FRAME.resume, bootEpoch, [transfer, receiver.after]);
+        if (this.#continues(incoming))
+          this.#send(from, FRAME.resume, bootEpoch, [transfer, receiver.after, ROOM_BYTES]);
       },
       (error: unknown) => this.#receiveFailed(incoming, error),
     );
@@ -406,12 +453,12 @@ export class Snapshots {
     this.#incoming = null;
   }
 
-  #chunk(from: NodeId, bootEpoch: number, transfer: number, [seq, last, flat]: unknown[]): void {
+  #chunk(from: NodeId, bootEpoch: number, transfer: number, [seq, last, flat]: unknown[], bytes: number): void {
     const incoming = this.#incoming;
     if (incoming === null || incoming.from !== from) return;
     if (incoming.bootEpoch !== bootEpoch || incoming.transfer !== transfer) return;
     const { receiver } = incoming;
-    if (receiver === null || incoming.busy || incoming.seq !== seq) return;
+    if (receiver === null || incoming.seq !== seq || incoming.bytes > ROOM_BYTES) return;
     if (!Array.isArray(flat) || flat.length % 2 !== 0 || typeof last !== 'boolean') throw malformedFrame('snapshot');
     const records: StateRecord[] = [];
     for (let i = 0; i < flat.length; i += 2) {
@@ -420,13 +467,23 @@ export class Snapshots {
       if (!(key instanceof Uint8Array) || !(value instanceof Uint8Array)) throw malformedFrame('snapshot');
       records.push({ key, value });
     }
-    incoming.busy = true;
+    incoming.chunks.push({ seq: incoming.seq++, records, last, bytes });
+    incoming.bytes += bytes;
     incoming.heardAt = this.#host.now();
-    receiver.write(records).then(
+    if (!incoming.busy) this.#writeNext(incoming, receiver);
+  }
+
+  #writeNext(incoming: Incoming, receiver: SnapshotReceiver): void {
+    const [chunk] = incoming.chunks;
+    if (chunk === undefined) return;
+    const { from, bootEpoch, transfer } = incoming;
+    incoming.busy = true;
+    receiver.write(chunk.records).then(
       () => {
         if (!this.#continues(incoming)) return;
-        incoming.seq++;
-        if (last) {
+        incoming.chunks.shift();
+        incoming.bytes -= chunk.bytes;
+        if (chunk.last) {
           this.#incoming = null;
           this.#host.received({
             from,
@@ -436,7 +493,8 @@ export class Snapshots {
             isRepair: incoming.isRepair,
           });
         }
-        this.#send(from, FRAME.ack, bootEpoch, [transfer, seq]);
+        this.#send(from, FRAME.ack, bootEpoch, [transfer, chunk.seq]);
+        if (!chunk.last) this.#writeNext(incoming, receiver);
       },
       (error: unknown) => this.#receiveFailed(incoming, error),
     );

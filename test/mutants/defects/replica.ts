@@ -163,13 +163,29 @@ export const replica = inArea('replica', [
     file: READS,
     about: 'A read that comes while a round is under way joins the next one (thesis §6.4).',
     find: 'if (!isStale) this.#queue.push(read);',
-    replace: 'if (!isStale) (this.#round?.reads ?? this.#queue).push(read);',
+    replace: 'if (!isStale) (this.#rounds.at(-1)?.reads ?? this.#queue).push(read);',
   },
   {
     name: 'answer-of-an-earlier-round',
     file: READS,
     about: 'A token of a round before says nothing about the reads of this one.',
-    find: 'state.token < round.firstToken || ',
+    find: ' && this.#rounds[0]!.token <= token',
+    replace: '',
+  },
+  {
+    name: 'answer-confirms-all-rounds-in-flight',
+    file: READS,
+    about: 'With several rounds in flight, the answer to the oldest is too old for the later ones.',
+    find: '      const round = this.#rounds.shift()!;\n',
+    replace: `      const round = this.#rounds.shift()!;
+      round.reads.push(...this.#rounds.splice(0).flatMap(({ reads }) => reads));
+`,
+  },
+  {
+    name: 'chunk-after-a-lost-one',
+    file: SNAPSHOTS,
+    about: 'With several chunks in flight, those after a lost one would leave a gap in the state.',
+    find: 'incoming.seq !== seq || ',
     replace: '',
   },
   {
@@ -181,10 +197,10 @@ export const replica = inArea('replica', [
   },
   {
     name: 'answer-to-another-chunk',
-    file: SNAPSHOTS,
+    file: 'src/node/replica/chunk-window.ts',
     about: 'An answer that comes twice does not stand for the next chunk, let alone for the last.',
-    find: 'outgoing.seq !== seq || outgoing.reading) return;',
-    replace: 'outgoing.reading) return;',
+    find: '(chunk) => chunk.seq === seq',
+    replace: '(chunk) => chunk.seq >= seq',
   },
   {
     name: 'stalled-transfer-never-ends',
