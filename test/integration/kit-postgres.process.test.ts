@@ -71,7 +71,9 @@ describe('PostgreSQL', needs('postgres'), () => {
     });
   });
 
-  describe('with tenants', () => tenantSuite(() => server.url));
+  describe('with tenants', () => {
+    tenantSuite(() => server.url);
+  });
 
   test('instances that start at once create the tables together', async () => {
     const admin = open();

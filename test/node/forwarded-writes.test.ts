@@ -29,7 +29,10 @@ function add(node: SimNode): Promise<number | KvorumError> {
     .call(({ counters }) => counters.add('c', 1, PATIENT))
     .then(
       ({ value }) => value,
-      (error: unknown) => (KvorumError.is(error) ? error : Promise.reject(error)),
+      (error: unknown) => {
+        if (KvorumError.is(error)) return error;
+        throw error;
+      },
     );
 }
 

@@ -33,6 +33,13 @@ const MAX_BATCH_BYTES = 4 * 1024 * 1024;
 const FORWARD_PAUSE_MS = 20;
 /** Longest wait of a forwarded proposal on this node, whatever the asking node allows. */
 const MAX_FORWARD_WAIT_MS = 60_000;
+/**
+ * Silence, in election timeouts, after which a replaced leader counts as lost. It is under 1 since
+ * another follower may have heard its last heartbeat a little earlier.
+ */
+const LOST_AFTER_TIMEOUTS = 0.75;
+/** Election timeouts in which a leader that has handed over may still answer. It may be slow. */
+const HANDOVER_TIMEOUTS = 3;
 const RETRY: Answer = { error: null, result: null, retry: true };
 
 export interface ProposalPipelineOptions {
@@ -40,6 +47,7 @@ export interface ProposalPipelineOptions {
   readonly group: GroupId;
   readonly id: NodeId;
   readonly bootEpoch: number;
+  readonly electionTimeoutMs: number;
   readonly core: RaftCore;
   readonly proposals: Proposals;
   /** Clock for the time stamps of entries. */
@@ -73,6 +81,8 @@ export class ProposalPipeline {
   #isHoldingBack = false;
   /** Callers that the entries since the last `applied` have put into the queue of a lock. */
   #queuedWaiters = 0;
+  /** Time of the last message from the leader. */
+  #leaderHeardAt = 0;
   /** Requests of other nodes of which some commands are answered, and others are not. */
   readonly #partlyAnswered = new Set<ForwardedAnswers>();
 
@@ -210,7 +220,8 @@ export class ProposalPipeline {
     this.#partlyAnswered.clear();
   }
 
-  roleChanged({ role }: SoftState, leaderChanged: boolean): void {
+  roleChanged({ role, leader }: SoftState, formerLeader: NodeId | null): void {
+    if (leader !== formerLeader) this.#limitWaitFor(formerLeader);
     if (role !== 'leader') {
       this.#gate.reset();
       this.#unapplied = [];
@@ -219,7 +230,24 @@ export class ProposalPipeline {
       // Their nodes reach the next leader sooner, and know whether the callers still wait.
       this.#options.proposals.handBack();
     }
-    if (leaderChanged) this.#pausedForwardTo = null;
+    if (leader !== formerLeader) this.#pausedForwardTo = null;
+  }
+
+  leaderHeard(now: number): void {
+    this.#leaderHeardAt = now;
+  }
+
+  /**
+   * Limits the wait of the writes that were forwarded to a former leader. If it has fallen silent,
+   * they end now. If it has handed over, it still answers them when it has applied their entries.
+   * Only it can: the log does not say which of two equal commands is that of this node.
+   */
+  #limitWaitFor(former: NodeId | null): void {
+    const { electionTimeoutMs, env, proposals } = this.#options;
+    const now = env.now();
+    const isLost = now - this.#leaderHeardAt >= LOST_AFTER_TIMEOUTS * electionTimeoutMs;
+    if (former !== null) proposals.leaderChanged(former, now + (isLost ? 0 : HANDOVER_TIMEOUTS * electionTimeoutMs));
+    this.#leaderHeardAt = now;
   }
 
   /** Takes proposals that another node forwards. `leads`: this node is the leader. */

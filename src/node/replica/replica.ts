@@ -10,7 +10,6 @@ import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
 import { invariant, KvorumError } from '../../errors.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { CommandResult, Effect } from '../../machine/types.ts';
-import type { createRaft } from '../../raft/raft.ts';
 import type {
   ConfigurationChange,
   Entry,
@@ -20,22 +19,19 @@ import type {
   NodeId,
   ProposeConfigResult,
   RaftCore,
-  RaftOptions,
   Ready,
   SnapshotMeta,
   SoftState,
 } from '../../raft/types.ts';
 import type { GroupStore } from '../../storage/types.ts';
-import type { Tracer } from '../../tracing.ts';
-import type { Channel } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
-import type { Slicing } from '../platform/platform.ts';
 import type { ProposeFrame, ResultFrame } from './forwarding.ts';
 import { Applier } from './pacing/applier.ts';
 import { answerBytesOf, costOfCommand } from './pacing/command-cost.ts';
 import { LongReads, type LongRead } from './pacing/long-reads.ts';
 import { outcomeUnknown, Proposals, type Proposal } from './proposals.ts';
 import { Reads, type PendingRead } from './reads.ts';
+import type { ReplicaOptions } from './replica-options.ts';
 import { LogCompactor } from './log-compactor.ts';
 import { Snapshots } from './snapshots.ts';
 import { StateClock } from './state-clock.ts';
@@ -46,61 +42,6 @@ import { describeDamage } from './repair/verified-snapshot.ts';
 import { SnapshotInstaller } from './snapshot-installer.ts';
 import { ProposalPipeline } from './proposal-pipeline.ts';
 import { clusterIdBytes, decodeMessage, MessageEncoder } from './wire.ts';
-
-export interface ReplicaLimits {
-  readonly maxPending: number;
-  readonly maxUncommittedBytes: number;
-  readonly maxOverlayBytes: number;
-  readonly logKeepBytes: number;
-}
-
-export interface ReplicaOptions {
-  readonly env: Environment;
-  /** Clock of the cluster, in milliseconds since the epoch. */
-  readonly wallTime: () => number;
-  readonly group: GroupId;
-  readonly id: NodeId;
-  readonly clusterId: string;
-  readonly bootEpoch: number;
-  readonly store: GroupStore;
-  readonly trust: StateTrust;
-  readonly raft: Omit<RaftOptions, 'group' | 'id' | 'bootEpoch' | 'random'>;
-  readonly electionTimeoutMs: number;
-  readonly limits: ReplicaLimits;
-  readonly budget: Budget;
-  readonly slicing?: Slicing | undefined;
-  send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
-  /** Asks the loop for a turn. */
-  wake(): void;
-  /** Asks the loop for the ticks that it has slept through. */
-  beforeInput(): void;
-  softStateChanged(state: SoftState): void;
-  heartbeatSent?(to: NodeId, round: number): void;
-  heartbeatAnswered?(from: NodeId, round: number): void;
-  /**
-   * Entries were applied and their proposers answered. `effects`: changes that concern waiting
-   * callers.
-   */
-  applied(effects: readonly Effect[], now: number): void;
-  /** Called after each entry, before the next one changes the state. */
-  entryApplied?(machine: Machine): void;
-  /** True while this state differs from another one, and no majority says which is right. */
-  isDisputed?(): boolean;
-  /** A repair has failed. The member will ask for another one. */
-  repairFailed?(error: unknown): void;
-  /**
-   * The state of a snapshot has replaced the state machine's. Effects of the entries between are
-   * never reported.
-   */
-  stateReplaced(): void;
-  /** Another configuration is in force, or was applied. */
-  configurationChanged(): void;
-  /** An error after which this node must stop. */
-  failed(error: unknown): void;
-  readonly createCore: typeof createRaft;
-  /** Default: nothing is traced. */
-  readonly tracer?: Tracer | null | undefined;
-}
 
 /**
  * Result of a turn for the loop: whether to write, and actions to take once the write is on disk.
@@ -124,13 +65,6 @@ const SNAPSHOT_STALLED_MS = 10_000;
 const SNAPSHOT_KEPT_MS = 60_000;
 /** A probe for catching up is repeated after this time. */
 const PROBE_TIMEOUT_MS = 5000;
-/**
- * Silence, in election timeouts, after which a replaced leader counts as lost. It is under 1 since
- * another follower may have heard its last heartbeat a little earlier.
- */
-const LOST_AFTER_TIMEOUTS = 0.75;
-/** Election timeouts in which a leader that has handed over may still answer. It may be slow. */
-const HANDOVER_TIMEOUTS = 3;
 
 export class Replica {
   readonly group: GroupId;
@@ -164,8 +98,6 @@ export class Replica {
   #lastSweep = 0;
   #unreachable = new Set<NodeId>();
   #term: number;
-  /** Time of the last message from the leader. */
-  #leaderHeardAt = 0;
   /** A read was confirmed since this node last lost its leader or its state. */
   #caughtUp = false;
   #hasHadLeader = false;
@@ -234,6 +166,7 @@ export class Replica {
       group: options.group,
       id: options.id,
       bootEpoch: options.bootEpoch,
+      electionTimeoutMs: options.electionTimeoutMs,
       core: this.#core,
       proposals: this.#proposals,
       tracer: options.tracer ?? null,
@@ -493,7 +426,7 @@ export class Replica {
     if (message.type === 'HeartbeatResponse') this.#options.heartbeatAnswered?.(from, message.round);
     this.#guard(() => {
       const now = this.#env.now();
-      if (from === this.#soft.leader) this.#leaderHeardAt = now;
+      if (from === this.#soft.leader) this.#pipeline.leaderHeard(now);
       this.#core.clock(now);
       this.#core.step(message);
     });
@@ -686,25 +619,10 @@ export class Replica {
     if (next.leader === null) this.#caughtUp = false;
     else this.#hasHadLeader = true;
     if (next.leader !== before.leader) this.#reads.restartRound();
-    if (next.leader !== before.leader) this.#limitWaitFor(before.leader);
     if (before.role === 'leader' && next.role !== 'leader') this.#snapshots.stopSending();
-    this.#pipeline.roleChanged(next, next.leader !== before.leader);
+    this.#pipeline.roleChanged(next, before.leader);
     this.#probe(this.#env.now());
     this.#options.softStateChanged(next);
-  }
-
-  /**
-   * Limits the wait of the writes that were forwarded to a former leader. If it has fallen silent,
-   * they end now. If it has handed over, it still answers them when it has applied their entries.
-   * Only it can: the log does not say which of two equal commands is that of this node.
-   */
-  #limitWaitFor(former: NodeId | null): void {
-    const { electionTimeoutMs } = this.#options;
-    const now = this.#env.now();
-    const isLost = now - this.#leaderHeardAt >= LOST_AFTER_TIMEOUTS * electionTimeoutMs;
-    if (former !== null)
-      this.#proposals.leaderChanged(former, now + (isLost ? 0 : HANDOVER_TIMEOUTS * electionTimeoutMs));
-    this.#leaderHeardAt = now;
   }
 
   #sendAll(messages: readonly Message[]): void {

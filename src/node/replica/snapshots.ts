@@ -5,9 +5,9 @@
  * ```
  * sender                                       receiver
  *   begin {transfer, snapshot, source, …}  ──▶   opens a receiver beside the state in use
- *                                          ◀──   resume {transfer, after, room}: `after` is its last key
+ *                                          ◀──   resume {transfer, after: its last key, room}
  *   chunk {transfer, seq, records, last}   ──▶   writes the chunk
- *                                          ◀──   ack {transfer, seq}: chunks up to `seq` are written
+ *                                          ◀──   ack {transfer, seq}: written up to `seq`
  *   …                                            after the last: steps InstallSnapshot
  * ```
  * Several chunks are in flight, up to the `room` of the receiver (chunk-window.ts). Earlier

@@ -19,7 +19,8 @@ export function tenantSuite(url: () => string): void {
   async function newPool(setup: string, options: pg.PoolConfig = {}): Promise<pg.Pool> {
     const name = `tenants_${databases++}`;
     const admin = new pg.Pool({ connectionString: url() });
-    await admin.query(`create database ${name}`).finally(() => admin.end());
+    onTestFinished(() => admin.end());
+    await admin.query(`create database ${name}`);
     const connectionString = Object.assign(new URL(url()), { pathname: name }).href;
     const pool = new pg.Pool({ connectionString, ...options });
     onTestFinished(() => pool.end());

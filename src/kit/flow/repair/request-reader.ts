@@ -1,4 +1,4 @@
-/** RequestReader reads the requests of operators for one run, also while the run is being loaded. */
+/** RequestReader reads the requests of operators for one run, also while the run is loading. */
 import type { FinishedRun } from '../records.ts';
 import type { Journal } from '../run/journal.ts';
 import type { KitContext } from '../../types.ts';
