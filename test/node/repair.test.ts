@@ -113,6 +113,7 @@ describe('a member with a healthy donor', () => {
     drop(n1, recordKey(TABLES.locks, 'payouts'));
     await cluster.run(n1.start());
     expect(trustOf(n1).repairs).toBe(1);
+    await cluster.until(() => n1.node.cluster().leader !== null, 'a leader');
     await lead(n1);
     await expect(cluster.run(n1.node.locks.acquire('payouts'))).rejects.toMatchObject({ code: 'ERR_LOCK_HELD' });
   });

@@ -1,0 +1,175 @@
+/** The choice of the leader, its brake and its frames, on generated measurements. */
+import fc from 'fast-check';
+import { describe, expect, test } from 'vitest';
+
+import { FRAME, packFrame } from '../../../src/node/peers/frame-kinds.ts';
+import { HandoverBrake } from '../../../src/node/replica/hosts/handover-brake.ts';
+import { decodeHostMessage, encodeHostMessage } from '../../../src/node/replica/hosts/host-frames.ts';
+import { chooseLeader, type HostReport, type Hosts } from '../../../src/node/replica/hosts/leader-choice.ts';
+import { WorstTimes, type Spread } from '../../../src/node/replica/hosts/worst-times.ts';
+import { TEST_SEED } from '../../seed.ts';
+
+const RUNS = { seed: TEST_SEED, numRuns: 500 };
+const IDS = ['n1', 'n2', 'n3', 'n4', 'n5'];
+const ZERO: Spread = { low: 0, high: 0 };
+
+const times = fc.oneof(
+  { weight: 4, arbitrary: fc.integer({ min: 0, max: 6 }) },
+  { weight: 1, arbitrary: fc.integer({ min: 0, max: 600 }) },
+);
+const spreads = fc.tuple(times, times).map(([low, more]): Spread => ({ low, high: low + more }));
+const voterLists = fc.constantFrom(3, 4, 5).map((count) => IDS.slice(0, count));
+
+function reportsOf(id: string, voters: readonly string[]): fc.Arbitrary<HostReport> {
+  const links = voters
+    .filter((other) => other !== id)
+    .map((other) => fc.tuple(fc.constant(other), fc.option(spreads, { freq: 8 })));
+  return fc.record({
+    disk: spreads,
+    pause: spreads,
+    load: fc.oneof(fc.constant(ZERO), spreads),
+    links: fc.tuple(...links).map((pairs) => new Map(pairs)),
+  });
+}
+
+const anyHosts = voterLists.chain((voters) =>
+  fc
+    .tuple(...voters.map((id) => fc.tuple(fc.constant(id), reportsOf(id, voters))))
+    .map((pairs): Hosts => ({ voters, reports: new Map(pairs) })),
+);
+
+/** Time of a commit by the definition: the earliest moment at which a majority has the entry. */
+function commitMs({ voters, reports }: Hosts, leader: string, bound: keyof Spread): number {
+  const { disk, pause, links } = reports.get(leader)!;
+  const ownMs = Math.max(disk[bound], pause[bound]);
+  const stored = voters.map((id) =>
+    id === leader ? ownMs : (links.get(id)?.[bound] ?? Infinity) + reports.get(id)!.disk[bound],
+  );
+  const hasMajority = (ms: number): boolean => 2 * stored.filter((each) => each <= ms).length > voters.length;
+  return Math.min(...stored.filter((ms) => ms >= ownMs && hasMajority(ms)));
+}
+
+describe('the choice of the leader', () => {
+  test('equal hosts keep their leader, however slow they are', () => {
+    fc.assert(
+      fc.property(voterLists, spreads, spreads, spreads, spreads, (voters, disk, pause, load, link) => {
+        const linksOf = (id: string) => new Map(voters.filter((other) => other !== id).map((other) => [other, link]));
+        const reports = new Map(voters.map((id) => [id, { disk, pause, load, links: linksOf(id) }]));
+        expect(chooseLeader({ voters, reports }, 'n1', voters)).toBeNull();
+      }),
+      RUNS,
+    );
+  });
+
+  test('a rival is much faster even in its bad seconds, or reaches more voters', () => {
+    let choices = 0;
+    fc.assert(
+      fc.property(anyHosts, (hosts) => {
+        const choice = chooseLeader(hosts, 'n1', hosts.voters);
+        if (choice === null) return;
+        choices++;
+        const silent = (id: string): number =>
+          Array.from(hosts.reports.get(id)!.links).filter(([to, link]) => link === null && to !== choice.to).length;
+        const [ownMs, rivalMs] = [commitMs(hosts, 'n1', 'low'), commitMs(hosts, choice.to, 'high')];
+        const isFaster = ownMs >= 3 * rivalMs && ownMs - rivalMs >= 20;
+        expect(isFaster || silent(choice.to) < silent('n1')).toBe(true);
+      }),
+      RUNS,
+    );
+    expect(choices).toBeGreaterThan(25);
+  });
+
+  test('the same measurements never hand the lead back', () => {
+    fc.assert(
+      fc.property(anyHosts, (hosts) => {
+        const to = chooseLeader(hosts, 'n1', hosts.voters)?.to;
+        expect(to === undefined ? null : chooseLeader(hosts, to, ['n1'])).toBeNull();
+      }),
+      RUNS,
+    );
+  });
+
+  test('a voter that is not offered, or has sent no report, is not chosen', () => {
+    fc.assert(
+      fc.property(anyHosts, ({ voters, reports }) => {
+        const known = new Map(Array.from(reports).filter(([id]) => id !== 'n2'));
+        const offered = voters.filter((id) => id !== 'n3');
+        expect(chooseLeader({ voters, reports: known }, 'n1', offered)?.to).toBeOneOf([undefined, 'n4', 'n5']);
+      }),
+      RUNS,
+    );
+  });
+});
+
+test.each([
+  { seconds: [2, 2, 2, 2, 2, 900], low: 2 },
+  { seconds: [2, 2, 900, 900, 900, 900], low: 2 },
+  { seconds: [900, 900, 2, 900, 900, 900], low: 900 },
+  { seconds: [900, 900, 900, 900], low: 0 },
+])('a time counts as slow after five of six seconds: $seconds', ({ seconds, low }) => {
+  const worst = new WorstTimes();
+  for (const ms of seconds) {
+    worst.record(ms);
+    worst.record(1);
+    worst.endSecond();
+  }
+  expect(worst.spread.low).toBe(low);
+});
+
+describe('the brake', () => {
+  const own = () => ({ ms: 400, silentVoters: 0 });
+
+  /** Returns the seconds between the handovers, if each leader wants to hand over at once. */
+  function waits(count: number, isCalmBefore: (handover: number) => boolean = () => false): number[] {
+    const result: number[] = [];
+    let brake = new HandoverBrake();
+    let nowMs = 0;
+    for (let term = 1; term <= count; term++) {
+      if (isCalmBefore(term)) nowMs += 3_600_000;
+      const startMs = nowMs;
+      while (!brake.permits(term, own, nowMs)) nowMs += 1000;
+      result.push((nowMs - startMs) / 1000);
+      brake.handedOver(term, nowMs);
+      // The clock of the next leader has another origin.
+      const last = brake.last(nowMs)!;
+      nowMs -= 86_400_000;
+      brake = new HandoverBrake();
+      brake.learn(last, nowMs);
+    }
+    return result;
+  }
+
+  test('each handover doubles the wait of the next leader, up to 64 minutes', () => {
+    expect(waits(11)).toEqual([0, 30, 60, 120, 240, 480, 960, 1920, 3840, 3840, 3840]);
+  });
+
+  test('a calm hour brings back the first wait', () => {
+    expect(waits(6, (handover) => handover === 5)).toEqual([0, 30, 60, 120, 0, 30]);
+  });
+});
+
+describe('the frames', () => {
+  test('a report arrives as it was sent', () => {
+    fc.assert(
+      fc.property(reportsOf('n1', IDS), fc.constantFrom('disk', null), (report, sickness) => {
+        const message = { type: 'report', report, sickness, handover: { term: 7, doublings: 1, ageMs: 0.5 } } as const;
+        expect(decodeHostMessage(Buffer.concat(encodeHostMessage(message)))).toEqual(message);
+      }),
+      { ...RUNS, numRuns: 50 },
+    );
+  });
+
+  test.each([
+    { fields: [9] },
+    { fields: [0, Number.NaN] },
+    { fields: [1, -1] },
+    { fields: [3, 'one'] },
+    { fields: [2, [0, 0], [0, 0], [0], [], null, null] },
+    { fields: [2, [0, 0], [0, 0], [0, 0], [[1, null]], null, null] },
+    { fields: [2, [0, 0], [0, 0], [0, 0], [], null, [1, 1]] },
+  ])('a malformed frame is refused: $fields', ({ fields }) => {
+    expect(() => decodeHostMessage(Buffer.concat(packFrame(FRAME.hosts, fields)))).toThrow(
+      expect.objectContaining({ code: 'ERR_INVALID_ARGUMENT' }),
+    );
+  });
+});
