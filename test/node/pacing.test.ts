@@ -39,7 +39,7 @@ describe('an entry that takes longer than an election timeout', () => {
     ['the leader', 0],
     ['a follower', 1],
   ] as const)('costs neither the leader nor a lock whose holder renews it at %s', async (_, at) => {
-    const { cluster, members } = await start({ stepWork: 1, sliceMs: 100 });
+    const { cluster, members } = await start({ stepWork: 1, sliceMs: 200 });
     const [leader] = members;
     const { leases, locks, shards } = members[at].node;
     const { term } = leader.node.head();

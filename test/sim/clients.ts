@@ -207,11 +207,14 @@ export class Clients {
         // Retries as a client would: a node that waits for a snapshot whose frame was lost takes a
         // while.
         for (let tries = 1; !gone(node); tries++) {
+          const endMs = this.#cluster.now + 4000;
           const outcome = await this.#try(`last-${node.name}.${tries}`, node, 4000, 'get', key, null, (running, open) =>
             this.#read(running, open, key, 4000, new Map()),
           );
           if (outcome === 'ok') break;
           if (tries === LAST_TRIES) throw new Error(`${node.name} does not answer a read in the quiet phase`);
+          // A stalled member refuses at once, which must not use up the attempts.
+          await this.#sleep(Math.max(0, endMs - this.#cluster.now));
         }
       }
     }

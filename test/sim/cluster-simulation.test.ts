@@ -8,8 +8,11 @@ import { cutPlan, drawPlan } from './plan.ts';
 import { cutArguments, shrink } from './shrink.ts';
 import { TEST_SEED } from '../seed.ts';
 
-/** The first 64 seeds, and seed 78 for the mark "an expiry is overtaken by a renewal". */
-const FIXED_SEEDS = [...Array.from({ length: 64 }, (_, i) => i + 1), 78];
+/**
+ * The first 64 seeds, seed 72 for the mark "a leader is marked", and seed 78 for the mark "an
+ * expiry is overtaken by a renewal".
+ */
+const FIXED_SEEDS = [...Array.from({ length: 64 }, (_, i) => i + 1), 72, 78];
 const MORE_SEEDS = 5;
 /** Coverage marks that the fixed seeds must hit. */
 const REACHED = [

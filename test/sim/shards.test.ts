@@ -6,8 +6,8 @@ import { describe, expect, test } from 'vitest';
 import { addTotals, noTotals, runCluster, runSeed } from './batch.ts';
 import { TEST_SEED } from '../seed.ts';
 
-const FIRST_SEED = 240;
-const FIXED_SEEDS = 60;
+/** 60 seeds, and seed 335 for the mark "a leader is elected before the next owner begins". */
+const FIXED_SEEDS = [...seedsFrom(240, 60), 335];
 const MORE_SEEDS = 10;
 /** Coverage marks that the fixed seeds must hit. */
 const REACHED = [
@@ -26,9 +26,13 @@ const REACHED = [
   'a routed call meets ECONNRESET',
 ];
 
-async function runAll(from: number, count: number): Promise<ReturnType<typeof noTotals>> {
+function seedsFrom(first: number, count: number): number[] {
+  return Array.from({ length: count }, (_, i) => first + i);
+}
+
+async function runAll(seeds: readonly number[]): Promise<ReturnType<typeof noTotals>> {
   const totals = noTotals();
-  for (let seed = from; seed < from + count; seed++) {
+  for (const seed of seeds) {
     const outcome = await runSeed('shards', seed);
     if ('message' in outcome) {
       throw new Error(`${outcome.message}\nreplay: npm run sim -- --layer shards --seed ${seed} --grid`);
@@ -41,14 +45,14 @@ async function runAll(from: number, count: number): Promise<ReturnType<typeof no
 describe('owners of shards under faults', () => {
   const base = 1000 * TEST_SEED;
 
-  test(`${FIXED_SEEDS} known seeds`, { timeout: 600_000 }, async () => {
-    const { marks } = await runAll(FIRST_SEED, FIXED_SEEDS);
+  test(`${FIXED_SEEDS.length} known seeds`, { timeout: 600_000 }, async () => {
+    const { marks } = await runAll(FIXED_SEEDS);
     // A mark that no seed hits proves nothing.
     expect(REACHED.filter((what) => marks[what] === undefined)).toEqual([]);
   });
 
   test(`${MORE_SEEDS} more seeds from ${base}`, { timeout: 600_000 }, async () => {
-    expect((await runAll(base, MORE_SEEDS)).seeds).toBe(MORE_SEEDS);
+    expect((await runAll(seedsFrom(base, MORE_SEEDS))).seeds).toBe(MORE_SEEDS);
   });
 
   test('one seed makes one history', { timeout: 600_000 }, async () => {

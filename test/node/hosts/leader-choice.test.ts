@@ -1,5 +1,4 @@
 /** The choice of the leader, its brake and its frames, on generated measurements. */
-import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 
 import { FRAME, packFrame } from '../../../src/node/peers/frame-kinds.ts';
@@ -7,9 +6,9 @@ import { HandoverBrake } from '../../../src/node/replica/hosts/handover-brake.ts
 import { decodeHostMessage, encodeHostMessage } from '../../../src/node/replica/hosts/host-frames.ts';
 import { chooseLeader, type HostReport, type Hosts } from '../../../src/node/replica/hosts/leader-choice.ts';
 import { WorstTimes, type Spread } from '../../../src/node/replica/hosts/worst-times.ts';
-import { TEST_SEED } from '../../seed.ts';
+import * as fc from '../../property.ts';
 
-const RUNS = { seed: TEST_SEED, numRuns: 500 };
+const RUNS = { numRuns: 500 };
 const IDS = ['n1', 'n2', 'n3', 'n4', 'n5'];
 const ZERO: Spread = { low: 0, high: 0 };
 
@@ -155,7 +154,7 @@ describe('the frames', () => {
         const message = { type: 'report', report, sickness, handover: { term: 7, doublings: 1, ageMs: 0.5 } } as const;
         expect(decodeHostMessage(Buffer.concat(encodeHostMessage(message)))).toEqual(message);
       }),
-      { ...RUNS, numRuns: 50 },
+      { numRuns: 50 },
     );
   });
 
