@@ -39,6 +39,14 @@ type LockResult = Extract<Done, { readonly type: 'lock' }>;
 /** Limit on repeated requests: the lease may lose its position in the queue while no call waits. */
 const MAX_ATTEMPTS = 3;
 
+/** Says whose a grant is if the caller leaves. */
+interface Claim {
+  /** The lease is created for this call. */
+  readonly own: boolean;
+  /** The request has a number or the caller's lease, so a repetition gets the same token. */
+  readonly isRepeatable: boolean;
+}
+
 export class LockAcquirer {
   readonly #calls: RequestHandler;
   readonly #waits: LockWaits;
@@ -77,19 +85,20 @@ export class LockAcquirer {
     if (keepPlace && own) throw invalid('keepPlace needs a lease, which keeps the place');
     for (let attempt = 1; ; attempt++) {
       const once = attempt === 1 && options.once !== undefined ? { once: options.once } : {};
+      const claim = { own, isRepeatable: !own || 'once' in once };
       const proposed = this.#calls.propose(operation, {
         timeoutMs: Math.min(timeoutMs, deadline - env.now()),
         ...once,
       });
       const result = typed(
         await this.#unlessAborted(proposed, signal, (done) =>
-          keepPlace ? Promise.resolve() : this.#undo(name, wanted, own, done),
+          keepPlace ? Promise.resolve() : this.#undo(name, wanted, claim, done),
         ),
         'lock',
       );
       if (result.token !== null) return answer(name, result, result.token);
       const left = keepPlace ? null : wanted.kind;
-      const decision = await this.#wait(name, left, result, Math.min(waitMs, deadline - env.now()), own, signal);
+      const decision = await this.#wait(name, left, result, Math.min(waitMs, deadline - env.now()), claim, signal);
       if (decision.type === 'granted') {
         await this.#checkCaller(operation, decision.token);
         return answer(name, result, decision.token);
@@ -123,10 +132,10 @@ export class LockAcquirer {
     kind: LockKind | null,
     queued: LockResult,
     waitMs: number,
-    own: boolean,
+    claim: Claim,
     signal: AbortSignal | undefined,
   ): Promise<WaitResult | { readonly type: 'waited' }> {
-    const decision = await this.#waitForDecision(name, queued, waitMs, own, signal);
+    const decision = await this.#waitForDecision(name, queued, waitMs, claim.own, signal);
     if (decision !== null) return decision;
     if (kind === null) {
       signal?.throwIfAborted();
@@ -134,7 +143,7 @@ export class LockAcquirer {
     }
     const cancelled = this.#cancel(name, queued);
     if (signal?.aborted === true) {
-      cancelled.then((token) => this.#giveUp(name, token, own, kind)).catch(this.#abandoned);
+      cancelled.then((token) => this.#giveUp(name, token, claim, kind)).catch(this.#abandoned);
       signal.throwIfAborted();
     }
     const token = await cancelled;
@@ -195,19 +204,18 @@ export class LockAcquirer {
   }
 
   /** Takes back a request whose caller aborted before the result arrived. */
-  async #undo(name: string, { kind }: LockRequest, own: boolean, done: Done): Promise<void> {
+  async #undo(name: string, { kind }: LockRequest, claim: Claim, done: Done): Promise<void> {
     const result = typed(done, 'lock');
-    if (result.token === null) await this.#giveUp(name, await this.#cancel(name, result), own, kind);
-    else await this.#giveUp(name, result.token, own, kind);
+    if (result.token === null) await this.#giveUp(name, await this.#cancel(name, result), claim, kind);
+    else await this.#giveUp(name, result.token, claim, kind);
   }
 
   /**
-   * Releases a lock whose lease was created for this call: without its caller, the lease would keep
-   * the lock for nothing. A lock on the caller's own lease stays, because the caller can ask again
-   * and gets the same token.
+   * Releases a lock of which its caller can never learn. If the request can be repeated, the lock
+   * stays: another node may already have given the same token to the caller.
    */
-  async #giveUp(name: string, token: number | null, own: boolean, kind: LockKind): Promise<void> {
-    if (token === null || !own) return;
+  async #giveUp(name: string, token: number | null, { isRepeatable }: Claim, kind: LockKind): Promise<void> {
+    if (token === null || isRepeatable) return;
     await this.#release(name, kind, token);
   }
 
