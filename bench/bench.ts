@@ -14,6 +14,7 @@ import { CELL_FIGURES } from './cells.ts';
 import { provideEtcd, provideLoadPrograms, type EtcdTools, type LoadProgram } from './etcd-tools.ts';
 import type { Via } from './cluster.ts';
 import { hostsCommand } from './hosts/hosts-command.ts';
+import type { BenchHandler } from './event-load.ts';
 import { isMemoryFileSystem, machineInfo } from './machine.ts';
 import { number } from './number-option.ts';
 import { PEER_CASES, preparePeer, type MeasurePeer, type PeerName } from './peers.ts';
@@ -112,6 +113,7 @@ interface Flags {
   readonly stale: boolean;
   readonly via?: Via;
   readonly db?: string;
+  readonly handler: BenchHandler;
   readonly cells?: string;
   readonly vs?: 'etcd' | PeerName;
   readonly loadProgram?: string;
@@ -238,6 +240,12 @@ Examples:
   .option('--stale', 'get: reads that skip the round of heartbeats (etcd: serializable)', false)
   .option('--db <url>', 'events: URL of an empty PostgreSQL database (default: a SQLite file)')
   .addOption(
+    new Option('--handler <work>', 'events: the handler does nothing, inserts a row, or does so with sharesTransaction')
+      .choices(['empty', 'row', 'shared-row'])
+      .default('empty')
+      .conflicts('vs'),
+  )
+  .addOption(
     new Option('--cells <n>', 'events and flows: measure this many cells, in pairs with one cluster')
       .choices(['2', '4', '8', '16'])
       .conflicts(['vs', 'db']),
@@ -293,6 +301,7 @@ function optionsOf(name: CaseName, flags: Flags): Omit<CaseOptions, 'loadProgram
     stale: flags.stale,
     rate: flags.rate ?? null,
     database: flags.db ?? null,
+    handler: flags.handler,
     cells: flags.cells === undefined ? null : Number(flags.cells),
   };
 }
@@ -380,7 +389,7 @@ function describe(name: CaseName, options: CaseOptions): string {
   if (name === 'console') return `${seconds} s each, ${rounds} rounds`;
   if (name === 'events') {
     const kind = options.database === null ? 'SQLite' : 'PostgreSQL';
-    return `${clients} clients, ${kind}, via ${options.via}, ${seconds} s after ${warmupSeconds} s, ${rounds} rounds`;
+    return `${clients} clients, ${kind}, ${options.handler} handler, via ${options.via}, ${seconds} s after ${warmupSeconds} s, ${rounds} rounds`;
   }
   if (name === 'flows')
     return `${clients} clients, via ${options.via}, ${seconds} s after ${warmupSeconds} s, ${rounds} rounds`;

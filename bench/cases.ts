@@ -6,6 +6,7 @@ import { measureAgents } from './agents.ts';
 import { measureCells, type RunService } from './cells.ts';
 import { measureConsole } from './console.ts';
 import type { Cluster, Messages, Via } from './cluster.ts';
+import type { BenchHandler } from './event-load.ts';
 import type { Writes } from './machine.ts';
 import { EtcdCluster } from './etcd-cluster.ts';
 import type { EtcdTools } from './etcd-tools.ts';
@@ -64,6 +65,7 @@ export interface CaseOptions {
   readonly rate: number | null;
   /** `events`: URL of PostgreSQL; null for a SQLite file. */
   readonly database: string | null;
+  readonly handler: BenchHandler;
   /** `events` and `flows`: number of cells, which are compared with one cluster. */
   readonly cells: number | null;
   /** `shapes`: the work. Null in other cases. */
@@ -370,7 +372,7 @@ function events({ sandbox, options }: Bench): RunService {
   const { clients, seconds, warmupSeconds } = options;
   return async ({ cluster, ...load }) => {
     const database = options.database ?? join(sandbox.folder, `events-${Date.now()}.db`);
-    return await cluster.events({ clients, seconds, warmupSeconds, database, ...load });
+    return await cluster.events({ clients, seconds, warmupSeconds, database, handler: options.handler, ...load });
   };
 }
 

@@ -8,9 +8,13 @@ import type { Database } from '../src/kit/index.ts';
 import { measureEvents, onEvent, type EventPhases } from './event-phases.ts';
 import { clusterOptions, type ServiceAccess } from './service-access.ts';
 
+/** `row`: inserts a row. `shared-row`: the same, with the option `sharesTransaction`. */
+export type BenchHandler = 'empty' | 'row' | 'shared-row';
+
 export interface EventLoadOptions extends EventPhases, ServiceAccess {
   /** URL of PostgreSQL, or path of a SQLite file. */
   readonly database: string;
+  readonly handler: BenchHandler;
 }
 
 /** Time for the shards to be granted and read. */
@@ -29,8 +33,20 @@ async function open(): Promise<Database> {
   return postgres(new pg.Pool({ connectionString: options.database, max: 20 }));
 }
 
-const orders = service('bench', { ...clusterOptions(options), db: await open() });
-orders.on(events.placed, ({ data }) => onEvent(data));
+const db = await open();
+const orders = service('bench', { ...clusterOptions(options), db });
+if (options.handler === 'empty') orders.on(events.placed, ({ data }) => onEvent(data));
+else {
+  await db.query('create table if not exists bench_orders (id text primary key, total int, buyer text)');
+  orders.on(
+    events.placed,
+    async ({ data }, tx) => {
+      await tx.query('insert into bench_orders values ($1, $2, $3)', [data.order, data.total, data.buyer]);
+      onEvent(data);
+    },
+    { sharesTransaction: options.handler === 'shared-row' },
+  );
+}
 await orders.start();
 await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));
 const result = await measureEvents(options, (event) => orders.publish(events.placed, event));

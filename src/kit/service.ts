@@ -43,7 +43,7 @@ const FLOW_OPTIONS: OptionNames<FlowOptions> = {
   earlier: true,
   onBug: true,
 };
-const HANDLER_OPTIONS: OptionNames<HandlerOptions> = { attempts: true, maxPause: true };
+const HANDLER_OPTIONS: OptionNames<HandlerOptions> = { attempts: true, maxPause: true, sharesTransaction: true };
 
 /**
  * Creates a service. `start` connects it; everything that it does is declared before.

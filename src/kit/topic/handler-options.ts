@@ -1,9 +1,9 @@
-/** Options of a handler: how often a failed event is tried again. */
+/** Options of a handler, and the retry policy that they give. */
 import { durationMs } from '../../client/duration.ts';
 import type { Duration } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 
-/** Options of `service.on`: how an event is retried if its handler throws. */
+/** Options of `service.on`: the retries of an event whose handler throws, and its transaction. */
 export interface HandlerOptions {
   /**
    * Largest number of attempts. After the last one, the event is dead: its key waits for
@@ -15,6 +15,13 @@ export interface HandlerOptions {
    * each attempt. Default '5m'.
    */
   readonly maxPause?: Duration | undefined;
+  /**
+   * Lets up to 32 waiting events of such handlers use one transaction of PostgreSQL, which is
+   * faster. They then share their locks and `set local`, and are repeated together. Only for
+   * handlers that cannot deadlock and change no setting, such as an insert into a log. Default
+   * false.
+   */
+  readonly sharesTransaction?: boolean | undefined;
 }
 
 /** Checked options of a handler. */

@@ -38,6 +38,7 @@ interface DeclaredHandler {
   readonly type: EventType<never, unknown>;
   readonly handler: EventHandler<unknown>;
   readonly policy: RetryPolicy;
+  readonly sharesTransaction: boolean;
 }
 
 /** Handlers of a service for one topic, by the name of the event. */
@@ -64,6 +65,11 @@ export class TopicHandlers {
   /** Returns how often an event is tried. Without a handler, no attempt follows. */
   policyOf(event: string): RetryPolicy {
     return this.#handlers.get(event)?.policy ?? DEFAULT_POLICY;
+  }
+
+  /** See `HandlerOptions.sharesTransaction`. */
+  sharesTransaction(event: string): boolean {
+    return this.#handlers.get(event)?.sharesTransaction ?? false;
   }
 
   async run(service: string, { position, event }: PlacedEvent, shard: Shard, tx: Transaction): Promise<void> {

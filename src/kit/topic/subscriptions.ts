@@ -101,13 +101,17 @@ export class Subscriptions implements ServicePart {
     if (typeof handler !== 'function') throw invalid(`the handler of ${type.fullName} must be a function`);
     if (this.#isStarted) throw invalid(`subscribe to ${type.fullName} before start()`);
     const policy = retryPolicy(options);
+    const { sharesTransaction = false } = options;
+    if (typeof sharesTransaction !== 'boolean') {
+      throw invalid(`sharesTransaction must be true or false, not ${JSON.stringify(sharesTransaction)}`);
+    }
     const { topic } = type;
     let subscription = this.#subscriptions.get(topic.name);
     if (subscription === undefined) {
       subscription = { topic, handlers: new TopicHandlers(), feed: null };
       this.#subscriptions.set(topic.name, subscription);
     }
-    if (!subscription.handlers.add({ type, handler: handler as EventHandler<unknown>, policy })) {
+    if (!subscription.handlers.add({ type, handler: handler as EventHandler<unknown>, policy, sharesTransaction })) {
       throw invalid(`${type.fullName} has a handler already: call both functions in one handler`);
     }
   }

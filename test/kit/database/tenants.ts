@@ -2,8 +2,10 @@
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 import { expect, onTestFinished, test } from 'vitest';
+import * as z from 'zod';
 
-import { kitTableStatements, postgres } from '../../../src/kit/index.ts';
+import type { KvorumError } from '../../../src/errors.ts';
+import { kitTableStatements, postgres, topic } from '../../../src/kit/index.ts';
 import type { Transaction } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
@@ -11,6 +13,14 @@ import { simService } from '../sim.ts';
 import { orderEvents } from '../topic/sqlite-subscriber.ts';
 
 const TABLES = "select schemaname || '.' || tablename as name from pg_tables where tablename ~ '^(kit|kvorum)_'";
+
+/** Row of a handler, with the setting and the number of locks that it has found. */
+interface Visit {
+  readonly kind: string;
+  readonly tx: string;
+  readonly found: string;
+  readonly locks: number;
+}
 
 /** Each test gets a database of its own on the server at `url`. */
 export function tenantSuite(url: () => string): void {
@@ -94,6 +104,54 @@ export function tenantSuite(url: () => string): void {
       expect(errors.map(String).filter((error) => !error.includes('refused'))).toEqual([]);
     },
   );
+
+  test.each([1, 2])('a handler finds no lock or setting of another, unless both share (seed %i)', async (seed) => {
+    const pool = await newPool('create table visits (key text, kind text, tx text, found text, locks int)');
+    const { shop, run, errors } = await newShop(pool);
+    const kinds = ['own', 'sharing', 'silent', 'late'] as const;
+    const data = z.object({ shard: z.string(), n: z.number() });
+    const events = topic('visits', { own: data, sharing: data, silent: data, late: data }, { key: 'shard' });
+    const EVENTS = 80;
+    const handled = new Set<number>();
+    const { promise: allHandled, resolve } = Promise.withResolvers<void>();
+    const count = (n: number): void => void (handled.add(n).size === EVENTS && resolve());
+    const refusals: unknown[] = [];
+    let lateCall: (() => Promise<unknown>) | null = null;
+    for (const kind of ['own', 'sharing'] as const) {
+      const visit = async ({ data: { n } }: { data: { n: number } }, tx: Transaction): Promise<void> => {
+        // An earlier handler has not awaited its work, which goes on now.
+        if (lateCall !== null) refusals.push(await lateCall().catch((error: KvorumError) => error.code));
+        await tx.query(
+          `insert into visits values ($1, $2, txid_current(), coalesce(current_setting('app.kind', true), ''),
+            (select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()))`,
+          [n, kind],
+        );
+        await tx.query("select set_config('app.kind', $1, true), pg_advisory_xact_lock($2)", [kind, n]);
+        count(n);
+      };
+      shop.on(events[kind], visit, { sharesTransaction: kind === 'sharing' });
+    }
+    shop.on(events.silent, ({ data: { n } }) => count(n));
+    shop.on(events.late, ({ data: { n } }, tx) => {
+      lateCall = () => tx.query("select set_config('app.kind', 'late', true)");
+      count(n);
+    });
+    await run(shop.start());
+    let state = seed;
+    const chosen = Array.from({ length: EVENTS }, () => kinds[((state = (state * 48_271) % 2_147_483_647) >> 4) % 4]!);
+    await run(shop.tx((tx) => chosen.forEach((kind, n) => tx.publish(events[kind], { shard: 'a', n }))));
+    await run(allHandled);
+    await run(shop.close());
+
+    const { rows } = await pool.query<Visit>('select * from visits order by key::int');
+    expect(rows.map(({ kind }) => kind)).toEqual(chosen.filter((kind) => kind === 'own' || kind === 'sharing'));
+    const own = rows.filter(({ kind }) => kind === 'own');
+    const isAlone = (visit: Visit): boolean => rows.every((other) => other === visit || other.tx !== visit.tx);
+    expect(own.filter((visit) => !isAlone(visit) || visit.found !== '' || visit.locks > 0)).toEqual([]);
+    expect(new Set(rows.map(({ found }) => found))).toEqual(new Set(['', 'sharing']));
+    expect(new Set(refusals)).toEqual(new Set(['ERR_CLOSED']));
+    expect(errors).toEqual([]);
+  });
 
   test('a result is stored although row-level security hides its row from the role of the function', async () => {
     const pool = await newPool(`create role visitor; ${kitTableStatements('postgres').join(';')};

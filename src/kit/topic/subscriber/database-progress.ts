@@ -21,7 +21,7 @@ import { ParkedQueues } from './parked-queues.ts';
 import type { ParkedCopy, ParkedEvent, Progress, Step, Work } from './progress.ts';
 import type { ProgressStore } from './progress-store.ts';
 
-/** Events that share a transaction if they wait already. */
+/** Largest number of events in one transaction: see `SharedTransaction`. */
 const BATCH = 32;
 
 const REMOVE = 'delete from kit_parked where service = $1 and topic = $2 and shard = $3 and position = $4';

@@ -21,6 +21,10 @@ export type ListEvents = (after: number) => Promise<EventPage>;
 
 const decoder = new TextDecoder();
 
+function placed({ position, body }: RawEvent): PlacedEvent {
+  return { position, event: JSON.parse(decoder.decode(body)) as StoredEvent };
+}
+
 export class ShardQueue {
   readonly #list: ListEvents;
   #events: RawEvent[] = [];
@@ -75,9 +79,14 @@ export class ShardQueue {
     this.#notify();
   }
 
-  /** There is an event that `peek` would return without waiting. */
-  has(index: number): boolean {
-    return index < this.#events.length;
+  /** Number of events that `peek` would return without waiting. */
+  get size(): number {
+    return this.#events.length;
+  }
+
+  /** Returns a new copy of an event. Invariant: index < size. */
+  at(index: number): PlacedEvent {
+    return placed(this.#events[index]!);
   }
 
   /** Waits for events, and returns up to `limit` of them. Returns none if closed or suspended. */
@@ -91,10 +100,7 @@ export class ShardQueue {
 
   /** Returns up to `limit` events without waiting. */
   ready(limit: number): readonly PlacedEvent[] {
-    return this.#events.slice(0, limit).map(({ position, body }) => ({
-      position,
-      event: JSON.parse(decoder.decode(body)) as StoredEvent,
-    }));
+    return this.#events.slice(0, limit).map(placed);
   }
 
   /** Removes the events up to a position. */

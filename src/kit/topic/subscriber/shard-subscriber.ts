@@ -5,11 +5,11 @@
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
-import { OutgoingTransaction } from '../../tx/outgoing.ts';
 import type { Transaction } from '../../tx/types.ts';
 import type { ShardWork } from '../../types.ts';
 import type { ShardRows } from './database-check.ts';
 import { ParkedQueues } from './parked-queues.ts';
+import { SharedTransaction } from './shared-transaction.ts';
 import { isSkipped } from './subscriber-options.ts';
 import type { SubscriberOptions } from './subscriber-options.ts';
 import { ParkedRetrier } from './parked-retrier.ts';
@@ -198,15 +198,12 @@ export class ShardSubscriber implements ShardWork {
       await pause(context.environment, FULL_MS, this.#end.signal);
       return;
     }
-    const events = await queue.peek(this.#isSingle ? 1 : store.batch);
-    const [first] = events;
+    const [first] = await queue.peek(1);
     if (first === undefined) return;
-    const skipped = events.findIndex(({ event }) => !isSkipped(this.#options, event.event));
-    if (skipped !== 0) this.#skip(skipped < 0 ? events : events.slice(0, skipped));
-    else if (this.#counted >= this.#position && (this.#suspects === 0 || store.batch === 1))
-      await this.#process(events);
-    else if (this.#earlierStarts === 0) await this.#begin(events);
-    else await isolation.run(() => this.#begin(events));
+    if (isSkipped(this.#options, first.event.event)) this.#skip(first);
+    else if (this.#counted >= this.#position && (this.#suspects === 0 || store.batch === 1)) await this.#process(first);
+    else if (this.#earlierStarts === 0) await this.#begin(first);
+    else await isolation.run(() => this.#begin(first));
     queue.drop(this.#position);
   }
 
@@ -224,10 +221,9 @@ export class ShardSubscriber implements ShardWork {
     return isFull;
   }
 
-  /** Passes skipped events. Their position is stored with the next step or report. */
-  #skip(events: readonly PlacedEvent[]): void {
-    const { position } = events.at(-1)!;
-    for (const { event } of events) this.#options.unhandled.skipped(this.topic, event.event);
+  /** Passes a skipped event. Its position is stored with the next step or report. */
+  #skip({ position, event }: PlacedEvent): void {
+    this.#options.unhandled.skipped(this.topic, event.event);
     if (this.#counted >= this.#position) this.#counted = position;
     this.#position = position;
   }
@@ -236,45 +232,47 @@ export class ShardSubscriber implements ShardWork {
    * Counts the start of the first event of this owner, and processes it. Parks it instead if it has
    * probably ended the processes of earlier owners.
    */
-  async #begin(events: readonly PlacedEvent[]): Promise<void> {
+  async #begin(event: PlacedEvent): Promise<void> {
     if (this.#isOver) return;
     const { store, context, handlers } = this.#options;
     const starts = this.#earlierStarts + 1;
     if (starts >= MAX_STARTS) {
-      const [event] = events as [PlacedEvent];
       await this.#park(lastChance(event, context.environment, handlers.policyOf(event.event.event)));
       return;
     }
     await store.begin(this.#position, starts);
     this.#counted = this.#position;
-    await this.#process(events);
+    await this.#process(event);
   }
 
-  async #process(first: readonly PlacedEvent[]): Promise<void> {
+  /** Processes the next event, and those after it that can share its transaction. */
+  async #process(first: PlacedEvent): Promise<void> {
     if (this.#isOver) return;
     const { context, shard, store, handlers, unhandled, queue } = this.#options;
-    let events = first;
     let skipped: string[] = [];
     let failure: { readonly error: unknown } | null = null;
     let handled = 0;
-    let isRepeated = false;
+    /** Events in the transaction. */
+    let taken = 0;
     const work = async (tx: Transaction): Promise<Step> => {
+      // A repetition gets new objects, since the handlers may have changed those of the last one.
+      const head = taken === 0 ? first : queue.at(0);
       failure = null;
       handled = 0;
+      taken = 0;
       skipped = [];
-      // More events may have come while the transaction waited for its connection. A repetition
-      // gets new objects, since the handlers may have changed those of the last attempt.
-      const isSingle = this.#isSingle;
-      if (isRepeated || (!isSingle && queue.has(events.length))) events = queue.ready(isSingle ? 1 : store.batch);
-      isRepeated = true;
+      // More events may have come while the transaction waited for its connection.
+      const limit = this.#isSingle ? 1 : Math.min(store.batch, queue.size);
+      const shared = new SharedTransaction(tx, context.database);
       const park: ParkedEvent[] = [];
       const knownParked = this.#parked.size;
       const until = context.environment.now() + BATCH_MS;
-      let { position } = events[0]!;
-      for (const event of events) {
-        if (event !== events[0] && context.environment.now() >= until) break;
-        // A return to the savepoint of an earlier handler would undo the work of that handler.
-        if (OutgoingTransaction.hasSavepoints(tx)) break;
+      let { position } = head;
+      do {
+        const event = taken === 0 ? head : queue.at(taken);
+        const isSharing = handlers.sharesTransaction(event.event.event);
+        if (!shared.admits(isSharing)) break;
+        taken++;
         ({ position } = event);
         const { key, event: name } = event.event;
         if (isSkipped(this.#options, name)) {
@@ -290,16 +288,16 @@ export class ShardSubscriber implements ShardWork {
           park.push({ ...event, attempts: 0, due, error, ...(isOutdated && { isOutdated }) });
         } else {
           try {
-            await handlers.run(context.service, event, shard, tx);
+            await shared.lend(isSharing, (own) => handlers.run(context.service, event, shard, own));
             handled++;
           } catch (error) {
             failure = { error };
             throw error;
           }
         }
-      }
+      } while (taken < limit && context.environment.now() < until);
       // Without a database, the start of the next event is stored with this step.
-      const starts = store.batch === 1 && this.#suspects > 1 && queue.has(1) ? 1 : 0;
+      const starts = store.batch === 1 && this.#suspects > 1 && queue.size > 1 ? 1 : 0;
       return { position, starts, park, knownParked };
     };
     try {
@@ -311,9 +309,9 @@ export class ShardSubscriber implements ShardWork {
       const failed = failure as { readonly error: unknown } | null;
       if (isInterruption(error, failed?.error === error, this.#options)) throw error;
       // The other events of the transaction are processed without the one that failed.
-      if (events.length > 1) this.#separate = events.length;
+      if (taken > 1) this.#separate = taken;
       // The handler may have changed the event, which the queue can parse again.
-      else await this.#fail(queue.ready(1)[0]!, error);
+      else await this.#fail(queue.at(0), error);
     }
   }
 
