@@ -39,7 +39,7 @@ export class TokenIssuer {
   issue(name: string, ttlMs = DEFAULT_TOKEN_TTL_MS): NewAccessToken {
     if (!PRINCIPAL_NAME.test(name)) throw new UsageError(`${JSON.stringify(name)} is no name of a principal`);
     const { id, nowMs } = this.#cluster;
-    return newAccessToken(this.#secret, { clusterId: id, name, expiresMs: nowMs + ttlMs });
+    return newAccessToken(this.#secret, { clusterId: id, name, expiresMs: nowMs + ttlMs }, ttlMs);
   }
 
   /**

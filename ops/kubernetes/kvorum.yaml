@@ -70,6 +70,8 @@ spec:
       containers:
         - name: kvorum
           image: kvorum
+          # Without a tag, the default is Always, which never uses an image that you have built.
+          imagePullPolicy: IfNotPresent
           args: [start]
           env:
             - name: KVORUM_NAME

@@ -16,6 +16,8 @@ spec:
   containers:
     - name: kvorum
       image: kvorum
+      # Without a tag, the default is Always, which never uses an image that you have built.
+      imagePullPolicy: IfNotPresent
       command: [sleep, infinity]
       env:
         # The same value as in kvorum.yaml.

@@ -1,4 +1,5 @@
 /** Calls for the access policy and its tokens. */
+import type { CredentialEnd } from '../credential-ends.ts';
 import type { AccessPolicy, Need, Principal } from '../machine/access/policy.ts';
 import type { CallOptions } from './calls.ts';
 import type { CallerLimits } from './caller-limits.ts';
@@ -100,6 +101,8 @@ export interface NodeAccess {
    * The caller still ends with the password, or when the token is revoked.
    */
   authenticateLogin(token: string): Caller | null;
+  /** For each principal that calls this node, the token in use that must be renewed first. */
+  tokenEnds(): readonly CredentialEnd[];
   /** True if the caller's token was valid and has expired since. */
   hasExpired(caller: Caller): boolean;
   /** Like `hasExpired`, but cheap enough for each request. Notices a jump of the clock later. */

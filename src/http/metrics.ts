@@ -5,6 +5,8 @@
 import { Counter, Gauge } from 'prom-client';
 import type { Registry } from 'prom-client';
 
+import { warnAfterMs, type CredentialEnd } from '../credential-ends.ts';
+
 /** Upper bounds of the duration histogram, in seconds. */
 export const BUCKETS: readonly number[] = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60,
@@ -90,6 +92,7 @@ export interface TlsState {
   readonly notAfterMs: number;
   /** The files have another certificate or key, which cannot be used. */
   readonly isReplacementRefused: boolean;
+  readonly ends: readonly CredentialEnd[];
 }
 
 /** Whether other machines can connect to each listener of the API. */
@@ -111,10 +114,11 @@ export class HttpMetrics {
   readonly #names: string[] = [];
   readonly none: RouteMetrics;
 
-  constructor(registry: Registry, levels: () => Levels) {
+  constructor(registry: Registry, levels: () => Levels, credentialEnds: () => readonly CredentialEnd[]) {
     this.#registry = registry;
     this.none = this.#add('', NO_ROUTE);
     this.#register(levels);
+    this.#registerEnds(credentialEnds);
   }
 
   of(route: { readonly method: string; readonly path: string }): RouteMetrics {
@@ -134,6 +138,24 @@ export class HttpMetrics {
     const metrics = new RouteMetrics(method, route);
     this.#routes.push(metrics);
     return metrics;
+  }
+
+  #registerEnds(ends: () => readonly CredentialEnd[]): void {
+    const gauge = (name: string, help: string, timeOf: (end: CredentialEnd) => number): void => {
+      this.#names.push(name);
+      void new Gauge({
+        name,
+        help: `${help}, in seconds since 1970`,
+        labelNames: ['kind', 'name'],
+        registers: [this.#registry],
+        collect() {
+          this.reset();
+          for (const end of ends()) this.set({ kind: end.kind, name: end.name }, timeOf(end) / 1000);
+        },
+      });
+    };
+    gauge('kvorum_credential_not_after_seconds', 'Time at which a credential expires', (end) => end.notAfterMs);
+    gauge('kvorum_credential_warn_after_seconds', 'Time from which a credential must be renewed', warnAfterMs);
   }
 
   #register(levels: () => Levels): void {

@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { Registry } from 'prom-client';
 
 import { budgetOf } from '../budget.ts';
+import type { CredentialEnd } from '../credential-ends.ts';
 import { KvorumError } from '../errors.ts';
 import { rulesOf, type Role } from '../machine/access/policy.ts';
 import { CallerShares } from '../node/api/access/caller-shares.ts';
@@ -163,17 +164,21 @@ export class ServerContext {
       stallMs: options.streamStallMs ?? 60_000,
       logger: this.logger,
     });
-    this.metrics = new HttpMetrics(this.registry, () => ({
-      inflightRequests: this.limiter.inflightRequests,
-      inflightBodyBytes: this.limiter.inflightBodyBytes,
-      queuedRequests: this.limiter.queuedRequests,
-      connections: connections.size,
-      streams: this.streams.size + this.guestStreams,
-      eventLoopDelayMs: this.limiter.eventLoopDelayMs,
-      auditLost: this.audit?.lost ?? 0,
-      tls: this.tls,
-      listeners: this.listeners,
-    }));
+    this.metrics = new HttpMetrics(
+      this.registry,
+      () => ({
+        inflightRequests: this.limiter.inflightRequests,
+        inflightBodyBytes: this.limiter.inflightBodyBytes,
+        queuedRequests: this.limiter.queuedRequests,
+        connections: connections.size,
+        streams: this.streams.size + this.guestStreams,
+        eventLoopDelayMs: this.limiter.eventLoopDelayMs,
+        auditLost: this.audit?.lost ?? 0,
+        tls: this.tls,
+        listeners: this.listeners,
+      }),
+      () => this.credentialEnds(),
+    );
     this.browsers = new BrowserGuard(options, () => {
       // Agents are no members, and do not know the cluster secret.
       const members = node.cluster().members.filter(({ role }) => role !== 'agent');
@@ -188,6 +193,11 @@ export class ServerContext {
     void node.failed.then((error) => {
       this.failure = error;
     });
+  }
+
+  /** Returns the ends of this node's certificates, and of the credentials that its callers use. */
+  credentialEnds(): readonly CredentialEnd[] {
+    return [...(this.tls?.ends ?? []), ...(this.access?.tokenEnds() ?? [])];
   }
 
   /** Returns the request id of the client if it is safe to echo, else a new one. */

@@ -27,6 +27,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/msgpack.ts', layer: 0, pure: true },
   { path: 'src/name-addresses.ts', layer: 0, pure: true },
   { path: 'src/node-version.ts', layer: 1 },
+  { path: 'src/credential-ends.ts', layer: 0, pure: true },
   { path: 'src/outside-text.ts', layer: 0, pure: true },
   { path: 'src/supported-node.ts', layer: 0, pure: true },
   { path: 'src/tracing.ts', layer: 0, pure: true },

@@ -28,7 +28,7 @@ beforeAll(() => {
   writeFileSync(file('ca.conf'), CA_CONFIG.replaceAll('DIRECTORY', directory));
   makeCertificate('one', 0, 90);
   makeCertificate('two', 0, 60);
-  makeCertificate('soon', 0, 3);
+  makeCertificate('soon', -87, 3);
   makeCertificate('expired', -60, -1);
   makeCertificate('later', 10, 60);
 });
@@ -242,9 +242,7 @@ test('a certificate that expires soon causes one warning', OPENSSL, async () => 
   install('soon.crt', 'crt');
   install('soon.key', 'key');
   await eventually(() => lines.some((line) => line.startsWith('warn')));
-  expect(lines.filter((line) => line.startsWith('warn'))).toEqual([
-    'warn: TLS certificate expires in less than 21 days',
-  ]);
+  expect(lines.filter((line) => line.startsWith('warn'))).toEqual(['warn: TLS certificate expires soon']);
 });
 
 test('a certificate that cannot be used is refused at the start', OPENSSL, async () => {

@@ -3,6 +3,11 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
 
+import type { CredentialEnd, Lifetime } from '../../credential-ends.ts';
+
+/** Also matches a certificate whose end is missing, as in a file that is being written. */
+const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*(?:-----END CERTIFICATE-----)?/gu;
+
 export interface CertificateFiles {
   readonly certFile: string;
   readonly keyFile: string;
@@ -39,6 +44,46 @@ export function whyInvalid({ notBeforeMs, notAfterMs }: Validity, nowMs: number)
   if (notAfterMs <= nowMs) return `the certificate expired at ${new Date(notAfterMs).toISOString()}`;
   if (notBeforeMs > nowMs) return `the certificate is not valid before ${new Date(notBeforeMs).toISOString()}`;
   return null;
+}
+
+/** Returns all certificates in a text. Throws if it has none, or a damaged one. */
+export function certificatesIn(text: string): readonly X509Certificate[] {
+  const blocks = text.match(CERTIFICATE);
+  if (blocks === null) throw new Error('the file has no certificate in PEM format');
+  try {
+    return blocks.map((block) => new X509Certificate(block));
+  } catch (cause) {
+    throw new Error('the file has a damaged certificate', { cause });
+  }
+}
+
+function lifetimeOf({ validFromDate, validToDate }: X509Certificate): Lifetime {
+  return { notAfterMs: validToDate.getTime(), lifetimeMs: validToDate.getTime() - validFromDate.getTime() };
+}
+
+/** Returns a subject or an issuer in one line, such as `O=shop, CN=orders`. It may be absent. */
+export function showName(name: string | undefined): string {
+  return (name ?? '').replaceAll('\n', ', ');
+}
+
+/**
+ * Returns the ends of a node's certificate, of its issuers, and of the authorities of its clients.
+ * Of several authorities with one subject, the latest is the renewal of the others.
+ */
+export function endsOfCertificates(
+  { cert }: CertificatePair,
+  authorities: readonly X509Certificate[],
+): CredentialEnd[] {
+  const endOf = (kind: CredentialEnd['kind'], certificate: X509Certificate): CredentialEnd => ({
+    kind,
+    name: showName(certificate.subject),
+    ...lifetimeOf(certificate),
+  });
+  const [own, ...issuers] = certificatesIn(cert);
+  const ends = [...issuers, ...authorities]
+    .map((certificate) => endOf('authority', certificate))
+    .toSorted((one, other) => one.notAfterMs - other.notAfterMs);
+  return [endOf('certificate', own!), ...new Map(ends.map((end) => [end.name, end])).values()];
 }
 
 function parsed<T>(what: string, parse: () => T): T {

@@ -3,24 +3,31 @@
  * connection lasts longer than that, so it is closed when its certificate expires, or when an
  * authority leaves the file.
  */
-import { constants, X509Certificate } from 'node:crypto';
+import { constants, type X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
 
 import type { Caller } from '../../api/access.ts';
+import type { CredentialEnd, Lifetime } from '../../credential-ends.ts';
 import { WITHOUT_TOKEN } from '../../machine/access/needs.ts';
 import { PRINCIPAL_NAME } from '../../machine/access/policy.ts';
+import { CredentialUses } from '../../node/api/access/credential-uses.ts';
 import { connectionOf } from '../connection.ts';
+import { certificatesIn } from './certificate.ts';
 
-/** Also matches a certificate whose end is missing, as in a file that is being written. */
-const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*(?:-----END CERTIFICATE-----)?/gu;
+interface Presented {
+  readonly principal: string | undefined;
+  readonly fingerprint: string;
+  readonly lifetime: Lifetime;
+}
 
 export class ClientCertificates {
   readonly #file: string;
-  /** Never empty: Node.js would trust the public authorities instead. */
-  #authorities: readonly string[];
-  /** Open connections, and the expiry time of their certificates. */
-  readonly #notAfterMs = new Map<TLSSocket, number>();
+  /** By their text. Never empty: Node.js would trust the public authorities instead. */
+  #authorities: ReadonlyMap<string, X509Certificate>;
+  /** Open connections, and their certificates. */
+  readonly #open = new Map<TLSSocket, Presented>();
+  readonly #uses = new CredentialUses('client_certificate');
 
   /** `file`: certificates of the authorities in PEM format. Throws if it cannot be used. */
   constructor(file: string) {
@@ -28,9 +35,18 @@ export class ClientCertificates {
     this.#authorities = readAuthorities(file);
   }
 
+  get authorities(): readonly X509Certificate[] {
+    return [...this.#authorities.values()];
+  }
+
+  /** For each principal, the certificate in use that must be renewed first. */
+  ends(nowMs: number): readonly CredentialEnd[] {
+    return this.#uses.ends(nowMs);
+  }
+
   get contextOptions(): SecureContextOptions {
     // A resumed session is not verified again.
-    return { ca: [...this.#authorities], secureOptions: constants.SSL_OP_NO_TICKET };
+    return { ca: [...this.#authorities.keys()], secureOptions: constants.SSL_OP_NO_TICKET };
   }
 
   /**
@@ -38,18 +54,30 @@ export class ClientCertificates {
    * verify a certificate that a client presents in a renegotiation.
    */
   accept(socket: TLSSocket): void {
-    const { subject, valid_to: notAfter } = socket.getPeerCertificate();
-    connectionOf(socket).certified = callerOfName((subject as typeof subject | undefined)?.CN);
-    this.#notAfterMs.set(socket, Date.parse(notAfter));
-    socket.once('close', () => this.#notAfterMs.delete(socket));
+    const { subject, valid_from: notBefore, valid_to: notAfter, fingerprint256 } = socket.getPeerCertificate();
+    const caller = callerOfName((subject as typeof subject | undefined)?.CN);
+    connectionOf(socket).certified = caller;
+    const lifetime = { notAfterMs: Date.parse(notAfter), lifetimeMs: Date.parse(notAfter) - Date.parse(notBefore) };
+    const presented = { principal: caller?.name, fingerprint: fingerprint256, lifetime };
+    this.#open.set(socket, presented);
+    this.#use(presented, Date.now());
+    socket.once('close', () => this.#open.delete(socket));
   }
 
-  closeExpired(nowMs: number): void {
-    for (const [socket, notAfterMs] of this.#notAfterMs) if (notAfterMs < nowMs) socket.destroy();
+  /** Closes the connections whose certificates have expired. The others count as a use. */
+  checkOpen(nowMs: number): void {
+    for (const [socket, presented] of this.#open) {
+      if (presented.lifetime.notAfterMs < nowMs) socket.destroy();
+      else this.#use(presented, nowMs);
+    }
+  }
+
+  #use({ principal, fingerprint, lifetime }: Presented, nowMs: number): void {
+    if (principal !== undefined) this.#uses.record(principal, fingerprint, lifetime, nowMs);
   }
 
   closeAll(): void {
-    for (const socket of this.#notAfterMs.keys()) socket.destroy();
+    for (const socket of this.#open.keys()) socket.destroy();
   }
 
   /**
@@ -59,8 +87,8 @@ export class ClientCertificates {
   readAgain(): 'added' | 'removed' | null {
     const former = this.#authorities;
     this.#authorities = readAuthorities(this.#file);
-    if (former.some((authority) => !this.#authorities.includes(authority))) return 'removed';
-    return this.#authorities.length > former.length ? 'added' : null;
+    if ([...former.keys()].some((authority) => !this.#authorities.has(authority))) return 'removed';
+    return this.#authorities.size > former.size ? 'added' : null;
   }
 }
 
@@ -73,12 +101,6 @@ function callerOfName(name: unknown): Caller | null {
   return isPrincipal ? { name, tokenId: null } : null;
 }
 
-function readAuthorities(file: string): readonly string[] {
-  const blocks = readFileSync(file, 'utf8').match(CERTIFICATE);
-  if (blocks === null) throw new Error('the file has no certificate in PEM format');
-  try {
-    return [...new Set(blocks.map((block) => new X509Certificate(block).toString()))];
-  } catch (cause) {
-    throw new Error('the file has a damaged certificate', { cause });
-  }
+function readAuthorities(file: string): ReadonlyMap<string, X509Certificate> {
+  return new Map(certificatesIn(readFileSync(file, 'utf8')).map((authority) => [authority.toString(), authority]));
 }

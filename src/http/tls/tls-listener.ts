@@ -9,16 +9,23 @@ import type { Server as HttpServer } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { createServer, type Server } from 'node:tls';
 
+import { stageOf, type CredentialEnd } from '../../credential-ends.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Logger, TlsOptions } from '../../api/kvorum-node.ts';
 import type { ConnectionTable } from '../admission/connection-table.ts';
 import { closeServer } from '../further-addresses.ts';
-import { checkPair, readPair, whyInvalid, type CertificatePair, type Validity } from './certificate.ts';
+import {
+  checkPair,
+  endsOfCertificates,
+  readPair,
+  whyInvalid,
+  type CertificatePair,
+  type Validity,
+} from './certificate.ts';
 import { ClientCertificates } from './client-certificates.ts';
 
 const DAY_MS = 86_400_000;
 const READ_EVERY_MS = 10_000;
-const WARN_BEFORE_MS = 21 * DAY_MS;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 
 export interface TlsListenerOptions extends TlsOptions {
@@ -44,6 +51,8 @@ export class TlsListener {
   /** Why the files cannot be used now; reported once. */
   #problem: string | null = null;
   #authorityProblem: string | null = null;
+  /** Of the certificates in the files. */
+  #ends: readonly CredentialEnd[] = [];
   #warnedAtMs = 0;
   readonly #timer: NodeJS.Timeout;
 
@@ -87,12 +96,18 @@ export class TlsListener {
       options.logger?.debug({ address: socket.remoteAddress, error: error.message }, 'TLS handshake failed');
     });
     this.#timer = setInterval(() => this.#readAgain(), options.readEveryMs ?? READ_EVERY_MS).unref();
+    this.#noteEnds();
     this.#warnOfValidity();
   }
 
   /** Expiry time of the certificate, in milliseconds since the epoch. */
   get notAfterMs(): number {
     return this.#validity.notAfterMs;
+  }
+
+  /** Ends of the certificate, of the authorities, and of the client certificates in use. */
+  get ends(): readonly CredentialEnd[] {
+    return [...this.#ends, ...(this.#clients?.ends(Date.now()) ?? [])];
   }
 
   /** The files have another certificate, key or authority, which cannot be used. */
@@ -136,12 +151,13 @@ export class TlsListener {
 
   #checkClients(clients: ClientCertificates): void {
     const { logger, clientCaFile, reloaded } = this.#options;
-    clients.closeExpired(Date.now());
+    clients.checkOpen(Date.now());
     try {
       const change = clients.readAgain();
       this.#authorityProblem = null;
       if (change === null) return;
       this.#server.setSecureContext({ ...this.#pair, ...clients.contextOptions });
+      this.#noteEnds();
       if (change === 'removed') {
         clients.closeAll();
         // A handshake goes on with the authorities of its beginning.
@@ -167,23 +183,34 @@ export class TlsListener {
     this.#server.setSecureContext({ ...pair, ...this.#clients?.contextOptions });
     this.#pair = pair;
     this.#validity = validity;
-    this.#warnedAtMs = 0;
+    this.#noteEnds();
     const { logger, certFile, reloaded } = this.#options;
     logger?.info({ certFile, notAfter: new Date(validity.notAfterMs) }, 'TLS certificate replaced');
     reloaded?.();
   }
 
-  /** Warns once a day of a certificate that clients refuse, or will refuse soon. */
+  #noteEnds(): void {
+    this.#ends = endsOfCertificates(this.#pair, this.#clients?.authorities ?? []);
+    this.#warnedAtMs = 0;
+  }
+
+  /** Warns once a day of a certificate that clients refuse, and of those that end soon. */
   #warnOfValidity(): void {
     const now = Date.now();
-    const { notAfterMs } = this.#validity;
     const problem = whyInvalid(this.#validity, now);
-    if ((problem === null && notAfterMs - now > WARN_BEFORE_MS) || now - this.#warnedAtMs < DAY_MS) return;
+    const due = this.#ends.filter((end) => stageOf(end, now) !== 'valid');
+    if ((problem === null && due.length === 0) || now - this.#warnedAtMs < DAY_MS) return;
     this.#warnedAtMs = now;
     const { logger, certFile } = this.#options;
-    const fields = { certFile, notAfter: new Date(notAfterMs) };
-    if (problem === null) logger?.warn(fields, 'TLS certificate expires in less than 21 days');
-    else logger?.error({ ...fields, problem }, 'TLS certificate is not valid now: clients refuse it');
+    if (problem !== null) {
+      const fields = { certFile, notAfter: new Date(this.notAfterMs), problem };
+      logger?.error(fields, 'TLS certificate is not valid now: clients refuse it');
+    }
+    for (const { kind, name, notAfterMs } of due) {
+      if (kind === 'certificate' && problem !== null) continue;
+      const fields = { ...(kind === 'certificate' && { certFile }), subject: name, notAfter: new Date(notAfterMs) };
+      logger?.warn(fields, `TLS ${kind} ${notAfterMs > now ? 'expires soon' : 'has expired'}`);
+    }
   }
 }
 

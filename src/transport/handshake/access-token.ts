@@ -4,9 +4,11 @@
  *     kva1.<base64url of the claims>.<base64url of the key>
  *     claims  {"v":1,"cluster":"<cluster id>","name":"<principal>","id":"<token id>","exp":<ms>}
  *     key     HMAC-SHA256(secret, "kvorum/access-token/1" ‖ claims)
+ *     id      16 hexadecimal digits: 11 random ones, 2 for the lifetime, and "11f"
  *
  * Members store nothing about tokens: they derive the key again. The claims have exactly one
- * encoding, the fields above in this order.
+ * encoding, the fields above in this order. So released members refuse a further field, and the
+ * lifetime, which only decides when the end of a token is announced, is a part of the id.
  *
  * Over HTTP the token is a bearer token. A client of the peer port shows the claims and proves that
  * it has the key (`handshake.ts`), which it never sends.
@@ -26,6 +28,10 @@ export const DEFAULT_TOKEN_TTL_MS = 90 * DAY_MS;
 export const MAX_TOKEN_TTL_MS = 366 * DAY_MS;
 /** An id has two hexadecimal digits for each byte. */
 const TOKEN_ID_BYTES = 8;
+/** End of an id that has a lifetime. All digits of the ids of earlier versions are random. */
+const LIFETIME_MARK = '11f';
+/** The lifetime is 2^(digits / 8) seconds, which is right within 5 %. */
+const STEPS_A_DOUBLING = 8;
 
 export interface NewAccessToken {
   readonly token: string;
@@ -38,9 +44,20 @@ export function newTokenId(): string {
 }
 
 /** Creates a token with a new id. */
-export function newAccessToken(secret: string, claims: Omit<AccessClaims, 'id'>): NewAccessToken {
-  const id = newTokenId();
+export function newAccessToken(
+  secret: string,
+  claims: Omit<AccessClaims, 'id'>,
+  lifetimeMs = DEFAULT_TOKEN_TTL_MS,
+): NewAccessToken {
+  const steps = Math.round(Math.log2(Math.max(1, lifetimeMs / 1000)) * STEPS_A_DOUBLING);
+  const id = newTokenId().slice(0, 11) + steps.toString(16).padStart(2, '0') + LIFETIME_MARK;
   return { token: createAccessToken(secret, { ...claims, id }), id, expiresMs: claims.expiresMs };
+}
+
+/** Returns about the time for which a token was issued; the default if its id does not tell. */
+export function lifetimeOfToken(id: string): number {
+  if (id.slice(13) !== LIFETIME_MARK) return DEFAULT_TOKEN_TTL_MS;
+  return Math.round(1000 * 2 ** (Number.parseInt(id.slice(11, 13), 16) / STEPS_A_DOUBLING));
 }
 
 export function createAccessToken(secret: string, claims: AccessClaims): string {

@@ -1,4 +1,5 @@
 /** Reads and changes the access policy, and creates, checks and revokes access tokens. */
+import type { CredentialEnd } from '../../../credential-ends.ts';
 import { invalid, KvorumError } from '../../../errors.ts';
 import {
   ACCESS_KEY,
@@ -16,6 +17,7 @@ import { ACCESS_FEATURE_LEVEL, ETCD_FEATURE_LEVEL, featureLevelMessage } from '.
 import {
   createAccessToken,
   DEFAULT_TOKEN_TTL_MS,
+  lifetimeOfToken,
   MAX_TOKEN_TTL_MS,
   newAccessToken,
   newTokenId,
@@ -35,6 +37,7 @@ import type { CallOptions } from '../../../api/calls.ts';
 import { MAX_POLICY_BYTES } from '../../../api/limits.ts';
 import type { AccessGate } from './access-gate.ts';
 import { CallerLimiter } from './caller-limiter.ts';
+import { CredentialUses } from './credential-uses.ts';
 import { checkMs, type RequestHandler } from '../request-handler.ts';
 import { PasswordHasher } from './password-hasher.ts';
 import { TokenUses } from './token-uses.ts';
@@ -65,7 +68,7 @@ export interface AccessApiOptions {
 }
 
 interface Verified {
-  readonly caller: Caller & { readonly expiresMs: number };
+  readonly caller: Caller & { readonly tokenId: string; readonly expiresMs: number };
   readonly secret: string;
   /** When the secrets are read again, by the monotonic clock. */
   checkAtMs: number;
@@ -77,6 +80,7 @@ export class AccessApi implements NodeAccess {
   /** Text of a token → its claims, so that a request costs no HMAC. */
   readonly #verified = new Map<string, Verified>();
   readonly #uses = new TokenUses();
+  readonly #ends = new CredentialUses('token');
   readonly #hasher = new PasswordHasher();
   /** Secrets when they were last read. All verified tokens share this. */
   #read: { readonly accepted: readonly string[]; readonly checkAtMs: number } = { accepted: [], checkAtMs: -Infinity };
@@ -211,7 +215,7 @@ export class AccessApi implements NodeAccess {
     if (access === null || !Object.hasOwn(access.record.policy.principals, name)) {
       throw new KvorumError('ERR_NOT_FOUND', `the access policy has no principal ${JSON.stringify(name)}`);
     }
-    return newAccessToken(secret, { clusterId, name, expiresMs: Math.round(gate.now() + lifetime) });
+    return newAccessToken(secret, { clusterId, name, expiresMs: Math.round(gate.now() + lifetime) }, lifetime);
   }
 
   async revoke(token: string, options: CallOptions = {}): Promise<{ readonly id: string }> {
@@ -235,7 +239,7 @@ export class AccessApi implements NodeAccess {
     const monotonicMs = calls.env.now();
     const known = this.#verified.get(token);
     const isTrusted = known !== undefined && monotonicMs < known.checkAtMs;
-    if (isTrusted) return known.caller.expiresMs > now ? known.caller : null;
+    if (isTrusted) return known.caller.expiresMs > now ? known.caller : this.#use(known, now);
     // A new token may have been made with a new secret.
     if (known === undefined || monotonicMs >= this.#read.checkAtMs)
       this.#read = { accepted: secrets(), checkAtMs: monotonicMs + TRUST_MS };
@@ -260,8 +264,23 @@ export class AccessApi implements NodeAccess {
     return { name: claims.name, tokenId: claims.id };
   }
 
-  /** Remembers the use of a valid token. Returns null for an expired one. */
+  tokenEnds(): readonly CredentialEnd[] {
+    const { gate } = this.#options;
+    const { rules } = gate;
+    if (rules === null) return [];
+    return this.#ends.ends(
+      gate.now(),
+      (name, tokenId) => rulesOf(rules.record.policy, name) === null || rules.isRevoked({ name, tokenId }),
+    );
+  }
+
+  /** Remembers the use of a genuine token. Returns null for an expired one. */
   #use({ caller, secret }: Verified, now: number): Caller | null {
+    const { name, tokenId, expiresMs } = caller;
+    // Clients of etcd replace the token of a login by themselves, after it has expired.
+    if (passwordIdOf(tokenId) === null) {
+      this.#ends.record(name, tokenId, { notAfterMs: expiresMs, lifetimeMs: lifetimeOfToken(tokenId) }, now);
+    }
     if (caller.expiresMs <= now) return null;
     if (this.#options.gate.ended(caller) === null) this.#uses.record(secret, caller.name, now);
     return caller;

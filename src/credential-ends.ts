@@ -1,0 +1,34 @@
+/** The rule by which logs, `kvorum doctor` and alerts announce the end of a credential. */
+
+/**
+ * Share of the lifetime that is left when the warning begins. Platforms renew a certificate when a
+ * third is left at the latest, so their certificates are quiet, even those of a day.
+ */
+const WARNING_SHARE = 1 / 4;
+/** Limits the warning: an authority of ten years is no reason to act for over two years. */
+const MAX_WARNING_MS = 30 * 86_400_000;
+
+export interface Lifetime {
+  /** When the credential ends, in milliseconds since the epoch. */
+  readonly notAfterMs: number;
+  /** Time for which it was issued. */
+  readonly lifetimeMs: number;
+}
+
+/** Credential that a node has, or that its callers use. */
+export interface CredentialEnd extends Lifetime {
+  /** `certificate`: that of the node. `authority`: an issuer of it, or of client certificates. */
+  readonly kind: 'certificate' | 'authority' | 'client_certificate' | 'token';
+  /** Principal of a token or a client certificate; else the subject. */
+  readonly name: string;
+}
+
+/** Returns the time from which a person must renew the credential. */
+export function warnAfterMs({ notAfterMs, lifetimeMs }: Lifetime): number {
+  return notAfterMs - Math.min(lifetimeMs * WARNING_SHARE, MAX_WARNING_MS);
+}
+
+export function stageOf(lifetime: Lifetime, nowMs: number): 'valid' | 'ending' | 'expired' {
+  if (nowMs >= lifetime.notAfterMs) return 'expired';
+  return nowMs >= warnAfterMs(lifetime) ? 'ending' : 'valid';
+}

@@ -1,0 +1,36 @@
+/** Follows docs/production.md with real processes. */
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+
+import { kvorum } from '../cmd/cli.ts';
+import { needs, program } from '../needs.ts';
+import { ProductionSite } from '../operations/production-site.ts';
+
+describe('the production page', { ...needs('posix', program('openssl')), timeout: 120_000 }, () => {
+  let directory = '';
+  let site: ProductionSite;
+  beforeAll(async () => {
+    directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-production-'));
+    site = await ProductionSite.in(directory);
+    await site.start();
+  }, 180_000);
+  afterAll(async () => {
+    await site.close();
+    rmSync(directory, { recursive: true, force: true });
+  });
+
+  test('a service writes its keys, and a caller without a token is refused', async () => {
+    const env = site.serviceVariables;
+    expect(await kvorum(['put', 'orders/1', 'paid'], { env })).toMatchObject({ code: 0 });
+    const anonymous = await kvorum(['get', 'orders/1'], { env: { ...env, KVORUM_HTTP_TOKEN_FILE: '' } });
+    expect(anonymous.stderr).toContain('ERR_FORBIDDEN');
+  });
+
+  test('Prometheus accepts its files', needs(program('promtool')), () => {
+    const config = site.fileOf('prometheus', '/etc/prometheus/prometheus.yml');
+    expect(execFileSync('promtool', ['check', 'config', config], { encoding: 'utf8' })).toContain('SUCCESS');
+  });
+});
