@@ -153,7 +153,7 @@ function isSecure({ protocol }: URL): boolean {
 
 async function report(connection: Connection, { endpoint, cluster }: View): Promise<NodeReport> {
   const { attempt, jsonOf } = await import('../client.ts');
-  const { Metrics } = await import('../doctor/metrics-text.ts');
+  const { Metrics } = await import('../../src/node/health/metrics-text.ts');
   const get = (path: string, from: Connection) => attempt(from, endpoint, { method: 'GET', path }).catch(() => null);
   const anonymous = { ...connection, token: undefined };
   const access = async (): Promise<Pick<NodeReport, 'isOpen' | 'anonymousRights'>> => {

@@ -1,6 +1,7 @@
-/** `kvorum snapshot save | verify | restore | get | ls` */
+/** `kvorum snapshot save | confirm | verify | restore | get | ls` */
 import { createReadStream } from 'node:fs';
 
+import { KvorumError, messageOf } from '../../src/errors.ts';
 import type { EtcdSnapshot } from '../../src/etcd/bolt/etcd-import.ts';
 import type { SnapshotHeader } from '../../src/storage/snapshot-file/snapshot-format.ts';
 import type { Connection } from '../client.ts';
@@ -21,6 +22,8 @@ interface Checked extends SnapshotHeader {
   readonly records: number;
 }
 
+const NO_CONFIRMATION = 'no endpoint takes a confirmation: name a member, and upgrade it if it runs an earlier release';
+
 const SAVE_OPTIONS = { ...CLIENT_OPTIONS } satisfies Options;
 
 const save: CommandDeclaration<typeof SAVE_OPTIONS> = {
@@ -29,12 +32,13 @@ const save: CommandDeclaration<typeof SAVE_OPTIONS> = {
   description:
     'Save the state of the cluster in FILE: keys, locks, counters, shard spaces and settings. The cluster goes on working.\n' +
     'The command writes FILE.part, which gets its final name when it is complete, checked and on disk.\n' +
+    'It then counts as a backup. With -, only you know when it is stored: run `kvorum snapshot confirm` then.\n' +
     'The snapshot has all values in clear text, but no secret.',
   args: [['<FILE>', 'where to write; - for standard output']],
   options: SAVE_OPTIONS,
   examples: [
     ['kvorum snapshot save backup.kvorum', ''],
-    ['kvorum snapshot save - | age -r KEY > backup.age', 'encrypted'],
+    ['kvorum snapshot save - | age -r KEY > backup.age', 'encrypted; see `kvorum snapshot confirm`'],
   ],
   run: async ({ args: [given = ''], values }) => {
     const connection = connectionOf(values);
@@ -44,11 +48,56 @@ const save: CommandDeclaration<typeof SAVE_OPTIONS> = {
     const checked = await saveFromAny(connection, async () =>
       path === null ? standardOutput : await openFileTarget(path),
     );
-    if (path === null) console.error(`kvorum: saved ${shown(checked)}`);
-    else await printAnswer(values, { file: path, ...checked }, `saved ${shown(checked)} in ${path}\n`);
+    if (path === null) {
+      console.error(`kvorum: saved ${shown(checked)}`);
+      console.error('kvorum: it counts as a backup after `kvorum snapshot confirm`');
+      return EXIT.ok;
+    }
+    await confirmAtAny(connection).catch((error: unknown) => {
+      // An earlier release has counted the snapshot when it sent it.
+      if (KvorumError.is(error, 'ERR_NOT_FOUND')) return;
+      const advice = 'run `kvorum snapshot confirm`';
+      console.error(
+        `kvorum: warning: the file is complete, but not confirmed as a backup: ${messageOf(error)}; ${advice}`,
+      );
+    });
+    await printAnswer(values, { file: path, ...checked }, `saved ${shown(checked)} in ${path}\n`);
     return EXIT.ok;
   },
 };
+
+const confirm: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+  name: 'confirm',
+  summary: 'tell the cluster that a backup is stored',
+  description:
+    'Tell the cluster that a backup is checked and stored, so that `kvorum doctor` and the alerts count it.\n' +
+    '`kvorum snapshot save FILE` does so by itself. Run this as the last step of any other backup job.',
+  args: [],
+  options: CLIENT_OPTIONS,
+  examples: [['kvorum snapshot confirm', 'after `kvorum snapshot save -`, curl or etcdctl']],
+  run: async ({ values }) => {
+    await confirmAtAny(connectionOf(values));
+    await printAnswer(values, { confirmed: true }, 'confirmed the backup\n');
+    return EXIT.ok;
+  },
+};
+
+/** Rejects ERR_NOT_FOUND only if all endpoints are agents, or of an earlier release. */
+async function confirmAtAny(connection: Connection): Promise<void> {
+  const { callJson } = await import('../client.ts');
+  const failures: unknown[] = [];
+  for (const endpoint of connection.endpoints) {
+    const request = { method: 'POST', path: '/v1/snapshot/confirm', repeatable: true } as const;
+    try {
+      await callJson({ ...connection, endpoints: [endpoint] }, request);
+      return;
+    } catch (error) {
+      failures.push(error);
+    }
+  }
+  for (const failure of failures) if (!KvorumError.is(failure, 'ERR_NOT_FOUND')) throw failure;
+  throw new KvorumError('ERR_NOT_FOUND', NO_CONFIRMATION, { cause: failures[0] });
+}
 
 /**
  * Tries the endpoints, followers first, because the leader has more to do. Goes on to the next one
@@ -141,5 +190,5 @@ export const snapshot: CommandGroup = {
   name: 'snapshot',
   summary: 'back up the cluster, and restore backups',
   description: 'Back up the state of the cluster in a file, and restore or read such files.',
-  commands: [save, verify, restore, get, ls],
+  commands: [save, confirm, verify, restore, get, ls],
 };

@@ -1,13 +1,16 @@
 /** `kvorum doctor --deep`: lets each node read its files, and reports damage. */
 import { KvorumError } from '../../src/errors.ts';
 import type { DiskCheckReport } from '../../src/api/disk-check.ts';
+import { adviceToReplace, isOnlyVoter } from '../../src/node/health/member-checks.ts';
+import { Metrics } from '../../src/node/health/metrics-text.ts';
 import { attempt, type Connection } from '../client.ts';
 import { download } from '../download.ts';
 import { showMeasuredBytes } from '../parse.ts';
-import { adviceToReplace, DAMAGED, isOnlyVoter, newestView, type Finding, type NodeReport } from './checks.ts';
-import { Metrics } from './metrics-text.ts';
+import { newestView, type Finding, type NodeReport } from './checks.ts';
+import { manual } from './manual.ts';
 
 const CHECK = 'files';
+const DAMAGED = manual('A corrupt data directory', 'operations.md');
 
 /** Called with the read part of the files of each node, from 0 to 1. */
 export type Progress = (parts: ReadonlyMap<string, number>) => void;
@@ -21,7 +24,7 @@ export async function checkFiles(
   const { members } = newestView(nodes);
   const roleOf = (name: string): string | undefined => members.find((member) => member.name === name)?.role;
   const withData = nodes.filter(({ cluster }) => roleOf(cluster.name) !== 'agent');
-  const isAlone = isOnlyVoter(nodes);
+  const isAlone = isOnlyVoter(newestView(nodes));
   const parts = new Map(withData.map(({ cluster }) => [cluster.name, 0]));
   const results = await Promise.all(
     withData.map(async (node): Promise<Finding | DiskCheckReport> => {

@@ -3,11 +3,13 @@ rule_files: [alerts.yml]
 evaluation_interval: 10s
 
 tests:
-  - name: a majority is down
+  - name: a majority is down, then all members, and then their addresses are gone
     interval: 10s
     input_series:
-      - { series: 'kvorum_raft_has_leader{job="kvorum", instance="n1", group="1"}', values: '1 1 0 0 0 0' }
-      - { series: 'kvorum_raft_has_leader{job="kvorum", instance="n2", group="1"}', values: '1 1 0 0 0 0' }
+      - series: 'kvorum_raft_has_leader{job="kvorum", instance="n1", group="1"}'
+        values: '1 1 0 0 0 0 stale'
+      - series: 'up{job="kvorum", instance="n1"}'
+        values: '1x5 0x5 stale'
     alert_rule_test:
       - { eval_time: 20s, alertname: KvorumNoLeader, exp_alerts: [] }
       - eval_time: 40s
@@ -15,13 +17,54 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: kvorum }
             exp_annotations:
-              summary: The cluster has no leader
-              description: Writes wait. Check that a majority of the voters runs, and that they reach each other.
+              summary: 'The cluster has no leader'
+              description: >-
+                Writes wait. Start a majority of the voters, and check that they reach each other. If `kvorum
+                status` shows a leader, Prometheus reaches no member: check its token and certificates.
       - { eval_time: 50s, alertname: KvorumNodeWithoutLeader, exp_alerts: [] }
+      - eval_time: 60s
+        alertname: KvorumNoLeader
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvorum }
+            exp_annotations:
+              summary: 'The cluster has no leader'
+              description: >-
+                Writes wait. Start a majority of the voters, and check that they reach each other. If `kvorum
+                status` shows a leader, Prometheus reaches no member: check its token and certificates.
+      - eval_time: 120s
+        alertname: KvorumNoLeader
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvorum }
+            exp_annotations:
+              summary: 'The cluster has no leader'
+              description: >-
+                Writes wait. Start a majority of the voters, and check that they reach each other. If `kvorum
+                status` shows a leader, Prometheus reaches no member: check its token and certificates.
+
+  - name: all members stop at once
+    interval: 10s
+    input_series:
+      - series: 'kvorum_raft_has_leader{job="kvorum", instance="n1", group="1"}'
+        values: '1 1 stale _x3 1x3'
+      - series: 'up{job="kvorum", instance="n1"}'
+        values: '1 1 0x3 1x3'
+    alert_rule_test:
+      - { eval_time: 20s, alertname: KvorumNoLeader, exp_alerts: [] }
+      - eval_time: 30s
+        alertname: KvorumNoLeader
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvorum }
+            exp_annotations:
+              summary: 'The cluster has no leader'
+              description: >-
+                Writes wait. Start a majority of the voters, and check that they reach each other. If `kvorum
+                status` shows a leader, Prometheus reaches no member: check its token and certificates.
+      - { eval_time: 70s, alertname: KvorumNoLeader, exp_alerts: [] }
 
   - name: one node is cut off
     interval: 30s
     input_series:
+      - { series: 'up{job="kvorum", instance="n1"}', values: '1x10' }
       - { series: 'kvorum_raft_has_leader{job="kvorum", instance="n1", group="1"}', values: '1x10' }
       - { series: 'kvorum_raft_has_leader{job="kvorum", instance="n2", group="1"}', values: '0x10' }
     alert_rule_test:
@@ -34,12 +77,19 @@ tests:
               summary: n2 knows no leader
               description: Other nodes do. Check the network of this node, and its log.
 
-  - name: a voter is down for six minutes
+  - name: a voter is down for six minutes, and is removed; a node that is cut off blames nobody
     interval: 1m
     input_series:
-      - { series: 'up{job="kvorum", instance="n3"}', values: '1 0x6' }
-      - series: 'kvorum_gossip_members{job="kvorum", instance="n1", state="dead", role="voter"}'
-        values: '0 1x6'
+      - series: 'up{job="kvorum", instance="n3"}'
+        values: '1 0x6'
+      - series: 'kvorum_raft_has_leader{job="kvorum", instance="n1", group="1"}'
+        values: '1x9'
+      - series: 'kvorum_raft_has_leader{job="kvorum", instance="n4", group="1"}'
+        values: '0x9'
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumVoterUnreachable", subject="n3"}'
+        values: '_ 1x6 stale'
+      - series: 'kvorum_finding{job="kvorum", instance="n4", alert="KvorumVoterUnreachable", subject="n1"}'
+        values: '1x9'
     alert_rule_test:
       - { eval_time: 5m, alertname: KvorumNodeDown, exp_alerts: [] }
       - eval_time: 6m
@@ -47,127 +97,170 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: kvorum, instance: n3 }
             exp_annotations:
-              summary: n3 does not answer
-              description: Another failure may stop the cluster. Start the node, or replace the member.
+              summary: 'n3 does not answer'
+              description: >-
+                Another failure may stop the cluster. Start the node, or replace the member.
+      - { eval_time: 5m, alertname: KvorumVoterUnreachable, exp_alerts: [] }
       - eval_time: 6m
         alertname: KvorumVoterUnreachable
         exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum }
+          - exp_labels: { severity: warning, job: kvorum, subject: n3 }
             exp_annotations:
-              summary: 'Unreachable voters: 1'
-              description: '`kvorum member list` names them.'
+              summary: 'The voter n3 is unreachable'
+              description: >-
+                Another failure may stop the cluster. Start the node, or replace the member.
+      - { eval_time: 8m, alertname: KvorumVoterUnreachable, exp_alerts: [] }
 
-  - name: elections follow each other, and the disk is slow
+  - name: elections follow each other, and a member is sick
     interval: 1m
     input_series:
-      - { series: 'kvorum_raft_term{job="kvorum", instance="n1", group="1"}', values: '1+1x15' }
-      - { series: 'kvorum_store_last_sync_seconds{job="kvorum", instance="n1"}', values: '0.001x5 0.25x10' }
-      - { series: 'kvorum_store_synced_batches_total{job="kvorum", instance="n1"}', values: '0+9x15' }
-      - { series: 'kvorum_store_last_sync_seconds{job="kvorum", instance="idle"}', values: '0.25x15' }
-      - { series: 'kvorum_store_synced_batches_total{job="kvorum", instance="idle"}', values: '7x15' }
+      - series: 'kvorum_raft_term{job="kvorum", instance="n1", group="1"}'
+        values: '1+1x15'
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumMemberSick"}'
+        values: '1x15'
+      - series: 'kvorum_finding{job="kvorum", instance="n2", alert="KvorumMemberSick"}'
+        values: '1x5 stale'
     alert_rule_test:
       - eval_time: 15m
         alertname: KvorumFrequentElections
         exp_alerts:
           - exp_labels: { severity: warning, job: kvorum }
             exp_annotations:
-              summary: 15 elections in 15 minutes
-              description: A slow disk, a busy processor or the network interrupts the heartbeats of the leader.
-      - { eval_time: 8m, alertname: KvorumSlowDisk, exp_alerts: [] }
-      - eval_time: 15m
-        alertname: KvorumSlowDisk
+              summary: '15 elections in 15 minutes'
+              description: >-
+                A slow disk, a busy processor or the network interrupts the heartbeats of the leader.
+      - { eval_time: 9m, alertname: KvorumMemberSick, exp_alerts: [] }
+      - eval_time: 11m
+        alertname: KvorumMemberSick
         exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum, instance: n1 }
+          - exp_labels: { severity: warning, job: kvorum, instance: n1, alert: KvorumMemberSick }
             exp_annotations:
-              summary: 'n1: a sync of the disk takes 250ms'
-              description: Each write waits for the disks of a majority.
+              summary: 'n1 works much worse than the other voters'
+              description: >-
+                If another voter fails, each write waits for this one. `kvorum doctor` names the cause: disk,
+                processor or network. Mend the host, or replace the member.
 
   - name: a disk hangs
     interval: 1m
     input_series:
-      - { series: 'kvorum_store_pending_write_seconds{job="kvorum", instance="n1"}', values: '0 0 30+60x10' }
-      - { series: 'kvorum_store_pending_write_seconds{job="kvorum", instance="n2"}', values: '0.01x12' }
-      - { series: 'kvorum_replica_stalled{job="kvorum", instance="n1", reason="disk"}', values: '0 0 1x10' }
-      - { series: 'kvorum_replica_stalled{job="kvorum", instance="n2", reason="snapshot"}', values: '1x3 0x9' }
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumSlowDisk"}'
+        values: '_ 1 2x10'
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumMemberStalled", subject="disk"}'
+        values: '_ _ 2x10'
+      - series: 'kvorum_finding{job="kvorum", instance="n2", alert="KvorumMemberStalled", subject="snapshot"}'
+        values: '1x3 stale'
     alert_rule_test:
-      - eval_time: 2m
+      - eval_time: 6m
         alertname: KvorumSlowDisk
         exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum, instance: n1 }
+          - exp_labels: { severity: warning, job: kvorum, instance: n1, alert: KvorumSlowDisk }
             exp_annotations:
-              summary: 'n1: a sync of the disk takes 30s'
-              description: Each write waits for the disks of a majority.
+              summary: 'The disk of n1 is slow'
+              description: >-
+                Each write waits for the disks of a majority. Look for errors in `dmesg`, and use a local SSD.
       - { eval_time: 6m, alertname: KvorumMemberStalled, exp_alerts: [] }
       - eval_time: 8m
         alertname: KvorumMemberStalled
         exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum, instance: n1, reason: disk }
+          - exp_labels: { severity: warning, job: kvorum, instance: n1, alert: KvorumMemberStalled, subject: disk }
             exp_annotations:
               summary: 'n1 applies nothing: it waits for its disk'
-              description: The member refuses streams and reads, and does not count for the majority.
+              description: >-
+                The member does not count for the majority. Check its disk and its network, and see its log.
+
+  - name: a disk fills up
+    interval: 1m
+    input_series:
+      - series: 'kvorum_disk_free_bytes{job="kvorum", instance="n1"}'
+        values: '5368709120x6 1073741824x3'
+      - series: 'kvorum_disk_free_bytes{job="kvorum", instance="n2"}'
+        values: '5368709120x10'
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumDiskFilling"}'
+        values: '1x6 2x3'
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: KvorumDiskFilling
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum, instance: n1 }
+            exp_annotations:
+              summary: 'The disk of n1 has 5GiB left'
+              description: >-
+                Without space, the node stops. Delete other files, or enlarge the disk.
+      - { eval_time: 6m, alertname: KvorumDiskFull, exp_alerts: [] }
+      - eval_time: 9m
+        alertname: KvorumDiskFull
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvorum, instance: n1 }
+            exp_annotations:
+              summary: 'The disk of n1 is almost full: 1GiB left'
+              description: >-
+                The node is about to stop. Delete other files, or enlarge the disk.
 
   - name: a single repair of three minutes pages nobody
     interval: 1m
     input_series:
-      - { series: 'kvorum_replica_untrusted{job="kvorum", instance="n1"}', values: '0 1 1 1 0x8' }
-      - { series: 'kvorum_replica_stalled{job="kvorum", instance="n1", reason="diverged"}', values: '0 1 1 1 0x8' }
-      - { series: 'kvorum_replica_diverged{job="kvorum", instance="n2"}', values: '0 1 1 1 1 0x7' }
-      - { series: 'kvorum_replica_repairs_total{job="kvorum", instance="n1"}', values: '4 4 4 4 5x8' }
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumRepairOverdue"}'
+        values: '_ 2 2 2 stale'
+      - series: 'kvorum_finding{job="kvorum", instance="n2", alert="KvorumReplicaDiverged"}'
+        values: '_ 2 2 2 2 stale'
     alert_rule_test:
       - { eval_time: 3m, alertname: KvorumReplicaDiverged, exp_alerts: [] }
       - { eval_time: 3m, alertname: KvorumRepairOverdue, exp_alerts: [] }
       - { eval_time: 4m, alertname: KvorumReplicaDiverged, exp_alerts: [] }
-      - { eval_time: 4m, alertname: KvorumRepeatedRepairs, exp_alerts: [] }
       - { eval_time: 10m, alertname: KvorumRepairOverdue, exp_alerts: [] }
-      - { eval_time: 10m, alertname: KvorumRepeatedRepairs, exp_alerts: [] }
-      - { eval_time: 10m, alertname: KvorumMemberStalled, exp_alerts: [] }
 
   - name: a mark lasts, repairs repeat, and a log is damaged
     interval: 1m
     input_series:
-      - { series: 'kvorum_replica_untrusted{job="kvorum", instance="n1"}', values: '0 1x11' }
-      - { series: 'kvorum_replica_stalled{job="kvorum", instance="n1", reason="damaged"}', values: '0 1x11' }
-      - { series: 'kvorum_replica_repairs_total{job="kvorum", instance="n2"}', values: '0 1x4 2x6' }
-      # A replaced member counts from 0 again.
-      - { series: 'kvorum_replica_repairs_total{job="kvorum", instance="n3"}', values: '5x4 0x7' }
-      - { series: 'kvorum_log_damaged{job="kvorum", instance="n3"}', values: '0 0 1x10' }
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumRepairOverdue"}'
+        values: '_ 2x11'
+      - series: 'kvorum_finding{job="kvorum", instance="n2", alert="KvorumRepeatedRepairs"}'
+        values: '_x6 1x6'
+      - series: 'kvorum_finding{job="kvorum", instance="n3", alert="KvorumLogDamaged"}'
+        values: '_ _ 2x10'
     alert_rule_test:
       - { eval_time: 1m, alertname: KvorumLogDamaged, exp_alerts: [] }
       - { eval_time: 5m, alertname: KvorumRepairOverdue, exp_alerts: [] }
-      - { eval_time: 5m, alertname: KvorumRepeatedRepairs, exp_alerts: [] }
-      - { eval_time: 10m, alertname: KvorumMemberStalled, exp_alerts: [] }
       - eval_time: 7m
         alertname: KvorumRepairOverdue
         exp_alerts:
-          - exp_labels: { severity: critical, job: kvorum, instance: n1 }
+          - exp_labels: { severity: critical, job: kvorum, instance: n1, alert: KvorumRepairOverdue }
             exp_annotations:
-              summary: n1 has not repaired its state
-              description: It needs a healthy member, and room for a second copy of the state. See its log.
+              summary: 'n1 has not repaired its state'
+              description: >-
+                It needs a healthy member, and room for a second copy of the state. See its log.
       - eval_time: 7m
         alertname: KvorumRepeatedRepairs
         exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum, instance: n2 }
+          - exp_labels: { severity: warning, job: kvorum, instance: n2, alert: KvorumRepeatedRepairs }
             exp_annotations:
-              summary: n2 has repaired its state 2 times in a day
-              description: Its disk or its memory is failing. Move the member to another machine.
+              summary: 'n2 has repaired its state more than once in a day'
+              description: >-
+                Its disk or its memory is failing. Move the member to another machine.
       - eval_time: 3m
         alertname: KvorumLogDamaged
         exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum, instance: n3 }
+          - exp_labels: { severity: warning, job: kvorum, instance: n3, alert: KvorumLogDamaged }
             exp_annotations:
-              summary: The log of n3 is damaged
-              description: The member cannot repair its log, and may not start again. Replace it.
+              summary: 'The log of n3 is damaged'
+              description: >-
+                The member cannot repair its log, and may not start again. Replace it.
 
   - name: the store fills up, applies late and refuses
     interval: 1m
     input_series:
-      - { series: 'kvorum_kv_bytes{job="kvorum", instance="n1", group="1"}', values: '85x12' }
-      - { series: 'kvorum_kv_quota_bytes{job="kvorum", instance="n1", group="1"}', values: '100x12' }
-      - { series: 'kvorum_kv_bytes{job="kvorum", instance="n2", group="1"}', values: '85x12' }
-      - { series: 'kvorum_kv_quota_bytes{job="kvorum", instance="n2", group="1"}', values: '0x12' }
-      - { series: 'kvorum_raft_commit_index{job="kvorum", instance="n1", group="1"}', values: '50000x12' }
-      - { series: 'kvorum_raft_applied_index{job="kvorum", instance="n1", group="1"}', values: '30000x12' }
-      - { series: 'kvorum_replica_diverged{job="kvorum", instance="n1", group="1"}', values: '0x5 1x7' }
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumStoreFilling"}'
+        values: '1x10 2x2'
+      - series: 'kvorum_finding{job="kvorum", instance="n2", alert="KvorumStoreFilling"}'
+        values: '1x10 2x2'
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumApplyLags"}'
+        values: '1x12'
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumReplicaDiverged"}'
+        values: '_x6 2x7'
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumBackupTooOld"}'
+        values: '1x12'
+      - series: 'kvorum_finding{job="kvorum", instance="n2", alert="KvorumBackupTooOld"}'
+        values: '1x12'
       - { series: 'kvorum_http_shed_total{job="kvorum", instance="n1", reason="requests"}', values: '0+120x12' }
       - {
           series: 'kvorum_peer_refused_total{job="kvorum", instance="n1", code="ERR_WRONG_SECRET"}',
@@ -177,17 +270,36 @@ tests:
       - eval_time: 10m
         alertname: KvorumStoreFilling
         exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum, instance: n1, group: '1' }
+          - exp_labels: { severity: warning, job: kvorum }
             exp_annotations:
-              summary: The store has 85% of its quota
-              description: At 100 % it accepts deletes only. Delete keys, keep less history, or raise the quota.
+              summary: 'The keys and values take more than 80 % of the quota'
+              description: >-
+                At 100 % the store accepts deletes only. Delete keys, or raise the quota.
+      - eval_time: 12m
+        alertname: KvorumStoreFilling
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum }
+            exp_annotations:
+              summary: 'The keys and values take more than 95 % of the quota'
+              description: >-
+                At 100 % the store accepts deletes only. Delete keys, or raise the quota.
+      - eval_time: 10m
+        alertname: KvorumBackupTooOld
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum }
+            exp_annotations:
+              summary: 'No backup has been confirmed for 26 hours'
+              description: >-
+                Check the backup job and its token. `kvorum snapshot save FILE` confirms its backup; any other job
+                must end with `kvorum snapshot confirm`.
       - eval_time: 10m
         alertname: KvorumApplyLags
         exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum, instance: n1, group: '1' }
+          - exp_labels: { severity: warning, job: kvorum, instance: n1, alert: KvorumApplyLags }
             exp_annotations:
-              summary: n1 applies 20000 entries late
-              description: The node cannot keep up with the writes.
+              summary: 'n1 applies its entries late'
+              description: >-
+                The node cannot keep up with the writes. Write less, or give it a faster machine.
       - { eval_time: 5m, alertname: KvorumReplicaDiverged, exp_alerts: [] }
       - eval_time: 10m
         alertname: KvorumReplicaDiverged
@@ -308,10 +420,11 @@ tests:
       - eval_time: 14m
         alertname: KvorumNodeBehind
         exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum, instance: n2, group: '1' }
+          - exp_labels: { severity: warning, job: kvorum, instance: n2 }
             exp_annotations:
-              summary: n2 is more than two minutes behind
-              description: 'Entries behind: 350. See the log of the node, and check its network and disk.'
+              summary: 'n2 is behind the others'
+              description: >-
+                See the log of the node, and check its network and disk.
       - { eval_time: 20m, alertname: KvorumNodeBehind, exp_alerts: [] }
       - { eval_time: 20m, alertname: KvorumApplyLags, exp_alerts: [] }
 
@@ -464,20 +577,3 @@ tests:
               summary: 'The database of books has lost commits: repaired'
               description: The log of the service names each unrepaired event. Other data may be lost too.
       - { eval_time: 135m, alertname: KvorumCommitsLost, exp_alerts: [] }
-
-  # The time of the tests begins at 0, the beginning of 1970. 21 days are 1814400 s.
-  - name: a certificate is replaced when it has less than 21 days left
-    interval: 1m
-    input_series:
-      - series: 'kvorum_tls_not_after_seconds{job="kvorum", instance="n1", listener="https"}'
-        values: '1814700x14 9000000x5'
-    alert_rule_test:
-      - { eval_time: 4m, alertname: KvorumCertificateExpires, exp_alerts: [] }
-      - eval_time: 10m
-        alertname: KvorumCertificateExpires
-        exp_alerts:
-          - exp_labels: { severity: warning, job: kvorum, instance: n1, listener: https }
-            exp_annotations:
-              summary: The certificate of n1 expires in less than 21 days
-              description: 'Time left: 20d 23h 55m 0s. Replace the files of --tls-cert and --tls-key.'
-      - { eval_time: 16m, alertname: KvorumCertificateExpires, exp_alerts: [] }

@@ -3,16 +3,24 @@
 # Nodes are scraped at GET /metrics of their HTTP address, with the job name `kvorum`: see
 # prometheus.yml. The nodes of several cells also need the label `cell`: otherwise a healthy cell
 # hides the faults of another.
+#
+# The members judge their state themselves, by the checks of `kvorum doctor`, and report each problem
+# as `kvorum_finding`. A rule on that metric only says how long the problem may last.
 groups:
   - name: kvorum
     rules:
       - alert: KvorumNoLeader
-        expr: max by (job, cell) (kvorum_raft_has_leader) == 0
+        # Nodes that are down have no series but `up`, and pods that are gone not even that.
+        expr: >-
+          count by (job, cell) (kvorum_raft_has_leader or up{job="kvorum"} or absent(up{job="kvorum"}))
+          unless max by (job, cell) (kvorum_raft_has_leader) == 1
         for: 10s
         labels: { severity: critical }
         annotations:
           summary: '{{ with $labels.cell }}Cell {{ . }}{{ else }}The cluster{{ end }} has no leader'
-          description: Writes wait. Check that a majority of the voters runs, and that they reach each other.
+          description: >-
+            Writes wait. Start a majority of the voters, and check that they reach each other. If `kvorum status`
+            shows a leader, Prometheus reaches no member: check its token and certificates.
 
       - alert: KvorumNodeWithoutLeader
         expr: kvorum_raft_has_leader == 0 and on (job, cell) (max by (job, cell) (kvorum_raft_has_leader) == 1)
@@ -31,12 +39,18 @@ groups:
           description: Another failure may stop the cluster. Start the node, or replace the member.
 
       - alert: KvorumVoterUnreachable
-        expr: max by (job, cell) (kvorum_gossip_members{state="dead", role="voter"}) > 0
+        # A node that is cut off reaches nobody, so it counts only if no other node has a leader.
+        expr: >-
+          max by (job, cell, subject) (
+            kvorum_finding{alert="KvorumVoterUnreachable"}
+            unless on (job, cell, instance)
+            (kvorum_raft_has_leader == 0 and on (job, cell) max by (job, cell) (kvorum_raft_has_leader) == 1)
+          )
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Unreachable voters{{ with $labels.cell }} in cell {{ . }}{{ end }}: {{ $value }}'
-          description: '`kvorum member list` names them.'
+          summary: 'The voter {{ $labels.subject }}{{ with $labels.cell }} in cell {{ . }}{{ end }} is unreachable'
+          description: Another failure may stop the cluster. Start the node, or replace the member.
 
       - alert: KvorumFrequentElections
         expr: max by (job, cell) (changes(kvorum_raft_term[15m])) > 3
@@ -46,30 +60,32 @@ groups:
           description: A slow disk, a busy processor or the network interrupts the heartbeats of the leader.
 
       - alert: KvorumApplyLags
-        expr: kvorum_raft_commit_index - kvorum_raft_applied_index > 10000
+        expr: kvorum_finding{alert="KvorumApplyLags"}
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} applies {{ $value }} entries late'
-          description: The node cannot keep up with the writes.
+          summary: '{{ $labels.instance }} applies its entries late'
+          description: The node cannot keep up with the writes. Write less, or give it a faster machine.
 
       - alert: KvorumNodeBehind
-        # A follower commits only what it has received, so the highest index of all nodes counts. It is
-        # that of two minutes ago, because nodes are scraped at different times.
+        # The finding counts entries. With few writes, only the index of two minutes ago shows the lag.
         expr: >-
-          max by (job, cell, group) (kvorum_raft_commit_index offset 2m)
-          - on (job, cell, group) group_right () kvorum_raft_applied_index > 0
+          max by (job, cell, instance) (
+            kvorum_finding{alert="KvorumNodeBehind"}
+            or max by (job, cell, group) (kvorum_raft_commit_index offset 2m)
+            - on (job, cell, group) group_right () kvorum_raft_applied_index > 0
+          )
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} is more than two minutes behind'
-          description: 'Entries behind: {{ $value }}. See the log of the node, and check its network and disk.'
+          summary: '{{ $labels.instance }} is behind the others'
+          description: See the log of the node, and check its network and disk.
 
       - alert: KvorumReplicaDiverged
         # A member that differs from a majority is marked, and has the next alert if that lasts.
         expr: >-
-          max by (job, cell) (kvorum_replica_diverged) == 1
-          unless on (job, cell) kvorum_replica_untrusted == 1
+          max by (job, cell) (kvorum_finding{alert="KvorumReplicaDiverged"})
+          unless on (job, cell) kvorum_finding{alert="KvorumRepairOverdue"}
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -77,7 +93,7 @@ groups:
           description: No member is being repaired. The log of each node names the members that differ.
 
       - alert: KvorumRepairOverdue
-        expr: kvorum_replica_untrusted == 1
+        expr: kvorum_finding{alert="KvorumRepairOverdue"}
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -85,63 +101,101 @@ groups:
           description: It needs a healthy member, and room for a second copy of the state. See its log.
 
       - alert: KvorumRepeatedRepairs
-        # The counter survives restarts. `increase` extrapolates, and can make two repairs of one.
-        expr: kvorum_replica_repairs_total - min_over_time(kvorum_replica_repairs_total[1d]) > 1
+        expr: kvorum_finding{alert="KvorumRepeatedRepairs"}
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} has repaired its state {{ $value }} times in a day'
+          summary: '{{ $labels.instance }} has repaired its state more than once in a day'
           description: Its disk or its memory is failing. Move the member to another machine.
 
       - alert: KvorumLogDamaged
-        expr: kvorum_log_damaged == 1
+        expr: kvorum_finding{alert="KvorumLogDamaged"}
         labels: { severity: warning }
         annotations:
           summary: 'The log of {{ $labels.instance }} is damaged'
           description: The member cannot repair its log, and may not start again. Replace it.
 
       - alert: KvorumMemberStalled
-        # A member that awaits its repair has KvorumRepairOverdue.
-        expr: kvorum_replica_stalled{reason!~"damaged|diverged"} == 1
+        expr: kvorum_finding{alert="KvorumMemberStalled"}
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} applies nothing: it waits for its {{ $labels.reason }}'
-          description: The member refuses streams and reads, and does not count for the majority.
+          summary: '{{ $labels.instance }} applies nothing: it waits for its {{ $labels.subject }}'
+          description: The member does not count for the majority. Check its disk and its network, and see its log.
+
+      - alert: KvorumMemberSick
+        expr: kvorum_finding{alert="KvorumMemberSick"}
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} works much worse than the other voters'
+          description: >-
+            If another voter fails, each write waits for this one. `kvorum doctor` names the cause: disk, processor
+            or network. Mend the host, or replace the member.
 
       - alert: KvorumSlowDisk
-        # The duration of the last sync keeps its value while nothing is written, or no write ends.
-        expr: >-
-          kvorum_store_pending_write_seconds > 10
-          or min_over_time(kvorum_store_last_sync_seconds[5m]) > 0.1
-          and rate(kvorum_store_synced_batches_total[5m]) > 0
+        expr: kvorum_finding{alert="KvorumSlowDisk"}
+        for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }}: a sync of the disk takes {{ $value | humanizeDuration }}'
-          description: Each write waits for the disks of a majority.
+          summary: 'The disk of {{ $labels.instance }} is slow'
+          description: Each write waits for the disks of a majority. Look for errors in `dmesg`, and use a local SSD.
+
+      - alert: KvorumDiskFilling
+        expr: kvorum_disk_free_bytes and on (job, cell, instance) kvorum_finding{alert="KvorumDiskFilling"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left'
+          description: Without space, the node stops. Delete other files, or enlarge the disk.
+
+      - alert: KvorumDiskFull
+        expr: kvorum_disk_free_bytes and on (job, cell, instance) kvorum_finding{alert="KvorumDiskFilling"} == 2
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} is almost full: {{ $value | humanize1024 }}B left'
+          description: The node is about to stop. Delete other files, or enlarge the disk.
 
       - alert: KvorumStoreFilling
-        expr: kvorum_kv_bytes / (kvorum_kv_quota_bytes > 0) > 0.8
+        expr: max by (job, cell) (kvorum_finding{alert="KvorumStoreFilling"})
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'The store{{ with $labels.cell }} in cell {{ . }}{{ end }} has {{ $value | humanizePercentage }} of its quota'
-          description: At 100 % it accepts deletes only. Delete keys, keep less history, or raise the quota.
+          summary: 'The keys and values{{ with $labels.cell }} in cell {{ . }}{{ end }} take more than {{ if eq $value 2.0 }}95{{ else }}80{{ end }} % of the quota'
+          description: At 100 % the store accepts deletes only. Delete keys, or raise the quota.
 
       - alert: KvorumBackupTooOld
-        # Each member knows the snapshots that it has sent. One that is down still counts for a day.
-        expr: time() - max by (job, cell) (max_over_time(kvorum_last_backup_seconds[26h])) > 26 * 3600
+        expr: max by (job, cell) (kvorum_finding{alert="KvorumBackupTooOld"})
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'The last backup{{ with $labels.cell }} of cell {{ . }}{{ end }} is older than 26 hours'
-          description: 'Save one each day: `kvorum snapshot save FILE`.'
+          summary: 'No backup{{ with $labels.cell }} of cell {{ . }}{{ end }} has been confirmed for 26 hours'
+          description: >-
+            Check the backup job and its token. `kvorum snapshot save FILE` confirms its backup; any other job
+            must end with `kvorum snapshot confirm`.
 
       - alert: KvorumCertificateExpires
-        expr: kvorum_tls_not_after_seconds - time() < 21 * 86400
+        expr: kvorum_finding{alert="KvorumCertificateExpires"}
         labels: { severity: warning }
         annotations:
-          summary: 'The certificate of {{ $labels.instance }} expires in less than 21 days'
-          description: 'Time left: {{ $value | humanizeDuration }}. Replace the files of --tls-cert and --tls-key.'
+          summary: 'The certificate of {{ $labels.instance }} expires soon'
+          description: '`kvorum doctor` says when. Replace the files of --tls-cert and --tls-key.'
+
+      - alert: KvorumCertificateRefused
+        expr: kvorum_finding{alert="KvorumCertificateRefused"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot use its new certificate'
+          description: It serves the former one. The log of the node has the reason. Replace the files again.
+
+      - alert: KvorumSecretsDiffer
+        expr: max by (job, cell) (kvorum_finding{alert="KvorumSecretsDiffer"})
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: 'The members{{ with $labels.cell }} in cell {{ . }}{{ end }} have different secrets'
+          description: A member may be refused after its next start. `kvorum doctor` names the members. Write the same secrets on all.
 
       - alert: KvorumRefusedPeers
         # increase() misses the events before the first scrape of a series. So a new series counts with

@@ -8,6 +8,10 @@ tests:
   - name: one cell has no leader, and the other is healthy
     interval: 1m
     input_series:
+      - series: 'up{job="kvorum", cell="0", instance="a1"}'
+        values: '1x5'
+      - series: 'up{job="kvorum", cell="1", instance="b1"}'
+        values: '1x5'
       - { series: 'kvorum_raft_has_leader{job="kvorum", cell="0", instance="a1", group="1"}', values: '1x5' }
       - { series: 'kvorum_raft_has_leader{job="kvorum", cell="1", instance="b1", group="1"}', values: '0x5' }
     alert_rule_test:
@@ -16,8 +20,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: kvorum, cell: '1' }
             exp_annotations:
-              summary: Cell 1 has no leader
-              description: Writes wait. Check that a majority of the voters runs, and that they reach each other.
+              summary: 'Cell 1 has no leader'
+              description: >-
+                Writes wait. Start a majority of the voters, and check that they reach each other. If `kvorum
+                status` shows a leader, Prometheus reaches no member: check its token and certificates.
       - { eval_time: 3m, alertname: KvorumNodeWithoutLeader, exp_alerts: [] }
 
   - name: the log of one cell is shorter than the log of the other
@@ -30,20 +36,21 @@ tests:
     alert_rule_test:
       - { eval_time: 10m, alertname: KvorumNodeBehind, exp_alerts: [] }
 
-  # The time of the tests begins at 0, the beginning of 1970.
   - name: only one cell has a recent backup
     interval: 1m
     input_series:
-      - { series: 'kvorum_last_backup_seconds{job="kvorum", cell="0", instance="a1", group="1"}', values: '0x10' }
-      - { series: 'kvorum_last_backup_seconds{job="kvorum", cell="1", instance="b1", group="1"}', values: '-99999x10' }
+      - series: 'kvorum_finding{job="kvorum", cell="1", instance="b1", alert="KvorumBackupTooOld"}'
+        values: '1x10'
     alert_rule_test:
       - eval_time: 10m
         alertname: KvorumBackupTooOld
         exp_alerts:
           - exp_labels: { severity: warning, job: kvorum, cell: '1' }
             exp_annotations:
-              summary: The last backup of cell 1 is older than 26 hours
-              description: 'Save one each day: `kvorum snapshot save FILE`.'
+              summary: 'No backup of cell 1 has been confirmed for 26 hours'
+              description: >-
+                Check the backup job and its token. `kvorum snapshot save FILE` confirms its backup; any other job
+                must end with `kvorum snapshot confirm`.
 
   - name: the instances of a service do not reach one cell
     interval: 1m

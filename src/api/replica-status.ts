@@ -12,7 +12,7 @@ export interface ReplicaStatus {
   readonly bytes: number;
   /** Limit on `bytes`; 0 for none. */
   readonly quotaBytes: number;
-  /** The quota has no room for the largest value, and less than 5 % of it is free. */
+  /** Even without history, the quota has no room for the largest value, and under 5 % is free. */
   readonly isFull: boolean;
   /** Returns the keys that the compacted revision has deleted; null if they are not known. */
   readonly deletedAt: (revision: number) => readonly ByteKey[] | null;

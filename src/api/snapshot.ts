@@ -41,8 +41,6 @@ export interface Snapshot {
   readonly file: AsyncIterable<Buffer>;
   /** Reads the same state as keys and leases, in place of `file`. */
   content(): Promise<StoreContent>;
-  /** To be called when the consumer has the whole file. It counts as the last backup then. */
-  completed(): void;
   /** Must be called in the end, whether or not the file was read. */
   close(): void;
 }
@@ -53,6 +51,8 @@ export interface SnapshotSource {
    * call.
    */
   snapshot(options?: CallOptions): Promise<Snapshot>;
+  /** Records that a backup is stored now. Only its writer knows: a sent snapshot may be lost. */
+  confirmBackup(): Promise<void>;
 }
 
 export function takesSnapshots(node: object): node is SnapshotSource {

@@ -101,6 +101,11 @@ export class StoreReader {
     return this.history.bytes;
   }
 
+  /** Like `bytes`, but without history, which makes room by itself. */
+  get liveBytes(): number {
+    return this.history.liveBytes;
+  }
+
   /** Approximate heap that the index of all keys and versions takes. */
   get heapBytes(): number {
     const { size, keyBytes } = this.index;

@@ -1,4 +1,5 @@
 /** The parts of a node that belongs to a cluster, and how they are connected. */
+import type { ClusterInfo } from '../api/kvorum-node.ts';
 import type { KvorumError } from '../errors.ts';
 import type { NodeId } from '../raft/types.ts';
 import { protocolWith } from '../transport/handshake/protocol-range.ts';
@@ -9,6 +10,7 @@ import { LastBackup } from './backup/last-backup.ts';
 import { SnapshotExporter } from './backup/snapshot-exporter.ts';
 import { PeerDiscovery } from './dht/peer-discovery.ts';
 import { unhealthyMembers } from './cluster-info.ts';
+import { HealthMonitor } from './health/health-monitor.ts';
 import { DiskChecker } from './inspect/disk-checker.ts';
 import { Inspector } from './inspect/inspector.ts';
 import { StallMonitor } from './inspect/stall-monitor.ts';
@@ -40,6 +42,7 @@ export interface JoinedNode {
   readonly inspector: Inspector;
   readonly exporter: SnapshotExporter;
   readonly lastBackup: LastBackup;
+  readonly health: HealthMonitor;
   readonly keptPolicy: KeptPolicy;
   readonly diskChecker: DiskChecker;
 }
@@ -59,6 +62,7 @@ export interface JoinedNodeOptions {
   readonly memory: PeerHistory;
   readonly replica: Replica;
   readonly runtime: PeerRuntime;
+  readonly cluster: () => ClusterInfo;
   /** Interval at which the node calls `Inspector.tick` and `StallMonitor.tick`. */
   readonly inspectEveryMs: number;
   /** Something was staged for the next commit of the store, which need not be synced. */
@@ -158,9 +162,18 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       replica,
       state: runtime.store.group(group).state,
       confirm: (call) => services.confirm(call),
-      completed: (timeMs) => lastBackup.record(timeMs),
     }),
     lastBackup,
+    health: new HealthMonitor({
+      logger,
+      ...peers,
+      name,
+      env,
+      lastBackup,
+      registry: runtime.options.registry,
+      members: () => replica.machine.members,
+      cluster: options.cluster,
+    }),
     keptPolicy,
     diskChecker: new DiskChecker({
       name,

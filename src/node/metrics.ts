@@ -6,6 +6,7 @@ import { Counter, Gauge, type Registry } from 'prom-client';
 import { SICKNESSES } from '../api/members.ts';
 import { STALL_REASONS } from '../api/replica-status.ts';
 import type { DiskChecker } from './inspect/disk-checker.ts';
+import type { Inspector } from './inspect/inspector.ts';
 import type { StallMonitor } from './inspect/stall-monitor.ts';
 import type { Store } from '../storage/types.ts';
 import type { Transport } from '../transport/types.ts';
@@ -26,6 +27,7 @@ export interface MetricsSources {
   readonly comparison: ReplicaComparison;
   readonly stalls: StallMonitor;
   readonly hosts: HostMonitor;
+  readonly inspector: Pick<Inspector, 'stats'>;
   readonly lastBackup: LastBackup;
   readonly replica: Replica;
   readonly services: GroupApi;
@@ -81,6 +83,11 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   gauge('kvorum_replica_untrusted', '1 while the state of this member is marked as damaged or diverged.', () =>
     replica.trust.mark === null ? 0 : 1,
   );
+  gauge(
+    'kvorum_replica_recent_repairs',
+    'Repairs of the state in the last 24 hours.',
+    () => replica.trust.recentRepairs,
+  );
   gauge('kvorum_log_damaged', '1 if the last check of the files has found damage in the log.', () =>
     sources.diskChecker.hasLogDamage ? 1 : 0,
   );
@@ -104,12 +111,13 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
       for (const cause of Object.keys(SICKNESSES)) sick.set({ group, cause }, cause === sickness ? 1 : 0);
     },
   });
-  gauge('kvorum_last_backup_seconds', 'Time of the last snapshot that this node has sent, 0 for none.', () =>
+  gauge('kvorum_last_backup_seconds', 'Time of the last backup that its writer has confirmed, 0 for none.', () =>
     Math.round(lastBackup.timeMs / 1000),
   );
   const kv = () => replica.machine.kv;
   const coordinator = () => replica.machine.coordinator;
   gauge('kvorum_kv_bytes', 'Bytes of keys, values and history that count towards the quota.', () => kv().bytes);
+  gauge('kvorum_kv_live_bytes', 'The part of these bytes that is not history.', () => kv().liveBytes);
   gauge('kvorum_kv_old_versions', 'Old versions of keys that are kept.', () => kv().supersededVersions);
   gauge('kvorum_kv_quota_bytes', 'Quota of the store, 0 for none.', () => kv().settings.quotaBytes);
   gauge('kvorum_kv_compacted_revision', 'The oldest revision that can be read.', () => kv().compactedRevision);
@@ -179,6 +187,12 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
     help: 'Duration of the last synced batch.',
     registers,
     collect: () => lastSync.set(store.stats().lastSyncMs / 1000),
+  });
+  const usualSync: Gauge = new Gauge({
+    name: 'kvorum_store_usual_sync_seconds',
+    help: 'Median duration of a synced batch in the last two minutes, 0 if there were hardly any.',
+    registers,
+    collect: () => usualSync.set(sources.inspector.stats.usualSyncMs / 1000),
   });
   const pendingWrite: Gauge = new Gauge({
     name: 'kvorum_store_pending_write_seconds',

@@ -53,6 +53,7 @@ import { permitFormatOf } from './platform/data-format.ts';
 import { stageRefusal } from './platform/starts.ts';
 import type { Shards } from '../api/shards.ts';
 import type { DiskCheck, DiskCheckSource } from '../api/disk-check.ts';
+import type { Finding, FindingSource } from '../api/findings.ts';
 import type { Snapshot, SnapshotSource } from '../api/snapshot.ts';
 import { idsOf, type LastHello } from './peer-dispatcher.ts';
 import { openPeerPort, type PeerPort } from './peer-port.ts';
@@ -96,7 +97,7 @@ const LEAVE_TIMEOUT_MS = 1000;
 const IN_MEMORY =
   'the data directory is in memory (tmpfs): a restart of the machine loses all its data; move it to a disk';
 
-export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSource {
+export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSource, FindingSource {
   readonly failed: Promise<Error>;
   readonly registry: Registry;
   readonly leases: Leases;
@@ -306,6 +307,17 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     return this.#serving(({ exporter }) => exporter.open(options));
   }
 
+  confirmBackup(): Promise<void> {
+    return this.#serving(({ health }) => health.confirmBackup());
+  }
+
+  /** A member whose state is unusable still answers, since the findings tell about that. */
+  findings(): Promise<readonly Finding[]> {
+    if (this.#joined !== null && this.#closing === null && this.#failure === null)
+      return this.#joined.health.findings();
+    return this.#serving(({ health }) => health.findings());
+  }
+
   checkDisk(options: CallOptions = {}): Promise<DiskCheck> {
     return this.#serving(({ diskChecker }) => Promise.resolve(diskChecker.open(options)));
   }
@@ -414,6 +426,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       memory,
       replica,
       runtime: this.#runtime,
+      cluster: () => this.cluster(),
       inspectEveryMs: NOTE_EVERY_MS,
       staged: () => this.#commitLater(),
       forget: (id) => {
@@ -450,7 +463,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     // A mark can be set in the middle of a turn, whose writes belong together.
     const staged = (): void => env.soon(() => this.#commitLater(true));
     return Replica.open({
-      trust: new StateTrust({ name, logger, records: store.node, staged }),
+      trust: new StateTrust({ name, logger, records: store.node, wallTime: () => env.wallTime(), staged }),
       tracer,
       env,
       wallTime: () => clock.now(),
@@ -499,6 +512,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     registerMetrics(this.registry, { ...joined, store, transport, remote: this.#remote, secrets });
     registerGossipMetrics(this.registry, joined.discovery.gossip, { links, agents: this.#agents });
     joined.discovery.dht.register(this.registry);
+    joined.health.register();
   }
 
   #startBeats(joined: JoinedNode): void {
@@ -626,6 +640,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     // Watchers continue at another node.
     this.#joined?.services.close();
     this.#joined?.inspector.close();
+    this.#joined?.health.close();
     this.#joined?.hosts.close();
     if (this.#failure === null) this.#joined?.keptPolicy.tick();
     this.#leaving.abort();

@@ -93,7 +93,7 @@ export class PeerDispatcher {
         if (this.#options.copies.frame(frame)) return;
         if (this.#options.secrets.frame(from, (id) => isMember(replica, id), frame)) return;
         if (joined.comparison.frame(from, frame) || joined.repairer.frame(from, frame)) return;
-        if (joined.hosts.frame(from, frame)) return;
+        if (joined.hosts.frame(from, frame) || joined.health.frame(from, frame)) return;
         if (frame[0] === FRAME.stored) return notes.stored(from, decodeStored(frame));
         if (transfer.frame(from, frame) || members.frame(from, frame) || inspector.frame(from, frame)) return;
         throw new KvorumError('ERR_INVALID_ARGUMENT', `a client frame of unknown kind ${frame[0] ?? 'none'}`);
@@ -153,6 +153,7 @@ export class PeerDispatcher {
         joined?.transfer.peerDown(peer.id);
         joined?.members.peerDown(peer.id);
         joined?.hosts.peerDown(peer.id);
+        joined?.health.peerDown(peer.id);
         links().down(peer.id);
         remote.down(peer.id);
         joined?.discovery.changed();

@@ -73,6 +73,7 @@ export const FOLDERS: Readonly<Record<string, readonly string[]>> = {
     'backup',
     'api',
     'inspect',
+    'health',
     'dht',
     'membership',
     'remote',

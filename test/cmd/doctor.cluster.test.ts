@@ -10,7 +10,7 @@ import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } fro
 import { examine } from '../../cmd/doctor/checks.ts';
 import type { Level, NodeReport } from '../../cmd/doctor/checks.ts';
 import { checkModes } from '../../cmd/doctor/file-modes.ts';
-import { Metrics } from '../../cmd/doctor/metrics-text.ts';
+import { Metrics } from '../../src/node/health/metrics-text.ts';
 import { startNode } from '../../src/index.ts';
 import { ROOT } from '../docs/pages.ts';
 import { needs } from '../needs.ts';
@@ -72,6 +72,7 @@ test.each([
       level: 'fail',
       message: expect.stringContaining(`n3: ${message}`),
       help: expect.stringMatching(help),
+      alert: 'log_damaged' in metrics ? 'KvorumLogDamaged' : 'KvorumRepairOverdue',
     },
   ]);
 });
@@ -145,10 +146,15 @@ const problems: readonly (readonly [check: string, level: Level, message: string
   ],
   ['disk', 'fail', '1 % of the disk is free', { metrics: { disk_free_bytes: gib, disk_size_bytes: 100 * gib } }],
   ['disk', 'warn', 'the last sync took 250 ms', { metrics: { store_last_sync_seconds: 0.25 } }],
+  ['disk', 'warn', 'a sync takes 250 ms', { metrics: { store_usual_sync_seconds: 0.25 } }],
+  ['leader', 'warn', 'n2: knows no leader', { metrics: { raft_has_leader: 0 } }],
+  ['hosts', 'warn', 'n2 is sick: its disk is slow', { metrics: { 'replica_sick{cause="disk"}': 1 } }],
+  ['replicas', 'warn', 'n2: has repaired its state 2 times', { metrics: { replica_recent_repairs: 2 } }],
+  ['quota', 'warn', '81 % of its quota', { metrics: { kv_live_bytes: 81, kv_bytes: 99, kv_quota_bytes: 100 } }],
   ['quota', 'warn', '85 % of its quota', { metrics: { kv_bytes: 85, kv_quota_bytes: 100 } }],
   ['quota', 'fail', '97 % of its quota', { metrics: { kv_bytes: 97, kv_quota_bytes: 100 } }],
   ['clocks', 'warn', 'differ by 7.0 s', { clockOffset: -7 }],
-  ['backup', 'warn', 'never sent a snapshot', { metrics: { last_backup_seconds: 0 } }],
+  ['backup', 'warn', 'no backup has been confirmed', { metrics: { last_backup_seconds: 0 } }],
   ['backup', 'warn', '27 hours old', { metrics: { last_backup_seconds: NOW / 1000 - 27.5 * 3600 } }],
   ['backup', 'warn', 'in the future', { metrics: { last_backup_seconds: NOW / 1000 + 365 * 86_400 } }],
   ['limits', 'warn', 'may open 1024 files', { metrics: { max_open_files: 1024 } }],
@@ -163,6 +169,22 @@ const problems: readonly (readonly [check: string, level: Level, message: string
     { metrics: { tls_not_after_seconds: NOW / 1000 + 90 * 86_400, tls_replacement_refused: 1 } },
   ],
 ];
+
+test.each([
+  ['full history', { kv_live_bytes: 1, kv_bytes: 100, kv_quota_bytes: 100 }],
+  ['a single slow sync', { store_last_sync_seconds: 0.25, store_usual_sync_seconds: 0 }],
+  ['a single repair', { replica_recent_repairs: 1, replica_repairs_total: 9 }],
+  ['a fresh backup by a clock that is days behind', { clock_seconds: 5000, last_backup_seconds: 4000 }],
+])('%s is no problem', (_, metrics) => {
+  const findings = examine([...healthy.slice(0, 2), node('n3', { metrics })], NOW);
+  expect(findings.filter(({ level }) => level !== 'ok')).toEqual([]);
+});
+
+test('one problem of a disk does not hide another one', () => {
+  const metrics = { store_pending_write_seconds: 9, disk_free_bytes: 1, disk_size_bytes: gib };
+  const alerts = examine([node('n1', { metrics })], NOW).flatMap(({ alert }) => alert ?? []);
+  expect(alerts).toEqual(['KvorumSlowDisk', 'KvorumDiskFilling']);
+});
 
 test('advice names a section of a page that is in the package', () => {
   const findings = examine([node('n1', { endpoint: remote })], NOW, ['n2']);

@@ -2,9 +2,9 @@
 import { mkdir, mkdtemp, readFile, readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
-import { Metrics } from '../../cmd/doctor/metrics-text.ts';
+import { Metrics } from '../../src/node/health/metrics-text.ts';
 import { openFileTarget } from '../../cmd/snapshot-target.ts';
 import type { SnapshotSource } from '../../src/api/snapshot.ts';
 import { writeEtcdDatabase } from '../../src/etcd/bolt/etcd-export.ts';
@@ -48,15 +48,27 @@ describe('kvorum snapshot save', () => {
     expect(await readdir(directory)).not.toContain('backup.kvorum.part');
   });
 
-  test('the node knows the time of its last backup', async () => {
-    const before = Math.floor(Date.now() / 1000);
-    await saveFrom(node.url, file);
+  test('a snapshot counts as a backup once its file is stored, or its writer has confirmed it', async () => {
+    const fresh = await startNode({ dataDir: path.join(directory, 'fresh'), http: { port: 0 } });
+    onTestFinished(async () => await fresh.close());
     const lastSeconds = async (): Promise<number> => {
-      const metrics = new Metrics(await (await fetch(`${node.url}/metrics`)).text());
+      const metrics = new Metrics(await (await fetch(`${fresh.url}/metrics`)).text());
       return metrics.max('kvorum_last_backup_seconds')!;
     };
-    // The node notices the end of the download after the command.
-    await expect.poll(lastSeconds).toBeGreaterThanOrEqual(before);
+    expect((await saveFrom(fresh.url, path.join(directory, 'missing/backup.kvorum'))).code).not.toBe(0);
+    expect((await saveFrom(fresh.url, '-')).stderr).toContain('after `kvorum snapshot confirm`');
+    expect(await lastSeconds()).toBe(0);
+    const before = Math.floor(Date.now() / 1000);
+    await saveFrom(fresh.url, path.join(directory, 'fresh.kvorum'));
+    expect(await lastSeconds()).toBeGreaterThanOrEqual(before);
+  });
+
+  test('`confirm` passes by an earlier release, and fails if no endpoint takes it', async () => {
+    const old = await FakeNode.start();
+    onTestFinished(async () => await old.close());
+    const confirm = (...urls: readonly string[]) => inProcess(['snapshot', 'confirm', '--endpoints', urls.join()]);
+    expect(await confirm(old.url, node.url!)).toMatchObject({ code: 0, stdout: 'confirmed the backup\n' });
+    expect(await confirm(old.url)).toMatchObject({ code: 3, stderr: expect.stringContaining('upgrade it') });
   });
 
   test('has every write that was acknowledged before', async () => {

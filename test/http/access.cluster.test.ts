@@ -105,6 +105,8 @@ const ROWS: Readonly<Record<string, Row>> = {
   revokeAccessToken: ['admin', '', undefined, '0123456789abcdef'],
   getAccessCaller: ['any'],
   getSnapshot: ['admin'],
+  confirmBackup: ['admin'],
+  listFindings: ['monitor'],
   checkDisk: ['monitor'],
   metrics: ['monitor'],
   livez: ['open'],

@@ -95,7 +95,7 @@ test('the conventions of docs/http-api.md hold for every call', () => {
   for (const { method, path, query, headers = {}, mutating } of ROUTES) {
     const call = `${method} ${path}`;
     expect(Object.hasOwn(query, 'timeout'), call).toBe(path.startsWith('/v1/'));
-    const isOnce = mutating && !/^\/v1\/(?:cluster|dht|access)\b/u.test(path);
+    const isOnce = mutating && !/^\/v1\/(?:cluster|dht|access|snapshot)\b/u.test(path);
     expect(Object.hasOwn(headers, 'Idempotency-Key'), call).toBe(isOnce);
   }
 });
@@ -380,6 +380,8 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
   ['GET', '/cellz', '/cellz', undefined, 404],
   // The fake node is an agent. test/cmd/doctor-deep.cluster.test.ts asks a member.
   ['GET', '/v1/disk-check', '/v1/disk-check', undefined, 404],
+  ['GET', '/v1/findings', '/v1/findings', undefined, 404],
+  ['POST', '/v1/snapshot/confirm', '/v1/snapshot/confirm', undefined, 404],
 ];
 
 test('requests and answers match their schemas', async () => {

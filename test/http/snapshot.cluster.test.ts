@@ -16,7 +16,7 @@ class Exporter extends FakeNode implements SnapshotSource {
   readonly #parts: number;
   readonly #failAt: number;
   taken = 0;
-  completed = 0;
+  confirmed = 0;
   closed = 0;
 
   constructor(parts: number, failAt = Infinity) {
@@ -29,9 +29,10 @@ class Exporter extends FakeNode implements SnapshotSource {
     revision: 77,
     file: this.#file(),
     content: () => Promise.reject(new Error('the HTTP API sends the file')),
-    completed: () => void this.completed++,
     close: () => void this.closed++,
   });
+
+  confirmBackup = async (): Promise<void> => void this.confirmed++;
 
   async *#file(): AsyncGenerator<Buffer> {
     while (this.taken < this.#parts) {
@@ -56,13 +57,14 @@ test('sends the whole file and its revision', async () => {
   expect(answer.headers.get('x-revision')).toBe('77');
   expect((await answer.arrayBuffer()).byteLength).toBe(9 * PART.length);
   await eventually(() => node.closed === 1);
-  expect(node.completed).toBe(1);
+  // Only the reader knows whether it has stored the file.
+  expect(node.confirmed).toBe(0);
 });
 
 test('HEAD reads nothing', async () => {
   const node = new Exporter(9);
   expect((await fetch(await urlOf(node), { method: 'HEAD' })).status).toBe(200);
-  expect(node).toMatchObject({ taken: 0, completed: 0, closed: 1 });
+  expect(node).toMatchObject({ taken: 0, closed: 1 });
 });
 
 test('after an error, the client notices that the file is incomplete', async () => {
@@ -70,7 +72,6 @@ test('after an error, the client notices that the file is incomplete', async () 
   const answer = await fetch(await urlOf(node));
   await expect(answer.arrayBuffer()).rejects.toThrow('terminated');
   await eventually(() => node.closed === 1);
-  expect(node.completed).toBe(0);
 });
 
 test('a client that does not read holds the file back; when it leaves, the file is closed', async () => {
@@ -89,7 +90,6 @@ test('a client that does not read holds the file back; when it leaves, the file 
   expect(node.closed).toBe(0);
   request.destroy();
   await eventually(() => node.closed === 1);
-  expect(node.completed).toBe(0);
 });
 
 test.each(['expired', 'been revoked'])('the file ends if its token has %s', async (end) => {
@@ -118,7 +118,6 @@ test.each(['expired', 'been revoked'])('the file ends if its token has %s', asyn
   };
   await expect(rest()).rejects.toThrow('terminated');
   await eventually(() => node.closed === 1);
-  expect(node.completed).toBe(0);
 });
 
 test('an agent has no snapshot', async () => {

@@ -102,6 +102,7 @@ describe('KvStore against the obvious model', () => {
             expect(store.bytes).toBe(model.bytes);
             const now = model.allAt(model.revision);
             expect(store.keyCount).toBe(now.length);
+            expect(store.liveBytes).toBe(now.reduce((sum, { key, value }) => sum + key.length + value.length + 64, 0));
             for (const lease of LEASES) {
               expect(finish(store.keysOf(lease))).toEqual(model.keysOf(lease));
               expect(store.keyCountOf(lease)).toBe(model.keysOf(lease).length);
@@ -207,6 +208,7 @@ describe('KvStore against the obvious model', () => {
             expect(restarted.store.state).toEqual(steady.store.state);
             expect(restarted.store.settings).toEqual(steady.store.settings);
             expect(restarted.store.bytes).toBe(steady.store.bytes);
+            expect(restarted.store.liveBytes).toBe(steady.store.liveBytes);
             expect(restarted.store.supersededVersions).toBe(steady.store.supersededVersions);
             for (const lease of LEASES)
               expect(finish(restarted.store.keysOf(lease))).toEqual(finish(steady.store.keysOf(lease)));

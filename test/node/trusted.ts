@@ -5,5 +5,5 @@ import type { NodeRecords } from '../../src/storage/types.ts';
 export const SILENT = { debug() {}, info() {}, warn() {}, error() {} };
 
 export function trustOf(records: NodeRecords = new Map<string, unknown>()): StateTrust {
-  return new StateTrust({ name: 'n1', logger: SILENT, records, staged: () => undefined });
+  return new StateTrust({ name: 'n1', logger: SILENT, records, wallTime: () => 0, staged: () => undefined });
 }

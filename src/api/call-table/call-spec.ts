@@ -20,7 +20,7 @@ export interface CallGroups {
   readonly inspect: Inspection;
 }
 
-/** Calls that are not in a group. Only members have `snapshot` and `checkDisk`. */
+/** Calls that are not in a group. Only members have the last four. */
 export type DirectCall =
   | Exclude<
       { [K in keyof KvorumNode]: KvorumNode[K] extends (...args: never[]) => unknown ? K : never }[keyof KvorumNode],
@@ -28,6 +28,8 @@ export type DirectCall =
     >
   | keyof EtcdCalls
   | 'snapshot'
+  | 'confirmBackup'
+  | 'findings'
   | 'checkDisk';
 
 /** Kinds of arguments before the options. remote/arguments.ts encodes and decodes each. */

@@ -82,6 +82,20 @@ const DiskCheckReport = Type.Object({
   done: Type.Boolean({ description: 'This is the last report' }),
 });
 
+const FindingList = Type.Object({
+  findings: Type.Array(
+    Type.Object({
+      check: Type.String({ description: 'For example voters, disk or backup' }),
+      level: Type.Enum(['ok', 'warn', 'fail']),
+      message: Type.String(),
+      help: nullable(Type.String({ description: 'What to do; null for ok' })),
+      alert: Type.Optional(Type.String({ description: 'Shipped alert that fires if this lasts' })),
+    }),
+  ),
+});
+
+const BackupConfirmation = Type.Object({ confirmed: Type.Boolean({ description: 'Always true' }) });
+
 const CellProbe = Type.Object({
   set: Type.String({ description: 'Id of the set of cells' }),
   index: count('Index of the cell, from 0'),
@@ -231,6 +245,8 @@ const CounterList = Type.Object({
 });
 
 export const INSPECT_SCHEMAS = {
+  BackupConfirmation,
+  FindingList,
   CounterList,
   LeaseSummaryList,
   LockSummaryList,

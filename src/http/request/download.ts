@@ -11,16 +11,14 @@ import { holdUntilSent, Outflow, STEP_WEIGHT, timeToRead } from '../../outflow.t
 export interface Download {
   readonly revision: number;
   readonly file: AsyncIterable<Buffer>;
-  /** Called when the whole file was sent. */
-  completed?(): void;
   /** Called at the end, whether or not the file was read. */
   close(): void;
 }
 
 /**
- * Resolves with true when the answer is sent, or with false when the client is gone. After an error
- * in `parts`, the answer ends without its last chunk, so the client notices that it is incomplete;
- * the error rejects. `stallMs`: time after which a client that does not read is disconnected.
+ * Resolves when the answer is sent, or the client is gone. After an error in `parts`, the answer
+ * ends without its last chunk, so the client notices that it is incomplete; the error rejects.
+ * `stallMs`: time after which a client that does not read is disconnected.
  * `check`: called before each part, and throws to end the answer.
  */
 export async function sendParts(
@@ -28,7 +26,7 @@ export async function sendParts(
   parts: AsyncIterable<Buffer>,
   stallMs: number,
   check: () => void,
-): Promise<boolean> {
+): Promise<void> {
   let failure: { readonly thrown: unknown } | null = null;
   async function* watched(): AsyncGenerator<Buffer, void, undefined> {
     try {
@@ -45,11 +43,9 @@ export async function sendParts(
   try {
     // One part is read ahead.
     await pipeline(Readable.from(watched(), { objectMode: true, highWaterMark: 1 }), response);
-    return true;
   } catch {
     // Any other error comes from a client that has disconnected.
     if (failure !== null) throw (failure as { readonly thrown: unknown }).thrown;
-    return false;
   }
 }
 

@@ -545,9 +545,6 @@ export class RequestContext implements BodyReader, Applicant {
     // The connection ends with the file, and is not idle until then.
     this.#connection.calls++;
     sendParts(this.#response, file, streams.limits.stallMs, () => this.#checkLasting(role))
-      .then((isSent) => {
-        if (isSent) download.completed?.();
-      })
       .catch((error: unknown) => {
         const { requestId } = this;
         if (KvorumError.is(error, 'ERR_UNAUTHENTICATED') || KvorumError.is(error, 'ERR_FORBIDDEN')) {

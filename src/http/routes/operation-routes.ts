@@ -4,12 +4,15 @@ import { createHash } from 'node:crypto';
 import { KvorumError } from '../../errors.ts';
 import { checksDisk } from '../../api/disk-check.ts';
 import type { DiskCheckReport } from '../../api/disk-check.ts';
+import { hasFindings } from '../../api/findings.ts';
 import { takesSnapshots } from '../../api/snapshot.ts';
 import { DOCS_STYLE } from '../openapi/docs-page.ts';
+import { NOTHING } from '../openapi/requests.ts';
+import { bodyParser } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { flag, texts } from '../request/query.ts';
-import { TIMEOUT_QUERY } from '../request/route.ts';
+import { JSON_BODY_ERRORS, jsonAnswer, READS, TIMEOUT_QUERY } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
 
 const TEXT = 'text/plain; charset=utf-8';
@@ -113,6 +116,24 @@ function getSnapshot(context: RequestContext): void {
   );
 }
 
+const parseNothing = bodyParser(NOTHING);
+
+function confirmBackup(context: RequestContext): void {
+  context.query(TIMEOUT_QUERY);
+  const { node } = context.server;
+  if (!takesSnapshots(node)) throw new KvorumError('ERR_NOT_FOUND', `${node.name} is an agent: call a member`);
+  context.readOptionalJson(parseNothing, (self) => {
+    self.settle(node.confirmBackup(), () => self.sendJson(200, '{"confirmed":true}'));
+  });
+}
+
+function listFindings(context: RequestContext): void {
+  context.query(TIMEOUT_QUERY);
+  const { node } = context.server;
+  if (!hasFindings(node)) throw new KvorumError('ERR_NOT_FOUND', `${node.name} is an agent: ask a member`);
+  context.settle(node.findings(), (self, findings) => self.sendJson(200, JSON.stringify({ findings })));
+}
+
 const REPORTS_TYPE = 'application/x-ndjson';
 
 async function* linesOf(reports: AsyncIterable<DiskCheckReport>): AsyncGenerator<Buffer, void, undefined> {
@@ -172,6 +193,34 @@ export const OPERATION_ROUTES: readonly Route[] = [
     always: false,
     mutating: false,
     handle: getSnapshot,
+  },
+  {
+    ...READS,
+    operationId: 'confirmBackup',
+    method: 'POST',
+    path: '/v1/snapshot/confirm',
+    tag: 'operations',
+    summary: 'Confirm a backup',
+    description:
+      'Tells the cluster that a snapshot is checked and stored. A snapshot counts as a backup only after this call, ' +
+      'which `kvorum snapshot save FILE` makes by itself. Works without a quorum, and can be repeated.',
+    answers: { 200: jsonAnswer('BackupConfirmation', 'The present time counts as that of the last backup') },
+    errors: ['ERR_NOT_FOUND', ...JSON_BODY_ERRORS],
+    mutating: true,
+    handle: confirmBackup,
+  },
+  {
+    ...READS,
+    operationId: 'listFindings',
+    method: 'GET',
+    path: '/v1/findings',
+    tag: 'operations',
+    summary: 'Health of the cluster',
+    description:
+      'The checks of `kvorum doctor` and of the shipped alerts, for all members that this one reaches. Works without a quorum.',
+    answers: { 200: jsonAnswer('FindingList', 'The results of the checks') },
+    errors: ['ERR_NOT_FOUND'],
+    handle: listFindings,
   },
   {
     operationId: 'checkDisk',

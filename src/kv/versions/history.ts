@@ -46,6 +46,7 @@ export class History {
   readonly #reader = new RecordReader();
   readonly #cache = new ValueCache();
   #bytes = 0;
+  #liveBytes = 0;
   #compactedRevision = 0;
   #digestLow = 0;
   #digestHigh = 0;
@@ -78,6 +79,11 @@ export class History {
   /** Size of all stored versions, as counted by `costOf`. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** The part of `bytes` that dropping history cannot free: the present version of each key. */
+  get liveBytes(): number {
+    return this.#liveBytes;
   }
 
   /** Oldest revision that can be read. */
@@ -302,6 +308,7 @@ export class History {
     this.#meter.total += workOfRecord(record.length);
     this.#writer.reuseLast();
     this.#bytes += costOf(version.key, version.size);
+    this.#liveBytes += liveCostOf(version) - liveCostOf(version.older);
     this.#mixDigest(this.#writer.checksum, modRevision);
     version.headHash = this.#writer.headHash;
     this.#sum = (this.#sum + version.headHash) | 0;
@@ -400,12 +407,14 @@ export class History {
     this.#superseding = [];
     this.#head = 0;
     this.#bytes = 0;
+    this.#liveBytes = 0;
     this.#sum = sum;
     yield* inParts(0, versions.length, (from, to) => {
       for (const version of versions.slice(from, to)) {
         const { key, size, modRevision, subOperation } = version;
         if (version.older !== null) this.#superseding.push(version);
         this.#bytes += costOf(key, size);
+        this.#liveBytes += liveCostOf(version) - liveCostOf(version.older);
         if (subOperation > 0) this.#countWrite(modRevision, subOperation);
       }
     });
@@ -415,6 +424,10 @@ export class History {
 /** Size of a version as counted by the quota. */
 export function costOf(key: ByteKey, size: number): number {
   return key.length + size + VERSION_BYTES;
+}
+
+function liveCostOf(version: KeyVersion | null): number {
+  return version === null || version.version === 0 ? 0 : costOf(version.key, version.size);
 }
 
 function entryOf(version: KeyVersion, value: Uint8Array, contentType: string | null): KvEntry {

@@ -1,6 +1,6 @@
 /**
- * Time of the last snapshot that this node has sent completely. It survives a restart. Another
- * member may have sent a later one, so the largest time of all members counts.
+ * Time of the last backup that its writer has confirmed. It survives a restart. Members pass it on
+ * with their vitals, so it also outlasts the member that got the confirmation.
  */
 import type { NodeRecords } from '../../storage/types.ts';
 
@@ -28,15 +28,25 @@ export class LastBackup {
   }
 
   /**
-   * Milliseconds since the epoch; 0 if this node has sent none. Also 0 if the recorded time lies in
+   * Milliseconds since the epoch; 0 if this node knows of none. Also 0 if the recorded time lies in
    * the future: the clock was wrong then, so the age of the backup is unknown.
    */
   get timeMs(): number {
     return this.#timeMs > this.#options.wallTime() + MAX_AHEAD_MS ? 0 : this.#timeMs;
   }
 
-  /** `timeMs`: when the snapshot was taken. */
-  record(timeMs: number): void {
+  /** A writer says that it has stored a backup. */
+  confirm(): void {
+    this.#record(Math.round(this.#options.wallTime()));
+  }
+
+  /** Takes the time that another member knows, unless that member's clock, `peerMs`, differs. */
+  learn(timeMs: number, peerMs: number): void {
+    const nowMs = this.#options.wallTime();
+    if (Math.abs(peerMs - nowMs) <= MAX_AHEAD_MS && timeMs <= nowMs + MAX_AHEAD_MS) this.#record(timeMs);
+  }
+
+  #record(timeMs: number): void {
     if (timeMs <= this.timeMs) return;
     this.#timeMs = timeMs;
     this.#options.records.set(RECORD, timeMs);

@@ -27,8 +27,6 @@ export interface SnapshotExporterOptions {
   readonly state: StateStore;
   /** Resolves when the state machine has everything that was acknowledged before. */
   readonly confirm: (options: CallOptions) => Promise<void>;
-  /** A consumer has the whole snapshot that was taken at this time, in ms since the epoch. */
-  readonly completed: (timeMs: number) => void;
 }
 
 export class SnapshotExporter {
@@ -90,9 +88,8 @@ export class SnapshotExporter {
   }
 
   async #start(): Promise<Snapshot> {
-    const { completed, env, replica } = this.#options;
+    const { replica } = this.#options;
     const policy = replica.machine.access?.record.policy ?? null;
-    const takenMs = Math.round(env.wallTime());
     const state = this.#reporting(verified(this.#options.state.openSnapshot()));
     this.#open.add(state);
     try {
@@ -112,7 +109,6 @@ export class SnapshotExporter {
           for await (const _ of readSteps(state));
           return await contentOf(state, kv, policy);
         },
-        completed: () => completed(takenMs),
         close: () => this.#close(state),
       };
     } catch (error) {

@@ -3,7 +3,7 @@
  * increment counters; everything else happens once a second.
  */
 import { Latencies } from './latencies.ts';
-import { Series, type Row } from './series.ts';
+import { Series, valuesOf, type Row } from './series.ts';
 
 /** Values that are read once a second. */
 export interface Levels {
@@ -27,6 +27,9 @@ const SECOND_MS = 1000;
 const SECONDS_A_MINUTE = 60;
 const SECONDS_KEPT = 300;
 const MINUTES_KEPT = 360;
+/** Seconds that `usualSyncMs` looks at, and how many need a sync: one slow sync is no sign. */
+const USUAL_SECONDS = 120;
+const MIN_SYNCS = 3;
 
 /** Mean of some samples. */
 class Mean {
@@ -75,6 +78,13 @@ export class NodeStats {
   constructor(options: NodeStatsOptions) {
     this.#options = options;
     ({ seconds: this.seconds, minutes: this.minutes } = createSeries());
+  }
+
+  /** Median duration of the recent syncs; 0 if there were too few. */
+  get usualSyncMs(): number {
+    const recent = this.seconds.rows().slice(-USUAL_SECONDS);
+    const syncs = recent.flatMap((row) => valuesOf(row).syncMs ?? []).toSorted((a, b) => a - b);
+    return syncs.length < MIN_SYNCS ? 0 : syncs[(syncs.length - 1) >> 1]!;
   }
 
   /** Records the duration of a write. */

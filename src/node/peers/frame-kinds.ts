@@ -27,6 +27,7 @@ export const FRAME = {
   clock: 17,
   standing: 18,
   hosts: 19,
+  vitals: 20,
 } as const;
 
 export function packFrame(kind: number, body: readonly unknown[]): Uint8Array[] {

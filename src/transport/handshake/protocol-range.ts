@@ -11,7 +11,8 @@ export type ProtocolRange = readonly [oldest: number, newest: number];
  * (`node/inspect/stats-frames.ts`) and the digests of replicas
  * (`node/replica/replica-comparison.ts`), version 3 the loads of shards
  * (`node/inspect/load-frames.ts`), version 4 the repair of a state
- * (`node/replica/repair/repairer.ts`) and the times of hosts (`node/replica/hosts/host-frames.ts`).
+ * (`node/replica/repair/repairer.ts`), the times of hosts (`node/replica/hosts/host-frames.ts`)
+ * and the vitals of members (`node/health/vitals-frames.ts`).
  */
 export const PROTOCOL_RANGE: ProtocolRange = [1, 4];
 

@@ -8,13 +8,13 @@ function open(store: MemoryStore, wallTime = (): number => YEAR_MS): LastBackup 
   return new LastBackup({ records: store.node, wallTime, staged: () => store.commit(true, () => undefined) });
 }
 
-test('the time of the last snapshot survives a restart, and an older one does not replace it', async () => {
+test('the time of the last backup survives a restart, and an older one does not replace it', async () => {
   const store = await openMemoryStore();
   const backup = open(store);
   expect(backup.timeMs).toBe(0);
-  backup.record(2000);
-  // A slow download of an earlier snapshot.
-  backup.record(1000);
+  backup.learn(2000, YEAR_MS);
+  // A member that has missed the last backup.
+  backup.learn(1000, YEAR_MS);
   expect(backup.timeMs).toBe(2000);
   await store.close();
   expect(open(await openMemoryStore({ disk: store.disk })).timeMs).toBe(2000);
@@ -24,11 +24,11 @@ test('a time that was recorded while the clock was ahead does not count once the
   let nowMs = 2 * YEAR_MS;
   const store = await openMemoryStore();
   const backup = open(store, () => nowMs);
-  backup.record(nowMs);
+  backup.confirm();
   expect(backup.timeMs).toBe(2 * YEAR_MS);
   nowMs = YEAR_MS;
   expect(backup.timeMs).toBe(0);
-  backup.record(nowMs);
+  backup.confirm();
   expect(backup.timeMs).toBe(YEAR_MS);
   await store.close();
   expect(open(await openMemoryStore({ disk: store.disk }), () => 3 * YEAR_MS).timeMs).toBe(YEAR_MS);
@@ -37,7 +37,15 @@ test('a time that was recorded while the clock was ahead does not count once the
 test('a backup still counts after a small correction of the clock', async () => {
   let nowMs = YEAR_MS;
   const backup = open(await openMemoryStore(), () => nowMs);
-  backup.record(nowMs);
+  backup.confirm();
   nowMs -= 1000;
   expect(backup.timeMs).toBe(YEAR_MS);
+});
+
+test('a member whose clock is ahead neither replaces the time, nor makes an old backup look new', async () => {
+  const backup = open(await openMemoryStore());
+  backup.learn(1000, YEAR_MS);
+  backup.learn(2 * YEAR_MS, 2 * YEAR_MS);
+  backup.learn(YEAR_MS, 2 * YEAR_MS);
+  expect(backup.timeMs).toBe(1000);
 });

@@ -14,7 +14,6 @@ test('a node that no longer writes its state refuses snapshots in time, again an
     state,
     replica: { loading: false, trust: trustOf(), machine: { appliedIndex: 5 } } as never,
     confirm: () => Promise.resolve(),
-    completed: () => undefined,
   });
   for (let round = 0; round < 3; round++) {
     const opened = Array.from({ length: 4 }, () => exporter.open({ timeoutMs: 1000 }));

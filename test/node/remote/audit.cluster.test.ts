@@ -71,6 +71,8 @@ const DIRECT: { readonly [K in DirectCall]: readonly unknown[] | null } = {
   // RemoteNode has no such calls.
   cluster: null,
   snapshot: null,
+  confirmBackup: null,
+  findings: null,
   checkDisk: null,
   head: null,
 };

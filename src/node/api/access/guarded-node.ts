@@ -57,6 +57,8 @@ export const DIRECT_RULES: { readonly [K in DirectCall]: CallRule } = {
   watch: needsOfWatch,
   compact: 'command',
   snapshot: 'admin',
+  confirmBackup: 'admin',
+  findings: 'monitor',
   checkDisk: 'monitor',
   cluster: 'any',
   head: 'open',

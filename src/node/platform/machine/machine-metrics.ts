@@ -34,31 +34,33 @@ export function registerMachineMetrics(registry: Registry, dataDir: string): voi
   };
   // Each pending read occupies a thread of the process, so there is at most one.
   let reading: Promise<void> | null = null;
+  const collect = (): Promise<void> => {
+    reading ??= new Promise((resolve) => {
+      const timer = setTimeout(resolve, SPACE_TIMEOUT_MS);
+      void readSpace().finally(() => {
+        clearTimeout(timer);
+        reading = null;
+        resolve();
+      });
+    });
+    return reading;
+  };
   const free: Gauge = new Gauge({
     name: 'kvorum_disk_free_bytes',
     help: 'Space that the node can still use on the disk of its data directory.',
     registers,
-    collect: () => {
-      reading ??= new Promise((resolve) => {
-        const timer = setTimeout(resolve, SPACE_TIMEOUT_MS);
-        void readSpace().finally(() => {
-          clearTimeout(timer);
-          reading = null;
-          resolve();
-        });
-      });
-      return reading;
-    },
+    collect,
   });
   new Gauge({
     name: 'kvorum_disk_in_memory',
     help: '1 if the data directory is on tmpfs or ramfs, where no write reaches a disk.',
     registers,
   }).set(isInMemory(dataDir) ? 1 : 0);
-  const size = new Gauge({
+  const size: Gauge = new Gauge({
     name: 'kvorum_disk_size_bytes',
     help: 'Size of the disk of the data directory.',
     registers,
+    collect,
   });
   const clock: Gauge = new Gauge({
     name: 'kvorum_clock_seconds',

@@ -25,13 +25,20 @@ export interface StateTrustOptions {
   readonly name: string;
   readonly logger: Logger;
   readonly records: NodeRecords;
+  /** Milliseconds since the epoch. */
+  readonly wallTime: () => number;
   /** Something was staged for the next commit of the store, which must be synced. */
   readonly staged: () => void;
 }
 
-/** Both records are beside the log, so they outlast the files of the state. */
+/** The records are beside the log, so they outlast the files of the state. */
 const MARK = 'state/mark';
 const REPAIRS = 'state/repairs';
+const REPAIR_TIMES = 'state/repairTimes';
+
+const DAY_MS = 86_400_000;
+/** Limits the record of the times. */
+const MAX_REPAIR_TIMES = 100;
 
 /** Returns the stored mark of a member; null if its state is trusted. */
 export function loadMark(records: NodeRecords): Mark | null {
@@ -80,6 +87,18 @@ export class StateTrust {
     return (this.#options.records.get(REPAIRS) as number | undefined) ?? 0;
   }
 
+  /** Number of repairs in the last day. A restart keeps it. */
+  get recentRepairs(): number {
+    return this.#recentTimes().length;
+  }
+
+  /** A time that lies far in the future was taken from a wrong clock. */
+  #recentTimes(): readonly number[] {
+    const { records, wallTime } = this.#options;
+    const times = (records.get(REPAIR_TIMES) as readonly number[] | undefined) ?? [];
+    return times.filter((timeMs) => Math.abs(wallTime() - timeMs) < DAY_MS);
+  }
+
   /** Calls `listener` after each change of mark, standing or `isUsable`. */
   subscribe(listener: () => void): void {
     this.#listeners.push(listener);
@@ -118,7 +137,9 @@ export class StateTrust {
   /** The verified state of another member has replaced the state. */
   repaired(): void {
     const repairs = this.repairs + 1;
+    const times = [...this.#recentTimes(), Math.round(this.#options.wallTime())];
     this.#options.records.set(REPAIRS, repairs);
+    this.#options.records.set(REPAIR_TIMES, times.slice(-MAX_REPAIR_TIMES));
     this.#options.logger.warn({ node: this.#options.name, repairs }, 'the state was repaired from another member');
     this.#clear();
   }

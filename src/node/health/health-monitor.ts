@@ -1,0 +1,196 @@
+/**
+ * HealthMonitor judges the cluster on a member, for `GET /v1/findings` and `kvorum_finding`.
+ *
+ * It asks the other members for their vitals only when somebody reads the findings, so a cluster
+ * that nobody looks at sends nothing.
+ */
+import { Gauge, type Registry } from 'prom-client';
+import type { Finding } from '../../api/findings.ts';
+import type { Logger } from '../../api/kvorum-node.ts';
+import type { NodeId } from '../../raft/types.ts';
+import type { LastBackup } from '../backup/last-backup.ts';
+import { FRAME } from '../peers/frame-kinds.ts';
+import type { Environment } from '../platform/env.ts';
+import { judge } from './judge.ts';
+import { Metrics } from './metrics-text.ts';
+import { findingOf, judgementsOf, membersOf, names, warn, type ClusterView, type Judgement } from './problems.ts';
+import { decodeVitals, encodeVitals, VITALS_PROTOCOL, type VitalsMessage } from './vitals-frames.ts';
+import { readVitals, type MemberVitals, type Vital } from './vitals.ts';
+
+/** Longest wait for the other members. One may need half of it to read its free space. */
+const WAIT_MS = 1000;
+/** Age up to which vitals are used. A scrape uses those that the scrape before it has asked for. */
+const FRESH_MS = 150_000;
+/** A longer round trip says too little about the clock of a peer. */
+const MAX_ROUND_TRIP_MS = 500;
+
+export interface HealthMonitorOptions {
+  readonly id: NodeId;
+  readonly name: string;
+  readonly logger: Logger;
+  readonly env: Pick<Environment, 'now' | 'wallTime' | 'after'>;
+  readonly registry: Registry;
+  readonly lastBackup: LastBackup;
+  /** Voters and learners, this member among them. */
+  readonly members: () => readonly { readonly id: NodeId; readonly name: string }[];
+  readonly cluster: () => ClusterView;
+  /** Version of the protocol with a peer; null if it is not linked. */
+  readonly protocolOf: (id: NodeId) => number | null;
+  readonly send: (to: NodeId, parts: readonly Uint8Array[]) => void;
+}
+
+/** A question to the other members, which all readers of that moment share. */
+interface Round {
+  readonly sentMs: number;
+  readonly awaited: Set<NodeId>;
+  readonly ended: Promise<void>;
+  readonly end: () => void;
+}
+
+export class HealthMonitor {
+  readonly #options: HealthMonitorOptions;
+  readonly #reports = new Map<NodeId, Omit<MemberVitals, 'name'> & { readonly atMs: number }>();
+  #round: Round | null = null;
+  #isClosed = false;
+
+  constructor(options: HealthMonitorOptions) {
+    this.#options = options;
+  }
+
+  async findings(): Promise<readonly Finding[]> {
+    await this.#ask();
+    return (await this.#judge()).map(findingOf);
+  }
+
+  /** Tells the other members at once, because this member may be the next to fail. */
+  async confirmBackup(): Promise<void> {
+    this.#options.lastBackup.confirm();
+    await this.#report(this.#linked(), null);
+  }
+
+  /** Registers `kvorum_finding`. A member reports its own problems, and those of the cluster. */
+  register(): void {
+    const { name, registry } = this.#options;
+    const gauge: Gauge = new Gauge({
+      name: 'kvorum_finding',
+      help: 'Problem for which a person must act if it lasts: 1 for a warning, 2 for a failure.',
+      labelNames: ['alert', 'subject'],
+      registers: [registry],
+      collect: async () => {
+        // A scrape waits for no peer.
+        void this.#ask();
+        const judgements = await this.#judge();
+        gauge.reset();
+        for (const { alert, level, node = name, subjects = [''] } of judgements) {
+          if (alert === undefined || node !== name) continue;
+          for (const subject of subjects) gauge.set({ alert, subject }, level === 'fail' ? 2 : 1);
+        }
+      },
+    });
+  }
+
+  async #judge(): Promise<readonly Judgement[]> {
+    const { env, id: ownId, members, registry } = this.#options;
+    const own = { metrics: new Metrics<Vital>(await readVitals(registry)), clockOffset: 0, atMs: env.now() };
+    const others = members().flatMap(({ id, name }) => {
+      const report = id === ownId ? undefined : this.#reports.get(id);
+      return report === undefined || env.now() - report.atMs > FRESH_MS ? [] : [{ ...report, name }];
+    });
+    const nodes = [{ ...own, name: this.#options.name }, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1));
+    const cluster = this.#options.cluster();
+    // The check `voters` names the voters that are down.
+    const silent = membersOf(cluster).filter(
+      ({ name, role, health }) =>
+        nodes.every((node) => node.name !== name) && (role !== 'voter' || health !== 'unreachable'),
+    );
+    const help = 'a member that is slow, or of an earlier release, sends no report: run `kvorum doctor`';
+    return [
+      ...judge({
+        cluster,
+        nodes,
+        nowMs: env.wallTime(),
+        manual: (section, page) => `see "${section}" in docs/${page}`,
+      }),
+      ...judgementsOf('answers', silent.length === 0 ? null : [warn(`${names(silent)}: not checked`, help)]),
+    ];
+  }
+
+  /** Resolves when all linked members have reported, or after `WAIT_MS`. */
+  #ask(): Promise<void> {
+    if (this.#round !== null) return this.#round.ended;
+    const { env } = this.#options;
+    const awaited = new Set(this.#linked());
+    if (awaited.size === 0) return Promise.resolve();
+    const { promise: ended, resolve } = Promise.withResolvers<void>();
+    const end = (): void => {
+      cancel();
+      this.#round = null;
+      resolve();
+    };
+    const cancel = env.after(WAIT_MS, end);
+    this.#round = { sentMs: env.now(), awaited, ended, end };
+    this.#send(awaited, { type: 'ask', sentMs: this.#round.sentMs });
+    return ended;
+  }
+
+  #linked(): NodeId[] {
+    const { id: ownId, members, protocolOf } = this.#options;
+    if (this.#isClosed) return [];
+    return members().flatMap(({ id }) => (id !== ownId && (protocolOf(id) ?? 0) >= VITALS_PROTOCOL ? [id] : []));
+  }
+
+  async #report(to: readonly NodeId[], sentMs: number | null): Promise<void> {
+    const { env, registry } = this.#options;
+    const text = await readVitals(registry);
+    this.#send(to, { type: 'report', sentMs, wallMs: env.wallTime(), text });
+  }
+
+  #send(to: Iterable<NodeId>, message: VitalsMessage): void {
+    const parts = encodeVitals(message);
+    // A peer may have come back as an earlier release while the vitals were read.
+    const linked = this.#linked();
+    for (const id of to) if (linked.includes(id)) this.#options.send(id, parts);
+  }
+
+  /** Returns false for a frame of another kind. Throws for a malformed one. */
+  frame(from: NodeId, bytes: Uint8Array): boolean {
+    if (bytes[0] !== FRAME.vitals) return false;
+    const message = decodeVitals(bytes);
+    if (!this.#linked().includes(from)) return true;
+    if (message.type === 'report') this.#take(from, message);
+    else {
+      const { logger, name: node } = this.#options;
+      this.#report([from], message.sentMs).catch((err: unknown) => {
+        logger.warn({ node, err }, 'reading the vitals failed');
+      });
+    }
+    return true;
+  }
+
+  #take(from: NodeId, { sentMs, wallMs, text }: Extract<VitalsMessage, { type: 'report' }>): void {
+    const { env, lastBackup } = this.#options;
+    const metrics = new Metrics<Vital>(text);
+    const atMs = env.now();
+    const tripMs = sentMs === null ? Infinity : atMs - sentMs;
+    const clockOffset = tripMs > MAX_ROUND_TRIP_MS ? null : (wallMs - env.wallTime() + tripMs / 2) / 1000;
+    this.#reports.set(from, { metrics, clockOffset, atMs });
+    lastBackup.learn((metrics.max('kvorum_last_backup_seconds') ?? 0) * 1000, wallMs);
+    if (sentMs === this.#round?.sentMs) this.#answered(from);
+  }
+
+  #answered(id: NodeId): void {
+    this.#round?.awaited.delete(id);
+    if (this.#round?.awaited.size === 0) this.#round.end();
+  }
+
+  peerDown(id: NodeId): void {
+    this.#reports.delete(id);
+    this.#answered(id);
+  }
+
+  /** Ends the wait of readers. */
+  close(): void {
+    this.#isClosed = true;
+    this.#round?.end();
+  }
+}

@@ -1,0 +1,158 @@
+/** Checks of the members: whether they lead, vote, follow and agree. */
+import { SICKNESSES, type Sickness } from '../../api/members.ts';
+import { STALL_REASONS, type StallReason } from '../../api/replica-status.ts';
+import { each, fail, membersOf, names, warn, type Check, type ClusterView, type Problem } from './problems.ts';
+import type { MemberVitals } from './vitals.ts';
+
+const MAX_LAG = 10_000;
+
+export const checkLeader: Check = ({ cluster: { leader, term }, nodes }) => {
+  if (leader === null) {
+    const help = 'start the voters that are down, and check their network';
+    return [fail('no leader is known: writes wait', help, 'KvorumNoLeader')];
+  }
+  const ok = `${leader} leads, term ${term}`;
+  const verdict = each(nodes, ok, (node) =>
+    node.metrics?.max('kvorum_raft_has_leader') === 0 && stallOf(node) === null
+      ? warn('knows no leader', 'check its network, and its log', 'KvorumNodeWithoutLeader')
+      : null,
+  );
+  return verdict ?? ok;
+};
+
+export const checkVoters: Check = ({ cluster, nodes, manual }) => {
+  const voters = cluster.members.filter(({ role }) => role === 'voter');
+  // A node without a state knows no members.
+  if (voters.length === 0) return null;
+  const down = voters.filter(({ health }) => health === 'unreachable');
+  const survives = Math.ceil(voters.length / 2) - 1;
+  const problems: Problem[] = [];
+  // A voter that awaits its repair still votes, and stores entries.
+  const mute = nodes.filter((node) => stallOf(node) !== null && !awaitsRepair(node));
+  const stalled = voters.filter((voter) => !down.includes(voter) && mute.some(({ name }) => name === voter.name));
+  const left = survives - down.length - stalled.length;
+  const problem = left < 0 ? fail : warn;
+  const effect = left < 0 ? 'there is no majority' : `${left} more may fail`;
+  if (down.length > 0) {
+    const help = 'start the node, or replace it: `kvorum start --replace NAME`';
+    const subjects = down.map(({ name }) => name);
+    problems.push({ ...problem(`${names(down)}: unreachable; ${effect}`, help, 'KvorumVoterUnreachable'), subjects });
+  }
+  // The check `progress` has the alert.
+  if (stalled.length > 0)
+    problems.push(problem(`${names(stalled)}: stalled; ${effect}`, manual('Stalled member', 'troubleshooting.md')));
+  if (voters.length > 1 && voters.length % 2 === 0) {
+    const message = `${voters.length} voters survive no more failures than ${voters.length - 1}`;
+    problems.push(warn(message, 'add a voter, or make one a learner: `kvorum member demote NAME`'));
+  }
+  return problems.length > 0 ? problems : `${voters.length} of ${voters.length} reachable, ${survives} may fail`;
+};
+
+export const checkProgress: Check = ({ nodes, manual }) => {
+  // A node that receives nothing commits nothing, and has applied all that it knows.
+  const highest = Math.max(...nodes.map(({ metrics }) => metrics?.max('kvorum_raft_commit_index') ?? 0));
+  return each(nodes, 'all have applied what is committed', (node) => {
+    // The check `replicas` reports it.
+    if (awaitsRepair(node)) return null;
+    const stall = stallOf(node);
+    if (stall !== null) {
+      // A member that gets a snapshot recovers by itself.
+      const problem = stall === 'snapshot' ? warn : fail;
+      const help = manual('Stalled member', 'troubleshooting.md');
+      return { ...problem(`is stalled: ${STALL_REASONS[stall]}`, help, 'KvorumMemberStalled'), subjects: [stall] };
+    }
+    const { metrics } = node;
+    const applied = metrics?.max('kvorum_raft_applied_index') ?? null;
+    if (applied === null) return null;
+    const late = (metrics?.max('kvorum_raft_commit_index') ?? 0) - applied;
+    if (late > MAX_LAG)
+      return warn(`applies ${late} entries late`, 'give the machine more CPU, or a faster disk', 'KvorumApplyLags');
+    const behind = highest - applied;
+    if (behind <= MAX_LAG) return null;
+    const help = 'it has to catch up: see its log, and check its network';
+    return warn(`is ${behind} entries behind the others`, help, 'KvorumNodeBehind');
+  });
+};
+
+export const checkHosts: Check = ({ cluster, nodes, manual }) => {
+  const problems = membersOf(cluster).flatMap(({ name, sickness: reported }): readonly Problem[] => {
+    // The member knows first when it has recovered.
+    const own = nodes.find((node) => node.name === name)?.metrics ?? null;
+    const causes = Object.keys(SICKNESSES) as Sickness[];
+    const cause = own === null ? reported : causes.find((one) => own.max('kvorum_replica_sick', `"${one}"`) === 1);
+    if (cause === undefined) return [];
+    const help = manual('Sick member', 'troubleshooting.md');
+    return [{ ...warn(`${name} is sick: ${SICKNESSES[cause]}`, help, 'KvorumMemberSick'), node: name }];
+  });
+  return problems.length > 0 ? problems : null;
+};
+
+export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
+  const damaged = manual('A corrupt data directory', 'operations.md');
+  const isRepairing = nodes.some(({ metrics }) => metrics?.max('kvorum_replica_untrusted') === 1);
+  const log = ({ name, metrics }: MemberVitals): Problem | null =>
+    metrics?.max('kvorum_log_damaged') === 1
+      ? fail('its log is damaged', adviceToReplace(name, isOnlyVoter(cluster)), 'KvorumLogDamaged')
+      : null;
+  const state = (node: MemberVitals): Problem | null => {
+    // A member of an earlier release has no mark, and does not repair itself.
+    const untrusted = node.metrics?.max('kvorum_replica_untrusted') ?? null;
+    const stall = stallOf(node);
+    if (stall !== null && awaitsRepair(node)) {
+      const help = `it repairs itself while a healthy member runs; if this lasts, ${damaged}`;
+      const advice = untrusted === null ? adviceToReplace(node.name, false) : help;
+      return fail(STALL_REASONS[stall], advice, 'KvorumRepairOverdue');
+    }
+    if (untrusted === 1) {
+      const message =
+        'its state is damaged, and no member can repair it: it serves only the records that it can verify';
+      const help = `start a healthy member, and it repairs itself; if there is none, ${damaged}`;
+      return fail(message, help, 'KvorumRepairOverdue');
+    }
+    // The difference is explained while a member is marked.
+    if (isRepairing || node.metrics?.max('kvorum_replica_diverged') !== 1) return null;
+    const help = `a member that differs from a majority repairs itself; ${manual('Replicas differ', 'troubleshooting.md')}`;
+    return fail('the states of members differ', help, 'KvorumReplicaDiverged');
+  };
+  const repairs = ({ metrics }: MemberVitals): Problem | null => {
+    const count = metrics?.max('kvorum_replica_recent_repairs') ?? 0;
+    if (count < 2) return null;
+    const help = `its disk or memory is failing, so move it to another machine: ${manual('Replacing a member', 'operations.md')}`;
+    return warn(`has repaired its state ${count} times in a day`, help, 'KvorumRepeatedRepairs');
+  };
+  return each(nodes, 'the states that were compared are equal', log, state, repairs);
+};
+
+export const checkVersions: Check = ({ cluster }) => {
+  const { featureLevel } = cluster;
+  const members = membersOf(cluster);
+  const known = members.flatMap(({ version }) => (typeof version === 'string' ? [version] : []));
+  const levels = members.flatMap((member) => (typeof member.featureLevel === 'number' ? [member.featureLevel] : []));
+  const versions = [...new Set(known)].toSorted();
+  const behind = featureLevel !== undefined && levels.some((level) => level > featureLevel);
+  if (versions.length > 1)
+    return [warn(`the members run ${versions.join(' and ')}`, '`kvorum upgrade` shows the next step')];
+  if (behind) return [warn('the last upgrade is not finished', '`kvorum upgrade` shows the next step')];
+  return versions.length === 0 ? null : `${versions[0]}, feature level ${featureLevel}`;
+};
+
+/** Returns the advice for damage that a member cannot repair, such as that of its log. */
+export function adviceToReplace(name: string, isAlone: boolean): string {
+  return isAlone
+    ? 'save what can be read: `kvorum snapshot save FILE`; then restore that, or the last backup: `kvorum snapshot restore`'
+    : `move the content of its data directory aside, and replace the member: \`kvorum start --name ${name} --replace ${name} …\``;
+}
+
+export function isOnlyVoter({ members }: ClusterView): boolean {
+  return members.filter(({ role }) => role === 'voter').length === 1;
+}
+
+export function stallOf({ metrics }: Pick<MemberVitals, 'metrics'>): StallReason | null {
+  const reasons = Object.keys(STALL_REASONS) as StallReason[];
+  return reasons.find((reason) => metrics?.max('kvorum_replica_stalled', `reason="${reason}"`) === 1) ?? null;
+}
+
+function awaitsRepair(node: MemberVitals): boolean {
+  const stall = stallOf(node);
+  return stall === 'damaged' || stall === 'diverged';
+}

@@ -1,0 +1,101 @@
+/** Checks of what the members need: disks, quota, clocks, backups and open files. */
+import { each, fail, secondsOf, warn, type Check, type Problem } from './problems.ts';
+import type { MemberVitals } from './vitals.ts';
+
+const SLOW_SYNC_SECONDS = 0.1;
+/** Age of a write that makes the disk a failure. */
+const HUNG_WRITE_SECONDS = 5;
+const MAX_CLOCK_DIFFERENCE_SECONDS = 1;
+const MIN_OPEN_FILES = 4096;
+/** A day, and time for a backup that takes longer than the one before. */
+const MAX_BACKUP_HOURS = 26;
+/** Correction of a clock that is no problem for the time of a backup. */
+const MAX_BACKUP_AHEAD_HOURS = 1;
+
+export const checkDisks: Check = ({ nodes }) => each(nodes, 'there is space, and syncs are fast', speed, space, medium);
+
+function speed({ metrics }: MemberVitals): Problem | null {
+  const pending = metrics?.max('kvorum_store_pending_write_seconds') ?? 0;
+  if (pending >= HUNG_WRITE_SECONDS) {
+    const message = `the disk has not finished a write for ${Math.floor(pending)} s`;
+    return fail(message, 'look for errors of the disk: `dmesg`', 'KvorumSlowDisk');
+  }
+  const usual = metrics?.max('kvorum_store_usual_sync_seconds') ?? null;
+  // An earlier release reports only its last sync.
+  const seconds = usual ?? metrics?.max('kvorum_store_last_sync_seconds') ?? 0;
+  if (seconds <= SLOW_SYNC_SECONDS) return null;
+  const message = `${usual === null ? 'the last sync took' : 'a sync takes'} ${Math.round(seconds * 1000)} ms`;
+  return warn(message, 'use a local SSD for the data directory', 'KvorumSlowDisk');
+}
+
+function space({ metrics }: MemberVitals): Problem | null {
+  const free = metrics?.max('kvorum_disk_free_bytes') ?? null;
+  const size = metrics?.max('kvorum_disk_size_bytes') ?? null;
+  if (free === null || size === null || free >= size / 10) return null;
+  const message = `${percent(free / size)} of the disk is free (${shownBytes(free)})`;
+  const help = 'delete other files, or enlarge the disk: without space, the node stops';
+  return (free < size / 50 ? fail : warn)(message, help, 'KvorumDiskFilling');
+}
+
+function medium({ metrics }: MemberVitals): Problem | null {
+  if (metrics?.max('kvorum_disk_in_memory') !== 1) return null;
+  const message = 'the data directory is in memory (tmpfs): a restart of the machine loses it';
+  return warn(message, 'stop the node, and move the directory to a disk');
+}
+
+/** History makes room by itself, so only the present values count. All members have the same. */
+export const checkQuota: Check = ({ nodes }) => {
+  const appliedOf = ({ metrics }: MemberVitals): number => metrics?.max('kvorum_raft_applied_index') ?? 0;
+  const measured = nodes.filter(({ metrics }) => (metrics?.max('kvorum_kv_quota_bytes') ?? null) !== null);
+  // An earlier release does not tell its live bytes from its history.
+  const exact = measured.filter(({ metrics }) => metrics!.max('kvorum_kv_live_bytes') !== null);
+  const metrics = (exact.length > 0 ? exact : measured).toSorted((a, b) => appliedOf(b) - appliedOf(a))[0]?.metrics;
+  const quota = metrics?.max('kvorum_kv_quota_bytes') ?? null;
+  if (quota === null) return null;
+  const part = (metrics?.max('kvorum_kv_live_bytes') ?? metrics?.max('kvorum_kv_bytes') ?? 0) / quota;
+  if (quota === 0 || part < 0.8) return 'the store is below 80 % of its quota';
+  const message = `the store has ${percent(part)} of its quota`;
+  return [(part < 0.95 ? warn : fail)(message, 'delete keys, or raise --quota', 'KvorumStoreFilling')];
+};
+
+export const checkClocks: Check = ({ nodes }) => {
+  const offsets = nodes.flatMap(({ clockOffset }) => (clockOffset === null ? [] : [clockOffset]));
+  if (offsets.length === 0) return null;
+  const seconds = Math.max(...offsets) - Math.min(...offsets);
+  if (seconds <= MAX_CLOCK_DIFFERENCE_SECONDS) return 'they differ by less than a second';
+  const message = `the clocks of the nodes differ by ${seconds.toFixed(1)} s`;
+  return [warn(message, 'synchronize them by NTP, for example with chrony')];
+};
+
+export const checkBackup: Check = (facts) => {
+  const reported = facts.nodes.flatMap((node) => {
+    const seconds = node.metrics?.max('kvorum_last_backup_seconds') ?? null;
+    return seconds === null ? [] : [seconds === 0 ? Infinity : (secondsOf(node, facts) - seconds) / 3600];
+  });
+  if (reported.length === 0) return null;
+  const help = 'save one each day: `kvorum snapshot save FILE`; after any other way, run `kvorum snapshot confirm`';
+  const problem = (message: string, advice = help) => [warn(message, advice, 'KvorumBackupTooOld')];
+  const hours = Math.min(...reported);
+  if (hours === Infinity) return problem('no backup has been confirmed');
+  if (hours < -MAX_BACKUP_AHEAD_HOURS) {
+    const message = `the time of the last backup is ${Math.ceil(-hours)} hours in the future: a clock is or was wrong`;
+    return problem(message, `synchronize the clocks by NTP, then ${help}`);
+  }
+  if (hours > MAX_BACKUP_HOURS) return problem(`the last backup is ${Math.floor(hours)} hours old`);
+  return `the last one is ${hours < 1 ? 'less than an hour' : `${Math.floor(hours)} h`} old`;
+};
+
+export const checkLimits: Check = ({ nodes }) =>
+  each(nodes, 'the nodes may open enough files', ({ metrics }) => {
+    const files = metrics?.max('kvorum_max_open_files') ?? null;
+    if (files === null || files >= MIN_OPEN_FILES) return null;
+    return warn(`may open ${files} files only`, 'raise the limit: `ulimit -n 65536`, or LimitNOFILE= of systemd');
+  });
+
+function percent(part: number): string {
+  return `${Math.round(part * 100)} %`;
+}
+
+function shownBytes(bytes: number): string {
+  return bytes < 2 ** 30 ? `${Math.floor(bytes / 2 ** 20)} MiB` : `${(bytes / 2 ** 30).toFixed(1)} GiB`;
+}

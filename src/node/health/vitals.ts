@@ -1,0 +1,48 @@
+/** Vitals are the metrics of a member by which its health is judged. */
+import type { Registry } from 'prom-client';
+import type { Metrics } from './metrics-text.ts';
+
+/** The checks can read no other metric, and members send each other no other. */
+const VITALS = [
+  'kvorum_clock_seconds',
+  'kvorum_disk_free_bytes',
+  'kvorum_disk_in_memory',
+  'kvorum_disk_size_bytes',
+  'kvorum_kv_bytes',
+  'kvorum_kv_live_bytes',
+  'kvorum_kv_quota_bytes',
+  'kvorum_last_backup_seconds',
+  'kvorum_log_damaged',
+  'kvorum_max_open_files',
+  'kvorum_raft_applied_index',
+  'kvorum_raft_commit_index',
+  'kvorum_raft_has_leader',
+  'kvorum_replica_diverged',
+  'kvorum_replica_recent_repairs',
+  'kvorum_replica_sick',
+  'kvorum_replica_stalled',
+  'kvorum_replica_untrusted',
+  'kvorum_secret_fingerprint',
+  'kvorum_store_last_sync_seconds',
+  'kvorum_store_pending_write_seconds',
+  'kvorum_store_usual_sync_seconds',
+  'kvorum_tls_not_after_seconds',
+  'kvorum_tls_replacement_refused',
+] as const;
+
+export type Vital = (typeof VITALS)[number];
+
+export interface MemberVitals {
+  readonly name: string;
+  /** Null if the member did not send them. A member of an earlier release lacks some. */
+  readonly metrics: Metrics<Vital> | null;
+  /** Lead of the member's clock over that of the judge, in seconds; null if unknown. */
+  readonly clockOffset: number | null;
+}
+
+/** Returns the samples of the vitals that this node has, in the text format of Prometheus. */
+export async function readVitals(registry: Registry): Promise<string> {
+  const present = VITALS.filter((name) => registry.getSingleMetric(name) !== undefined);
+  const texts = await Promise.all(present.map((name) => registry.getSingleMetricAsString(name)));
+  return texts.join('\n').replaceAll(/^#.*\n?/gmu, '');
+}
