@@ -6,6 +6,7 @@ import { KvorumError } from '../src/errors.ts';
 import { CONFIG_OPTION } from './command.ts';
 import { UsageError } from './exit.ts';
 import type { Connection } from './client.ts';
+import { authoritiesOfNode, endpointOfNode } from './node-config.ts';
 import { option, type Options, type Values } from './options.ts';
 import { duration, endpoints, filePath, isPeerPort, oneOf, onceKey } from './parse.ts';
 import { readToken } from './commands/secret.ts';
@@ -19,6 +20,7 @@ export const CLIENT_OPTIONS = {
     parse: endpoints,
     fallback: endpoints(DEFAULT_ENDPOINTS, { base: '.' }),
     shown: 'the local cluster, ports 7101 to 7103',
+    derive: endpointOfNode,
     group: 'Connection:',
   }),
   timeout: option({
@@ -41,6 +43,7 @@ export const CLIENT_OPTIONS = {
     description: 'certificates (PEM) of the further authorities to trust for https:// endpoints',
     parse: filePath,
     fallback: undefined,
+    derive: authoritiesOfNode,
     group: 'Connection:',
   }),
   ...CONFIG_OPTION,

@@ -27,7 +27,12 @@ export interface Option<T> {
   readonly callOnly?: true;
   /** Shown under this heading in the help. */
   readonly group?: string;
+  /** Text that follows from a node's options in the config file, if the option is not given. */
+  readonly derive?: Derive;
 }
+
+/** `textOf` returns the text of another option. Undefined: the default applies. */
+export type Derive = (textOf: (key: string) => string | undefined) => string | undefined;
 
 // `any` is only the bound of a generic: Option<T> is invariant, so `unknown` does not accept it.
 // oxlint-disable-next-line typescript/no-explicit-any
@@ -43,6 +48,7 @@ export function option<T, F = T>(declaration: {
   shown?: string;
   callOnly?: true;
   group?: string;
+  derive?: Derive;
 }): Option<T | F> {
   return declaration;
 }
@@ -140,7 +146,13 @@ function findText(
   if (Object.hasOwn(file, key)) {
     return { text: file[key] ?? '', source: `${sources.configFile}: "${key}"`, inFile: true };
   }
-  return null;
+  if (sources.configFile === undefined) return null;
+  const derived = declared.derive?.((other) => {
+    const text = sources.flags[other]?.toString() ?? readVariable(sources.environment, environmentName(other));
+    return text ?? (Object.hasOwn(file, other) ? file[other] : undefined);
+  });
+  if (derived === undefined) return null;
+  return { text: derived, source: `${sources.configFile}: "${key}", as derived from the node's options`, inFile: true };
 }
 
 function readConfigFile(name: string, sources: Sources): Record<string, string> {

@@ -136,11 +136,20 @@ const apply: CommandDeclaration<typeof APPLY_OPTIONS> = {
 const showPolicy: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   name: 'show',
   summary: 'show the access policy, and what it refuses',
-  description: 'Show the access policy, and the calls that it does not allow, as the asked node has counted them.',
+  description: 'Show the access policy, and the calls that it does not allow, as all members have counted them.',
   args: [],
   options: CLIENT_OPTIONS,
   examples: [['kvorum access show', '']],
-  run: async ({ values }) => await show(values, await ask(connectionOf(values), { method: 'GET', path: '/v1/access' })),
+  run: async ({ values }) => {
+    const { surveyAccess } = await import('../access-survey.ts');
+    const answer = await surveyAccess(connectionOf(values));
+    const code = await show(values, answer);
+    if (answer.notReached.length > 0 && answer.policy !== null && values.output === 'text') {
+      const names = answer.notReached.map(printable).join(', ');
+      await write(`not reached, so the calls there are missing: ${names}; name all members in --endpoints\n`);
+    }
+    return code;
+  },
 };
 
 const TOKEN_OPTIONS = {

@@ -60,7 +60,7 @@ export const doctor: CommandDeclaration<typeof OPTIONS> = {
   examples: [
     ['kvorum doctor', 'the local cluster'],
     ['kvorum doctor --endpoints http://10.0.0.1:7101', 'the other nodes are found by this one'],
-    ['kvorum doctor --config /etc/kvorum.json', 'also checks the modes of the files that this names'],
+    ['kvorum doctor --config /etc/kvorum.json', 'calls the node of this file, and checks the modes of its files'],
     [`kvorum doctor --cells 'http://10.0.0.1:7101;http://10.0.0.1:7111'`, 'all cells, the worst first'],
     ['kvorum doctor --deep', 'finds damage on the disks'],
     ['kvorum doctor -o json', 'for programs'],
@@ -100,7 +100,9 @@ async function examineCluster(
   modes: readonly Finding[],
 ): Promise<Finding[]> {
   const { examine } = await import('../doctor/checks.ts');
-  const { nodes, clearText } = await reports(connection);
+  const { memberViews } = await import('../output/cluster-view.ts');
+  const { views, clearText } = await memberViews(connection);
+  const nodes = await Promise.all(views.map((view) => report(connection, view)));
   const others = isAlone ? await checkOtherCells(connection, nodes[0]!.endpoint) : [];
   const { checkShards } = await import('../doctor/shard-checks.ts');
   const shards = await checkShards(connection, nodes);
@@ -118,37 +120,6 @@ function showProgress(parts: ReadonlyMap<string, number> | null): void {
   if (!process.stderr.isTTY) return;
   const shown = Array.from(parts ?? [], ([name, part]) => `${printable(name)} ${Math.floor(part * 100)} %`);
   process.stderr.write(`\r\u001B[K${shown.length === 0 ? '' : `reading the files: ${shown.join(', ')}`}`);
-}
-
-interface Reports {
-  readonly nodes: readonly NodeReport[];
-  /** Members that were not asked: the token would cross the network in clear text. */
-  readonly clearText: readonly string[];
-}
-
-/**
- * Asks the given endpoints, and then the members that they know. If all endpoints are https://, the
- * token is sent to no http:// address.
- */
-async function reports(connection: Connection): Promise<Reports> {
-  const { allViews, newestOf } = await import('../output/cluster-view.ts');
-  const views = [...(await allViews(connection))];
-  const members = newestOf(views.map(({ cluster }) => cluster))!.members;
-  const isAsked = (name: string): boolean => views.some(({ cluster }) => cluster.name === name);
-  const found = members.filter(({ name, http }) => http !== null && !isAsked(name));
-  const isSecret = connection.token !== undefined && connection.endpoints.every(isSecure);
-  const skipped = found.filter(({ http }) => isSecret && !isSecure(new URL(http!)));
-  const endpoints = found.filter((member) => !skipped.includes(member)).map(({ http }) => new URL(http!));
-  if (endpoints.length > 0) views.push(...(await allViews({ ...connection, endpoints }).catch(() => [])));
-  const byName = new Map(views.map((view) => [view.cluster.name, view]));
-  return {
-    nodes: await Promise.all(Array.from(byName.values(), (view) => report(connection, view))),
-    clearText: skipped.map(({ name }) => name),
-  };
-}
-
-function isSecure({ protocol }: URL): boolean {
-  return protocol === 'https:';
 }
 
 async function report(connection: Connection, { endpoint, cluster }: View): Promise<NodeReport> {

@@ -7,7 +7,7 @@ import { keepOwner } from '../process/directory-owner.ts';
 import { EXIT } from '../exit.ts';
 import { option, type Options } from '../options.ts';
 import { printAnswer } from '../output/output.ts';
-import { filePath, hostPort, integer, nodeName, reachableAddress, showHostPort } from '../parse.ts';
+import { filePath, hostPort, integer, members, nodeName, reachableAddress, showHostPort } from '../parse.ts';
 import { FILE, OUTPUT_OPTION, endedLeasesText, fromFile } from '../snapshot-input.ts';
 
 /** 2^52, which leaves as many numbers for the new cluster. */
@@ -44,7 +44,13 @@ const OPTIONS = {
     description: 'address of the peer port',
     parse: hostPort({ minPort: 0 }),
     fallback: undefined,
-    shown: 'as the node is started',
+    shown: 'its own in --initial-cluster, else as the node is started',
+  }),
+  initialCluster: option({
+    flags: '--initial-cluster <members>',
+    description: 'as for `kvorum start`; only the address of this member counts',
+    parse: members,
+    fallback: undefined,
   }),
   advertise: option({
     flags: '--advertise <host:port>',
@@ -74,12 +80,15 @@ export const restore: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum snapshot restore etcd.db --data-dir /var/lib/kvorum', 'a file of `etcdctl snapshot save`'],
   ],
   run: async ({ args: [given = ''], values }) => {
-    const { name, listen, advertise = null, above = null } = values;
+    const { name, listen, above = null } = values;
     const file = filePath(given, { base: process.cwd() });
     const dataDir = values.dataDir ?? filePath(`.kvorum/${name}`, { base: process.cwd() });
     const { restoreSnapshot } = await import('../../src/node/backup/restore.ts');
     const { realPlatform } = await import('../../src/node/platform/real-platform.ts');
-    const address = listen === undefined ? null : showHostPort(listen);
+    const own = new Map(Object.entries(values.initialCluster ?? {})).get(name);
+    const address = listen === undefined ? (own ?? null) : showHostPort(listen);
+    const { reachableOrNull } = await import('../../src/node/platform/addresses.ts');
+    const advertise = values.advertise ?? reachableOrNull(own);
     const options = { file, dataDir, name, listen: address, advertise, above };
     const { withEtcdSnapshot } = await import('../etcd-snapshot.ts');
     const imported = await fromFile(file, () => withEtcdSnapshot(file, (etcd) => importEtcd(etcd, options)));

@@ -11,6 +11,7 @@ export interface Member {
   readonly role: string;
   readonly addresses: readonly string[];
   readonly http: string | null;
+  readonly https?: string;
   readonly health: string;
   readonly matchIndex: number | null;
   readonly appliedIndex: number | null;
@@ -76,4 +77,32 @@ export async function allViews(connection: Connection): Promise<readonly View[]>
   const views = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
   if (views.length > 0) return views;
   throw noNode(answers.map((answer) => (answer.status === 'rejected' ? messageOf(answer.reason) : '')));
+}
+
+export interface MemberViews {
+  /** One for each node that has answered. */
+  readonly views: readonly View[];
+  /** Members that were not asked: the token would cross the network in clear text. */
+  readonly clearText: readonly string[];
+}
+
+/**
+ * Asks the given endpoints, and then the members that they know. If all endpoints are https://, the
+ * token is sent to no http:// address.
+ * @throws KvorumError ERR_UNAVAILABLE
+ */
+export async function memberViews(connection: Connection): Promise<MemberViews> {
+  const views = [...(await allViews(connection))];
+  const { members } = newestOf(views.map(({ cluster }) => cluster))!;
+  const isSecure = connection.endpoints.every(({ protocol }) => protocol === 'https:');
+  const found = members.flatMap(({ name, http, https = null }) => {
+    const url = isSecure ? (https ?? http) : (http ?? https);
+    return url === null || views.some(({ cluster }) => cluster.name === name) ? [] : [{ name, url: new URL(url) }];
+  });
+  const skipped = found.filter(({ url }) => isSecure && connection.token !== undefined && url.protocol !== 'https:');
+  const endpoints = found.filter((member) => !skipped.includes(member)).map(({ url }) => url);
+  // The caller names the members that have no view.
+  if (endpoints.length > 0) views.push(...(await allViews({ ...connection, endpoints }).catch(() => [])));
+  const byName = new Map(views.map((view) => [view.cluster.name, view]));
+  return { views: [...byName.values()], clearText: skipped.map(({ name }) => name) };
 }

@@ -4,6 +4,7 @@ import type { JSX } from 'preact';
 import { cluster, connection, events, series, status } from '../live.ts';
 import { Card, Empty, Loading } from '../parts/basics.tsx';
 import { cellList, CellsCard } from '../parts/cells.tsx';
+import { FindingsCard, useProblems } from '../parts/findings.tsx';
 import { RecentEvents } from '../parts/event-list.tsx';
 import { MemberTable } from '../parts/member-table.tsx';
 import { Metrics } from '../parts/metrics.tsx';
@@ -12,12 +13,14 @@ import { flowProblems } from '../parts/use-flow-problems.ts';
 import { addressOf } from '../state/address.ts';
 import { cellsHeading } from '../state/cells.ts';
 import type { ClusterStatus } from '../state/cluster-status.ts';
+import { findingsHeading } from '../state/findings.ts';
 import { problemsHeading, problemsText } from '../state/flow-problems.ts';
 import { moment, utc } from '../state/format.ts';
 import type { Cluster } from '../state/types.ts';
 import { KeysCard, LocksCard, ServicesCard } from './overview-lists.tsx';
 
 export function Overview(): JSX.Element {
+  const found = useProblems();
   const shown = cluster.value;
   const state = status.value;
   const { phase } = connection.state.value;
@@ -34,12 +37,15 @@ export function Overview(): JSX.Element {
   // A problem of the members comes first, then a problem of another cell.
   const otherCells = state.tone === 'live' && cells !== null ? cellsHeading(cells) : null;
   const runsHeading = state.tone === 'live' ? problemsHeading(problems) : null;
+  const own = findingsHeading(state, found);
+  const heading =
+    otherCells ?? (runsHeading === null || own.tone === 'bad' ? own : { text: runsHeading, tone: 'warn' });
   return (
     <>
       <section class="status">
         <div>
-          <h1 aria-live="polite" class={otherCells?.tone ?? (runsHeading === null ? state.tone : 'warn')}>
-            {phase === 'lost' ? 'No connection to the cluster' : (otherCells?.text ?? runsHeading ?? state.heading)}
+          <h1 aria-live="polite" class={heading.tone}>
+            {phase === 'lost' ? 'No connection to the cluster' : heading.text}
           </h1>
           {phase !== 'lost' && <Sentence cluster={shown} status={state} />}
           {phase !== 'lost' && problemsText(problems) !== '' && (
@@ -54,6 +60,7 @@ export function Overview(): JSX.Element {
         <QuorumBar quorum={state.quorum} />
       </section>
       <div class="grid">
+        {phase !== 'lost' && <FindingsCard problems={found} />}
         <CellsCard />
         {series.value.size > 0 && <Metrics />}
         <Card title="Members" more={{ text: 'All members', href: addressOf('members') }} span={8}>

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, beforeEach, onTestFinished } from 'vitest';
 
 import { findChromium, NO_CHROMIUM, startBrowser } from '../../bench/browser.ts';
 import type { NodeAccess } from '../../src/api/access.ts';
+import type { Finding } from '../../src/api/findings.ts';
 import type { ServeOptions } from '../../src/http/options.ts';
 import { FakeNode } from '../http/fake-node.ts';
 import { serve } from '../http/wire.ts';
@@ -12,7 +13,11 @@ import type { Served } from '../http/wire.ts';
 import { eachTestNeeds } from '../needs.ts';
 
 /** Starts a server with a fake node without an access policy. */
-export function serveMember(node = new FakeNode(), options: ServeOptions = {}): Promise<Served> {
+export function serveMember(
+  node = new FakeNode(),
+  options: ServeOptions = {},
+  findings: readonly Finding[] = [],
+): Promise<Served> {
   const access: Partial<NodeAccess> = {
     revision: 0,
     policy: () => null,
@@ -22,7 +27,7 @@ export function serveMember(node = new FakeNode(), options: ServeOptions = {}): 
     hasExpired: () => false,
     hadExpired: () => false,
   };
-  return serve(options, Object.assign(node, { access }));
+  return serve(options, Object.assign(node, { access, findings: () => Promise.resolve(findings) }));
 }
 
 export interface Opened {

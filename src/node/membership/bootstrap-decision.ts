@@ -19,6 +19,7 @@
  * to the level: it becomes log entries that Raft commits or drops (first-entry.ts). So first
  * members may adopt different levels.
  */
+import { reachableOrNull } from '../platform/addresses.ts';
 import type { ErrorCode } from '../../errors.ts';
 import { parseFeatureLevel } from '../../machine/feature-level.ts';
 import { describeMembers, makeClusterMap, withFeatureLevel } from '../platform/cluster-map.ts';
@@ -148,8 +149,8 @@ function conflictWithMap(fresh: BootstrapFacts, member: BootstrapFacts, map: Clu
   const record = map.members.find(({ name }) => name === fresh.name);
   if (record === undefined) {
     const address =
-      map.members.find(({ name }) => name === member.name)?.address ??
-      fresh.initialCluster.find(([name]) => name === member.name)?.[1] ??
+      reachableOrNull(map.members.find(({ name }) => name === member.name)?.address) ??
+      reachableOrNull(fresh.initialCluster.find(([name]) => name === member.name)?.[1]) ??
       'HOST:PORT';
     const emptied = fresh.proposal === null ? '' : ' and an empty data directory';
     return conflict(

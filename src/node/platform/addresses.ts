@@ -113,9 +113,8 @@ export class NodeAddresses {
 
   #chooseAdvertised(): string | null {
     const { advertise, initialCluster, listen, name } = this.#options;
-    const own = initialCluster[name];
-    if (advertise !== null) return advertise;
-    if (own !== undefined && !own.endsWith(':0') && !isWildcard(own)) return own;
+    const given = advertise ?? reachableOrNull(initialCluster[name]);
+    if (given !== null) return given;
     return listen === null || isWildcard(listen) ? (this.#stored?.advertise ?? null) : null;
   }
 
@@ -153,6 +152,11 @@ function urlForOthers(url: string, listenHost: string | undefined, ownHost: stri
     return told.origin;
   }
   return isLoopbackHost(told.hostname) && !isLoopbackHost(ownHost) ? '' : url;
+}
+
+/** Returns null unless other nodes can dial the address. */
+export function reachableOrNull(address: string | undefined): string | null {
+  return address === undefined || address.endsWith(':0') || isWildcard(address) ? null : address;
 }
 
 function isWildcard(address: string): boolean {

@@ -1,0 +1,77 @@
+/** Commands that take the file of a node, and commands that ask all members. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+
+import { CLIENT_OPTIONS } from '../../cmd/connection.ts';
+import { resolveOptions } from '../../cmd/options.ts';
+import { startNode, type KvorumNode, type NodeOptions } from '../../src/index.ts';
+import { freePorts } from '../processes/ports.ts';
+import { inProcess } from './in-process.ts';
+
+const secret = 'the secret of this test, 32 long';
+const token = 'the-http-token-of-this-test';
+
+function temporary(): string {
+  const directory = mkdtempSync(path.join(tmpdir(), 'kvorum-config-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  return directory;
+}
+
+async function start(directory: string, name: string, options: NodeOptions = {}): Promise<KvorumNode> {
+  const dataDir = path.join(directory, name);
+  const node = await startNode({ name, dataDir, secret, http: { port: 0, token }, ...options });
+  onTestFinished(async () => await node.close());
+  return node;
+}
+
+const TLS = { http: 'off', tlsCert: 'node.crt' };
+test.each([
+  [{ http: '0.0.0.0:8000' }, 'http://127.0.0.1:8000', undefined],
+  [{ http: ' [::1]:8000 ', https: '10.0.0.1:7143', tlsCert: 'node.crt' }, 'http://[::1]:8000', undefined],
+  [{ ...TLS, https: '10.0.0.1:7143' }, 'https://10.0.0.1:7143', 'node.crt'],
+  [{ ...TLS, https: '[::]:7143', name: 'b', initialCluster: { a: 'x:1', b: 'y:1' } }, 'https://y:7143', 'node.crt'],
+  [{ ...TLS, https: '0.0.0.0:7143', httpAdvertise: 'https://n1.test', caFile: 'ca.crt' }, 'https://n1.test', 'ca.crt'],
+  [{ ...TLS, https: '10.0.0.1:7143', endpoints: 'https://other:1' }, 'https://other:1', undefined],
+  [{ http: '127.0.0.1:0' }, 'http://127.0.0.1:7101', undefined],
+  [{ name: 'n1' }, 'http://127.0.0.1:7101', undefined],
+])('a command with the file %j calls %s', (config, origin, caFile) => {
+  const workingDirectory = temporary();
+  writeFileSync(path.join(workingDirectory, 'node.json'), JSON.stringify(config));
+  const sources = { flags: {}, environment: {}, configFile: 'node.json', knownKeys: new Set(Object.keys(config)) };
+  const { values } = resolveOptions(CLIENT_OPTIONS, { ...sources, workingDirectory });
+  expect(values.endpoints[0]!.origin).toBe(origin);
+  expect(values.caFile && path.relative(workingDirectory, values.caFile)).toBe(caFile);
+});
+
+test('a restore takes the address of its member from initialCluster', async () => {
+  const directory = temporary();
+  const [file, config] = [path.join(directory, 'backup'), path.join(directory, 'n1.json')];
+  const old = await start(directory, 'old');
+  await inProcess(['snapshot', 'save', file, '--endpoints', old.url!], { KVORUM_HTTP_TOKEN: token });
+  const address = `127.0.0.1:${(await freePorts(1))[0]}`;
+  writeFileSync(config, JSON.stringify({ name: 'n1', dataDir: 'n1', initialCluster: { n1: address } }));
+  expect(await inProcess(['snapshot', 'restore', file, '--config', config])).toMatchObject({ code: 0 });
+  expect((await start(directory, 'n1')).address).toBe(address);
+});
+
+test('`access show` adds up the refusals of all members, and names a member that it cannot ask', async () => {
+  const directory = temporary();
+  const first = await start(directory, 'n1');
+  const learner = { join: [first.address], role: 'learner' } as const;
+  const second = await start(directory, 'n2', learner);
+  await start(directory, 'n3', { ...learner, http: false });
+  const run = (...args: readonly string[]) =>
+    inProcess(['access', ...args, '--endpoints', first.url!], { KVORUM_HTTP_TOKEN: token });
+  const policy = path.join(directory, 'access.json');
+  writeFileSync(policy, JSON.stringify({ enforce: false, principals: { root: { roles: ['admin'] }, billing: {} } }));
+  await run('apply', policy);
+  const headers = { authorization: `Bearer ${(await run('token', 'billing')).stdout.trim()}` };
+  // The read waits until the learner has the policy.
+  await second.get('caught-up');
+  for (const { url } of [first, second]) await (await fetch(`${url}/v1/kv/stock/7`, { headers })).text();
+  const { stdout } = await run('show');
+  expect(stdout).toMatch(/^2 times: billing may not read stock\/7/mu);
+  expect(stdout).toMatch(/^not reached, so the calls there are missing: n3;/mu);
+});
