@@ -74,7 +74,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
   member: ['list', 'add', 'promote', 'demote', 'replace', 'remove'],
   token: ['create'],
   access: ['apply', 'show', 'token', 'revoke', 'check'],
-  snapshot: ['save', 'verify', 'restore', 'get', 'ls'],
+  snapshot: ['save', 'confirm', 'verify', 'restore', 'get', 'ls'],
   cells: ['init', 'status', 'of', 'move', 'forget'],
   dht: ['get', 'put', 'providers', 'lookup'],
 };
