@@ -27,6 +27,18 @@ export function showRun(run: RunDescription): string {
   }
   const children = run.steps.flatMap(childRows).map((row) => row.map(printable));
   if (children.length > 0) parts.push(table(['CHILDREN OF', 'FLOW', 'ID'], children));
+  if (run.unreadMessages !== undefined) {
+    const { count, oldest } = run.unreadMessages;
+    const rows = oldest.map(({ message, data, isDataShortened = false }) => [message, jsonOf(data, isDataShortened)]);
+    const omitted =
+      count === oldest.length ? '' : `further messages, for which the record had no room: ${count - oldest.length}\n`;
+    parts.push(
+      table(
+        ['UNREAD MESSAGE', 'DATA'],
+        rows.map((row) => row.map(printable)),
+      ) + omitted,
+    );
+  }
   if (run.repairs.length > 0) {
     const rows = run.repairs.map((repair) => repairRow(repair).map(printable));
     parts.push(table(['REPAIR', 'AT', 'BY', 'STEP', 'NOTE'], rows));

@@ -28,6 +28,7 @@ export type {
   RunState,
   StepDescription,
   UndoDescription,
+  UnreadMessages,
 } from './flow/record/run-description.ts';
 export { NonRetryableError } from './flow/non-retryable-error.ts';
 export { percent } from './setting/percent.ts';

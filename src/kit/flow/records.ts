@@ -2,7 +2,7 @@
 import { KvorumError } from '../../errors.ts';
 import { dataText, lossError } from '../json.ts';
 import type { LostPart } from '../json.ts';
-import type { ChildrenDescription, RunRepair } from './record/run-description.ts';
+import type { ChildrenDescription, RunRepair, UnreadMessages } from './record/run-description.ts';
 import type { StoredError } from './stored-error.ts';
 import type { StepChanges } from './run/replay/step-changes.ts';
 
@@ -208,6 +208,12 @@ export interface FinishedRun extends StoredValue {
   readonly trace?: string;
   readonly repairs?: readonly RunRepair[];
   readonly parent?: ParentLink;
+  readonly unread?: UnreadMessages;
+  /**
+   * Messages that the run has taken or recorded, the last ones if they are many. Only present in an
+   * end that is stored before the last commit: another owner reports all other messages.
+   */
+  readonly messageIds?: readonly string[];
 }
 
 /**

@@ -12,7 +12,7 @@ import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
 import type { RequestContext } from '../types.ts';
 import { asJson, RUN_FORMAT } from './records.ts';
 import type { FinishedRun, RunRecord, StoredMessage } from './records.ts';
-import { messageKey, putText, storeEarly } from './run/waits/early-messages.ts';
+import { MESSAGE_CAUSE, messageKey, putText, storeEarly } from './run/waits/early-messages.ts';
 import { newRunId } from './run-id.ts';
 
 export interface RunStart {
@@ -49,9 +49,6 @@ export interface RunMessage {
   readonly message: string;
   readonly data: unknown;
 }
-
-/** Begins the cause of the timer that a message sets. */
-export const MESSAGE_CAUSE = 'm-';
 
 /** Cause of the timer that the decision of an operator sets. */
 export const DECISION_CAUSE = 'decision';
@@ -197,7 +194,8 @@ function startOf(item: RunStart, firstSentAt: number | undefined): RunStart {
 
 /**
  * Performs an item of the outbox. `itemId` is unique for the item and the same in a repetition,
- * which has no further effect.
+ * which has no further effect. It is the position of the item, a time in microseconds, in base 36.
+ * Rejects with ERR_RUN_FINISHED if the run has ended before the item was sent.
  */
 export async function performFlowItem(
   context: RequestContext,
@@ -205,6 +203,12 @@ export async function performFlowItem(
   itemId: string,
   firstSentAt?: number,
 ): Promise<void> {
-  if (item.type === 'start') await startRun(context, startOf(item, firstSentAt), itemId);
-  else await sendMessage(context, item, itemId);
+  if (item.type !== 'start') return await sendMessage(context, item, itemId);
+  const { result } = await startRun(context, startOf(item, firstSentAt), itemId);
+  // A repetition finds the run that it has started, or that was open at that time.
+  if (result === null || result.run === itemId || result.at >= Math.floor(Number.parseInt(itemId, 36) / 1000)) return;
+  const message =
+    `the run ${item.id} of ${item.flow} has finished before, so this start has no effect: ` +
+    'give each run an id of its own';
+  throw new KvorumError('ERR_RUN_FINISHED', message);
 }

@@ -10,7 +10,7 @@ import type { KitContext, ShardWork } from '../types.ts';
 import { FutureTimers } from './future-timers.ts';
 import type { JournalMemory } from './journal-memory.ts';
 import type { Deliveries } from './run/waits/deliveries.ts';
-import { removeTimers } from './run/waits/early-messages.ts';
+import { MESSAGE_CAUSE, removeTimers } from './run/waits/early-messages.ts';
 import type { Overruns } from './run/attempt-timeout.ts';
 import type { FailingSteps } from './run/failing-steps.ts';
 import type { KeptAttempts } from './run/kept-attempts.ts';
@@ -20,7 +20,7 @@ import type { RunHistory } from './record/run-history.ts';
 import type { FinishedRun } from './records.ts';
 import { RepairInbox } from './repair/repair-inbox.ts';
 import { NEVER } from './repair/repair-request.ts';
-import { DECISION_CAUSE, MESSAGE_CAUSE } from './requests.ts';
+import { DECISION_CAUSE } from './requests.ts';
 import { UnknownFlows } from './run/replay/unknown-flows.ts';
 import type { ActiveRun } from './run/run-gauges.ts';
 import { MAX_TIMERS } from './run/waits/run-waits.ts';
@@ -337,8 +337,13 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     }
   }
 
-  removeTimers({ flow, id, wakeUps: { timers } }: Shell): Promise<boolean> {
-    return removeTimers(this.context, this.shard, { flow: flow.name, id }, [...timers].slice(0, MAX_TIMERS));
+  async removeTimers({ flow, id, wakeUps }: Shell): Promise<boolean> {
+    const timers = [...wakeUps.timers];
+    do {
+      const batch = timers.splice(0, MAX_TIMERS);
+      if (!(await removeTimers(this.context, this.shard, { flow: flow.name, id }, batch))) return false;
+    } while (timers.length > 0);
+    return true;
   }
 
   restart(run: OwnedRun): void {

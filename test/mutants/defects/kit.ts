@@ -120,8 +120,8 @@ export const kit = inArea('kit', [
     name: 'early-message-expires-in-outage',
     file: 'src/kit/flow/run/waits/early-messages.ts',
     about: 'A message waits for its run again after an outage: the start may still come.',
-    find: 'if (isLate) {',
-    replace: 'if (isLate && due === timer) {',
+    find: 'environment.wallNow() - Number(due) > LATE_MS',
+    replace: 'due === timer',
   },
   {
     name: 'cancel-forgets-untraced-step',

@@ -73,6 +73,7 @@ export function describeFinishedRun({ flow, id }: RunName, record: FinishedRun):
     omittedSteps: omitted,
     undoneSteps: undoneOf(steps),
     unusedSteps: unused,
+    ...(record.unread !== undefined && { unreadMessages: record.unread }),
     version,
     trace,
     repairs,

@@ -3,11 +3,18 @@
  * the result or error, which is never shortened.
  */
 import { bytesOf } from '../records.ts';
-import type { FinishedRun, RecordedStep, RecordedStepFields, RunRecord, StoredValue } from '../records.ts';
+import type {
+  FinishedRun,
+  RecordedStep,
+  RecordedStepFields,
+  RunRecord,
+  StoredMessage,
+  StoredValue,
+} from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
 import { describeChildren, inOrder } from './describe-run.ts';
 import type { NamedEntry } from './describe-run.ts';
-import type { RunRepair } from './run-description.ts';
+import type { RunRepair, UnreadMessages } from './run-description.ts';
 
 export interface EndedRun {
   readonly record: RunRecord;
@@ -16,6 +23,8 @@ export interface EndedRun {
   /** Time of the end, in milliseconds since 1970. */
   readonly at: number;
   readonly unused: readonly string[];
+  /** Messages that the run has not read, the oldest first. */
+  readonly messages?: readonly StoredMessage[];
   readonly version: string | undefined;
 }
 
@@ -37,13 +46,18 @@ const LENGTHS = [
 const MAX_LABEL = 64;
 /** Longest author, step and note of repairs that have no room otherwise, in characters. */
 const MAX_NOTE = 100;
+/** Longest JSON text of the data of an unread message. */
+const MAX_DATA = 256;
+/** Number of unread messages that a record shows at most. */
+const MAX_UNREAD = 100;
 
-export function finishedRecord({ record, entries, outcome, at, unused, version }: EndedRun): FinishedRun {
+export function finishedRecord(run: EndedRun): FinishedRun {
+  const { record, entries, outcome, at, unused, messages = [], version } = run;
   const errorBytes = 'error' in outcome ? jsonBytes(outcome.error) : 0;
   const room = Math.max(MIN_ROOM, MAX_RECORD_BYTES - OUTCOME_BYTES - errorBytes);
-  const { run, at: started, trace, parent, repairs = [] } = record;
-  const fixed: Details = {
-    run,
+  const { at: started, trace, parent, repairs = [] } = record;
+  const head: Details = {
+    run: record.run,
     at,
     ...(started !== undefined && { started }),
     ...('error' in outcome && record.isCancelled === true && { isCancelled: true }),
@@ -53,10 +67,12 @@ export function finishedRecord({ record, entries, outcome, at, unused, version }
     ...(unused.length > 0 && { unused: fitting(unused, room / 4) }),
     ...(repairs.length > 0 && { repairs: newestRepairs(repairs, room / 4) }),
   };
+  // A quarter of the room that is left.
+  const fixed = messages.length === 0 ? head : { ...head, unread: unreadOf(messages, (room - jsonBytes(head)) / 4) };
   const ordered = inOrder(entries);
   const inputText = textOf(record.input);
   const resultTexts = ordered.map(([, { result }]) => textOf(result));
-  let details = fixed;
+  let details: Details = fixed;
   for (const lengths of LENGTHS) {
     const isShortened = inputText.length > lengths.input;
     details = {
@@ -101,6 +117,16 @@ function withFewerSteps({ steps = [], ...others }: Details, room: number): Detai
   const ranked = [...new Set(failed === undefined ? inTurn : [failed, ...inTurn])];
   const kept = new Set(fitting(ranked, room - jsonBytes({ ...others, steps: [], omitted: steps.length })));
   return { ...others, steps: steps.filter((step) => kept.has(step)), omitted: steps.length - kept.size };
+}
+
+function unreadOf(messages: readonly StoredMessage[], room: number): UnreadMessages {
+  const oldest = messages.slice(0, MAX_UNREAD).map(({ message, data = null }) => {
+    const text = textOf(data);
+    return text.length > MAX_DATA
+      ? { message, data: cut(text, MAX_DATA), isDataShortened: true as const }
+      : { message, data };
+  });
+  return { count: messages.length, oldest: fitting(oldest, room) };
 }
 
 function newestRepairs(repairs: readonly RunRepair[], room: number): readonly RunRepair[] {

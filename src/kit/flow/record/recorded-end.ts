@@ -65,6 +65,8 @@ function finishedRunOf({ description: run, record: stored }: EndedRow, record: R
     ...(run.isInputShortened && { isInputShortened: true }),
     ...(run.omittedSteps > 0 && { omitted: run.omittedSteps }),
     ...(run.unusedSteps.length > 0 && { unused: run.unusedSteps }),
+    ...(run.unreadMessages !== undefined && { unread: run.unreadMessages }),
+    ...(stored?.messageIds !== undefined && { messageIds: stored.messageIds }),
     ...(version !== null && { version }),
     ...(trace !== null && { trace }),
     ...(repairs.length > 0 && { repairs }),

@@ -40,6 +40,8 @@ export interface RunDescription<Output = unknown> {
   readonly undoneSteps: readonly string[];
   /** Steps and waits that the run had begun, and that the code no longer had at its end. */
   readonly unusedSteps: readonly string[];
+  /** Present if the run has ended without reading all its messages. */
+  readonly unreadMessages?: UnreadMessages;
   /** Option `version` of the instance that has ended the run. */
   readonly version: string | null;
   /** Option `version` of the flow, for an open run that another version than 1 has begun. */
@@ -52,6 +54,13 @@ export interface RunDescription<Output = unknown> {
   readonly repairs: readonly RunRepair[];
   /** Repairs of an unfinished run that wait for its owner. Absent if there are none. */
   readonly requestedRepairs?: readonly RunRepair['action'][];
+}
+
+/** Messages that a run has accepted, and has not read before its end. */
+export interface UnreadMessages {
+  readonly count: number;
+  /** As many as the record has room for. `isDataShortened`: see `isInputShortened`. */
+  readonly oldest: readonly { readonly message: string; readonly data: unknown; readonly isDataShortened?: true }[];
 }
 
 /** A step, transaction or wait in the description of a run. */

@@ -16,7 +16,7 @@ export interface RunRow extends RunName {
 }
 
 /** Fields of a run's record that its description lacks. */
-interface RecordDetails extends Pick<FinishedRun, 'run' | 'lost'> {
+interface RecordDetails extends Pick<FinishedRun, 'run' | 'lost' | 'messageIds'> {
   readonly origin?: string | undefined;
   /** The result is null, and not undefined. */
   readonly isResultNull?: true;
@@ -45,7 +45,10 @@ interface StoredRow {
 }
 
 type RowDetails = Partial<
-  Pick<RunDescription, 'isInputShortened' | 'omittedSteps' | 'undoneSteps' | 'unusedSteps' | 'repairs' | 'parent'>
+  Pick<
+    RunDescription,
+    'isInputShortened' | 'omittedSteps' | 'undoneSteps' | 'unusedSteps' | 'unreadMessages' | 'repairs' | 'parent'
+  >
 > & { readonly record?: RecordDetails };
 
 const KEY = ['service', 'flow', 'id', 'revision'];
@@ -187,11 +190,12 @@ function insertText(count: number): string {
 function valuesOf(service: string, row: RunRow): readonly unknown[] {
   const run = describeFinishedRun(row, row.record);
   const { isInputShortened, omittedSteps, undoneSteps, unusedSteps, repairs } = run;
-  const { lost, result } = row.record;
+  const { lost, result, messageIds } = row.record;
   const record: RecordDetails = {
     run: row.record.run,
     origin: row.origin,
     ...(lost && { lost }),
+    ...(messageIds && { messageIds }),
     ...(result === null && { isResultNull: true }),
   };
   const details: RowDetails = {
@@ -201,6 +205,7 @@ function valuesOf(service: string, row: RunRow): readonly unknown[] {
     unusedSteps,
     repairs,
     record,
+    ...(run.unreadMessages !== undefined && { unreadMessages: run.unreadMessages }),
     ...(run.parent !== undefined && { parent: run.parent }),
   };
   const steps = run.steps.map((step) =>

@@ -24,6 +24,10 @@ export interface ControlledRun {
   /** Stores that an open step waits for another run. */
   traceStep(name: string): Promise<unknown>;
   readonly hasLeft: boolean;
+  /** The function of the flow has thrown, so its steps are not retried. */
+  readonly isFailing: boolean;
+  /** The run may have something to do. */
+  check(): void;
   /** See `RunOwner.tryPlace`. */
   tryPlace(isUrgent: boolean): boolean;
   /** The activity of a step or undo has changed. */
@@ -57,6 +61,7 @@ export class AttemptControl implements StepScope {
   backOff: OpenBackOff | null = null;
   readonly #environment: KitEnvironment;
   readonly #run: ControlledRun;
+  readonly #isInner: boolean;
   /** Made when it is needed, since few steps wait for anything. */
   #cancel: AbortController | null = null;
   /** Start of the attempt that is under way. Null during a pause. */
@@ -75,8 +80,10 @@ export class AttemptControl implements StepScope {
   #resolve: ((result: AttemptResult | null) => void) | null = null;
   #cancelTimer: (() => void) | null = null;
 
-  constructor(environment: KitEnvironment, name: string, { purpose, fields }: RunAttemptOptions, run: ControlledRun) {
+  constructor(environment: KitEnvironment, name: string, options: RunAttemptOptions, run: ControlledRun) {
+    const { purpose, fields, isInner = false } = options;
     this.#run = run;
+    this.#isInner = isInner;
     this.mayBeRestored = run.mayBeRestored;
     this.#environment = environment;
     this.name = name;
@@ -149,6 +156,8 @@ export class AttemptControl implements StepScope {
    * the run waits behind the queued runs: retries must not starve them.
    */
   tryPlace(): boolean {
+    // The step waits until the failure of the run is stored, and `end` follows.
+    if (this.#isPausing && this.#run.isFailing && !this.#isInner) return false;
     return !this.#run.hasLeft && this.#run.tryPlace(!this.#isPausing);
   }
 
@@ -218,6 +227,7 @@ export class AttemptControl implements StepScope {
       stop.addEventListener('abort', wake);
       this.#wake = wake;
     });
+    if (this.#run.isFailing) this.#run.check();
     this.#run.reviewPlace();
     return ended;
   }

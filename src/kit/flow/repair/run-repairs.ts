@@ -41,8 +41,6 @@ interface RepairedRun extends OwnedRun, ControlledRun {
   now(): number;
   save(): Promise<boolean>;
   report(error: unknown): void;
-  /** The run may have something to do. */
-  check(): void;
   /** Puts the failure into the journal. */
   cancel(error: CancelledError): void;
 }

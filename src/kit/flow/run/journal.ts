@@ -345,6 +345,21 @@ export class Journal {
     return this.#messages;
   }
 
+  /** Ids of the messages that the flow has got, also in its last rounds. The oldest first. */
+  get takenIds(): ReadonlySet<string> {
+    return this.#taken;
+  }
+
+  /** Keys of the taken messages that the next commit deletes. */
+  get takenKeys(): readonly string[] {
+    return [...this.#consumed].filter((key) => key.startsWith(`${this.key}m/`));
+  }
+
+  /** Keys of all messages that were read, and that the cluster still has. */
+  get messageKeys(): readonly string[] {
+    return [...this.takenKeys, ...this.#messages.map(({ id }) => this.#messageKey(id))];
+  }
+
   /** Returns the oldest message of this name, and leaves it there. */
   nextMessage(name: string): Message | null {
     return this.#messages.find(({ message }) => message === name) ?? null;

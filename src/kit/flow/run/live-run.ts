@@ -136,6 +136,10 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     return this.#calls.hasOpenStep;
   }
 
+  get isBackingOff(): boolean {
+    return this.openSteps.every((name) => this.repairs.controls.get(name)?.activity === 'pausing');
+  }
+
   get isAttempting(): boolean {
     return this.repairs.controls.size > 0;
   }
@@ -150,6 +154,11 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   get hasThrown(): boolean {
     return this.#returned !== null && 'error' in this.#returned.outcome && this.#calls.next === null;
+  }
+
+  /** The function has thrown after a complete replay, and the run is not held for it. */
+  get isFailing(): boolean {
+    return this.hasThrown && this.machine.phase === 'draining';
   }
 
   get isInterrupted(): boolean {
@@ -420,6 +429,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
         return await this.#hold(effect.reason);
       case 'cancel':
         return this.repairs.beforeEnd();
+      case 'giveUp':
+        return this.#contain(() => this.#giveUp());
       case 'conclude':
         return this.#contain(() => this.#conclude());
       case 'undo':
@@ -468,6 +479,19 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.#scheduler.replayAfter(delayMs, () => this.#owner.reload(this));
     if (this.journal.hold(reason)) this.report(new KvorumError('ERR_RUN_STUCK', `the run is held: ${reason}`));
     if ((await this.saveActive()) && this.machine.phase === 'held') this.#owner.idle(this);
+  }
+
+  /** The failure comes first: code that does not throw would wait for these steps for ever. */
+  async #giveUp(): Promise<void> {
+    const { error } = this.#returned!.outcome as { readonly error: unknown };
+    const failure = storedError(error);
+    this.#calls.storePassed();
+    this.#calls.cancel(restoredError(failure));
+    this.#error = error;
+    this.journal.fail(failure);
+    if (!(await this.saveActive())) return;
+    for (const control of this.repairs.controls.values()) control.end();
+    this.check();
   }
 
   async #conclude(): Promise<void> {

@@ -78,8 +78,9 @@ export class RunCalls implements CalledRun {
   readonly #uncertain = new Map<string, JournalEntry>();
   /** Added calls that the run has left out. A replay that ends in a hold must not store them. */
   readonly #skipped = new Map<string, JournalEntry>();
-  /** Null unless the run is cancelled. */
+  /** Null unless the run is cancelled, or has given up its open steps. */
   #cancelError: Error | null = null;
+  #hasLateCall = false;
   /** Both are set by `start`. */
   #messages!: MessageCounts;
   #context: object | null = null;
@@ -259,6 +260,7 @@ export class RunCalls implements CalledRun {
           onTimeout: (key, error) => this.#waits.dropOf(key, error),
           fields,
           isRepetition,
+          isInner,
           onFailure: ({ isAttempt, attempts }) => {
             failures = earlier + attempts;
             if (isAttempt) this.#owner.context.metrics.steps.inc({ flow: this.#run.flow.name, result: 'failed' });
@@ -567,11 +569,22 @@ export class RunCalls implements CalledRun {
         { details: { limit: MAX_STEPS } },
       );
     }
+    if (this.next !== null) this.#reportLateCall(name);
     this.#names.add(name);
     if (this.#run.hasLeft) this.#owner.resume(this.#run);
     this.#replay.asked(name);
     this.#run.moved();
     this.#run.check();
+  }
+
+  /** The function has caught the error of `continueAsNew`. Released programs may rely on that. */
+  #reportLateCall(name: string): void {
+    if (this.#hasLateCall || this.#run.machine.hasReturned || this.#isInStep || this.#replay.hasBegun(name)) return;
+    this.#hasLateCall = true;
+    const message =
+      `the flow calls ${decodeURIComponent(name)} after continueAsNew, which throws to end the function: ` +
+      'call continueAsNew outside of try';
+    this.#run.report(new KvorumError('ERR_INVALID_ARGUMENT', message));
   }
 
   /**

@@ -48,6 +48,8 @@ export interface RunFacts {
   /** `missing`: the code lacks an undo that is left to do. Read only if the run has failed. */
   readonly undos: 'none' | 'declared' | 'missing';
   readonly hasOpenStep: boolean;
+  /** All open steps are between two attempts. */
+  readonly isBackingOff: boolean;
   /** A wait can continue the function. During a replay, that is a wait with `added: 'run'`. */
   readonly hasOpenWait: boolean;
   /** A child of the run may be open. */
@@ -70,13 +72,14 @@ export interface RunFacts {
  * - `replayAgain`: stores what the replay has found out, and calls the function anew.
  * - `hold`: stores the reason, and replays the run later.
  * - `cancel`: performs the due cancel.
+ * - `giveUp`: stores the failure of the run, and then ends the steps that back off.
  * - `conclude`: finishes the run, continues it as new, or stores its failure.
  * - `undo`: undoes the steps and finishes the run. `stick`: stores that an undo is missing.
  * - `handOver`: stores the journal and leaves.
  */
 export type RunEffect =
   | { readonly type: 'advance' | 'advanceAdded' | 'advanceInner' | 'closeChildren' | 'replayAgain' }
-  | { readonly type: 'cancel' | 'conclude' | 'undo' | 'stick' | 'handOver' }
+  | { readonly type: 'cancel' | 'giveUp' | 'conclude' | 'undo' | 'stick' | 'handOver' }
   | { readonly type: 'hold'; readonly reason: string };
 
 export class RunMachine {
@@ -171,7 +174,10 @@ export class RunMachine {
 
   #drain(facts: RunFacts): RunEffect | null {
     this.#phase = 'draining';
-    if (facts.hasOpenStep) return facts.failure === null && !facts.isStopping ? { type: 'advanceInner' } : null;
+    if (facts.hasOpenStep) {
+      if (facts.failure !== null || facts.isStopping) return null;
+      return { type: facts.hasThrown && facts.isBackingOff ? 'giveUp' : 'advanceInner' };
+    }
     if (facts.isInterrupted) return { type: 'handOver' };
     if (facts.failure !== null) {
       // The undos may read variables that the function sets on its way to the error.

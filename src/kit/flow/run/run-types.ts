@@ -217,6 +217,8 @@ export interface RunAttemptOptions extends Pick<
   /** `repetition`: of a step with an unknown outcome, before its undo. */
   readonly purpose: 'step' | 'repetition' | 'undo';
   readonly fields: KeyFields;
+  /** The step is part of the attempt of another step. */
+  readonly isInner?: boolean;
   /** Default true. */
   readonly isRepetition?: boolean;
   readonly progress?: RetryProgress | undefined;

@@ -34,6 +34,7 @@ const DECISIONS = combinations<Omit<Decision, 'effect'>>({
   failure: [null, 'error', 'cancel'],
   undos: ['none', 'declared', 'missing'],
   hasOpenStep: BOTH,
+  isBackingOff: BOTH,
   hasOpenWait: BOTH,
   hasOpenChildren: BOTH,
   hasThrown: BOTH,
@@ -66,6 +67,11 @@ test.each<[RunEffect['type'], string, (facts: Decision) => boolean]>([
   ['stick', 'a missing undo', (f) => f.failure !== null && f.undos === 'missing'],
   ['hold', 'a mismatch or a bug', (f) => f.replay.mismatch !== null || f.outcome === 'bug'],
   ['advanceInner', 'an open step, and no failure', (f) => f.hasOpenStep && f.failure === null],
+  [
+    'giveUp',
+    'a complete replay that has thrown, and no attempt under way',
+    (f) => f.replay.isComplete && f.outcome === 'returned' && f.hasThrown && f.isBackingOff && f.failure === null,
+  ],
   ['replayAgain', 'a wrong skip, and no open step', (f) => f.replay.isMisled && !f.hasOpenStep],
   ['handOver', 'no open step', (f) => !f.hasOpenStep],
 ])('%s needs %s', (type, _condition, isMet) => {

@@ -1,5 +1,5 @@
 /** The last commit of a run: its result, or the record with which it continues as new. */
-import { del, delPrefix, put } from '../../../../client/index.ts';
+import { del, put } from '../../../../client/index.ts';
 import { checkChildBytes } from '../../children/child-call.ts';
 import { tellParent } from '../../children/child-end.ts';
 import type { EndingChild } from '../../children/child-end.ts';
@@ -14,7 +14,9 @@ import type { Journal } from '../journal.ts';
 import type { Replay } from '../replay/replay.ts';
 import { hasCaller } from '../run-caller.ts';
 import type { RunOwner } from '../run-types.ts';
+import { messageIdOf } from '../waits/early-messages.ts';
 import type { RunWaits } from '../waits/run-waits.ts';
+import { deletionOfRun, knownMessageIds, MAX_DELETED, readLastMessages, unreadError } from './unread-messages.ts';
 
 export type RunOutcome = StoredValue | { readonly error: unknown };
 
@@ -69,28 +71,35 @@ export class RunEnd {
       ('error' in outcome && (await hasCaller(context, name, record)));
     const value = 'error' in outcome ? { error: storedError(outcome.error) } : outcome;
     const unused = run.replay.unused.slice(0, MAX_UNUSED);
+    const { journal } = run;
+    if (this.#waits.hasNews && !(await readLastMessages(this.#owner, this.#waits))) return run.leave();
+    // A taken message is deleted no earlier than its result is stored.
+    if (recorded === undefined && journal.takenKeys.length > MAX_DELETED) await this.#writer.save();
     await this.#writer.close();
     if (run.hasLeft) return;
-    const { journal } = run;
-    const finished =
-      recorded ??
-      finishedRecord({
+    const decided = recorded ?? {
+      messageIds: knownMessageIds(journal),
+      ...finishedRecord({
+        messages: journal.messages,
         record: journal.record,
         entries: [...journal.entries],
         outcome: value,
         at: run.now(),
         unused,
         version,
-      });
+      }),
+    };
+    const { messageIds: _, ...finished } = decided;
+    this.#reportUnread(outcome, recorded);
     if (parent !== undefined && journal.end === null) {
-      const decided = [put(key + END_PART, JSON.stringify(finished)), ...this.#waits.keepDue()];
-      if (!(await this.#owner.write(decided, () => true))) return run.leave();
+      const end = [put(key + END_PART, JSON.stringify(decided)), ...this.#waits.keepDue()];
+      if (!(await this.#owner.write(end, () => true))) return run.leave();
     }
     const row = {
       ...name,
       revision: journal.createRevision,
       token: shard.token,
-      record: finished,
+      record: decided,
       origin: originOf(record),
     };
     const hasRow = recorded !== undefined && recorded !== journal.end;
@@ -99,13 +108,16 @@ export class RunEnd {
     if (parent !== undefined && !(await tellParent(this.#owner, run, parent, finished))) return;
     const mayRestart = 'error' in outcome && finished.isInputShortened === true;
     const wholeInput = mayRestart ? { run: record.run, input: record.input } : null;
-    const operations = [delPrefix(key), ...this.#waits.oldTimers(null).map((timer) => del(timer))];
+    const deletion = await deletionOfRun(this.#owner, journal);
+    if (deletion === null) return run.leave();
+    const operations = [...deletion, ...this.#waits.takeLastTimers().map((timer) => del(timer))];
     if (await this.#owner.finish(run, finished, operations, { wholeInput, deferredRow })) {
       const result = finished.isCancelled === true ? 'cancelled' : 'error' in outcome ? 'failed' : 'completed';
       context.metrics.runs.inc({ flow: name.flow, result });
       if ('error' in outcome && result === 'failed' && !isAwaited) this.#reportFailure(outcome.error);
     }
-    run.leave();
+    if ([...this.#waits.timers].some((timer) => messageIdOf(timer) !== null)) this.#owner.reload(run);
+    else run.leave();
   }
 
   async continueAsNew(state: unknown): Promise<void> {
@@ -134,6 +146,16 @@ export class RunEnd {
     run.leave();
     if (!isWritten) return;
     this.#owner.restart(run);
+  }
+
+  /** Before the end is stored, so that a crash can repeat the report, and cannot lose it. */
+  #reportUnread(outcome: RunOutcome, recorded: FinishedRun | undefined): void {
+    const { journal, flow, id } = this.#run;
+    // An older version does not tell which messages its run has got.
+    if (recorded === undefined ? !('error' in outcome) : recorded.messageIds === undefined) return;
+    const known = new Set(recorded?.messageIds);
+    const unread = journal.messages.filter((message) => !known.has(message.id));
+    if (unread.length > 0) this.#owner.context.report(unreadError(unread), { part: `flow ${flow.name}`, key: id });
   }
 
   /** The run has ended with an error that no caller gets. */

@@ -23,6 +23,15 @@ const LATE_MS = 600_000;
 /** Begins the cause of the timer. The id of the message follows. */
 const EXPIRY_CAUSE = 'e-';
 
+/** Begins the cause of the timer with which a message wakes its run. Its id follows. */
+export const MESSAGE_CAUSE = 'm-';
+
+/** Returns null unless a message has set the timer to wake its run. */
+export function messageIdOf(timer: string): string | null {
+  const cause = decodeURIComponent(timer.slice(timer.lastIndexOf('/') + 1));
+  return cause.startsWith(MESSAGE_CAUSE) ? cause.slice(MESSAGE_CAUSE.length) : null;
+}
+
 /** Stores a message. Resolves with false if its run, the message or a moved mark exists by now. */
 export async function storeEarly(
   context: RequestContext,
@@ -52,8 +61,9 @@ export function expiryTimer({ keys }: RequestContext, { flow, id }: RunId, messa
 }
 
 /**
- * Deletes due timers of a run that does not exist, and the messages that have waited long enough.
- * Resolves with false if the run exists now.
+ * Deletes due timers of a run that does not exist. Also deletes and reports the messages that have
+ * waited long enough, or have come during the end of the run. Resolves with false if the run exists
+ * now.
  */
 export async function removeTimers(
   context: KitContext,
@@ -63,27 +73,29 @@ export async function removeTimers(
 ): Promise<boolean> {
   const { client, keys, environment } = context;
   const then: Operation[] = timers.map((key) => del(key));
-  const dropped: string[] = [];
+  const dropped: KvorumError[] = [];
   for (const timer of timers) {
     const [due = '', , , cause = ''] = timer.slice(keys.timers(shard.number).length).split('/').map(decodeURIComponent);
-    if (!cause.startsWith(EXPIRY_CAUSE)) continue;
-    const messageId = cause.slice(EXPIRY_CAUSE.length);
-    const entry = await client.get(messageKey(context, run, messageId));
-    if (entry === null) continue;
-    const isLate = environment.wallNow() - Number(due) > LATE_MS;
-    if (isLate) {
+    const isEarly = cause.startsWith(EXPIRY_CAUSE);
+    const messageId = isEarly ? cause.slice(EXPIRY_CAUSE.length) : messageIdOf(timer);
+    const entry = messageId === null ? null : await client.get(messageKey(context, run, messageId));
+    if (messageId === null || entry === null) continue;
+    const { message } = JSON.parse(entry.value) as StoredMessage;
+    if (!isEarly) {
+      then.push(del(entry.key));
+      dropped.push(new KvorumError('ERR_RUN_FINISHED', `the run has ended without reading its message ${message}`));
+    } else if (environment.wallNow() - Number(due) > LATE_MS) {
       then.push(putText(expiryTimer(context, run, messageId, nextExpiry(context)), ''));
     } else {
       then.push(del(entry.key));
-      dropped.push((JSON.parse(entry.value) as StoredMessage).message);
+      dropped.push(
+        new KvorumError('ERR_NOT_FOUND', `the message ${message} was dropped: no run has started for a day`),
+      );
     }
   }
   // A new run of the same id may have begun meanwhile, and needs its timers and messages.
   const { succeeded } = await client.txn({ if: [ownedShard(shard), missing(keys.run(run.flow, run.id))], then });
-  for (const message of succeeded ? dropped : []) {
-    const error = new KvorumError('ERR_NOT_FOUND', `the message ${message} was dropped: no run has started for a day`);
-    context.report(error, { part: `flow ${run.flow}`, key: run.id });
-  }
+  for (const error of succeeded ? dropped : []) context.report(error, { part: `flow ${run.flow}`, key: run.id });
   return succeeded;
 }
 

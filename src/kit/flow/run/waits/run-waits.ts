@@ -5,7 +5,7 @@ import { KvorumError } from '../../../../errors.ts';
 import { currentContext } from '../../../calls/call-context.ts';
 import { ownCopy } from '../../../own-copy.ts';
 import { approved } from '../../../topic/event-schema.ts';
-import { expiryTimer } from './early-messages.ts';
+import { expiryTimer, messageIdOf } from './early-messages.ts';
 import type { RunChildren } from '../../children/run-children.ts';
 import type { JournalWriter } from '../journal-writer.ts';
 import type { Journal } from '../journal.ts';
@@ -110,6 +110,15 @@ export class RunWaits {
     return this.#waits.size > 0 || this.#run.children.isAwaited;
   }
 
+  /** A message has come since the messages were read. */
+  get hasNews(): boolean {
+    return this.#run.shell.wakeUps.messageRevision > this.#readRevision;
+  }
+
+  async readMessages(): Promise<void> {
+    this.#readRevision = await this.#run.journal.readMessages(this.#owner.context.client);
+  }
+
   add(name: string, request: WaitRequest, stored: JournalEntry | undefined, fields: WaitFields): Promise<unknown> {
     const { environment } = this.#owner.context;
     if (request.message !== null && this.#unnoticed.delete(request.message)) this.#reportUnnoticed(request.message);
@@ -137,10 +146,9 @@ export class RunWaits {
     this.#lastOutrun = null;
     const waits = [...this.#waits];
     const delivery = this.#delivery?.isComplete === true ? this.#delivery : null;
-    const hasNews =
-      this.#run.shell.wakeUps.messageRevision > this.#readRevision && waits.some(([, { type }]) => type === 'message');
+    const hasNews = this.hasNews && waits.some(([, { type }]) => type === 'message');
     if (hasNews || delivery !== null) {
-      this.#readRevision = await journal.readMessages(context.client);
+      await this.readMessages();
       if (delivery === null) return true;
       this.#delivery = null;
       this.#deliveredUntil = delivery.until;
@@ -244,6 +252,18 @@ export class RunWaits {
   oldTimers(kept: string | null): readonly string[] {
     const all = new Set([...this.timers, ...this.#earlier]);
     return [...all].filter((key) => key !== kept).slice(0, MAX_TIMERS);
+  }
+
+  /** Takes the timers that the last commit deletes. A message that is not read keeps its timer. */
+  takeLastTimers(): readonly string[] {
+    const { takenIds, messages } = this.#run.journal;
+    const unread = new Set(messages.map(({ id }) => id));
+    const timers = this.oldTimers(null).filter((timer) => {
+      const id = messageIdOf(timer);
+      return id === null || takenIds.has(id) || unread.has(id);
+    });
+    for (const timer of timers) this.timers.delete(timer);
+    return timers;
   }
 
   /**
