@@ -74,6 +74,7 @@ const SLOW = [
   'test/node/dht/',
   'test/node/gossip/cluster.test.ts',
   'test/node/hosts/sick-leader.test.ts',
+  'test/node/inspect/leaderless-streams.test.ts',
   'test/node/inspect/stalls.test.ts',
   'test/node/interleavings.test.ts',
   'test/node/membership/',

@@ -13,6 +13,7 @@ import { unhealthyMembers } from './cluster-info.ts';
 import { HealthMonitor } from './health/health-monitor.ts';
 import { DiskChecker } from './inspect/disk-checker.ts';
 import { Inspector } from './inspect/inspector.ts';
+import { LeaderlessMonitor } from './inspect/leaderless-monitor.ts';
 import { StallMonitor } from './inspect/stall-monitor.ts';
 import { MemberManager } from './membership/member-manager.ts';
 import type { PeerHistory } from './peers/peer-history.ts';
@@ -33,6 +34,7 @@ export interface JoinedNode {
   readonly comparison: ReplicaComparison;
   readonly repairer: Repairer;
   readonly stalls: StallMonitor;
+  readonly leaderless: LeaderlessMonitor;
   readonly hosts: HostMonitor;
   readonly services: GroupApi;
   readonly transfer: Transfer;
@@ -63,7 +65,7 @@ export interface JoinedNodeOptions {
   readonly replica: Replica;
   readonly runtime: PeerRuntime;
   readonly cluster: () => ClusterInfo;
-  /** Interval at which the node calls `Inspector.tick` and `StallMonitor.tick`. */
+  /** Interval at which the node calls `tick` of the inspector and of the monitors. */
   readonly inspectEveryMs: number;
   /** Something was staged for the next commit of the store, which need not be synced. */
   readonly staged: () => void;
@@ -155,6 +157,14 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       store: runtime.store,
       tickMs: options.inspectEveryMs,
       stalled: () => services.stalled(),
+    }),
+    leaderless: new LeaderlessMonitor({
+      name,
+      logger,
+      replica,
+      electionTimeoutMs: timing.electionTimeoutMs,
+      tickMs: options.inspectEveryMs,
+      wakeStreams: () => services.wakeStreams(),
     }),
     exporter: new SnapshotExporter({
       env,

@@ -530,6 +530,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       joined.keptPolicy.tick();
       inspector.tick();
       stalls.tick();
+      joined.leaderless.tick();
       if (this.#closing === null) joined.hosts.tick();
       repairer.tick();
       diskChecker.tick();

@@ -5,6 +5,7 @@ import { KvorumError } from '../../src/errors.ts';
 import type { KvEntry } from '../../src/kv/types.ts';
 import type { NodeAccess } from '../../src/api/access.ts';
 import type { WatchBatch, WatchOptions } from '../../src/api/coordination.ts';
+import { NEEDS_LEADER } from '../../src/api/needs-leader.ts';
 import { LAZILY } from '../../src/node/api/watch/long-batch.ts';
 import { FakeWatch } from './fake-coordination.ts';
 import { FakeNode } from './fake-node.ts';
@@ -28,9 +29,9 @@ const put = (key: string, revision: number, value?: string | Uint8Array): WatchB
 const id = (revision: number): string => Buffer.from(`1.${revision}`).toString('base64url');
 
 function optionsOf(node: FakeNode): WatchOptions {
-  const given = node.calls.at(-1)!.options as WatchOptions & { [LAZILY]: unknown };
-  const { signal, [LAZILY]: isLazy, ...options } = given;
-  expect(isLazy).toBe(true);
+  const given = node.calls.at(-1)!.options as WatchOptions & { [LAZILY]: unknown; [NEEDS_LEADER]: unknown };
+  const { signal, [LAZILY]: isLazy, [NEEDS_LEADER]: needsLeader, ...options } = given;
+  expect([isLazy, needsLeader]).toEqual([true, true]);
   expect(signal).toBeInstanceOf(AbortSignal);
   return options;
 }

@@ -14,6 +14,7 @@ import type { CallOptions, MutationOptions } from '../../api/calls.ts';
 import type { Watch } from '../../api/coordination.ts';
 import type { KvorumNode, PutOptions, ReadOptions, WriteOptions } from '../../api/kvorum-node.ts';
 import type { Members } from '../../api/members.ts';
+import { needingLeader } from '../../api/needs-leader.ts';
 import { withOwnBytes } from '../../api/own-bytes.ts';
 import type { Shards } from '../../api/shards.ts';
 import { KvorumError } from '../../errors.ts';
@@ -165,7 +166,7 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
       attempt.signal.addEventListener('abort', onAbort, { once: true });
       if (attempt.signal.aborted) onAbort();
       try {
-        const watch = await node.watch({
+        const options = needingLeader({
           ...span,
           ...(first !== null && { from: first }),
           ...(prev && { prev }),
@@ -173,7 +174,7 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
           timeoutMs: attempt.timeoutMs,
           signal: opening.signal,
         });
-        return new WatchSource(watch, group);
+        return new WatchSource(await node.watch(options), group);
       } finally {
         attempt.signal.removeEventListener('abort', onAbort);
       }
@@ -199,7 +200,8 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     { name }: { readonly name: string; readonly idleMs: number },
     attempt: Attempt,
   ): Promise<Stream<ElectionInfo>> {
-    return this.on(attempt, (node) => Promise.resolve(streamOf(node.elections.observe(name, call(attempt)))));
+    const options = needingLeader(call(attempt));
+    return this.on(attempt, (node) => Promise.resolve(streamOf(node.elections.observe(name, options))));
   }
 
   members(attempt: Attempt): Promise<readonly MemberInfo[]> {
@@ -238,7 +240,8 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     { space }: { readonly space: string; readonly idleMs: number },
     attempt: Attempt,
   ): Promise<Stream<ShardUpdate>> {
-    return this.#onShards(attempt, (shards) => Promise.resolve(streamOf(shards.watch(space, call(attempt)))));
+    const options = needingLeader(call(attempt));
+    return this.#onShards(attempt, (shards) => Promise.resolve(streamOf(shards.watch(space, options))));
   }
 
   shardsJoin({ space, ...options }: ShardsJoinRequest, attempt: Attempt): Promise<ShardsJoinAnswer> {

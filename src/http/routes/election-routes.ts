@@ -1,6 +1,7 @@
 /** Routes of elections: /v1/elections. */
 import { Buffer } from 'node:buffer';
 
+import { needingLeader } from '../../api/needs-leader.ts';
 import { ARGUMENT_FIELDS, OPTION_FIELDS } from '../../api/fields.ts';
 import { callParser } from '../openapi/body-fields.ts';
 import type { ElectionInfo } from '../../api/coordination.ts';
@@ -75,7 +76,8 @@ function electionJson({ name, leader, value, token }: ElectionInfo): string {
 
 function observeElection(context: RequestContext): void {
   const { timeout } = context.query(TIMEOUT_QUERY);
-  const observation = context.server.node.elections.observe(nameIn(context, PREFIX), callOptions(context, timeout));
+  const options = needingLeader(callOptions(context, timeout));
+  const observation = context.server.node.elections.observe(nameIn(context, PREFIX), options);
   context.settle(firstOf(observation), (self, first) =>
     self.stream(new ObservationSource(observation, first, (info) => Buffer.from(`data: ${electionJson(info)}\n\n`))),
   );

@@ -6,6 +6,7 @@
  */
 import { Buffer } from 'node:buffer';
 
+import { needingLeader } from '../../api/needs-leader.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import { textOfByteKey } from '../../client/bytes.ts';
 import { retryCompacted } from '../../client/calls/listing.ts';
@@ -236,11 +237,8 @@ class Feeds {
   async #start(name: string, options: CallOptions): Promise<Feed> {
     const instances = await readInstances(this.#node, name, options);
     const { timeoutMs } = options;
-    const watch = await this.#node.watch({
-      prefix: servicePrefix(name),
-      from: instances.revision + 1,
-      ...(timeoutMs !== undefined && { timeoutMs }),
-    });
+    const span = { prefix: servicePrefix(name), from: instances.revision + 1 };
+    const watch = await this.#node.watch(needingLeader({ ...span, ...(timeoutMs !== undefined && { timeoutMs }) }));
     return new Feed(instances, watch);
   }
 }

@@ -1,6 +1,7 @@
 /** Routes of shard spaces: /v1/shards. */
 import { Buffer } from 'node:buffer';
 
+import { needingLeader } from '../../api/needs-leader.ts';
 import { OPTION_FIELDS } from '../../api/fields.ts';
 import { callParser } from '../openapi/body-fields.ts';
 import type { ShardUpdate } from '../../api/shards.ts';
@@ -116,7 +117,7 @@ function getShardMap(context: RequestContext): void {
     context.settle(shards.get(space, options), (self, map) => self.sendJson(200, JSON.stringify(map)));
     return;
   }
-  const watch = shards.watch(space, options);
+  const watch = shards.watch(space, needingLeader(options));
   context.settle(firstOf(watch), (self, first) => self.stream(new ObservationSource(watch, first, frameOf)));
 }
 

@@ -1,6 +1,7 @@
 /** Route of watches, which are server-sent events: /v1/watch. */
 import { Buffer } from 'node:buffer';
 
+import { needingLeader } from '../../api/needs-leader.ts';
 import { budgetOf, type Budget, type Hold } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import {
@@ -49,7 +50,7 @@ function watchKeys(context: RequestContext): void {
   const { group } = context.server.node.head();
   const last = context.request.headers['last-event-id'];
   if (typeof last === 'string' && last !== '') options.from = revisionOf(last, group) + 1;
-  context.settle(context.server.node.watch(lazily(options)), (self, watch) =>
+  context.settle(context.server.node.watch(needingLeader(lazily(options))), (self, watch) =>
     self.stream(new WatchSource(watch, group, budgetOf(self.server.node))),
   );
 }

@@ -84,10 +84,12 @@ export class ElectionApi implements Elections {
     options: { readonly signal?: AbortSignal; readonly timeoutMs?: number } = {},
   ): AsyncIterableIterator<ElectionInfo> & { close(): void } {
     const name = checkName(given);
+    const end = this.#calls.streamEnd(options);
     return new Observation<ElectionInfo>({
       begin: () => this.#calls.confirm(options),
       read: () => {
-        this.#calls.checkStall();
+        const error = end();
+        if (error !== null) throw error;
         return this.#info(name);
       },
       subscribe: (changed) => this.#waits.observe(name, changed),

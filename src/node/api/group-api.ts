@@ -190,8 +190,14 @@ export class GroupApi implements Coordination {
 
   /** Wakes all streams and lock waits of a stalled replica, so that they end with its error. */
   stalled(): void {
-    this.watches.wakeAll();
     this.#waits.interrupt();
+    this.wakeStreams();
+  }
+
+  /** Wakes all streams, so that they end if the replica has an error for them. */
+  wakeStreams(): void {
+    this.watches.wakeAll();
+    this.#waits.wakeObservers();
     this.#shardFeed.stateReplaced();
   }
 

@@ -104,14 +104,14 @@ export class LockWaits {
   close(): void {
     this.#closed = true;
     this.interrupt();
+    this.wakeObservers();
   }
 
-  /** Ends the present waits, and wakes the observers. */
+  /** Ends the present waits. */
   interrupt(): void {
     const waits = [...this.#waits.values()];
     this.#waits.clear();
     for (const { settle } of waits) settle({ type: 'closed' });
-    this.#wakeObservers();
   }
 
   /** Decides the waits again after a snapshot has replaced the state. */
@@ -121,10 +121,10 @@ export class LockWaits {
       const decision = decisionOf(locks, name, waitId);
       if (decision !== null) this.#settle(name, waitId, decision);
     }
-    this.#wakeObservers();
+    this.wakeObservers();
   }
 
-  #wakeObservers(): void {
+  wakeObservers(): void {
     for (const observers of this.#observers.values()) for (const changed of observers) changed();
   }
 }

@@ -11,6 +11,7 @@ import {
   MAX_TTL_MS,
   MIN_TTL_MS,
 } from '../../api/limits.ts';
+import { NEEDS_LEADER } from '../../api/needs-leader.ts';
 import type { Budget } from '../../budget.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import type { Cost } from '../../kv/cost.ts';
@@ -160,6 +161,9 @@ export interface CallTimer {
   wrote(ms: number): void;
   read(ms: number): void;
 }
+
+/** Returns the error with which a stream ends now; null if the stream continues. */
+export type StreamEnd = () => KvorumError | null;
 
 export class RequestHandler {
   readonly env: Environment;
@@ -376,6 +380,14 @@ export class RequestHandler {
   /** Throws ERR_UNAVAILABLE while the replica is stalled. */
   checkStall(): void {
     if (this.#replica.stallError) throw this.#replica.stallError;
+  }
+
+  /** Returns the check of a stream that opens now with these options. */
+  streamEnd(options: object): StreamEnd {
+    const replica = this.#replica;
+    if (!(NEEDS_LEADER in options)) return () => replica.stallError;
+    const earlier = replica.leaderlessError;
+    return () => replica.stallError ?? (replica.leaderlessError === earlier ? null : replica.leaderlessError);
   }
 
   #barrier(deadline: number, signal: AbortSignal | undefined, isStale: boolean): Promise<void> {

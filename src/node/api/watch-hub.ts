@@ -20,7 +20,7 @@ import { RangeIndex } from '../../kv/range-index.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import type { Machine } from '../../machine/machine.ts';
 import { STEP_WEIGHT } from '../../outflow.ts';
-import { checkCount, type RequestHandler } from './request-handler.ts';
+import { checkCount, type RequestHandler, type StreamEnd } from './request-handler.ts';
 import { BatchReader, KEY_WEIGHT } from './watch/batch-reader.ts';
 import { isLong, WHOLE_BATCH_WEIGHT, type BatchPart, type LazyWatch, type LongBatch } from './watch/long-batch.ts';
 import { WatchGroup, wholeSpan, type ChangeSpan } from './watch/watch-group.ts';
@@ -89,10 +89,6 @@ export class WatchHub {
     return this.#closed;
   }
 
-  get stallError(): KvorumError | null {
-    return this.#options.calls.stallError;
-  }
-
   get machine(): Machine {
     return this.#options.calls.machine;
   }
@@ -127,7 +123,8 @@ export class WatchHub {
     kv.checkNotLost(position - 1);
     if (position <= kv.compactedRevision) throw compacted(position, kv.compactedRevision);
     this.catchUp();
-    const watch = new HubWatch(this, this.#group(range, prev, filter ?? null), position, signal);
+    const end = this.#options.calls.streamEnd(options);
+    const watch = new HubWatch(this, this.#group(range, prev, filter ?? null), position, end, signal);
     this.#count++;
     return watch;
   }
@@ -402,6 +399,7 @@ class Group extends WatchGroup {
 class HubWatch implements LazyWatch {
   readonly #hub: WatchHub;
   readonly #group: Group;
+  readonly #end: StreamEnd;
   readonly #signal: AbortSignal | undefined;
   readonly #onAbort = (): void => this.close();
   /** Next revision to read, unless the watch is in a cohort. */
@@ -412,10 +410,11 @@ class HubWatch implements LazyWatch {
   #callback: (() => void) | null = null;
   #closed = false;
 
-  constructor(hub: WatchHub, group: Group, position: number, signal: AbortSignal | undefined) {
+  constructor(hub: WatchHub, group: Group, position: number, end: StreamEnd, signal: AbortSignal | undefined) {
     this.#hub = hub;
     this.#group = group;
     this.#position = position;
+    this.#end = end;
     this.#signal = signal;
     signal?.addEventListener('abort', this.#onAbort);
   }
@@ -453,7 +452,8 @@ class HubWatch implements LazyWatch {
     if (this.#closed) return null;
     try {
       if (this.#hub.closed) throw closed();
-      if (this.#hub.stallError !== null) throw this.#hub.stallError;
+      const error = this.#end();
+      if (error !== null) throw error;
       return poll();
     } catch (error) {
       this.close();
@@ -526,7 +526,7 @@ class HubWatch implements LazyWatch {
   changed(callback: () => void): void {
     const isSynced = this.#isSynced();
     this.#callback = callback;
-    if (this.#closed || this.#hub.closed || this.#hub.stallError !== null) return this.wake();
+    if (this.#closed || this.#hub.closed || this.#end() !== null) return this.wake();
     if (this.#collected !== null) return this.#collected.outcome === null ? undefined : this.wake();
     if (isSynced) return;
     if (this.#position <= this.#hub.head && !this.#hub.loading) this.wake();

@@ -3,6 +3,7 @@
  * broken. So every value is checked for its type before it can enter a command, and the log. Ranges
  * and sizes are checked by the call itself, as for every caller.
  */
+import { NEEDS_LEADER } from '../../api/needs-leader.ts';
 import { ARGUMENT_FIELDS, type Field, type Fields, OPTION_FIELDS } from '../../api/fields.ts';
 import { MAX_CONTENT_TYPE_LENGTH } from '../../api/limits.ts';
 import { invalid } from '../../errors.ts';
@@ -255,7 +256,13 @@ export function encodeOptions(given: object | undefined): Record<string, unknown
     if (name === 'once') fields['once'] = encodeOnce(field as Once);
     else fields[name] = name === 'owner' ? encodeJson(field) : field;
   }
+  if (NEEDS_LEADER in given) fields['needsLeader'] = true;
   return fields;
+}
+
+/** Reads the mark of `needingLeader` from the request for a stream, which ends with its options. */
+export function needsLeader(request: readonly unknown[]): boolean {
+  return (request.at(-1) as { readonly needsLeader?: unknown } | null | undefined)?.needsLeader === true;
 }
 
 const MEMBER = { role: oneOf('voter', 'learner'), replaces: text };

@@ -43,11 +43,11 @@ const { OPTIONS, ARGUMENTS, options, number } = args;
 export interface Method {
   readonly kind: 'quick' | 'waits' | 'streams';
   /**
-   * `a` is the whole request; its arguments begin at `from`. `signal`: aborted when nobody waits
-   * for the answer any more; only a call that `waits` gets it. Throws ERR_INVALID_ARGUMENT. Returns
-   * a promise, and an iterator for a method that `streams`.
+   * `a` is the whole request; its arguments begin at `from`. `own`: options that the session adds.
+   * A call that `waits` gets a `signal`, which aborts when nobody waits for the answer any more.
+   * Throws ERR_INVALID_ARGUMENT. Returns a promise, and an iterator for a method that `streams`.
    */
-  readonly call: (node: RemoteTarget, a: readonly unknown[], from: number, signal?: AbortSignal) => unknown;
+  readonly call: (node: RemoteTarget, a: readonly unknown[], from: number, own?: object) => unknown;
   readonly encode?: (item: never) => unknown;
 }
 
@@ -65,7 +65,7 @@ function groupMethod(group: string, name: string, spec: CallSpec): Method {
   return {
     kind: spec.kind ?? 'quick',
     ...(encode !== undefined && { encode }),
-    call: (node, a, from, signal) => {
+    call: (node, a, from, own) => {
       const positional: unknown[] = [];
       let at = from;
       for (const argument of takes) {
@@ -76,7 +76,7 @@ function groupMethod(group: string, name: string, spec: CallSpec): Method {
       const given: Record<string, unknown> = options(a[lifted === undefined ? at : at + 1], OPTIONS[kind]);
       if (lifted !== undefined) given[lifted] = args.text(a[at], lifted);
       if (kind === 'enter') number(given['parties'], 'parties');
-      if (signal !== undefined) given['signal'] = signal;
+      Object.assign(given, own);
       return callGroup(node, group, name, [...positional, given]);
     },
   };

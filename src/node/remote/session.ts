@@ -2,6 +2,7 @@
  * Node's end of one connection: takes requests, makes the calls, and sends the answers of a turn
  * together.
  */
+import { needingLeader } from '../../api/needs-leader.ts';
 import { budgetOf, type Budget } from '../../budget.ts';
 import { invalid, KvorumError, messageOf } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
@@ -35,6 +36,8 @@ import { ObservationStream, partGone, WatchStream, type Outlet, type ServedStrea
 
 export interface SessionOptions {
   readonly node: RemoteTarget;
+  /** All streams need a leader, although a client of an earlier release does not say so. */
+  readonly isClient?: boolean;
   /** Most unanswered calls of each class. Default 4,096. */
   readonly maxInflight?: number;
   /** Returns false if the queue is full and the frame was dropped. */
@@ -213,7 +216,12 @@ export class Session implements Outlet {
     if (known?.kind === 'streams') return this.#observe(id, known, a);
     if (known !== undefined) {
       const controller = known.kind === 'waits' ? new AbortController() : undefined;
-      const answer = known.call(this.#node, a, 2, controller?.signal) as Promise<unknown>;
+      const answer = known.call(
+        this.#node,
+        a,
+        2,
+        controller ? { signal: controller.signal } : undefined,
+      ) as Promise<unknown>;
       const encode = known.encode as ((answer: unknown) => unknown) | undefined;
       // Encoded before the call settles, so that the caller learns of an error in it.
       return this.#answer(id, encode === undefined ? answer : answer.then(encode), controller);
@@ -319,6 +327,10 @@ export class Session implements Outlet {
     throw new KvorumError('ERR_OVERLOADED', `${MAX_STREAMS} streams of this connection are open`);
   }
 
+  #streamOptions(a: readonly unknown[]): object {
+    return this.#options.isClient === true || args.needsLeader(a) ? needingLeader({}) : {};
+  }
+
   #watch(id: number, a: readonly unknown[]): void {
     this.#checkStreams();
     const batches = args.number(a[2], 'batches');
@@ -326,7 +338,7 @@ export class Session implements Outlet {
     const { lazily = false, ...options } = args.options(a[4], args.OPTIONS.watch);
     const controller = new AbortController();
     this.#begin(id, controller);
-    this.#node.watch({ ...options, signal: controller.signal }).then(
+    this.#node.watch({ ...options, ...this.#streamOptions(a), signal: controller.signal }).then(
       (watch) => {
         if (!this.#settle(id)) {
           watch.close();
@@ -350,7 +362,7 @@ export class Session implements Outlet {
   #observe(id: number, { call, encode }: Method, a: readonly unknown[]): void {
     this.#checkStreams();
     const batches = args.number(a[2], 'batches');
-    const items = call(this.#node, a, 3) as AsyncIterator<unknown> & { close(): void };
+    const items = call(this.#node, a, 3, this.#streamOptions(a)) as AsyncIterator<unknown> & { close(): void };
     const stream = new ObservationStream(id, items, this, encode as ((item: unknown) => Uint8Array) | undefined);
     this.#streams.set(id, stream);
     stream.grant(batches);

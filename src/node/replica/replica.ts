@@ -72,6 +72,8 @@ export class Replica {
   readonly clock: StateClock;
   /** Error for the calls that need the state, while `StallMonitor` finds that it cannot follow. */
   stallError: KvorumError | null = null;
+  /** Each new error of `LeaderlessMonitor` ends the open streams of clients. Null with a leader. */
+  leaderlessError: KvorumError | null = null;
   readonly trust: StateTrust;
   readonly damage: DamageReporter;
   readonly #options: ReplicaOptions;
@@ -617,7 +619,10 @@ export class Replica {
     const before = this.#soft;
     this.#soft = next;
     if (next.leader === null) this.#caughtUp = false;
-    else this.#hasHadLeader = true;
+    else {
+      this.#hasHadLeader = true;
+      this.leaderlessError = null;
+    }
     if (next.leader !== before.leader) this.#reads.restartRound();
     if (before.role === 'leader' && next.role !== 'leader') this.#snapshots.stopSending();
     this.#pipeline.roleChanged(next, before.leader);

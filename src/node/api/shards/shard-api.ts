@@ -160,10 +160,12 @@ export class ShardApi implements Shards {
   ): AsyncIterableIterator<ShardUpdate> & { close(): void } {
     const space = checkSpace(given);
     let since: number | null = null;
+    const end = this.#calls.streamEnd(options);
     return new Observation<ShardUpdate>({
       begin: () => this.#calls.confirm(options),
       read: () => {
-        this.#calls.checkStall();
+        const error = end();
+        if (error !== null) throw error;
         const update = this.#feed.update(space, since);
         since = update.shards === 0 ? null : update.version;
         return update;
