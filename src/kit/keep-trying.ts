@@ -1,7 +1,16 @@
 /** Retry loop of the kit's background work, such as watches, for which no caller waits. */
 import { Backoff } from '../client/calls/backoff.ts';
+import { isTransient } from '../client/calls/retry.ts';
 import { pause } from '../client/environment.ts';
+import { KvorumError } from '../errors.ts';
 import type { KitContext } from './types.ts';
+
+interface RetryOptions {
+  readonly part: string;
+  readonly key?: string;
+  readonly signal: AbortSignal;
+  readonly isExpected?: (error: unknown) => boolean;
+}
 
 /**
  * Calls `attempt` with back-off until it resolves with true, or the signal aborts. Reports its
@@ -9,7 +18,7 @@ import type { KitContext } from './types.ts';
  */
 export async function keepTrying(
   context: Pick<KitContext, 'environment' | 'report'>,
-  { part, signal, isExpected }: { part: string; signal: AbortSignal; isExpected?: (error: unknown) => boolean },
+  { signal, isExpected, ...origin }: RetryOptions,
   attempt: (backoff: Backoff) => Promise<boolean | void>,
 ): Promise<void> {
   const backoff = new Backoff(context.environment);
@@ -18,8 +27,13 @@ export async function keepTrying(
       if ((await attempt(backoff)) === true) return;
     } catch (error) {
       if (signal.aborted) return;
-      if (isExpected?.(error) !== true) context.report(error, { part });
+      if (isExpected?.(error) !== true) context.report(error, origin);
     }
     await pause(context.environment, backoff.next(), signal);
   }
+}
+
+/** True for an error that ends by itself when the cluster is back. */
+export function isOutage(error: unknown): boolean {
+  return KvorumError.is(error) && isTransient(error);
 }

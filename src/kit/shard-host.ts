@@ -8,10 +8,9 @@
 import { MAX_SPACE_BYTES } from '../api/limits.ts';
 import type { EndOfShard, Shard, ShardCheck, ShardInstance } from '../client/index.ts';
 import { Backoff } from '../client/calls/backoff.ts';
-import { isTransient } from '../client/calls/retry.ts';
 import { pause } from '../client/environment.ts';
 import { randomId } from '../client/random-id.ts';
-import { KvorumError } from '../errors.ts';
+import { isOutage, keepTrying } from './keep-trying.ts';
 import { cellShard } from './cells/cell-shard.ts';
 import { SHARDS, STANDBY_NAME, STANDBY_SPACE } from './keys.ts';
 import { instancesOf } from './names/known-names.ts';
@@ -152,24 +151,21 @@ export class ShardHost {
 
   /** Never rejects. */
   async #watchWorkers(): Promise<void> {
-    const { client, environment, service } = this.#context;
+    const { client, service } = this.#context;
     const { signal } = this.#closed;
-    const backoff = new Backoff(environment);
-    while (!signal.aborted) {
+    await keepTrying(this.#context, { part: 'standby', signal, isExpected: isOutage }, async (backoff) => {
       try {
         for await (const { instances } of client.shards(service).watch({ signal })) {
           this.#hasWorker = hasWorker(instances);
           this.#wake();
           backoff.reset();
         }
-        // The client of the service was closed.
-        return;
       } catch (error) {
-        if (this.#membership!.instance.signal.aborted) return;
-        this.#report(error);
+        if (!this.#membership!.instance.signal.aborted) throw error;
       }
-      await pause(environment, backoff.next(), signal);
-    }
+      // The instance or the client of the service was closed.
+      return true;
+    });
   }
 
   /** Moves the instance between the two spaces as workers come and go. Never rejects. */
@@ -197,7 +193,7 @@ export class ShardHost {
   }
 
   #report(error: unknown): void {
-    const isExpected = this.#closed.signal.aborted || (KvorumError.is(error) && isTransient(error));
+    const isExpected = this.#closed.signal.aborted || isOutage(error);
     if (!isExpected) this.#context.report(error, { part: 'standby' });
   }
 

@@ -8,8 +8,8 @@ import { textOf } from '../../client/bytes.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import type { ServiceKeys } from '../keys.ts';
-import { KeyWatch } from '../key-watch.ts';
-import type { KeyBatch } from '../key-watch.ts';
+import { followPrefix } from '../follow-prefix.ts';
+import type { KeyBatch, PrefixWatch } from '../follow-prefix.ts';
 import type { KitContext, ServicePart } from '../types.ts';
 import { Cache } from './cache.ts';
 import type { CacheOptions } from './cache.ts';
@@ -46,7 +46,7 @@ export function invalidations(
 export class Caches implements ServicePart {
   readonly #context: KitContext;
   readonly #caches = new Map<string, Cache<unknown>>();
-  readonly #watch: KeyWatch;
+  readonly #watch: PrefixWatch;
   /** Newest revision by key that the watch has delivered. */
   readonly #revisions = new Map<string, number>();
   #confirmedAt = -Infinity;
@@ -57,7 +57,11 @@ export class Caches implements ServicePart {
 
   constructor(context: KitContext) {
     this.#context = context;
-    this.#watch = new KeyWatch(context, context.keys.caches, (batch) => this.#take(batch));
+    this.#watch = followPrefix(context, {
+      prefix: context.keys.caches,
+      part: 'watch',
+      take: (batch) => this.#take(batch),
+    });
   }
 
   create<Value>(name: string, load: (key: string) => Value | Promise<Value>, options: CacheOptions): Cache<Value> {

@@ -1,9 +1,11 @@
 /** Callers that wait for the results of runs. They share one watch. */
+import { bytes } from '../../client/index.ts';
+import type { Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { keepTrying } from '../keep-trying.ts';
+import { followPrefix } from '../follow-prefix.ts';
+import type { IsMissing, PrefixWatch } from '../follow-prefix.ts';
 import type { KitContext } from '../types.ts';
 import type { FinishedRun } from './records.ts';
-import { SilentWatch } from './silent-watch.ts';
 
 /** Run whose result a caller waits for. */
 export interface AwaitedRun {
@@ -32,16 +34,24 @@ export interface StartedRun {
  */
 const MAX_READS = 16;
 
+const decoder = new TextDecoder();
+
 export class ResultWaits {
   readonly #context: KitContext;
   readonly #ended = new AbortController();
   /** By the key of the result. The next reads are for the first ones. */
   readonly #waiting = new Map<string, Set<Caller>>();
-  #ready: Promise<void> | null = null;
-  #running: Promise<void> = Promise.resolve();
+  readonly #watch: PrefixWatch;
 
   constructor(context: KitContext) {
     this.#context = context;
+    this.#watch = followPrefix(context, {
+      prefix: `${context.keys.prefix}d/`,
+      part: 'watch of results',
+      onPut: (entry) => this.#deliver(entry.key, entry),
+      onGap: () => this.#readAll(),
+      check: (isMissing, signal) => this.#read(isMissing, signal),
+    });
   }
 
   /**
@@ -69,7 +79,7 @@ export class ResultWaits {
     signal?.addEventListener('abort', onAbort, { once: true });
     this.#ended.signal.addEventListener('abort', onClose, { once: true });
     try {
-      await Promise.race([this.#begin(), promise]);
+      await Promise.race([this.#watch.ready(), promise]);
       const { result, revision } = await start();
       caller.isStarted = true;
       startedAt = revision;
@@ -91,47 +101,19 @@ export class ResultWaits {
 
   async stop(): Promise<void> {
     this.#ended.abort();
-    await this.#running;
+    await this.#watch.stop();
   }
 
-  #begin(): Promise<void> {
-    if (this.#ready === null) {
-      const ready = Promise.withResolvers<void>();
-      this.#ready = ready.promise;
-      this.#running = this.#run(ready);
-    }
-    return this.#ready;
-  }
-
-  async #run(ready: PromiseWithResolvers<void>): Promise<void> {
-    const { signal } = this.#ended;
-    await keepTrying(this.#context, { part: 'watch of results', signal }, async () => !(await this.#follow(ready)));
-    ready.resolve();
-  }
-
-  /** Resolves with true if the watch has to be opened again. */
-  async #follow(ready: PromiseWithResolvers<void>): Promise<boolean> {
-    const { client, environment, keys } = this.#context;
-    const watch = client.watch({ prefix: `${keys.prefix}d/`, filter: 'put', signal: this.#ended.signal });
-    await watch.ready();
-    // Results that were written before the watch started again.
+  /** Delivers the results that were written before the watch started again. */
+  async #readAll(): Promise<void> {
     for (const key of this.#waiting.keys()) {
-      const entry = await client.get(key);
+      const entry = await this.#context.client.with(bytes).get(key);
       if (entry !== null) this.#deliver(key, entry);
     }
-    ready.resolve();
-    const silent = new SilentWatch(environment);
-    return await silent.follow(
-      watch,
-      ({ events }) => {
-        for (const event of events) if (event.type === 'put') this.#deliver(event.key, event);
-      },
-      (signal) => this.#read(silent, signal),
-    );
   }
 
   /** Reads some of the runs, in turn. Continues after a lost run: a restore loses many. */
-  async #read(silent: SilentWatch, signal: AbortSignal): Promise<void> {
+  async #read(isMissing: IsMissing, signal: AbortSignal): Promise<void> {
     for (let left = this.#waiting.size; left > 0; left -= MAX_READS) {
       const next = [...this.#waiting].slice(0, MAX_READS);
       for (const [key, callers] of next) {
@@ -139,13 +121,13 @@ export class ResultWaits {
         this.#waiting.delete(key);
         this.#waiting.set(key, callers);
       }
-      const areLost = await Promise.all(next.map(([key, callers]) => this.#check(key, callers, silent, signal)));
+      const areLost = await Promise.all(next.map(([key, callers]) => this.#check(key, callers, isMissing, signal)));
       if (!areLost.includes(true)) return;
     }
   }
 
   /** Ends the waits for a run that has finished or is lost. Resolves with true if it is lost. */
-  async #check(key: string, callers: ReadonlySet<Caller>, silent: SilentWatch, signal: AbortSignal): Promise<boolean> {
+  async #check(key: string, callers: ReadonlySet<Caller>, isMissing: IsMissing, signal: AbortSignal): Promise<boolean> {
     const { client, keys } = this.#context;
     // Before the reads: the run of another caller may start after them.
     const started = [...callers].filter(({ isStarted }) => isStarted);
@@ -156,7 +138,7 @@ export class ResultWaits {
       (await client.keys({ start, end: `${start}\0`, signal })).entries.length > 0;
     if (await exists()) return false;
     // After the run itself: one commit deletes the run and stores its result.
-    const entry = await client.get(key, { signal });
+    const entry = await client.with(bytes).get(key, { signal });
     if (entry === null) {
       // One commit of a restart deletes the result and stores the run.
       if (await exists()) return false;
@@ -164,14 +146,15 @@ export class ResultWaits {
       return true;
     }
     // Ends a watch that has missed the result.
-    silent.isMissing(entry.modRevision);
+    isMissing(entry.modRevision);
     this.#deliver(key, entry);
     return false;
   }
 
-  #deliver(key: string, { value, modRevision }: { readonly value: string; readonly modRevision: number }): void {
+  #deliver(key: string, { value, modRevision }: Entry<Uint8Array>): void {
     // Each caller gets a result of its own.
-    for (const { resolve } of this.#waiting.get(key) ?? []) resolve(JSON.parse(value) as FinishedRun, modRevision);
+    for (const { resolve } of this.#waiting.get(key) ?? [])
+      resolve(JSON.parse(decoder.decode(value)) as FinishedRun, modRevision);
   }
 }
 

@@ -1,6 +1,6 @@
 /** Stored settings of one service, kept up to date by a watch. */
-import { KeyWatch } from '../key-watch.ts';
-import type { KeyBatch } from '../key-watch.ts';
+import { followPrefix } from '../follow-prefix.ts';
+import type { KeyBatch, PrefixWatch } from '../follow-prefix.ts';
 import type { KitContext } from '../types.ts';
 
 interface Stored {
@@ -15,13 +15,13 @@ export class SettingStore {
   /** The start of the service no longer waits for the settings of this store. */
   hasStarted = false;
   readonly #stopped = new AbortController();
-  readonly #watch: KeyWatch;
+  readonly #watch: PrefixWatch;
   readonly #stored = new Map<string, Stored>();
   readonly #listeners = new Map<string, Set<Listener>>();
   #hasEntries = false;
 
   constructor(context: KitContext, prefix: string) {
-    this.#watch = new KeyWatch(context, prefix, (batch) => this.#take(batch));
+    this.#watch = followPrefix(context, { prefix, part: 'watch', take: (batch) => this.#take(batch) });
   }
 
   /** Resolves when the stored values are known. */

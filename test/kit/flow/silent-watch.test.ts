@@ -1,4 +1,4 @@
-/** Tests runs while a node is cut off: the watches that it serves stay open, and silent. */
+/** Tests runs while a node is cut off. A node of an earlier release keeps its watches open. */
 import { expect, test } from 'vitest';
 
 import { simCluster } from '../../../src/testing/index.ts';
@@ -6,8 +6,24 @@ import { Bank, FlowProcess, idOfShard, ShardGranter } from './flow-process.ts';
 
 const SHARD = 9;
 
-test.each(['n1', 'n2', 'n3'])('runs start and report their results while %s is cut off', async (name) => {
-  const cluster = await simCluster({ seed: 35 });
+const CASES = ['n1', 'n2', 'n3'].flatMap(
+  (name) =>
+    [
+      [name, 'ends'],
+      [name, 'keeps'],
+    ] as const,
+);
+
+test.each(CASES)('runs start and report their results while %s is cut off, and %s its watches', async (name, rule) => {
+  const cluster = await simCluster({
+    seed: 35,
+    platform: (_, platform) => ({
+      ...platform,
+      joined: ({ replica }) => {
+        if (rule === 'keeps') Object.defineProperty(replica, 'leaderlessError', { get: () => null, set() {} });
+      },
+    }),
+  });
   const granter = new ShardGranter(cluster);
   await granter.join();
   const bank = new Bank();

@@ -4,11 +4,10 @@
  * only to stop waiting, the other run could take money after the undo. If another caller has
  * started the run, the step stops waiting.
  */
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { currentStep } from '../../calls/open-requests.ts';
+import { keepTrying } from '../../keep-trying.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { RunRecord } from '../records.ts';
@@ -33,24 +32,23 @@ export function followCancel(context: KitContext, run: RunName, signal: AbortSig
   const ownId = currentContext().idempotencyKey === undefined ? null : newRunId(environment, key);
   const wait = new AbortController();
   const ended = new AbortController();
-  const cancel = async (): Promise<void> => {
-    const backoff = new Backoff(environment);
-    while (!ended.signal.aborted) {
+  const cancel = (): Promise<void> =>
+    keepTrying(context, { part: `flow ${run.flow}`, key: run.id, signal: ended.signal }, async () => {
       try {
         const entry = await context.client.get(key);
-        if (entry === null) return;
-        if (originOf(JSON.parse(entry.value) as RunRecord) !== ownId) return wait.abort(cancelled.reason);
+        if (entry === null) return true;
+        if (originOf(JSON.parse(entry.value) as RunRecord) !== ownId) {
+          wait.abort(cancelled.reason);
+          return true;
+        }
         const repair = { action: 'cancel', reason: 'the run that has started it was cancelled' } as const;
         await repairRun(context.client, { service, ...run }, repair, { author: service, environment, waitMs: 0 });
-        return;
       } catch (error) {
         // The run has ended or is being undone, so its outcome follows.
-        if (KvorumError.is(error, 'ERR_RUN_FINISHED') || KvorumError.is(error, 'ERR_CAS_FAILED')) return;
-        if (!ended.signal.aborted) context.report(error, { part: `flow ${run.flow}`, key: run.id });
+        if (!KvorumError.is(error, 'ERR_RUN_FINISHED') && !KvorumError.is(error, 'ERR_CAS_FAILED')) throw error;
       }
-      await pause(environment, backoff.next(), ended.signal);
-    }
-  };
+      return true;
+    });
   return {
     signal: signal === undefined ? wait.signal : AbortSignal.any([signal, wait.signal]),
     started: () => {

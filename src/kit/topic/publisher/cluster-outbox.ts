@@ -6,7 +6,8 @@ import { del, json, put } from '../../../client/index.ts';
 import type { KeyEntry, Operation } from '../../../client/index.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { getMarks, notMoved, throwIfMoved } from '../../cells/moved-mark.ts';
-import { keepTrying } from '../../keep-trying.ts';
+import { followPrefix } from '../../follow-prefix.ts';
+import type { PrefixWatch } from '../../follow-prefix.ts';
 import { shardOf, sortable } from '../../keys.ts';
 import type { Move, OutboxRow } from '../../tx/outbox.ts';
 import type { RelaySource } from '../../tx/relay.ts';
@@ -59,8 +60,7 @@ export class ClusterOutbox implements RelaySource {
   /** Called when there are new rows. */
   onRows: () => void = () => undefined;
   readonly #context: KitContext;
-  readonly #end = new AbortController();
-  readonly #running: Promise<void>;
+  readonly #watch: PrefixWatch;
   /** Keys of all rows that were read and are not published. */
   readonly #keys = new Map<number, string>();
   readonly #held = new Map<string, OutboxRow[]>();
@@ -72,12 +72,13 @@ export class ClusterOutbox implements RelaySource {
 
   constructor(context: KitContext) {
     this.#context = context;
-    this.#running = this.#follow();
+    const wake = (): void => this.#wake();
+    this.#watch = followPrefix(context, { prefix: context.keys.outbox, part: 'outbox', onPut: wake, onGap: wake });
+    void this.#watch.ready();
   }
 
   async stop(): Promise<void> {
-    this.#end.abort();
-    await this.#running;
+    await this.#watch.stop();
   }
 
   async newRows(): Promise<OutboxRow[]> {
@@ -168,16 +169,5 @@ export class ClusterOutbox implements RelaySource {
   #wake(): void {
     this.#hasMore = true;
     this.onRows();
-  }
-
-  async #follow(): Promise<void> {
-    const { client, keys } = this.#context;
-    const { signal } = this.#end;
-    await keepTrying(this.#context, { part: 'outbox', signal }, async () => {
-      const watch = client.watch({ prefix: keys.outbox, filter: 'put', signal });
-      await watch.ready();
-      this.#wake();
-      for await (const _ of watch) this.#wake();
-    });
   }
 }

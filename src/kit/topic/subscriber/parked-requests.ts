@@ -2,9 +2,11 @@
  * ParkedRequests performs the requests of operators to replay or drop parked events. A request is a
  * key in the cluster, so it also reaches a service that is down. The owner of the shard deletes it.
  */
+import { textOf } from '../../../client/bytes.ts';
 import { del } from '../../../client/index.ts';
 import type { Shard } from '../../../client/index.ts';
-import { keepTrying } from '../../keep-trying.ts';
+import { followPrefix } from '../../follow-prefix.ts';
+import type { KeyBatch, PrefixWatch } from '../../follow-prefix.ts';
 import { joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import type { OwnedWriter } from './owned-writer.ts';
@@ -23,21 +25,24 @@ export class ParkedRequests {
   readonly #requests = new Map<string, ParkedAction>();
   /** By the beginning of the keys of their requests. */
   readonly #open = new Map<string, OpenShard>();
-  readonly #end = new AbortController();
-  #running: Promise<void> = Promise.resolve();
+  readonly #watch: PrefixWatch;
 
   constructor(context: KitContext, writer: OwnedWriter) {
     this.#context = context;
     this.#writer = writer;
+    this.#watch = followPrefix(context, {
+      prefix: context.keys.requests,
+      part: 'requests for parked events',
+      take: (batch) => this.#take(batch),
+    });
   }
 
   start(): void {
-    this.#running = this.#follow();
+    void this.#watch.ready();
   }
 
   async stop(): Promise<void> {
-    this.#end.abort();
-    await this.#running;
+    await this.#watch.stop();
   }
 
   /** Performs the requests of a shard until the returned function is called. */
@@ -52,23 +57,15 @@ export class ParkedRequests {
     };
   }
 
-  async #follow(): Promise<void> {
-    const { client, keys } = this.#context;
-    const { signal } = this.#end;
-    await keepTrying(this.#context, { part: 'requests for parked events', signal }, async () => {
-      for await (const batch of client.watch({ prefix: keys.requests, initial: true, resync: true, signal })) {
-        if (batch.resync) this.#requests.clear();
-        for (const event of batch.resync ? batch.entries : batch.events) {
-          if ('type' in event && event.type === 'delete') {
-            this.#requests.delete(event.key);
-          } else if ('value' in event) {
-            const { key, value } = event;
-            this.#requests.set(key, value === 'drop' || value === 'drop-name' ? value : 'replay');
-            void this.#perform(key);
-          }
-        }
-      }
-    });
+  #take(batch: KeyBatch): void {
+    if (batch.resync) this.#requests.clear();
+    for (const event of batch.resync ? batch.entries : batch.events) {
+      if ('value' in event) {
+        const action = textOf(event.value);
+        this.#requests.set(event.key, action === 'drop' || action === 'drop-name' ? action : 'replay');
+        void this.#perform(event.key);
+      } else this.#requests.delete(event.key);
+    }
   }
 
   async #perform(key: string): Promise<void> {

@@ -7,13 +7,11 @@
  */
 import { exists, json, put } from '../../../client/index.ts';
 import type { Shard } from '../../../client/index.ts';
-import { Backoff } from '../../../client/calls/backoff.ts';
-import { isTransient } from '../../../client/calls/retry.ts';
-import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { CellShard } from '../../cells/cell-shard.ts';
-import { KeyWatch } from '../../key-watch.ts';
-import type { KeyBatch } from '../../key-watch.ts';
+import { followPrefix } from '../../follow-prefix.ts';
+import type { KeyBatch, PrefixWatch } from '../../follow-prefix.ts';
+import { isOutage, keepTrying } from '../../keep-trying.ts';
 import type { KitContext } from '../../types.ts';
 import type { AttemptOutcome } from '../subscriber/parked-attempt.ts';
 import type { ParkedEvent } from '../subscriber/progress.ts';
@@ -51,11 +49,13 @@ const DRAIN_MS = 10_000;
 
 const decoder = new TextDecoder();
 
+const PART = 'delegated events';
+
 export class Delegation {
   readonly #context: KitContext;
   readonly #options: DelegationOptions;
   readonly #prefix: string;
-  readonly #watch: KeyWatch;
+  readonly #watch: PrefixWatch;
   /** Requests of this instance, by key. */
   readonly #requests = new Map<string, OpenRequest>();
   /** Attempts for other instances, by key. */
@@ -68,7 +68,7 @@ export class Delegation {
     this.#context = context;
     this.#options = options;
     this.#prefix = `${context.keys.prefix}delegated/`;
-    this.#watch = new KeyWatch(context, this.#prefix, (batch) => this.#take(batch));
+    this.#watch = followPrefix(context, { prefix: this.#prefix, part: 'watch', take: (batch) => this.#take(batch) });
   }
 
   start(): Promise<void> {
@@ -155,7 +155,7 @@ export class Delegation {
 
   /** Makes the attempt, and answers. `lease`: lease of the owner. Never rejects. */
   async #serve(key: string, request: Request, lease: string, signal: AbortSignal): Promise<void> {
-    const { client, environment, instance } = this.#context;
+    const { client, instance } = this.#context;
     const guard = (): void => {
       // After a pause of this process, the owner may have asked another instance.
       if (signal.aborted || !instance!.isAlive || instance!.lease !== request.to) throw withdrawn();
@@ -171,23 +171,20 @@ export class Delegation {
     const outcome: AttemptOutcome = this.#isDraining
       ? { type: 'interrupted' }
       : await this.#options.attempt(shard, request.topic, request.event);
-    const backoff = new Backoff(environment);
-    while (!signal.aborted) {
+    await keepTrying(this.#context, { part: PART, signal, isExpected: isOutage }, async () => {
+      const answer = put<Exchange>(key, { outcome }, { lease });
       try {
-        const answer = put<Exchange>(key, { outcome }, { lease });
         await client.with(json<Exchange>()).txn({ if: [exists(key)], then: [answer] }, { signal });
-        return;
       } catch (error) {
-        if (signal.aborted || KvorumError.is(error, 'ERR_LEASE_NOT_FOUND')) return;
-        this.#report(error);
+        if (!KvorumError.is(error, 'ERR_LEASE_NOT_FOUND')) throw error;
       }
-      await pause(environment, backoff.next(), signal);
-    }
+      return true;
+    });
   }
 
   /** Other parts report an outage of the cluster. */
   #report(error: unknown): void {
-    if (!KvorumError.is(error) || !isTransient(error)) this.#context.report(error, { part: 'delegated events' });
+    if (!isOutage(error)) this.#context.report(error, { part: PART });
   }
 }
 

@@ -8,8 +8,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { isTransient } from '../../../client/calls/retry.ts';
 import { KvorumError } from '../../../errors.ts';
 import { keepTrying } from '../../keep-trying.ts';
-import { KeyWatch } from '../../key-watch.ts';
-import type { KeyBatch } from '../../key-watch.ts';
+import { followPrefix } from '../../follow-prefix.ts';
+import type { KeyBatch, PrefixWatch } from '../../follow-prefix.ts';
 import type { KitContext } from '../../types.ts';
 import type { RetryPolicy } from '../handler-options.ts';
 import { changeHistory, handledEventsPrefix, historyKey } from './stored-versions.ts';
@@ -66,7 +66,7 @@ export class HandledEvents {
   readonly #context: KitContext;
   readonly #options: HandledEventsOptions;
   readonly #version: string;
-  readonly #watch: KeyWatch;
+  readonly #watch: PrefixWatch;
   readonly #end = new AbortController();
   /** By key. */
   readonly #instances = new Map<string, LiveInstance>();
@@ -85,7 +85,11 @@ export class HandledEvents {
     this.#context = context;
     this.#options = options;
     this.#version = versionId(options.label, options.topics);
-    this.#watch = new KeyWatch(context, `${context.keys.prefix}h`, (batch) => this.#take(batch));
+    this.#watch = followPrefix(context, {
+      prefix: `${context.keys.prefix}h`,
+      part: 'watch',
+      take: (batch) => this.#take(batch),
+    });
   }
 
   /** Resolves when the lists of the other instances are known, and the history has this start. */
