@@ -34,6 +34,7 @@ export interface SpanContext {
   readonly traceId: string;
   readonly spanId: string;
   readonly traceFlags: number;
+  readonly traceState?: { serialize(): string } | undefined;
 }
 
 /** The `Context` of `@opentelemetry/api`. */
@@ -84,10 +85,17 @@ export function contextOf(parent: SpanContext | null): TraceContext {
 /** Ends the span of a call that has failed. */
 export function endWithError(span: Span, error: unknown): void {
   span.setStatus({ code: STATUS_ERROR, message: error instanceof Error ? error.message : String(error) });
-  if (typeof error === 'object' && error !== null && 'code' in error) {
-    span.setAttribute('error.type', String(error.code));
-  }
+  span.setAttribute('error.type', typeOfError(error));
   span.end();
+}
+
+/** `_OTHER` is the value that OpenTelemetry has for an unknown type. */
+function typeOfError(error: unknown): string {
+  const { code } = Object(error) as { readonly code?: unknown };
+  if (typeof code === 'string' || typeof code === 'number') return String(code);
+  if (!(error instanceof Error)) return '_OTHER';
+  // A subclass often inherits the name.
+  return error.name === 'Error' ? error.constructor.name : error.name;
 }
 
 class Context implements TraceContext {

@@ -125,6 +125,7 @@ export type OutgoingItem =
       readonly startVersion?: number | undefined;
       /** W3C trace context of the transaction. */
       readonly trace?: string | undefined;
+      readonly traceState?: string | undefined;
     }
   | {
       readonly type: 'message';
@@ -150,6 +151,7 @@ export interface StoredEvent {
   readonly at: number;
   /** W3C trace context of the publisher. */
   readonly trace?: string | undefined;
+  readonly traceState?: string | undefined;
   /**
    * The topic keeps the newest event of each key. Must be the last property: the relay looks for it
    * at the end of the JSON.

@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 
 import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
+import { validTraceState } from './trace-state.ts';
 
 /** Values that outgoing calls take from the code around them. `runInContext` sets them. */
 export interface CallContext {
@@ -14,12 +15,21 @@ export interface CallContext {
   readonly idempotencyKey?: string | undefined;
   /** W3C trace context: the value of the header `traceparent`. An invalid one is ignored. */
   readonly trace?: string | readonly string[] | undefined;
+  /** Value of the header `tracestate`, which travels with `trace`. */
+  readonly traceState?: string | readonly string[] | undefined;
   /** Aborts the calls, for example when the instance loses the shard. */
   readonly signal?: AbortSignal | undefined;
 }
 
-interface ActiveContext extends CallContext {
-  readonly trace: string | undefined;
+/** W3C trace context, as runs and events store it. */
+export interface Trace {
+  /** Header `traceparent`. */
+  readonly trace?: string | undefined;
+  /** Header `tracestate`. */
+  readonly traceState?: string | undefined;
+}
+
+interface ActiveContext extends Omit<CallContext, keyof Trace>, Trace {
   /** Number of idempotency keys that calls have taken. */
   taken: number;
 }
@@ -35,7 +45,7 @@ export interface TraceFields {
   readonly key?: string;
 }
 
-const OPTIONS: OptionNames<CallContext> = { idempotencyKey: true, trace: true, signal: true };
+const OPTIONS: OptionNames<CallContext> = { idempotencyKey: true, trace: true, traceState: true, signal: true };
 
 const TRACE = /^(?!ff)[\da-f]{2}-((?!0{32})[\da-f]{32})-(?!0{16})[\da-f]{16}-[\da-f]{2}(?:-.*)?$/u;
 
@@ -58,12 +68,19 @@ export function runInContext<T>(context: CallContext, run: () => T): T {
   checkOptions('runInContext', context, OPTIONS);
   const { trace } = context;
   const isValid = typeof trace === 'string' && TRACE.test(trace);
-  return storage.run({ ...context, trace: isValid ? trace : undefined, taken: 0 }, run);
+  const traceState = isValid ? validTraceState(context.traceState) : undefined;
+  return storage.run({ ...context, trace: isValid ? trace : undefined, traceState, taken: 0 }, run);
 }
 
 /** Context of the running function; empty outside of `runInContext`. */
-export function currentContext(): CallContext & { readonly trace?: string | undefined } {
+export function currentContext(): Omit<ActiveContext, 'taken'> {
   return storage.getStore() ?? {};
+}
+
+/** Returns only the fields of the trace that are present. */
+export function traceOf({ trace, traceState }: Trace): { readonly trace?: string; readonly traceState?: string } {
+  if (trace === undefined) return {};
+  return traceState === undefined ? { trace } : { trace, traceState };
 }
 
 /**

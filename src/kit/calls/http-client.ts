@@ -12,6 +12,7 @@ import type { OptionNames } from '../options.ts';
 import type { KitContext } from '../types.ts';
 import { Bulkhead } from './bulkhead.ts';
 import { currentContext, takeIdempotencyKey } from './call-context.ts';
+import type { Trace } from './call-context.ts';
 import type { CallResult, CircuitBreaker } from './circuit-breaker.ts';
 import { exchange, retryAfterMs, urlOf } from './http-exchange.ts';
 import type { HttpAnswer, HttpRequest } from './http-exchange.ts';
@@ -173,7 +174,7 @@ export class HttpClient {
     // Taken before the first await, so that parallel calls of a step keep their order.
     const key = idempotencyKey ?? (method === 'GET' ? undefined : takeIdempotencyKey());
     const context = currentContext();
-    const made = headersOf({ ...this.#options.headers, ...headers }, key, context.trace);
+    const made = headersOf({ ...this.#options.headers, ...headers }, key, context);
     if (context.trace !== undefined) keepSingleTraceparent();
     const request = { method, headers: made, body: encodedBody(body, made) };
     const attempts = method === 'GET' || key !== undefined ? this.#attempts : 1;
@@ -354,7 +355,7 @@ function failedTrial(name: string, error: unknown): KvorumError {
 function headersOf(
   given: Readonly<Record<string, string>>,
   key: string | undefined,
-  trace: string | undefined,
+  { trace, traceState }: Trace,
 ): Headers {
   let headers: Headers;
   try {
@@ -362,7 +363,10 @@ function headersOf(
   } catch (error) {
     throw invalidOption('headers', messageOf(error));
   }
-  if (trace !== undefined && !headers.has('traceparent')) headers.set('traceparent', trace);
+  if (trace !== undefined && !headers.has('traceparent')) {
+    headers.set('traceparent', trace);
+    if (traceState !== undefined && !headers.has('tracestate')) headers.set('tracestate', traceState);
+  }
   if (key === undefined) return headers;
   if (!/^[\x21-\x7E]{1,4096}$/u.test(key))
     throw invalidOption('idempotencyKey', 'must be printable ASCII without spaces');

@@ -24,8 +24,12 @@ function removeSecond(message: unknown): void {
   // Names and values in turn.
   const { headers } = (message as { readonly request?: { readonly headers?: unknown } }).request ?? {};
   if (trace === undefined || !Array.isArray(headers)) return;
-  const [own, added] = headers.flatMap((name, i) => (i % 2 === 0 && name === 'traceparent' ? i : []));
+  const placesOf = (wanted: string): number[] =>
+    headers.flatMap((name, i) => (i % 2 === 0 && name === wanted ? i : []));
+  const [own, added] = placesOf('traceparent');
   if (own === undefined || added === undefined || headers[own + 1] !== trace) return;
   const isSameTrace = parseTraceparent(headers[added + 1])?.traceId === parseTraceparent(trace)?.traceId;
   headers.splice(isSameTrace ? own : added, 2);
+  const [ownState, addedState] = placesOf('tracestate');
+  if (ownState !== undefined && addedState !== undefined) headers.splice(isSameTrace ? ownState : addedState, 2);
 }

@@ -1,7 +1,9 @@
 /** Spans of OpenTelemetry for runs: one for the start, and one for each attempt of a step. */
 import { contextOf, endWithError, parseTraceparent, SPAN_KIND, traceparentOf } from '../../tracing.ts';
 import type { ActiveTracer, Attributes, Span } from '../../tracing.ts';
-import { currentContext } from './call-context.ts';
+import { currentContext, traceOf } from './call-context.ts';
+import type { Trace } from './call-context.ts';
+import { TraceState, validTraceState } from './trace-state.ts';
 
 export interface SpanOptions {
   readonly tracer: ActiveTracer;
@@ -9,18 +11,17 @@ export interface SpanOptions {
   readonly attributes: Attributes;
 }
 
-/**
- * Calls `work` with an active span, so that instrumented libraries add their spans to it. `parent`
- * and the argument of `work` are values of `traceparent`.
- */
+/** Calls `work` with an active span, so that instrumented libraries add their spans to it. */
 export function inSpan(
   { tracer, name, attributes }: SpanOptions,
-  parent: string | undefined,
-  work: (trace: string | undefined) => Promise<unknown>,
+  parent: Trace,
+  work: (trace: Trace) => Promise<unknown>,
 ): Promise<unknown> {
-  return tracer.startActiveSpan(name, { attributes }, contextOf(parseTraceparent(parent)), async (span) => {
+  const ids = parseTraceparent(parent.trace);
+  const state = parent.traceState === undefined ? {} : { traceState: new TraceState(parent.traceState) };
+  return tracer.startActiveSpan(name, { attributes }, contextOf(ids && { ...ids, ...state }), async (span) => {
     try {
-      const result = await work(traceOf(span) ?? parent);
+      const result = await work(traceOfSpan(span) ?? parent);
       span.end();
       return result;
     } catch (error) {
@@ -34,17 +35,18 @@ export function inSpan(
  * Returns the trace of a new run: that of `runInContext`, or else a new span below the active one.
  * A tracer does not tell its active span in another way.
  */
-export function traceOfStart(tracer: ActiveTracer | undefined, flow: string, id: string): string | undefined {
-  const { trace } = currentContext();
-  if (trace !== undefined || tracer === undefined) return trace;
+export function traceOfStart(tracer: ActiveTracer | undefined, flow: string, id: string): Trace {
+  const given = traceOf(currentContext());
+  if (given.trace !== undefined || tracer === undefined) return given;
   const attributes = { 'kvorum.flow': flow, 'kvorum.run.id': id };
   const span = tracer.startSpan(`start ${flow}`, { kind: SPAN_KIND.producer, attributes });
   span.end();
-  return traceOf(span);
+  return traceOfSpan(span) ?? {};
 }
 
 /** Without an SDK, a span has the ids 0. */
-function traceOf(span: Span): string | undefined {
+function traceOfSpan(span: Span): Trace | null {
   const trace = traceparentOf(span);
-  return parseTraceparent(trace) === null ? undefined : trace;
+  if (parseTraceparent(trace) === null) return null;
+  return traceOf({ trace, traceState: validTraceState(span.spanContext().traceState?.serialize()) });
 }

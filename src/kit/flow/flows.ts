@@ -225,7 +225,7 @@ export class Flows implements ServicePart {
       let isNew = false;
       try {
         const trace = traceOfStart(this.#context.tracer, start.flow, start.id);
-        const run = await startRun(this.#context, { ...start, trace });
+        const run = await startRun(this.#context, { ...start, ...trace });
         ({ isNew } = run);
         return run;
       } finally {

@@ -31,6 +31,7 @@ export interface RunRecord {
   readonly awaited?: string;
   /** W3C trace context of the caller that started the run. */
   readonly trace?: string;
+  readonly traceState?: string;
   /** Present for a child run. */
   readonly parent?: ParentLink;
   /** Messages that the previous run of `continueAsNew` has taken. A repetition has no effect. */

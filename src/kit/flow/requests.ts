@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { exists, get, missing } from '../../client/index.ts';
 import { randomId } from '../../client/random-id.ts';
 import { KvorumError } from '../../errors.ts';
-import { currentContext } from '../calls/call-context.ts';
+import { currentContext, traceOf } from '../calls/call-context.ts';
 import { currentStep } from '../calls/open-requests.ts';
 import { getMarks, notMoved, throwIfMoved } from '../cells/moved-mark.ts';
 import { checkPart } from '../keys.ts';
@@ -23,6 +23,7 @@ export interface RunStart {
   readonly isAwaited?: boolean | undefined;
   /** W3C trace context. Default: that of the caller. */
   readonly trace?: string | undefined;
+  readonly traceState?: string | undefined;
   /**
    * See `RunRecord`. Default: true in a handler, and in a step of a run that may have been
    * restored.
@@ -58,7 +59,7 @@ export const NOW = 0;
 
 /** Starts a run if its id does not exist. */
 function startWrite({ keys, environment, instance }: RequestContext, start: RunStart, given?: string): FlowItemWrite {
-  const { flow, id, input, isAwaited = false, trace = currentContext().trace, firstSentAt, startVersion } = start;
+  const { flow, id, input, isAwaited = false, firstSentAt, startVersion } = start;
   const { mayRepeat = currentContext().idempotencyKey !== undefined && currentStep()?.mayBeRestored !== false } = start;
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
   const run = given ?? newRunId(environment, key);
@@ -69,7 +70,7 @@ function startWrite({ keys, environment, instance }: RequestContext, start: RunS
     input: asJson('input', input),
     at,
     ...(isAwaited && { awaited: instance?.name ?? '' }),
-    ...(trace !== undefined && { trace }),
+    ...traceOf(start.trace === undefined ? currentContext() : start),
     ...(mayRepeat && { mayRepeat }),
     ...(firstSentAt !== undefined && { firstSentAt }),
     ...(startVersion !== undefined && { startVersion }),

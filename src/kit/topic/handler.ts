@@ -74,7 +74,7 @@ export class TopicHandlers {
 
   async run(service: string, { position, event }: PlacedEvent, shard: Shard, tx: Transaction): Promise<void> {
     const { type, handler } = this.#handlers.get(event.event)!;
-    const { key, data, at, trace } = event;
+    const { key, data, at, trace, traceState } = event;
     const topic = type.topic.name;
     const id = String(position);
     const received: TopicEvent = {
@@ -87,7 +87,7 @@ export class TopicHandlers {
       signal: shard.signal,
     };
     const idempotencyKey = `${joined(service, 'on', topic)}/${id}`;
-    await runInContext({ idempotencyKey, trace, signal: shard.signal }, () => handler(received, tx));
+    await runInContext({ idempotencyKey, trace, traceState, signal: shard.signal }, () => handler(received, tx));
     // Other events may share the transaction.
     await OpenTransaction.settle();
   }

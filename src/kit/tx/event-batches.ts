@@ -38,7 +38,7 @@ export class EventBatches {
     // The batch may belong to a caller outside of the transaction.
     OpenTransaction.refuseNested(this.#database);
     const at = Math.floor(this.#context.environment.wallNow());
-    const row = eventRow(event, data, { at, trace: currentContext().trace });
+    const row = eventRow(event, data, { at, trace: currentContext() });
     let batch = this.#open;
     if (batch === null) {
       batch = { rows: [row], stored: Promise.resolve() };

@@ -2,7 +2,8 @@
 import { invalidOption, KvorumError } from '../../errors.ts';
 import type { ActiveTracer } from '../../tracing.ts';
 import { Cache } from '../calls/cache.ts';
-import { currentContext } from '../calls/call-context.ts';
+import { currentContext, traceOf } from '../calls/call-context.ts';
+import type { Trace } from '../calls/call-context.ts';
 import { traceOfStart } from '../calls/spans.ts';
 import { cellOfShard, nameInCell } from '../cells/cell-place.ts';
 import type { CellPlace } from '../cells/cell-place.ts';
@@ -32,7 +33,7 @@ export interface Envelope {
   readonly dialect: Database['dialect'];
   /** Time of the transaction, in milliseconds since 1970. */
   readonly at: number;
-  readonly trace: string | undefined;
+  readonly trace: Trace;
   readonly tracer?: ActiveTracer | undefined;
 }
 
@@ -144,15 +145,16 @@ export class OutgoingTransaction implements Transaction {
   }
 
   /** A transaction may process several events, each with a trace of its own. */
-  get #trace(): string | undefined {
-    return currentContext().trace ?? this.#envelope.trace;
+  get #trace(): Trace {
+    const context = currentContext();
+    return context.trace === undefined ? this.#envelope.trace : context;
   }
 
   #add(item: FlowItem): void {
-    const trace =
-      this.#trace ?? (item.type === 'start' ? traceOfStart(this.#envelope.tracer, item.flow, item.id) : undefined);
+    const needsSpan = item.type === 'start' && this.#trace.trace === undefined;
+    const trace = needsSpan ? traceOfStart(this.#envelope.tracer, item.flow, item.id) : traceOf(this.#trace);
     const what = item.type === 'start' ? `the input of ${item.flow}` : `the data of ${item.message}`;
-    const body = jsonText(what, trace === undefined ? item : { ...item, trace });
+    const body = jsonText(what, { ...item, ...trace });
     const bytes = Buffer.byteLength(body);
     if (bytes > MAX_FLOW_ITEM_BYTES) {
       throw new KvorumError('ERR_TOO_LARGE', `${what} has ${bytes} bytes; the limit is ${MAX_FLOW_ITEM_BYTES}`, {
@@ -172,10 +174,10 @@ export class OutgoingTransaction implements Transaction {
 export function eventRow<Input>(
   event: EventType<Input, unknown>,
   data: NoInfer<Input>,
-  { at, trace }: Pick<Envelope, 'at' | 'trace'>,
+  { at, trace: { trace, traceState } }: Pick<Envelope, 'at' | 'trace'>,
 ): OutgoingRow {
   const { topic, event: name, key, data: valid, latest } = outgoingEvent(event, data);
-  const stored: StoredEvent = { event: name, key, data: valid, at, trace, latest };
+  const stored: StoredEvent = { event: name, key, data: valid, at, trace, traceState, latest };
   return [topic, shardOf(key), JSON.stringify(stored)];
 }
 

@@ -3,6 +3,7 @@ import { Backoff } from '../../client/calls/backoff.ts';
 import { sleep } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
+import type { Trace } from '../calls/call-context.ts';
 import { checkIsolation } from '../database/open-transaction.ts';
 import type { BeginOptions, Database, IsolationOptions } from '../database/types.ts';
 import { jsonText } from '../json.ts';
@@ -105,7 +106,7 @@ export class Transactions {
 
   async #attempt<T>(work: (tx: Transaction) => T | Promise<T>, begin: BeginOptions, key: DoneKey | null): Promise<T> {
     const { service, cell, environment, tracer } = this.#context;
-    const { trace } = currentContext();
+    const trace: Trace = currentContext();
     const { dialect } = this.#database;
     let sent: readonly OutgoingRow[] = [];
     let outgoing: OutgoingTransaction | null = null;

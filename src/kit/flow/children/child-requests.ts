@@ -21,7 +21,7 @@ import type { ChildSlot } from './child-keys.ts';
 export interface ChildStart extends ChildSlot {
   readonly flow: string;
   readonly parent: ParentLink;
-  readonly trace: string | undefined;
+  readonly trace: Pick<RunRecord, 'trace' | 'traceState'>;
   /** See `RunRecord`. */
   readonly mayRepeat: boolean;
   /** An open child is woken, so that it looks for an end that it has recorded before a restore. */
@@ -154,7 +154,7 @@ function startOperations(context: KitContext, child: ChildStart): readonly Opera
     input,
     at: Math.floor(environment.wallNow()),
     parent,
-    ...(trace !== undefined && { trace }),
+    ...trace,
     ...(mayRepeat && { mayRepeat }),
   };
   return [

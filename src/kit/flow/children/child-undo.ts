@@ -27,7 +27,7 @@ export async function undoChildren(
   const { journal } = run;
   const { call, count, isSingle } = journal.entries.get(name)!.children!;
   const keys = new CallKeys(journal.key, call);
-  const { trace } = currentContext();
+  const { trace, traceState } = currentContext();
   const errors: unknown[] = [];
   for (let first = 0; first < count; first += PAGE) {
     // An operator may have settled the undo.
@@ -43,7 +43,7 @@ export async function undoChildren(
       const ownKey = shortKey(`${key}/child/${encodeURIComponent(id)}`);
       try {
         const attempt = { key: ownKey, signal, id, result: valueOfChild(outcome) };
-        await runInContext({ idempotencyKey: ownKey, trace, signal }, () => undo(attempt));
+        await runInContext({ idempotencyKey: ownKey, trace, traceState, signal }, () => undo(attempt));
         if (isSingle !== true) marks.push(put(entry.key, JSON.stringify({ ...outcome, isUndone: true })));
       } catch (thrown) {
         if (errors.length === 0) errors.push(thrown);

@@ -10,6 +10,7 @@
 import { isTransient } from '../../../client/calls/retry.ts';
 import { delRange } from '../../../client/index.ts';
 import { invalid, KvorumError } from '../../../errors.ts';
+import { traceOf } from '../../calls/call-context.ts';
 import { inParallel } from '../../in-parallel.ts';
 import type { KitContext } from '../../types.ts';
 import type { ChildOutcome, ChildrenState, JournalEntry } from '../records.ts';
@@ -292,7 +293,7 @@ export class RunChildren {
     const { entries, nextCursor } = await context.client.list({ ...span, signal: shard.signal });
     const wakes = call.isCheck && this.#owner.history !== null;
     const mayRepeat = run.mayBeRestored || call.isCheck;
-    const common = { flow, isCancelled, wakes, mayRepeat, trace: run.journal.record.trace };
+    const common = { flow, isCancelled, wakes, mayRepeat, trace: traceOf(run.journal.record) };
     const link = { flow: run.flow.name, id: run.id, run: run.journal.record.run, call: id };
     const areDone = await inParallel(entries, async ({ key, value }) => {
       const slot = JSON.parse(value) as ChildSlot;

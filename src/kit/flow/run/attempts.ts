@@ -3,6 +3,7 @@ import type { Shard } from '../../../client/index.ts';
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
+import type { Trace } from '../../calls/call-context.ts';
 import { retryAfterMs } from '../../calls/http-exchange.ts';
 import { ObservedAttempt } from '../../calls/observed-attempt.ts';
 import { OpenRequests } from '../../calls/open-requests.ts';
@@ -74,7 +75,7 @@ export interface FailedAttempt {
 export interface AttemptOptions {
   readonly context: KitContext;
   readonly attempt: StepAttempt;
-  readonly trace: string | undefined;
+  readonly trace: Trace;
   /** Null without a tracer. */
   readonly span: SpanOptions | null;
   /** Largest number of attempts. */
@@ -156,14 +157,14 @@ export async function attempt(
   const isCertain = (): boolean => !isUncertain && !reads.isKeyRead;
   const isAborted = (): boolean =>
     signal.aborted && (reads.isSignalRead || options.isSignalUsed() || requests.hasUnanswered);
-  const callWork = (given: StepAttempt, scope: StepScope, trace: string | undefined): Promise<unknown> =>
+  const callWork = (given: StepAttempt, scope: StepScope, { trace, traceState }: Trace): Promise<unknown> =>
     requests.run(scope, () =>
-      runInContext({ idempotencyKey: key, trace, signal: given.signal }, async () =>
+      runInContext({ idempotencyKey: key, trace, traceState, signal: given.signal }, async () =>
         work(new ObservedAttempt(given, reads, control)),
       ),
     );
   let timeoutError: unknown = null;
-  const callInTime = (trace: string | undefined): Promise<unknown> => {
+  const callInTime = (trace: Trace): Promise<unknown> => {
     if (timeoutMs === undefined) return callWork(options.attempt, control, trace);
     const onTimeout = (error: Error, overrun: Promise<unknown>): void => {
       isUncertain = true;

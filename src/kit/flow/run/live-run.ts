@@ -210,7 +210,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       this.machine.loadedAsEnded();
       return this.#contain(() => this.#end.finishAsRecorded(recorded));
     }
-    const { trace, input } = journal.record;
+    const { trace, traceState, input } = journal.record;
     const halt = journal.halt?.state === 'stuck' && isStuckInBackOff(journal.entries) ? null : journal.halt;
     if (halt?.state === 'held') this.machine.loadedAsHeld();
     else if (halt !== null) journal.resume();
@@ -224,7 +224,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       if (work !== null) return work(handle, ownCopy(input));
       return this.replay.refuse(missingVersion(version));
     };
-    void runInContext({ trace, signal: this.shard.signal }, call).then(
+    void runInContext({ trace, traceState, signal: this.shard.signal }, call).then(
       (result) => this.#onReturn({ result }, handle),
       (error: unknown) => this.#onReturn({ error }, handle),
     );

@@ -156,7 +156,7 @@ export class RunAttempts {
       control,
       isRepetition,
       stop: stopping,
-      trace: run.journal.record.trace,
+      trace: run.journal.record,
       span: this.#spanOf(control, key),
       untilSuccess: given.untilSuccess,
       untilSettled: given.untilSettled,

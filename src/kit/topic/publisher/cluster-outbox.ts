@@ -41,8 +41,11 @@ export class ClusterPublisher {
     // The events of this process keep their order.
     this.#last = Math.max(this.#last + 1, Math.floor(now * 1000));
     const id = `${sortable(this.#last)}-${Math.floor(environment.random() * 2 ** 40).toString(36)}`;
-    const { trace } = currentContext();
-    const waiting: WaitingEvent = { topic, event: { event, key, data, at: Math.floor(now), trace, latest } };
+    const { trace, traceState } = currentContext();
+    const waiting: WaitingEvent = {
+      topic,
+      event: { event, key, data, at: Math.floor(now), trace, traceState, latest },
+    };
     const { succeeded, responses } = await client.txn({
       if: notMoved(keys),
       then: [put(`${keys.outbox}${id}`, JSON.stringify(waiting), { contentType: json().contentType })],

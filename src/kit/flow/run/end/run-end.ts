@@ -1,5 +1,6 @@
 /** The last commit of a run: its result, or the record with which it continues as new. */
 import { del, put } from '../../../../client/index.ts';
+import { traceOf } from '../../../calls/call-context.ts';
 import { checkChildBytes } from '../../children/child-call.ts';
 import { tellParent } from '../../children/child-end.ts';
 import type { EndingChild } from '../../children/child-end.ts';
@@ -125,7 +126,7 @@ export class RunEnd {
     await this.#writer.close();
     if (run.hasLeft) return;
     const { journal } = run;
-    const { trace, awaited, repairs, parent } = journal.record;
+    const { awaited, repairs, parent } = journal.record;
     const record = {
       run: nextRunId(runIdAfter(journal.record.run, journal.messageIds), state),
       origin: originOf(journal.record),
@@ -136,7 +137,7 @@ export class RunEnd {
       ...(run.flow.version !== 1 && { flowVersion: run.flow.version }),
       ...(run.mayBeRestored && { mayRepeat: true as const }),
       ...(awaited !== undefined && { awaited }),
-      ...(trace !== undefined && { trace }),
+      ...traceOf(journal.record),
       ...(repairs !== undefined && { repairs }),
       ...(parent !== undefined && { parent }),
     };
