@@ -142,6 +142,18 @@ describe('the brake', () => {
     expect(waits(11)).toEqual([0, 30, 60, 120, 240, 480, 960, 1920, 3840, 3840, 3840]);
   });
 
+  test('a failed transfer is repeated soon, and each failure doubles that wait', () => {
+    const brake = new HandoverBrake();
+    const attempts: number[] = [];
+    for (let nowMs = 0; nowMs <= 60_000; nowMs += 500) {
+      if (!brake.permits(1, own, nowMs)) continue;
+      attempts.push(nowMs / 1000);
+      brake.handedOver(1, nowMs);
+    }
+    expect(attempts).toEqual([0, 1.5, 4.5, 10.5, 22.5, 46.5]);
+    expect(brake.last(60_000)).toMatchObject({ doublings: 0 });
+  });
+
   test('a calm hour brings back the first wait', () => {
     expect(waits(6, (handover) => handover === 5)).toEqual([0, 30, 60, 120, 0, 30]);
   });

@@ -73,6 +73,32 @@ describe('a sick leader', () => {
     expect(term()).toBe(before + 1);
   });
 
+  test('tries again at once if its transfer has failed', async () => {
+    const { cluster, infect, warnings } = await hostCluster();
+    const sick = cluster.leader!;
+    const transfers = (): string[] => warnings.filter((line) => line.startsWith('handing'));
+    infect(sick, 'link');
+    // The first successor hears nothing for as long as the transfer lasts.
+    let deafUntilMs = Infinity;
+    cluster.network.options.lose = (from, to) => {
+      if (from !== sick.address || !transfers()[0]?.includes(`to ${to.split(':')[0]}:`)) return false;
+      deafUntilMs = Math.min(deafUntilMs, cluster.now + 1200);
+      return cluster.now < deafUntilMs;
+    };
+    await cluster.advance('12s');
+    expect(cluster.leader).not.toBe(sick);
+    expect(transfers()).toHaveLength(2);
+  });
+
+  test('hands over although its slow links are silent for a second now and then', async () => {
+    let sick: string | undefined = undefined;
+    const delayMs = (from: string): number => (from === sick ? Math.max(150, 1400 - (cluster.now % 4000)) : 1);
+    const { cluster, write } = await hostCluster({ delayMs, timing: { electionTimeoutMs: 2000 } });
+    sick = cluster.leader!.name;
+    await write(() => cluster.node(sick), 15_000, 250);
+    expect(cluster.leader?.name).not.toBe(sick);
+  });
+
   test('stays with the option keepLead, and is still named', async () => {
     const { cluster, infect, write } = await hostCluster({ keepLead: true });
     const sick = cluster.leader!;

@@ -8,6 +8,8 @@ import { NOTICEABLE_MS, RECENT_SECONDS } from './worst-times.ts';
 const FIRST_WAIT_MS = 30_000;
 /** The longest wait is 64 minutes. */
 const MAX_DOUBLINGS = 7;
+/** Wait after a transfer that has failed. Each attempt holds up the writes, so the wait doubles. */
+const FIRST_RETRY_MS = 1500;
 /** A handover has helped if no other one follows for this time after its wait. */
 const PROOF_MS = 10 * 60_000;
 
@@ -30,6 +32,8 @@ export class HandoverBrake {
   #last: { readonly term: number; readonly doublings: number; readonly atMs: number } | null = null;
   /** `best`: since the operator's choice; null until the times as a leader are measured. */
   #chosen: { readonly term: number; seconds: number; best: OwnService | null } | null = null;
+  /** Transfers that this member has begun in `term`. They have failed if it still leads it. */
+  #attempts = { term: 0, count: 0, atMs: 0 };
 
   last(nowMs: number): LastHandover | null {
     const last = this.#last;
@@ -47,10 +51,16 @@ export class HandoverBrake {
 
   /** Called each second by the leader of `term`. Returns true if it may hand over. */
   permits(term: number, own: () => OwnService, nowMs: number): boolean {
-    return !this.#keepsChoice(term, own) && this.#sinceWaitMs(nowMs) >= 0;
+    if (this.#keepsChoice(term, own)) return false;
+    const attempts = this.#attempts;
+    if (attempts.term !== term) return this.#sinceWaitMs(nowMs) >= 0;
+    return nowMs - attempts.atMs >= FIRST_RETRY_MS * 2 ** Math.min(attempts.count - 1, MAX_DOUBLINGS);
   }
 
   handedOver(term: number, nowMs: number): void {
+    const isRetry = this.#attempts.term === term;
+    this.#attempts = { term, count: isRetry ? this.#attempts.count + 1 : 1, atMs: nowMs };
+    if (isRetry) return;
     const doublings = this.#sinceWaitMs(nowMs) >= PROOF_MS ? 0 : this.#last!.doublings + 1;
     this.#last = { term, doublings, atMs: nowMs };
   }

@@ -3,7 +3,7 @@ import type { NodeId } from '../../../raft/types.ts';
 import type { Store } from '../../../storage/types.ts';
 import type { Environment } from '../../platform/env.ts';
 import type { HostReport } from './leader-choice.ts';
-import { NOTICEABLE_MS, WorstTimes, type Spread } from './worst-times.ts';
+import { NOTICEABLE_MS, RECENT_SECONDS, WorstTimes, type Spread } from './worst-times.ts';
 
 /** Seconds in a row with an answer, or without one, from which a voter counts as such. */
 const LINK_SECONDS = 4;
@@ -23,6 +23,8 @@ interface Link {
   shortestMs: number;
   /** Positive: seconds in a row with an answer. Negative: seconds in a row without one. */
   streak: number;
+  /** Seconds in a row in which the voter was asked, whether it has answered or not. */
+  askedSeconds: number;
   /** A heartbeat or a probe was due in this second. */
   isAsked: boolean;
   /** The heartbeat that is being timed. */
@@ -122,6 +124,7 @@ export class HostMeter {
           times: new WorstTimes(),
           shortestMs: Infinity,
           streak: 0,
+          askedSeconds: 0,
           isAsked: false,
           heartbeat: null,
         });
@@ -138,8 +141,10 @@ export class HostMeter {
 
   report(): HostReport {
     const links = new Map<NodeId, Spread | null>();
-    for (const [id, { times, streak }] of this.#links) {
+    for (const [id, { times, streak, askedSeconds }] of this.#links) {
       if (Math.abs(streak) >= LINK_SECONDS) links.set(id, streak < 0 ? null : times.spread);
+      // A silent second does not make a slow link fast, but the voter may be gone.
+      else if (askedSeconds >= RECENT_SECONDS) links.set(id, { low: times.spread.low, high: Infinity });
     }
     // The load of a minute ago explains nothing.
     const load = { low: this.#load.spread.low, high: this.#load.recentHigh };
@@ -151,6 +156,7 @@ export class HostMeter {
 function endLinkSecond(link: Link): boolean {
   const { isAsked, streak, times } = link;
   link.isAsked = false;
+  link.askedSeconds = isAsked ? link.askedSeconds + 1 : 0;
   if (times.endSecond()) {
     link.streak = Math.max(streak, 0) + 1;
     return times.isRising;

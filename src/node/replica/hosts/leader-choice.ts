@@ -51,7 +51,8 @@ export function chooseLeader(hosts: Hosts, leader: NodeId, rivals: readonly Node
   const { ms: ownMs, cause } = serviceOf(hosts, leader, 'low');
   const choices = rivals.flatMap((to): Choice[] => {
     const rival = hosts.reports.get(to);
-    if (rival === undefined || to === leader || !hosts.voters.includes(to) || !reaches(rival, leader)) return [];
+    // The link to a sick leader may be silent now and then.
+    if (rival === undefined || to === leader || !hosts.voters.includes(to) || !rival.links.get(leader)) return [];
     const rivalMs = serviceOf(hosts, to, 'high').ms + Math.max(own.load.high, rival.load.low);
     if (!Number.isFinite(rivalMs)) return [];
     if (isMuchSlower(ownMs, rivalMs)) return [{ to, cause, ownMs, rivalMs, unreached: [] }];
@@ -96,5 +97,5 @@ function isMuchSlower(ms: number, thanMs: number): boolean {
 }
 
 function reaches({ links }: HostReport, id: NodeId): boolean {
-  return (links.get(id) ?? null) !== null;
+  return Number.isFinite(links.get(id)?.high);
 }
