@@ -85,6 +85,20 @@ describe.each([3, 5])('a forwarded write, with %i members', (nodes) => {
   });
 });
 
+it('a forwarded write succeeds if its follower gives up the leader only for a moment', async () => {
+  let silentUntil = 0;
+  let follower: SimNode | undefined = undefined;
+  cluster = await simCluster({
+    seed: 6,
+    network: { delayMs: (_, to) => (to === follower?.address ? Math.max(1, silentUntil - cluster.now) : 1) },
+  });
+  follower = roles().followers[0];
+  silentUntil = cluster.now + 1450;
+  const sum = add(follower!);
+  await cluster.until(() => follower!.node.cluster().leader === null, 'the follower gives up the leader', 1400);
+  expect(await cluster.run(sum)).toBe(1);
+});
+
 it('a leader that hands over and then hangs keeps a forwarded write for three election timeouts', async () => {
   cluster = await simCluster({ seed: 4, network: { delayMs: () => 10 } });
   const { leader, followers } = roles();

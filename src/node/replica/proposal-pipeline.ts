@@ -38,6 +38,11 @@ const MAX_FORWARD_WAIT_MS = 60_000;
  * another follower may have heard its last heartbeat a little earlier.
  */
 const LOST_AFTER_TIMEOUTS = 0.75;
+/**
+ * Election timeouts in which a leader that was given up may return, unless another member is
+ * elected. If a packet is lost three times, TCP delivers it after 1.4 s.
+ */
+const RETURN_TIMEOUTS = 0.6;
 /** Election timeouts in which a leader that has handed over may still answer. It may be slow. */
 const HANDOVER_TIMEOUTS = 3;
 const RETRY: Answer = { error: null, result: null, retry: true };
@@ -83,6 +88,8 @@ export class ProposalPipeline {
   #queuedWaiters = 0;
   /** Time of the last message from the leader. */
   #leaderHeardAt = 0;
+  /** The leader that this node has given up for its silence, until it knows a leader again. */
+  #silentLeader: NodeId | null = null;
   /** Requests of other nodes of which some commands are answered, and others are not. */
   readonly #partlyAnswered = new Set<ForwardedAnswers>();
 
@@ -221,7 +228,7 @@ export class ProposalPipeline {
   }
 
   roleChanged({ role, leader }: SoftState, formerLeader: NodeId | null): void {
-    if (leader !== formerLeader) this.#limitWaitFor(formerLeader);
+    if (leader !== formerLeader) this.#limitWaitFor(formerLeader, leader);
     if (role !== 'leader') {
       this.#gate.reset();
       this.#unapplied = [];
@@ -239,15 +246,23 @@ export class ProposalPipeline {
 
   /**
    * Limits the wait of the writes that were forwarded to a former leader. If it has fallen silent,
-   * they end now. If it has handed over, it still answers them when it has applied their entries.
-   * Only it can: the log does not say which of two equal commands is that of this node.
+   * they end when another member leads: a few lost packets are no reason to fail them. If it has
+   * handed over, it still answers them when it has applied their entries. Only it can: the log does
+   * not say which of two equal commands is that of this node.
    */
-  #limitWaitFor(former: NodeId | null): void {
+  #limitWaitFor(former: NodeId | null, leader: NodeId | null): void {
     const { electionTimeoutMs, env, proposals } = this.#options;
     const now = env.now();
-    const isLost = now - this.#leaderHeardAt >= LOST_AFTER_TIMEOUTS * electionTimeoutMs;
-    if (former !== null) proposals.leaderChanged(former, now + (isLost ? 0 : HANDOVER_TIMEOUTS * electionTimeoutMs));
+    if (former !== null) {
+      const isSilent = now - this.#leaderHeardAt >= LOST_AFTER_TIMEOUTS * electionTimeoutMs;
+      if (isSilent) this.#silentLeader = former;
+      proposals.awaitAnswers(former, now + (isSilent ? RETURN_TIMEOUTS : HANDOVER_TIMEOUTS) * electionTimeoutMs);
+    }
     this.#leaderHeardAt = now;
+    if (leader === null) return;
+    if (this.#silentLeader !== null) proposals.awaitAnswers(this.#silentLeader, now);
+    this.#silentLeader = null;
+    proposals.awaitAnswers(leader, Infinity);
   }
 
   /** Takes proposals that another node forwards. `leads`: this node is the leader. */

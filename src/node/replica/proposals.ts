@@ -285,11 +285,9 @@ export class Proposals {
     this.putBack(back);
   }
 
-  /** `former` is no longer the leader. The proposals that it has not answered by `answerBy` end. */
-  leaderChanged(former: NodeId, answerBy: number): void {
-    for (const [, forwarded] of this.#forwarded) {
-      if (forwarded.to === former) forwarded.answerBy = Math.min(forwarded.answerBy, answerBy);
-    }
+  /** The proposals that were forwarded to `to` end if it has not answered them by `answerBy`. */
+  awaitAnswers(to: NodeId, answerBy: number): void {
+    for (const [, forwarded] of this.#forwarded) if (forwarded.to === to) forwarded.answerBy = answerBy;
   }
 
   /** The link to `to` closed, so no answer will come. */

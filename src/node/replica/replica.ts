@@ -428,7 +428,9 @@ export class Replica {
     if (message.type === 'HeartbeatResponse') this.#options.heartbeatAnswered?.(from, message.round);
     this.#guard(() => {
       const now = this.#env.now();
-      if (from === this.#soft.leader) this.#pipeline.leaderHeard(now);
+      // Only a living leader asks for the election of its successor.
+      if (from === this.#soft.leader || (message.type === 'VoteRequest' && message.transfer))
+        this.#pipeline.leaderHeard(now);
       this.#core.clock(now);
       this.#core.step(message);
     });
