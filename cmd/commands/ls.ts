@@ -65,6 +65,9 @@ export const ls: CommandDeclaration<typeof OPTIONS> = {
   notes: 'Control characters are escaped, and binary values are shown as their size. Programs should use -o json.',
   run: async ({ args: [prefix = ''], values }) => {
     if (values.all && values.cursor !== undefined) throw new UsageError('give --all or --cursor, not both');
+    if (values.revision !== undefined && values.cursor !== undefined) {
+      throw new UsageError('give --revision or --cursor, not both: a cursor has the revision of its first page');
+    }
     const { encodePrefix } = await import('../keys.ts');
     const { call, jsonOf } = await import('../client.ts');
     const { printableKey, printableValue, write, writeJson } = await import('../output/output.ts');
@@ -81,7 +84,8 @@ export const ls: CommandDeclaration<typeof OPTIONS> = {
             keyEncoding: range === null || range.keyEncoding === 'utf8' ? undefined : range.keyEncoding,
             limit: values.limit,
             keysOnly: values.keysOnly ? true : undefined,
-            revision: values.revision,
+            // A cursor has the revision of its first page.
+            revision: cursor === undefined ? values.revision : undefined,
             consistency: values.consistency === 'stale' ? 'stale' : undefined,
             cursor,
           },
