@@ -19,6 +19,7 @@ class Leader {
   readonly failures: unknown[] = [];
   readonly delayMs: number;
   readonly compactor: HistoryCompactor;
+  readonly budget = { isOutgrown: false };
   now = 0;
   compactions = 0;
   #applications: { at: number; apply: () => void }[] = [];
@@ -28,6 +29,7 @@ class Leader {
     const calls = {
       env: { now: () => this.now },
       machine: { kv: this.kv },
+      budget: this.budget,
       propose: (operation: Operation) =>
         new Promise((resolve, reject) => {
           this.#applications.push({
@@ -106,10 +108,31 @@ describe('the compactor', () => {
     for (let i = 0; i < 70_000; i++) leader.kv.put({ ...put, key: `k${i}` });
     finish(leader.kv.deleteRange({ start: 'k', end: 'l' }));
     const { revision } = leader.kv;
+    leader.batch(11);
     for (let i = 0; i < 30; i++) await leader.tick();
     expect(leader.kv.compactedRevision).toBeLessThan(revision);
     for (let i = 0; i < 12; i++) await leader.tick();
     expect(leader.kv.compactedRevision).toBe(revision);
+  });
+
+  it.each<[string, (leader: Leader) => void]>([
+    ['an hour has passed', (leader) => void (leader.now += 60_000)],
+    ['later versions exceed the limit by themselves', (leader) => leader.batch(1)],
+    ['the index outgrows the memory budget', (leader) => void (leader.budget.isOutgrown = true)],
+  ])('keeps a deletion that exceeds the limit for an undo, until %s', async (_, end) => {
+    const leader = new Leader(100, 0);
+    leader.batch(300);
+    leader.batch(5000);
+    const { revision } = leader.kv;
+    leader.batch(100);
+    for (let i = 0; i < 30; i++) await leader.tick();
+    leader.now += 59 * 60_000;
+    for (let i = 0; i < 30; i++) await leader.tick();
+    expect(leader.kv.compactedRevision).toBeLessThan(revision);
+    expect(leader.kv.supersededVersions).toBe(5100);
+    end(leader);
+    for (let i = 0; i < 30; i++) await leader.tick();
+    expect(leader.kv.supersededVersions).toBeLessThanOrEqual(100);
   });
 
   it('drops little more than it must, and needs one command for many writes', async () => {
@@ -141,6 +164,7 @@ describe('the compactor', () => {
     finish(leader.kv.deleteRange({ start: '', end: null }));
     expect(leader.kv.supersededVersions).toBe(12_000);
     const { revision } = leader.kv;
+    leader.budget.isOutgrown = true;
     for (let i = 0; i < 30; i++) await leader.tick();
     expect(leader.kv.supersededVersions).toBe(0);
     expect(leader.kv.compactedRevision).toBe(revision);

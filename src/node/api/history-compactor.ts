@@ -3,6 +3,9 @@
  *
  * The replicated state has no such limit: every member applies the `compact` commands of its
  * leader. So members of older versions understand them.
+ *
+ * A revision can only be compacted as a whole. So the limit would drop a deletion of a million keys
+ * at once, before anybody can undo it: see UNDO_MS.
  */
 import { KvorumError } from '../../errors.ts';
 import type { RequestHandler } from './request-handler.ts';
@@ -25,6 +28,11 @@ const MIN_AGE_MS = 1000;
 const AGE_MS_OF_CHANGE = 0.03;
 /** Limit on that age, in units of MIN_AGE_MS. */
 const MAX_MARKS = 60;
+/**
+ * Time in which a person can notice and undo a large deletion. The deletion is kept that long if
+ * the later versions alone are within the limit, and the index fits the memory budget.
+ */
+const UNDO_MS = 3_600_000;
 const TIMEOUT_MS = 4000;
 
 export class HistoryCompactor {
@@ -35,6 +43,8 @@ export class HistoryCompactor {
   /** Revisions that were current at `#markedAt` and every MIN_AGE_MS before it, newest first. */
   readonly #marks: number[] = [];
   #markedAt: number;
+  /** The last large revision that was due, and the end of its UNDO_MS. */
+  #spared = { revision: 0, untilMs: 0 };
 
   constructor(calls: RequestHandler, keepVersions: number | undefined, failed: (error: unknown) => void) {
     this.#calls = calls;
@@ -58,7 +68,8 @@ export class HistoryCompactor {
     let revision = Math.min(kv.supersededAt(drops), this.#marks[1] ?? 0);
     // A revision that needs more time has more than MAX_DROPS changes, so it is the last one.
     const age = Math.min(MAX_MARKS, Math.ceil((AGE_MS_OF_CHANGE * kv.changeCount(revision)) / MIN_AGE_MS));
-    if (revision > Math.max(kv.compactedRevision, this.#marks[age] ?? 0)) revision--;
+    const isYoung = revision > (this.#marks[age] ?? 0);
+    if (revision > kv.compactedRevision && (this.#spares(revision, excess, now) || isYoung)) revision--;
     if (revision < kv.supersededAt(1)) return;
     this.#proposing = true;
     this.#calls
@@ -72,5 +83,13 @@ export class HistoryCompactor {
       .finally(() => {
         this.#proposing = false;
       });
+  }
+
+  /** Returns whether a due revision stays for an undo. `excess`: versions beyond the limit. */
+  #spares(revision: number, excess: number, now: number): boolean {
+    const { machine, budget } = this.#calls;
+    if (machine.kv.changeCount(revision) <= MAX_DROPS) return false;
+    if (this.#spared.revision !== revision) this.#spared = { revision, untilMs: now + UNDO_MS };
+    return now < this.#spared.untilMs && machine.kv.supersededAt(excess) <= revision && !budget.isOutgrown;
   }
 }
