@@ -102,6 +102,7 @@ const GROUPS: Readonly<Record<keyof CallGroups, Calls>> = {
     stats: [0, { ...CALL, series: 1, status: 1 }],
     events: [0, { ...CALL, after: 1, kind: 1, limit: 1 }],
     versions: [1, { ...STATE, limit: 1 }],
+    revisionAt: [1, CALL],
     locks: [0, { ...PAGE, kind: 1, exclude: 1, sort: 1 }],
     leases: [0, { ...STATE, after: 1, limit: 1 }],
     counters: [0, PAGE],

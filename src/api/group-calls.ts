@@ -51,6 +51,7 @@ export const GROUP_CALLS = {
     counters: { number: 165, takes: [], options: 'page' },
     shardLoads: { number: 166, takes: ['space'], options: 'call' },
     shardHistory: { number: 167, takes: ['space', 'shard'], options: 'call' },
+    revisionAt: { number: 175, takes: ['timeMs'], options: 'call' },
   },
 } as const satisfies GroupSpecs<keyof CallGroups>;
 

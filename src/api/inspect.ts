@@ -262,6 +262,12 @@ export interface Inspection {
   events(options?: EventsOptions): Promise<EventsAnswer>;
   /** History of a key, without its values. Empty for a key that never existed. */
   versions(key: Key, options?: VersionsOptions): Promise<KeyVersions>;
+  /**
+   * Revision that was current at a time of the cluster's clock, in milliseconds since the epoch,
+   * rounded down to a second. Null if the called node does not know it: a node remembers the times
+   * since its start, for at least a day.
+   */
+  revisionAt(timeMs: number, options?: CallOptions): Promise<{ readonly revision: number | null }>;
   /** Locks, semaphores, elections and barriers in use, with numbers instead of queues. */
   locks(options?: LocksOptions): Promise<LocksAnswer>;
   leases(options?: PageOptions): Promise<LeasesAnswer>;

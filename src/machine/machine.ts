@@ -251,6 +251,11 @@ export class Machine {
     return this.#revisionTimes.timeOf(revision);
   }
 
+  /** Revision at the start of the second of `timeMs`; null if this replica does not know it. */
+  revisionAt(timeMs: number): number | null {
+    return this.#revisionTimes.revisionAt(timeMs, this.kv.revision);
+  }
+
   /** Rules of the access policy; null without one. */
   get access(): AccessRules | null {
     const revision = this.accessRevision;
@@ -669,6 +674,7 @@ export class Machine {
       this.#appliedIndex = meta.appliedIndex;
       this.#appliedTerm = meta.appliedTerm;
       this.#time = meta.time;
+      this.#revisionTimes.beginAfter(meta.time);
       this.#featureLevel = meta.featureLevel;
       this.#numberOffset = meta.numberOffset;
       if (meta.configurationData.length > 0) this.#configure(meta.configurationData);

@@ -80,6 +80,7 @@ const ROWS: Readonly<Record<string, Row>> = {
   pauseShards: ['operate'],
   resumeShards: ['operate'],
   getCluster: ['any'],
+  getRevision: ['any', 'time=0'],
   listCells: ['any'],
   transferLeadership: ['operate', '', {}],
   finishUpgrade: ['operate'],

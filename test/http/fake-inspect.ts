@@ -111,6 +111,11 @@ export class FakeInspect implements Inspection {
     return { counters: [{ name: 'visits', value: 7 }], next: null, total: 1 };
   }
 
+  async revisionAt(timeMs: number, options: CallOptions = {}): Promise<{ revision: number | null }> {
+    const scripted = await this.#enter('inspect.revisionAt', [timeMs], options);
+    return (scripted as { revision: number | null } | undefined) ?? { revision: 7 };
+  }
+
   async shardLoads(space: string, options: CallOptions = {}): Promise<{ loads: (number | null)[] }> {
     const scripted = await this.#enter('inspect.shardLoads', [space], options);
     return (scripted as { loads: number[] } | undefined) ?? { loads: [12.5, 0, null] };

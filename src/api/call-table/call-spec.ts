@@ -44,6 +44,7 @@ export interface ArgumentTypes {
   readonly value: Value;
   readonly kvKey: Key;
   readonly delta: number;
+  readonly timeMs: number;
   readonly holder: HolderOf;
   readonly holderToken: { readonly token: number };
   readonly proclamation: { readonly token: number; readonly value: string };

@@ -142,6 +142,10 @@ const EventList = Type.Object({
   next: count('Pass it as after to continue'),
 });
 
+const RevisionAnswer = Type.Object({
+  revision: nullable(count('Null if this node does not remember the time')),
+});
+
 const SummaryHolder = Type.Object({
   token: count('Fencing token'),
   lease: id('Lease of the holder'),
@@ -260,5 +264,6 @@ export const INSPECT_SCHEMAS = {
   LockTotals,
   MemberStats,
   MemberStatus,
+  RevisionAnswer,
   StatsSeries,
 } as const;

@@ -1,9 +1,9 @@
-/** Routes for dashboards: /v1/stats, /v1/events. */
+/** Routes for dashboards and operators: /v1/stats, /v1/events, /v1/revision. */
 import { MAX_PAGE } from '../../api/limits.ts';
 import type { EventsOptions, StatsOptions } from '../../api/kvorum-node.ts';
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
-import { flag, integer, oneOf, TIMEOUT } from '../request/query.ts';
+import { flag, integer, invalidOption, oneOf, TIMEOUT } from '../request/query.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { jsonAnswer, READS } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
@@ -34,7 +34,34 @@ function listEvents(context: RequestContext): void {
   );
 }
 
+const REVISION_QUERY = {
+  time: integer('Milliseconds since the epoch; required', 0, Number.MAX_SAFE_INTEGER),
+  timeout: TIMEOUT,
+};
+
+function getRevision(context: RequestContext): void {
+  const { time, timeout } = context.query(REVISION_QUERY);
+  if (time === undefined) throw invalidOption('time', 'is missing');
+  context.settle(context.server.node.inspect.revisionAt(time, callOptions(context, timeout)), (self, { revision }) =>
+    self.sendJson(200, JSON.stringify({ revision })),
+  );
+}
+
 export const INSPECT_ROUTES: readonly Route[] = [
+  {
+    ...READS,
+    operationId: 'getRevision',
+    method: 'GET',
+    path: '/v1/revision',
+    tag: 'keys',
+    summary: 'Find the revision of a time',
+    description:
+      "The revision that was current at a time of the cluster's clock, rounded down to a second. A node remembers the " +
+      'times since its start, for at least a day.',
+    query: REVISION_QUERY,
+    answers: { 200: jsonAnswer('RevisionAnswer', 'The revision') },
+    handle: getRevision,
+  },
   {
     ...READS,
     operationId: 'getStats',

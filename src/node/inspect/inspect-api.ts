@@ -114,6 +114,13 @@ export class InspectApi implements Inspection {
     return { revision, compactedRevision: kv.compactedRevision, versions: dated, more };
   }
 
+  async revisionAt(timeMs: number, options: CallOptions = {}): Promise<{ readonly revision: number | null }> {
+    const { calls } = this.#options;
+    checkCount('timeMs', timeMs);
+    await calls.confirm(options);
+    return { revision: calls.machine.revisionAt(timeMs) };
+  }
+
   async locks(options: LocksOptions = {}): Promise<LocksAnswer> {
     const { calls } = this.#options;
     const limit = checkCount('limit', options.limit ?? DEFAULT_PAGE, 1, MAX_PAGE);

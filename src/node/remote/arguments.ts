@@ -389,6 +389,7 @@ export const ARGUMENTS: { readonly [K in keyof ArgumentTypes]: Codec<ArgumentTyp
   value: { encode: (given) => [given], decode: (fields, at) => value(fields[at]) },
   kvKey: { encode: (given) => [given], decode: (fields, at) => key(fields[at]) },
   shard: { encode: (given) => [given], decode: (fields, at) => number(fields[at], 'shard') },
+  timeMs: { encode: (given) => [given], decode: (fields, at) => number(fields[at], 'timeMs') },
   // Undefined: 1.
   delta: { encode: (given: number | undefined) => [given ?? 1], decode: (fields, at) => number(fields[at], 'delta') },
   holder: {

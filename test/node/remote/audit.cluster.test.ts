@@ -39,6 +39,7 @@ const ARGUMENTS: ArgumentTypes = {
   key: 'a',
   value: PLANTED,
   kvKey: 'a',
+  timeMs: 1_800_000_000_000,
   delta: 1,
   holder: { token: 1 },
   holderToken: { token: 1 },

@@ -102,6 +102,7 @@ const GROUP_RECORDED: {
     stats: 'refusals',
     events: 'refusals',
     versions: 'refusals',
+    revisionAt: 'refusals',
     locks: 'refusals',
     leases: 'refusals',
     counters: 'refusals',

@@ -108,6 +108,7 @@ export const GROUP_RULES: { readonly [G in keyof CallGroups]: { readonly [M in k
     stats: 'monitor',
     events: 'monitor',
     versions: readKey,
+    revisionAt: 'any',
     locks: needsOfNames,
     leases: 'monitor',
     counters: needsOfNames,
