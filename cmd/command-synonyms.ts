@@ -5,6 +5,7 @@ const SYNONYMS: readonly (readonly string[])[] = [
   ['put', 'set', 'write'],
   ['get', 'show', 'read', 'cat'],
   ['del', 'delete', 'remove', 'revoke', 'rm'],
+  ['undo', 'undelete', 'revert', 'rollback'],
   ['ls', 'list', 'keys', 'scan'],
   ['start', 'serve', 'server'],
   ['status', 'health', 'info'],

@@ -28,12 +28,13 @@ import { start } from './commands/start.ts';
 import { status } from './commands/status.ts';
 import { token } from './commands/token.ts';
 import { txn } from './commands/txn.ts';
+import { undo } from './commands/undo.ts';
 import { upgrade } from './commands/upgrade.ts';
 import { watch } from './commands/watch.ts';
 
 export const COMMANDS: readonly CommandSection[] = [
   { heading: 'Nodes:', commands: [local, start] },
-  { heading: 'Data:', commands: [put, get, del, ls, watch, txn, compact] },
+  { heading: 'Data:', commands: [put, get, del, undo, ls, watch, txn, compact] },
   { heading: 'Coordination:', commands: [lock, sem, elect, barrier, counter, lease] },
   { heading: 'Services:', commands: [service, shards, kit] },
   {

@@ -61,7 +61,8 @@ function besideDependencies(): string | null {
   return end === -1 ? null : path.join(dependency.slice(0, end), 'node_modules', '.cache', 'kvorum');
 }
 
-function inUserCache(environment: NodeJS.ProcessEnv): string | null {
+/** Returns Kvorum's folder in the cache directory of the user; null if there is none. */
+export function inUserCache(environment: NodeJS.ProcessEnv): string | null {
   const given = process.platform === 'win32' ? environment['LOCALAPPDATA'] : environment['XDG_CACHE_HOME'];
   if (given !== undefined && path.isAbsolute(given)) return path.join(given, 'kvorum');
   const home = homeOfUser();

@@ -117,6 +117,19 @@ export function duration(minMs: number, maxMs: number): Parse<number> {
   };
 }
 
+/**
+ * Milliseconds since the epoch from `2026-12-20T11:39:05Z`. Seconds are optional, and a time
+ * without a zone is local.
+ */
+export const moment: Parse<number> = (value) => {
+  const written = value.trim().toUpperCase().replace(' ', 'T');
+  const day = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:?\d\d)?$/u.exec(written)?.[1];
+  const milliseconds = Date.parse(written);
+  // Date.parse takes 30 February for a day in March.
+  if (day !== undefined && milliseconds >= 0 && new Date(day).toISOString().startsWith(day)) return milliseconds;
+  throw new Error('is not a date and time such as 2026-12-20T11:39:00Z, or "2026-12-20 12:39" in the local zone');
+};
+
 const MAX_WAIT_MS = 365 * 24 * 3_600_000;
 
 /** Returns milliseconds, and Infinity for `forever`. */

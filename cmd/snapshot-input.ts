@@ -2,6 +2,7 @@
 import { KvorumError } from '../src/errors.ts';
 import { CONFIG_OPTION } from './command.ts';
 import { CLIENT_OPTIONS } from './connection.ts';
+import { UsageError } from './exit.ts';
 import type { Options } from './options.ts';
 
 export const FILE: readonly [string, string] = ['<FILE>', 'the snapshot'];
@@ -24,4 +25,11 @@ export async function fromFile<T>(path: string, read: () => Promise<T>): Promise
     }
     throw new KvorumError('ERR_CONFIG', `cannot read ${path}: ${message}`, { cause: error });
   }
+}
+
+/** Throws a UsageError for a snapshot of etcd, whose keys only a restore can read. */
+export async function refuseEtcdSnapshot(path: string): Promise<void> {
+  const { isEtcdSnapshot } = await import('./etcd-snapshot.ts');
+  if (!(await fromFile(path, () => isEtcdSnapshot(path)))) return;
+  throw new UsageError(`${path} is a snapshot of etcd: to read its keys, restore it with \`kvorum snapshot restore\``);
 }

@@ -35,12 +35,20 @@ const OPTIONS = {
   ...CLIENT_OPTIONS,
 } satisfies Options;
 
+/**
+ * Default time-out for a prefix. A million keys take several seconds, and only the answer has the
+ * revision for an undo.
+ */
+const RANGE_TIMEOUT_MS = 30_000;
+
 export const del: CommandDeclaration<typeof OPTIONS> = {
   name: 'del',
   summary: 'delete a key, or all keys with a prefix',
   description:
     'Delete a key, or all keys with a prefix at once.\n' +
-    'Prints the number of deleted keys. It is not an error if the key does not exist.',
+    'Prints the number of deleted keys. It is not an error if the key does not exist.\n' +
+    'The command that undoes the deletion goes to standard error.\n' +
+    'With --prefix or --all, the default of --timeout is 30s.',
   args: [['[KEY]', 'the key']],
   options: OPTIONS,
   examples: [
@@ -48,7 +56,7 @@ export const del: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum del --prefix session/', 'a whole prefix, atomically'],
     ['kvorum del hello --if-revision 7', 'only if it was not written since revision 7: exit code 4 otherwise'],
   ],
-  run: async ({ args: [key], values }) => {
+  run: async ({ args: [key], values, given }) => {
     const targets = [key !== undefined, values.prefix !== undefined, values.all].filter(Boolean).length;
     if (targets !== 1) throw new UsageError('give a KEY, --prefix or --all, and only one of them');
     const headers = conditionHeaders(values);
@@ -61,7 +69,8 @@ export const del: CommandDeclaration<typeof OPTIONS> = {
     const range =
       target === null ? encodePrefix(values.prefix ?? '', values.prefix ? values.keyEncoding : 'utf8') : null;
     const encoding = (target ?? range)?.keyEncoding;
-    const answer = await call(connectionOf(values), {
+    const timeout = key !== undefined || given.has('timeout') ? values.timeout : RANGE_TIMEOUT_MS;
+    const answer = await call(connectionOf({ ...values, timeout }), {
       method: 'DELETE',
       path: target === null ? '/v1/kv' : `/v1/kv/${target.path}`,
       query: {
@@ -80,6 +89,9 @@ export const del: CommandDeclaration<typeof OPTIONS> = {
     } else {
       await write(`deleted ${result.deleted}\n`);
       if (result.prev) await write(`before (revision ${result.prev.modRevision}): ${printableValue(result.prev)}\n`);
+      const { undoHint } = await import('../undo/undo-hint.ts');
+      const hint = result.deleted === 0 ? null : undoHint({ ...values, key, revision: result.revision }, given);
+      if (hint !== null) console.error(`to undo: ${hint}`);
     }
     return EXIT.ok;
   },

@@ -3,33 +3,29 @@ import { KvorumError } from '../../src/errors.ts';
 import type { ByteKey, KeyEntry, KvEntry } from '../../src/kv/types.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { KEY_ENCODING_OPTION } from '../connection.ts';
-import { EXIT, UsageError } from '../exit.ts';
+import { EXIT } from '../exit.ts';
+import { byteKeyOf } from '../keys.ts';
 import { option, type Options } from '../options.ts';
 import { printableKey, printableValue, write, type JsonEntry } from '../output/output.ts';
 import { filePath, flag } from '../parse.ts';
-import { FILE, OUTPUT_OPTION, fromFile } from '../snapshot-input.ts';
+import { FILE, OUTPUT_OPTION, fromFile, refuseEtcdSnapshot } from '../snapshot-input.ts';
 
 const GET_OPTIONS = { ...KEY_ENCODING_OPTION, ...OUTPUT_OPTION } satisfies Options;
 
 interface Found {
   readonly revision: number;
   readonly keys: readonly KeyEntry[];
-  readonly read: (key: KeyEntry) => Promise<KvEntry>;
+  readonly read: (key: KeyEntry) => KvEntry;
 }
 
 /** Calls `use` with the keys of the file that `wants` accepts. */
 async function withKeys<T>(
   path: string,
   wants: (key: ByteKey) => boolean,
-  use: (found: Found) => Promise<T>,
+  use: (found: Found) => T | Promise<T>,
 ): Promise<T> {
   const { SnapshotKeys } = await import('../../src/node/backup/snapshot-keys.ts');
-  const { isEtcdSnapshot } = await import('../etcd-snapshot.ts');
-  if (await fromFile(path, () => isEtcdSnapshot(path))) {
-    throw new UsageError(
-      `${path} is a snapshot of etcd: to read its keys, restore it with \`kvorum snapshot restore\``,
-    );
-  }
+  await refuseEtcdSnapshot(path);
   const found = await fromFile(path, () => SnapshotKeys.open(path, wants));
   try {
     const { header, keys } = found;
@@ -37,13 +33,6 @@ async function withKeys<T>(
   } finally {
     await found.close();
   }
-}
-
-async function byteKeyOf(key: string, encoding: 'utf8' | 'base64url'): Promise<ByteKey> {
-  const { keyOf } = await import('../keys.ts');
-  const { bytesToKey, textToKey } = await import('../../src/kv/keys.ts');
-  const given = keyOf(key, encoding);
-  return typeof given === 'string' ? textToKey(given) : bytesToKey(given);
 }
 
 export const get: CommandDeclaration<typeof GET_OPTIONS> = {
@@ -54,15 +43,16 @@ export const get: CommandDeclaration<typeof GET_OPTIONS> = {
     'Exit code 3 if the key does not exist in it.',
   args: [FILE, ['<KEY>', 'the key']],
   options: GET_OPTIONS,
-  examples: [['kvorum snapshot get backup.kvorum config/db | kvorum put config/db -', 'bring back one key']],
+  examples: [['kvorum snapshot get backup.kvorum config/db', '']],
+  notes: 'To bring a key back, use `kvorum undo KEY --snapshot FILE`.',
   run: async ({ args: [given = '', name = ''], values }) => {
     const { entryJson } = await import('../../src/http/request/entry-json.ts');
-    const wanted = await byteKeyOf(name, values.keyEncoding);
+    const wanted = byteKeyOf(name, values.keyEncoding);
     const path = filePath(given, { base: process.cwd() });
     const entry = await withKeys(
       path,
       (key) => key === wanted,
-      async ({ keys: [key], read }) => (key === undefined ? null : await read(key)),
+      ({ keys: [key], read }) => (key === undefined ? null : read(key)),
     );
     if (entry === null) throw new KvorumError('ERR_KEY_NOT_FOUND', `${path} does not have the key ${name}`);
     if (values.output === 'json') {
@@ -95,7 +85,7 @@ export const ls: CommandDeclaration<typeof LS_OPTIONS> = {
   examples: [['kvorum snapshot ls backup.kvorum config/', '']],
   run: async ({ args: [given = '', start = ''], values }) => {
     const { entryJson } = await import('../../src/http/request/entry-json.ts');
-    const prefix = start === '' ? '' : await byteKeyOf(start, values.keyEncoding);
+    const prefix = start === '' ? '' : byteKeyOf(start, values.keyEncoding);
     const path = filePath(given, { base: process.cwd() });
     const isJson = values.output === 'json';
     await withKeys(
@@ -104,7 +94,7 @@ export const ls: CommandDeclaration<typeof LS_OPTIONS> = {
       async ({ revision, keys, read }) => {
         if (isJson) await write(`{"revision":${revision},"count":${keys.length},"entries":[`);
         for (const [at, key] of keys.entries()) {
-          const json = entryJson(values.keysOnly ? key : await read(key));
+          const json = entryJson(values.keysOnly ? key : read(key));
           if (isJson) {
             await write(at === 0 ? json : `,${json}`);
             continue;

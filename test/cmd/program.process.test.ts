@@ -18,6 +18,7 @@ const COMMANDS = [
   'put',
   'get',
   'del',
+  'undo',
   'ls',
   'watch',
   'txn',

@@ -2,6 +2,7 @@
  * Finds the keys that exist in a snapshot file. Memory holds the keys and the places of their
  * values, which are read on demand.
  */
+import { readSync } from 'node:fs';
 import { open, type FileHandle } from 'node:fs/promises';
 import { KvorumError, invariant } from '../../errors.ts';
 import { RecordReader, historyKeyRevision, historyKeySubOperation, isHistoryKey } from '../../kv/record.ts';
@@ -10,8 +11,8 @@ import type { SnapshotHeader } from '../../storage/snapshot-file/snapshot-format
 import { SnapshotReader } from '../../storage/snapshot-file/snapshot-reader.ts';
 import type { StateRecord } from '../../storage/types.ts';
 
-/** A key, and the place of its record in the file. */
-interface StoredKey extends KeyEntry {
+/** A version of a key, and the place of its record in the file. A deletion has version 0. */
+export interface StoredKey extends KeyEntry {
   readonly subOperation: number;
   readonly offset: number;
   readonly length: number;
@@ -38,7 +39,12 @@ export class SnapshotKeys {
     try {
       const reader = await SnapshotReader.open(file.createReadStream({ autoClose: false }));
       const found = new Map<ByteKey, StoredKey>();
-      for await (const records of reader.chunks()) collect(records, reader.bytes, wants, found);
+      for await (const records of reader.chunks()) {
+        for (const version of versionsIn(records, reader.bytes)) {
+          if (version.version === 0) found.delete(version.key);
+          else if (wants(version.key)) found.set(version.key, version);
+        }
+      }
       const keys = [...found.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
       return new SnapshotKeys(reader.header, keys, file);
     } catch (error) {
@@ -48,15 +54,8 @@ export class SnapshotKeys {
   }
 
   /** Reads the value of one of `keys`. */
-  async entry(key: KeyEntry): Promise<KvEntry> {
-    const { offset, length, subOperation, modRevision, createRevision, version, lease } = key as StoredKey;
-    const bytes = Buffer.alloc(length);
-    const { bytesRead } = await this.#file.read(bytes, 0, length, offset);
-    if (bytesRead !== length) throw new KvorumError('ERR_CORRUPT', 'the snapshot was truncated while it was read');
-    const reader = new RecordReader();
-    reader.read(modRevision, subOperation, bytes);
-    const { value, contentType } = reader;
-    return { key: key.key, value, createRevision, modRevision, version, lease, contentType };
+  entry(key: KeyEntry): KvEntry {
+    return readEntry(this.#file.fd, key as StoredKey);
   }
 
   async close(): Promise<void> {
@@ -65,15 +64,10 @@ export class SnapshotKeys {
 }
 
 /**
- * Adds the keys of a chunk, which ends at byte `end` of the file. Records are in the order of their
- * revisions, so the last one of a key is its newest.
+ * Yields the versions in a chunk, which ends at byte `end` of the file. Records are in the order of
+ * their revisions, so the last version of a key is its newest.
  */
-function collect(
-  records: readonly StateRecord[],
-  end: number,
-  wants: (key: ByteKey) => boolean,
-  found: Map<ByteKey, StoredKey>,
-): void {
+export function* versionsIn(records: readonly StateRecord[], end: number): Generator<StoredKey, undefined> {
   const last = records.at(-1)?.value;
   invariant(last !== undefined, 'a chunk has records');
   const reader = new RecordReader();
@@ -83,10 +77,21 @@ function collect(
     const subOperation = historyKeySubOperation(record.key);
     reader.read(modRevision, subOperation, record.value);
     const { key, createRevision, version, lease } = reader;
-    if (!wants(key)) continue;
     const { byteOffset, length } = record.value;
     const offset = end - (last.byteOffset + last.length - byteOffset);
-    if (version === 0) found.delete(key);
-    else found.set(key, { key, createRevision, modRevision, version, lease, subOperation, offset, length });
+    yield { key, createRevision, modRevision, version, lease, subOperation, offset, length };
   }
+}
+
+/** Reads the value of a version from the open file. Throws ERR_CORRUPT if the file has changed. */
+export function readEntry(descriptor: number, stored: StoredKey): KvEntry {
+  const { key, offset, length, subOperation, modRevision, createRevision, version, lease } = stored;
+  const bytes = Buffer.allocUnsafe(length);
+  if (readSync(descriptor, bytes, 0, length, offset) !== length) {
+    throw new KvorumError('ERR_CORRUPT', 'the snapshot was truncated while it was read');
+  }
+  const reader = new RecordReader();
+  reader.read(modRevision, subOperation, bytes);
+  const { value, contentType } = reader;
+  return { key, value, createRevision, modRevision, version, lease, contentType };
 }
