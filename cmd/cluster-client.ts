@@ -3,7 +3,7 @@ import os from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 
 import type { Client } from '../src/client/index.ts';
-import { connectionOf, type CLIENT_OPTIONS } from './connection.ts';
+import { connectionOf, credentialsOf, type CLIENT_OPTIONS } from './connection.ts';
 import { reportError } from './exit.ts';
 import type { Values } from './options.ts';
 
@@ -15,7 +15,7 @@ export type ClientValues = Values<typeof CLIENT_OPTIONS>;
  * most `--timeout`: leases that could not be released expire.
  */
 export async function withClient<T>(values: ClientValues, use: (client: Client) => Promise<T>): Promise<T> {
-  const { endpoints, timeoutMs, token } = connectionOf(values, true);
+  const { endpoints, timeoutMs } = connectionOf(values, true);
   const { connect } = await import('../src/client/index.ts');
   const client = connect(
     endpoints.map(({ href }) => href),
@@ -23,7 +23,7 @@ export async function withClient<T>(values: ClientValues, use: (client: Client) 
       timeout: timeoutMs,
       attemptTimeout: Math.ceil(timeoutMs / 2),
       owner: { host: os.hostname(), pid: process.pid },
-      ...(token !== undefined && { token }),
+      ...credentialsOf(values),
     },
   );
   try {

@@ -2,6 +2,8 @@
 import { readFileSync } from 'node:fs';
 
 import { MAX_TIMEOUT_MS } from '../src/api/limits.ts';
+import { following } from '../src/client/credential-file.ts';
+import type { ConnectOptions } from '../src/client/options.ts';
 import { KvorumError } from '../src/errors.ts';
 import { CONFIG_OPTION } from './command.ts';
 import { UsageError } from './exit.ts';
@@ -9,7 +11,7 @@ import type { Connection } from './client.ts';
 import { authoritiesOfNode, endpointOfNode } from './node-config.ts';
 import { option, type Options, type Values } from './options.ts';
 import { duration, endpoints, filePath, isPeerPort, oneOf, onceKey } from './parse.ts';
-import { readToken } from './commands/secret.ts';
+import { readToken, readTokens } from './commands/secret.ts';
 
 const DEFAULT_ENDPOINTS = 'http://127.0.0.1:7101,http://127.0.0.1:7102,http://127.0.0.1:7103';
 
@@ -88,10 +90,38 @@ export function trustCertificates(file: string): void {
     throw new KvorumError('ERR_CONFIG', `--ca-file needs a newer Node.js; set NODE_EXTRA_CA_CERTS=${file} instead`);
   }
   try {
-    tls.setDefaultCACertificates([...tls.getCACertificates('default'), readFileSync(file, 'utf8')]);
+    tls.setDefaultCACertificates([...tls.getCACertificates('default'), readAuthorities(file)]);
+  } catch (error) {
+    if (KvorumError.is(error)) throw error;
+    throw new KvorumError('ERR_CONFIG', `--ca-file: ${(error as Error).message}`, { cause: error });
+  }
+  // An intermediate authority needs no root.
+  process.getBuiltinModule('node:https').globalAgent.options.allowPartialTrustChain = true;
+}
+
+function readAuthorities(file: string): string {
+  try {
+    const text = readFileSync(file, 'utf8');
+    if (!text.includes('-----END')) throw new Error(`${file} has no certificate in PEM format`);
+    return text;
   } catch (error) {
     throw new KvorumError('ERR_CONFIG', `--ca-file: ${(error as Error).message}`, { cause: error });
   }
+}
+
+/**
+ * Returns the options by which a client follows the files of `--http-token-file` and `--ca-file`,
+ * since a command such as `kvorum lock` may run for months. `mostTokens`: limit on the lines.
+ */
+export function credentialsOf(
+  { httpTokenFile, caFile }: Pick<Values<typeof CLIENT_OPTIONS>, 'httpTokenFile' | 'caFile'>,
+  mostTokens?: number,
+): Pick<ConnectOptions, 'token' | 'ca'> {
+  const read = (): string | undefined => readTokens(httpTokenFile, process.env, mostTokens)?.join('\n');
+  return {
+    token: httpTokenFile === undefined ? read() : following(read),
+    ca: caFile === undefined ? undefined : following(() => readAuthorities(caFile)),
+  };
 }
 
 /**

@@ -9,8 +9,7 @@ import { firstToken } from '../../src/outside-text.ts';
 import type { CellList } from '../cells-option.ts';
 import type { Connection } from '../client.ts';
 import type { ClientValues } from '../cluster-client.ts';
-import { readTokens } from '../commands/secret.ts';
-import { trustCertificates } from '../connection.ts';
+import { credentialsOf, trustCertificates } from '../connection.ts';
 
 /** While tokens are being replaced, the file has two for each cell. */
 const MAX_TOKENS = 2 * MAX_CELLS;
@@ -24,7 +23,6 @@ export interface SurveyedCell extends CellSurvey {
 
 /** Returns the options of clients, with all tokens. Also applies `--ca-file`. */
 export function cellOptionsOf(values: CellValues): ConnectOptions {
-  const token = readTokens(values.httpTokenFile, process.env, MAX_TOKENS)?.join('\n');
   if (values.caFile !== undefined) trustCertificates(values.caFile);
   const timeoutMs = values.timeout;
   return {
@@ -32,7 +30,7 @@ export function cellOptionsOf(values: CellValues): ConnectOptions {
     attemptTimeout: Math.ceil(timeoutMs / 2),
     closeTimeout: timeoutMs,
     owner: { host: os.hostname(), pid: process.pid },
-    token,
+    ...credentialsOf(values, MAX_TOKENS),
   };
 }
 

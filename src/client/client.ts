@@ -587,7 +587,7 @@ export function createClient<V, I>(
   return new Client(createContext(transports, options, surroundings), codec);
 }
 
-type TransportOptions = Omit<ConnectOptions, 'fetch' | 'token' | 'discover'>;
+type TransportOptions = Omit<ConnectOptions, 'fetch' | 'token' | 'ca' | 'discover'>;
 
 interface Surroundings {
   readonly discovery?: Discovery | null;

@@ -5,11 +5,12 @@ import { firstToken, splitLists } from '../outside-text.ts';
 import type { ClientTransport, MemberInfo } from './transport/api.ts';
 import { createClient } from './client.ts';
 import type { Client } from './client.ts';
-import { checkedTransport } from './transport/cluster-check.ts';
 import { text } from './codec.ts';
+import { currentOf } from './credential-file.ts';
 import { REAL_ENVIRONMENT } from './environment.ts';
 import type { Discovery, GivenTransport } from './transport/endpoints.ts';
 import { FetchTransport } from './transport/fetch-transport.ts';
+import { forwardingTransport } from './transport/forwarding-transport.ts';
 import { fromEnvironment } from './from-environment.ts';
 import { baseUrlOf } from './transport/http-link.ts';
 import type { Fetch } from './transport/http-link.ts';
@@ -30,7 +31,8 @@ import { checkNames } from './calls/unknown-options.ts';
  *
  * Without `endpoints`, the client reads the environment variables of the command line:
  * KVORUM_ENDPOINTS, KVORUM_HTTP_TOKEN, KVORUM_SECRET and KVORUM_TIMEOUT. KVORUM_HTTP_TOKEN_FILE and
- * KVORUM_SECRET_FILE name files with the two secrets. Throws ERR_CONFIG if KVORUM_ENDPOINTS is
+ * KVORUM_SECRET_FILE name files with the two secrets, and KVORUM_CA_FILE a file with authorities.
+ * The client reads these files again when they change. Throws ERR_CONFIG if KVORUM_ENDPOINTS is
  * missing or a file cannot be read.
  *
  * @example
@@ -73,11 +75,15 @@ export function openEndpoints(
     tracer === undefined
       ? send
       : async (url, init) => (await import('./transport/traced-fetch.ts')).tracedFetch(tracer, send, url, init);
-  const token = typeof options.token === 'string' ? firstToken(options.token) : null;
+  const token = tokenOf(options.token);
+  const ca = options.fetch === undefined ? options.ca : undefined;
+  if (ca !== undefined && !/-----END/u.test(currentOf(ca))) {
+    throw new KvorumError('ERR_INVALID_ARGUMENT', 'ca, or the file of KVORUM_CA_FILE, has no certificate (PEM)');
+  }
   const streams = [...new Set(list.filter(isStreamEndpoint))];
   const urls = [...new Set(list.filter((endpoint) => !isStreamEndpoint(endpoint)).map(baseUrlOf))];
   const peers = streams.length === 0 ? null : new StreamEndpoints({ ...options, token });
-  const open = (endpoint: string, send = options.fetch ?? globalFetch): ClientTransport =>
+  const open = (endpoint: string, send = options.fetch ?? fetchOf(endpoint, ca)): ClientTransport =>
     peers !== null && isStreamEndpoint(endpoint)
       ? peers.open(endpoint)
       : new FetchTransport(endpoint, { fetch: traced(send), token, environment });
@@ -85,7 +91,7 @@ export function openEndpoints(
   const openGiven = (endpoint: string): GivenTransport => {
     const transport: GivenTransport = open(endpoint);
     if (isName(hostOf(endpoint)) && (options.fetch === undefined || isStreamEndpoint(endpoint))) {
-      const name = { endpoint, open, added: new Map() };
+      const name = { endpoint, open, ca, added: new Map() };
       transport.lookUp = async (add) => (await import('./transport/name-endpoints.ts')).followName(name, add);
     }
     return transport;
@@ -103,8 +109,18 @@ export function openEndpoints(
     if (urls.some((url) => http?.startsWith(url.split(':')[0]!))) found.push(http!);
     return found.filter((endpoint) => isEndpoint(endpoint) && (isLocal || !isLoopbackHost(hostOf(endpoint))));
   };
-  const openChecked = (endpoint: string, clusterId: () => string): ClientTransport =>
-    checkedTransport(open(endpoint), clusterId, environment);
+  const openChecked = (endpoint: string, clusterId: () => string): ClientTransport => {
+    const transport = open(endpoint);
+    let checked: Promise<ClientTransport> | undefined;
+    const load = async (): Promise<ClientTransport> =>
+      (await import('./transport/cluster-check.ts')).checkedTransport(transport, clusterId, environment);
+    return forwardingTransport({
+      endpoint: transport.endpoint,
+      close: () => transport.close(),
+      servedBy: () => transport.servedBy,
+      call: (_, forward) => (checked ??= load()).then(forward),
+    });
+  };
   const discovery = options.discover === true ? { endpointsOf, open: openChecked } : null;
   return { transports: [...streams, ...urls].map(openGiven), discovery };
 }
@@ -131,5 +147,17 @@ function hostOf(endpoint: string): string {
   return new URL(endpoint.replace(/^kvorum:/u, 'http:')).hostname;
 }
 
-/** Reads the global `fetch` at each call, so that a later replacement takes effect. */
-const globalFetch: Fetch = (url, init) => fetch(url, init);
+function tokenOf(option: ConnectOptions['token']): string | null | (() => string | null) {
+  if (typeof option === 'function') return () => firstToken(option()) || null;
+  return typeof option === 'string' ? firstToken(option) : null;
+}
+
+function fetchOf(endpoint: string, ca: ConnectOptions['ca']): Fetch {
+  // Reads the global `fetch` at each call, so that a later replacement takes effect.
+  if (ca === undefined || !endpoint.startsWith('https:')) return (url, init) => fetch(url, init);
+  let send: Promise<{ readonly fetch: Fetch }> | undefined;
+  return async (url, init) => {
+    send ??= import('./transport/node-fetch.ts').then(({ nodeFetch }) => nodeFetch('https:', { ca }));
+    return (await send).fetch(url, init);
+  };
+}

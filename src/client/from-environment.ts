@@ -1,6 +1,7 @@
 /** Options that `connect()` and services read from the variables of the command line. */
 import { KvorumError } from '../errors.ts';
 import { cleanText, completeEndpoint, firstToken, readVariable, splitLists, trimText } from '../outside-text.ts';
+import { currentOf, following } from './credential-file.ts';
 import type { ConnectOptions } from './options.ts';
 import { isStreamEndpoint } from './transport/stream-endpoints.ts';
 
@@ -31,6 +32,8 @@ export function fromEnvironment(
       throw new KvorumError('ERR_CONFIG', `${name}_FILE: ${(cause as Error).message}`, { cause });
     }
   };
+  const credential = (name: string, everyMs?: number): string | (() => string) | undefined =>
+    read(`${name}_FILE`) === undefined ? readSecret(name) : following(() => readSecret(name), everyMs);
   const list = given ?? readVariable(variables, 'KVORUM_ENDPOINTS');
   if (list === undefined) {
     const message =
@@ -44,17 +47,19 @@ export function fromEnvironment(
   const endpoints = splitLists([list].flat().map(String)).map(completeEndpoint);
   // At a peer port the secret goes before a token, and has full access. So it must not replace an
   // access token that the program has chosen.
-  const hasAccessToken = typeof options.token === 'string' && firstToken(options.token).startsWith('kva');
+  const hasAccessToken = firstToken(currentOf(options.token) ?? '').startsWith('kva');
   const needsSecret = options.secret === undefined && !hasAccessToken && endpoints.some(isStreamEndpoint);
-  const secret = needsSecret ? readSecret('KVORUM_SECRET') : undefined;
+  // Read for each connection, which is rare.
+  const secret = needsSecret ? credential('KVORUM_SECRET', 0) : undefined;
+  const needsCa = !options.fetch && read('KVORUM_CA_FILE') && endpoints.some((each) => /^https:/iu.test(each));
   return {
     endpoints,
     options: {
       ...options,
       timeout: options.timeout ?? read('KVORUM_TIMEOUT'),
-      token: options.token ?? readSecret('KVORUM_HTTP_TOKEN'),
-      // Read again for each connection, since the file may change.
-      secret: options.secret ?? (secret && (() => readSecret('KVORUM_SECRET') ?? secret)),
+      token: options.token ?? credential('KVORUM_HTTP_TOKEN'),
+      secret: options.secret ?? (currentOf(secret) ? secret : undefined),
+      ca: options.ca ?? (needsCa ? credential('KVORUM_CA') : undefined),
     },
   };
 }

@@ -18,9 +18,15 @@ export interface ConnectOptions {
   readonly attemptTimeout?: Duration | undefined;
   /**
    * Access token, or the HTTP token of the nodes (`--http-token-file`). `kvorum://` endpoints take
-   * an access token, unless there is a `secret`, and never send it.
+   * an access token, unless there is a `secret`, and never send it. A function is called for each
+   * request. When it returns another token, open streams and connections change to that token.
    */
-  readonly token?: string | undefined;
+  readonly token?: string | (() => string) | undefined;
+  /**
+   * Certificates (PEM) of further authorities to trust for `https://` endpoints. A function is
+   * called for each request. Not for browsers, and ignored with the option `fetch`.
+   */
+  readonly ca?: string | (() => string) | undefined;
   /**
    * Secret of the cluster, for `kvorum://` endpoints: full access. A function is called for each
    * connection.
@@ -92,6 +98,7 @@ export const CLIENT_OPTIONS = {
 export const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
   ...CLIENT_OPTIONS,
   token: 1,
+  ca: 1,
   secret: 1,
   name: 1,
   preferLeader: 1,

@@ -104,6 +104,7 @@ const CONNECT_OPTIONS: OptionNames<ConnectOptions> = {
   timeout: true,
   attemptTimeout: true,
   token: true,
+  ca: true,
   secret: true,
   name: true,
   preferLeader: true,

@@ -9,7 +9,10 @@ import { SimTransport } from './sim-transport.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
 /** Options of `client()`. */
-export type SimClientOptions = Omit<ConnectOptions, 'token' | 'fetch' | 'secret' | 'name' | 'environment' | 'discover'>;
+export type SimClientOptions = Omit<
+  ConnectOptions,
+  'token' | 'ca' | 'fetch' | 'secret' | 'name' | 'environment' | 'discover'
+>;
 
 /** Part of a `SimCluster` that its cells use. */
 interface CellSurroundings {

@@ -20,11 +20,11 @@ test('takes the endpoints and secrets that the command line takes', async () => 
   vi.stubEnv('KVORUM_TIMEOUT', '1500');
   expect(fromEnvironment({ token: 'mine' })).toEqual({
     endpoints: ['https://a:1/x', 'http://b:7102', 'http://c:7101', 'kvorum://d:7201'],
-    options: { token: 'mine', secret: expect.any(Function), timeout: '1500' },
+    options: { token: 'mine', secret: 'secret', timeout: '1500' },
   });
   const { options } = fromEnvironment({ timeout: '2s' });
   expect(options).toMatchObject({ token: 'token', timeout: '2s' });
-  expect((options.secret as () => string)()).toBe('secret');
+  expect(options.secret).toBe('secret');
   await connect().close();
 });
 
@@ -35,7 +35,7 @@ test('secrets may be in files', () => {
     vi.stubEnv('KVORUM_ENDPOINTS', 'kvorum://a:7201');
     vi.stubEnv('KVORUM_HTTP_TOKEN', 'other');
     vi.stubEnv('KVORUM_HTTP_TOKEN_FILE', join(directory, 'token'));
-    expect(fromEnvironment({}).options.token).toBe('from-a-file');
+    expect((fromEnvironment({}).options.token as () => string)()).toBe('from-a-file');
     writeFileSync(join(directory, 'secret'), 'old');
     vi.stubEnv('KVORUM_SECRET_FILE', join(directory, 'secret'));
     const secret = fromEnvironment({}).options.secret as () => string;

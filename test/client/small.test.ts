@@ -32,6 +32,9 @@ const LAZY = new Set([
   "src/client/services/registration-loader.ts './registration.ts'",
   "src/client/shards/runtime-loader.ts './runtime.ts'",
   "src/client/connect.ts './transport/traced-fetch.ts'",
+  // For the options `ca` and `discover`.
+  "src/client/connect.ts './transport/node-fetch.ts'",
+  "src/client/connect.ts './transport/cluster-check.ts'",
   "src/client/connect.ts './transport/name-endpoints.ts'",
   "src/client/transport/fetch-transport.ts '../shards/shard-requests.ts'",
 ]);

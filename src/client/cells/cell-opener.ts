@@ -5,6 +5,7 @@
 import { KvorumError } from '../../errors.ts';
 import { splitTokens } from '../../outside-text.ts';
 import { openEndpoints } from '../connect.ts';
+import { currentOf } from '../credential-file.ts';
 import type { ConnectOptions } from '../options.ts';
 import type { Discovery } from '../transport/endpoints.ts';
 import { forwardingTransport } from '../transport/forwarding-transport.ts';
@@ -19,7 +20,7 @@ export interface CellOpener {
 
 /** Returns an opener for each list of endpoints. */
 export function openersOf(cells: readonly (readonly string[])[], options: ConnectOptions): TokenFinder[] {
-  const lines = typeof options.token === 'string' ? splitTokens(options.token) : [];
+  const lines = splitTokens(currentOf(options.token) ?? '');
   const tokens = lines.every((line) => line.startsWith('kva')) ? lines : [];
   return cells.map((endpoints, at) => {
     // Tokens in the order of the cells cause no refusal.
@@ -43,11 +44,12 @@ export class TokenFinder implements CellOpener {
 
   /** Token that the cell has accepted; otherwise the option as it was given. */
   get token(): string | undefined {
-    return this.#accepted ?? this.#options.token;
+    return this.#accepted ?? currentOf(this.#options.token);
   }
 
   open(): OpenedCell {
-    if (this.#tokens.length < 2 || this.#accepted !== null) return this.#openWith(this.token);
+    if (this.#tokens.length < 2) return openEndpoints(this.#endpoints, this.#options);
+    if (this.#accepted !== null) return this.#openWith(this.#accepted);
     const byToken = new Map<string, OpenedCell>();
     const opened = (token: string): OpenedCell => {
       if (!byToken.has(token)) byToken.set(token, this.#openWith(token));
@@ -92,9 +94,37 @@ export class TokenFinder implements CellOpener {
     return { transports, discovery: first.discovery && laterDiscovery(() => current().discovery!) };
   }
 
-  #openWith(token: string | undefined): OpenedCell {
+  #openWith(first: string): OpenedCell {
+    const { token: read } = this.#options;
+    const token = typeof read === 'function' ? renewalsOf(first, this.#tokens, read) : first;
     return openEndpoints(this.#endpoints, { ...this.#options, token });
   }
+}
+
+/**
+ * Returns a function that returns `first`, until `read` has a new line with a token of the same
+ * cluster. `known`: the lines at the start.
+ */
+export function renewalsOf(first: string, known: readonly string[], read: () => string): () => string {
+  let [token, lines, text] = [first, known, ''];
+  return () => {
+    const now = read();
+    if (now === text) return token;
+    const ofCell = splitTokens(now).filter((line) => clusterOf(line) === clusterOf(first));
+    // A file that is being written may lack the line of this cell.
+    if (ofCell.length > 0) {
+      token = ofCell.find((line) => !lines.includes(line)) ?? (ofCell.includes(token) ? token : ofCell[0]!);
+      lines = ofCell;
+    }
+    text = now;
+    return token;
+  };
+}
+
+/** Returns the cluster in the claims of an access token. They begin with it, in plain letters. */
+function clusterOf(token: string): string | undefined {
+  const [, start = ''] = /^kva1\.([a-z0-9]{56})/iu.exec(token) ?? [];
+  return /"cluster":"(\d+)"/u.exec(atob(start))?.[1];
 }
 
 /** Returns a discovery that is chosen at each use, which is after the first answer of a cell. */

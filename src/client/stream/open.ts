@@ -17,7 +17,7 @@ export interface StreamOptions {
   /** Secret of the cluster, or a function that returns it for each connection. */
   readonly secret?: string | (() => string) | undefined;
   /** Access token, for a client without the secret. */
-  readonly token?: string | null | undefined;
+  readonly token?: string | null | (() => string | null) | undefined;
   /** Name of this client in the logs of nodes. Default `client`. */
   readonly name?: string | undefined;
   /** Default: no spans. */

@@ -18,6 +18,8 @@ export interface EventStreamOptions<T> {
   /** Ends the request. */
   readonly abort: () => void;
   readonly parse: (event: ServerSentEvent) => T;
+  /** True if the token of the request has been replaced. The stream would end with that token. */
+  readonly isOutdated?: () => boolean;
 }
 
 export class EventStream<T> implements Stream<T> {
@@ -43,7 +45,11 @@ export class EventStream<T> implements Stream<T> {
         return this.#options.parse(event);
       }
       const chunk = this.#closed ? null : await this.#read();
-      if (chunk === null) return null;
+      if (chunk === null || this.#options.isOutdated?.() === true) {
+        // The reader opens a new stream, which begins with the events of this chunk.
+        this.close();
+        return null;
+      }
       this.#events = this.#parser.push(chunk);
       this.#next = 0;
     }

@@ -1,6 +1,7 @@
 /** Sends HTTP requests to one node with common headers, and turns failures into errors. */
 import { KvorumError } from '../../errors.ts';
 import type { Attempt, Stream } from './api.ts';
+import { currentOf } from '../credential-file.ts';
 import type { ClientEnvironment } from '../environment.ts';
 import { EventStream } from './event-stream.ts';
 import { networkError, problemOfResponse } from './problem.ts';
@@ -14,7 +15,7 @@ export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 export interface HttpLinkOptions {
   readonly fetch: Fetch;
   /** Bearer token; null for none. */
-  readonly token: string | null;
+  readonly token: string | null | (() => string | null);
   readonly environment: ClientEnvironment;
 }
 
@@ -35,7 +36,7 @@ export class HttpLink {
   readonly environment: ClientEnvironment;
   servedBy: string | null = null;
   readonly #fetch: Fetch;
-  readonly #token: string | null;
+  readonly #token: HttpLinkOptions['token'];
 
   constructor(base: string, { fetch, token, environment }: HttpLinkOptions) {
     this.base = base;
@@ -49,7 +50,8 @@ export class HttpLink {
     const { method, json } = request;
     const headers: Record<string, string> = { accept: 'application/json', ...request.headers };
     if (json !== undefined) headers['content-type'] = 'application/json';
-    if (this.#token !== null) headers['authorization'] = `Bearer ${this.#token}`;
+    const token = currentOf(this.#token);
+    if (token !== null) headers['authorization'] = `Bearer ${token}`;
     const { once, timeoutMs } = attempt;
     if (once !== null && method !== 'GET') {
       if ('key' in once) {
@@ -111,10 +113,12 @@ export class HttpLink {
     if (attempt.signal.aborted) abort();
     try {
       const headers = { accept: 'text/event-stream', ...(after !== null && { 'last-event-id': after }) };
+      const token = currentOf(this.#token);
+      const isOutdated = (): boolean => currentOf(this.#token) !== token;
       const { body } = await this.send({ method: 'GET', path, headers }, attempt, request.signal);
       if (body === null) throw malformed('a stream without a body');
       const { environment } = this;
-      return new EventStream<T>(body, { endpoint: this.base, environment, idleMs, abort, parse });
+      return new EventStream<T>(body, { endpoint: this.base, environment, idleMs, abort, parse, isOutdated });
     } finally {
       attempt.signal.removeEventListener('abort', abort);
     }

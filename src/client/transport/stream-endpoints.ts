@@ -3,6 +3,7 @@
  * it.
  */
 import { invalid } from '../../errors.ts';
+import { currentOf } from '../credential-file.ts';
 import type { ClientTransport } from './api.ts';
 import { forwardingTransport } from './forwarding-transport.ts';
 import type { StreamOptions, Streams } from '../stream/open.ts';
@@ -26,7 +27,7 @@ export class StreamEndpoints {
   constructor(options: StreamOptions) {
     const { secret, token, name } = options;
     if (name !== undefined && (name === '' || name.length > 63)) throw invalid('name must have 1 to 63 characters');
-    if (secret === undefined && !token?.startsWith('kva')) {
+    if (secret === undefined && !currentOf(token)?.startsWith('kva')) {
       throw invalid('kvorum:// endpoints need the secret of the cluster or an access token');
     }
     this.#options = options;

@@ -10,19 +10,19 @@ import { FEATURE_LEVEL } from '../../machine/feature-level.ts';
 import { createLibp2pTransport } from '../../transport/libp2p/libp2p-transport.ts';
 import { PROTOCOL_VERSION } from '../../transport/limits.ts';
 import { memberId } from '../../transport/libp2p/peer-id.ts';
-import { parseAccessToken } from '../../transport/handshake/access-token.ts';
 import type { Channel, Credential, Hello, PeerEvent, Transport, AdmissionResult } from '../../transport/types.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
 import { secretCredential } from '../platform/secrets.ts';
 import { ownVersions } from '../types/versions.ts';
 import { malformed } from './protocol.ts';
+import { RenewedToken } from './renewed-token.ts';
 import { Requester } from './requester.ts';
 
 export interface DialerOptions {
   /** Secret of the cluster, or a function that returns it for each connection. */
   readonly secret?: string | (() => string) | undefined;
-  /** Access token, for a client without the secret. */
-  readonly token?: string | null | undefined;
+  /** Access token, for a client without the secret. The links follow the result of a function. */
+  readonly token?: string | null | (() => string | null) | undefined;
   /** Name of this client in the logs of nodes. Default `client`. */
   readonly name?: string | undefined;
 }
@@ -36,6 +36,8 @@ interface Endpoint {
   failed: boolean;
   /** Refusal of the last handshake, if the other side gave a reason. */
   refusal: KvorumError | null;
+  /** The link, or the handshake in progress, may have a token that has been replaced. */
+  isOutdated: boolean;
   readonly waiting: Set<Waiting>;
 }
 
@@ -46,10 +48,15 @@ interface Waiting {
 
 /** Most calls that wait for one link. */
 const MAX_WAITING = 10_000;
+/** Interval at which a token is read again, since an idle link makes no call that would. */
+const READ_TOKEN_EVERY_MS = 250;
 
 /** Rejects with ERR_CONFIG for an invalid secret, token or name. */
 export async function createDialer({ secret, token, name = 'client' }: DialerOptions): Promise<Dialer> {
-  const credential = credentialOf(secret, token);
+  const readToken = typeof token === 'function' ? token : () => token ?? null;
+  const renewed = secret === undefined ? new RenewedToken(readToken) : null;
+  const credential = (): Credential =>
+    renewed?.credential ?? secretCredential(typeof secret === 'function' ? secret() : secret!);
   const privateKey = await generateKeyPair('Ed25519');
   const peerId = peerIdFromPrivateKey(privateKey);
   const hello: Hello = {
@@ -78,17 +85,8 @@ export async function createDialer({ secret, token, name = 'client' }: DialerOpt
       dialled: (address, id) => dialer.dialled(address, id),
     },
   });
+  if (renewed !== null && typeof token === 'function') dialer.follow(renewed);
   return dialer;
-}
-
-function credentialOf(secret: DialerOptions['secret'], token: DialerOptions['token']): () => Credential {
-  if (secret !== undefined) return () => secretCredential(typeof secret === 'function' ? secret() : secret);
-  const accessToken = parseAccessToken(token ?? '');
-  if (accessToken !== null) return () => ({ accessToken });
-  throw new KvorumError(
-    'ERR_CONFIG',
-    'token is no access token, or was truncated: `kvorum access token` prints one word that begins with kva1.',
-  );
 }
 
 export class Dialer {
@@ -99,10 +97,31 @@ export class Dialer {
   readonly #requesters = new Map<string, Requester>();
   readonly #bearsToken: boolean;
   #closed = false;
+  #timer: NodeJS.Timeout | undefined;
 
   /** `bearsToken`: it has an access token instead of the secret. */
   constructor(bearsToken: boolean) {
     this.#bearsToken = bearsToken;
+  }
+
+  /** Connects again whenever the token is replaced: a link keeps the token of its handshake. */
+  follow(token: RenewedToken): void {
+    this.#timer = setInterval(() => {
+      const isReplaced = token.readAgain();
+      for (const endpoint of this.#endpoints.values()) {
+        const { address, id } = endpoint;
+        endpoint.isOutdated ||= isReplaced;
+        if (endpoint.isOutdated && this.linked(address) !== null) {
+          endpoint.isOutdated = false;
+          this.transport.drop(id!, 'ERR_CLOSED', 'the client has a new token');
+        } else if (isReplaced && endpoint.failed) {
+          // The node may have refused the former token, so the back-off ends.
+          Object.assign(endpoint, { failed: false, refusal: null, isOutdated: false });
+          this.transport.disconnect(address);
+          this.transport.connect(address);
+        }
+      }
+    }, READ_TOKEN_EVERY_MS).unref();
   }
 
   /** Returns the link to the node at this address, or null. */
@@ -129,7 +148,7 @@ export class Dialer {
       }
       let endpoint = this.#endpoints.get(address);
       if (endpoint === undefined) {
-        endpoint = { address, id: null, failed: false, refusal: null, waiting: new Set() };
+        endpoint = { address, id: null, failed: false, refusal: null, isOutdated: false, waiting: new Set() };
         this.#endpoints.set(address, endpoint);
         this.transport.connect(address);
       }
@@ -157,6 +176,7 @@ export class Dialer {
   /** Pending calls reject with ERR_CLOSED. */
   async close(): Promise<void> {
     this.#closed = true;
+    clearInterval(this.#timer);
     for (const address of this.#endpoints.keys()) this.forget(address);
     for (const requester of this.#requesters.values()) {
       requester.close(new KvorumError('ERR_CLOSED', 'the client is closed'));
