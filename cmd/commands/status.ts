@@ -158,7 +158,9 @@ function rolesOf(members: readonly Member[]): string {
 
 /** Names an endpoint that did not answer, as other nodes know it. */
 function named(node: NodeStatus, { members }: Cluster): NodeStatus {
-  const member = members.find(({ http }) => http !== null && node.endpoint !== null && sameHost(http, node.endpoint));
+  const isEndpoint = (url: string | null = null): boolean =>
+    url !== null && node.endpoint !== null && sameHost(url, node.endpoint);
+  const member = members.find(({ http, https }) => isEndpoint(http) || isEndpoint(https));
   return member === undefined ? node : { ...node, name: member.name };
 }
 
@@ -178,7 +180,7 @@ function show(value: string | number | null): string {
 function notAsked(member: Member): NodeStatus {
   return {
     name: member.name,
-    endpoint: member.http,
+    endpoint: member.http ?? member.https ?? null,
     role: member.role,
     leader: null,
     term: null,

@@ -41,6 +41,23 @@ tests:
                 Writes wait. Start a majority of the voters, and check that they reach each other. If `kvorum
                 status` shows a leader, Prometheus reaches no member: check its token and certificates.
 
+  - name: Prometheus has not scraped yet; later the addresses are gone for hours
+    interval: 1m
+    input_series:
+      - { series: 'kvorum_raft_has_leader{job="kvorum", instance="n1", group="1"}', values: '_ _ 1 stale' }
+      - { series: 'up{job="kvorum", instance="n1"}', values: '_ _ 1 stale' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: KvorumNoLeader, exp_alerts: [] }
+      - eval_time: 70m
+        alertname: KvorumNoLeader
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvorum }
+            exp_annotations:
+              summary: 'The cluster has no leader'
+              description: >-
+                Writes wait. Start a majority of the voters, and check that they reach each other. If `kvorum
+                status` shows a leader, Prometheus reaches no member: check its token and certificates.
+
   - name: all members stop at once
     interval: 10s
     input_series:
@@ -116,6 +133,8 @@ tests:
     input_series:
       - series: 'kvorum_raft_term{job="kvorum", instance="n1", group="1"}'
         values: '1+1x15'
+      - series: 'kvorum_store_batches_total{job="kvorum", instance="n1"}'
+        values: '9 1 9 1 9 1 9 1 9 1 9 1 9 1 9 1'
       - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumMemberSick"}'
         values: '1x15'
       - series: 'kvorum_finding{job="kvorum", instance="n2", alert="KvorumMemberSick"}'
@@ -139,6 +158,16 @@ tests:
               description: >-
                 If another voter fails, each write waits for this one. `kvorum doctor` names the cause: disk,
                 processor or network. Mend the host, or replace the member.
+
+  - name: a rolling restart and a replacement take four elections
+    interval: 1m
+    input_series:
+      - { series: 'kvorum_raft_term{job="kvorum", instance="n1", group="1"}', values: '1+1x4' }
+      - { series: 'kvorum_store_batches_total{job="kvorum", instance="n1"}', values: '9 1 2 3 1' }
+      - { series: 'kvorum_store_batches_total{job="kvorum", instance="n2"}', values: '9 9 1 2 3' }
+      - { series: 'kvorum_store_batches_total{job="kvorum", instance="n3"}', values: '9 9 9 1 2' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: KvorumFrequentElections, exp_alerts: [] }
 
   - name: a disk hangs
     interval: 1m

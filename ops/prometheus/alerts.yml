@@ -10,9 +10,14 @@ groups:
   - name: kvorum
     rules:
       - alert: KvorumNoLeader
-        # Nodes that are down have no series but `up`, and pods that are gone not even that.
+        # Nodes that are down have no series but `up`, and pods that are gone not even that. They
+        # count as gone only if they were there, so a new Prometheus is quiet until its first scrape.
         expr: >-
-          count by (job, cell) (kvorum_raft_has_leader or up{job="kvorum"} or absent(up{job="kvorum"}))
+          count by (job, cell) (
+            kvorum_raft_has_leader or up{job="kvorum"}
+            or (last_over_time(up{job="kvorum"}[1h]) or ALERTS{alertname="KvorumNoLeader", job="kvorum"})
+            and on (job) absent(up{job="kvorum"})
+          )
           unless max by (job, cell) (kvorum_raft_has_leader) == 1
         for: 10s
         labels: { severity: critical }
@@ -53,7 +58,10 @@ groups:
           description: Another failure may stop the cluster. Start the node, or replace the member.
 
       - alert: KvorumFrequentElections
-        expr: max by (job, cell) (changes(kvorum_raft_term[15m])) > 3
+        # Each node that was restarted or replaced explains one election. Its counters begin again.
+        expr: >-
+          max by (job, cell) (changes(kvorum_raft_term[15m]))
+          > 3 + sum by (job, cell) (resets(kvorum_store_batches_total[15m]) > bool 0)
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} elections in 15 minutes{{ with $labels.cell }} in cell {{ . }}{{ end }}'

@@ -26,6 +26,8 @@ export interface FakeMember {
   role: 'voter' | 'learner' | 'agent';
   readonly address: string;
   readonly http: string | null;
+  readonly https?: string;
+  readonly sickness?: string;
   health: 'alive' | 'suspect' | 'unreachable';
   matchIndex: number | null;
 }

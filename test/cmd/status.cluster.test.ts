@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 
 import { readinessOf, type NodeState } from '../../src/node/readiness.ts';
-import { FakeNode } from './fake-node.ts';
+import { FakeNode, type FakeMember } from './fake-node.ts';
 import { inProcess } from './in-process.ts';
 
 test.each([
@@ -33,4 +33,28 @@ test.each([
   fake.failure = ({ path }, response) =>
     path === '/readyz' && !!response.writeHead(ready ? 200 : 503).end(lines.join(''));
   expect((await inProcess(['status', '--endpoints', fake.url])).stdout).toMatch(shown);
+});
+
+async function fakeWith(first: Partial<FakeMember>, second: Partial<FakeMember>): Promise<FakeNode> {
+  const fake = await FakeNode.start();
+  onTestFinished(() => fake.close());
+  fake.members = fake.members.map((member, at) => ({ ...member, ...(at === 0 ? first : second) }));
+  return fake;
+}
+
+test('names the cause of a sick member, also of one that is no endpoint', async () => {
+  const fake = await fakeWith({ sickness: 'disk' }, { sickness: 'network', health: 'alive' });
+  const { stdout } = await inProcess(['status', '--endpoints', fake.url]);
+  expect(stdout).toMatch(/^n1 .* ready \(sick: slow disk\)\nn2 .* alive \(sick: slow network\)$/mu);
+});
+
+test('a dead member that serves only HTTPS has one row, with its name', async () => {
+  const dead = await FakeNode.start();
+  const https = dead.url.replace('http:', 'https:');
+  const fake = await fakeWith({}, { http: null, https });
+  await dead.close();
+  for (const endpoints of [`${fake.url},${https}`, fake.url]) {
+    const { stdout } = await inProcess(['status', '--endpoints', endpoints, '-o', 'json']);
+    expect(JSON.parse(stdout)).toMatchObject({ nodes: [{ name: 'n1' }, { name: 'n2', endpoint: https }] });
+  }
 });

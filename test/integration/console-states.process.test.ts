@@ -470,3 +470,25 @@ test('the overview lists the cells, the worst first, and other pages link to the
   expect(await page.getByRole('link', { name: 'Cell 1' }).getAttribute('href')).toBe('http://cell-1.test/#/flows');
   expect(errors).toEqual([]);
 });
+
+test('the overview names a sick member with its cause, and shows the findings with their remedies', async () => {
+  const help = 'run `kvorum doctor`';
+  const { server, node } = await serveMember(new FakeNode(), {}, [
+    { check: 'quota', level: 'ok', message: 'the store is below its quota', help: null },
+    { check: 'hosts', level: 'warn', message: 'n1 is sick: its disk is slow', help, alert: 'KvorumMemberSick' },
+    { check: 'disk', level: 'fail', message: `${LONG}: the disk is full`, help, alert: 'KvorumDiskFilling' },
+  ]);
+  const info = node.cluster();
+  node.cluster = () => ({ ...info, members: [{ ...info.members[0]!, sickness: 'disk' }] });
+  const { page, errors } = await browser.open(server.url);
+  await page.getByRole('heading', { name: 'n1 has a slow disk' }).waitFor();
+  await page.getByText('Leader, slow disk').waitFor();
+  await page.getByText('n1 is sick: its disk is slow').waitFor();
+  expect(await page.locator('.findings .end').allInnerTexts()).toEqual(['KvorumDiskFilling', 'KvorumMemberSick']);
+  expect(await page.locator('.findings code').first().innerText()).toBe('kvorum doctor');
+  expect(await violations(page)).toEqual([]);
+  await page.setViewportSize({ width: 390, height: 1000 });
+  expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
+  expect(await layoutFaults(page)).toEqual([]);
+  expect(errors).toEqual([]);
+});

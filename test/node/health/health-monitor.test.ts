@@ -11,6 +11,7 @@ import { StateTrust } from '../../../src/node/replica/repair/state-trust.ts';
 import { openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
 import { Random, simCluster, type SimCluster, type SimNode } from '../../../src/testing/index.ts';
 import { TEST_SEED } from '../../seed.ts';
+import { hostCluster } from '../hosts/host-cluster.ts';
 import { SILENT } from '../trusted.ts';
 
 const QUOTA = 100_000;
@@ -120,6 +121,35 @@ test('the problem of one member is in the findings of all, and in the metric of 
   expect(findings.find(({ alert }) => alert === 'KvorumSlowDisk')?.message).toMatch(/^n3: the disk has not finished/u);
   expect(await seriesAt(cluster.node('n1'))).toEqual([]);
   expect(await seriesAt(cluster.node('n3'))).toContain('KvorumSlowDisk');
+});
+
+test.each([
+  ['disk', 'disk', 'its disk is slow'],
+  ['starved', 'processor', 'its process gets too little processor time'],
+  ['link', 'network', 'its links are slow, lose packets or are cut'],
+] as const)('a sick member (%s) is named with its cause until it is cured', async (kind, cause, words) => {
+  const { cluster, infect, write } = await hostCluster();
+  const sick = cluster.leader!;
+  const other = cluster.nodes.find((member) => member !== sick)!;
+  const shown = async () => {
+    const text = await (sick.node.registry as Registry).getSingleMetricAsString('kvorum_replica_sick');
+    return {
+      findings: (await findingsAt(cluster, other))
+        .filter(({ check }) => check === 'hosts')
+        .map(({ message }) => message),
+      metric: new Metrics(text).max('kvorum_replica_sick', `cause="${cause}"`),
+      alerts: [
+        (await seriesAt(sick)).includes('KvorumMemberSick'),
+        (await seriesAt(other)).includes('KvorumMemberSick'),
+      ],
+    };
+  };
+  const cure = infect(sick, kind, 0.5);
+  await write(() => other, 12_000, 250);
+  expect(await shown()).toEqual({ findings: [`${sick.name} is sick: ${words}`], metric: 1, alerts: [true, false] });
+  cure();
+  await write(() => other, 60_000, 1000);
+  expect(await shown()).toEqual({ findings: [], metric: 0, alerts: [false, false] });
 });
 
 test('a member that does not answer is named, and does not keep the findings back', async () => {
