@@ -31,6 +31,8 @@ export type {
   UnreadMessages,
 } from './flow/record/run-description.ts';
 export { NonRetryableError } from './flow/non-retryable-error.ts';
+export { oneAtATime } from './flow/one-at-a-time.ts';
+export type { OneAtATime } from './flow/one-at-a-time.ts';
 export { percent } from './setting/percent.ts';
 export type { Percentage, PercentSchema } from './setting/percent.ts';
 export type { Setting } from './setting/setting.ts';

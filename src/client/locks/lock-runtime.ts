@@ -7,6 +7,7 @@ import { acquire } from './acquire.ts';
 import type { AcquireOptions } from './acquire-options.ts';
 import { HoldHandle } from './hold.ts';
 import type { Lock, LockOptions } from './lock.ts';
+import { announceLockRequest } from './lock-requests.ts';
 import type { HoldCalls } from './tenancy.ts';
 import type { Term } from './term.ts';
 
@@ -36,6 +37,7 @@ export async function acquireLock(
     release: (transport, held, attempt) =>
       transport.call('locks', 'release', [held.name, { token: held.token }], attempt),
   };
+  announceLockRequest(calls.what);
   return acquire(context, options, calls, LockHandle);
 }
 

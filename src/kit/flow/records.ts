@@ -27,6 +27,8 @@ export interface RunRecord {
   readonly input?: unknown;
   /** Time of the start, in milliseconds since 1970. */
   readonly at?: number;
+  /** Time of `run.now()` before the first result. Absent until the function has called that. */
+  readonly clockAt?: number;
   /** Name of the instance that has started the run with `execute`, whose caller gets its error. */
   readonly awaited?: string;
   /** W3C trace context of the caller that started the run. */

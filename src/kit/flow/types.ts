@@ -183,8 +183,9 @@ export interface WaitOptions extends SleepOptions {
  * gets copies. If JSON drops a part of a result, such as a `Set`, its use throws an error.
  *
  * After a crash or a handoff, the function of the flow runs again from its start, and gets the
- * stored results. So the code between the steps must decide the same again: clock, random numbers,
- * settings and queries belong in steps. A run whose code does not fit its journal is held.
+ * stored results. So the code between the steps must decide the same again: random numbers,
+ * settings and queries belong in steps, and the time comes from `now`. A run whose code does not
+ * fit its journal is held.
  */
 export interface Run<Input = unknown, Db = unknown> {
   readonly id: string;
@@ -192,7 +193,8 @@ export interface Run<Input = unknown, Db = unknown> {
   readonly signal: AbortSignal;
   /**
    * Runs a function and stores its result. A name is used once in a run: in a loop, add the id of
-   * the item. Steps may run in parallel.
+   * the item. Steps may run in parallel. The flow gets the result as JSON, also the first time: a
+   * `Date` in it is text, although the type says `Date`.
    *
    * If the function throws, it is repeated with back-off, but not after a `NonRetryableError`. The
    * last error reaches the flow, which can catch it. `Retry-After` in an answer to `httpClient`
@@ -288,9 +290,19 @@ export interface Run<Input = unknown, Db = unknown> {
   waitFor(message: string, options?: WaitOptions): Promise<{ readonly data: unknown } | null>;
   /**
    * Waits for a time that may be months. The run needs no process meanwhile. A negative duration is
-   * 0. A run keeps the deadline that it has stored, also if the duration changes.
+   * 0. A run keeps the deadline that it has stored, also if the duration changes. Despite its type,
+   * the promise resolves with null.
    */
   sleep(duration: Duration, options?: SleepOptions): Promise<void>;
+  /**
+   * Returns the time of the cluster in milliseconds since 1970, the same in each replay: the end of
+   * the last step, wait or child that the function has got, or else the begin of the function.
+   * Inside of a step or undo, it returns the present time. In `kvorum/testing`, it is virtual.
+   *
+   * @example
+   * await run.sleep(Date.parse(order.deliveryDate) - run.now(), { name: 'delivery date' });
+   */
+  now(): number;
   /**
    * Ends this run, and starts a new one of the same id with `state` as input and an empty journal.
    * Messages that were not returned stay. The steps so far cannot be undone any more.

@@ -187,6 +187,10 @@ export class Journal {
     this.#change({ flowVersion });
   }
 
+  startClock(clockAt: number): void {
+    this.#change({ clockAt });
+  }
+
   setRepairs(repairs: readonly RunRepair[]): void {
     this.#change({ repairs });
   }

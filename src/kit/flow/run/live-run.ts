@@ -285,6 +285,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.check();
     await turn;
     this.replay.given(name, this.now());
+    this.#calls.clock.given(name);
     this.moved();
   }
 

@@ -15,10 +15,12 @@ import { childCallId } from '../run-id.ts';
 import { restoredError, storedError, withUnknownOutcome } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
 import { forever, otherType, valueOf } from './call-results.ts';
+import { enterFlow } from './flow-context.ts';
 import type { Journal } from './journal.ts';
 import { MessageCounts } from './message-counts.ts';
 import type { Admission, IdentifiedCall, Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
+import { RunClock } from './run-clock.ts';
 import type { RunMachine } from './run-machine.ts';
 import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitCall, WaitRequest } from './run-types.ts';
 import { keyFields, stepKey } from './step-key.ts';
@@ -59,6 +61,7 @@ export class RunCalls implements CalledRun {
   readonly service: string;
   readonly id: string;
   readonly signal: AbortSignal;
+  readonly clock: RunClock;
   isSignalUsed = false;
   /** Steps that the function has begun. */
   readonly steps = new Map<string, DeclaredStep>();
@@ -92,6 +95,7 @@ export class RunCalls implements CalledRun {
     this.#owner = owner;
     this.#run = run;
     this.#waits = waits;
+    this.clock = new RunClock(run.journal, run.order);
   }
 
   get hasOpenStep(): boolean {
@@ -119,6 +123,7 @@ export class RunCalls implements CalledRun {
   start(): void {
     this.#messages = new MessageCounts(this.#journal, this.#replay);
     this.#context = currentContext();
+    enterFlow(this.#run);
     const { isCancelled, failure } = this.#journal.record;
     if (isCancelled === true) this.#cancelError ??= restoredError(failure!);
   }
@@ -538,6 +543,12 @@ export class RunCalls implements CalledRun {
     this.#run.check();
   }
 
+  /** A replay does not repeat a step, so a step may read the present time. */
+  now(): number {
+    const now = this.#run.now();
+    return currentContext().idempotencyKey === undefined ? this.clock.read(now) : now;
+  }
+
   continueWith(state: unknown): void {
     this.next = { state };
   }
@@ -571,6 +582,7 @@ export class RunCalls implements CalledRun {
     }
     if (this.next !== null) this.#reportLateCall(name);
     this.#names.add(name);
+    if (this.#isInStep) this.clock.ignore(name);
     if (this.#run.hasLeft) this.#owner.resume(this.#run);
     this.#replay.asked(name);
     this.#run.moved();

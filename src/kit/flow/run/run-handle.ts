@@ -237,6 +237,10 @@ export class RunHandle implements Run {
     return promise;
   }
 
+  now(): number {
+    return this.#live.now();
+  }
+
   continueAsNew(state: unknown): never {
     this.#live.continueWith(asJson('state', state));
     // Ends the function. If the function catches the error, the run continues as new all the same.

@@ -195,6 +195,7 @@ export interface CalledRun {
   child(call: ChildCall): Promise<unknown>;
   /** The function uses the wait of this name, for the first time or again. */
   used(name: string, promise: WaitPromise): void;
+  now(): number;
   continueWith(state: unknown): void;
 }
 

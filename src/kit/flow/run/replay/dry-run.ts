@@ -170,6 +170,7 @@ class DrySteps {
     return {
       id: run.id,
       signal: run.signal,
+      now: () => run.now(),
       step: step('step'),
       tx: step('tx'),
       child: (flow: Flow<unknown, unknown>, id: string, input: unknown, options?: ChildOptions) =>

@@ -26,6 +26,11 @@ export class ResultOrder {
   #isQuiet = false;
   /** The code may have changed. The function then gets its results when it does nothing else. */
   isChanged: boolean;
+  /**
+   * The function reads `run.now()`, which each result advances. So it gets a result only when no
+   * microtask can still read the time of the last one.
+   */
+  isStrict = false;
 
   /** `entries`: in the order of their results. */
   constructor(entries: readonly (readonly [name: string, entry: JournalEntry])[]) {
@@ -98,7 +103,7 @@ export class ResultOrder {
     const first = this.#stored.findIndex(({ isOptional }) => !isOptional);
     const isNext = stored === undefined ? first === -1 : stored.isOptional || index === first;
     const isExpected = isNext && (stored === undefined || stored.begun <= this.#begun);
-    if (!this.#isQuiet && !(hasReacted && isExpected)) return null;
+    if (!this.#isQuiet && (this.isStrict || !(hasReacted && isExpected))) return null;
     if (!isNext && !this.isChanged) return null;
     if (stored === undefined) return this.#available.keys().next().value ?? null;
     this.#stored.splice(index, 1);

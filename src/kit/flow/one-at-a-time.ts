@@ -1,0 +1,86 @@
+/** Executes the runs of a flow one at a time for each key, as the children of a looping run. */
+import { KvorumError, messageOf } from '../../errors.ts';
+import { checkPart } from '../keys.ts';
+import type { Transaction } from '../tx/types.ts';
+import { asJson } from './records.ts';
+import { CancelledError } from './repair/cancelled-error.ts';
+import { reportInFlow } from './run/flow-context.ts';
+import type { Flow, FlowFunction, SendOptions } from './types.ts';
+
+/** Number of ids that the loop of a key remembers. Its record has them, so they must be few. */
+const REMEMBERED_IDS = 100;
+const MESSAGE = 'next';
+
+/** Contract and function of the looping flow that `oneAtATime` returns. */
+export interface OneAtATime<Input> extends Flow<readonly string[], never> {
+  /** Function of the looping flow, for `service.flow`. Its input is the most recent ids. */
+  readonly loop: FlowFunction<readonly string[], never>;
+  /** Adds a run behind the others of its key, after the commit. */
+  add(tx: Transaction, key: string, id: string, input: Input): void;
+  /** Adds a run behind the others of its key. Resolves when the cluster has stored it. */
+  add(
+    service: {
+      startRun(flow: Flow<readonly string[], unknown>, id: string, input: readonly string[]): Promise<void>;
+      send(
+        flow: Flow<unknown, unknown>,
+        id: string,
+        message: string,
+        data: unknown,
+        options: SendOptions,
+      ): Promise<void>;
+    },
+    key: string,
+    id: string,
+    input: Input,
+  ): Promise<void>;
+}
+
+/**
+ * Returns a flow that executes the runs of `flow` one at a time for each key, in the order in which
+ * they were added. Unlike a lock, this holds over deploys, crashes and sleeps. `onError` gets the
+ * error of a failed run, and the next run follows. An id among the last 100 of its key is ignored.
+ *
+ * @example
+ * const payouts = oneAtATime('payouts', payout);
+ * orders.flow(payouts, payouts.loop);
+ * await orders.tx((tx) => payouts.add(tx, seller.id, request.id, { amount: 900 }));
+ */
+export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): OneAtATime<Input> {
+  checkPart('name of a flow', name);
+  if (typeof flow !== 'object' || flow === null || checkPart('name of the flow', flow.name) === name) {
+    const message = `oneAtATime needs a name of its own, and the flow whose runs ${name} executes`;
+    throw new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'flow' } });
+  }
+  // One round for each run, so that no number of runs fills the journal.
+  const loop: OneAtATime<Input>['loop'] = async (run, given) => {
+    let recent = given ?? [];
+    try {
+      const { id, input } = Object((await run.waitFor(MESSAGE))!.data) as { id: string; input: Input };
+      if (!recent.includes(checkPart('id', id))) {
+        recent = [...recent, id].slice(-REMEMBERED_IDS);
+        await run.child(flow as Flow<unknown, unknown>, id, input).catch((error: unknown) => {
+          if (!CancelledError.is(error))
+            throw new Error(`the run ${id} of ${flow.name} has failed: ${messageOf(error)}`, { cause: error });
+        });
+      }
+    } catch (error) {
+      reportInFlow(error);
+    }
+    return run.continueAsNew(recent);
+  };
+  const add = (via: Parameters<OneAtATime<Input>['add']>[0] | Transaction, key: string, id: string, input: Input) => {
+    if (typeof via !== 'object' || via === null || !('send' in via)) {
+      throw new KvorumError(
+        'ERR_INVALID_ARGUMENT',
+        `${name}.add needs a transaction or a service as its first argument`,
+      );
+    }
+    const data = { id: checkPart('id', id), input: asJson('input', input) };
+    if ('startRun' in via)
+      return via.startRun(self, key, []).then(() => via.send(self, key, MESSAGE, data, { once: id }));
+    via.start(self, key, []);
+    return via.send(self, key, MESSAGE, data);
+  };
+  const self = { name, loop, add } as OneAtATime<Input>;
+  return self;
+}

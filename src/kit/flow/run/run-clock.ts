@@ -1,0 +1,68 @@
+/**
+ * RunClock answers `run.now()`: the time of the newest result that the function has got, as the
+ * journal has it. So a replay reads the same times, and a reading stores nothing.
+ *
+ * Only the time before the first result is stored, once. The start time of the record cannot serve:
+ * it may come from the clock of a producer, and the run may have been queued for hours.
+ */
+import type { JournalEntry } from '../records.ts';
+import type { Journal } from './journal.ts';
+import type { ResultOrder } from './replay/result-order.ts';
+
+export class RunClock {
+  readonly #journal: Journal;
+  readonly #order: ResultOrder;
+  /** Calls that steps have made. A replay does not repeat them. */
+  #inner: Set<string> | null = null;
+  /** Calls whose turn has come since the last reading. */
+  #given: string[] = [];
+  /** Latest end of the positions that the function has got. */
+  #positionsMs = 0;
+  /**
+   * End of an added call, until the next position. An open run may execute such a call months after
+   * the positions that follow it, and their times must stay.
+   */
+  #addedMs = 0;
+
+  constructor(journal: Journal, order: ResultOrder) {
+    this.#journal = journal;
+    this.#order = order;
+    order.isStrict = journal.record.clockAt !== undefined;
+  }
+
+  ignore(name: string): void {
+    (this.#inner ??= new Set()).add(name);
+  }
+
+  given(name: string): void {
+    if (this.#inner?.has(name) !== true) this.#given.push(name);
+  }
+
+  /** `wallMs`: the present time of the cluster. */
+  read(wallMs: number): number {
+    const { entries, record } = this.#journal;
+    const clockAt = record.clockAt ?? Math.min(wallMs, ...[...entries.values()].flatMap(({ at }) => at ?? []));
+    if (record.clockAt === undefined) this.#journal.startClock(clockAt);
+    this.#order.isStrict = true;
+    // The entry of a new result follows its turn.
+    this.#given = this.#given.filter((name) => {
+      const entry = entries.get(name);
+      if (entry?.order !== undefined) this.#advance(entry);
+      return entry?.order === undefined;
+    });
+    return Math.max(clockAt, this.#positionsMs, this.#addedMs);
+  }
+
+  /** Entries of older versions have no times. */
+  #advance({ end = 0, isOptional, isSkipped, type, started, children }: JournalEntry): void {
+    if (isOptional !== true) {
+      this.#positionsMs = Math.max(this.#positionsMs, end);
+      this.#addedMs = 0;
+      return;
+    }
+    // The first replay has skipped such a call without a turn.
+    const isExecuted =
+      type === 'sleep' || type === 'message' ? isSkipped !== true : (started ?? children) !== undefined;
+    if (isExecuted) this.#addedMs = Math.max(this.#addedMs, end);
+  }
+}

@@ -1,0 +1,113 @@
+/** Tests `oneAtATime`, and the report of the lock that it replaces. */
+import { afterEach, beforeEach, expect, test } from 'vitest';
+
+import type { Client } from '../../../src/client/index.ts';
+import { NonRetryableError, oneAtATime, service } from '../../../src/kit/index.ts';
+import type { Flow } from '../../../src/kit/index.ts';
+import { simCluster } from '../../../src/testing/index.ts';
+import type { SimCluster } from '../../../src/testing/index.ts';
+
+const payout: Flow<{ seller: string; isRefused?: boolean }, void> = { name: 'payout' };
+const payouts = oneAtATime('payouts', payout);
+
+let cluster: SimCluster;
+/** Seller → first attempts of the steps, in their order. */
+let effects: Record<string, string[]>;
+
+beforeEach(async () => {
+  cluster = await simCluster({ seed: 5, nodes: 1 });
+  effects = {};
+});
+
+afterEach(() => cluster.close());
+
+function startWorker(db = cluster.database()) {
+  const keys = new Set<string>();
+  return cluster.startProcess(
+    async (options) => {
+      const shop = service('shop', options);
+      shop.flow(payout, async (run, { seller, isRefused = false }) => {
+        const effect =
+          (name: string) =>
+          ({ key }: { key: string }) => {
+            if (!keys.has(key)) (effects[seller] ??= []).push(`${name} ${run.id}`);
+            keys.add(key);
+          };
+        await run.step('begin', effect('begin'), { undo: effect('undo') });
+        await run.sleep(300);
+        if (isRefused) throw new NonRetryableError('the account is closed');
+        await run.step('end', effect('end'));
+      });
+      shop.flow(payouts, payouts.loop);
+      await shop.start();
+      return shop;
+    },
+    { db },
+  );
+}
+
+const whole = (...ids: string[]): string[] => ids.flatMap((id) => [`begin ${id}`, `end ${id}`]);
+
+test('the runs of a key follow each other in their order, over crashes and deploys', async () => {
+  const app = await startWorker();
+  const idsOf = (seller: string): string[] => Array.from({ length: 12 }, (_, i) => `${seller}${11 - i}`);
+  for (const ids of [idsOf('a').slice(0, 4), idsOf('a').slice(4)]) {
+    await app.run((shop) => shop.tx((tx) => ids.forEach((id) => payouts.add(tx, 'a', id, { seller: 'a' }))));
+    await cluster.advance(200);
+  }
+  for (const id of idsOf('b')) await app.run((shop) => payouts.add(shop, 'b', id, { seller: 'b' }));
+  for (let i = 0; i < 4; i++) {
+    const count = effects['a']?.length ?? 0;
+    await cluster.until(() => (effects['a']?.length ?? 0) > count + i, 'a further effect');
+    if (i % 2 === 0) await app.run((shop) => shop.close());
+    app.crash();
+    await cluster.run(app.start());
+  }
+  // The keys do not wait for each other.
+  expect(Math.abs(effects['a']!.length - effects['b']!.length)).toBeLessThan(6);
+  await cluster.until(() => Object.values(effects).flat().length >= 48, 'all payouts');
+  expect(effects).toEqual({ a: whole(...idsOf('a')), b: whole(...idsOf('b')) });
+  expect(app.errors).toEqual([]);
+});
+
+test('the loop passes a repeated id, a failed run, a cancelled run and a wrong message', async () => {
+  const app = await startWorker();
+  await app.run((shop) =>
+    shop.tx((tx) => {
+      for (const id of ['1', '2', '1', '3']) payouts.add(tx, 'a', id, { seller: 'a', isRefused: id === '2' });
+      tx.send(payouts, 'a', 'next', null);
+      payouts.add(tx, 'a', '4', { seller: 'a' });
+    }),
+  );
+  await cluster.until(() => effects['a']?.at(-1) === 'begin 3', 'the third payout');
+  await app.run((shop) => shop.cancel(payout, '3'));
+  await cluster.advance('5s');
+  expect(effects['a']).toEqual([...whole('1'), 'begin 2', 'undo 2', 'begin 3', 'undo 3', ...whole('4')]);
+  expect(app.errors.map(String)).toEqual([
+    expect.stringContaining('the run 2 of payout has failed: the account is closed'),
+    expect.stringContaining('id must be'),
+  ]);
+});
+
+test('wrong arguments are refused', () => {
+  const invalid = expect.objectContaining({ code: 'ERR_INVALID_ARGUMENT' }) as Error;
+  expect(() => oneAtATime('payout', payout)).toThrow(invalid);
+  expect(() => oneAtATime('payouts', 'payout' as never)).toThrow(invalid);
+  expect(() => payouts.add('a' as never, 'a', '1', { seller: 'a' })).toThrow(invalid);
+});
+
+test('a lock between steps is reported once, and a lock inside of a step or outside of runs is not', async () => {
+  const app = await cluster.startProcess(async (options) => {
+    const shop = service('shop', options);
+    const client = options.cluster as Client;
+    shop.flow('around', (run) => client.withLock('seller', () => run.step('pay', () => null)));
+    shop.flow('inside', (run) => run.step('pay', () => client.withLock('seller', () => null)));
+    await shop.start();
+    return { shop, client };
+  });
+  await app.run(({ shop }) => shop.execute({ name: 'inside' }, '1'));
+  await app.run(({ client }) => client.withLock('seller', () => null));
+  expect(app.errors).toEqual([]);
+  for (const id of ['1', '2']) await app.run(({ shop }) => shop.execute({ name: 'around' }, id));
+  expect(app.errors.map(String)).toEqual([expect.stringContaining('takes the lock "seller" outside of a step')]);
+});
