@@ -10,6 +10,7 @@ const SYNONYMS: readonly (readonly string[])[] = [
   ['start', 'serve', 'server'],
   ['status', 'health', 'info'],
   ['snapshot', 'backup'],
+  ['usage', 'du', 'top'],
 ];
 
 /** Returns the one of `names` that means the same as `typed`; undefined for none. */

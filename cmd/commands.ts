@@ -30,6 +30,7 @@ import { token } from './commands/token.ts';
 import { txn } from './commands/txn.ts';
 import { undo } from './commands/undo.ts';
 import { upgrade } from './commands/upgrade.ts';
+import { usage } from './commands/usage.ts';
 import { watch } from './commands/watch.ts';
 
 export const COMMANDS: readonly CommandSection[] = [
@@ -39,7 +40,7 @@ export const COMMANDS: readonly CommandSection[] = [
   { heading: 'Services:', commands: [service, shards, kit] },
   {
     heading: 'Cluster:',
-    commands: [status, doctor, webConsole, member, token, access, snapshot, recover, upgrade, cells, dht],
+    commands: [status, doctor, usage, webConsole, member, token, access, snapshot, recover, upgrade, cells, dht],
   },
   { heading: 'Shell:', commands: [completions(() => COMMANDS)] },
 ];

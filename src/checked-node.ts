@@ -100,6 +100,7 @@ const GROUPS: Readonly<Record<keyof CallGroups, Calls>> = {
   }),
   inspect: tableOf<KvorumNode['inspect']>()({
     stats: [0, { ...CALL, series: 1, status: 1 }],
+    usage: [0, { ...STATE, prefix: 1, delimiter: 1, limit: 1 }],
     events: [0, { ...CALL, after: 1, kind: 1, limit: 1 }],
     versions: [1, { ...STATE, limit: 1 }],
     revisionAt: [1, CALL],
@@ -145,7 +146,7 @@ function ownWatch(shared: Watch): Watch {
 }
 
 /** Paths of the calls that take or give bytes. All others have only text and numbers. */
-const HAS_BYTES = /^node\.(?:put|get|delete|deleteRange|list|txn|watch|dht\.\w+|inspect\.versions)$/u;
+const HAS_BYTES = /^node\.(?:put|get|delete|deleteRange|list|txn|watch|dht\.\w+|inspect\.(?:versions|usage))$/u;
 
 /** View → its node. */
 const nodes = new WeakMap<KvorumNode, KvorumNode>();

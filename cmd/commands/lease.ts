@@ -7,9 +7,9 @@ import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf, ONCE_OPTION } from '../connection.ts';
 import { EXIT, exitCodeOf, UsageError } from '../exit.ts';
 import { HOLDING_OPTIONS } from '../hold-while.ts';
-import { showOwner } from '../output/lock-output.ts';
+import { showOwner, tableOfHolders } from '../output/lock-output.ts';
 import { option, type Options } from '../options.ts';
-import { printable, table, printAnswer, writeJson } from '../output/output.ts';
+import { printable, printAnswer, writeJson } from '../output/output.ts';
 import { allPages } from '../output/pages.ts';
 import { flag, leaseId } from '../parse.ts';
 import { Signals } from '../process/signals.ts';
@@ -19,6 +19,7 @@ interface JsonLease {
   readonly ttlMs: number;
   readonly remainingMs: number;
   readonly owner: unknown;
+  readonly principal?: string;
   readonly keys: readonly string[];
   readonly locks: readonly string[];
 }
@@ -88,16 +89,17 @@ const revoke: CommandDeclaration<typeof CLIENT_OPTIONS> = {
 const get: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   name: 'get',
   summary: 'show a lease',
-  description: 'Show a lease: its time to live, its owner, its keys, and the locks that it holds or waits for.',
+  description: 'Show a lease: its time to live, principal, owner and keys, and the locks that it holds or waits for.',
   args: [ID],
   options: CLIENT_OPTIONS,
   examples: [['kvorum lease get 41', '']],
   run: async ({ args: [written = ''], values }) => {
     const request = { method: 'GET', path: `/v1/leases/${idOf(written)}` } as const;
     const found = (await ask(connectionOf(values), request)) as JsonLease;
-    const { id, ttlMs, remainingMs, owner, keys, locks } = found;
+    const { id, ttlMs, remainingMs, owner, principal, keys, locks } = found;
+    const by = principal === undefined ? '' : `, principal ${principal}`;
     const rows = [
-      `lease ${id}: ${seconds(remainingMs)} of ${showDuration(ttlMs)} left, owner ${showOwner(owner)}`,
+      `lease ${id}: ${seconds(remainingMs)} of ${showDuration(ttlMs)} left${by}, owner ${showOwner(owner)}`,
       ...keys.map((key) => `key ${printable(key)}`),
       ...locks.map((name) => `lock ${printable(name)}`),
     ];
@@ -115,14 +117,15 @@ const list: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   examples: [['kvorum lease list', '']],
   run: async ({ values }) => {
     const leases = await allPages<JsonLease>(connectionOf(values), '/v1/leases', 'leases');
-    const shown = table(
-      ['ID', 'TTL', 'LEFT', 'KEYS', 'LOCKS', 'OWNER'],
-      leases.map(({ id, ttlMs, remainingMs, keys, locks, owner }) => [
+    const shown = tableOfHolders(
+      ['ID', 'TTL', 'LEFT', 'KEYS', 'LOCKS', 'PRINCIPAL', 'OWNER'],
+      leases.map(({ id, ttlMs, remainingMs, keys, locks, owner, principal = '-' }) => [
         id,
         showDuration(ttlMs),
         seconds(remainingMs),
         String(keys.length),
         String(locks.length),
+        principal,
         showOwner(owner),
       ]),
     );

@@ -144,7 +144,7 @@ function lines(batch: Batch): string {
 }
 
 function shownKey(key: Uint8Array): string {
-  return printableKey({ ...jsonKey(key), createRevision: 0, modRevision: 0, version: 0, lease: null });
+  return printableKey(jsonKey(key));
 }
 
 /** Entry in the format of the HTTP API. */

@@ -14,6 +14,7 @@ interface JsonWaiter {
   readonly lease: string;
   readonly mode: string;
   readonly owner: unknown;
+  readonly principal?: string;
 }
 
 export function showLock({ name, kind, limit, holders, queue }: JsonLock): string {
@@ -29,20 +30,31 @@ export function showLock({ name, kind, limit, holders, queue }: JsonLock): strin
     ...queue.map((waiter) => ['waits', '-', ...who(waiter), '-']),
   ];
   const head = `${kind} ${printableName(name)}: held by ${holders.length}${of}, ${queue.length} waiting\n\n`;
-  return head + table(['', 'TOKEN', 'LEASE', 'MODE', 'OWNER', 'SINCE'], rows);
+  return head + tableOfHolders(['', 'TOKEN', 'LEASE', 'MODE', 'PRINCIPAL', 'OWNER', 'SINCE'], rows);
 }
 
 export function showLocks(locks: readonly JsonLock[]): string {
-  return table(
-    ['NAME', 'KIND', 'HELD', 'WAITING', 'TOKEN', 'OWNER'],
+  return tableOfHolders(
+    ['NAME', 'KIND', 'HELD', 'WAITING', 'TOKEN', 'PRINCIPAL', 'OWNER'],
     locks.map(({ name, kind, limit, holders, queue }) => [
       printable(name),
       kind,
       limit === 1 ? String(holders.length) : `${holders.length}/${limit}`,
       String(queue.length),
       String(holders.at(-1)?.token ?? '-'),
+      holders.at(-1)?.principal ?? '-',
       holders.length === 0 ? '-' : showOwner(holders.at(-1)?.owner),
     ]),
+  );
+}
+
+/** Leaves out the column PRINCIPAL if no row has one, as in a cluster without an access policy. */
+export function tableOfHolders(header: readonly string[], rows: readonly (readonly string[])[]): string {
+  const column = header.indexOf('PRINCIPAL');
+  if (rows.some((row) => row[column] !== '-')) return table(header, rows);
+  return table(
+    header.toSpliced(column, 1),
+    rows.map((row) => row.toSpliced(column, 1)),
   );
 }
 
@@ -55,6 +67,6 @@ export function printableName(name: string): string {
   return `"${printable(name)}"`;
 }
 
-function who({ lease, mode, owner }: JsonWaiter): string[] {
-  return [lease, mode, showOwner(owner)];
+function who({ lease, mode, owner, principal = '-' }: JsonWaiter): string[] {
+  return [lease, mode, principal, showOwner(owner)];
 }

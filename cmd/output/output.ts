@@ -46,7 +46,7 @@ export function printable(value: string): string {
   });
 }
 
-export function printableKey(entry: JsonEntry): string {
+export function printableKey(entry: Pick<JsonEntry, 'key' | 'keyEncoding'>): string {
   return entry.keyEncoding === 'base64url' ? `base64url:${entry.key}` : printable(entry.key);
 }
 

@@ -39,6 +39,7 @@ const SHAPES = {
       <rect x="9" y="9" width="4.7" height="4.7" rx="1.2" />
     </>
   ),
+  usage: <path d="M2.5 3.5h11M2.5 8h7M2.5 12.5h3.5" />,
   shards: <path d="M2.5 4h11M2.5 8h11M2.5 12h11M6 2.5v11M10.2 2.5v11" />,
   flows: (
     <>

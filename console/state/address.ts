@@ -11,6 +11,7 @@ export const PAGES = [
   'locks',
   'elections',
   'leases',
+  'usage',
   'services',
   'shards',
   'flows',

@@ -1,4 +1,5 @@
 /** Makes text of others safe to read: nothing in it is invisible or reorders the page. */
+import type { Waiter } from './types.ts';
 
 /** Characters without a shape of their own: two different names could look the same. */
 const HIDDEN = /[\p{Cc}\p{Default_Ignorable_Code_Point}\p{Zl}\p{Zp}\ufff9-\ufffb]/gu;
@@ -42,4 +43,9 @@ export function ownerText(owner: unknown): string {
     if (label !== null) return visibleName(typeof pid === 'number' ? `${label} (${pid})` : label);
   }
   return visibleName(JSON.stringify(owner));
+}
+
+/** Names the holder of a lease or lock by its principal and its owner, or else by its lease. */
+export function holderText({ lease, principal, owner }: Pick<Waiter, 'lease' | 'principal' | 'owner'>): string {
+  return [principal ?? '', ownerText(owner)].filter((part) => part !== '').join(' · ') || `Lease ${lease}`;
 }

@@ -6,6 +6,7 @@ import type { ServiceSummary as CountedService } from '../../src/client/services
 import type { InstanceStatus } from '../../src/client/services/instance.ts';
 import type { LockInfo } from '../../src/api/coordination.ts';
 import type { ClusterEvent as RecordedEvent, LeaseSummary, LockCounts, LocksAnswer } from '../../src/api/inspect.ts';
+import type { KeyUsage as StoreUsage, PrefixUsage } from '../../src/kv/usage.ts';
 
 export type { InstanceStatus, ServiceInstance } from '../../src/client/services/instance.ts';
 export type {
@@ -48,6 +49,10 @@ export interface KeyFolder {
   readonly prefix: string;
   readonly keyEncoding?: 'base64url';
   readonly count: number;
+}
+
+export interface KeyUsage extends StoreUsage {
+  readonly largest: readonly (PrefixUsage & Pick<KeyFolder, 'keyEncoding'>)[];
 }
 
 export interface KeyList {

@@ -8,7 +8,7 @@ import { HeldTable } from '../parts/held-table.tsx';
 import { useLoad } from '../parts/use-load.ts';
 import { addressOf } from '../state/address.ts';
 import { withQuery } from '../state/key-path.ts';
-import { ownerText } from '../state/text.ts';
+import { holderText } from '../state/text.ts';
 import type { Lock, LockList, LockSummary } from '../state/types.ts';
 import { BreakButton, Holders, Waiters } from './locks.tsx';
 
@@ -54,7 +54,7 @@ function AllElections(): JSX.Element {
               holder === null ? (
                 <span class="chip warn">No leader</span>
               ) : (
-                <span class="cut block">{ownerText(holder.owner) || `Lease ${holder.lease}`}</span>
+                <span class="cut block">{holderText(holder)}</span>
               ),
               value === null ? (
                 ''
@@ -64,7 +64,7 @@ function AllElections(): JSX.Element {
                 </span>
               ),
               holder === null ? '' : <Time ms={holder.since} />,
-              next === null ? '' : <span class="cut block">{ownerText(next.owner) || `Lease ${next.lease}`}</span>,
+              next === null ? '' : <span class="cut block">{holderText(next)}</span>,
             ]}
           />
         )}

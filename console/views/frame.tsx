@@ -27,6 +27,7 @@ import { ServicesPage } from './services.tsx';
 import { ShardsPage } from './shards.tsx';
 import { SideBar, titleOf } from './side-bar.tsx';
 import { TokenForm } from './token-form.tsx';
+import { UsagePage } from './usage.tsx';
 
 const VIEWS: Readonly<Partial<Record<PageName, FunctionComponent>>> = {
   overview: Overview,
@@ -39,6 +40,7 @@ const VIEWS: Readonly<Partial<Record<PageName, FunctionComponent>>> = {
   services: ServicesPage,
   shards: ShardsPage,
   flows: FlowsLoader,
+  usage: UsagePage,
   dht: DhtPage,
   members: MembersPage,
 };

@@ -68,8 +68,13 @@ function FolderHeading({ folder }: { readonly folder: string }): JSX.Element {
   );
 }
 
+interface ProblemProps {
+  readonly error: KvorumError;
+  readonly addressOfPrefix?: (prefix: string) => string;
+}
+
 /** Shows why the keys cannot be read, and the folders that the caller may read. */
-export function KeysProblem({ error }: { readonly error: KvorumError }): JSX.Element {
+export function KeysProblem({ error, addressOfPrefix = prefixAddress }: ProblemProps): JSX.Element {
   const { data } = useLoad<Caller>(error.code === 'ERR_FORBIDDEN' ? '/v1/access/me' : null, { stamp: 0 });
   const prefixes = data === null ? [] : readablePrefixes(data);
   if (prefixes.length === 0) return <Problem error={error} />;
@@ -79,7 +84,7 @@ export function KeysProblem({ error }: { readonly error: KvorumError }): JSX.Ele
       <ul class="rows" data-rows>
         {prefixes.map((prefix) => (
           <li key={prefix}>
-            <a class="cut link" href={prefixAddress(prefix)}>
+            <a class="cut link" href={addressOfPrefix(prefix)}>
               <Name text={prefix} mono />
             </a>
           </li>

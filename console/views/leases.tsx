@@ -44,6 +44,7 @@ function AllLeases(): JSX.Element {
             scope={String(options['after'])}
             columns={[
               { title: 'Owner' },
+              { title: 'Principal' },
               { title: 'Time left', width: 'bar' },
               { title: 'Keys', isNumber: true, width: 'count' },
               { title: 'Locks', isNumber: true, width: 'count' },
@@ -56,6 +57,7 @@ function AllLeases(): JSX.Element {
                 <span class="link">{ownerText(lease.owner) || <span class="faint">No owner</span>}</span>
                 {ownsShards(lease.owner) && <span class="faint"> shards</span>}
               </a>,
+              lease.principal === undefined ? '' : <span class="cut block">{lease.principal}</span>,
               <TimeLeft lease={lease} at={at} />,
               <Amount of={lease.keys} />,
               <Amount of={lease.locks} />,
@@ -117,6 +119,7 @@ function OneLease({ id }: { readonly id: string }): JSX.Element {
         <section class="card">
           <Age {...loaded} />
           <Facts>
+            {data.principal !== undefined && <Fact name="Principal">{data.principal}</Fact>}
             <Fact name="Owner">
               {ownerText(data.owner) || '–'}
               {ownsShards(data.owner) && <span class="faint"> shards</span>}
@@ -155,8 +158,8 @@ function OneLease({ id }: { readonly id: string }): JSX.Element {
   );
 }
 
-function RevokeButton({ lease: { id, owner, keys, locks } }: { readonly lease: Lease }): JSX.Element {
-  const name = ownerText(owner) || 'The owner';
+function RevokeButton({ lease: { id, owner, principal, keys, locks } }: { readonly lease: Lease }): JSX.Element {
+  const name = ownerText(owner) || (principal ?? 'The owner');
   const lost = [
     ...(ownsShards(owner) ? ['its shards'] : []),
     ...(keys.length > 0 ? [counted(keys.length, 'key')] : []),

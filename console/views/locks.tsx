@@ -15,7 +15,7 @@ import { addressOf } from '../state/address.ts';
 import { commandLine, nameWords } from '../state/command-line.ts';
 import { count } from '../state/format.ts';
 import { withQuery } from '../state/key-path.ts';
-import { ownerText } from '../state/text.ts';
+import { holderText, ownerText } from '../state/text.ts';
 import type { Holder, Lock, LockList, LockSummary, Waiter } from '../state/types.ts';
 
 const FIRST_ROWS = 100;
@@ -141,7 +141,7 @@ function LockTable({ locks, scope }: { readonly locks: readonly LockSummary[]; r
           </span>
         </a>,
         <span class="cut block">
-          {holder === null ? '' : ownerText(holder.owner) || `Lease ${holder.lease}`}
+          {holder === null ? '' : holderText(holder)}
           {kind !== 'lock' && (
             <span class="faint">
               {' '}
@@ -209,8 +209,9 @@ export function Holders({ holders }: { readonly holders: readonly Holder[] }): J
   if (holders.length === 0) return <p class="soft">None</p>;
   return (
     <>
-      {holders.map(({ token, lease, owner, since, mode }) => (
+      {holders.map(({ token, lease, owner, principal, since, mode }) => (
         <Facts key={token + lease}>
+          {principal !== undefined && <Fact name="Principal">{principal}</Fact>}
           <Fact name="Owner">{ownerText(owner) || '–'}</Fact>
           <Fact name="Held since">
             <Time ms={since} />
@@ -232,10 +233,12 @@ export function Waiters({ queue }: { readonly queue: readonly Waiter[] }): JSX.E
   if (queue.length === 0) return <p class="soft">None</p>;
   return (
     <ol class="rows" data-rows>
-      {queue.map(({ lease, owner }, at) => (
+      {queue.map(({ lease, owner, principal }, at) => (
         <li key={lease}>
           <span class="faint place">{at + 1}</span>
-          <span class="cut">{ownerText(owner) || '–'}</span>
+          <span class="cut">
+            {principal === undefined ? ownerText(owner) || '–' : holderText({ lease, owner, principal })}
+          </span>
           <a class="end link" href={addressOf('leases', lease)}>
             Lease {lease}
           </a>
@@ -270,8 +273,7 @@ function BreakDialog({ lock, title, onClose }: Required<BreakProps> & { readonly
   const { name, holders, queue } = lock;
   const owners = ownersOf(holders);
   const [next] = queue;
-  const waiting =
-    next === undefined ? '' : ` ${queue.length} waiting, ${ownerText(next.owner) || `lease ${next.lease}`} is next.`;
+  const waiting = next === undefined ? '' : ` ${queue.length} waiting, ${holderText(next)} is next.`;
   const condition = holders.length === 1 ? ['--token', String(holders[0]!.token)] : [];
   return (
     <ChangeDialog
@@ -293,7 +295,7 @@ function BreakDialog({ lock, title, onClose }: Required<BreakProps> & { readonly
 }
 
 function ownersOf(holders: readonly Holder[]): string {
-  return holders.map(({ owner, lease }) => ownerText(owner) || `Lease ${lease}`).join(', ');
+  return holders.map(holderText).join(', ');
 }
 
 /** Returns the holders that lost the lock: the others had released it. */

@@ -35,6 +35,7 @@ const GROUPS: readonly (readonly Item[])[] = [
     { page: 'flows', title: 'Flows' },
   ],
   [
+    { page: 'usage', title: 'Usage' },
     { page: 'members', title: 'Members' },
     { page: 'dht', title: 'DHT' },
   ],

@@ -2,6 +2,7 @@
 import type { KvorumError } from '../errors.ts';
 import { isIdentified } from '../machine/access/needs.ts';
 import type { Principal } from '../machine/access/policy.ts';
+import type { RequestRate } from './request-rates.ts';
 
 export const LIMIT_REASONS = ['rate', 'requests', 'connections', 'streams'] as const;
 export type LimitReason = (typeof LIMIT_REASONS)[number];
@@ -23,6 +24,10 @@ export interface CallerLimits {
   /** False: there is no policy, and so no limit. */
   readonly active: boolean;
   readonly limited: readonly Limited[];
+  /** Recent requests by principal. */
+  readonly rates: readonly RequestRate[];
+  /** Counts a request for `rates`, whether it is admitted or not. */
+  count(caller: Principal | null): void;
   /**
    * Returns the error for the next request of a caller; null if it is admitted. An admitted request
    * counts towards the rate. `from`: its address or connection.

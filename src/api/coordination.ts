@@ -152,6 +152,8 @@ export interface LeaseInfo {
   /** Remaining time, as far as the answering node knows. */
   readonly remainingMs: number;
   readonly owner: unknown;
+  /** Principal that created the lease. Absent without an access policy, and for full access. */
+  readonly principal?: string;
   /** Up to 1000 keys that are attached to the lease, in order. */
   readonly keys: readonly ByteKey[];
   /** Names of the locks, elections and so on that the lease holds or waits for. */
@@ -238,6 +240,8 @@ export interface LockHolder {
   readonly lease: string;
   readonly mode: LockMode;
   readonly owner: unknown;
+  /** Principal that created the lease. Absent without an access policy, and for full access. */
+  readonly principal?: string;
   /** State-machine time of the grant, milliseconds since the epoch. */
   readonly since: number;
 }
@@ -250,7 +254,12 @@ export interface LockInfo {
   readonly limit: number;
   readonly holders: readonly LockHolder[];
   /** Waiters in the order in which they are granted the lock. */
-  readonly queue: readonly { readonly lease: string; readonly mode: LockMode; readonly owner: unknown }[];
+  readonly queue: readonly {
+    readonly lease: string;
+    readonly mode: LockMode;
+    readonly owner: unknown;
+    readonly principal?: string;
+  }[];
 }
 
 /** Identifies the holder of a lock, by its lease or by its fencing token. */

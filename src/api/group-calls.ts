@@ -52,6 +52,7 @@ export const GROUP_CALLS = {
     shardLoads: { number: 166, takes: ['space'], options: 'call' },
     shardHistory: { number: 167, takes: ['space', 'shard'], options: 'call' },
     revisionAt: { number: 175, takes: ['timeMs'], options: 'call' },
+    usage: { number: 168, takes: [], options: 'usage' },
   },
 } as const satisfies GroupSpecs<keyof CallGroups>;
 

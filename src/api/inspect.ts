@@ -3,11 +3,13 @@
  * the state of the called node, so they work without a leader and cost the leader nothing.
  */
 import type { VersionEntry } from '../kv/types.ts';
+import type { KeyUsage } from '../kv/usage.ts';
 import type { LockCounts } from '../lock/lock-totals.ts';
 import type { LockKind, LockMode } from '../lock/types.ts';
 import type { OwnershipEnd } from '../shard/types.ts';
 import type { CallOptions, Key, StateOptions } from './calls.ts';
 import type { LockHolder } from './coordination.ts';
+import type { RequestRate } from './request-rates.ts';
 
 export type { LockCounts } from '../lock/lock-totals.ts';
 export type { OwnershipEnd } from '../shard/types.ts';
@@ -54,6 +56,11 @@ export interface MemberStatus {
   readonly queues: { readonly writes: number; readonly reads: number; readonly entries: number };
   /** The other members that it does not see alive, by name. */
   readonly unhealthy: Readonly<Record<string, 'suspect' | 'unreachable'>>;
+  /**
+   * Requests that it gets, by principal, the busiest first. Empty without an access policy, and
+   * absent from a member of an earlier release.
+   */
+  readonly requests?: readonly RequestRate[];
 }
 
 export interface MemberStats {
@@ -157,6 +164,15 @@ export interface KeyVersions {
   readonly more: boolean;
 }
 
+export interface UsageOptions extends StateOptions {
+  /** Default: all keys. */
+  readonly prefix?: Key | undefined;
+  /** Ends the name of a folder. Default `/`. */
+  readonly delimiter?: Key | undefined;
+  /** Number of folders and keys, 1 to 1000, default 20. */
+  readonly limit?: number | undefined;
+}
+
 export interface PageOptions extends StateOptions {
   /** `next` of the previous page. */
   readonly after?: string | undefined;
@@ -192,6 +208,7 @@ export interface LockSummary {
     readonly lease: string;
     readonly mode: LockMode;
     readonly owner: unknown;
+    readonly principal?: string;
     /**
      * Begin of the wait, milliseconds since the epoch, late by up to a minute. Null if the called
      * node has started since.
@@ -214,6 +231,8 @@ export interface LeaseSummary {
   readonly remainingMs: number;
   /** Null for the lease of another principal, without the role `operate`. */
   readonly owner: unknown;
+  /** Principal that created the lease. Absent without an access policy, and for full access. */
+  readonly principal?: string;
   /** Number of keys that are attached to the lease. */
   readonly keys: number;
   /** Number of locks that the lease holds or waits for. */
@@ -268,6 +287,11 @@ export interface Inspection {
    * since its start, for at least a day.
    */
   revisionAt(timeMs: number, options?: CallOptions): Promise<{ readonly revision: number | null }>;
+  /**
+   * Keys and bytes below a prefix, by folder. Writes continue while the node counts, so the numbers
+   * are not those of one revision.
+   */
+  usage(options?: UsageOptions): Promise<KeyUsage>;
   /** Locks, semaphores, elections and barriers in use, with numbers instead of queues. */
   locks(options?: LocksOptions): Promise<LocksAnswer>;
   leases(options?: PageOptions): Promise<LeasesAnswer>;

@@ -15,6 +15,8 @@ export const MAX_TIMEOUT_MS = 60_000;
 export const MAX_PAGE = 1000;
 /** Items of one page of keys, versions or summaries, unless the caller sets `limit`. */
 export const DEFAULT_PAGE = 100;
+/** Folders and keys in an answer about the usage of the store, unless the caller gives a limit. */
+export const DEFAULT_USAGE_ROWS = 20;
 
 // Keys.
 

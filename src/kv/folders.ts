@@ -57,7 +57,7 @@ export function listFolders(
 }
 
 /** Folder below `prefix` that has the key; null for a key directly below it. */
-function folderOf(key: ByteKey, prefix: ByteKey, delimiter: ByteKey): ByteKey | null {
+export function folderOf(key: ByteKey, prefix: ByteKey, delimiter: ByteKey): ByteKey | null {
   const at = key.indexOf(delimiter, prefix.length);
   return at === -1 ? null : key.slice(0, at + delimiter.length);
 }

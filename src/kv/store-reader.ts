@@ -27,6 +27,7 @@ import type {
   VersionEntry,
   ValueRead,
 } from './types.ts';
+import type { UsageTally } from './usage.ts';
 import { History } from './versions/history.ts';
 import { KeyIndex, VisibleKeys } from './versions/key-index.ts';
 import { type KeyVersion, versionAt } from './versions/key-version.ts';
@@ -44,6 +45,8 @@ const VERSION_HEAP_BYTES = 104;
 const KEY_HEAP_BYTES = 32;
 /** Work of counting a range, which walks the chunks of the index at both its ends. */
 const WORK_OF_COUNT = 128;
+/** Work of finding the folder of a key, besides that of its versions. */
+const WORK_OF_TALLY = 2;
 
 export class StoreReader {
   readonly meter: WorkMeter;
@@ -268,6 +271,17 @@ export class StoreReader {
     const count = this.#visible.count(query.prefix, prefixEnd(query.prefix));
     const entries = yield* this.#entriesOf(query, page);
     return { revision: this.lastRevision, entries, folders, count, last, more };
+  }
+
+  /** Adds the keys of a range to a tally, for one step. Returns the start of the rest, or null. */
+  tally({ start, end }: KeyRange, tally: UsageTally): ByteKey | null {
+    let rest: ByteKey | null = null;
+    this.meter.beginStep();
+    this.#visible.visit(start, false, end, (latest) => {
+      if (this.meter.endsStep(WORK_OF_TALLY + tally.add(latest))) rest = `${latest.key}\0`;
+      return rest === null;
+    });
+    return rest;
   }
 
   /**

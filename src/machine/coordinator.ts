@@ -346,7 +346,7 @@ export class Coordinator {
   break({ name }: OperationOf<'lockBreak'>, at: At): CommandResult {
     const record = this.locks.get(name);
     const count = record === undefined ? 0 : this.locks.break(name, record.kind, at);
-    // The former holder learns of it with its next renewal.
+    // The former holder learns of it when it renews the lock. A lease that it has passed stays.
     if (count > 0) for (const { lease } of record?.holders ?? []) this.#endOfLock(lease, at);
     return this.#count(count);
   }

@@ -92,6 +92,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     replica,
     limits,
     lessor: () => services.lessor,
+    requests: () => services.access.limits?.rates ?? [],
     tickMs: options.inspectEveryMs,
     unhealthy: () => unhealthyMembers({ id: identity.id, replica, transport, discovery: joined.discovery }),
   });

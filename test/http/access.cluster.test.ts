@@ -92,6 +92,7 @@ const ROWS: Readonly<Record<string, Row>> = {
   replaceMember: ['admin', '', { by: 'n9' }],
   removeMember: ['operate'],
   createJoinToken: ['admin', '', {}],
+  getUsage: ['read', 'prefix=a'],
   getStats: ['monitor'],
   listEvents: ['monitor'],
   openFeed: ['monitor', 'topics=stats'],

@@ -362,6 +362,8 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
   ['GET', '/v1/stats', '/v1/stats?latest=true', undefined, 200],
   ['GET', '/v1/revision', '/v1/revision?time=1800000000000', undefined, 200],
   ['GET', '/v1/revision', '/v1/revision', undefined, 400],
+  ['GET', '/v1/usage', '/v1/usage?prefix=a', undefined, 200],
+  ['GET', '/v1/usage', '/v1/usage?limit=0', undefined, 400],
   ['GET', '/v1/events', '/v1/events', undefined, 200],
   ['GET', '/v1/events', '/v1/events?kind=vote', undefined, 400],
   ['POST', '/v1/cluster/tokens', '/v1/cluster/tokens', { ttl: '1h', role: 'agent' }, 201],

@@ -17,6 +17,8 @@ import type {
   StatsValues,
   VersionsOptions,
 } from '../../src/api/kvorum-node.ts';
+import type { UsageOptions } from '../../src/api/inspect.ts';
+import type { KeyUsage } from '../../src/kv/usage.ts';
 import type { Enter } from './fake-coordination.ts';
 
 const NOW = 1_800_000_000_000;
@@ -119,6 +121,12 @@ export class FakeInspect implements Inspection {
   async shardLoads(space: string, options: CallOptions = {}): Promise<{ loads: (number | null)[] }> {
     const scripted = await this.#enter('inspect.shardLoads', [space], options);
     return (scripted as { loads: number[] } | undefined) ?? { loads: [12.5, 0, null] };
+  }
+
+  async usage(options: UsageOptions = {}): Promise<KeyUsage> {
+    const scripted = await this.#enter('inspect.usage', [], options);
+    const usage = { keys: 2, bytes: 150, historyBytes: 75 };
+    return (scripted as KeyUsage | undefined) ?? { ...usage, omitted: 0, largest: [{ prefix: 'a/', ...usage }] };
   }
 
   async shardHistory(

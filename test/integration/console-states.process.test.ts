@@ -395,6 +395,7 @@ const ADDRESSES = {
   'flows/orders/checkout/7': 'checkout 7',
   'flows/orders/checkout/old': 'checkout old',
   'flows/orders/checkout/held': 'checkout held',
+  usage: 'Usage',
   members: 'Members',
   'members/n1': 'n1',
   dht: 'DHT',

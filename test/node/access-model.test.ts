@@ -82,6 +82,7 @@ const CALLS: Readonly<Record<string, Row>> = {
   'inspect.stats': [({ inspect }) => inspect.stats(), role('monitor')],
   'inspect.events': [({ inspect }) => inspect.events(), role('monitor')],
   'inspect.versions': [({ inspect }, key) => inspect.versions(key), reads],
+  'inspect.usage': [({ inspect }, prefix) => inspect.usage({ prefix }), reads],
   'inspect.leases': [({ inspect }) => inspect.leases(), role('monitor')],
   'inspect.locks': [({ inspect }, prefix) => inspect.locks({ prefix }), reads],
   'inspect.locks of all': [({ inspect }) => inspect.locks(), role('monitor')],

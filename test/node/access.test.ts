@@ -439,3 +439,30 @@ test('a principal can neither sync nor end shard instances of others, and its ow
     expect(await as('orders', () => elsewhere.leave('jobs', lease, { abandon }))).toMatchObject({ left: true });
   }
 });
+
+test('a removed principal renews no lease, so its lock is free after the TTL', async () => {
+  cluster = await simCluster({ seed: 21 });
+  const apply = (principals: object, enforce = true) => cluster.run(access('n1').apply({ enforce, principals }));
+  const node = guardNode<KvorumNode>(cluster.node('n2').node);
+  // A caller with a client certificate has no token that could be revoked.
+  const asOrders = <T>(call: () => Promise<T>): Promise<T> =>
+    cluster.run(runAs({ name: 'orders', tokenId: null }, call));
+  await apply({ orders: { write: ['job'] } });
+  const { lease } = await asOrders(() => node.locks.acquire('job', { ttlMs: 3000 }));
+  const renew = (): Promise<unknown> => asOrders(() => node.leases.renew(lease));
+
+  await apply({ orders: {} });
+  await cluster.advance(100);
+  await renew();
+  await apply({}, false);
+  await cluster.advance(100);
+  await renew();
+  await apply({});
+  await cluster.advance(100);
+  await expect(renew()).rejects.toMatchObject({
+    code: 'ERR_FORBIDDEN',
+    message: 'orders may not renew leases: the policy has no principal orders',
+  });
+  await cluster.advance(4000);
+  expect((await cluster.run(node.locks.get('job'))).holders).toEqual([]);
+});

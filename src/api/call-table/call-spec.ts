@@ -76,6 +76,7 @@ export type OptionsKind =
   | 'versions'
   | 'stats'
   | 'page'
+  | 'usage'
   | 'locks'
   | 'events';
 

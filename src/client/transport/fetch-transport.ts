@@ -303,6 +303,7 @@ function leaseInfo(json: Json): LeaseInfo {
     ttlMs: number(json, 'ttlMs'),
     remainingMs: number(json, 'remainingMs'),
     owner: json['owner'] ?? null,
+    ...(json['principal'] !== undefined && { principal: string(json, 'principal') }),
     keys: array(json, 'keys').map((key) =>
       typeof key === 'string' ? byteKeyOfText(key) : byteKeyOf(bytesOfBase64(string(object(key, 'a key'), 'key'))),
     ),

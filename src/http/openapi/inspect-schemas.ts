@@ -3,7 +3,7 @@ import type { TSchema } from 'typebox';
 import { Type } from 'typebox';
 
 import type { StatsColumn } from '../../api/inspect.ts';
-import { count, id, nullable } from './schema-fields.ts';
+import { count, id, leasePrincipal, nullable } from './schema-fields.ts';
 
 const COLUMNS: Readonly<Record<StatsColumn, string>> = {
   writes: 'Writes per second that this member received, however they arrived',
@@ -52,6 +52,15 @@ const MemberStatus = Type.Object(
     unhealthy: Type.Record(Type.String(), Type.Enum(['suspect', 'unreachable']), {
       description: 'The other members that it does not see alive, by name',
     }),
+    requests: Type.Optional(
+      Type.Array(
+        Type.Object({
+          principal: Type.String({ description: '(none): full access; (others): all beyond the busiest 50' }),
+          rate: Type.Number({ description: 'Requests per second in the last 10 to 20 s' }),
+        }),
+        { description: 'The busiest first; empty without an access policy' },
+      ),
+    ),
   },
   { description: 'State of a member, as it reports it' },
 );
@@ -151,6 +160,7 @@ const SummaryHolder = Type.Object({
   lease: id('Lease of the holder'),
   mode: Type.Enum(['read', 'write']),
   owner: Type.Unknown({ description: 'As given with the request; null for none' }),
+  principal: leasePrincipal,
   since: time('Grant, by the clock of the cluster'),
 });
 
@@ -169,6 +179,7 @@ const LockSummary = Type.Object(
           lease: id('Its lease'),
           mode: Type.Enum(['read', 'write']),
           owner: Type.Unknown(),
+          principal: leasePrincipal,
           sinceMs: nullable(time('Begin of its wait, late by up to a minute; null: this node has started since')),
         },
         { description: 'First waiter' },
@@ -229,6 +240,7 @@ const LeaseSummaryList = Type.Object({
       ttlMs: count('Time to live after each renewal'),
       remainingMs: count('Remaining time, as far as this node knows'),
       owner: Type.Unknown({ description: 'As given with the grant, or a shard instance; null for none' }),
+      principal: leasePrincipal,
       keys: count('Number of its keys'),
       locks: count('Number of locks that it holds or waits for'),
     }),
@@ -248,7 +260,27 @@ const CounterList = Type.Object({
   total: nullable(count('Number of all counters; null for a caller without the role monitor')),
 });
 
+const usage = {
+  keys: count('Number of keys that exist'),
+  bytes: count('Bytes of their present versions: key, value and 64 bytes each'),
+  historyBytes: count('Bytes of their superseded versions and deletions'),
+};
+
+const KeyUsage = Type.Object({
+  ...usage,
+  omitted: count('Number of further folders and keys, which the totals include'),
+  largest: Type.Array(
+    Type.Object({
+      prefix: Type.String({ description: 'A folder, or a key that is in no folder' }),
+      keyEncoding: Type.Optional(Type.Literal('base64url', { description: 'Present if the prefix is not UTF-8' })),
+      ...usage,
+    }),
+    { description: 'By bytes plus historyBytes, the largest first' },
+  ),
+});
+
 export const INSPECT_SCHEMAS = {
+  KeyUsage,
   BackupConfirmation,
   FindingList,
   CounterList,

@@ -33,7 +33,7 @@ import {
   DhtValue,
 } from './dht-schemas.ts';
 import { INSPECT_SCHEMAS } from './inspect-schemas.ts';
-import { count, id, nullable, revision } from './schema-fields.ts';
+import { count, id, nullable, revision, leasePrincipal } from './schema-fields.ts';
 import { SERVICE_SCHEMAS } from './service-schemas.ts';
 import {
   ADD_MEMBER,
@@ -281,6 +281,7 @@ export const Lease = Type.Object({
   ttlMs,
   remainingMs: count('Time until the lease expires, as far as this node knows'),
   owner,
+  principal: leasePrincipal,
   keys: Type.Array(
     Type.Union([Type.String(), Type.Object({ key: Type.String(), keyEncoding: Type.Literal('base64url') })]),
     { description: 'Keys of the lease, at most 1000, in order; a key that is not UTF-8 is an object' },
@@ -311,6 +312,7 @@ export const Holder = Type.Object({
   lease,
   mode,
   owner,
+  principal: leasePrincipal,
   since: count('Milliseconds since the epoch'),
 });
 
@@ -319,7 +321,9 @@ export const Lock = Type.Object({
   kind: Type.Enum(['lock', 'semaphore', 'election', 'barrier']),
   limit: count('Permits of a semaphore, parties of a barrier, otherwise 1'),
   holders: Type.Array(Type.Ref('#/components/schemas/Holder')),
-  queue: Type.Array(Type.Object({ lease, mode, owner }), { description: 'First come, first served' }),
+  queue: Type.Array(Type.Object({ lease, mode, owner, principal: leasePrincipal }), {
+    description: 'First come, first served',
+  }),
 });
 
 export const LockList = Type.Union([

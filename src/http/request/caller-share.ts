@@ -21,6 +21,7 @@ export function enterShare(
   { always, open, unlimited = false }: RouteRules,
 ): KvorumError | CallerShare | null {
   if (always || open || !shares.active) return null;
+  shares.count(caller);
   const from = socket.remoteAddress ?? '';
   const { counted } = connection;
   // Most connections have a single caller, whose share is known.

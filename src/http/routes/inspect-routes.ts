@@ -1,9 +1,12 @@
-/** Routes for dashboards and operators: /v1/stats, /v1/events, /v1/revision. */
-import { MAX_PAGE } from '../../api/limits.ts';
+/** Routes for dashboards and operators: /v1/stats, /v1/events, /v1/revision, /v1/usage. */
+import { DEFAULT_USAGE_ROWS, MAX_PAGE } from '../../api/limits.ts';
 import type { EventsOptions, StatsOptions } from '../../api/kvorum-node.ts';
+import type { PrefixUsage } from '../../kv/usage.ts';
+import { keyJson } from '../request/entry-json.ts';
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';
-import { flag, integer, invalidOption, oneOf, TIMEOUT } from '../request/query.ts';
+import { keyOfOption } from '../request/key-path.ts';
+import { CONSISTENCY, flag, integer, invalidOption, oneOf, text, TIMEOUT } from '../request/query.ts';
 import type { RequestContext } from '../request/request-context.ts';
 import { jsonAnswer, READS } from '../request/route.ts';
 import type { Route } from '../request/route.ts';
@@ -47,6 +50,36 @@ function getRevision(context: RequestContext): void {
   );
 }
 
+const USAGE_QUERY = {
+  prefix: text('Only keys with this prefix'),
+  delimiter: text('Text that ends the name of a folder; default /'),
+  limit: integer('Maximum number of folders and keys', 1, MAX_PAGE, { default: DEFAULT_USAGE_ROWS }),
+  keyEncoding: oneOf('Encoding of prefix and delimiter', ['utf8', 'base64url']),
+  consistency: CONSISTENCY,
+  timeout: TIMEOUT,
+};
+
+function getUsage(context: RequestContext): void {
+  const { prefix = '', delimiter, keyEncoding, timeout, ...query } = context.query(USAGE_QUERY);
+  const usage = context.server.node.inspect.usage({
+    ...callOptions(context, timeout),
+    ...query,
+    prefix: keyOfOption(prefix, keyEncoding),
+    ...(delimiter !== undefined && { delimiter: keyOfOption(delimiter, keyEncoding) }),
+  });
+  context.settle(usage, (self, { largest, ...totals }) =>
+    self.sendJson(200, `{${fieldsOf(totals)},"largest":[${largest.map(prefixJson).join(',')}]}`),
+  );
+}
+
+function prefixJson({ prefix, ...usage }: PrefixUsage): string {
+  return `{${keyJson(prefix, 'prefix')},${fieldsOf(usage)}}`;
+}
+
+function fieldsOf(numbers: object): string {
+  return JSON.stringify(numbers).slice(1, -1);
+}
+
 export const INSPECT_ROUTES: readonly Route[] = [
   {
     ...READS,
@@ -61,6 +94,21 @@ export const INSPECT_ROUTES: readonly Route[] = [
     query: REVISION_QUERY,
     answers: { 200: jsonAnswer('RevisionAnswer', 'The revision') },
     handle: getRevision,
+  },
+  {
+    ...READS,
+    operationId: 'getUsage',
+    method: 'GET',
+    path: '/v1/usage',
+    tag: 'keys',
+    summary: 'Keys and bytes by prefix',
+    description:
+      'The largest folders and keys directly below the prefix. Writes continue while the node counts, ' +
+      'so the numbers are not those of one revision.',
+    query: USAGE_QUERY,
+    answers: { 200: jsonAnswer('KeyUsage', 'The totals, and the largest folders and keys') },
+    errors: ['ERR_BAD_KEY', 'ERR_TOO_LARGE'],
+    handle: getUsage,
   },
   {
     ...READS,

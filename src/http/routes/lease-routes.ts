@@ -101,8 +101,8 @@ function listLeases(context: RequestContext): void {
   });
 }
 
-function leaseJson({ id, ttlMs, remainingMs, owner = null, keys, locks }: LeaseInfo): object {
-  return { id, ttlMs, remainingMs, owner, keys: keys.map(keyValue), locks };
+function leaseJson({ id, ttlMs, remainingMs, owner = null, principal, keys, locks }: LeaseInfo): object {
+  return { id, ttlMs, remainingMs, owner, principal, keys: keys.map(keyValue), locks };
 }
 
 export const LEASE_ROUTES: readonly Route[] = [
@@ -139,7 +139,7 @@ export const LEASE_ROUTES: readonly Route[] = [
     path: '/v1/leases/{id}',
     tag: 'leases',
     summary: 'Inspect a lease',
-    description: 'Its remaining time, its owner, its locks, and its keys (at most 1000).',
+    description: 'Its remaining time, its owner and principal, its locks, and its keys (at most 1000).',
     query: GET_QUERY,
     answers: { 200: jsonAnswer('Lease', 'The lease') },
     errors: ['ERR_LEASE_NOT_FOUND'],

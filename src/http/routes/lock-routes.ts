@@ -121,8 +121,15 @@ function lockJson({ name, kind, limit, holders, queue }: LockInfo): object {
     name,
     kind,
     limit,
-    holders: holders.map(({ token, lease, mode, owner = null, since }) => ({ token, lease, mode, owner, since })),
-    queue: queue.map(({ lease, mode, owner = null }) => ({ lease, mode, owner })),
+    holders: holders.map(({ token, lease, mode, owner = null, principal, since }) => ({
+      token,
+      lease,
+      mode,
+      owner,
+      principal,
+      since,
+    })),
+    queue: queue.map(({ lease, mode, owner = null, principal }) => ({ lease, mode, owner, principal })),
   };
 }
 

@@ -42,6 +42,9 @@ export function needsOfGrant({ type }: Operation, policy: AccessPolicy | undefin
   return rulesOf(policy, caller) === null ? [{ role: 'operate', isNewLease: true }] : NOTHING;
 }
 
+/** A removed principal renews no lease, so that its locks and shards go to others after the TTL. */
+export const NEEDS_OF_RENEWAL: readonly Need[] = [{ role: 'operate', isRenewal: true }];
+
 /** Lease that an operation ends, attaches a lock or this key to, or names as a holder. */
 export interface LeaseUse {
   readonly lease: string;

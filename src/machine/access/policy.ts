@@ -69,8 +69,9 @@ export type Need =
   /**
    * `leaseOf`: principal whose lease needs the role; null for a caller with full access.
    * `isNewLease`: a caller that the policy does not name asks for a lease.
+   * `isRenewal`: every principal that the policy names meets this need, whatever its roles.
    */
-  | { readonly role: Role; readonly leaseOf?: string | null; readonly isNewLease?: true }
+  | { readonly role: Role; readonly leaseOf?: string | null; readonly isNewLease?: true; readonly isRenewal?: true }
   /**
    * Keys and names from `start` to `end`. `end` null: no end; unset: only `start`. `write` includes
    * `read`, unless `isBlind`: the write returns nothing that was stored.
@@ -225,6 +226,7 @@ export class AccessRules {
   /** Describes a refusal: caller, permission, key, and the line to add to the policy. */
   explain({ name }: Principal, need: Need): string {
     if ('isNewLease' in need) return `${name} may not create leases: the policy has no principal ${name}`;
+    if ('isRenewal' in need) return `${name} may not renew leases: the policy has no principal ${name}`;
     if ('role' in need && need.leaseOf !== undefined) {
       const owner = need.leaseOf ?? 'a caller with full access';
       return `${name} may not use leases of ${owner}; that needs the role ${need.role}`;
@@ -262,6 +264,7 @@ class CompiledRules {
   allows(need: Need): boolean {
     if (this.#isAdmin) return true;
     if ('role' in need) {
+      if (need.isRenewal === true) return true;
       return this.#roles.has(need.role) || (need.role === 'monitor' && this.#roles.has('operate'));
     }
     if (!covers(need.access === 'read' ? this.#read : this.#write, need)) return false;

@@ -101,13 +101,15 @@ export class LeaseApi implements Leases {
     return infos;
   }
 
-  *#info(lease: Lease, { kv, coordinator }: Machine): Sliced<LeaseInfo> {
+  *#info(lease: Lease, machine: Machine): Sliced<LeaseInfo> {
+    const { kv, coordinator } = machine;
     const { id, ttlMs, remainingMs } = lease;
     return {
       id,
       ttlMs,
       remainingMs: this.#lessor.remainingMs(id, this.#calls.env.now()) ?? remainingMs,
       owner: ownerOfLease(lease, coordinator),
+      ...principalOfLease(id, machine),
       keys: yield* kv.keysOf(id, MAX_PAGE),
       locks: coordinator.locks.namesOf(id),
     };
@@ -123,6 +125,12 @@ export function ownerOfLease({ id, owner }: Pick<Lease, 'id' | 'owner'>, { shard
   const space = shards.table.spaceOf(Number(id));
   const instance = space?.instances.get(Number(id));
   return instance === undefined ? null : { shardSpace: space!.name, instance: instance.name };
+}
+
+/** Returns the field `principal` of a lease. Without a policy, no caller has a name to show. */
+export function principalOfLease(id: string, { access, coordinator }: Machine): { readonly principal?: string } {
+  const principal = access === null ? null : (coordinator.leases.recordOf(id)?.principal ?? null);
+  return principal === null ? {} : { principal };
 }
 
 function gone(id: string): KvorumError {

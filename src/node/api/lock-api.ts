@@ -4,6 +4,7 @@ import { invalid, KvorumError } from '../../errors.ts';
 import type { Holder, HolderRef } from '../../lock/types.ts';
 import { runAs } from '../platform/caller.ts';
 import { VisibleDetails } from './access/visible-details.ts';
+import { principalOfLease } from './lease-api.ts';
 import type { LockAcquirer } from './lock-acquirer.ts';
 import {
   checkCount,
@@ -162,7 +163,8 @@ export class LockApi implements Locks {
   }
 
   #info(name: string): LockInfo {
-    const { locks } = this.#calls.machine.coordinator;
+    const { machine } = this.#calls;
+    const { locks } = machine.coordinator;
     const record = locks.get(name);
     if (record === undefined) return { name, kind: 'lock', limit: 1, holders: [], queue: [] };
     const { kind, limit, holders } = record;
@@ -171,12 +173,17 @@ export class LockApi implements Locks {
       kind,
       limit,
       holders: holders.map(({ token, lease, mode, owner, since }) => {
-        return { token, lease, mode, owner: decodeOwner(owner), since };
+        return { token, lease, mode, owner: decodeOwner(owner), ...principalOfLease(lease, machine), since };
       }),
       queue: locks
         .queue(name)
         .slice(0, MAX_PAGE)
-        .map(({ lease, mode, owner }) => ({ lease, mode, owner: decodeOwner(owner) })),
+        .map(({ lease, mode, owner }) => ({
+          lease,
+          mode,
+          owner: decodeOwner(owner),
+          ...principalOfLease(lease, machine),
+        })),
     };
   }
 }

@@ -1,13 +1,14 @@
 /** `node.inspect`: read-only calls for dashboards. */
 import { DEFAULT_PAGE, MAX_PAGE } from '../../api/limits.ts';
 import { invalid } from '../../errors.ts';
+import type { KeyUsage } from '../../kv/usage.ts';
 import type { Space } from '../../shard/space.ts';
 import type { MemberRecord } from '../../machine/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { Replica } from '../replica/replica.ts';
 import { VisibleDetails } from '../api/access/visible-details.ts';
 import type { Lessor } from '../api/lessor.ts';
-import { ownerOfLease } from '../api/lease-api.ts';
+import { ownerOfLease, principalOfLease } from '../api/lease-api.ts';
 import { checkCount, checkLeaseId, type RequestHandler } from '../api/request-handler.ts';
 import { checkSpace, noSpace } from '../api/shards/shard-api.ts';
 import type { CallOptions, Key } from '../../api/calls.ts';
@@ -26,11 +27,13 @@ import type {
   PageOptions,
   PastShardOwner,
   StatsOptions,
+  UsageOptions,
   VersionsOptions,
 } from '../../api/inspect.ts';
 import type { EntryTimes } from './entry-times.ts';
 import { EVENT_KINDS, type EventLog } from './event-log.ts';
 import type { EventRecorder } from './event-recorder.ts';
+import { measureUsage } from './key-usage.ts';
 import { summarizeLocks, withoutOwners } from './lock-summaries.ts';
 import type { ReportedStatus } from './member-status.ts';
 import type { NodeStats } from './node-stats.ts';
@@ -121,16 +124,23 @@ export class InspectApi implements Inspection {
     return { revision: calls.machine.revisionAt(timeMs) };
   }
 
+  usage(options: UsageOptions = {}): Promise<KeyUsage> {
+    return measureUsage(this.#options.calls, options);
+  }
+
   async locks(options: LocksOptions = {}): Promise<LocksAnswer> {
     const { calls } = this.#options;
     const limit = checkCount('limit', options.limit ?? DEFAULT_PAGE, 1, MAX_PAGE);
     await calls.confirm(options);
     const visible = this.#visible;
     const answer = summarizeLocks(calls.machine.coordinator.locks, { ...options, limit }, this.#options.times);
-    const locks = answer.locks.map((lock) => ({
-      ...(visible.hasOwnersOf(lock.name) ? lock : withoutOwners(lock)),
-      value: visible.hasValueOf(lock.name) ? lock.value : null,
-    }));
+    const named = <T extends { readonly lease: string }>(one: T | null): T | null =>
+      one && { ...one, ...principalOfLease(one.lease, calls.machine) };
+    const locks = answer.locks.map((lock) => {
+      const { holder, next } = visible.hasOwnersOf(lock.name) ? lock : withoutOwners(lock);
+      const value = visible.hasValueOf(lock.name) ? lock.value : null;
+      return { ...lock, value, holder: named(holder), next: named(next) };
+    });
     return { ...answer, locks, totals: visible.hasTotals ? answer.totals : null };
   }
 
@@ -155,6 +165,7 @@ export class InspectApi implements Inspection {
         ttlMs,
         remainingMs: lessor.remainingMs(id, now) ?? remainingMs,
         owner: visible.hasOwnerOfLease(lease) ? ownerOfLease(lease, coordinator) : null,
+        ...principalOfLease(id, calls.machine),
         keys: kv.keyCountOf(id),
         locks: coordinator.locks.countOf(id),
       };

@@ -1,4 +1,5 @@
 /** Observes a node for dashboards: puts together what `node.inspect` needs. */
+import type { RequestRate } from '../../api/request-rates.ts';
 import type { NodeContext } from '../peers/node-context.ts';
 import type { Lessor } from '../api/lessor.ts';
 import { RequestHandler } from '../api/request-handler.ts';
@@ -23,6 +24,8 @@ export interface InspectorOptions extends Pick<NodeContext, 'env' | 'identity' |
   readonly lessor: () => Lessor;
   /** Members that this node does not see alive. */
   readonly unhealthy: () => UnhealthyMembers;
+  /** Recent requests by principal. */
+  readonly requests: () => readonly RequestRate[];
   /** Interval of `tick`. */
   readonly tickMs: number;
 }
@@ -38,7 +41,8 @@ export class Inspector {
   /** Is told what happens in the cluster. */
   readonly recorder: EventRecorder;
 
-  constructor({ env, identity, name, store, transport, replica, limits, lessor, tickMs, unhealthy }: InspectorOptions) {
+  constructor(options: InspectorOptions) {
+    const { env, identity, name, store, transport, replica, limits, lessor, tickMs, unhealthy, requests } = options;
     const { id: ownId } = identity;
     this.#recordTime = () => this.#times.record(replica.machine.appliedNumber, Math.round(env.wallTime()));
     this.#recordTime();
@@ -68,7 +72,7 @@ export class Inspector {
       leasesOf: (space) => shards().get(space)?.instances.keys() ?? [],
       hasInstance: (lease) => shards().spaceOf(lease) !== undefined,
     });
-    const reporter = new StatusReporter({ env, replica, store, unhealthy });
+    const reporter = new StatusReporter({ env, replica, store, unhealthy, requests });
     const status = () => reporter.status();
     this.exchange = new StatsExchange({
       env,

@@ -1,4 +1,5 @@
 /** State that a member reports of itself, and what it knows of the health of the others. */
+import type { RequestRate } from '../../api/request-rates.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { DiskSpace, Store } from '../../storage/types.ts';
 import type { Environment } from '../platform/env.ts';
@@ -15,6 +16,8 @@ export interface ReportedStatus {
   /** Writes and reads that wait for an answer, and committed entries that are not applied yet. */
   readonly queues: { readonly writes: number; readonly reads: number; readonly entries: number };
   readonly unhealthy: UnhealthyMembers;
+  /** Absent from a member of an earlier release. */
+  readonly requests?: readonly RequestRate[];
 }
 
 export interface StatusReporterOptions {
@@ -22,6 +25,7 @@ export interface StatusReporterOptions {
   readonly replica: Replica;
   readonly store: Pick<Store, 'diskSpace'>;
   readonly unhealthy: () => UnhealthyMembers;
+  readonly requests: () => readonly RequestRate[];
 }
 
 /** Interval at which the free space is read, while somebody asks. */
@@ -40,7 +44,7 @@ export class StatusReporter {
 
   status(): ReportedStatus {
     this.#readDisk();
-    const { replica, unhealthy } = this.#options;
+    const { replica, unhealthy, requests } = this.#options;
     return {
       leader: replica.softState.leader,
       term: replica.term,
@@ -51,6 +55,7 @@ export class StatusReporter {
         entries: Math.max(0, replica.core.status().commit - replica.machine.appliedIndex),
       },
       unhealthy: unhealthy(),
+      requests: requests(),
     };
   }
 

@@ -4,6 +4,7 @@
  */
 import { FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 import { STATS_COLUMNS } from '../../api/inspect.ts';
+import type { RequestRate } from '../../api/request-rates.ts';
 import type { ReportedStatus } from './member-status.ts';
 import type { Row } from './series.ts';
 
@@ -85,14 +86,15 @@ export function decodeStats(bytes: Uint8Array): StatsMessage {
 
 const HEALTH = ['suspect', 'unreachable'] as const;
 
-function encodeStatus({ leader, term, disk, queues, unhealthy }: ReportedStatus): unknown[] {
+function encodeStatus({ leader, term, disk, queues, unhealthy, requests }: ReportedStatus): unknown[] {
   const space = disk === null ? null : [disk.freeBytes, disk.sizeBytes];
   const others = [...unhealthy].map(([id, health]) => [id, HEALTH.indexOf(health)]);
-  return [leader, term, space, [queues.writes, queues.reads, queues.entries], others];
+  const fields = [leader, term, space, [queues.writes, queues.reads, queues.entries], others];
+  return requests === undefined ? fields : [...fields, requests.map(({ principal, rate }) => [principal, rate])];
 }
 
 function statusOf(value: unknown): ReportedStatus {
-  const [leader, term, disk, queues, others] = listOf(value);
+  const [leader, term, disk, queues, others, requests] = listOf(value);
   if (leader !== null && typeof leader !== 'string') throw malformedFrame('stats');
   const [writes, reads, entries] = listOf(queues);
   const unhealthy = new Map<string, (typeof HEALTH)[number]>();
@@ -108,7 +110,14 @@ function statusOf(value: unknown): ReportedStatus {
     disk: disk === null ? null : { freeBytes: numberOf(listOf(disk)[0]), sizeBytes: numberOf(listOf(disk)[1]) },
     queues: { writes: numberOf(writes), reads: numberOf(reads), entries: numberOf(entries) },
     unhealthy,
+    ...(requests !== undefined && { requests: listOf(requests).map(rateOf) }),
   };
+}
+
+function rateOf(value: unknown): RequestRate {
+  const [principal, rate] = listOf(value);
+  if (typeof principal !== 'string') throw malformedFrame('stats');
+  return { principal, rate: numberOf(rate) };
 }
 
 function listOf(value: unknown): readonly unknown[] {

@@ -219,6 +219,7 @@ export const OPTIONS = {
     exclude: oneOf('lock', 'semaphore', 'election', 'barrier'),
     sort: oneOf('name', 'waiting'),
   },
+  usage: { ...STATE, prefix: key, delimiter: key, limit: number },
   versions: { ...READ, limit: number },
   stats: { ...CALL, series: boolean, status: boolean },
   events: { ...CALL, after: number, kind: oneOf('leader', 'member', 'service', 'lock'), limit: number },

@@ -146,8 +146,11 @@ export class RemoteServer {
         later: (task) => this.#turns.later(task),
         soon: (task) => options.env.soon(task),
         tracer: options.tracer,
-        refusal: (method) =>
-          this.#shares.active && !isUnlimited(method) ? this.#shares.requestRefusal(caller, id, share) : null,
+        refusal: (method) => {
+          if (!this.#shares.active) return null;
+          this.#shares.count(caller);
+          return isUnlimited(method) ? null : this.#shares.requestRefusal(caller, id, share);
+        },
         openCalls: (change) => {
           share.requests += change;
           this.#requests += change;

@@ -120,7 +120,13 @@ test('a disk that does not answer is asked once', async () => {
     return new Promise(() => undefined);
   };
   const env = { now: () => now };
-  const reporter = new StatusReporter({ env, replica, store: { diskSpace }, unhealthy: () => new Map() });
+  const reporter = new StatusReporter({
+    env,
+    replica,
+    store: { diskSpace },
+    unhealthy: () => new Map(),
+    requests: () => [],
+  });
   for (; now < 60_000; now += 1000) expect(reporter.status().disk).toBeNull();
   expect(reads).toBe(1);
 });

@@ -141,6 +141,7 @@ test('requests after an overflow in the same frame leave the shared request coun
   const free: number[] = [];
   const limits = {
     active: true,
+    count: () => undefined,
     refusal: (_: unknown, id: string, use: { readonly free: number }) => {
       if (id === 'quiet') free.push(use.free);
       return null;

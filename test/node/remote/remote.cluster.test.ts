@@ -95,6 +95,7 @@ test('folders, sizes, versions, events and stats', async () => {
   expect(page).toEqual(await node.list(options));
   expect(page).toMatchObject({ entries: [{ key: 'd/a', size: 3 }, {}], folders: [{ prefix: 'd/b/', count: 2 }] });
   expect(await remote.inspect.versions(bytes('d/a'))).toEqual(await node.inspect.versions('d/a'));
+  expect(await remote.inspect.usage({ prefix: bytes('d/') })).toEqual(await node.inspect.usage({ prefix: 'd/' }));
   expect(await remote.inspect.events({ kind: 'leader' })).toEqual(await node.inspect.events({ kind: 'leader' }));
   expect((await remote.inspect.stats({ series: false })).members).toMatchObject([{ name: 'n1', roundTripMs: null }]);
 });

@@ -108,6 +108,7 @@ const GROUP_RECORDED: {
     counters: 'refusals',
     shardLoads: 'refusals',
     shardHistory: 'refusals',
+    usage: 'refusals',
   },
 };
 

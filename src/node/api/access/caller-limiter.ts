@@ -18,6 +18,8 @@ import {
   type LimitReason,
   type Usage,
 } from '../../../api/caller-limits.ts';
+import { NO_PRINCIPAL, OTHER_PRINCIPALS, type RequestRate } from '../../../api/request-rates.ts';
+import { RequestRates } from './request-rates.ts';
 
 export interface CallerLimiterOptions {
   /** Monotonic clock in milliseconds. */
@@ -41,9 +43,6 @@ const RETRY_AFTER_MS = 1000;
 const MAX_BUCKETS = 10_000;
 /** Limits the series of the metric. Further principals share one. */
 const MAX_PRINCIPALS = 1000;
-const OTHERS = '(others)';
-/** Name of callers with full access in the metric. */
-const FULL_ACCESS = '(none)';
 /** Above the rounding errors of a bucket. */
 const EPSILON = 1e-9;
 
@@ -63,9 +62,11 @@ export class CallerLimiter implements CallerLimits {
   #rates: ReadonlyMap<string, number> = new Map();
   #ratedPolicy: AccessPolicy | null = null;
   readonly #limited = new Map<string, Record<LimitReason, number>>();
+  readonly #requests: RequestRates;
 
   constructor(options: CallerLimiterOptions) {
     this.#options = options;
+    this.#requests = new RequestRates(options.now);
   }
 
   get active(): boolean {
@@ -80,6 +81,14 @@ export class CallerLimiter implements CallerLimits {
         count: counts[reason],
       })),
     );
+  }
+
+  get rates(): readonly RequestRate[] {
+    return this.#requests.rates();
+  }
+
+  count(caller: Principal | null): void {
+    this.#requests.count(caller?.name ?? NO_PRINCIPAL);
   }
 
   refusal(caller: Principal | null, from: string, { own, free }: Usage): KvorumError | null {
@@ -134,7 +143,7 @@ export class CallerLimiter implements CallerLimits {
     }
     const current = this.#buckets.get(key);
     if (current !== undefined) return current;
-    const shared = this.#buckets.size < MAX_BUCKETS ? key : OTHERS;
+    const shared = this.#buckets.size < MAX_BUCKETS ? key : OTHER_PRINCIPALS;
     const bucket = this.#buckets.get(shared) ?? this.#olderBuckets.get(shared) ?? { tokens: rate, filledAt: now };
     this.#buckets.set(shared, bucket);
     return bucket;
@@ -142,7 +151,7 @@ export class CallerLimiter implements CallerLimits {
 
   /** Returns null while the policy only counts what it does not allow. */
   #refuse(policy: AccessPolicy, caller: Principal | null, reason: LimitReason, why: string): KvorumError | null {
-    this.#count(caller?.name ?? FULL_ACCESS, reason);
+    this.#countRefusal(caller?.name ?? NO_PRINCIPAL, reason);
     const message = `${caller?.name ?? 'this caller'} ${why}`;
     if (caller !== null) this.#options.refused(caller.name, message);
     if (!policy.enforce) return null;
@@ -150,8 +159,8 @@ export class CallerLimiter implements CallerLimits {
     return new KvorumError('ERR_RATE_LIMITED', `${message}; retry later`, { details });
   }
 
-  #count(principal: string, reason: LimitReason): void {
-    const name = this.#limited.has(principal) || this.#limited.size < MAX_PRINCIPALS ? principal : OTHERS;
+  #countRefusal(principal: string, reason: LimitReason): void {
+    const name = this.#limited.has(principal) || this.#limited.size < MAX_PRINCIPALS ? principal : OTHER_PRINCIPALS;
     let counts = this.#limited.get(name);
     if (counts === undefined) this.#limited.set(name, (counts = { rate: 0, requests: 0, connections: 0, streams: 0 }));
     counts[reason]++;

@@ -68,6 +68,11 @@ export class CallerShares {
     return share;
   }
 
+  /** Counts a request of any kind for the rates by principal. */
+  count(caller: Principal | null): void {
+    this.#limits()?.count(caller);
+  }
+
   /** Forgets a share without connections and requests. */
   release(share: CallerShare): void {
     if (share.connections === 0 && share.requests === 0) this.#shares.delete(share.key);

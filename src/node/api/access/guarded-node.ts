@@ -2,7 +2,7 @@
  * A node whose calls are checked against the access policy and recorded in the audit log, for HTTP
  * and for remote callers. The table below has a row for each call: the types demand it.
  */
-import { needKey, needName, needRange, needRole } from '../../../machine/access/needs.ts';
+import { needKey, needName, needRange, needRole, NEEDS_OF_RENEWAL } from '../../../machine/access/needs.ts';
 import type { Need, Role } from '../../../machine/access/policy.ts';
 import { bytesToKey, CELL_KEY, prefixEnd, textToKey } from '../../../kv/keys.ts';
 import type { ByteKey } from '../../../kv/types.ts';
@@ -66,7 +66,7 @@ export const DIRECT_RULES: { readonly [K in DirectCall]: CallRule } = {
 };
 
 export const GROUP_RULES: { readonly [G in keyof CallGroups]: { readonly [M in keyof CallGroups[G]]: CallRule } } = {
-  leases: { grant: 'command', renew: 'any', revoke: 'command', get: 'any', list: 'monitor' },
+  leases: { grant: 'command', renew: () => NEEDS_OF_RENEWAL, revoke: 'command', get: 'any', list: 'monitor' },
   locks: {
     acquire: 'command',
     renew: writeName,
@@ -109,6 +109,7 @@ export const GROUP_RULES: { readonly [G in keyof CallGroups]: { readonly [M in k
     events: 'monitor',
     versions: readKey,
     revisionAt: 'any',
+    usage: ({ prefix = '' }: { prefix?: Key } = {}) => [rangeOf(prefix, undefined, undefined)],
     locks: needsOfNames,
     leases: 'monitor',
     counters: needsOfNames,
