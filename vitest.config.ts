@@ -75,6 +75,7 @@ const SLOW = [
   'test/node/copied-member.test.ts',
   'test/node/dht/',
   'test/node/gossip/cluster.test.ts',
+  'test/node/health/health-monitor.test.ts',
   'test/node/hosts/sick-leader.test.ts',
   'test/node/inspect/leaderless-streams.test.ts',
   'test/node/inspect/stalls.test.ts',

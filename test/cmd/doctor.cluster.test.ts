@@ -186,6 +186,12 @@ test('one problem of a disk does not hide another one', () => {
   expect(alerts).toEqual(['KvorumSlowDisk', 'KvorumDiskFilling']);
 });
 
+test('the slow syncs of a starved process do not blame its disk', () => {
+  const metrics = { store_usual_sync_seconds: 0.3, 'replica_sick{cause="processor"}': 1 };
+  const alerts = examine([node('n1', { metrics })], NOW).flatMap(({ alert }) => alert ?? []);
+  expect(alerts).toEqual(['KvorumMemberSick']);
+});
+
 test('advice names a section of a page that is in the package', () => {
   const findings = examine([node('n1', { endpoint: remote })], NOW, ['n2']);
   const { files } = JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')) as { files: string[] };

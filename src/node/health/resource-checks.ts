@@ -24,6 +24,8 @@ function speed({ metrics }: MemberVitals): Problem | null {
   // An earlier release reports only its last sync.
   const seconds = usual ?? metrics?.max('kvorum_store_last_sync_seconds') ?? 0;
   if (seconds <= SLOW_SYNC_SECONDS) return null;
+  // A process that stands still sees each sync end late. The check `hosts` names the real cause.
+  if (metrics?.max('kvorum_replica_sick', '"processor"') === 1) return null;
   const message = `${usual === null ? 'the last sync took' : 'a sync takes'} ${Math.round(seconds * 1000)} ms`;
   return warn(message, 'use a local SSD for the data directory', 'KvorumSlowDisk');
 }
