@@ -1,5 +1,6 @@
 /** `kvorum usage keys [PREFIX]` and `kvorum usage requests` */
 import type { ClusterStats } from '../../src/api/inspect.ts';
+import type { ClusterInfo } from '../../src/api/kvorum-node.ts';
 import { DEFAULT_USAGE_ROWS, MAX_PAGE } from '../../src/api/limits.ts';
 import { sumRequests } from '../../src/api/request-rates.ts';
 import { KvorumError } from '../../src/errors.ts';
@@ -97,11 +98,10 @@ const requests: CommandDeclaration<typeof CLIENT_OPTIONS> = {
     const { callJson } = await import('../client.ts');
     const get = (path: string, query = {}): Promise<unknown> =>
       callJson(connectionOf(values), { method: 'GET', path, query });
-    const { members } = (await get('/v1/cluster')) as { readonly members: readonly { readonly name: string }[] };
-    const names = members.map(({ name }) => name);
-    const sum = sumRequests(names, ((await get('/v1/stats', { latest: true })) as ClusterStats).members);
+    const { members } = (await get('/v1/cluster')) as ClusterInfo;
+    const sum = sumRequests(members, ((await get('/v1/stats', { latest: true })) as ClusterStats).members);
     const { principals, missing } = sum;
-    const reporting = names.filter((name) => !missing.includes(name));
+    const reporting = [...new Set(principals.flatMap(({ byMember }) => Object.keys(byMember)))].toSorted();
     const rows = principals.map(({ principal, rate, byMember }) => {
       const rates = new Map(Object.entries(byMember));
       return [principal, rate.toFixed(1), ...reporting.map((name) => rates.get(name)?.toFixed(1) ?? '-')];

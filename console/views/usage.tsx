@@ -110,8 +110,7 @@ function PrefixTable({ usage, prefix }: { readonly usage: KeyUsage; readonly pre
 function RequestsByPrincipal(): JSX.Element {
   const loaded = useLoad<ClusterStats>('/v1/stats?latest=true', { stamp: Math.floor(statsAt.value / REQUESTS_MS) });
   const { data, error } = loaded;
-  const members = cluster.value?.members.map(({ name }) => name) ?? [];
-  const { principals, missing } = sumRequests(members, data?.members ?? []);
+  const { principals, missing } = sumRequests(cluster.value?.members ?? [], data?.members ?? []);
   return (
     <section class="card span-12">
       <header>

@@ -25,10 +25,14 @@ interface Report {
   readonly status?: { readonly requests?: readonly RequestRate[] | undefined } | null | undefined;
 }
 
-/** `members`: names of all members. `reports`: the members in the answer of `inspect.stats`. */
-export function sumRequests(members: readonly string[], reports: readonly Report[]): ClusterRequests {
+/** `nodes`: as `cluster()` lists them. `reports`: the members in the answer of `inspect.stats`. */
+export function sumRequests(
+  nodes: readonly { readonly name: string; readonly role: string }[],
+  reports: readonly Report[],
+): ClusterRequests {
   const rates = new Map<string, [member: string, rate: number][]>();
-  const missing = new Set(members);
+  // The requests of an agent count at the member that serves it.
+  const missing = new Set(nodes.filter(({ role }) => role !== 'agent').map(({ name }) => name));
   for (const { name, status } of reports) {
     if (status?.requests === undefined) continue;
     missing.delete(name);

@@ -35,7 +35,8 @@ test('the sum of the cluster names the members that have not counted', () => {
     { name: 'old', status: {} },
     { name: 'silent', status: null },
   ];
-  expect(sumRequests(['n1', 'n2', 'old', 'silent', 'down'], reports)).toEqual({
+  const voters = ['n1', 'n2', 'old', 'silent', 'down'].map((name) => ({ name, role: 'voter' }));
+  expect(sumRequests([...voters, { name: 'a1', role: 'agent' }], reports)).toEqual({
     principals: [
       { principal: 'p1', rate: 2, byMember: { n2: 2 } },
       { principal: 'p0', rate: 1.1, byMember: { n1: 1, n2: 0.1 } },
