@@ -1,6 +1,7 @@
 /**
  * State that the parts of a client share: its caller, its host, and the handles to close with it.
  */
+import { MAX_HELD_MS } from '../api/call-timing.ts';
 import type { Attempt, ClientTransport } from './transport/api.ts';
 import type { Calls, Send } from './calls/caller.ts';
 import type { CallKind } from './calls/retry.ts';
@@ -8,7 +9,6 @@ import { leaseNow, within } from './environment.ts';
 import type { Host } from './transport/host.ts';
 import { Holds } from './locks/holds.ts';
 import type { Renewal } from './locks/keep-alive.ts';
-import { KeyLeases } from './locks/key-leases.ts';
 import { runOptions } from './calls/run-options.ts';
 import type { CallOptions } from './options.ts';
 
@@ -23,7 +23,6 @@ export class ClientContext {
   readonly caller: Calls;
   /** Prefix of all names that this client uses (`Client.scoped`). */
   readonly scope: string;
-  readonly keyLeases: KeyLeases;
   readonly holds: Holds;
   /** Node or agent in the same process, null for none. */
   readonly host: Host | null;
@@ -43,12 +42,10 @@ export class ClientContext {
     host: Host | null = null,
     announce: NonNullable<ClientTransport['announce']> = () => undefined,
     scope = '',
-    keyLeases = new KeyLeases(caller),
     holds = new Holds(),
   ) {
     this.caller = caller;
     this.scope = scope;
-    this.keyLeases = keyLeases;
     this.holds = holds;
     this.host = host;
     this.announce = announce;
@@ -115,29 +112,23 @@ export class ClientContext {
    * Sends a renewal until it is acknowledged or `deadline` (`leaseNow`) is reached. Resolves with
    * the time at which the acknowledged attempt was sent.
    */
-  async renew(
+  renew(
     ttlMs: number,
     deadline: number,
     signal: AbortSignal | undefined,
     send: (transport: ClientTransport, attempt: Attempt) => Promise<{ readonly ttlMs: number }>,
   ): Promise<Renewal> {
-    let sentAt = 0;
-    const answer = await this.caller.run(
+    const timeoutMs = Math.max(1, deadline - this.leaseNow());
+    // An attempt has no shorter limit than others: on a slow cluster, each would end unanswered.
+    const timing = { extraMs: Math.min(MAX_HELD_MS, ttlMs / 10), overdueMs: Math.max(timeoutMs / 2, ttlMs / 10) };
+    return this.caller.run(
       'idempotent',
-      {
-        internal: true,
-        isFreeing: true,
-        signal,
-        timeoutMs: Math.max(1, deadline - this.leaseNow()),
-        // A node that hangs must not use up the whole TTL.
-        attemptTimeoutMs: Math.min(this.caller.options.attemptTimeoutMs, Math.ceil(ttlMs / 5)),
-      },
-      (transport, attempt) => {
-        sentAt = this.leaseNow();
-        return send(transport, attempt);
+      { internal: true, isFreeing: true, signal, timeoutMs, ...timing },
+      async (transport, attempt) => {
+        const sentAt = this.leaseNow();
+        return { ttlMs: (await send(transport, attempt)).ttlMs, sentAt };
       },
     );
-    return { ttlMs: answer.ttlMs, sentAt };
   }
 
   /** Drains shards and locks, rejects pending calls, closes all handles and ends the sessions. */

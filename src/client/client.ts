@@ -31,7 +31,6 @@ import type { Entry, KeyEntry } from './entry.ts';
 import { REAL_ENVIRONMENT } from './environment.ts';
 import type { Host } from './transport/host.ts';
 import { refuseOthers } from './unknown-options.ts';
-import { openLease } from './locks/lease.ts';
 import { runOptions } from './calls/run-options.ts';
 import type { Lease, LeaseOptions } from './locks/lease.ts';
 import { Locks } from './locks/lock.ts';
@@ -53,6 +52,7 @@ import { withLockRuntime } from './locks/lock-loader.ts';
 import { Services } from './services/services.ts';
 import type { ShardSpaceInfo } from './shards/messages.ts';
 import { listSpaces, ShardSpace } from './shards/space.ts';
+import { txnUploadMs, uploadMs } from '../api/call-timing.ts';
 import { txnRequest, txnResult } from './txn.ts';
 import type { Operation, Transaction, TransactionResult } from './txn.ts';
 import { ACQUIRE, CALL, checkCalls, OBSERVE } from './calls/unknown-options.ts';
@@ -198,13 +198,16 @@ export class Client<V = string, I = V> implements AsyncDisposable {
       prev,
       condition: conditionOf(options.condition),
     };
-    const { caller, keyLeases } = this.#context;
+    const { caller, root } = this.#context;
+    const extraMs = uploadMs(request.value);
     const put = (lease: string | undefined, run: RunOptions): Promise<PutAnswer> =>
-      caller.run('write', run, (transport, attempt) => transport.put({ ...request, lease }, attempt));
+      caller.run('write', { ...run, extraMs }, (transport, attempt) => transport.put({ ...request, lease }, attempt));
     const answer = await this.#conditional(() =>
       ttl === undefined
         ? put(typeof given === 'object' ? given.id : given, runOptions(options))
-        : keyLeases.use(durationMs('ttl', ttl), runOptions(options), put),
+        : withLockRuntime(({ keyLeasesOf }) =>
+            keyLeasesOf(root.caller).use(durationMs('ttl', ttl), runOptions(options), put),
+          ),
     );
     const { revision, created } = answer;
     return { revision, created, ...(await this.#prev(answer)) };
@@ -300,7 +303,10 @@ export class Client<V = string, I = V> implements AsyncDisposable {
   ): Promise<TransactionResult<V, T, E>> {
     refuseOthers(transaction, ['if', 'then', 'else']);
     const request = await txnRequest<I>(transaction, this.#codec);
-    const answer = await this.#write(options, (transport, attempt) => transport.txn(request, attempt));
+    const run = { ...runOptions(options), extraMs: txnUploadMs(request) };
+    const answer = await this.#context.caller.run('write', run, (transport, attempt) =>
+      transport.txn(request, attempt),
+    );
     const result = await withErrorOutcome(
       'unknown',
       txnResult(answer, transaction as Transaction<unknown>, this.#codec),
@@ -339,7 +345,7 @@ export class Client<V = string, I = V> implements AsyncDisposable {
    * lease end with it. Resolves with the lease.
    */
   lease(options: LeaseOptions = {}): Promise<Lease> {
-    return openLease(this.#context, options);
+    return withLockRuntime(({ openLease }) => openLease(this.#context, options));
   }
 
   /** Reads a lease of any client. Rejects with ERR_LEASE_NOT_FOUND. */

@@ -42,7 +42,6 @@ export class ScopedContext extends ClientContext {
       root.host,
       (service, instance, record) => root.announce(scope + service, instance, record),
       scope,
-      root.keyLeases,
       root.holds,
     );
     this.#root = root;

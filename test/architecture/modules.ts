@@ -29,6 +29,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/node-version.ts', layer: 1 },
   { path: 'src/credential-ends.ts', layer: 0, pure: true },
   { path: 'src/outside-text.ts', layer: 0, pure: true },
+  { path: 'src/race.ts', layer: 1 },
   { path: 'src/supported-node.ts', layer: 0, pure: true },
   { path: 'src/tracing.ts', layer: 0, pure: true },
   { path: 'src/transient-map.ts', layer: 0, pure: true },

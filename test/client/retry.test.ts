@@ -130,8 +130,10 @@ describe('time', () => {
     nodes[1]!.always('leaseGrant', gives({ id: '901', ttlMs: 60_000 }));
     const started = time.now();
     await expect(time.until(client.put('a', '1'))).resolves.toEqual(PUT);
-    expect(time.now() - started).toBeGreaterThanOrEqual(3500);
-    expect(time.now() - started).toBeLessThan(4000);
+    expect(time.now() - started).toBeLessThan(300);
+    await time.pass(3200);
+    expect(nodes[0]!.of('put')[0]!.attempt.signal.aborted).toBe(false);
+    await time.pass(100);
     expect(nodes[0]!.of('put')[0]!.attempt.signal.aborted).toBe(true);
   });
 

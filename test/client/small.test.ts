@@ -21,9 +21,9 @@ const MAX_BYTES = 186_000;
 const MAX_COMPRESSED_BYTES = 48_000;
 
 /**
- * Files that are loaded on first use: `kvorum://` endpoints, locks, registrations of instances,
- * health checks by TCP, instances and requests of shard spaces, tracing, cells, and the addresses
- * of a name.
+ * Files that are loaded on first use: `kvorum://` endpoints, locks and leases, registrations of
+ * instances, health checks by TCP, instances and requests of shard spaces, tracing, cells, and the
+ * addresses of a name.
  */
 const LAZY = new Set([
   "src/client/cells/connect-cells.ts './open-cells.ts'",
@@ -71,18 +71,20 @@ function graph(): Map<string, string> {
   return files;
 }
 
-test('outside of src/client only the call table, limits and five small modules are loaded', () => {
+test('outside of src/client only the call table, limits and seven small modules are loaded', () => {
   const outside = [...graph().keys()].map((file) => nameOf(file)).filter((file) => !file.startsWith('src/client/'));
   // Not src/api/fields.ts, which has the texts of the OpenAPI document.
   expect(outside.toSorted()).toEqual([
     'src/api/call-table/client-limits.ts',
     'src/api/call-table/routed-groups.ts',
+    'src/api/call-timing.ts',
     'src/api/members.ts',
     'src/api/regular-calls.ts',
     'src/duration.ts',
     'src/errors.ts',
     'src/hosts.ts',
     'src/outside-text.ts',
+    'src/race.ts',
     'src/supported-node.ts',
   ]);
 });

@@ -1,9 +1,10 @@
 /**
- * Runs the calls of a client: chooses the endpoint, numbers writes, retries, and stops at the
- * deadline.
+ * Runs the calls of a client: chooses the endpoint, numbers writes, races late attempts, retries,
+ * and stops at the deadline.
  */
 import { KvorumError, messageOf } from '../../errors.ts';
 import type { Outcome } from '../../errors.ts';
+import { Pace, Race, type After, type RaceTiming } from '../../race.ts';
 import type { Attempt, ClientTransport, ClusterInfo, Once } from '../transport/api.ts';
 import { Backoff } from './backoff.ts';
 import type { BackoffOptions } from './backoff.ts';
@@ -34,9 +35,8 @@ export interface CallerOptions {
 }
 
 /** Options of one call. */
-export interface RunOptions {
+export interface RunOptions extends RaceTiming {
   readonly timeoutMs?: number | undefined;
-  readonly attemptTimeoutMs?: number | undefined;
   /** Additional time for the node, because the call waits in a queue there. */
   readonly waitMs?: number;
   readonly signal?: AbortSignal | undefined;
@@ -49,6 +49,8 @@ export interface RunOptions {
   readonly internal?: boolean;
   /** A renewal or release. Nodes take these under any load, so it ignores their `Retry-After`. */
   readonly isFreeing?: boolean;
+  /** Takes the answer of an attempt that has lost its race, if that holds a resource. */
+  discard?(this: void, answer: unknown): void;
   /** Called for each failed attempt that may be repeated. */
   readonly onFailure?: (error: KvorumError) => void;
   /** Called with the endpoint that has answered. */
@@ -63,6 +65,7 @@ export interface RunOptions {
   readonly unanswered?: (slot: SequenceSlot) => Promise<unknown>;
 }
 
+/** Makes one attempt. Several attempts of a call may be pending at once. */
 export type Send<T> = (transport: ClientTransport, attempt: Attempt) => Promise<T>;
 
 /** Time that an answer may take in addition to the limit of the node. */
@@ -82,13 +85,16 @@ class PendingAttempt implements Attempt {
   readonly timeoutMs: number;
   readonly once: Once | null;
   readonly internal: boolean;
+  /** Null for a wait that is no request. */
+  readonly race: { readonly isOver: boolean } | null;
   fail!: (error: Error) => void;
   /** Position among the pending attempts. */
   at = 0;
   #controller: AbortController | null = null;
   #reason: Error | null = null;
 
-  constructor(timeoutMs: number, once: Once | null, internal: boolean) {
+  constructor(timeoutMs: number, once: Once | null, internal: boolean, race: PendingAttempt['race'] = null) {
+    this.race = race;
     this.timeoutMs = timeoutMs;
     this.once = once;
     this.internal = internal;
@@ -112,6 +118,7 @@ export class Caller {
   readonly environment: ClientEnvironment;
   readonly endpoints: Endpoints;
   readonly options: CallerOptions;
+  readonly #pace: Pace;
   readonly #quick: SessionPool;
   readonly #waiting: SessionPool;
   /** In any order. A Set would keep ended attempts alive: see src/transient-map.ts. */
@@ -127,6 +134,7 @@ export class Caller {
     this.environment = environment;
     this.endpoints = endpoints;
     this.options = options;
+    this.#pace = new Pace(environment);
     const pool = (maxSessions: number): SessionPool =>
       new SessionPool(environment, this.#sessionCalls(), {
         ttlMs: options.sessionTtlMs,
@@ -151,10 +159,7 @@ export class Caller {
     const started = this.environment.now();
     const deadline = started + timeoutMs + waitMs;
     // The same in each attempt, because it is a part of the request.
-    const attemptMs = Math.max(
-      1,
-      Math.ceil(Math.min(options.attemptTimeoutMs ?? this.options.attemptTimeoutMs, timeoutMs)),
-    );
+    const attemptMs = Math.max(1, Math.ceil(Math.min(this.options.attemptTimeoutMs, timeoutMs)));
     const bySession = kind === 'write' && options.once === undefined;
     const key = kind === 'write' && typeof options.once === 'object' ? options.once : null;
 
@@ -187,28 +192,45 @@ export class Caller {
           }
           await this.#pause(restMs, options);
         }
-        const leftMs = deadline - this.environment.now();
-        if (leftMs <= 0) throw last === null ? tooLate(timeoutMs + waitMs) : giveUp(last);
-        attempts++;
+        if (this.environment.now() >= deadline) throw last === null ? tooLate(timeoutMs + waitMs) : giveUp(last);
         isOpen = true;
+        const numbered = slot;
+        const race: Race<Endpoint, T> = new Race(
+          this.#pace,
+          {
+            // A wait in a queue is not late, and the node that ends it would end its twin, too.
+            isRepeatable: waitMs === 0 && (kind !== 'write' || bySession || key !== null),
+            extraMs: options.extraMs,
+            overdueMs: options.overdueMs,
+            discard: options.discard,
+            send: (to, after) => {
+              attempts++;
+              const budgetMs = Math.min(attemptMs + GRACE_MS + waitMs, deadline - this.environment.now());
+              return this.#within(
+                new PendingAttempt(attemptMs, key ?? numbered?.once() ?? null, options.internal === true, race),
+                budgetMs,
+                options.signal,
+                () => noAnswer(to, budgetMs),
+                (attempt) => send(to.transport, attempt),
+                after,
+              );
+            },
+            choose: (busy) => this.#chooseOther(busy, deadline, options),
+            ended: (at, error) => this.#attemptEnded(at, error, options, race.isOver),
+            overtaken: (slow) => this.endpoints.failed(slow, this.environment.now(), 0),
+          },
+          endpoint,
+        );
         try {
-          const budgetMs = Math.min(attemptMs + GRACE_MS + waitMs, leftMs);
-          const result = await this.#within(
-            new PendingAttempt(attemptMs, key ?? slot?.once() ?? null, options.internal === true),
-            budgetMs,
-            options.signal,
-            () => noAnswer(endpoint, budgetMs),
-            (attempt) => send(endpoint.transport, attempt),
-          );
+          const result = await race.run();
           isOpen = false;
-          this.endpoints.answered(endpoint);
-          options.onAnswer?.(endpoint);
-          if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(endpoint);
+          options.onAnswer?.(race.last);
+          if (this.options.preferLeader || this.endpoints.discovers) this.#refreshCluster(race.last);
           return result;
         } catch (thrown) {
           throwIfAborted(options.signal);
           const error = asKvorumError(thrown);
-          if (error.code === 'ERR_CLOSED') this.#throwIfClosed(options, kind === 'read' ? 'none' : 'unknown');
+          if (isTransient(error)) this.#throwIfClosed(options, kind === 'read' ? 'none' : 'unknown');
           isOpen = finalOutcome(error, kind, uncertain) === 'unknown';
           if (error.code === 'ERR_SESSION_EXPIRED' && slot !== null) {
             // The cluster executes no more writes of that session. A write that was not sent before
@@ -221,14 +243,8 @@ export class Caller {
             }
             continue;
           }
-          if (!isTransient(error)) {
-            this.endpoints.answered(endpoint);
-            throw giveUp(error);
-          }
-          this.#clusterReadAt = -Infinity;
-          this.endpoints.failed(endpoint, this.environment.now(), retryAfterMs(error));
-          endpoint.isSilent ||= error.code === 'ERR_TIMEOUT' || error.code === 'ERR_NO_LEADER';
-          failed = endpoint;
+          if (!isTransient(error)) throw giveUp(error);
+          failed = race.last;
           last = error;
           options.onFailure?.(error);
           if (!mayRepeat(error, kind, bySession || key !== null)) throw giveUp(error);
@@ -249,6 +265,26 @@ export class Caller {
         void options.unanswered(given).finally(() => given.end());
       } else if (options.slot === undefined) given?.end();
     }
+  }
+
+  /** Returns an endpoint for a further attempt of a late call, or null. */
+  #chooseOther(busy: readonly Endpoint[], deadline: number, { isFreeing = false }: RunOptions): Endpoint | null {
+    const now = this.environment.now();
+    if (now >= deadline) return null;
+    if (this.endpoints.size === 1) this.endpoints.lookUp(now);
+    return this.endpoints.best(now, (each) => !busy.includes(each) && (isFreeing || each.restUntil <= now));
+  }
+
+  /** Records what an attempt says about its endpoint. `isDecided`: the call has its answer. */
+  #attemptEnded(endpoint: Endpoint, error: Error | null, options: RunOptions, isDecided: boolean): void {
+    if (error === null) return this.endpoints.answered(endpoint);
+    // The client has ended the attempt itself.
+    if (error === this.#closing || (options.signal?.aborted === true && error === options.signal.reason)) return;
+    if (!KvorumError.is(error) || !isTransient(error)) return this.endpoints.answered(endpoint);
+    this.#clusterReadAt = -Infinity;
+    this.endpoints.failed(endpoint, this.environment.now(), retryAfterMs(error));
+    endpoint.isSilent ||= error.code === 'ERR_TIMEOUT' || error.code === 'ERR_NO_LEADER';
+    if (isDecided) this.endpoints.leaveSilent();
   }
 
   #throwIfClosed({ internal = false }: RunOptions, outcome: Outcome = 'none'): void {
@@ -316,11 +352,10 @@ export class Caller {
     const { owner } = this.options;
     return {
       grant: async (ttlMs, deadline) => {
-        let sentAt = 0;
         this.#sessionFailure = null;
         try {
           // A second lease, made by a retry, ends unused.
-          const { id, ttlMs: given } = await this.run(
+          const lease = await this.run(
             'idempotent',
             {
               internal: true,
@@ -328,43 +363,43 @@ export class Caller {
               onFailure: (error) => {
                 this.#sessionFailure = error;
               },
+              discard: ({ id }: { readonly id: string }) => void this.#revoke(id),
             },
-            (transport, attempt) => {
-              sentAt = this.environment.now();
-              return transport.call('leases', 'grant', [{ ttlMs, owner }], attempt);
+            async (transport, attempt) => {
+              const sentAt = this.environment.now();
+              return { ...(await transport.call('leases', 'grant', [{ ttlMs, owner }], attempt)), sentAt };
             },
           );
           this.#sessionFailure = null;
-          return { id, ttlMs: given, sentAt };
+          return lease;
         } catch (error) {
           // The write that needs the session was not sent.
           throw withOutcome(asKvorumError(error), 'none');
         }
       },
-      renew: async (id, deadline) => {
-        let sentAt = 0;
-        const { ttlMs } = await this.run(
+      renew: (id, deadline) =>
+        this.run(
           'idempotent',
           { internal: true, isFreeing: true, timeoutMs: Math.max(1, deadline - this.environment.now()) },
-          (transport, attempt) => {
-            sentAt = this.environment.now();
-            return transport.call('leases', 'renew', [id], attempt);
+          async (transport, attempt) => {
+            const sentAt = this.environment.now();
+            return { ...(await transport.call('leases', 'renew', [id], attempt)), sentAt };
           },
-        );
-        return { ttlMs, sentAt };
-      },
-      revoke: async (id) => {
-        try {
-          await this.run(
-            'idempotent',
-            { internal: true, isFreeing: true, timeoutMs: REVOKE_TIMEOUT_MS },
-            (transport, attempt) => transport.call('leases', 'revoke', [id], attempt),
-          );
-        } catch {
-          // The lease expires instead.
-        }
-      },
+        ),
+      revoke: (id) => this.#revoke(id),
     };
+  }
+
+  async #revoke(id: string): Promise<void> {
+    try {
+      await this.run(
+        'idempotent',
+        { internal: true, isFreeing: true, timeoutMs: REVOKE_TIMEOUT_MS },
+        (transport, attempt) => transport.call('leases', 'revoke', [id], attempt),
+      );
+    } catch {
+      // The lease expires instead.
+    }
   }
 
   #waitForSlot(pool: SessionPool, deadline: number, options: RunOptions): Promise<SequenceSlot> {
@@ -406,6 +441,7 @@ export class Caller {
     signal: AbortSignal | undefined,
     onTimeout: (() => Error) | null,
     start: (attempt: PendingAttempt) => Promise<T>,
+    after: After = (delayMs, task) => this.environment.after(delayMs, task),
   ): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       let done = false;
@@ -423,11 +459,18 @@ export class Caller {
         reject(error);
         attempt.abort(error);
       };
-      const onAbort = (): void => attempt.fail(reasonOf(signal!));
-      const cancel =
-        onTimeout === null || budgetMs === Infinity
-          ? null
-          : this.environment.after(Math.max(0, budgetMs), () => attempt.fail(onTimeout()));
+      const onAbort = (): void => {
+        // If an acquisition is aborted, a node of 0.2.0 releases the lock that the winner returned.
+        if (attempt.race?.isOver !== true) attempt.fail(reasonOf(signal!));
+      };
+      const onTime = (): void => {
+        const fail = (): void => attempt.fail(onTimeout!());
+        // For the same reason, the deadline of a call that has its answer aborts nothing.
+        const leftMs = attempt.race?.isOver === true ? this.options.attemptTimeoutMs + GRACE_MS - budgetMs : 0;
+        if (leftMs > 0) cancel = this.environment.after(leftMs, fail);
+        else fail();
+      };
+      let cancel = onTimeout === null || budgetMs === Infinity ? null : after(Math.max(0, budgetMs), onTime);
       signal?.addEventListener('abort', onAbort, { once: true });
       attempt.at = this.#pending.push(attempt) - 1;
       start(attempt).then(

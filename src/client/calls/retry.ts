@@ -4,6 +4,7 @@
  */
 import { KvorumError } from '../../errors.ts';
 import type { ErrorCode, Outcome } from '../../errors.ts';
+import { DEFINITE } from '../../race.ts';
 
 /**
  * - `read`: changes nothing.
@@ -33,23 +34,6 @@ const ENDPOINT_FAULTS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'ERR_CLOSED',
   'ERR_STORE_POISONED',
   'ERR_CORRUPT',
-]);
-
-/**
- * Errors that settle the outcome of a write, however often it was sent. Some are answers of the
- * state machine, which a repetition with the same sequence number or key receives again. Others are
- * refusals that every node gives to the same request at any time. After any other error, an earlier
- * attempt may still have succeeded.
- */
-const DEFINITE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
-  'ERR_CAS_FAILED',
-  'ERR_LOCK_HELD',
-  'ERR_LOCK_LOST',
-  'ERR_LEASE_NOT_FOUND',
-  'ERR_COMPACTED',
-  'ERR_FUTURE_REVISION',
-  'ERR_BAD_KEY',
-  'ERR_TOO_LARGE',
 ]);
 
 export function isTransient(error: KvorumError): boolean {

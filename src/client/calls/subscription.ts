@@ -57,10 +57,14 @@ export async function* follow<M, T>(
       transport = null;
       close();
     };
-    const onAnswer = (endpoint: Endpoint): void => void (streams = endpoint.streams.add(move));
+    const onAnswer = (endpoint: Endpoint): void => {
+      transport = endpoint.transport;
+      streams = endpoint.streams.add(move);
+    };
+    const discard = (unused: Stream<M>): void => unused.close();
     try {
       const timeoutMs = began ? Infinity : caller.options.timeoutMs;
-      stream = await caller.run('read', { signal: ended, timeoutMs, onAnswer }, (through, attempt) => {
+      stream = await caller.run('read', { signal: ended, timeoutMs, onAnswer, discard }, (through, attempt) => {
         transport = through;
         return follower.open(through, attempt);
       });

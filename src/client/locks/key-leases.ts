@@ -9,6 +9,15 @@ import { leaseNow } from '../environment.ts';
 import { withErrorOutcome } from '../calls/retry.ts';
 import { SharedLeases } from './shared-leases.ts';
 
+const BY_CLIENT = new WeakMap<Calls, KeyLeases>();
+
+/** `caller`: that of the client without a scope, so that its scopes share the leases. */
+export function keyLeasesOf(caller: Calls): KeyLeases {
+  let leases = BY_CLIENT.get(caller);
+  if (leases === undefined) BY_CLIENT.set(caller, (leases = new KeyLeases(caller)));
+  return leases;
+}
+
 export class KeyLeases {
   readonly #caller: Calls;
   readonly #shared: SharedLeases;

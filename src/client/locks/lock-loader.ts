@@ -1,6 +1,6 @@
 /**
- * Loads the code that acquires and holds locks, on first use. The simulator provides the code
- * itself, because no file can be loaded in virtual time.
+ * Loads the code that acquires and holds locks and leases, on first use. The simulator provides the
+ * code itself, because no file can be loaded in virtual time.
  */
 import type * as LockRuntime from './lock-runtime.ts';
 

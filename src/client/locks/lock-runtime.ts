@@ -1,4 +1,4 @@
-/** Requests and handles of locks and elections. `lock-loader.ts` loads this file on first use. */
+/** Locks, elections and leases. `lock-loader.ts` loads this file on first use. */
 import { CALL, checkCalls } from '../calls/unknown-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import { durationMs } from '../duration.ts';
@@ -12,6 +12,8 @@ import type { HoldCalls } from './tenancy.ts';
 import type { Term } from './term.ts';
 
 export { passBarrier, whileHeld } from './acquire.ts';
+export { keyLeasesOf } from './key-leases.ts';
+export { openLease } from './lease.ts';
 
 class LockHandle extends HoldHandle implements Lock {
   release(): Promise<void> {

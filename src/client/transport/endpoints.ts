@@ -1,7 +1,8 @@
 /** Chooses the endpoint of the next call: the last one that answered, as long as it answers. */
+import type { Rival } from '../../race.ts';
 import type { ClientTransport, ClusterInfo, MemberInfo } from './api.ts';
 
-export interface Endpoint {
+export interface Endpoint extends Rival {
   readonly transport: ClientTransport;
   /** The endpoint has failed: others are asked first until then. */
   avoidUntil: number;
@@ -101,12 +102,17 @@ export class Endpoints {
    */
   pick(now: number, last: Endpoint | null): Endpoint {
     const hasOther = this.all.some((endpoint) => endpoint !== last && endpoint.restUntil <= now);
+    return this.best(now, (endpoint) => endpoint !== last || !hasOther) ?? this.current;
+  }
+
+  /** Returns the endpoint that `pick` would take among the eligible ones; null for none. */
+  best(now: number, isEligible: (endpoint: Endpoint) => boolean): Endpoint | null {
     let best: Endpoint | null = null;
     let bestAt = Infinity;
     for (let i = 0; i < this.all.length; i++) {
       const endpoint = this.all[(this.#current + i) % this.all.length]!;
       const at = Math.max(endpoint.avoidUntil, endpoint.restUntil, now);
-      if (endpoint === last && hasOther) continue;
+      if (!isEligible(endpoint)) continue;
       if (
         at < bestAt ||
         (at === bestAt && best !== null && (rankOf(endpoint) - rankOf(best) || endpoint.failures - best.failures) < 0)
@@ -116,7 +122,7 @@ export class Endpoints {
       }
       if (at <= now && rankOf(endpoint) === 0 && endpoint.failures === 0) break;
     }
-    return best ?? this.current;
+    return best;
   }
 
   answered(endpoint: Endpoint): void {
@@ -124,11 +130,7 @@ export class Endpoints {
     endpoint.avoidUntil = 0;
     endpoint.isProved = true;
     endpoint.isSilent = false;
-    // A node that hangs or is cut off keeps its streams open, but sends nothing new.
-    for (const other of this.#all) {
-      if (other.isSilent) for (const move of other.streams) move();
-      other.isSilent = false;
-    }
+    this.leaveSilent();
     // The answer may belong to a call that was sent before another endpoint was chosen, or to an
     // endpoint that is no member any more.
     const at = this.all.indexOf(endpoint);
@@ -136,10 +138,23 @@ export class Endpoints {
     if (this.current.failures > 0 || rankOf(this.current) > rankOf(endpoint)) this.#current = at;
   }
 
+  /** Moves the streams of silent endpoints: a node that hangs or is cut off keeps them open. */
+  leaveSilent(): void {
+    for (const endpoint of this.#all) {
+      if (endpoint.isSilent) for (const move of endpoint.streams) move();
+      endpoint.isSilent = false;
+    }
+  }
+
   /** `retryAfterMs`: pause that the endpoint asked for. */
   failed(endpoint: Endpoint, now: number, retryAfterMs: number): void {
     endpoint.avoidUntil = now + Math.min(MAX_AVOID_MS, FIRST_AVOID_MS * 2 ** Math.min(endpoint.failures++, 10));
     endpoint.restUntil = Math.max(endpoint.restUntil, now + retryAfterMs);
+    this.lookUp(now);
+  }
+
+  /** Begins to make the addresses of the configured names endpoints, unless it just did. */
+  lookUp(now: number): void {
     if (this.#names.length === 0 || this.lookup !== null || now < this.#lookupAt) return;
     this.#lookupAt = now + LOOKUP_PAUSE_MS;
     // After a failed lookup the client continues with the endpoints that it has.
@@ -235,7 +250,18 @@ export class Endpoints {
 }
 
 function fresh(transport: ClientTransport, isProved: boolean, rank = 0): Endpoint {
-  return { transport, avoidUntil: 0, restUntil: 0, failures: 0, rank, isProved, isSilent: false, streams: new Set() };
+  return {
+    transport,
+    avoidUntil: 0,
+    restUntil: 0,
+    failures: 0,
+    rank,
+    isProved,
+    isSilent: false,
+    streams: new Set(),
+    overtakenAt: Infinity,
+    hasScout: false,
+  };
 }
 
 function rankOf({ rank, isProved }: Endpoint): number {

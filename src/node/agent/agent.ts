@@ -34,7 +34,7 @@ import { judgePeer, type AgentStanding } from './agent-admission.ts';
 import { MemberCalls } from './member-calls.ts';
 import { AgentView } from './view.ts';
 import { SecretUpdates } from '../peers/secret-updates.ts';
-import { Upstream } from './upstream.ts';
+import { Upstream, type Forwarding } from './upstream.ts';
 
 const GROUP = 1;
 const LEAVE_TIMEOUT_MS = 1000;
@@ -186,12 +186,8 @@ export class Agent extends MemberCalls implements KvorumNode {
     return { ready: checks.every(({ ok }) => ok), checks };
   }
 
-  protected askMember<T>(
-    action: (node: RemoteNode) => Promise<T>,
-    timeoutMs: number,
-    late?: (result: T) => void,
-  ): Promise<T> {
-    return this.#whileJoined(() => this.#upstream.ask(action, timeoutMs, late));
+  protected askMember<T>(action: (node: RemoteNode) => Promise<T>, forwarding: Forwarding<T>): Promise<T> {
+    return this.#whileJoined(() => this.#upstream.ask(action, forwarding));
   }
 
   async #whileJoined<T>(action: (joined: JoinedAgent) => T | Promise<T>): Promise<T> {

@@ -2,6 +2,8 @@
  * Calls of an agent that only a member can answer. Each has the signature of a node's call, and
  * waits no longer than its caller.
  */
+import { txnUploadMs, uploadMs } from '../../api/call-timing.ts';
+import { callGroup } from '../../api/group-calls.ts';
 import { MAX_WAIT_MS } from '../../api/limits.ts';
 import type {
   Barriers,
@@ -21,7 +23,7 @@ import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
 import { isReadOnly } from '../../kv/nested/check.ts';
 import type { ByteKey } from '../../kv/types.ts';
 import { checkMs, checkTimeout } from '../api/request-handler.ts';
-import { pendingGroups, type Patience } from '../api/pending-api.ts';
+import { pendingGroups, type GroupCall } from '../api/pending-api.ts';
 import type { Inspection } from '../../api/inspect.ts';
 import type { Members } from '../../api/members.ts';
 import { answerBytesOf } from '../replica/pacing/command-cost.ts';
@@ -42,6 +44,15 @@ import type {
   WriteOptions,
   Written,
 } from '../../api/kvorum-node.ts';
+import {
+  isPlainGrant,
+  REPEATABLE,
+  repetitionOf,
+  repetitionOfWrite,
+  type ForwardedOptions,
+  type Repetition,
+} from './repetition.ts';
+import type { Forwarding } from './upstream.ts';
 
 export abstract class MemberCalls implements EtcdCalls {
   abstract readonly budget: Budget;
@@ -58,7 +69,7 @@ export abstract class MemberCalls implements EtcdCalls {
   constructor() {
     const pending = pendingGroups(
       ['leases', 'locks', 'elections', 'barriers', 'counters', 'shards', 'members', 'inspect'],
-      (action, patience) => this.#timed(patience, action),
+      (action, call) => (call === undefined ? this.#timed(undefined, null, action) : this.#inGroup(call, action)),
     );
     this.leases = pending.leases;
     this.locks = pending.locks;
@@ -71,17 +82,17 @@ export abstract class MemberCalls implements EtcdCalls {
   }
 
   /**
-   * Runs `action` on the member that serves this agent. Rejects at most a moment after `timeoutMs`,
-   * even if no member answers; never throws. `late`: takes a result that arrives later.
+   * Runs `action` on the member that serves this agent. Rejects at most a moment after the time
+   * limit, even if no member answers; never throws.
    */
-  protected abstract askMember<T>(
-    action: (node: RemoteNode) => Promise<T>,
-    timeoutMs: number,
-    late?: (result: T) => void,
-  ): Promise<T>;
+  protected abstract askMember<T>(action: (node: RemoteNode) => Promise<T>, forwarding: Forwarding<T>): Promise<T>;
 
   put(key: Key, value: Value, options?: PutOptions): Promise<PutAnswer> {
-    return this.#timed(options, (node) => node.put(key, value, options));
+    return this.#timed(
+      options,
+      repetitionOfWrite(options, () => uploadMs(value)),
+      (node) => node.put(key, value, options),
+    );
   }
 
   get(key: Key, options?: ReadOptions): Promise<GetAnswer> {
@@ -89,14 +100,14 @@ export abstract class MemberCalls implements EtcdCalls {
   }
 
   delete(key: Key, options?: WriteOptions): Promise<DeleteAnswer> {
-    return this.#timed(options, (node) => node.delete(key, options));
+    return this.#timed(options, repetitionOfWrite(options), (node) => node.delete(key, options));
   }
 
   deleteRange(
     range: { prefix: Key } | { start: Key; end: Key | null },
     options?: MutationOptions,
   ): Promise<DeleteAnswer> {
-    return this.#timed(options, (node) => node.deleteRange(range, options));
+    return this.#timed(options, repetitionOfWrite(options), (node) => node.deleteRange(range, options));
   }
 
   list(options?: ListOptions): Promise<ListAnswer> {
@@ -104,40 +115,47 @@ export abstract class MemberCalls implements EtcdCalls {
   }
 
   txn(request: TxnRequest, options?: MutationOptions): Promise<TxnAnswer> {
-    return this.#timed(options, (node) => node.txn(request, options));
+    return this.#timed(
+      options,
+      repetitionOfWrite(options, () => txnUploadMs(request)),
+      (node) => node.txn(request, options),
+    );
   }
 
   nestedTxn(txn: NestedTxn, options?: MutationOptions & StateOptions): Promise<NestedTxnAnswer> {
     const action = (node: RemoteNode): Promise<NestedTxnAnswer> => node.nestedTxn(txn, options);
-    return isReadOnly(txn) ? this.#read(options, action, answerBytesOf) : this.#timed(options, action);
+    return isReadOnly(txn)
+      ? this.#read(options, action, answerBytesOf)
+      : this.#timed(options, repetitionOfWrite(options), action);
   }
 
   leaseGrantAs(request: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer> {
-    return this.#timed(options, (node) => node.leaseGrantAs(request, options));
+    return this.#timed(options, repetitionOfWrite(options), (node) => node.leaseGrantAs(request, options));
   }
 
   leaseKeys(id: string, options?: StateOptions): Promise<readonly ByteKey[]> {
-    return this.#timed(options, (node) => node.leaseKeys(id, options));
+    return this.#timed(options, REPEATABLE, (node) => node.leaseKeys(id, options));
   }
 
   hashHistory(revision: number, options?: CallOptions): Promise<HistoryHash> {
-    return this.#timed(options, (node) => node.hashHistory(revision, options));
+    return this.#timed(options, null, (node) => node.hashHistory(revision, options));
   }
 
   watch(options?: WatchOptions): Promise<Watch> {
     return this.#timed(
       options,
+      REPEATABLE,
       (node) => node.watch(options),
       (watch) => watch.close(),
     );
   }
 
   compact(revision: number, options?: MutationOptions): Promise<Written & { readonly compactedRevision: number }> {
-    return this.#timed(options, (node) => node.compact(revision, options));
+    return this.#timed(options, repetitionOfWrite(options), (node) => node.compact(revision, options));
   }
 
   transferLeadership(to?: string, options?: CallOptions): Promise<{ leader: string | null }> {
-    return this.#timed(options, (node) => node.transferLeadership(to, options));
+    return this.#timed(options, null, (node) => node.transferLeadership(to, options));
   }
 
   /**
@@ -150,7 +168,7 @@ export abstract class MemberCalls implements EtcdCalls {
     bytesOf: (answer: T) => number,
   ): Promise<T> {
     const { budget } = this;
-    const first = await this.#timed(options, action).then((answer) => {
+    const first = await this.#timed(options, REPEATABLE, action).then((answer) => {
       const bytes = bytesOf(answer);
       return bytes <= SMALL_ANSWER_BYTES || budget.hasRoom ? { answer } : { bytes };
     });
@@ -158,22 +176,50 @@ export abstract class MemberCalls implements EtcdCalls {
     await budget.room(first.bytes, { timeoutMs: checkTimeout(options?.timeoutMs), signal: options?.signal });
     const hold = budget.hold(first.bytes);
     try {
-      return await this.#timed(options, action);
+      return await this.#timed(options, REPEATABLE, action);
     } finally {
       hold.release();
     }
   }
 
+  async #inGroup<T>(call: GroupCall, action: (node: RemoteNode) => Promise<T>): Promise<T> {
+    const { group, method, spec, args } = call;
+    const options = args[spec.takes.length] as ForwardedOptions | undefined;
+    const repetition = repetitionOf(call, options);
+    if (isPlainGrant(call, options)) {
+      // A lease that cannot be revoked expires.
+      const revoke = (lease: T): void => void this.leases.revoke((lease as LeaseAnswer).id).catch(() => undefined);
+      return await this.#timed(options, repetition, action, revoke);
+    }
+    const signal = options?.signal;
+    if (repetition === null || spec.kind !== 'waits' || signal === undefined) {
+      return await this.#timed(options, repetition, action);
+    }
+    // A caller that hangs up with its grant must not abort the attempt that has lost: a member of
+    // 0.3.0 would release the lock.
+    signal.throwIfAborted();
+    const untilAnswer = new AbortController();
+    const abort = (): void => untilAnswer.abort(signal.reason);
+    signal.addEventListener('abort', abort);
+    const given = args.with(spec.takes.length, { ...options, signal: untilAnswer.signal });
+    try {
+      return await this.#timed(options, repetition, (node) => callGroup(node, group, method, given) as Promise<T>);
+    } finally {
+      signal.removeEventListener('abort', abort);
+    }
+  }
+
   async #timed<T>(
-    patience: Patience | undefined,
+    options: ForwardedOptions | undefined,
+    repetition: Repetition | null,
     action: (node: RemoteNode) => Promise<T>,
-    late?: (result: T) => void,
+    discard?: (result: T) => void,
   ): Promise<T> {
-    return await this.askMember(action, patienceMs(patience), late);
+    return await this.askMember(action, { timeoutMs: patienceMs(options), repetition, discard });
   }
 }
 
 /** Returns the longest wait of a call. Throws as the member would. */
-function patienceMs({ timeoutMs, waitMs }: Patience = {}): number {
+function patienceMs({ timeoutMs, waitMs }: ForwardedOptions = {}): number {
   return checkTimeout(timeoutMs) + checkMs('waitMs', waitMs, 0, MAX_WAIT_MS, 0);
 }

@@ -1,13 +1,24 @@
 /**
  * Chooses the member that serves an agent's calls: one at a time, any that is linked and healthy.
- * When it fails, another takes its place. Calls pending on a lost member reject with outcome
- * unknown; the caller decides whether to repeat them.
+ * When it fails or is overtaken (src/race.ts), another takes its place. Calls pending on a lost
+ * member reject with outcome unknown; the caller decides whether to repeat them.
  */
 import { KvorumError } from '../../errors.ts';
+import { Pace, Race, type After, type Rival } from '../../race.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Peer } from '../../transport/types.ts';
 import { RemoteNode } from '../remote/remote-node.ts';
 import { Requester } from '../remote/requester.ts';
+import type { Repetition } from './repetition.ts';
+
+export interface Forwarding<T> {
+  /** Time limit that the member gets. */
+  readonly timeoutMs: number;
+  /** Null: the call has one attempt only. */
+  readonly repetition: Repetition | null;
+  /** Takes each result that the caller does not get. */
+  readonly discard?: ((result: T) => void) | undefined;
+}
 
 export interface UpstreamOptions {
   /** Returns false if the frame was not sent. */
@@ -36,14 +47,26 @@ const PASS_OVER_MS = 3000;
  */
 const ANSWER_GRACE_MS = 1000;
 
-interface Member {
+interface Member extends Rival {
+  readonly id: NodeId;
   readonly name: string;
   readonly requester: Requester;
   readonly node: RemoteNode;
   passedOverUntilMs: number;
 }
 
+/** Carries the answer of a release that has found nothing, while other attempts are pending. */
+class NothingReleased extends KvorumError {
+  readonly answer: unknown;
+
+  constructor(answer: unknown) {
+    super('ERR_LOCK_LOST', 'there was nothing to release');
+    this.answer = answer;
+  }
+}
+
 export class Upstream {
+  readonly #pace: Pace;
   readonly #options: UpstreamOptions;
   readonly #members = new Map<NodeId, Member>();
   #current: NodeId | null = null;
@@ -53,6 +76,7 @@ export class Upstream {
 
   constructor(options: UpstreamOptions) {
     this.#options = options;
+    this.#pace = new Pace(options);
   }
 
   /** Number of members that can be asked now. */
@@ -76,48 +100,94 @@ export class Upstream {
 
   /** Throws ERR_NO_LEADER (outcome none) while no member is linked, and ERR_CLOSED at the end. */
   get node(): RemoteNode {
+    return this.#serving().node;
+  }
+
+  #serving(): Member {
     if (this.#closed !== null) throw this.#closed;
     const member = this.#find();
     if (member === null) throw new KvorumError('ERR_NO_LEADER', 'no member of the cluster can be reached');
-    return member.node;
+    return member;
   }
 
   /**
-   * Runs `action` on the current member. If the member knows no leader, or does not even report a
-   * timeout, the next call goes to another one; the caller gets the error all the same.
-   * `timeoutMs`: timeout given to the member. `late`: takes a result that arrives after the
-   * caller's timeout.
+   * Runs `action` on the current member, and on another one too if it is late and may be repeated.
+   * If a member knows no leader, or does not even report a timeout, the next call goes to another
+   * one.
    */
-  async ask<T>(action: (node: RemoteNode) => Promise<T>, timeoutMs: number, late?: (result: T) => void): Promise<T> {
-    const { node } = this;
-    const silence = this.#silence(timeoutMs + ANSWER_GRACE_MS);
+  async ask<T>(
+    action: (node: RemoteNode) => Promise<T>,
+    { timeoutMs, repetition, discard }: Forwarding<T>,
+  ): Promise<T> {
+    const options = this.#options;
+    const deadline = options.now() + timeoutMs;
+    const hasReleased = repetition?.hasReleased;
+    const attempt =
+      hasReleased === undefined
+        ? action
+        : async (node: RemoteNode): Promise<T> => {
+            const answer = await action(node);
+            if (hasReleased(answer)) return answer;
+            throw new NothingReleased(answer);
+          };
+    const race = new Race<Member, T>(
+      this.#pace,
+      {
+        isRepeatable: repetition !== null,
+        isSelfDefeating: hasReleased !== undefined,
+        extraMs: repetition?.extraMs,
+        overdueMs: repetition?.overdueMs,
+        discard,
+        send: ({ node }, after) =>
+          this.#within(node, Math.round(deadline - options.now()) + ANSWER_GRACE_MS, after, attempt, discard),
+        choose: (busy) => (options.now() < deadline ? this.#choose(busy) : null),
+        ended: ({ node }, error) => {
+          if (KvorumError.is(error, 'ERR_NO_LEADER')) this.#passOver(node);
+        },
+        overtaken: ({ id, node }, winner) => {
+          this.#passOver(node);
+          if (this.#current === id) this.#current = winner.id;
+        },
+      },
+      this.#serving(),
+    );
     try {
-      const result = action(node);
-      if (late !== undefined) result.then((given) => silence.isOver() && late(given)).catch(() => undefined);
-      return await Promise.race([result, silence.over]);
+      return await race.run();
     } catch (error) {
-      if (KvorumError.is(error, 'ERR_NO_LEADER') || silence.isOver()) this.#passOver(node);
+      if (error instanceof NothingReleased) return error.answer as T;
       throw error;
-    } finally {
-      silence.cancel();
     }
   }
 
-  #silence(ms: number): {
-    readonly over: Promise<never>;
-    readonly isOver: () => boolean;
-    readonly cancel: () => void;
-  } {
-    let isOver = false;
-    let cancel = (): void => undefined;
-    const over = new Promise<never>((_, reject) => {
-      cancel = this.#options.after(ms, () => {
+  /** Makes one attempt, and rejects if the member is silent for `limitMs`. */
+  #within<T>(
+    node: RemoteNode,
+    limitMs: number,
+    after: After,
+    attempt: (node: RemoteNode) => Promise<T>,
+    discard: Forwarding<T>['discard'],
+  ): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const result = attempt(node);
+      let isOver = false;
+      const cancel = after(limitMs, () => {
         isOver = true;
+        this.#passOver(node);
         const message = 'the member that was asked has not answered in time, nor said that it could not';
         reject(new KvorumError('ERR_TIMEOUT', message, { outcome: 'unknown' }));
       });
+      result.then(
+        (answer) => {
+          cancel();
+          if (isOver) discard?.(answer);
+          else resolve(answer);
+        },
+        (error: Error) => {
+          cancel();
+          reject(error);
+        },
+      );
     });
-    return { over, isOver: () => isOver, cancel: () => cancel() };
   }
 
   has(id: NodeId): boolean {
@@ -138,7 +208,15 @@ export class Upstream {
     const node = new RemoteNode(requester);
     requester.revision = this.#revision;
     requester.term = this.#term;
-    this.#members.set(id, { name, requester, node, passedOverUntilMs: -Infinity });
+    this.#members.set(id, {
+      id,
+      name,
+      requester,
+      node,
+      passedOverUntilMs: -Infinity,
+      overtakenAt: Infinity,
+      hasScout: false,
+    });
   }
 
   down(id: NodeId): void {
@@ -170,18 +248,21 @@ export class Upstream {
   }
 
   #find(): Member | null {
-    const { random } = this.#options;
     const current = this.#current === null ? undefined : this.#members.get(this.#current);
-    if (current !== undefined && this.#current !== null && this.#isGood(this.#current)) return current;
-    const ids = [...this.#members.keys()];
+    if (current !== undefined && this.#isGood(current.id)) return current;
+    const member = this.#choose([]);
+    this.#current = member?.id ?? null;
+    return member;
+  }
+
+  /** Returns any of the best members, except the `busy` ones. */
+  #choose(busy: readonly Member[]): Member | null {
+    const free = [...this.#members.values()].filter((member) => !busy.includes(member));
     // An apparently unhealthy member is better than none: gossip may be wrong, and a member that
     // knew no leader may know one now.
-    const choice = [ids.filter((id) => this.#isGood(id)), ids.filter((id) => this.#options.isWell(id))].find(
-      ({ length }) => length > 0,
-    );
-    const id = (choice ?? ids)[Math.floor(random() * (choice ?? ids).length)];
-    this.#current = id ?? null;
-    return id === undefined ? null : (this.#members.get(id) ?? null);
+    const ranks = [free.filter(({ id }) => this.#isGood(id)), free.filter(({ id }) => this.#options.isWell(id))];
+    const choice = ranks.find(({ length }) => length > 0) ?? free;
+    return choice[Math.floor(this.#options.random() * choice.length)] ?? null;
   }
 
   #isGood(id: NodeId): boolean {

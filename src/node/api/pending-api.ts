@@ -2,31 +2,30 @@
  * Call groups whose calls go to an object that may not exist yet: a node that has not joined its
  * cluster, or the member that serves an agent.
  */
-import { buildGroups, callGroup, type CallGroups } from '../../api/group-calls.ts';
+import { buildGroups, callGroup, type CallGroups, type CallSpec } from '../../api/group-calls.ts';
 
-/** Time that the caller allows: the timeout of the call, and the time in a queue. */
-export interface Patience {
-  readonly timeoutMs?: number | undefined;
-  readonly waitMs?: number | undefined;
+/** A call in a group. The options follow the arguments that its row in the call table takes. */
+export interface GroupCall {
+  readonly group: string;
+  readonly method: string;
+  readonly spec: CallSpec;
+  readonly args: readonly unknown[];
 }
 
 type Serve<G extends keyof CallGroups> = <T>(
   action: (api: Pick<CallGroups, G>) => Promise<T>,
-  patience?: Patience,
+  call?: GroupCall,
 ) => Promise<T>;
 
 /** `serve` runs each call when the groups are there, or rejects. */
 export function pendingGroups<G extends keyof CallGroups>(groups: readonly G[], serve: Serve<G>): Pick<CallGroups, G> {
-  return buildGroups(groups, (group, method, { kind, takes }) => {
-    if (kind === 'streams') {
+  return buildGroups(groups, (group, method, spec) => {
+    if (spec.kind === 'streams') {
       return (...args) =>
         new PendingIterator(serve((api) => Promise.resolve(callGroup(api, group, method, args) as Closable<unknown>)));
     }
     return (...args) =>
-      serve(
-        (api) => callGroup(api, group, method, args) as Promise<unknown>,
-        args[takes.length] as Patience | undefined,
-      );
+      serve((api) => callGroup(api, group, method, args) as Promise<unknown>, { group, method, spec, args });
   });
 }
 

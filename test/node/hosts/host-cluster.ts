@@ -1,9 +1,12 @@
 /** A simulated cluster on hosts that can become sick, with a steady writer. */
 import { onTestFinished } from 'vitest';
 
+import { createClient, type Client } from '../../../src/client/client.ts';
+import { text } from '../../../src/client/codec.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { SimCluster, type SimClusterOptions } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
+import { SimTransport } from '../../../src/testing/sim-transport.ts';
 import { SickHosts, type SicknessKind } from '../../sim/sick-hosts.ts';
 
 export interface HostOptions extends Omit<SimClusterOptions, 'network'> {
@@ -51,6 +54,22 @@ export async function hostCluster({ delayMs = () => 1, writeMs = () => 2, keepLe
       return times;
     },
   };
+}
+
+/** Returns a client of these nodes, which begins with the node at `first`. */
+export function clientAt({ time, random }: SimCluster, nodes: readonly SimNode[], first = 0): Client {
+  const own = random.fork();
+  const draws = [(first + 0.5) / nodes.length];
+  const environment = {
+    now: () => time.now,
+    random: () => draws.pop() ?? own.float(),
+    after: (delayMs: number, task: () => void) => time.schedule(delayMs, task),
+  };
+  return createClient(
+    nodes.map((node) => new SimTransport(node)),
+    text,
+    { environment },
+  );
 }
 
 function nameOf(address: string): string {

@@ -39,6 +39,7 @@ import type {
   ShardSyncRequest,
   ShardUpdate,
 } from '../../../api/shards.ts';
+import { MAX_HELD_MS } from '../../../api/call-timing.ts';
 import { TurnBatch } from '../turn-batch.ts';
 import { infoOf, type ShardFeed } from './feed.ts';
 
@@ -57,7 +58,7 @@ const CATCH_UP_MS = 250;
  * Longest time for which a sync that only renews its lease waits for others to share its command: a
  * part of the TTL, and of the time that the caller allows.
  */
-const RENEWAL_WAIT = { partOfTtl: 0.1, partOfTimeout: 0.25, mostMs: 500 };
+const RENEWAL_WAIT = { partOfTtl: 0.05, partOfTimeout: 0.25, mostMs: MAX_HELD_MS };
 
 const encoder = new TextEncoder();
 
