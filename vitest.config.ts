@@ -76,6 +76,8 @@ const SLOW = [
   'test/node/dht/',
   'test/node/gossip/cluster.test.ts',
   'test/node/health/health-monitor.test.ts',
+  'test/node/hosts/late-calls.test.ts',
+  'test/node/hosts/raced-histories.test.ts',
   'test/node/hosts/sick-leader.test.ts',
   'test/node/inspect/leaderless-streams.test.ts',
   'test/node/inspect/stalls.test.ts',

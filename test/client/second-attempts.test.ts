@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 
 import { Random } from '../../src/testing/random.ts';
-import { testSeed } from '../seed.ts';
+import { TEST_SEED } from '../seed.ts';
 import { failure, type FakeTime } from './fake-time.ts';
 import { fails, FakeStream, gives, never, scene, type Answer, type Scene } from './fake-transport.ts';
 
@@ -139,7 +139,7 @@ describe('a late call', () => {
 test('under overload, second attempts add at most a tenth to the requests', async () => {
   const CALLS = 1500;
   for (let run = 0; run < 24; run++) {
-    const seed = testSeed(run);
+    const seed = TEST_SEED * 100 + run;
     const random = new Random(seed);
     const made = await warm(random.between(2, 5));
     const { client, nodes, time } = made;
@@ -155,8 +155,9 @@ test('under overload, second attempts add at most a tenth to the requests', asyn
       for (let call = 0; call < CALLS / callers; call++) await client.put('a', '2');
     };
     await time.until(Promise.all(Array.from({ length: callers }, caller)), CALLS * 3000);
-    // The calls that follow the last scout are paid for later.
-    const most = CALLS * 1.04 + 5 + callers;
+    // Renewals of the session earn attempts too. The calls that follow the last scout pay later.
+    const renewals = nodes.flatMap((node) => node.of('leaseRenew')).length;
+    const most = CALLS + (CALLS + renewals) * 0.04 + 5 + callers;
     expect(
       puts(made).reduce((sum, count) => sum + count),
       `seed ${seed}`,

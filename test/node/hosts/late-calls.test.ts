@@ -110,8 +110,7 @@ describe.each(['members', 'agents'] as const)('clients of %s keep their shards a
     const { cluster, write } = await hostCluster({ writeMs: () => writeMs });
     const losses = await holdings(cluster, await clientsOf(cluster, via));
     writeMs = slowMs;
-    const times = await write(() => cluster.nodes[0]!, 20_000, 500);
-    console.log(times.map(Math.round).join(' '));
+    await write(() => cluster.nodes[0]!, 20_000, 500);
     expect(losses).toEqual({ shards: 0, locks: 0 });
   });
 });
