@@ -25,6 +25,7 @@ class LimitedNode extends FakeNode {
       allows: () => true,
       permits: () => true,
       check: () => undefined,
+      tokenEnds: () => [],
     } satisfies Partial<NodeAccess> as unknown as NodeAccess;
   }
 }
