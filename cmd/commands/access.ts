@@ -33,7 +33,18 @@ async function ask<T>(
   return jsonOf(await call(connection, { ...rest, headers, ...body, repeatable: true })) as T;
 }
 
+async function warnOfAnonymous({ policy }: AccessAnswer): Promise<void> {
+  const { isOpenToAnonymous } = await import('../../src/machine/access/anonymous.ts');
+  // The text of `show` says so for an open policy.
+  if (policy === null || policy.open === true || !isOpenToAnonymous(policy)) return;
+  console.error(
+    'kvorum: warning: at nodes without an HTTP token, callers without a token may write all keys or remove ' +
+      'members: remove the principal `anonymous`, or limit it to some prefixes',
+  );
+}
+
 async function show(values: ClientValues, answer: AccessAnswer): Promise<ExitCode> {
+  await warnOfAnonymous(answer);
   if (values.output === 'json') {
     await writeJson(answer);
     return EXIT.ok;

@@ -96,9 +96,10 @@ function checkAnswers(nodes: readonly NodeReport[], members: readonly Member[], 
 function checkExposure(nodes: readonly (NodeReport & { readonly name: string })[]): Verdict {
   const remote = nodes.filter((node) => isOpenToNetwork(node, 'http') || isOpenToNetwork(node, 'https'));
   const ok = 'only with a token, and encrypted';
-  const open = each(remote, ok, ({ isOpen, anonymousRights }) => {
+  const open = each(remote, ok, ({ isOpen, anonymousRights, metrics }) => {
     if (isOpen) return warn('everybody in the network can read and write', 'set --http-token-file');
-    if (anonymousRights === null) return null;
+    // The check `access` reports the worst case.
+    if (anonymousRights === null || metrics?.max('kvorum_http_open_to_anonymous') === 1) return null;
     const help = 'if that is not intended, remove `anonymous` from the access policy, or set --http-token-file';
     return warn(`everybody in the network may ${anonymousRights}`, help);
   });

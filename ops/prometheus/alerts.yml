@@ -197,6 +197,23 @@ groups:
           summary: '{{ $labels.instance }} cannot use its new certificate'
           description: It serves the former one. The log of the node has the reason. Replace the files again.
 
+      - alert: KvorumCredentialExpires
+        expr: max by (job, cell, subject) (kvorum_finding{alert="KvorumCredentialExpires"})
+        # A caller that has just got its new credential is known by the old one for a little longer.
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A credential expires soon: {{ $labels.subject }}'
+          description: '`kvorum doctor` says when. Follow "Renewals" in docs/production.md; no restart is needed.'
+
+      - alert: KvorumOpenToAnonymous
+        expr: max by (job, cell) (kvorum_finding{alert="KvorumOpenToAnonymous"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Callers without a token may write all keys{{ with $labels.cell }} of cell {{ . }}{{ end }}, or remove members'
+          description: Remove the principal `anonymous` from the access policy, or limit it to some prefixes.
+
       - alert: KvorumSecretsDiffer
         expr: max by (job, cell) (kvorum_finding{alert="KvorumSecretsDiffer"})
         for: 1h

@@ -101,6 +101,8 @@ export interface NodeAccess {
    * The caller still ends with the password, or when the token is revoked.
    */
   authenticateLogin(token: string): Caller | null;
+  /** Returns why `authenticate` refuses a token, and what to do. */
+  whyInvalid(token: string): string;
   /** For each principal that calls this node, the token in use that must be renewed first. */
   tokenEnds(): readonly CredentialEnd[];
   /** True if the caller's token was valid and has expired since. */

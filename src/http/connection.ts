@@ -68,6 +68,8 @@ export class Connection {
   callerUntil = -Infinity;
   /** Principal that the client certificate names; null if there is none. */
   certified: Caller | null = null;
+  /** Subject of a client certificate that names no principal. */
+  namelessSubject: string | null = null;
   #controller: AbortController | null = null;
   #probing: NodeJS.Timeout | null = null;
 

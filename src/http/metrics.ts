@@ -95,6 +95,11 @@ export interface TlsState {
   readonly ends: readonly CredentialEnd[];
 }
 
+export interface CredentialState {
+  readonly credentialEnds: () => readonly CredentialEnd[];
+  readonly isOpenToAnonymous: () => boolean;
+}
+
 /** Whether other machines can connect to each listener of the API. */
 export type Listeners = ReadonlyMap<'http' | 'https', boolean>;
 
@@ -114,11 +119,11 @@ export class HttpMetrics {
   readonly #names: string[] = [];
   readonly none: RouteMetrics;
 
-  constructor(registry: Registry, levels: () => Levels, credentialEnds: () => readonly CredentialEnd[]) {
+  constructor(registry: Registry, levels: () => Levels, credentials: CredentialState) {
     this.#registry = registry;
     this.none = this.#add('', NO_ROUTE);
     this.#register(levels);
-    this.#registerEnds(credentialEnds);
+    this.#registerCredentials(credentials);
   }
 
   of(route: { readonly method: string; readonly path: string }): RouteMetrics {
@@ -140,22 +145,37 @@ export class HttpMetrics {
     return metrics;
   }
 
-  #registerEnds(ends: () => readonly CredentialEnd[]): void {
-    const gauge = (name: string, help: string, timeOf: (end: CredentialEnd) => number): void => {
+  #registerCredentials({ credentialEnds, isOpenToAnonymous }: CredentialState): void {
+    const registers = [this.#registry];
+    const gauge = (name: string, help: string, msOf: (end: CredentialEnd) => number | undefined): void => {
       this.#names.push(name);
       void new Gauge({
         name,
-        help: `${help}, in seconds since 1970`,
+        help,
         labelNames: ['kind', 'name'],
-        registers: [this.#registry],
+        registers,
         collect() {
           this.reset();
-          for (const end of ends()) this.set({ kind: end.kind, name: end.name }, timeOf(end) / 1000);
+          for (const end of credentialEnds()) {
+            const ms = msOf(end);
+            if (ms !== undefined) this.set({ kind: end.kind, name: end.name }, ms / 1000);
+          }
         },
       });
     };
-    gauge('kvorum_credential_not_after_seconds', 'Time at which a credential expires', (end) => end.notAfterMs);
-    gauge('kvorum_credential_warn_after_seconds', 'Time from which a credential must be renewed', warnAfterMs);
+    const time = 'Time in seconds since 1970';
+    gauge('kvorum_credential_not_after_seconds', `${time} at which a credential expires`, (end) => end.notAfterMs);
+    gauge('kvorum_credential_warn_after_seconds', `${time} from which a credential must be renewed`, warnAfterMs);
+    gauge('kvorum_credential_idle_seconds', 'Time since a caller has used a credential', (end) => end.idleMs);
+    this.#names.push('kvorum_http_open_to_anonymous');
+    void new Gauge({
+      name: 'kvorum_http_open_to_anonymous',
+      help: '1 if the enforced policy lets callers without a token write all keys, or remove members',
+      registers,
+      collect() {
+        this.set(Number(isOpenToAnonymous()));
+      },
+    });
   }
 
   #register(levels: () => Levels): void {

@@ -1,5 +1,6 @@
 /**
- * Logs requests without the right token. Each address gets at most one line per minute.
+ * Logs refused callers, by default those without the right token.
+ * Each address gets at most one line per minute.
  */
 import { performance } from 'node:perf_hooks';
 
@@ -20,18 +21,25 @@ interface Entry {
 }
 
 export class RefusalLog {
-  readonly #logger: Logger;
+  readonly #write: (fields: object) => void;
   readonly #now: () => number;
   /** In the order of `loggedAt`. */
   readonly #entries = new Map<string, Entry>();
 
-  constructor(logger: Logger, now: () => number = () => performance.now()) {
-    this.#logger = logger;
+  constructor(
+    logger: Logger,
+    now: () => number = () => performance.now(),
+    [level, message]: readonly ['info' | 'warn', string] = [
+      'warn',
+      'HTTP requests refused: bearer token missing or wrong',
+    ],
+  ) {
+    this.#write = (fields) => logger[level](fields, message);
     this.#now = now;
   }
 
-  /** `address`: undefined if the client is gone already. */
-  record(address = 'unknown'): void {
+  /** `address`: undefined if the client is gone already. `details` is only called for a line. */
+  record(address = 'unknown', details: () => object = () => ({})): void {
     const now = this.#now();
     const key = this.#entries.has(address) || this.#makeRoom(now) ? address : OTHERS;
     const entry = this.#entries.get(key);
@@ -42,7 +50,7 @@ export class RefusalLog {
     this.#entries.delete(key);
     this.#entries.set(key, { loggedAt: now, unlogged: 0 });
     const requests = 1 + (entry?.unlogged ?? 0);
-    this.#logger.warn({ address: key, requests }, 'HTTP requests refused: bearer token missing or wrong');
+    this.#write({ address: key, requests, ...details() });
   }
 
   /** Forgets addresses whose minute is over, if there is no room for another one. */

@@ -8,6 +8,7 @@ import { Registry } from 'prom-client';
 import { budgetOf } from '../budget.ts';
 import type { CredentialEnd } from '../credential-ends.ts';
 import { KvorumError } from '../errors.ts';
+import { isOpenToAnonymous } from '../machine/access/anonymous.ts';
 import { rulesOf, type Role } from '../machine/access/policy.ts';
 import { CallerShares } from '../node/api/access/caller-shares.ts';
 import { guardNode } from '../node/api/access/guarded-node.ts';
@@ -177,7 +178,7 @@ export class ServerContext {
         tls: this.tls,
         listeners: this.listeners,
       }),
-      () => this.credentialEnds(),
+      { credentialEnds: () => this.#credentialEnds(), isOpenToAnonymous: () => this.#isOpenToAnonymous() },
     );
     this.browsers = new BrowserGuard(options, () => {
       // Agents are no members, and do not know the cluster secret.
@@ -196,8 +197,14 @@ export class ServerContext {
   }
 
   /** Returns the ends of this node's certificates, and of the credentials that its callers use. */
-  credentialEnds(): readonly CredentialEnd[] {
+  #credentialEnds(): readonly CredentialEnd[] {
     return [...(this.tls?.ends ?? []), ...(this.access?.tokenEnds() ?? [])];
+  }
+
+  /** A node with an HTTP token refuses callers without a token, whatever the policy says. */
+  #isOpenToAnonymous(): boolean {
+    const policy = this.httpTokens === null ? this.access?.policy() : null;
+    return policy?.enforce === true && isOpenToAnonymous(policy);
   }
 
   /** Returns the request id of the client if it is safe to echo, else a new one. */
@@ -247,8 +254,20 @@ export class ServerContext {
     }
     // Without a policy, a node without an HTTP token ignores tokens.
     if (this.httpTokens === null && access?.revision === 0) return ANONYMOUS;
-    this.#refusals?.record(socket.remoteAddress);
+    this.#refusals?.record(socket.remoteAddress, () => (isAccessToken ? { reason: access?.whyInvalid(token) } : {}));
     return null;
+  }
+
+  /** Returns the error for a request whose caller is null. */
+  unauthenticated({ headers: { authorization }, socket }: IncomingMessage): KvorumError {
+    const connection = connectionOf(socket);
+    const token = connection.bearerToken(authorization);
+    const { certified } = connection;
+    let reason = 'this request needs Authorization: Bearer with the right token';
+    if (this.access !== null && token?.startsWith(ACCESS_TOKEN_PREFIX) === true) reason = this.access.whyInvalid(token);
+    else if (authorization === undefined && certified !== null)
+      reason += `: the access policy has no principal ${certified.name}, which the client certificate names`;
+    return new KvorumError('ERR_UNAUTHENTICATED', reason);
   }
 
   /** A certificate stands in for the HTTP token only if the policy has its principal. */

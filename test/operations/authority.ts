@@ -19,9 +19,11 @@ export class Authority {
   readonly #directory: string;
   #issued = 0;
 
-  constructor(directory: string, name = 'authority of a test') {
+  /** With `parent`, this is an intermediate authority. */
+  constructor(directory: string, name = 'authority of a test', parent?: Authority) {
     this.#directory = directory;
     const authority = ['-subj', `/CN=${name}`, '-addext', 'basicConstraints=critical,CA:TRUE'];
+    if (parent !== undefined) authority.push('-CA', parent.certFile, '-CAkey', parent.#file('ca.key'));
     this.#request([...authority, '-keyout', this.#file('ca.key'), '-out', this.#file('ca.crt')]);
     this.certFile = this.#file('ca.crt');
     this.certificate = readFileSync(this.certFile, 'utf8');

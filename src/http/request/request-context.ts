@@ -39,6 +39,7 @@ import { originOf, recordRefusal } from './request-audit.ts';
 import { endSpan, startSpan } from './request-span.ts';
 import type { QueryOf, QuerySpec } from './query.ts';
 import type { RouteRules } from './route-rules.ts';
+import { withNamelessCertificate } from '../tls/refused-certificate.ts';
 import type { ServerContext } from '../server-context.ts';
 
 /**
@@ -168,11 +169,7 @@ export class RequestContext implements BodyReader, Applicant {
     }
     const caller = open ? 'everyone' : server.callerOf(request, this.#startedAt);
     if (caller === null) {
-      const error = new KvorumError(
-        'ERR_UNAUTHENTICATED',
-        'this request needs Authorization: Bearer with the right token',
-      );
-      this.fail(error, ['WWW-Authenticate', 'Bearer realm="kvorum"']);
+      this.fail(server.unauthenticated(request), ['WWW-Authenticate', 'Bearer realm="kvorum"']);
       return false;
     }
     if (caller !== 'everyone') this.#caller = caller;
@@ -466,7 +463,7 @@ export class RequestContext implements BodyReader, Applicant {
       this.#finish(STATUS_HUNG_UP);
       return;
     }
-    const error = reportable(thrown, this.#route.mutating);
+    const error = withNamelessCertificate(reportable(thrown, this.#route.mutating), this.request);
     if (error.code === 'ERR_INTERNAL') {
       this.server.logger?.error({ err: thrown, requestId: this.requestId }, 'request failed with an internal error');
     }

@@ -14,6 +14,7 @@ import { KvorumError } from '../../errors.ts';
 import type { Logger, TlsOptions } from '../../api/kvorum-node.ts';
 import type { ConnectionTable } from '../admission/connection-table.ts';
 import { closeServer } from '../further-addresses.ts';
+import { RefusalLog } from '../refusal-log.ts';
 import {
   checkPair,
   endsOfCertificates,
@@ -68,7 +69,8 @@ export class TlsListener {
     }
     const clients = (this.#clients = clientCertificatesOf(options));
     const handshaking = this.#handshaking;
-    const verification = { requestCert: clients !== null, rejectUnauthorized: true, ...clients?.contextOptions };
+    // `accept` refuses a certificate. Node.js would close the connection without a reason.
+    const verification = { requestCert: clients !== null, rejectUnauthorized: false, ...clients?.contextOptions };
     this.#server = createServer(
       {
         ...this.#pair,
@@ -78,10 +80,11 @@ export class TlsListener {
         noDelay: true,
       },
       (socket) => {
+        // A refused socket stays in the table of connections until it is closed.
+        if (clients?.accept(socket) === false) return;
         const plain = handshaking.get(endsOf(socket));
         if (plain !== undefined) options.connections.forget(plain);
         handshaking.delete(endsOf(socket));
-        clients?.accept(socket);
         http.emit('connection', socket);
       },
     );
@@ -91,9 +94,15 @@ export class TlsListener {
       handshaking.set(ends, socket);
       socket.once('close', () => handshaking.get(ends) === socket && handshaking.delete(ends));
     });
-    // Clients that speak plain HTTP, do not trust the certificate, or lack their own.
-    this.#server.on('tlsClientError', (error, socket) => {
-      options.logger?.debug({ address: socket.remoteAddress, error: error.message }, 'TLS handshake failed');
+    const failures = options.logger && new RefusalLog(options.logger, undefined, ['warn', 'TLS handshake failed']);
+    // Clients that speak plain HTTP, do not trust the certificate, or say nothing.
+    this.#server.on('tlsClientError', ({ code, message }: NodeJS.ErrnoException, socket) => {
+      const address = socket.remoteAddress;
+      // A probe of a load balancer connects and hangs up.
+      if (code === 'ECONNRESET') options.logger?.debug({ address, error: message }, 'TLS handshake failed');
+      else failures?.record(address, () => ({ reason: code ?? message }));
+      // Node.js only reports the time-out of a handshake.
+      socket.destroy();
     });
     this.#timer = setInterval(() => this.#readAgain(), options.readEveryMs ?? READ_EVERY_MS).unref();
     this.#noteEnds();
@@ -214,9 +223,9 @@ export class TlsListener {
   }
 }
 
-function clientCertificatesOf({ clientCaFile }: TlsOptions): ClientCertificates | null {
+function clientCertificatesOf({ clientCaFile, logger }: TlsListenerOptions): ClientCertificates | null {
   try {
-    return clientCaFile === undefined ? null : new ClientCertificates(clientCaFile);
+    return clientCaFile === undefined ? null : new ClientCertificates(clientCaFile, logger);
   } catch (cause) {
     const message = `TLS client authorities ${clientCaFile}: ${(cause as Error).message}`;
     throw new KvorumError('ERR_CONFIG', message, { cause });

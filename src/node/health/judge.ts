@@ -2,7 +2,7 @@
  * The one judgement of health (ADR 0055). It is a function of the members' vitals, so `kvorum
  * doctor`, which fetches them over HTTP, and each member, which gets them from its peers, agree.
  */
-import { checkCertificates, checkSecret } from './credential-checks.ts';
+import { checkAnonymous, checkCertificates, checkCredentials, checkSecret } from './credential-checks.ts';
 import { checkHosts, checkLeader, checkProgress, checkReplicas, checkVersions, checkVoters } from './member-checks.ts';
 import { judgementsOf, type Check, type Facts, type Judgement } from './problems.ts';
 import { checkBackup, checkClocks, checkDisks, checkLimits, checkQuota } from './resource-checks.ts';
@@ -20,6 +20,8 @@ const CHECKS: Readonly<Record<string, Check>> = {
   backup: checkBackup,
   limits: checkLimits,
   certificates: checkCertificates,
+  credentials: checkCredentials,
+  access: checkAnonymous,
   secret: checkSecret,
 };
 

@@ -5,9 +5,13 @@ import type { Metrics } from './metrics-text.ts';
 /** The checks can read no other metric, and members send each other no other. */
 const VITALS = [
   'kvorum_clock_seconds',
+  'kvorum_credential_idle_seconds',
+  'kvorum_credential_not_after_seconds',
+  'kvorum_credential_warn_after_seconds',
   'kvorum_disk_free_bytes',
   'kvorum_disk_in_memory',
   'kvorum_disk_size_bytes',
+  'kvorum_http_open_to_anonymous',
   'kvorum_kv_bytes',
   'kvorum_kv_live_bytes',
   'kvorum_kv_quota_bytes',

@@ -22,7 +22,8 @@ const POLICY = {
   enforce: true,
   principals: { alice: { write: ['a/'] }, bob: { write: ['b/'] }, agents: { write: [''] } },
 };
-const REFUSED = 'no connection';
+const NO_CONNECTION = 'no connection';
+const REFUSED = /^401 .*this port needs a valid client certificate/u;
 
 function install(file: string, content: string): void {
   writeFileSync(`${file}.new`, content);
@@ -35,9 +36,11 @@ async function serve(options: ServeOptions = {}) {
   const clientCaFile = path.join(temporaryDirectory(), 'clients.crt');
   install(clientCaFile, authority.certificate);
   const lines: string[] = [];
+  const logged: object[] = [];
   let url = '';
   const log = (fields: { url?: string }, message: string): void => {
     lines.push(message);
+    logged.push({ message, ...fields });
     if (message.endsWith('listening with TLS')) url = fields.url!;
   };
   const auditLog = path.join(temporaryDirectory(), 'audit.log');
@@ -58,7 +61,7 @@ async function serve(options: ServeOptions = {}) {
       const request = https.request(url + target!, { method, agent: false, ...as(client), ...more }, (response) => {
         resolve(text(response).then((answer) => `${response.statusCode} ${answer}`));
       });
-      request.on('error', () => resolve(REFUSED)).end(body);
+      request.on('error', () => resolve(NO_CONNECTION)).end(body);
     });
   return {
     node,
@@ -68,19 +71,26 @@ async function serve(options: ServeOptions = {}) {
     clientCaFile,
     auditLog,
     lines,
+    logged,
+    port: Number(new URL(url).port),
     send,
     access: accessOf(node)!,
     /** Resolves with the principal of a request, or with its status if it is refused. */
     async principalOf(client: Issued | null, token?: string): Promise<unknown> {
       const headers = token === undefined ? {} : { authorization: `Bearer ${token}` };
       const answer = await send(client, 'GET /v1/access/me', '', { headers });
-      if (!answer.startsWith('200')) return answer === REFUSED ? answer : Number.parseInt(answer);
+      if (!answer.startsWith('200')) return answer === NO_CONNECTION ? answer : Number.parseInt(answer);
       return (JSON.parse(answer.slice(4)) as { principal: unknown }).principal;
     },
     /** Resolves with the principal of a request of the HTTP API over HTTP/2. */
     async principalOverHttp2(client: Issued): Promise<unknown> {
       const stream = connect(url, as(client)).request({ ':path': '/v1/access/me' });
       return (JSON.parse(await text(stream)) as { principal: unknown }).principal;
+    },
+    /** Resolves with the reason for which the node ends a connection of HTTP/2. */
+    async goAwayFor(client: Issued | null): Promise<string> {
+      const session = connect(url, as(client)).on('error', () => undefined);
+      return await new Promise((resolve) => session.once('goaway', (_, __, data) => resolve(String(data))));
     },
     grpcPut(client: Issued | null, key: string, headers = {}) {
       const request = Buffer.from(encode('PutRequest', { key: Buffer.from(key) }, 5));
@@ -100,17 +110,56 @@ async function serve(options: ServeOptions = {}) {
 }
 
 describe('client certificates', needs(program('openssl')), () => {
-  test('a client without a certificate of the authority gets no answer, even without a policy', async () => {
-    const { authority, send, grpcPut } = await serve({ token: 'sixteen-or-more-characters' });
+  test('a client without a certificate of the authority gets only the reason, even without a policy', async () => {
+    const { authority, node, send, grpcPut, logged, goAwayFor } = await serve({ token: 'sixteen-or-more-characters' });
     const headers = { authorization: 'Bearer sixteen-or-more-characters' };
     // The other authority has the same name.
-    for (const client of [null, new Authority(temporaryDirectory()).issue('alice')]) {
+    for (const client of [new Authority(temporaryDirectory()).issue('alice'), null]) {
       for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
-        expect(await send(client, 'GET /livez', '', { headers, maxVersion })).toBe(REFUSED);
+        expect(await send(client, 'GET /livez', '', { headers, maxVersion })).toMatch(REFUSED);
+        expect(await send(client, 'PUT /v1/kv/a/1', 'a', { headers, maxVersion })).toMatch(REFUSED);
       }
       expect((await grpcPut(client, 'a/1')).status).toMatch(/^reset/u);
+      expect(await goAwayFor(client)).toMatch(client === null ? /has sent none/u : /of no authority/u);
     }
+    expect((await node.get('a/1')).entry).toBeNull();
+    // One line a minute for each address.
+    const refusal = { message: 'TLS client certificate refused' };
+    expect(logged.filter((line) => 'reason' in line)).toMatchObject([
+      { ...refusal, address: '127.0.0.1', subject: 'CN=alice', reason: expect.stringContaining('of no authority') },
+    ]);
     expect(await send(authority.issue('alice'), 'GET /livez')).toMatch(/^200/u);
+  });
+
+  test('a client without a certificate gets no further by resuming its session', async () => {
+    const { send } = await serve();
+    for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
+      const agent = new https.Agent({ maxVersion });
+      for (let round = 0; round < 3; round++) expect(await send(null, 'GET /livez', '', { agent })).toMatch(REFUSED);
+    }
+  });
+
+  test('an intermediate authority needs no root, and admits no other certificate of that root', async () => {
+    const { clientCaFile, lines, send } = await serve();
+    const root = new Authority(temporaryDirectory(), 'root');
+    const [own, other] = ['own', 'other'].map((name) => new Authority(temporaryDirectory(), name, root));
+    const withChain = (issuer: Authority): Issued => {
+      const issued = issuer.issue('alice');
+      return { ...issued, certificate: issued.certificate + issuer.certificate + root.certificate };
+    };
+    install(clientCaFile, own!.certificate);
+    await eventually(() => lines.includes('TLS client authorities replaced'));
+    for (const client of [own!.issue('alice'), withChain(own!)])
+      expect(await send(client, 'GET /livez')).toMatch(/^200/u);
+    for (const client of [root.issue('alice'), withChain(other!)])
+      expect(await send(client, 'GET /livez')).toMatch(REFUSED);
+  });
+
+  test('a client that speaks plain HTTP is logged with its address', async () => {
+    const { port, logged } = await serve();
+    await expect(fetch(`http://127.0.0.1:${port}/livez`)).rejects.toThrow('fetch failed');
+    const line = { message: 'TLS handshake failed', address: '127.0.0.1', requests: 1, reason: 'ERR_SSL_HTTP_REQUEST' };
+    await vi.waitFor(() => expect(logged).toContainEqual(line));
   });
 
   test('the common name is the principal in all APIs, and in the audit log', async () => {
@@ -151,11 +200,13 @@ describe('client certificates', needs(program('openssl')), () => {
   });
 
   test('a certificate without one valid common name names no principal', async () => {
-    const { authority, access, principalOf } = await serve();
+    const { authority, access, principalOf, send, lines } = await serve();
     await access.apply({ ...POLICY, principals: { ...POLICY.principals, anonymous: {} } });
     const subjects = ['/', '/O=alice', '/CN=alice/CN=bob', '/CN=agents', '/CN=alice#0', '/CN=alice ', '/O=x\nCN=alice'];
     for (const subject of subjects) expect(await principalOf(authority.issue('', subject)), subject).toBe('anonymous');
     expect(await principalOf(authority.issue('', '/O=shop/CN=alice'))).toBe('alice');
+    expect(await send(authority.issue('', '/O=alice'), 'GET /v1/kv/a/1')).toMatch(/^403.*O=alice.*names no principal/u);
+    expect(lines).toContain('TLS client certificate names no principal');
   });
 
   test('a certificate replaces the HTTP token only for a principal of the policy', async () => {
@@ -182,7 +233,7 @@ describe('client certificates', needs(program('openssl')), () => {
     expect(socket.destroyed).toBe(false);
     install(clientCaFile, next.certificate);
     await eventually(() => socket.destroyed);
-    expect(await send(oldClient, 'GET /livez', '', { agent })).toBe(REFUSED);
+    expect(await send(oldClient, 'GET /livez', '', { agent })).toMatch(REFUSED);
     expect(await send(newClient, 'GET /livez')).toMatch(/^200/u);
   });
 
@@ -195,7 +246,7 @@ describe('client certificates', needs(program('openssl')), () => {
     await eventually(() => lines.includes('TLS certificate replaced'));
     expect(lines.filter((line) => line.startsWith('new TLS client authorities cannot be used'))).toHaveLength(1);
     expect(await send(authority.issue('alice'), 'GET /livez')).toMatch(/^200/u);
-    expect(await send(null, 'GET /livez')).toBe(REFUSED);
+    expect(await send(null, 'GET /livez')).toMatch(REFUSED);
   });
 
   test('a connection ends when its certificate expires', async () => {

@@ -264,6 +264,20 @@ export class AccessApi implements NodeAccess {
     return { name: claims.name, tokenId: claims.id };
   }
 
+  whyInvalid(token: string): string {
+    const { clusterId, secrets } = this.#options;
+    if (parseAccessToken(token) === null) return 'the access token was truncated or altered';
+    const advice = 'create another one with `kvorum access token`';
+    // Only a genuine token gets details: anybody can write claims.
+    const claims = verifyAccessToken(token, secrets())?.claims;
+    if (claims === undefined)
+      return `the access token was not made with a secret that this node accepts, or was altered: ${advice}`;
+    const what = `the token ${claims.id} of ${claims.name}`;
+    if (claims.clusterId !== clusterId)
+      return `${what} is for cluster ${claims.clusterId}, this is cluster ${clusterId}, as after a restore: ${advice}`;
+    return `${what} expired at ${new Date(claims.expiresMs).toISOString()}: ${advice}`;
+  }
+
   tokenEnds(): readonly CredentialEnd[] {
     const { gate } = this.#options;
     const { rules } = gate;

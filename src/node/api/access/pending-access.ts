@@ -23,6 +23,7 @@ export function pendingAccess(
     refresh: (options) => serving((access) => access.refresh(options)),
     authenticate: (token) => current()?.authenticate(token) ?? null,
     authenticateLogin: (token) => current()?.authenticateLogin(token) ?? null,
+    whyInvalid: (token) => current()?.whyInvalid(token) ?? 'this node has not joined its cluster yet',
     tokenEnds: () => current()?.tokenEnds() ?? [],
     hasExpired: (caller) => current()?.hasExpired(caller) ?? false,
     hadExpired: (caller) => current()?.hadExpired(caller) ?? false,
