@@ -19,6 +19,7 @@ class LimitedNode extends FakeNode {
       revision: 1,
       limits,
       policy: () => policy,
+      tokenEnds: () => [],
       authenticate: (token: string) => ({ name: token.slice('kva1.'.length), tokenId: '1' }),
       hasExpired: () => false,
       hadExpired: () => false,

@@ -276,6 +276,7 @@ function nodeWithPolicy(): FakeNode {
   const access = {
     revision: 1,
     limits: new CallerLimiter({ now: () => 0, policy: () => policy, refused: () => undefined }),
+    tokenEnds: () => [],
     authenticate: (token) => ({ name: token.slice('kva1.'.length), tokenId: '1' }),
     authenticateLogin: () => null,
     hasExpired: () => false,

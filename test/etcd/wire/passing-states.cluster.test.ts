@@ -44,6 +44,7 @@ function startingNode() {
   const access = {
     revision: 0,
     limits: null,
+    tokenEnds: () => [],
     authenticate: (token: string) => (node.clusterId === '' ? null : { name: token.slice(5), tokenId: '1' }),
     authenticateLogin: () => null,
     hasExpired: () => false,
