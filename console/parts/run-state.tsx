@@ -37,22 +37,33 @@ interface Props {
   readonly due?: number | null;
   /** Why the run is held or stuck, or has failed. */
   readonly reason?: string | null;
+  readonly sleeps?: readonly string[];
+  readonly isQueued?: boolean;
 }
 
-export function RunState({ state, messages = [], due = null, reason = null }: Props): JSX.Element {
+export function RunState({
+  state,
+  messages = [],
+  due = null,
+  reason = null,
+  sleeps = [],
+  isQueued = false,
+}: Props): JSX.Element {
+  const isWaiting = state === 'waiting' && !isQueued;
   return (
     <span class="run-state">
       <span class={CLASSES[state]}>
-        {STATES[state]}
-        {state === 'waiting' && messages.length > 0 && (
+        {isQueued ? 'Queued' : STATES[state]}
+        {isWaiting && messages.length > 0 && (
           <>
             {' for "'}
             <Name text={messages.join('", "')} />"
           </>
         )}
+        {state === 'waiting' && sleeps.length > 0 && <Name text={` (${sleeps.join(', ')})`} />}
         {state === 'waiting' && due !== null && (
           <>
-            {' until '}
+            {isQueued ? ' since ' : ' until '}
             <Time ms={due} />
           </>
         )}

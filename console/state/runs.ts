@@ -12,6 +12,9 @@ export interface RunsQuery {
   readonly state: RunState | undefined;
   readonly limit: number;
   readonly now: number;
+  readonly flow?: string | undefined;
+  /** Beginning of the ids. */
+  readonly idPrefix?: string | undefined;
 }
 
 export interface CountedRuns extends Pick<RunList, 'runs' | 'counts'> {
@@ -27,7 +30,9 @@ const MAX_COUNTED_PAGES = 100;
 /** Reads the first runs in a state, and the numbers of all unfinished, or of all ended runs. */
 export async function readRuns(list: ListKeys, service: string, query: RunsQuery): Promise<CountedRuns> {
   const keys = new ServiceKeys(service);
-  const found = await listRuns(spanReaderOf(list), service, { ...query, maxKeys: MAX_KEYS });
+  // The count of the waiting runs below knows no filter, so a filtered list reads them.
+  const now = (query.flow ?? query.idPrefix) === undefined ? query.now : Infinity;
+  const found = await listRuns(spanReaderOf(list), service, { ...query, now, withDetails: query, maxKeys: MAX_KEYS });
   const flows = isFinal(query.state) ? null : await readFlows(list, keys);
   const runs = found.runs.map((run) => withMissingFlow(run, flows));
   const { counts, uncounted } = found;

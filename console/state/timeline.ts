@@ -1,5 +1,6 @@
 /** Steps of a run on one time axis. */
 import type { RunDescription, StepDescription } from '../../src/kit/flow/record/run-description.ts';
+import { sleepName } from '../../src/kit/flow/record/run-list.ts';
 
 export interface Bar {
   readonly kind: 'step' | 'failed' | 'wait' | 'undo';
@@ -88,7 +89,10 @@ function spansOf({ type, state, error, startedAt, endedAt, undo }: StepDescripti
 /** `Waiting for "packed"` while the run waits, and `Message "packed"` afterwards. */
 function textOf({ type, name, state }: StepDescription): string {
   const isOpen = state === 'open';
-  if (type === 'sleep') return isOpen ? 'Waiting for a time' : 'Pause';
+  if (type === 'sleep') {
+    const text = isOpen ? 'Waiting for a time' : 'Pause';
+    return sleepName(name) === null ? text : `${text}: ${sleepName(name)}`;
+  }
   if (type !== 'message') return name;
   // The name of a wait is `wait/MESSAGE/NUMBER`.
   const message = `"${name.split('/').slice(1, -1).join('/')}"`;

@@ -6,7 +6,7 @@ import type { RunState as State } from '../../src/kit/flow/record/run-descriptio
 import { FINAL_STATES, isFinal, OPEN_STATES } from '../../src/kit/flow/record/run-list.ts';
 import type { RunInfo } from '../../src/kit/flow/record/run-list.ts';
 import { shardOf } from '../../src/kit/keys.ts';
-import { address } from '../address-bar.ts';
+import { address, open } from '../address-bar.ts';
 import { clusterNow } from '../live.ts';
 import { staleList } from '../net/kit-client.ts';
 import { Age, isCurrent, Loading, Name, Problem, Time } from '../parts/basics.tsx';
@@ -25,17 +25,20 @@ interface Choice {
   readonly service: string;
   /** Undefined for all unfinished runs. */
   readonly state: State | undefined;
+  readonly filter: { readonly flow: string | undefined; readonly id: string | undefined };
 }
 
 export function RunTable({ service }: { readonly service: string }): JSX.Element {
   const { options } = address.value;
   const state = [...OPEN_STATES, ...FINAL_STATES].find((each) => each === options['state']);
   const limit = options['rows'] === String(MOST_ROWS) ? MOST_ROWS : FIRST_ROWS;
+  const filter = { flow: options['flow']?.trim() || undefined, id: options['id'] || undefined };
   const hasEnded = isFinal(state);
   const [reads, setReads] = useState(0);
   // A list of ended runs reads all their records, so it is read again only on request.
-  const loaded = useLoad(addressOfParts('flows', [service], { state, rows: limit }), {
-    read: (signal) => readRuns(staleList(signal), service, { state, limit, now: clusterNow() }),
+  const loaded = useLoad(addressOfParts('flows', [service], { state, rows: limit, ...filter }), {
+    read: (signal) =>
+      readRuns(staleList(signal), service, { state, limit, now: clusterNow(), flow: filter.flow, idPrefix: filter.id }),
     stamp: hasEnded ? reads : undefined,
   });
   const { data, error } = loaded;
@@ -44,7 +47,20 @@ export function RunTable({ service }: { readonly service: string }): JSX.Element
   return (
     <section class="card span-12">
       <div class="filters">
-        <Tabs service={service} state={state} />
+        <Tabs service={service} state={state} filter={filter} />
+        {Object.entries({ flow: 'Name of a flow', id: 'Beginning of the id' }).map(([option, label]) => (
+          <input
+            key={option}
+            type="search"
+            aria-label={label}
+            placeholder={label}
+            value={options[option] ?? ''}
+            spellcheck={false}
+            onInput={({ currentTarget }) =>
+              open(addressOfParts('flows', [service], { ...options, [option]: currentTarget.value }), true)
+            }
+          />
+        ))}
         {hasEnded && (
           <button type="button" class="button" onClick={() => setReads(reads + 1)}>
             Refresh
@@ -56,7 +72,7 @@ export function RunTable({ service }: { readonly service: string }): JSX.Element
         <>
           <header class="wraps">
             <h2>{headingOf(state, total, data)}</h2>
-            <Counts service={service} state={state} found={data} />
+            <Counts service={service} state={state} filter={filter} found={data} />
           </header>
           <Age {...loaded} />
           {data.runs.length > 0 && (
@@ -93,7 +109,7 @@ export function RunTable({ service }: { readonly service: string }): JSX.Element
             The search finds a run by its id.
           </p>
           {data.runs.length === FIRST_ROWS && total > FIRST_ROWS && (
-            <a class="button" href={addressOfParts('flows', [service], { state, rows: MOST_ROWS })}>
+            <a class="button" href={addressOfParts('flows', [service], { state, rows: MOST_ROWS, ...filter })}>
               Show more
             </a>
           )}
@@ -103,12 +119,16 @@ export function RunTable({ service }: { readonly service: string }): JSX.Element
   );
 }
 
-function Tabs({ service, state }: Choice): JSX.Element {
+function Tabs({ service, state, filter }: Choice): JSX.Element {
   const tab = isFinal(state) ? state : undefined;
   return (
     <nav class="tabs" aria-label="State">
       {[undefined, ...FINAL_STATES].map((each) => (
-        <a key={each} href={addressOfParts('flows', [service], { state: each })} aria-current={isCurrent(each === tab)}>
+        <a
+          key={each}
+          href={addressOfParts('flows', [service], { state: each, ...filter })}
+          aria-current={isCurrent(each === tab)}
+        >
           {each === undefined ? 'Unfinished' : STATES[each]}
         </a>
       ))}
@@ -124,7 +144,7 @@ function headingOf(state: State | undefined, total: number, { isComplete }: Coun
 }
 
 /** `8 running, 4 waiting`, each a link to these runs. */
-function Counts({ service, state, found }: Choice & { readonly found: CountedRuns }): JSX.Element {
+function Counts({ service, state, filter, found }: Choice & { readonly found: CountedRuns }): JSX.Element {
   const { counts, isComplete } = found;
   const states = (isFinal(state) ? FINAL_STATES : OPEN_STATES).filter((each) => (counts[each] ?? 0) > 0);
   return (
@@ -133,7 +153,7 @@ function Counts({ service, state, found }: Choice & { readonly found: CountedRun
       {states.map((each, at) => (
         <span key={each}>
           {at > 0 && ', '}
-          <a href={addressOfParts('flows', [service], { state: each })}>
+          <a href={addressOfParts('flows', [service], { state: each, ...filter })}>
             {count(counts[each]!)} {each}
           </a>
         </span>

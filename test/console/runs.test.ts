@@ -210,3 +210,27 @@ test('a waiting run names its flow as missing only if the service has declared o
   });
   expect(await Promise.all(reasons)).toEqual([expect.stringContaining('does not have this flow'), null, null, null]);
 });
+
+test('a list is filtered by flow and by the beginning of the id, and so are its counts', async () => {
+  const others = many(3, 'waiting').map((run) => ({ ...run, flow: 'pay' }));
+  const list = listOf(storeOf([...many(1200, 'waiting'), ...others, ...many(12, 'failed')]));
+  const countsOf = async (query: object): Promise<unknown> =>
+    (await readRuns(list, 'orders', { ...ALL, ...query })).counts;
+  expect(await countsOf({ flow: 'pay' })).toEqual({ waiting: 3 });
+  expect(await countsOf({ idPrefix: 'waiting-119' })).toEqual({ waiting: 11 });
+  expect(await countsOf({ flow: 'remind', idPrefix: 'failed-1', state: 'failed' })).toEqual({ failed: 3 });
+});
+
+test('a run is queued if it has not begun or is overdue, and a named sleep is shown', async () => {
+  const list = listOf({
+    [keys.run('pay', 'new')]: { startVersion: 2 },
+    [keys.run('pay', 'begun')]: { startVersion: 2, flowVersion: 2 },
+    [keys.run('pay', 'late')]: {},
+    [`${keys.run('pay', 'late')}s/sleep/1`]: { type: 'sleep', due: NOW - 5000 },
+    [keys.run('pay', 'asleep')]: {},
+    [`${keys.run('pay', 'asleep')}s/sleep/return%20period`]: { type: 'sleep', due: WAKES_AT },
+  });
+  const { runs } = await readRuns(list, 'orders', ALL);
+  expect(runs.flatMap(({ id, isQueued }) => (isQueued ? id : [])).toSorted()).toEqual(['late', 'new']);
+  expect(runs.flatMap(({ sleeps = [] }) => sleeps)).toEqual(['return period']);
+});

@@ -30,11 +30,19 @@ export interface RunInfo extends RunName {
    * the run has failed.
    */
   readonly reason: string | null;
+  /** With `withDetails`: names of the open sleeps that have one. */
+  readonly sleeps?: readonly string[];
+  /** With `withDetails`: the run has not begun, or its time is over and it has not continued. */
+  readonly isQueued?: true;
 }
 
 export interface ListRunsOptions {
   /** Only runs of this flow. */
   readonly flow?: string | undefined;
+  /** Only runs whose id begins so. Needs `now: Infinity`. */
+  readonly idPrefix?: string | undefined;
+  /** Adds `sleeps` and `isQueued`, as of this time. */
+  readonly withDetails?: { readonly now: number };
   /** Only runs in this state. Default: all unfinished runs. */
   readonly state?: RunState | undefined;
   /** Largest number of runs. */
@@ -64,6 +72,8 @@ export const FINAL_STATES = ['finished', 'failed', 'cancelled'] as const;
 
 /** The clocks of the owner and of the caller may differ. */
 const CLOCK_MARGIN_MS = 60_000;
+/** Time within which an owner with a free place continues a due run. */
+const WAKE_MS = 2000;
 const EMPTY = {
   messages: [],
   lastStep: null,
@@ -85,7 +95,7 @@ export function isFinal(state: RunState | undefined): boolean {
 export async function listRuns(
   reader: SpanReader,
   service: string,
-  { flow, state, limit, now, maxKeys }: ListRunsOptions,
+  { flow, idPrefix = '', state, limit, now, maxKeys, withDetails }: ListRunsOptions,
 ): Promise<RunList> {
   const scan = new RunScan(reader, service, flow, maxKeys);
   const counts: Partial<Record<RunState, number>> = {};
@@ -96,17 +106,18 @@ export async function listRuns(
     if (runs.length > 2 * limit) runs = mostUrgentFirst(runs).slice(0, limit + 1);
   };
   const add = (run: RunInfo): void => {
+    if (!run.id.startsWith(idPrefix)) return;
     counts[run.state] = (counts[run.state] ?? 0) + 1;
     keep(run);
   };
   let hasReadAll = true;
   if (isFinal(state)) await scan.ended((name, record) => add(endedInfo(name, record)));
-  else hasReadAll = await scan.busy(now + CLOCK_MARGIN_MS, (run) => add(openInfo(run)));
+  else hasReadAll = await scan.busy(now + CLOCK_MARGIN_MS, (run) => add(openInfo(run, withDetails?.now)));
   const uncounted = scan.isCut ? 'any' : hasReadAll ? 'none' : 'waiting';
   if (!hasReadAll && runs.length <= limit && (state ?? 'waiting') === 'waiting') {
     const listed = new Set(runs.map(nameOf));
     await scan.open((run) => {
-      if (!listed.has(nameOf(run))) keep(openInfo(run));
+      if (!listed.has(nameOf(run))) keep(openInfo(run, withDetails?.now));
       return runs.length <= limit;
     });
   }
@@ -127,9 +138,11 @@ function nameOf({ flow, id }: RunName): string {
   return JSON.stringify([flow, id]);
 }
 
-function openInfo({ flow, id, values }: ScannedRun): RunInfo {
+function openInfo({ flow, id, values }: ScannedRun, now: number | undefined): RunInfo {
   try {
-    return { flow, id, ...placeOf(openRunOf(values)) };
+    const run = openRunOf(values);
+    const place = placeOf(run);
+    return { flow, id, ...place, ...(now !== undefined && detailsOf(run, place, now)) };
   } catch (error) {
     return unreadable({ flow, id }, 'stuck', error);
   }
@@ -154,6 +167,26 @@ function placeOf(run: OpenRun): Omit<RunInfo, keyof RunName> {
     due: dues.length === 0 ? null : Math.min(...dues),
     reason: reasonOf(run),
   };
+}
+
+function detailsOf(
+  { record, entries }: OpenRun,
+  { state, due }: Pick<RunInfo, 'state' | 'due'>,
+  now: number,
+): Pick<RunInfo, 'sleeps' | 'isQueued'> {
+  const open = entries.filter(([, entry]) => isOpenWait(entry));
+  const sleeps = open.flatMap(([name, { type }]) =>
+    type === 'sleep' ? (sleepName(decodeURIComponent(name)) ?? []) : [],
+  );
+  // An owner stores `flowVersion` before the first step, unless `startVersion` is absent or 1.
+  const isUnbegun = entries.length === 0 && record.flowVersion === undefined && (record.startVersion ?? 1) !== 1;
+  const isQueued = state === 'running' ? isUnbegun : state === 'waiting' && (due ?? Infinity) < now - WAKE_MS;
+  return { ...(sleeps.length > 0 && { sleeps }), ...(isQueued && { isQueued }) };
+}
+
+/** Returns NAME of `sleep/NAME`. Null for a sleep that has only a number. */
+export function sleepName(name: string): string | null {
+  return /^sleep\/(?!\d+$)(.+)$/su.exec(name)?.[1] ?? null;
 }
 
 function lastStep(entries: readonly NamedEntry[]): NamedEntry | null {
