@@ -26,6 +26,7 @@ const SLOW = [
   'test/compatibility/released-program.test.ts',
   'test/dht/network.test.ts',
   'test/docs/code-blocks.test.ts',
+  'test/docs/recipes.test.ts',
   'test/gossip/partial-view.test.ts',
   'test/gossip/simulation.test.ts',
   'test/kit/calls/rate-limit.test.ts',
