@@ -26,7 +26,6 @@ class LimitedNode extends FakeNode {
       allows: () => true,
       permits: () => true,
       check: () => undefined,
-      tokenEnds: () => [],
     } satisfies Partial<NodeAccess> as unknown as NodeAccess;
   }
 }
