@@ -21,6 +21,8 @@ export interface ProductionOptions {
   readonly config?: Readonly<Record<string, unknown>>;
   /** File of the command line. Default: the sources. */
   readonly entry?: string;
+  /** Command prefixes by the name of the member. */
+  readonly wraps?: Readonly<Record<string, readonly string[]>>;
 }
 
 /** Returns the code blocks below a heading of the page. */
@@ -153,6 +155,7 @@ export class ProductionSite {
       dataDir: this.fileOf(name, '/var/lib/kvorum'),
       logFile: this.fileOf(name, '/var/log/journal'),
       http: 'off',
+      wrap: this.#options.wraps?.[name] ?? [],
       args: [...this.localize(options, name).trim().split(' '), '--output', 'json', '--stop-on-stdin-end'],
     });
     member.entry = this.#options.entry ?? ENTRY;

@@ -7,14 +7,14 @@ import { readPage } from '../../docs/pages.ts';
 import { until } from '../../integration/until.ts';
 import { blocksOf } from '../production-site.ts';
 import { STATE_DAMAGE } from '../state-damage.ts';
-import { NAMES, QUOTA_BYTES, type WatchedSite } from './watched-site.ts';
+import { DELAY_FILE, NAMES, QUOTA_BYTES, type WatchedSite } from './watched-site.ts';
 
 const DAY_MS = 86_400_000;
 
 export interface Incident {
   readonly name: string;
   readonly alert: string;
-  /** Alert that only Prometheus can have, and that may fire too. */
+  /** Further alert with the same cause, which may fire too. */
   readonly also?: string;
   /** Text of both doctor and the console. */
   readonly says: RegExp;
@@ -146,18 +146,14 @@ export const CASES: readonly AlertCase[] = [
   {
     name: 'sick-member',
     alert: 'KvorumMemberSick',
-    says: /n3 is sick: its process gets too little processor time/u,
+    also: 'KvorumSlowDisk',
+    says: /n3 is sick: its disk is slow/u,
     cause: async ({ site }) => {
-      const member = site.members[2]!;
-      // A container with a low limit of CPU is stopped like this.
-      const throttle = setInterval(() => {
-        member.pause();
-        setTimeout(() => member.resume(), 300);
-      }, 400).unref();
-      const named = async (): Promise<boolean> =>
-        /^n3 .*sick: slow processor/mu.test((await site.kvorum('status')).stdout);
+      const file = site.fileOf('n3', DELAY_FILE);
+      writeFileSync(file, '600');
+      const named = async (): Promise<boolean> => /^n3 .*sick: slow disk/mu.test((await site.kvorum('status')).stdout);
       await until(named, { what: '`kvorum status` names the cause', pollMs: 5000 });
-      return () => Promise.resolve(clearInterval(throttle));
+      return () => Promise.resolve(rmSync(file));
     },
   },
   {

@@ -45,17 +45,23 @@ function secondsSince(ms: number): string {
   return `${Math.round((performance.now() - ms) / 1000)} s`;
 }
 
-/** Waits until doctor and the console name exactly `alerts`, and `fits` accepts their texts. */
+/** Waits until doctor and the console name `alerts`, at most `also` besides, and fitting texts. */
 async function expectReports(
   watched: WatchedSite,
   alerts: readonly string[],
   fits: (text: string) => boolean,
+  also?: string,
 ): Promise<void> {
   for (const source of ['doctor', 'console'] as const) {
     let last: Report | null = null;
     const agrees = async (): Promise<boolean> => {
       last = await watched[source]();
-      return isDeepStrictEqual(last.alerts, alerts) && fits(last.text);
+      return (
+        isDeepStrictEqual(
+          last.alerts.filter((alert) => alert !== also),
+          alerts,
+        ) && fits(last.text)
+      );
     };
     const what = `the ${source} agrees with Prometheus`;
     await until(agrees, { what, timeoutMs: 30_000, pollMs: 2000, explain: () => JSON.stringify(last) });
@@ -88,7 +94,7 @@ async function runIncident(watched: WatchedSite, incident: Incident, directory: 
   const remedy = await incident.cause(watched);
   await waitUntilFiring(true);
   const firedAfter = secondsSince(causedMs);
-  await expectReports(watched, isSilent ? [] : [alert], (text) => says.test(text));
+  await expectReports(watched, isSilent ? [] : [alert], (text) => says.test(text), incident.also);
   await watched.page.screenshot({ path: path.join(directory, `${name}.png`) });
   if (!(await watched.prometheus.firing()).includes(alert)) throw new Error(`${alert} has ended without a remedy`);
   const remedyMs = performance.now();
@@ -145,7 +151,7 @@ async function main(): Promise<number> {
   }
   const unknown = values.case.find((name) => CASES.every((each) => each.name !== name));
   if (unknown !== undefined) throw new RangeError(`--case: there is no case "${unknown}"`);
-  const missing = ['prometheus', 'openssl'].find((program) => findProgram(program) === null);
+  const missing = ['prometheus', 'openssl', 'cc'].find((program) => findProgram(program) === null);
   if (missing !== undefined) throw new RangeError(`${missing} is not installed: run \`.ci/setup nightly\``);
   const cases = CASES.filter(({ name }) => values.case.length === 0 || values.case.includes(name));
   const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-alerts-'));

@@ -8,11 +8,14 @@ import type { Page } from 'playwright-core';
 
 import { startBrowser } from '../../../bench/browser.ts';
 import type { Finding } from '../../../src/api/findings.ts';
+import { ROOT } from '../../docs/pages.ts';
 import { ProductionSite } from '../production-site.ts';
 import { Prometheus } from './prometheus.ts';
 
 export const NAMES = ['n1', 'n2', 'n3'] as const;
 export const QUOTA_BYTES = 8 * 2 ** 20;
+/** File of n3 with the milliseconds that are added to each of its syncs. */
+export const DELAY_FILE = 'disk-delay';
 const WRITE_EVERY_MS = 300;
 
 /** Problems as doctor or the console shows them. */
@@ -30,7 +33,10 @@ export class WatchedSite {
 
   /** `cleanup` ends all that is started, also after a failure. */
   static async start(directory: string, factor: number, cleanup: AsyncDisposableStack): Promise<WatchedSite> {
-    const site = await ProductionSite.in(directory, { config: { quota: `${QUOTA_BYTES}` } });
+    const slowDisk = path.join(directory, 'slow-disk');
+    execFileSync('cc', ['-O2', '-pthread', '-o', slowDisk, path.join(ROOT, 'bench/hosts/slow-disk.c')]);
+    const wraps = { n3: [slowDisk, path.join(directory, 'n3', DELAY_FILE)] };
+    const site = await ProductionSite.in(directory, { config: { quota: `${QUOTA_BYTES}` }, wraps });
     // A disk of its own can be filled, and the state of the machine's disk raises no alert.
     for (const name of NAMES) {
       const disk = site.fileOf(name, '/var/lib');
