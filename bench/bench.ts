@@ -4,8 +4,9 @@
  * docs/benchmarks.md.
  */
 import { execFileSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { messageOf } from '../src/errors.ts';
@@ -116,6 +117,7 @@ interface Flags {
   readonly handler: BenchHandler;
   readonly cells?: string;
   readonly vs?: 'etcd' | PeerName;
+  readonly vsKit?: string;
   readonly loadProgram?: string;
   readonly dir: string;
   readonly output: 'text' | 'json';
@@ -238,7 +240,10 @@ Examples:
     ).choices(['http', 'stream', 'etcd', 'embedded']),
   )
   .option('--stale', 'get: reads that skip the round of heartbeats (etcd: serializable)', false)
-  .option('--db <url>', 'events: URL of an empty PostgreSQL database (default: a SQLite file)')
+  .option(
+    '--db <url>',
+    'events and flows: URL of an empty PostgreSQL database, or new for a new server in each run (default: events: a SQLite file; flows: none)',
+  )
   .addOption(
     new Option('--handler <work>', 'events: the handler does nothing, inserts a row, or does so with sharesTransaction')
       .choices(['empty', 'row', 'shared-row'])
@@ -251,6 +256,9 @@ Examples:
       .conflicts(['vs', 'db']),
   )
   .addOption(new Option('--vs <system>', 'also measure this system, in pairs').choices(['etcd', 'dbos', 'bullmq']))
+  .addOption(
+    new Option('--vs-kit <dir>', 'flows: also measure the kit of this checkout, in pairs').conflicts(['vs', 'cells']),
+  )
   .addOption(
     new Option('--load-program <dir>', 'folder of built load programs, instead of a build with Go').env(
       'KVORUM_ETCD_LOAD',
@@ -280,6 +288,9 @@ function optionsOf(name: CaseName, flags: Flags): Omit<CaseOptions, 'loadProgram
   if (via !== 'http' && flags.rate !== undefined) throw new Error('--rate is measured via http only');
   if (flags.cells !== undefined && name !== 'events' && name !== 'flows')
     throw new Error(`${name} is not measured on cells`);
+  if (flags.vsKit !== undefined && name !== 'flows') throw new Error('--vs-kit is measured in the case flows only');
+  if (flags.vsKit !== undefined && !existsSync(join(flags.vsKit, 'src/kit/index.ts')))
+    throw new Error(`${flags.vsKit} is no checkout of Kvorum`);
   if (names !== undefined && name !== 'shapes') throw new Error(`${name} has no shapes: use the case shapes`);
   if (name === 'snapshot' && (size ?? 0) % MIB !== 0) throw new Error('snapshot needs a --size in whole MiB');
   return {
@@ -301,6 +312,7 @@ function optionsOf(name: CaseName, flags: Flags): Omit<CaseOptions, 'loadProgram
     stale: flags.stale,
     rate: flags.rate ?? null,
     database: flags.db ?? null,
+    otherKit: flags.vsKit === undefined ? null : resolve(flags.vsKit),
     handler: flags.handler,
     cells: flags.cells === undefined ? null : Number(flags.cells),
   };
@@ -365,7 +377,14 @@ async function main(name: CaseName, flags: Flags): Promise<void> {
   } else if (name === 'shapes') {
     console.log(`\n${shapeTable(summarizeShapes(rounds))}`);
   } else {
-    const beside = name === 'access' ? 'no policy' : options.cells === null ? flags.vs : 'one cluster';
+    const beside =
+      name === 'access'
+        ? 'no policy'
+        : options.otherKit !== null
+          ? 'other kit'
+          : options.cells === null
+            ? flags.vs
+            : 'one cluster';
     console.log(`\n${table(rounds, figures, beside)}`);
     const compared = ratioTable(rounds, figures, beside);
     if (compared !== '') console.log(`\n${compared}`);
@@ -392,7 +411,7 @@ function describe(name: CaseName, options: CaseOptions): string {
     return `${clients} clients, ${kind}, ${options.handler} handler, via ${options.via}, ${seconds} s after ${warmupSeconds} s, ${rounds} rounds`;
   }
   if (name === 'flows')
-    return `${clients} clients, via ${options.via}, ${seconds} s after ${warmupSeconds} s, ${rounds} rounds`;
+    return `${clients} clients, ${options.database === null ? '' : 'PostgreSQL, '}via ${options.via}, ${seconds} s after ${warmupSeconds} s, ${rounds} rounds`;
   if (name === 'access') return `${clients} clients, ${seconds} s after ${warmupSeconds} s, ${rounds} rounds`;
   if (name === 'failover') return `${rounds} kills of the leader`;
   const time = `${seconds} s after ${warmupSeconds} s, ${rounds} rounds`;

@@ -13,7 +13,7 @@ import type { EtcdTools } from './etcd-tools.ts';
 import { KvorumCluster, LOAD_KEYS } from './kvorum-cluster.ts';
 import { measureLinks } from './links.ts';
 import { highest, type FigureName, type Figures, type LoadResult, type Round } from './result.ts';
-import type { MeasurePeer } from './peers.ts';
+import { withPostgres, type MeasurePeer } from './peers.ts';
 import { measureRest } from './rest.ts';
 import { SHAPE_FIGURES } from './shape-report.ts';
 import type { ShapePlan } from './shape-table.ts';
@@ -63,8 +63,10 @@ export interface CaseOptions {
   readonly sizeMiB: number;
   readonly stale: boolean;
   readonly rate: number | null;
-  /** `events`: URL of PostgreSQL; null for a SQLite file. */
+  /** URL of PostgreSQL, or `new`. Null: `events` uses a SQLite file, and `flows` no database. */
   readonly database: string | null;
+  /** `flows`: checkout whose kit is compared with this one. */
+  readonly otherKit: string | null;
   readonly handler: BenchHandler;
   /** `events` and `flows`: number of cells, which are compared with one cluster. */
   readonly cells: number | null;
@@ -222,7 +224,8 @@ export const CASES: Readonly<Record<CaseName, Case>> = {
       { key: 'serviceCpuUs', title: 'CPU µs/step, service', digits: 1, better: 'less' },
       { key: 'cpuMicrosecondsPerOp', title: 'servers', digits: 1, better: 'less' },
     ],
-    run: (bench) => serviceRounds(bench, flows(bench)),
+    run: (bench) =>
+      bench.options.otherKit === null ? serviceRounds(bench, flows(bench, null)) : besideOtherKit(bench),
   },
   links: {
     figures: [
@@ -303,6 +306,15 @@ async function* besidePeer(bench: Bench, runService: RunService): AsyncGenerator
   }
 }
 
+/** Measures the flows of two kits in turn, each with new servers of this checkout. */
+async function* besideOtherKit(bench: Bench): AsyncGenerator<Round> {
+  for (let round = 1; round <= bench.options.rounds; round++) {
+    const measure = (checkout: string | null): Promise<Figures> =>
+      fresh(bench, 'kvorum', round, (cluster) => measuredService(cluster, flows(bench, checkout)));
+    yield { kvorum: await measure(null), other: await measure(bench.options.otherKit) };
+  }
+}
+
 async function fresh(
   bench: Bench,
   kind: 'kvorum' | 'etcd',
@@ -370,15 +382,28 @@ async function shards(cluster: Cluster, { sandbox, options, say }: Bench): Promi
 
 function events({ sandbox, options }: Bench): RunService {
   const { clients, seconds, warmupSeconds } = options;
-  return async ({ cluster, ...load }) => {
-    const database = options.database ?? join(sandbox.folder, `events-${Date.now()}.db`);
-    return await cluster.events({ clients, seconds, warmupSeconds, database, handler: options.handler, ...load });
-  };
+  return ({ cluster, ...load }) =>
+    withDatabase(sandbox, options.database, (url) => {
+      const database = url ?? join(sandbox.folder, `events-${Date.now()}.db`);
+      return cluster.events({ clients, seconds, warmupSeconds, database, handler: options.handler, ...load });
+    });
+}
+
+function withDatabase<T>(
+  sandbox: ProcessSandbox,
+  given: string | null,
+  work: (url: string | null) => Promise<T>,
+): Promise<T> {
+  return given === 'new' ? withPostgres(sandbox, work) : work(given);
 }
 
 /** Runs steps of flows. `clients` is the number of runs at the same time. */
-function flows({ options: { clients, seconds, warmupSeconds } }: Bench): RunService {
-  return async ({ cluster, ...load }) => await cluster.flows({ clients, seconds, warmupSeconds, ...load });
+function flows({ sandbox, options }: Bench, checkout: string | null): RunService {
+  const { clients, seconds, warmupSeconds } = options;
+  return ({ cluster, ...load }) =>
+    withDatabase(sandbox, options.database, (database) =>
+      cluster.flows({ clients, seconds, warmupSeconds, database, checkout, ...load }),
+    );
 }
 
 async function measuredService(cluster: Cluster, runService: RunService): Promise<Figures> {

@@ -1,17 +1,34 @@
 /**
  * A service that runs flows: `node bench/flow-load.ts '{"endpoints":…}'`. Prints a `FlowResult`.
  */
-import { service } from '../src/kit/index.ts';
+import { join } from 'node:path';
+import type * as Kit from '../src/kit/index.ts';
 import { measureFlows, runSteps, type FlowPhases } from './flow-phases.ts';
+import { requireFrom } from './peer-packages.ts';
 import { clusterOptions, type ServiceAccess } from './service-access.ts';
 
-export type FlowLoadOptions = FlowPhases & ServiceAccess;
+export interface FlowLoadOptions extends FlowPhases, ServiceAccess {
+  /** URL of PostgreSQL. Null for a service without a database. */
+  readonly database: string | null;
+  /** Checkout whose kit runs the flows. Null for this one. */
+  readonly checkout: string | null;
+}
 
 /** Time for the shards to be granted and read. */
 const SETTLE_MS = 5000;
 
 const options = JSON.parse(process.argv[2] ?? '') as FlowLoadOptions;
-const bench = service('bench', clusterOptions(options));
+const root = options.checkout ?? join(import.meta.dirname, '..');
+const { postgres, service } = requireFrom(root, join(root, 'src/kit/index.ts')) as typeof Kit;
+
+async function open(connectionString: string): Promise<Kit.Database> {
+  const { default: pg } = await import('pg');
+  return postgres(new pg.Pool({ connectionString }));
+}
+
+const db = options.database === null ? undefined : await open(options.database);
+// The rows of an earlier cluster would look like a restore.
+const bench = service(db === undefined ? 'bench' : `bench-${Date.now()}`, { ...clusterOptions(options), db });
 const flow = bench.flow('steps', async (run, isMeasured: boolean) => {
   await runSteps((name, work) => run.step(name, work), isMeasured);
 });

@@ -40,15 +40,34 @@ export async function preparePeer(sandbox: ProcessSandbox, name: PeerName): Prom
   return name === 'dbos' ? await prepareDbos(sandbox) : await prepareBullmq(sandbox);
 }
 
-async function prepareDbos(sandbox: ProcessSandbox): Promise<MeasurePeer> {
+/** Calls `work` with the URL of a new PostgreSQL, such as DBOS gets. */
+export async function withPostgres<T>(sandbox: ProcessSandbox, work: (url: string) => Promise<T>): Promise<T> {
+  const server = await startPostgres(sandbox, postgresPrograms());
+  try {
+    return await work(urlOf(server));
+  } finally {
+    await server.process.kill();
+  }
+}
+
+function urlOf({ port }: PeerServer): string {
+  return `postgresql://postgres@127.0.0.1:${port}/postgres`;
+}
+
+function postgresPrograms(): string {
   const programs = globSync('/usr/lib/postgresql/*/bin')
     .toSorted()
     .findLast((folder) => existsSync(join(folder, 'initdb')));
   if (programs === undefined) throw new Error('PostgreSQL is not installed');
+  return programs;
+}
+
+async function prepareDbos(sandbox: ProcessSandbox): Promise<MeasurePeer> {
+  const programs = postgresPrograms();
   const packages = await installPackages(sandbox, ['@dbos-inc/dbos-sdk@5.3.0']);
   return async (load) => {
     const server = await startPostgres(sandbox, programs);
-    const database = `postgresql://postgres@127.0.0.1:${server.port}/postgres`;
+    const database = urlOf(server);
     return await measure(sandbox, server, 'dbos-load.ts', { ...load, packages, database } satisfies DbosLoadOptions);
   };
 }

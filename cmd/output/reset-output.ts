@@ -5,7 +5,15 @@ import { printableName } from './lock-output.ts';
 import { printable } from './output.ts';
 
 /** Tables whose column `service` has the name of a service. */
-const SERVICE_TABLES = ['kit_outbox', 'kit_done', 'kit_runs', 'kit_position', 'kit_parked', 'kit_subscriber'];
+const SERVICE_TABLES = [
+  'kit_outbox',
+  'kit_done',
+  'kit_runs',
+  'kit_journals',
+  'kit_position',
+  'kit_parked',
+  'kit_subscriber',
+];
 
 type Plan = Omit<ResetPlan, 'guards'>;
 
@@ -36,7 +44,7 @@ export function showRemains(plan: Plan, cells: number): string {
   if (service !== null) {
     lines.push(
       '- The service sends the events, starts and messages in its outbox again. A run that kit_runs has ends as',
-      '  recorded. The others begin anew with their old idempotency keys, and so get their old results.',
+      '  recorded, and one that kit_journals has goes on. The others begin with their old idempotency keys.',
       '- Any other id that you use again is a new run with new keys: a bank charges it again.',
       '- tx with a used `once` key returns its old result, and kit_runs still has the finished runs.',
     );

@@ -109,6 +109,11 @@ export class ServiceKeys {
     return `${this.prefix}rows/`;
   }
 
+  /** Leased marks of the shards whose runs were compared with their copies. See restores.ts. */
+  get marks(): string {
+    return `${this.prefix}l/compared/`;
+  }
+
   get schedules(): string {
     return `${this.prefix}c/`;
   }

@@ -49,7 +49,8 @@ export interface ServiceOptions<Db = unknown> {
   readonly maxRuns?: number | undefined;
   /**
    * Time for which finished runs stay in the table `kit_runs` of the database. Default '30d'. With
-   * 0, the service does not use the table.
+   * 0, the service uses neither this table nor `kit_journals`, which lets open runs survive a
+   * restore of the cluster.
    */
   readonly keepRuns?: Duration | undefined;
   /** Called with each error that no caller waits for. Default: a process warning. */

@@ -35,7 +35,7 @@ function registered(): Registry {
   const metrics = new KitMetrics();
   registerGauges({ metrics } as never, []);
   registerTopicGauges({ metrics }, []);
-  registerRunGauges({ metrics } as never, new Map(), () => []);
+  registerRunGauges({ metrics } as never, new Map(), () => [], undefined);
   void new FailingSteps({ metrics } as never, new Map());
   void new Readiness({ metrics } as never);
   void new OutboxGauge({ metrics } as never, {} as never);

@@ -202,7 +202,7 @@ describe('PostgreSQL', needs('postgres'), () => {
       expect(await selectRun(database, 'shop', newest)).toEqual(describeFinishedRun(newest, newest.record));
       expect(await selectRows(database, 'shop', newest, 10)).toMatchObject([{ revision: 2 ** 50 }]);
     }
-    expect(await deleteRuns(database, 'shop', 1_700_000_000_006, 10)).toBe(1);
+    expect(await deleteRuns(database, 'shop', 1_700_000_000_006, 10)).toHaveLength(1);
     expect((await database.query(`select id from kit_runs where service = 'shop'`)).rows).toEqual([{ id: '1' }]);
   });
 

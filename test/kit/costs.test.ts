@@ -65,7 +65,7 @@ function countedClient(): Client {
   return createClient(transports, text, { environment: kitEnvironment(cluster) });
 }
 
-test('a step takes one commit and no read, its run one more commit and one read', async () => {
+test('a step takes one commit and no read, its run two more commits and one read', async () => {
   const orders = service('orders', { cluster: countedClient(), environment: kitEnvironment(cluster) });
   const steps = orders.flow('steps', async (run, count: number) => {
     for (let i = 0; i < count; i++) await run.step(`step-${i}`, () => i);
@@ -79,8 +79,8 @@ test('a step takes one commit and no read, its run one more commit and one read'
   };
   // The first run opens the watch for results and their lease.
   await execute(1);
-  expect(await execute(2)).toEqual({ txn: 3, list: 1 });
-  expect(await execute(12)).toEqual({ txn: 13, list: 1 });
+  expect(await execute(2)).toEqual({ txn: 4, list: 1 });
+  expect(await execute(12)).toEqual({ txn: 14, list: 1 });
   await cluster.run(orders.close());
 });
 
@@ -104,7 +104,7 @@ test('no timer of a run fires between its steps', async () => {
   await cluster.run(orders.close());
 });
 
-test.each([false, true])('a run of 20 steps takes 21 commits and 22 small puts (database: %s)', async (hasDatabase) => {
+test.each([false, true])('a run of 20 steps takes 22 commits of small puts (database: %s)', async (hasDatabase) => {
   const connection = new DatabaseSync(':memory:');
   const db = hasDatabase ? counted(sqlite(connection, { environment: kitEnvironment(cluster) })) : undefined;
   const orders = service('orders', { cluster: countedClient(), environment: kitEnvironment(cluster), db });
@@ -116,9 +116,14 @@ test.each([false, true])('a run of 20 steps takes 21 commits and 22 small puts (
   await cluster.run(orders.execute(steps, 'first'));
   [counts, puts] = [{}, []];
   await cluster.run(orders.execute(steps, 'second'));
-  // The relay polls the outbox. The row of kit_runs takes the transaction.
+  // The relay polls the outbox. The others are 20 copies, the row of kit_runs, and the deletion.
   const { query: _, ...calls } = counts;
-  expect(calls).toEqual({ txn: 21, list: 1, ...(hasDatabase && { transaction: 1 }) });
+  expect(calls).toEqual({ txn: 22, list: 1, ...(hasDatabase && { transaction: 22 }) });
+  const stamps = puts.filter(({ key }) => key.endsWith('/n'));
+  expect(stamps.map(({ bytes }) => bytes <= 30)).toEqual(Array.from({ length: hasDatabase ? 20 : 0 }, () => true));
+  const [start, timer, begin, ...others] = puts.filter((each) => !stamps.includes(each));
+  expect(begin!.bytes).toBeLessThan(200);
+  puts = [start!, timer!, ...others];
   // The run and its timer, all steps except the last, and the record.
   expect(puts.map(({ key }) => key.split('/')[3]).join('')).toBe(`fw${'f'.repeat(19)}d`);
   expect(puts.at(-1)!.bytes).toBeLessThan(500);

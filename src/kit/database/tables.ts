@@ -88,6 +88,17 @@ export function kitTables(dialect: Database['dialect']): readonly Table[] {
         'create index if not exists kit_runs_ended_at on kit_runs (service, ended_at)',
       ],
     },
+    {
+      // part: key below that of the run. number: of its commit. See copies-table.ts.
+      name: 'kit_journals',
+      isOptional: true,
+      statements: [
+        `create table if not exists kit_journals (
+  service text not null, shard int not null, flow text not null, id text not null, copy text not null,
+  part text not null, number bigint not null, value text not null,
+  primary key (service, shard, flow, id, copy, part))`,
+      ],
+    },
   ];
 }
 

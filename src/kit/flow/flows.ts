@@ -11,6 +11,7 @@ import { instancesOf, unlessForbidden } from '../names/known-names.ts';
 import { checkOptions } from '../options.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
+import { Restores } from './copies/restores.ts';
 import { checkFlow } from './flow-options.ts';
 import { runSchedule } from './flow-schedule.ts';
 import type { ScheduledFlow } from './flow-schedule.ts';
@@ -78,6 +79,7 @@ export class Flows implements ServicePart {
   readonly #overruns: Overruns;
   readonly #capacity: RunCapacity;
   readonly #history: RunHistory | null;
+  readonly #restores: Restores;
   readonly #deliveries: Deliveries;
   #version: string | undefined;
 
@@ -100,12 +102,13 @@ export class Flows implements ServicePart {
     this.#timers = new TimerWatch(context, this.#shards);
     this.#results = new ResultWaits(context);
     this.#resultLease = new ResultLease(context);
+    this.#restores = new Restores(context, history, this.#resultLease);
     this.#writes = new WriteBatcher(context);
     this.#failingSteps = new FailingSteps(context, this.#flows);
     this.#stalls = new StallWatch(context.environment);
     this.#kept = new KeptAttempts(context.environment);
     this.#overruns = new Overruns(context.environment);
-    registerRunGauges(context, this.#flows, () => this.#shards.values());
+    registerRunGauges(context, this.#flows, () => this.#shards.values(), history?.copies);
   }
 
   declare<Input, Output>(
@@ -274,6 +277,7 @@ export class Flows implements ServicePart {
       kept: this.#kept,
       overruns: this.#overruns,
       history: this.#history,
+      restores: this.#restores,
       version: this.#version,
       failingSteps: this.#failingSteps,
       isAwaited: (key) => this.#results.isAwaited(key),
@@ -299,6 +303,7 @@ export class Flows implements ServicePart {
   async stop(): Promise<void> {
     this.#kept.clear();
     this.#deliveries.stop();
+    this.#restores.stop();
     await Promise.all([this.#timers.stop(), this.#results.stop()]);
   }
 }

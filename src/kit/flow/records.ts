@@ -20,10 +20,12 @@ export interface RunRecord {
   readonly firstSentAt?: number;
   /** See `RUN_FORMAT`. Absent if an older version has started the run. */
   readonly format?: number;
-  /** Option `version` of the flow whose function has begun the run. Mostly absent for 1. */
+  /** Option `version` of the flow whose function has begun the run. See `startFields`. */
   readonly flowVersion?: number;
   /** Version of the flow at `tx.start`. A start that a restore repeats has the same number. */
   readonly startVersion?: number;
+  /** Takes the place of a `startVersion` of 1. See `startFields`. */
+  readonly askedVersion?: number;
   readonly input?: unknown;
   /** Time of the start, in milliseconds since 1970. */
   readonly at?: number;
@@ -284,6 +286,15 @@ export const MAX_STEPS = 1000;
 export const MAX_RUN_BYTES = 1024 * 1024;
 /** Space for the other fields of a record. */
 const RESERVED_BYTES = 16 * 1024;
+
+/**
+ * Returns the fields of a start that asks for this version, or for none. Unless `startVersion` is
+ * absent or 1, each owner stores `flowVersion` before the first effect, also one of an older
+ * version. So the record tells whether the run has begun.
+ */
+export function startFields(version = 0): Pick<RunRecord, 'startVersion' | 'askedVersion'> {
+  return version === 1 ? { startVersion: 0, askedVersion: 1 } : { startVersion: version };
+}
 
 /** Why a run needs help. A held run continues by itself when the code fits it again. */
 export interface RunHalt {

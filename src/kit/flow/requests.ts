@@ -10,7 +10,7 @@ import { getMarks, notMoved, throwIfMoved } from '../cells/moved-mark.ts';
 import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
 import type { RequestContext } from '../types.ts';
-import { asJson, RUN_FORMAT } from './records.ts';
+import { asJson, RUN_FORMAT, startFields } from './records.ts';
 import type { FinishedRun, RunRecord, StoredMessage } from './records.ts';
 import { MESSAGE_CAUSE, messageKey, putText, storeEarly } from './run/waits/early-messages.ts';
 import { newRunId } from './run-id.ts';
@@ -73,7 +73,7 @@ function startWrite({ keys, environment, instance }: RequestContext, start: RunS
     ...traceOf(start.trace === undefined ? currentContext() : start),
     ...(mayRepeat && { mayRepeat }),
     ...(firstSentAt !== undefined && { firstSentAt }),
-    ...(startVersion !== undefined && { startVersion }),
+    ...startFields(startVersion),
   };
   return {
     if: [missing(key), missing(keys.finished(flow, id))],

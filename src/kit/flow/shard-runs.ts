@@ -7,6 +7,7 @@ import { ownedShard } from '../cells/cell-shard.ts';
 import { SHARDS, sortable } from '../keys.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
+import type { Restores } from './copies/restores.ts';
 import { FutureTimers } from './future-timers.ts';
 import type { JournalMemory } from './journal-memory.ts';
 import type { Deliveries } from './run/waits/deliveries.ts';
@@ -35,6 +36,7 @@ export interface ShardRunsOptions {
   readonly flows: ReadonlyMap<string, DeclaredFlow>;
   readonly transaction: RunTransaction | null;
   readonly history: RunHistory | null;
+  readonly restores: Restores;
   readonly version: string | undefined;
   readonly resultLease: ResultLease;
   readonly capacity: RunOwner['capacity'];
@@ -110,7 +112,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #alarms = new Map<Shell, { readonly due: number; readonly cancel: () => void }>();
   /** Results that this owner has written, the oldest first: key → key of the whole input. */
   readonly #results = new Map<string, string | null>();
-  /** Keys of runs that have left the memory during a step or undo. */
+  /** Keys of runs that have left the memory during a step or undo, or were put back. */
   readonly #interrupted = new Set<string>();
   /** Keys of runs that have continued as new at this owner. */
   readonly #restarted = new Set<string>();
@@ -122,6 +124,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #unknownFlows: UnknownFlows;
   /** Revision of the first read. This owner had the shard already, so later runs had no other. */
   #firstRevision = Infinity;
+  #recovery: Promise<number> | null = null;
   #cancelScan: () => void = () => undefined;
 
   constructor(options: ShardRunsOptions) {
@@ -215,6 +218,14 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     const key = this.context.keys.run(flow.name, id);
     const isNew = journal.createRevision > this.#firstRevision || this.#restarted.has(key);
     return isNew && !this.#interrupted.has(key);
+  }
+
+  distrust(key: string): void {
+    this.#interrupted.add(key);
+  }
+
+  recover(): Promise<number> {
+    return (this.#recovery ??= this.#options.restores.recover(this));
   }
 
   load({ left }: Shell, read: () => Promise<ReadJournal>): Promise<ReadJournal> {
@@ -535,6 +546,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   /** Reads the timers that are due soon. Also finds those that the watch has missed. */
   async #scan(): Promise<void> {
     const { client, keys, environment } = this.context;
+    // Runs that a restore has lost have no timer.
+    void this.recover();
     const start = keys.timers(this.shard.number);
     const end = `${start}${sortable(Math.ceil(environment.wallNow() + HORIZON_MS))}`;
     let cursor: string | null = null;

@@ -6,6 +6,8 @@ import { OutgoingTransaction } from './outgoing.ts';
 
 /** Longer keys are stored as their hash, since indexes of PostgreSQL are limited to 2,700 bytes. */
 const MAX_KEY_BYTES = 512;
+/** Keys that one statement looks for. */
+const MAX_KEYS = 100;
 
 /**
  * Time of a row that was stored before the instance knew the time of the cluster. The clock of a
@@ -16,8 +18,9 @@ export const UNDATED = Number.MAX_SAFE_INTEGER;
 /**
  * Kind of a key: of a request, of a step, or of an event in the cluster's outbox. Keys that clients
  * choose must not meet the others. `settled` marks a step whose row has the result of an operator.
+ * `taken` marks a message that a past round or run has got.
  */
-export type DoneKind = 'tx' | 'run' | 'outbox' | 'settled';
+export type DoneKind = 'tx' | 'run' | 'outbox' | 'settled' | 'taken';
 
 export interface DoneKey {
   readonly service: string;
@@ -28,6 +31,34 @@ export function doneKey(service: string, kind: DoneKind, key: string): DoneKey {
   const isLong = Buffer.byteLength(key) > MAX_KEY_BYTES;
   const stored = isLong ? `#${createHash('sha256').update(key).digest('base64url')}` : `:${key}`;
   return { service, key: kind + stored };
+}
+
+interface RunId {
+  readonly flow: string;
+  readonly id: string;
+}
+
+export function takenKey(service: string, { flow, id }: RunId, message: string): DoneKey {
+  return doneKey(service, 'taken', JSON.stringify([flow, id, message]));
+}
+
+/** Returns the messages that have a mark. `message`: the id of one. */
+export async function takenAmong<Message extends RunId & { readonly message: string }>(
+  sql: Sql,
+  service: string,
+  messages: readonly Message[],
+): Promise<readonly Message[]> {
+  const keys = messages.map((each) => takenKey(service, each, each.message).key);
+  const found = new Set<string>();
+  for (let first = 0; first < keys.length; first += MAX_KEYS) {
+    const page = keys.slice(first, first + MAX_KEYS);
+    const { rows } = await sql.query<{ readonly key: string }>(
+      `select key from kit_done where service = $1 and key in (${page.map((_, i) => `$${i + 2}`).join(', ')})`,
+      [service, ...page],
+    );
+    for (const { key } of rows) found.add(key);
+  }
+  return messages.filter((_, i) => found.has(keys[i]!));
 }
 
 /**

@@ -1,8 +1,10 @@
 /** Starts and messages of the outbox, which the relay performs before `o` passes them. */
-import type { Shard } from '../../client/index.ts';
+import { put } from '../../client/index.ts';
+import type { Operation, Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
+import { takenAmong } from './done.ts';
 import type { FlowItem, FlowItems, FlowItemWrite, InvalidationItem, PerformFlowItem } from './types.ts';
 
 /**
@@ -56,6 +58,26 @@ export function writesOf(items: readonly PlacedItem[], { write }: FlowItems): re
     throw error;
   }
   return writes;
+}
+
+/**
+ * Leaves out the messages that a past round or run has got before a restore. `wakeUps` let a run
+ * that the restore has brought back look for its end.
+ */
+export async function withoutTaken(
+  { database, keys, service }: KitContext,
+  all: readonly PlacedItem[],
+): Promise<{ readonly items: readonly PlacedItem[]; readonly wakeUps: readonly Operation[] }> {
+  const messages = all.flatMap(({ item, position }) =>
+    item.type === 'message' ? { flow: item.flow, id: item.id, message: position.toString(36), position } : [],
+  );
+  const taken = database === null ? [] : await takenAmong(database, service, messages);
+  const positions = new Set(taken.map(({ position }) => position));
+  const timers = new Set(taken.map(({ flow, id }) => keys.timer(0, flow, id, 'taken')));
+  return {
+    items: all.filter(({ position }) => !positions.has(position)),
+    wakeUps: [...timers].map((timer) => put(timer, '')),
+  };
 }
 
 /** Starts runs and delivers messages. Items of one run keep their order. */

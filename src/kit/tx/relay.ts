@@ -24,7 +24,7 @@ import type { Move, OutboxRow } from './outbox.ts';
 import { BATCH_ROWS, heldPosition, LostPositionsError, Outbox, timeOf } from './outbox.ts';
 import type { LastEvent } from '../topic/topic-list.ts';
 import type { HeldStarts } from './held-starts.ts';
-import { isRefusal, performItems, writesOf } from './placed-items.ts';
+import { isRefusal, performItems, withoutTaken, writesOf } from './placed-items.ts';
 import { PublishedRows } from './published-rows.ts';
 import { LOOK_MS, TopicCapacity } from './topic-capacity.ts';
 import type { FlowItem, FlowItems, FlowItemWrite, InvalidationItem } from './types.ts';
@@ -473,22 +473,21 @@ export class Relay implements ShardWork {
    * commit of its own.
    */
   async #publishTogether(rows: readonly OutboxRow[]): Promise<void> {
-    const items = rows
+    const all = rows
       .filter(({ topic }) => topic === null)
       .map(({ body, position }) => ({
         position,
         item: JSON.parse(body) as FlowItem | InvalidationItem,
         firstSentAt: this.#mayHaveRepetitions ? Math.floor(position / 1000) : undefined,
       }));
+    const { items, wakeUps = [] } = this.#mayHaveRepetitions ? await withoutTaken(this.#context, all) : { items: all };
     const last = rows.at(-1)!.position;
-    const invalidated = invalidations(
-      this.#context.keys,
-      items.flatMap(({ item }) => (item.type === 'invalidation' ? item : [])),
-    );
+    const invalidated = items.flatMap(({ item }) => (item.type === 'invalidation' ? item : []));
+    const others = [...invalidations(this.#context.keys, invalidated), ...wakeUps];
     const writes = writesOf(items, this.#items);
-    if (writes === null || !(await this.#putTogether(rows, invalidated, writes, last))) {
+    if (writes === null || !(await this.#putTogether(rows, others, writes, last))) {
       await performItems(items, { context: this.#context, shard: this.#shard, perform: this.#items.perform });
-      await this.#putEvents(rows, invalidated, this.#published!, last);
+      await this.#putEvents(rows, others, this.#published!, last);
     }
     this.#confirm(last);
   }

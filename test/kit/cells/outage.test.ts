@@ -142,7 +142,7 @@ test('an instance is ready while it has any cell, and names the others', async (
   });
 });
 
-test('after the restore of one cell, its outbox is published again, and only its direct starts are lost', async () => {
+test('after the restore of one cell, its outbox is published again, and its runs come back', async () => {
   const shop = await Shop.open();
   const { cluster } = shop;
   const billing = await shop.startBilling();
@@ -172,7 +172,7 @@ test('after the restore of one cell, its outbox is published again, and only its
   expect(shop.billed.toSorted()).toEqual(keys.flatMap((key) => [`${key}:1`, `${key}:2`]).toSorted());
   expect(shop.charged).toEqual([keyIn(0)]);
   expect(await app.run(({ orders, checkout }) => orders.run(checkout, committed))).toMatchObject({ state: 'waiting' });
-  expect(await app.run(({ orders, checkout }) => orders.run(checkout, direct))).toBeNull();
+  expect(await app.run(({ orders, checkout }) => orders.run(checkout, direct))).toMatchObject({ state: 'waiting' });
 });
 
 test('an old instance leaves the events of an absent cell to a handler that was deployed meanwhile', async () => {

@@ -166,7 +166,7 @@ test('a failed run without the undo of its step is stuck until the code has it a
   expect(bank.balance('/charge/undo')).toBe(-1);
 });
 
-test('the owner of a checkout makes at most five commits', async () => {
+test('the owner of a checkout makes at most six commits', async () => {
   await owner((flows) => {
     flows.declare('first', () => undefined);
     flows.declare('checkout', async (run) => {
@@ -184,5 +184,5 @@ test('the owner of a checkout makes at most five commits', async () => {
   await cluster.run(caller.flows.send('checkout', ID, 'packed', undefined));
   await cluster.run(caller.flows.execute('checkout', ID, undefined));
   const callerCommits = 2;
-  expect((await revision()) - before - callerCommits).toBeLessThanOrEqual(5);
+  expect((await revision()) - before - callerCommits).toBeLessThanOrEqual(6);
 });

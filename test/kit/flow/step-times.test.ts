@@ -69,10 +69,12 @@ test('the journal has the times of steps, waits and undos, and a new owner keeps
   expect(before.get('sleep/1')!.end).toBeGreaterThanOrEqual(sleep.due!);
   expect(before.get('wait/cancel/1')!.end).toBeUndefined();
 
+  const sentAt = Math.floor(now());
   await cluster.run(caller.flows.send('pay', id, 'cancel', null));
   await cluster.advance(1000);
   const after = await journal();
-  expect(after.get('wait/cancel/1')!.end! - before.get('wait/cancel/1')!.at!).toBeGreaterThanOrEqual(900);
+  expect(after.get('wait/cancel/1')!.at).toBe(before.get('wait/cancel/1')!.at);
+  expect(after.get('wait/cancel/1')!.end).toBeGreaterThanOrEqual(sentAt);
   // `check` is undone, `ship` is being undone.
   const check = after.get('check')!;
   expect(check.undoAt).toBeGreaterThanOrEqual(check.end!);

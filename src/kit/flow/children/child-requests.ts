@@ -6,7 +6,7 @@ import { createRevision, del, exists, get, missing, modRevision } from '../../..
 import type { Client, Operation, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { KitContext } from '../../types.ts';
-import { bytesOf, RUN_FORMAT } from '../records.ts';
+import { bytesOf, RUN_FORMAT, startFields } from '../records.ts';
 import type { ChildOutcome, FinishedRun, ParentLink, RunRecord } from '../records.ts';
 import { putJson } from '../repair/repair-calls.ts';
 import { requestsKey } from '../repair/repair-request.ts';
@@ -78,7 +78,11 @@ export async function ensureChild(own: KitContext, shard: Shard, child: ChildSta
       await client.txn({ if: [createRevision(key).is(open.createRevision)], then }, { signal });
       return true;
     }
-    if (isEarlier && open !== null && end !== null) return false;
+    if (isEarlier && open !== null) {
+      // No run ends before its children, so this child is ending, or a restore has brought it back.
+      if (end === null) await client.txn({ then: [wakeUp(own, child)] }, { signal });
+      return false;
+    }
     if (found !== null && (open !== null || !isEarlier)) {
       await deliverOutcome(
         own,
@@ -151,6 +155,7 @@ function startOperations(context: KitContext, child: ChildStart): readonly Opera
   const record: RunRecord = {
     run: childRunId(parent.call, id),
     format: RUN_FORMAT,
+    ...startFields(),
     input,
     at: Math.floor(environment.wallNow()),
     parent,

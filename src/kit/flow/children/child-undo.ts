@@ -2,8 +2,6 @@
  * The undo of a call reverses each child that has succeeded. An attempt passes over children whose
  * undo fails, so that `settle` concerns only those.
  */
-import { put } from '../../../client/index.ts';
-import type { Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { currentContext, runInContext, shortKey } from '../../calls/call-context.ts';
 import { inParallel } from '../../in-parallel.ts';
@@ -15,12 +13,12 @@ import { valueOfChild } from './child-call.ts';
 import { CallKeys } from './child-keys.ts';
 
 /** Number of children whose undos share a commit. A crash repeats at most these. */
-const PAGE = 64;
+const PAGE = 50;
 
 /** One attempt of the undo of the call `name`. Rejects with the first error. */
 export async function undoChildren(
   owner: RunOwner,
-  run: { readonly journal: Journal; readonly hasLeft: boolean },
+  run: { readonly journal: Journal; readonly hasLeft: boolean; saveActive(): Promise<boolean> },
   { name, undo }: { readonly name: string; readonly undo: (attempt: ChildUndoAttempt) => unknown },
   { key, signal }: StepAttempt,
 ): Promise<void> {
@@ -35,7 +33,7 @@ export async function undoChildren(
       throw new KvorumError('ERR_CLOSED', `this instance has stopped the undo of ${decodeURIComponent(name)}`);
     }
     const span = { start: keys.outcome(first), end: keys.outcome(first + PAGE), limit: PAGE, signal };
-    const marks: Operation[] = [];
+    const marks = new Map<string, string>();
     await inParallel((await owner.context.client.list(span)).entries, async (entry) => {
       const outcome = JSON.parse(entry.value) as ChildOutcome;
       const { id, error, isUndone } = outcome;
@@ -44,12 +42,14 @@ export async function undoChildren(
       try {
         const attempt = { key: ownKey, signal, id, result: valueOfChild(outcome) };
         await runInContext({ idempotencyKey: ownKey, trace, traceState, signal }, () => undo(attempt));
-        if (isSingle !== true) marks.push(put(entry.key, JSON.stringify({ ...outcome, isUndone: true })));
+        if (isSingle !== true) marks.set(entry.key, JSON.stringify({ ...outcome, isUndone: true }));
       } catch (thrown) {
         if (errors.length === 0) errors.push(thrown);
       }
     });
-    if (marks.length > 0 && !run.hasLeft) await owner.write(marks, () => true);
+    if (marks.size === 0 || run.hasLeft) continue;
+    journal.put(marks);
+    await run.saveActive();
   }
   if (errors.length > 0) throw errors[0];
 }

@@ -340,6 +340,7 @@ export class RunChildren {
     // The run may have waited, and its next commit must not leave it without a timer.
     if (!(await this.#run.saveActive())) return;
     journal.childBytes += bytesOfList(outcomes);
+    for (const [i, outcome] of outcomes.entries()) journal.copy(call.keys.outcome(i), outcome);
     const { slotted, count } = this.#stateOf(call);
     if (slotted < count && !this.#hasFailed) {
       const what = `${count - slotted} of the ${count} children of ${decodeURIComponent(call.name)}`;

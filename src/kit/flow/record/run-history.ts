@@ -16,7 +16,11 @@ import type { Database, Sql } from '../../database/types.ts';
 import { joined, sortable } from '../../keys.ts';
 import { CLEANING_MS, inBatches } from '../../tx/cleaner.ts';
 import type { KitContext, ServicePart, ShardWork } from '../../types.ts';
+import { dropEnded } from '../copies/copies-table.ts';
+import type { StoredCopy } from '../copies/copies-table.ts';
+import { JournalCopies } from '../copies/journal-copies.ts';
 import type { FinishedRun } from '../records.ts';
+import { originOf } from '../run-id.ts';
 import { storedMessage } from '../stored-error.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import type { RunName } from './describe-run.ts';
@@ -55,9 +59,10 @@ const REFUSED_MS = 60_000;
 const REPORT_MS = 600_000;
 
 export class RunHistory implements ServicePart {
+  readonly copies: JournalCopies;
+  readonly keepMs: number;
   readonly #context: KitContext;
   readonly #database: Database;
-  readonly #keepMs: number;
   readonly #end = new AbortController();
   readonly #waiting: WaitingRow[] = [];
   readonly #lookUps = new Bulkhead('look-ups in kit_runs', MAX_LOOK_UPS, Infinity);
@@ -81,7 +86,10 @@ export class RunHistory implements ServicePart {
   constructor(context: KitContext, database: Database, keepMs: number) {
     this.#context = context;
     this.#database = database;
-    this.#keepMs = keepMs;
+    this.keepMs = keepMs;
+    this.copies = new JournalCopies(context, database, this.#end.signal, (kind, error, key) =>
+      this.#report(`copies: ${kind}`, error, key, 'kit_journals'),
+    );
   }
 
   /**
@@ -136,24 +144,46 @@ export class RunHistory implements ServicePart {
    * while the database does not answer: to go on would be a guess.
    */
   async endOf(name: RunName, run: StoredRun, stop: AbortSignal): Promise<FinishedRun | null> {
-    const { promise, resolve, reject } = Promise.withResolvers<readonly EndedRow[]>();
-    const onStop = (): void => reject(reasonOf(stop));
-    stop.addEventListener('abort', onStop);
-    this.#lookUps.run(stop, () => this.#select(name)).then(resolve, reject);
+    return recordedEnd(await this.#rowsOf(name, stop), run);
+  }
+
+  /** Whether the run of a copy has ended. Rejects like `endOf`. */
+  async hasEnded(stored: StoredCopy, run: StoredRun, stop: AbortSignal): Promise<boolean> {
+    // Before the table: a deferred row is deleted after its insert.
+    const { entries } = await this.#context.client.list({ prefix: this.#deferredPrefix(stored), limit: MAX_ROWS });
+    if (entries.some(({ value }) => (JSON.parse(value) as RunRow).origin === originOf(run.record))) return true;
+    const rows = await this.#rowsOf(stored, stop);
+    // Older versions store no origin.
+    const isLater = ({ record, description }: EndedRow): boolean =>
+      record?.origin === undefined && description.endedAt! >= stored.number;
+    return rows.some(isLater) || recordedEnd(rows, run) !== null;
+  }
+
+  async #rowsOf(name: RunName, stop: AbortSignal): Promise<readonly EndedRow[]> {
     try {
-      return recordedEnd(await promise, run);
+      return await this.read((sql) => selectRows(sql, this.#context.service, name, MAX_ROWS), stop);
     } catch (error) {
       if (refusalOf(error) !== 'table') throw error;
       this.#tableRefused(error);
-      return null;
+      return [];
+    }
+  }
+
+  /** Makes a look-up for which a run waits. Few of them use a connection at the same time. */
+  async read<T>(select: (sql: Sql) => Promise<T>, stop: AbortSignal): Promise<T> {
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    const onStop = (): void => reject(reasonOf(stop));
+    stop.addEventListener('abort', onStop);
+    this.#lookUps.run(stop, () => this.#select(select)).then(resolve, reject);
+    try {
+      return await promise;
     } finally {
       stop.removeEventListener('abort', onStop);
     }
   }
 
-  async #select(name: RunName): Promise<readonly EndedRow[]> {
-    const { environment, service } = this.#context;
-    const select = (sql: Sql): Promise<readonly EndedRow[]> => selectRows(sql, service, name, MAX_ROWS);
+  async #select<T>(select: (sql: Sql) => Promise<T>): Promise<T> {
+    const { environment } = this.#context;
     const rows = withLockTimeout(this.#database, this.#mayBeLocked ? LOCK_TIMEOUT_MS : undefined, select);
     let hasAnswered = false;
     const mark = (): boolean => (hasAnswered = true);
@@ -162,7 +192,7 @@ export class RunHistory implements ServicePart {
       this.#mayBeLocked = true;
       throw new KvorumError(
         'ERR_TIMEOUT',
-        `kit_runs has not answered within ${LOOK_UP_TIMEOUT_MS / 1000} s, so the run waits`,
+        `kit_runs or kit_journals has not answered within ${LOOK_UP_TIMEOUT_MS / 1000} s, so the run waits`,
       );
     }
     const answer = await rows;
@@ -275,9 +305,15 @@ export class RunHistory implements ServicePart {
       // An instance may have ended before it could move its rows.
       this.moveDeferred();
       await pause(environment, CLEANING_MS, signal);
-      const before = Math.floor(environment.wallNow()) - this.#keepMs;
+      const before = Math.floor(environment.wallNow()) - this.keepMs;
       try {
-        await inBatches(environment, signal, (limit) => deleteRuns(this.#database, service, before, limit));
+        await inBatches(environment, signal, async (limit) => {
+          const runs = await deleteRuns(this.#database, service, before, limit);
+          await dropEnded(this.#database, service, runs).catch((error: unknown) => {
+            if (refusalOf(error) !== 'table') throw error;
+          });
+          return runs.length;
+        });
       } catch (error) {
         // The next insert reports a missing table. Old rows do no harm until the next attempt.
         if (refusalOf(error) !== 'table' && !this.#database.isUnavailable(error)) this.#report('deletion', error);
@@ -293,10 +329,10 @@ export class RunHistory implements ServicePart {
     this.#report('table', new KvorumError('ERR_CONFIG', message, { cause }));
   }
 
-  #report(kind: string, error: unknown, key?: string): void {
+  #report(kind: string, error: unknown, key?: string, table = 'kit_runs'): void {
     const now = this.#context.environment.now();
     if (this.#end.signal.aborted || now < (this.#reportedAt.get(kind) ?? -Infinity) + REPORT_MS) return;
     this.#reportedAt.set(kind, now);
-    this.#context.report(error, { part: 'table kit_runs', ...(key !== undefined && { key }) });
+    this.#context.report(error, { part: `table ${table}`, ...(key !== undefined && { key }) });
   }
 }

@@ -157,18 +157,24 @@ function endedRow({ flow, id }: RunName, row: StoredRow): EndedRow {
   return { revision: Number(row.revision), description, record };
 }
 
-/** Deletes up to `limit` rows of runs that have ended before a time. Returns their number. */
-export async function deleteRuns(sql: Sql, service: string, before: number, limit: number): Promise<number> {
-  const { rowCount } = await sql.query(
+/** Deletes up to `limit` rows of runs that have ended before a time. */
+export async function deleteRuns(
+  sql: Sql,
+  service: string,
+  before: number,
+  limit: number,
+): Promise<readonly (RunName & { readonly endedAt: number })[]> {
+  const { rows } = await sql.query<RunName & Pick<StoredRow, 'ended_at'>>(
     `delete from kit_runs where (${KEY.join(', ')}) in (
-  select ${KEY.join(', ')} from kit_runs where service = $1 and ended_at < $2 order by ended_at limit $3)`,
+  select ${KEY.join(', ')} from kit_runs where service = $1 and ended_at < $2 order by ended_at limit $3)
+  returning flow, id, ended_at`,
     [withoutNul(service), before, limit],
   );
-  return rowCount;
+  return rows.map(({ flow, id, ended_at: endedAt }) => ({ flow, id, endedAt: Number(endedAt) }));
 }
 
 /**
- * Tells why a statement would fail again. `table`: kit_runs is missing, or the role may not use it.
+ * Tells why a statement would fail again. `table`: its table is missing, or closed to the role.
  * `row`: the database refuses a value. Null for all other errors.
  */
 export function refusalOf(error: unknown): 'table' | 'row' | null {

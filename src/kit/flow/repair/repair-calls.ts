@@ -14,7 +14,7 @@ import { KvorumError } from '../../../errors.ts';
 import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
 import { readRun, readWholeInput } from '../record/read-run.ts';
 import type { RunReader, ServiceRun } from '../record/read-run.ts';
-import { asJson, bytesOf, RUN_FORMAT } from '../records.ts';
+import { asJson, bytesOf, RUN_FORMAT, startFields } from '../records.ts';
 import type { FinishedRun, RunRecord } from '../records.ts';
 import { refusalKey, requestsKey } from './repair-request.ts';
 import type { Repair, RepairRefusal, RepairRequest } from './repair-request.ts';
@@ -196,6 +196,7 @@ async function restartCommit(
   const record: RunRecord = {
     run: restartedRunId(finished.run, input),
     format: RUN_FORMAT,
+    ...startFields(),
     input,
     at: Math.floor(given.at),
     mayRepeat: true,

@@ -1,5 +1,6 @@
-/** Writes the journal of a run to the cluster, one commit after the other. */
+/** Writes the journal of a run to the cluster, one commit after the other, and copies each. */
 import type { Operation } from '../../../client/index.ts';
+import type { RunName } from '../record/describe-run.ts';
 import type { Journal } from './journal.ts';
 import type { RunOwner } from './run-types.ts';
 
@@ -8,6 +9,7 @@ const MAX_OPERATIONS = 128;
 
 export class JournalWriter {
   readonly #journal: Journal;
+  readonly #name: RunName;
   readonly #owner: RunOwner;
   readonly #isEnding: () => boolean;
   readonly #onLoss: () => void;
@@ -15,8 +17,9 @@ export class JournalWriter {
   #isClosed = false;
 
   /** `isEnding`: see `RunOwner.write`. `onLoss` is called when the shard was lost. */
-  constructor(owner: RunOwner, journal: Journal, isEnding: () => boolean, onLoss: () => void) {
+  constructor(owner: RunOwner, name: RunName, journal: Journal, isEnding: () => boolean, onLoss: () => void) {
     this.#owner = owner;
+    this.#name = name;
     this.#journal = journal;
     this.#isEnding = isEnding;
     this.#onLoss = onLoss;
@@ -51,8 +54,9 @@ export class JournalWriter {
 
   async #write(before: Promise<boolean>, operations: readonly Operation[]): Promise<boolean> {
     if (!(await before)) return false;
+    const { context, history } = this.#owner;
     for (;;) {
-      const batch = this.#journal.write();
+      const batch = this.#journal.write(history && context.environment.wallNow());
       const isLast = batch.isComplete && batch.operations.length + operations.length <= MAX_OPERATIONS;
       const all = isLast ? [...batch.operations, ...operations] : batch.operations;
       if (all.length > 0 && !(await this.#owner.write(all, this.#isEnding))) {
@@ -60,6 +64,7 @@ export class JournalWriter {
         return false;
       }
       batch.written();
+      if (batch.copied !== null) await history?.copies.change(this.#name, { commit: batch.copied });
       if (isLast) return true;
     }
   }

@@ -15,6 +15,8 @@ import {
   SIGNAL_PART,
 } from '../children/child-keys.ts';
 import { readOutcomes } from '../children/child-requests.ts';
+import { isCopied, nextStamp, parseStamp, STAMP_PART, stampText } from '../copies/stamp.ts';
+import type { Stamp } from '../copies/stamp.ts';
 import type { RunRepair } from '../record/run-description.ts';
 import { bytesOf, haltOf, HELD, MAX_RUN_BYTES, parseEntry, textWithNext } from '../records.ts';
 import type {
@@ -40,6 +42,8 @@ export interface JournalWrite {
   readonly operations: readonly Operation[];
   /** False if another commit has to follow. */
   readonly isComplete: boolean;
+  /** What the copy of the journal needs of the commit. Null if nothing. */
+  readonly copied: { readonly stamp: Stamp; readonly parts: ReadonlyMap<string, string> } | null;
   written(): void;
 }
 
@@ -74,6 +78,12 @@ export class Journal {
   readonly outcomes = new Map<string, readonly ChildOutcome[]>();
   /** Memory of the lists and outcomes of children. They do not count for the limit of a run. */
   childBytes = 0;
+  /** Null until a commit is copied. */
+  stamp: Stamp | null = null;
+  /** An older version or an operator has changed the journal, so its copy lacks something. */
+  needsNewCopy = false;
+  /** Key → value that the cluster has from others, and that the copy needs with the next commit. */
+  readonly #uncopied = new Map<string, object>();
   /** See `BARRIER_PART`. */
   #hasBarrier = false;
   /** Beginning of the last idempotency key. The next key mostly has it, too. */
@@ -122,7 +132,19 @@ export class Journal {
     if (decided !== undefined) journal.decisions = JSON.parse(decided.value) as RunDecisions;
     journal.#takeMessages(entries);
     for (const entry of entries) journal.#loadChildKey(entry.key.slice(key.length), entry.value);
+    const stamp = entries.find((entry) => entry.key === key + STAMP_PART);
+    journal.stamp = stamp === undefined ? null : parseStamp(stamp.value);
+    const copied = entries.filter((entry) => isCopied(entry.key.slice(key.length)));
+    journal.needsNewCopy =
+      stamp === undefined ? copied.length > 1 : copied.some(({ modRevision }) => modRevision > stamp.modRevision);
     return { journal, revision };
+  }
+
+  /** Makes the record and the entries of a copy. `parts`: key below `key` → value. */
+  static ofCopy(key: string, parts: ReadonlyMap<string, string>): Journal {
+    const journal = new Journal({ key, value: parts.get('')!, createRevision: 0 });
+    for (const [part, value] of parts) if (part.startsWith('s/')) journal.#load(part.slice(2), { value });
+    return journal;
   }
 
   /** Reads the outcomes of `run.children` that the function has got. No entry has room for them. */
@@ -245,6 +267,22 @@ export class Journal {
     const entry = this.#unwritten.get(key)!;
     this.#unwritten.delete(key);
     for (const [each, value] of [...puts, [key, entry]]) this.#unwritten.set(each, value);
+  }
+
+  /** Writes keys of children with the next commit. */
+  put(values: ReadonlyMap<string, string>): void {
+    for (const [key, value] of values) this.#unwritten.set(key, value);
+  }
+
+  /** Adds a key that another run has written to the copy of the next commit. */
+  copy(key: string, value: object): void {
+    this.#uncopied.set(key, value);
+  }
+
+  /** Returns the operation that stamps the next commit. `first`: see `nextStamp`. */
+  restamp(now: number, first: RunRecord | null): Operation {
+    this.stamp = nextStamp(this.stamp, Math.max(now, this.progressAt ?? 0), first);
+    return put(this.key + STAMP_PART, stampText(this.stamp));
   }
 
   /** Deletes a key with the commit that has all changes so far. */
@@ -381,8 +419,11 @@ export class Journal {
     return message;
   }
 
-  /** Operations for the next commit. More may remain: see `hasUnwritten`. */
-  write(): JournalWrite {
+  /**
+   * Operations for the next commit. More may remain: see `hasUnwritten`. `now`: null if the service
+   * has no copies.
+   */
+  write(now: number | null = null): JournalWrite {
     const puts: [key: string, value: string][] = [];
     let length = 0;
     for (const each of this.#unwritten) {
@@ -392,8 +433,12 @@ export class Journal {
     }
     // A message stays until the result that contains it is stored.
     const deleted = puts.length === this.#unwritten.size ? [...this.#consumed].slice(0, MAX_ENTRIES) : [];
+    const parts = now === null ? null : this.#copiedParts(puts);
+    if (now === null) this.#uncopied.clear();
+    const stamp = parts === null ? [] : [this.restamp(now!, this.stamp === null ? this.#record : null)];
     return {
-      operations: [...puts.map(([key, value]) => put(key, value)), ...deleted.map((key) => del(key))],
+      operations: [...puts.map(([key, value]) => put(key, value)), ...deleted.map((key) => del(key)), ...stamp],
+      copied: parts && { stamp: this.stamp!, parts },
       isComplete: puts.length === this.#unwritten.size && deleted.length === this.#consumed.size,
       written: () => {
         for (const [key, value] of puts) if (this.#unwritten.get(key) === value) this.#unwritten.delete(key);
@@ -402,11 +447,28 @@ export class Journal {
     };
   }
 
+  #copiedParts(puts: readonly (readonly [key: string, value: string])[]): Map<string, string> | null {
+    const own = puts
+      .map(([key, value]) => [key.slice(this.key.length), value] as const)
+      .filter(([part]) => isCopied(part));
+    if (own.length === 0) return null;
+    const parts = new Map<string, string>();
+    if (this.stamp === null) parts.set('', JSON.stringify(this.#record));
+    for (const [key, value] of this.#uncopied) parts.set(key.slice(this.key.length), JSON.stringify(value));
+    this.#uncopied.clear();
+    for (const [part, value] of own) parts.set(part, value);
+    return parts;
+  }
+
+  /** Returns the record of the next round as `restart` stores it. */
+  nextRecord(record: RunRecord): string {
+    return JSON.stringify({ ...record, taken: [...this.#taken].slice(-MAX_TAKEN) } satisfies RunRecord);
+  }
+
   /** Operations that replace the run by a new one. Its messages stay, except those it has taken. */
   restart(record: RunRecord): readonly Operation[] {
-    const taken = [...this.#taken].slice(-MAX_TAKEN);
     return [
-      put(this.key, JSON.stringify({ ...record, taken } satisfies RunRecord)),
+      put(this.key, this.nextRecord(record)),
       delPrefix(`${this.key}s/`),
       del(decisionsKey(this.key)),
       ...(this.#hasBarrier ? [delPrefix(this.key + CHILDREN_PART), delPrefix(this.key + SIGNAL_PART)] : []),
@@ -477,7 +539,7 @@ export function decisionsKey(run: string): string {
   return `${run}decisions`;
 }
 
-async function readAll(
+export async function readAll(
   client: Client,
   span: Pick<ListOptions, 'prefix' | 'start' | 'end'>,
 ): Promise<{ readonly revision: number; readonly entries: readonly Entry[] }> {

@@ -76,6 +76,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   readonly #scheduler: RunScheduler;
   /** Revision at which the journal was read. */
   readonly #readAt: number;
+  readonly #isFirst: boolean;
   /** Null until the function has returned or thrown. */
   #returned: { readonly outcome: Outcome; readonly handle: RunHandle } | null = null;
   /** Error with which the run has failed. Null if an earlier owner had it. */
@@ -91,6 +92,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     this.journal = journal;
     this.mayBeRestored = loaded.mayBeRestored;
     this.#readAt = loaded.revision;
+    this.#isFirst = loaded.isFirst;
     this.#code = codeOf(this.flow, journal, loaded.isFirst);
     this.replay = new Replay(journal, this.#code.removed);
     this.#scheduler = new RunScheduler(owner.context.environment, {
@@ -98,7 +100,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       work: () => this.#onQuiet(),
     });
     const isEnding = (): boolean => this.machine.hasOutcome || this.failure !== null;
-    this.#writer = new JournalWriter(owner, journal, isEnding, () => this.leave());
+    this.#writer = new JournalWriter(owner, { flow: this.flow.name, id: this.id }, journal, isEnding, () =>
+      this.leave(),
+    );
     this.children = new RunChildren(owner, this);
     this.#waits = new RunWaits(owner, this, this.#writer, loaded);
     this.#calls = new RunCalls(owner, this, this.#waits);
@@ -187,7 +191,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   /** An earlier owner may have begun the same step or undo. */
   get isTakenOver(): boolean {
-    return !this.#calls.hasNewResult && !this.#owner.isFirst(this);
+    return !this.#calls.hasNewResult && !this.#isFirst;
   }
 
   /** The function has asked for every step that an earlier owner may have begun. */

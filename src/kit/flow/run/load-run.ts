@@ -2,9 +2,12 @@
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { pause } from '../../../client/environment.ts';
 import type { Client } from '../../../client/index.ts';
+import { KvorumError } from '../../../errors.ts';
 import { wakeChildren } from '../children/run-children.ts';
+import { catchUp } from '../copies/catch-up.ts';
 import type { FinishedRun } from '../records.ts';
 import { Journal } from './journal.ts';
+import { isUnbegun } from './replay/flow-code.ts';
 import type { ReadJournal, RunOwner, Shell } from './run-types.ts';
 
 export interface LoadedRun {
@@ -12,7 +15,7 @@ export interface LoadedRun {
   /** Revision of the read, and `RunOwner.deliveredUntil` before it. */
   readonly revision: number;
   readonly deliveredUntil: number;
-  /** See `RunOwner.isFirst`. */
+  /** No step of the run can have begun before the read. */
   readonly isFirst: boolean;
   /** The run is older than this owner, or its start may be a repetition. */
   readonly mayBeRestored: boolean;
@@ -26,18 +29,24 @@ export async function loadRun(owner: RunOwner, run: Shell): Promise<LoadedRun | 
   const { flow, id, wakeUps, requests } = run;
   const key = context.keys.run(flow.name, id);
   const backoff = new Backoff(context.environment);
+  const trustedAfter = await owner.recover();
   while (!stopping.aborted) {
     try {
       const { count } = wakeUps;
       const { deliveredUntil } = owner;
       const { journal, revision } = await owner.load(run, () => readJournal(context.client, key));
       if (requests.hasAny) await requests.read(journal, revision);
-      if (journal !== null) return { journal, revision, deliveredUntil, ...(await lookUp(owner, run, journal)) };
+      if (journal !== null) {
+        const found = await lookUp(owner, run, journal, trustedAfter);
+        if (found === null) continue;
+        return { journal, revision, deliveredUntil, ...found };
+      }
       // Otherwise a run of this id has started meanwhile.
       if ((await owner.removeTimers(run)) && count === wakeUps.count) return null;
     } catch (error) {
       // Other parts of the service report an outage of the database.
-      const isExpected = stopping.aborted || context.database?.isUnavailable(error) === true;
+      const isExpected =
+        stopping.aborted || KvorumError.is(error, 'ERR_SHARD_LOST') || context.database?.isUnavailable(error) === true;
       if (!isExpected) context.report(error, { part: `flow ${flow.name}`, key: id });
     }
     await pause(context.environment, backoff.next(), stopping);
@@ -52,16 +61,20 @@ async function readJournal(client: Client, key: string): Promise<ReadJournal> {
   return read;
 }
 
+/** Resolves with null if the run has to be read again. */
 async function lookUp(
   owner: RunOwner,
   { flow, id }: Shell,
   journal: Journal,
-): Promise<Pick<LoadedRun, 'isFirst' | 'mayBeRestored' | 'recorded'>> {
+  trustedAfter: number,
+): Promise<Pick<LoadedRun, 'isFirst' | 'mayBeRestored' | 'recorded'> | null> {
   const { history, stopping } = owner;
-  const isFirst = owner.isFirst({ flow, id, journal });
-  const mayBeRestored = !isFirst || journal.record.mayRepeat === true;
-  const recorded =
-    mayBeRestored && history !== null ? await history.endOf({ flow: flow.name, id }, journal, stopping) : null;
+  const name = { flow: flow.name, id };
+  const isOwn = owner.isFirst({ flow, id, journal });
+  const isFirst = isOwn || (journal.createRevision > trustedAfter && isUnbegun(journal));
+  const mayBeRestored = !isOwn || journal.record.mayRepeat === true;
+  const recorded = mayBeRestored && history !== null ? await history.endOf(name, journal, stopping) : null;
   if (recorded !== null) await wakeChildren(owner, journal);
+  else if (history !== null && !(await catchUp(owner, history, name, journal, !isOwn))) return null;
   return { isFirst, mayBeRestored, recorded: recorded ?? journal.end };
 }

@@ -18,7 +18,15 @@ export function registerRunGauges(
   { metrics, environment }: KitContext,
   flows: ReadonlyMap<string, unknown>,
   shards: () => Iterable<{ activeRuns(): Iterable<ActiveRun> }>,
+  copies: { readonly uncopied: number } | undefined,
 ): void {
+  const uncopied: Gauge = new Gauge({
+    name: 'kvorum_kit_uncopied_runs',
+    help: 'Runs that have gone on although the database lacks their last commits',
+    registers: [],
+    collect: () => uncopied.set(copies?.uncopied ?? 0),
+  });
+  metrics.registry.registerMetric(uncopied);
   const register = (name: string, help: string, collect: (gauge: Gauge<'flow'>) => void): void => {
     const gauge = new Gauge({
       name: `kvorum_kit_${name}`,

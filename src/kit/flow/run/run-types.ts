@@ -53,8 +53,12 @@ export interface RunOwner {
   readonly stopping: AbortSignal;
   /** Whether a caller in this process waits for the result of the run. */
   isAwaited(run: OwnedRun): boolean;
-  /** Whether no step of the run can have begun before the run was read. */
+  /** Whether this owner has had the run since its start, and has interrupted no step of it. */
   isFirst(run: Pick<OwnedRun, 'flow' | 'id' | 'journal'>): boolean;
+  /** Takes back `isFirst` for the run with this key. */
+  distrust(key: string): void;
+  /** See `Restores.recover`. No run is read before. */
+  recover(): Promise<number>;
   /** Calls a function that reads the journal of a run. Limits the reads and the memory. */
   load(run: Shell, read: () => Promise<ReadJournal>): Promise<ReadJournal>;
   /**

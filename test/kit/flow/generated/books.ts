@@ -31,8 +31,6 @@ export class Books {
   readonly passed = new Set<string>();
   /** Those that the run had passed when all was quiet, so that its journal shows it. */
   stored = new Set<string>();
-  /** Effects whose steps a restore has taken from the journal, until the run repeats them. */
-  readonly forgotten = new Set<string>();
   /** Caches that have failed. */
   readonly failedCaches = new Set<string>();
   /** Step or undo that an operator has to settle, with the work to do by hand. */

@@ -8,7 +8,6 @@ import { CHILD, childId, DELIVERED } from './flow-code.ts';
 import { timeoutsOf } from './model.ts';
 import { nodesOf, randomProgram } from './programs.ts';
 import { START_MS } from './site.ts';
-import { RESTORE_IS_LIKE_CRASH } from './switches.ts';
 
 /**
  * `deploy` and `rollback` change the code by a handoff; `side by side` starts the other version
@@ -120,24 +119,22 @@ function planEvents(
 
 function planCase(random: Random, flow: string, events: readonly WorldEvent[], isPlain: boolean): FlowCase {
   const restoreHour = events.indexOf('restore');
-  const hasDecisions = restoreHour === -1 || RESTORE_IS_LIKE_CRASH;
-  const program = randomProgram(random, { isPlain, hasDecisions });
+  const program = randomProgram(random, { isPlain });
   const nodes = nodesOf(program);
   const hasCacheFault = nodes.some((node) => node.type === 'cache' && node.failsOnce);
   const isEdited = !isPlain && !hasCacheFault && random.chance(0.65);
   const edit = isEdited ? randomEdit(random, program, events.includes('rollback')) : unchanged(program);
   const lastStart = events.length - 3;
   const startHour = Math.min(random.between(0, lastStart), random.between(0, lastStart));
-  const wayAt = (hour: number): Exclude<Way, 'event'> => {
-    // A restore loses the calls since its snapshot.
-    const mayCall = events[hour] !== 'outage' && (hour <= events.indexOf('snapshot') || hour > restoreHour);
+  const wayAt = (hour: number, isStart = false): Exclude<Way, 'event'> => {
+    // A restore loses a message of `send` that its run has not taken.
+    const isKept = isStart || hour <= events.indexOf('snapshot') || hour > restoreHour;
+    const mayCall = events[hour] !== 'outage' && hour !== restoreHour && isKept;
     return isPlain ? 'tx' : random.pick(['tx', 'tx', 'producer', mayCall ? 'call' : 'producer'] as const);
   };
   const isScheduled = startHour > 0 && !isPlain && random.chance(0.08);
   const time = Math.floor((START_MS + (startHour - 0.1) * HOUR_MS) / 60_000) * 60_000;
-  // Only a worker's transaction names a version, and a restore must not change that of a run.
-  const needsVersion = edit.name === 'version' && !hasDecisions;
-  const startedBy = needsVersion ? 'tx' : isScheduled ? time : wayAt(startHour);
+  const startedBy = isScheduled ? time : wayAt(startHour, true);
   const id = typeof startedBy === 'number' ? runIdOf(flow, time) : flow;
   const [before, after] = [timeoutsOf(edit.before), timeoutsOf(edit.after)];
   const plan = (to: Omit<PlannedMessage, 'hour' | 'via'>, wait: string, isLate = false): PlannedMessage => {
@@ -159,8 +156,7 @@ function planCase(random: Random, flow: string, events: readonly WorldEvent[], i
   const isCancelled = random.chance(0.25) && isUp && !needsOperator && !isPlain;
   // The result of such a child would answer the call, or refuse the message, of the second life.
   const hasChild = nodes.some((node) => node.type === 'step' && (node.form === 'child' || node.child === 'waits'));
-  // A restore loses a restart, like any start that no transaction has made.
-  const mayRestart = isCancelled && edit.name === 'none' && !hasChild && hour > restoreHour;
+  const mayRestart = isCancelled && edit.name === 'none' && !hasChild;
   const isRestarted = mayRestart && random.chance(0.5);
   const hasRival = !isPlain && random.chance(0.2);
   return {

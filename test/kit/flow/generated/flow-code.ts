@@ -135,7 +135,6 @@ class Execution {
     switch (node.type) {
       case 'step':
         await this.#step(node);
-        books.forgotten.delete(node.effect);
         if (node.isEdited !== true) this.#results++;
         return;
       case 'sleep':
@@ -217,7 +216,6 @@ class Execution {
 
   async #call(node: StepNode, { key }: StepAttempt, calls: number): Promise<string> {
     const { name, effect, form, trouble } = node;
-    this.#books.forgotten.delete(effect);
     const book = (): string => this.#books.book(key, { effect, at: this.#now() });
     if (form === 'child') {
       const parent = this.#run.id;

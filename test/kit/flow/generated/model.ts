@@ -12,8 +12,6 @@ export interface Observed {
   readonly round: number | null;
   readonly bookings: readonly Booking[];
   readonly reversals: readonly Reversal[];
-  /** See `Books`. */
-  readonly forgotten: ReadonlySet<string>;
 }
 
 /** A process may see the time some milliseconds after the kit. */
@@ -123,11 +121,9 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
     if (all.some(({ at }) => at < notBefore - SLACK_MS)) faults.push(`${effect} is booked too early`);
     // A step without an effect may get its undo, unless it is a transaction.
     const isVoid = all.length === 0 && undos.every(({ result }) => result === undefined);
-    // The limit of a cancel after a restore: nothing shows that the run had come to this step.
-    const mayStay = isCancelled && run.forgotten.has(effect) && undos.length === 0;
     // A cancelled child undoes its own step.
     const mayUndo = isUndone || (isCancelled && !isPast && isChild({ form }));
-    if (undos.length > (mayUndo ? 1 : 0) || (!isVoid && !mayStay && isUndone && undos.length !== kept.length)) {
+    if (undos.length > (mayUndo ? 1 : 0) || (!isVoid && isUndone && undos.length !== kept.length)) {
       faults.push(`${effect} is booked ${kept.length} times, and undone ${undos.length} times`);
     }
     for (const { result, results } of checksResults ? undos : []) {

@@ -77,8 +77,6 @@ export type Program = readonly ProgramNode[];
 export interface ProgramLimits {
   /** Only flows that the released versions replay correctly. */
   readonly isPlain: boolean;
-  /** The run decides things that could come out differently a second time. */
-  readonly hasDecisions: boolean;
 }
 
 export const CHILD_HOURS = 2;
@@ -134,7 +132,7 @@ class ProgramWriter {
 
   #block(): ProgramNode[] {
     const random = this.#random;
-    const { isPlain, hasDecisions } = this.#limits;
+    const { isPlain } = this.#limits;
     const kind = this.#hoursLeft > 0 ? random.float() : 0.6 + 0.4 * random.float();
     if (kind < 0.1 && !isPlain) {
       this.#hoursLeft -= CHILD_HOURS;
@@ -154,13 +152,12 @@ class ProgramWriter {
       const trouble = random.pick(['down', 'slow undo', 'slow undo', 'refused undo'] as const);
       return [this.#step({ form: 'call', hasUndo: trouble !== 'down', trouble })];
     }
-    if (kind > 0.94 && hasDecisions) return [{ type: 'coin', id: this.#id() }];
+    if (kind > 0.94) return [{ type: 'coin', id: this.#id() }];
     return [this.#step()];
   }
 
   #child(): StepNode {
-    const versions = this.#limits.hasDecisions ? (['has versions'] as const) : [];
-    const child = this.#random.pick(['sleeps', 'waits', 'waits', 'delegates', ...versions] as const);
+    const child = this.#random.pick(['sleeps', 'waits', 'waits', 'delegates', 'has versions'] as const);
     return this.#step({ form: this.#random.pick(CHILD_CALLS), child });
   }
 
@@ -211,7 +208,7 @@ class ProgramWriter {
       hours,
       form: this.#limits.isPlain ? 'timeout' : form,
       isSent,
-      isLate: !isSent && !isNeeded && this.#limits.hasDecisions && this.#random.chance(0.7),
+      isLate: !isSent && !isNeeded && this.#random.chance(0.7),
       isNeeded,
     };
   }
@@ -219,13 +216,13 @@ class ProgramWriter {
   /** Sleeps without names that run side by side need different durations. */
   #parallel(): ProgramNode {
     const random = this.#random;
-    const { isPlain, hasDecisions } = this.#limits;
+    const { isPlain } = this.#limits;
     const count = Math.min(random.between(2, 3), Math.max(2, this.#hoursLeft));
     this.#hoursLeft -= count;
     const branches = Array.from({ length: count }, (_, i): ProgramNode[] => [
       ...(random.chance(0.5) ? [this.#step()] : []),
       ...(random.chance(0.5) && !isPlain ? [{ type: 'cache', id: this.#id(), failsOnce: false } as const] : []),
-      ...(random.chance(0.3) && hasDecisions
+      ...(random.chance(0.3)
         ? [this.#wait(count - i, false, 'timeout')]
         : random.chance(0.7) && (!isPlain || i === 0)
           ? this.#sleep(count - i, false)

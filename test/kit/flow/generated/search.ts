@@ -38,10 +38,10 @@ try {
   const shown = values.case === undefined ? null : `case ${values.case}`;
   const log = (line: string): void =>
     void ((line.startsWith('hour') || new RegExp(`^${shown}\\b`, 'u').test(line)) && console.log(line));
-  const sums = { cases: 0, wrong: 0, held: 0, excused: 0, reads: 0, writes: 0 };
+  const sums = { cases: 0, wrong: 0, held: 0, reads: 0, writes: 0 };
   for (let seed = first; sums.cases < total && !(values.bail && sums.wrong > 0); seed++) {
     const plan = planWorld(seed, Math.min(size, total - sums.cases), oldKit !== undefined);
-    const { faults, held, excused, costs } = await playWorld(plan, { oldKit, log: shown === null ? undefined : log });
+    const { faults, held, costs } = await playWorld(plan, { oldKit, log: shown === null ? undefined : log });
     // An unchanged flow of a release must not even be held for a while.
     const wrong = plan.cases.filter(({ id }) => faults.has(id) || (oldKit !== undefined && held.has(id)));
     const cells = `cells: ${plan.cells.join(' → ')}${plan.failingCell === null ? '' : `, cell ${plan.failingCell} fails`}`;
@@ -55,14 +55,13 @@ try {
     sums.cases += plan.cases.length;
     sums.wrong += wrong.length;
     sums.held += held.size;
-    sums.excused += excused.size;
     sums.reads += costs.reads;
     sums.writes += costs.writes;
   }
   const { user, system } = process.cpuUsage();
   const each = (sum: number): number => Math.round(sum / sums.cases);
   console.log(
-    `${sums.cases} cases: ${sums.wrong} wrong, ${sums.held} held for a while, ${sums.excused} not judged; ` +
+    `${sums.cases} cases: ${sums.wrong} wrong, ${sums.held} held for a while; ` +
       `a case takes ${each(sums.reads)} reads, ${each(sums.writes)} commits and ${each((user + system) / 1000)} ms of CPU time`,
   );
   process.exitCode = sums.wrong === 0 ? 0 : 1;

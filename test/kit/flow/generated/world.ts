@@ -24,7 +24,6 @@ import type { Observed } from './model.ts';
 import { nodesOf } from './programs.ts';
 import type { Program } from './programs.ts';
 import { Site } from './site.ts';
-import { RESTORE_IS_LIKE_CRASH } from './switches.ts';
 
 type Code = 'old' | 'new';
 type App = SimProcess<{
@@ -41,8 +40,6 @@ export interface WorldResult {
   readonly faults: ReadonlyMap<string, readonly string[]>;
   /** Cases that were held at some time. */
   readonly held: ReadonlySet<string>;
-  /** Cases that are not judged: a restore has lost their cancel while they were being undone. */
-  readonly excused: ReadonlySet<string>;
   readonly costs: Costs;
 }
 
@@ -91,7 +88,6 @@ class World {
   readonly #cancelledAt = new Map<string, number>();
   readonly #faults = new Map<string, string[]>();
   readonly #held = new Set<string>();
-  readonly #excused = new Set<string>();
   /**
    * Cases that have to follow one version: they were past the edit, or have come to it or failed
    * only under the new code.
@@ -101,7 +97,6 @@ class World {
   #apps: App[] = [];
   #code: Code = 'old';
   #producer: SimProcess<kit.Service> | null = null;
-  #snapshot: { readonly at: number; readonly stored: Map<Books, Set<string>> } | null = null;
   #hours = 0;
 
   constructor(site: Site, plan: WorldPlan, options: WorldOptions) {
@@ -142,8 +137,7 @@ class World {
       this.#judgeCost(each);
       if (left.has(each.id + RIVAL)) this.#fault(each.id, `its rival stays ${left.get(each.id + RIVAL)}`);
     }
-    for (const id of this.#excused) this.#faults.delete(id);
-    return { faults: this.#faults, held: this.#held, excused: this.#excused, costs: this.#costs };
+    return { faults: this.#faults, held: this.#held, costs: this.#costs };
   }
 
   get #now(): number {
@@ -305,7 +299,7 @@ class World {
     await cluster.advance(QUIET_MS);
     await this.#operate();
     if (event === 'failover') await this.#failOver(began);
-    if (event === 'snapshot') await this.#takeSnapshot();
+    if (event === 'snapshot') await this.#site.takeSnapshot();
     const changesCode = (each: WorldEvent): boolean => /deploy|side|rollback/u.test(each);
     this.#noteProgress(!events.slice(0, hour + 1).some(changesCode), !events.slice(hour).some(changesCode));
   }
@@ -466,34 +460,10 @@ class World {
     }
   }
 
-  async #takeSnapshot(): Promise<void> {
-    const stored = new Map([...this.#books.values()].map((books) => [books, new Set(books.passed)]));
-    this.#snapshot = { at: this.#now, stored };
-    await this.#site.takeSnapshot();
-  }
-
   async #restore(): Promise<void> {
     this.#crash();
-    if (!RESTORE_IS_LIKE_CRASH) this.#forget();
     await this.#site.restore(this.#plan.failingCell);
     await this.#start(this.#code);
-  }
-
-  /** The runs lose what they have done since the snapshot. */
-  #forget(): void {
-    const { stored } = this.#snapshot!;
-    const ends = this.#ends();
-    for (const [id, at] of this.#cancelledAt)
-      if (at > this.#snapshot!.at && !ends.has(`${id} 1`)) this.#excused.add(id);
-    for (const { id } of this.#plan.cases) {
-      if (ends.has(`${id} 1`)) continue;
-      const later = this.#observe(id, 1, '').bookings.filter(({ at }) => at >= this.#snapshot!.at);
-      for (const { effect } of later) this.#booksOf(id, 1).forgotten.add(effect);
-    }
-    for (const books of this.#books.values()) {
-      books.stored = stored.get(books) ?? new Set();
-      for (const id of books.passed) if (!books.stored.has(id)) books.passed.delete(id);
-    }
   }
 
   /** Lets hours pass until only held and stuck runs are left. Returns them, with their reasons. */
@@ -526,7 +496,6 @@ class World {
     return {
       state,
       round,
-      forgotten: books.forgotten,
       startedAt: this.#startedAt.get(`${id} ${life}`)!,
       bookings: [
         ...books.bookings.values(),
@@ -562,7 +531,7 @@ class World {
       const late = run.bookings.find(({ at }) => at > (cancelledAt ?? Infinity) + HOUR_MS / 2);
       if (late !== undefined) this.#fault(id, `${late.effect} is booked long after the cancel`);
       const wasQueued = this.#booksOf(id, life).calledAt > (cancelledAt ?? Infinity) + 500;
-      if (RESTORE_IS_LIKE_CRASH && wasQueued && run.bookings.length > 0)
+      if (wasQueued && run.bookings.length > 0)
         this.#fault(id, 'the run has booked, although it was cancelled before it began');
     }
   }

@@ -137,8 +137,10 @@ test.each([
   ['a failing transaction gets the result of the operator', false, 'cash'],
   ['a transaction that was committed without an answer keeps its own result', true, 'card'],
 ])('%s', async (_, isCommitted, result) => {
+  let attempts = 0;
   const world = await RepairWorld.create(({ run }) =>
     run.tx('charge', () => {
+      attempts++;
       if (!isCommitted) throw new Error('constraint failed');
       return 'card';
     }),
@@ -147,7 +149,7 @@ test.each([
   const app = await world.startProcess({ db });
   await app.run(({ orders, flow }) => orders.startRun(flow, '1', undefined));
   const rows = (): unknown[] => db.prepare(`select result from kit_done where key like 'run:%'`).all();
-  if (isCommitted) await world.cluster.until(() => rows().length > 0, 'the commit');
+  await world.cluster.until(() => (isCommitted ? rows().length : attempts) > 0, 'the transaction');
   app.crash();
   await world.repair({ ...SETTLE, result: 'cash' }, 0);
   await world.cluster.run(app.start());

@@ -113,6 +113,8 @@ export class RunEnd {
     if (deletion === null) return run.leave();
     const operations = [...deletion, ...this.#waits.takeLastTimers().map((timer) => del(timer))];
     if (await this.#owner.finish(run, finished, operations, { wholeInput, deferredRow })) {
+      const taken = [...journal.messageIds, ...journal.messages.map(({ id }) => id)];
+      void history?.copies.change(name, { dropped: journal.stamp === null ? [] : [journal.stamp.copy], taken });
       const result = finished.isCancelled === true ? 'cancelled' : 'error' in outcome ? 'failed' : 'completed';
       context.metrics.runs.inc({ flow: name.flow, result });
       if ('error' in outcome && result === 'failed' && !isAwaited) this.#reportFailure(outcome.error);
@@ -141,9 +143,16 @@ export class RunEnd {
       ...(repairs !== undefined && { repairs }),
       ...(parent !== undefined && { parent }),
     };
-    const operations = [...journal.restart(record), ...this.#waits.keepDue()];
+    const { history } = this.#owner;
+    const dropped = journal.stamp === null ? [] : [journal.stamp.copy];
+    const stamp = history === null ? [] : [journal.restamp(record.at, record)];
+    const operations = [...journal.restart(record), ...stamp, ...this.#waits.keepDue()];
     // Deletes the results of the steps, so it makes room like an end.
     const isWritten = await this.#owner.write(operations, () => true);
+    if (isWritten && history !== null) {
+      const commit = { stamp: journal.stamp!, parts: new Map([['', journal.nextRecord(record)]]) };
+      await history.copies.change({ flow: run.flow.name, id: run.id }, { commit, dropped, taken: journal.messageIds });
+    }
     run.leave();
     if (!isWritten) return;
     this.#owner.restart(run);

@@ -60,6 +60,8 @@ export class DryRuns {
       stopping: signal,
       isAwaited: () => true,
       isFirst: () => true,
+      distrust: nothing,
+      recover: () => Promise.resolve(0),
       load: (_, read) => read(),
       write: done,
       withRoom: done,

@@ -12,17 +12,22 @@ export interface FlowCode {
 }
 
 /**
- * `isFirst`: no earlier owner can have begun a step. Version 1 stores no number, and may have begun
- * its first step before it has stored anything. Each other version stores its number first.
+ * `isFirst`: no earlier owner can have begun a step. Otherwise a run without a number may have
+ * begun version 1: see `startFields`.
  */
 export function codeOf(flow: DeclaredFlow, { record, entries }: Journal, isFirst: boolean): FlowCode {
-  const { flowVersion, startVersion = 0, failure } = record;
+  const { flowVersion, askedVersion: startVersion = record.startVersion ?? 0, failure } = record;
   const hasBegun = entries.size > 0 || failure !== undefined;
   const isDeclared = startVersion === flow.version || flow.earlier.has(startVersion);
   const forNewRun = isDeclared ? startVersion : !isFirst && flow.earlier.has(1) ? 1 : flow.version;
   const version = flowVersion ?? (hasBegun ? 1 : forNewRun);
   if (version === flow.version) return flow;
   return { version, work: flow.earlier.get(version) ?? null, removed: [] };
+}
+
+/** Whether the journal says that no owner has begun the run. See `startFields`. */
+export function isUnbegun({ record, entries }: Journal): boolean {
+  return needsNumber(record, 1) && entries.size === 0 && record.failure === undefined;
 }
 
 /** Whether a later owner could choose another version, unless the record has this one. */

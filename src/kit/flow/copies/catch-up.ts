@@ -1,0 +1,48 @@
+/** Brings a journal that was just read and its copy to the same state, before the run acts. */
+import type { RunName } from '../record/describe-run.ts';
+import type { RunHistory } from '../record/run-history.ts';
+import { refusalOf } from '../record/runs-table.ts';
+import type { Journal } from '../run/journal.ts';
+import { selectCopies } from './copies-table.ts';
+import type { StoredCopy } from './copies-table.ts';
+import { putBack, write } from './put-back.ts';
+import type { CopyOwner } from './put-back.ts';
+
+/**
+ * Resolves with false if the journal has to be read again. `hadOtherOwner`: that owner may have
+ * ended between a commit and its copy. Rejects then while the database does not answer.
+ */
+export async function catchUp(
+  owner: CopyOwner,
+  history: RunHistory,
+  name: RunName,
+  journal: Journal,
+  hadOtherOwner: boolean,
+): Promise<boolean> {
+  const { stamp, needsNewCopy } = journal;
+  if (!needsNewCopy && (stamp === null || !hadOtherOwner)) return true;
+  const copies = hadOtherOwner ? await copiesOf(owner, history, name) : [];
+  const isAhead = copies.length > 0 && copies[0]!.number > (stamp?.number ?? 0);
+  if (isAhead && (await putBack(owner, history, copies))) return false;
+  const isCurrent =
+    !needsNewCopy && copies.some(({ copy, number }) => copy === stamp!.copy && number === stamp!.number);
+  if (!isCurrent) {
+    // A new copy, since a late statement of the last owner must not get into it.
+    const stamping = journal.restamp(owner.context.environment.wallNow(), journal.record);
+    await write(owner, [stamping]);
+  }
+  const known = new Set([...copies, ...(stamp === null ? [] : [stamp])].map(({ copy }) => copy));
+  known.delete(journal.stamp!.copy);
+  await history.copies.change(name, { ...(!isCurrent && { commit: { stamp: journal.stamp! } }), dropped: [...known] });
+  return true;
+}
+
+async function copiesOf(owner: CopyOwner, history: RunHistory, name: RunName): Promise<readonly StoredCopy[]> {
+  try {
+    return await history.read((sql) => selectCopies(sql, owner.context.service, name), owner.stopping);
+  } catch (error) {
+    if (refusalOf(error) !== 'table') throw error;
+    history.copies.refuseTable(error);
+    return [];
+  }
+}

@@ -1,0 +1,157 @@
+/**
+ * Restores tells the new owner of a shard whether the cluster may have been restored. A restore
+ * ends all leases, so a leased mark names the shards whose runs were compared with their copies
+ * since. An ordinary handoff finds its mark, and needs no database.
+ */
+import { isTransient } from '../../../client/calls/retry.ts';
+import { put } from '../../../client/index.ts';
+import { KvorumError } from '../../../errors.ts';
+import { Bulkhead } from '../../calls/bulkhead.ts';
+import { ownedShard } from '../../cells/cell-shard.ts';
+import { keepTrying } from '../../keep-trying.ts';
+import type { KitContext } from '../../types.ts';
+import type { RunHistory } from '../record/run-history.ts';
+import { refusalOf } from '../record/runs-table.ts';
+import type { ResultLease } from '../result-lease.ts';
+import { readAll } from '../run/journal.ts';
+import { hasCopies } from './copies-table.ts';
+import { putBackShard } from './put-back.ts';
+import type { CopyOwner } from './put-back.ts';
+
+/** Value of a mark. */
+interface Mark {
+  /** In milliseconds since 1970. */
+  readonly at: number;
+  /** Shard → see `Restores.recover`. */
+  readonly shards: Readonly<Record<number, number>>;
+}
+
+/** Age at which a mark is written again. Its lease lasts for at least 20 hours. */
+const RENEW_MS = 6 * 3_600_000;
+/** Shards that are compared at the same time. */
+const MAX_SHARDS = 4;
+
+export class Restores {
+  readonly #context: KitContext;
+  readonly #history: RunHistory | null;
+  readonly #lease: ResultLease;
+  readonly #end = new AbortController();
+  readonly #comparisons = new Bulkhead('comparisons of shards', MAX_SHARDS, Infinity);
+  /** Owners that have recovered → the result. */
+  readonly #recovered = new Map<CopyOwner, number>();
+  #cancelRenewal: (() => void) | null = null;
+  readonly #readMarks = shared(async () => {
+    const { entries, revision } = await readAll(this.#context.client, { prefix: this.#context.keys.marks });
+    return { revision, marks: entries.map(({ value }) => JSON.parse(value) as Mark) };
+  });
+  /** Spares a new service the look at each shard. */
+  readonly #isEmpty = shared(async () => {
+    const { client, keys, service } = this.#context;
+    if (await this.#history!.read((sql) => hasCopies(sql, service), this.#end.signal)) return false;
+    return (await client.keys({ prefix: keys.allRuns, limit: 1 })).entries.length === 0;
+  });
+  readonly #mark = shared(() => this.#writeMark());
+
+  constructor(context: KitContext, history: RunHistory | null, lease: ResultLease) {
+    this.#context = context;
+    this.#history = history;
+    this.#lease = lease;
+  }
+
+  /**
+   * Puts back what a restore has taken from the shard. Resolves with the revision after which the
+   * record of a run tells whether it has begun: a restore without copies may have undone that. Also
+   * resolves when the owner has to stop.
+   */
+  async recover(owner: CopyOwner): Promise<number> {
+    const { context, shard, stopping } = owner;
+    let trustedAfter = Infinity;
+    const isExpected = (error: unknown): boolean =>
+      context.database?.isUnavailable(error) === true ||
+      (KvorumError.is(error) &&
+        (isTransient(error) || error.code === 'ERR_SHARD_LOST') &&
+        error.code !== 'ERR_TIMEOUT');
+    const recovering = keepTrying(context, { part: 'copies of journals', signal: stopping, isExpected }, async () => {
+      const { marks, revision } = await this.#readMarks();
+      const [mark] = marks.filter(({ shards }) => shard.number in shards).toSorted((a, b) => b.at - a.at);
+      trustedAfter = mark?.shards[shard.number] ?? ((await this.#putBack(owner)) ? 0 : revision);
+      if (stopping.aborted) return true;
+      this.#recovered.set(owner, trustedAfter);
+      if (Math.abs(context.environment.wallNow() - (mark?.at ?? -Infinity)) > RENEW_MS) void this.#mark();
+      this.#renewLater();
+      return true;
+    });
+    await new Promise<void>((resolve) => {
+      const onStop = (): void => {
+        this.#recovered.delete(owner);
+        resolve();
+      };
+      stopping.addEventListener('abort', onStop, { once: true });
+      void recovering.then(resolve);
+    });
+    return trustedAfter;
+  }
+
+  stop(): void {
+    this.#end.abort();
+    this.#cancelRenewal?.();
+  }
+
+  /** Resolves with false if the service has no copies. */
+  async #putBack(owner: CopyOwner): Promise<boolean> {
+    const history = this.#history;
+    if (history === null) return false;
+    try {
+      if (!(await this.#isEmpty())) await this.#comparisons.run(owner.stopping, () => putBackShard(owner, history));
+      return true;
+    } catch (error) {
+      if (refusalOf(error) !== 'table') throw error;
+      history.copies.refuseTable(error);
+      return false;
+    }
+  }
+
+  #renewLater(): void {
+    if (this.#end.signal.aborted) return;
+    const renew = (): void => {
+      this.#cancelRenewal = null;
+      this.#renewLater();
+      void this.#mark();
+    };
+    this.#cancelRenewal ??= this.#context.environment.after(RENEW_MS, renew, true);
+  }
+
+  /** Never rejects: without the mark, the next owner only compares again. */
+  async #writeMark(): Promise<void> {
+    if (this.#recovered.size === 0) return;
+    try {
+      const { client, environment, instance, keys } = this.#context;
+      const lease = await this.#lease.id();
+      const owners = [...this.#recovered];
+      const oldest = owners[0]?.[0].shard;
+      if (oldest === undefined) return;
+      const shards = Object.fromEntries(owners.map(([{ shard }, trustedAfter]) => [shard.number, trustedAfter]));
+      const key = `${keys.marks}${encodeURIComponent(instance?.name ?? '')}/${oldest.token}`;
+      const value = JSON.stringify({ at: Math.floor(environment.wallNow()), shards } satisfies Mark);
+      // A restore ends each grant, so a late mark cannot get into the restored cluster.
+      await client.txn({ if: [ownedShard(oldest)], then: [put(key, value, { lease })] }, { signal: this.#end.signal });
+    } catch (error) {
+      this.#lease.failed(error);
+    }
+  }
+}
+
+/** Returns a function whose callers share one call of `work` that begins after they have asked. */
+function shared<T>(work: () => Promise<T>): () => Promise<T> {
+  let last: Promise<unknown> = Promise.resolve();
+  let next: Promise<T> | null = null;
+  return () => {
+    if (next !== null) return next;
+    next = last.then(() => {
+      next = null;
+      return work();
+    });
+    last = next.catch(() => undefined);
+    return next;
+  };
+}

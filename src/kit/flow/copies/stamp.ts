@@ -1,0 +1,38 @@
+/** The stamp of a journal tells whether its copy in the database is behind it, or ahead. */
+import type { RunRecord } from '../records.ts';
+
+export interface Stamp {
+  /** Name of the copy. Each round has its own, and so has a journal that others have changed. */
+  readonly copy: string;
+  /**
+   * Number of the last commit. It grows with each commit of a run, and is at least the time of that
+   * commit and of each result, in milliseconds since 1970.
+   */
+  readonly number: number;
+}
+
+/** Key of the stamp below that of the run. Older versions ignore it, and delete it with the run. */
+export const STAMP_PART = 'n';
+
+/** Record, decisions, entries, and the slots and outcomes of children. */
+const COPIED = /^(?:$|decisions$|s\/|~\/)/u;
+
+/** Whether a copy has this key. `part`: the key below that of the run. */
+export function isCopied(part: string): boolean {
+  return COPIED.test(part);
+}
+
+/** Returns the stamp of the next commit. `first`: the record, if the commit begins a new copy. */
+export function nextStamp(last: Stamp | null, time: number, first: RunRecord | null): Stamp {
+  const number = Math.max((last?.number ?? 0) + 1, Math.floor(time));
+  return { copy: first === null ? last!.copy : `${number.toString(36)}-${first.run.slice(-6)}`, number };
+}
+
+export function stampText({ number, copy }: Stamp): string {
+  return `${number} ${copy}`;
+}
+
+export function parseStamp(text: string): Stamp {
+  const space = text.indexOf(' ');
+  return { number: Number(text.slice(0, space)), copy: text.slice(space + 1) };
+}
