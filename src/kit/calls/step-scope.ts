@@ -15,9 +15,4 @@ export interface StepScope {
   beforeChild(): Promise<unknown>;
   /** The function of the step waits for the kit: for another run, or for a call of its own run. */
   waitsFor(call: Promise<unknown>): void;
-  /**
-   * Resolves when the step may continue after `waitsFor`: its run has a place again. Null if it may
-   * continue at once.
-   */
-  continues(): Promise<void> | null;
 }

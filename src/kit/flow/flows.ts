@@ -183,7 +183,6 @@ export class Flows implements ServicePart {
     const resume = async (): Promise<FinishedRun> => {
       await Promise.allSettled([waiting]);
       child?.end();
-      await step?.continues();
       timeout?.throwIfAborted();
       return await waiting;
     };

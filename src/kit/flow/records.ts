@@ -129,6 +129,8 @@ export interface JournalEntry {
   readonly hangsSince?: number;
   /** Time at which a wait ends, in milliseconds since 1970. */
   readonly due?: number;
+  /** Time until which an overdue wait lets the children of its run catch up. */
+  readonly graceUntil?: number;
   /**
    * Order of the newest result when a wait or sleep began. Absent if an older version has stored
    * it: it is then a position only if it has taken a message.

@@ -3,6 +3,7 @@
  *
  * Rule: a run needs one of the places of its flow to be loaded, to be woken and to begin an
  * attempt, and gives up the place whenever it waits. A due run without a place is only a ticket.
+ * An attempt that has begun never waits for a place: it takes the next free one, and goes on.
  *
  * | the run                                     | is                 | limit                     |
  * |---------------------------------------------|--------------------|---------------------------|
@@ -26,6 +27,8 @@ const MAX_PINNED = 4000;
 const PINNED_MS = 10_000;
 /** Interval at which the placed runs look for attempts that hang. */
 const LOOK_MS = 15_000;
+/** A run that continues within this time is evicted last. Covers the default back-off of a step. */
+const SOON_MS = 60_000;
 
 /**
  * `due`: the places of the flow. The other lanes only load a run: a cancel must not wait behind
@@ -58,6 +61,13 @@ export interface TicketOwner {
   redeem(ticket: Ticket): QueuedRun | null;
 }
 
+interface IdleRun {
+  readonly bytes: number;
+  /** Second in which the run continues. Infinity unless that is soon. */
+  readonly second: number;
+  readonly evict: () => void;
+}
+
 class Lane {
   readonly limit: number;
   readonly placed = new Set<QueuedRun>();
@@ -86,8 +96,9 @@ export class RunQueue {
   readonly #laneOfRun = new Map<QueuedRun, Lane>();
   /** Each scan wakes the pinned runs. They are not new in memory then. */
   readonly #firstPinnedAt = new WeakMap<QueuedRun, number>();
-  /** The oldest first. */
-  readonly #idle = new Map<QueuedRun, { readonly bytes: number; readonly evict: () => void }>();
+  readonly #idle = new Map<QueuedRun, IdleRun>();
+  /** `IdleRun.second` → its runs, the oldest first. */
+  readonly #idleBySecond = new Map<number, Set<QueuedRun>>();
   /** A step may free a place. The run that gets it must not inherit the context of that step. */
   readonly #inOwnContext = AsyncLocalStorage.snapshot();
   #idleBytes = 0;
@@ -138,16 +149,25 @@ export class RunQueue {
     if (lane.placed.delete(run)) this.#fill(lane);
   }
 
-  /** The run gives up its place. `evict` is called if too many runs are idle. */
-  idle(run: QueuedRun, bytes: number, evict: () => void): void {
+  /**
+   * The run gives up its place. `evict` is called if too many runs are idle: first for the oldest
+   * of those that do not continue soon, and then for the run that continues last.
+   */
+  idle(run: QueuedRun, bytes: number, dueInMs: number, evict: () => void): void {
     if (!this.#idle.has(run)) {
-      this.#idle.set(run, { bytes, evict });
+      const second = dueInMs > SOON_MS ? Infinity : Math.floor((this.#environment.now() + Math.max(0, dueInMs)) / 1000);
+      this.#idle.set(run, { bytes, second, evict });
+      this.#idleBySecond.set(second, (this.#idleBySecond.get(second) ?? new Set()).add(run));
       this.#idleBytes += bytes;
     }
     while (this.#idleBytes > this.#maxIdleBytes) {
-      const [oldest, entry] = this.#idle.entries().next().value!;
-      this.pin(oldest);
-      this.busy(oldest);
+      const last = this.#idleBySecond
+        .get(Math.max(...this.#idleBySecond.keys()))!
+        .values()
+        .next().value!;
+      const entry = this.#idle.get(last)!;
+      this.pin(last);
+      this.busy(last);
       this.#inOwnContext(entry.evict);
     }
     if (this.#idle.has(run)) this.#release(run);
@@ -159,8 +179,12 @@ export class RunQueue {
 
   /** Takes back `idle`. */
   busy(run: QueuedRun): void {
-    this.#idleBytes -= this.#idle.get(run)?.bytes ?? 0;
+    const entry = this.#idle.get(run);
+    if (entry === undefined) return;
+    this.#idleBytes -= entry.bytes;
     this.#idle.delete(run);
+    const runs = this.#idleBySecond.get(entry.second)!;
+    if (runs.delete(run) && runs.size === 0) this.#idleBySecond.delete(entry.second);
   }
 
   /** The run has left the memory. */

@@ -16,7 +16,7 @@ import type { Overruns } from './run/attempt-timeout.ts';
 import type { FailingSteps } from './run/failing-steps.ts';
 import type { KeptAttempts } from './run/kept-attempts.ts';
 import { RunShell } from './run/run-shell.ts';
-import type { DeclaredFlow, EndExtras, OwnedRun, ReadJournal, RunOwner, Shell } from './run/run-types.ts';
+import type { Backlog, DeclaredFlow, EndExtras, OwnedRun, ReadJournal, RunOwner, Shell } from './run/run-types.ts';
 import type { RunHistory } from './record/run-history.ts';
 import type { FinishedRun } from './records.ts';
 import { RepairInbox } from './repair/repair-inbox.ts';
@@ -82,6 +82,8 @@ const MAX_DELETED_RESULTS = 50;
  * earlier owners end after a day.
  */
 const MAX_RESULTS = Math.floor(100_000 / SHARDS);
+/** Number of runs whose messages stay in memory while their next round is queued. */
+const MAX_BACKLOGS = 16;
 const PAGE = 1000;
 
 export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
@@ -96,6 +98,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly overruns: Overruns;
   readonly repairs: RepairInbox;
   deliveredUntil = -Infinity;
+  scans = 0;
   readonly #options: ShardRunsOptions;
   readonly #stop = new AbortController();
   /** By key. */
@@ -121,6 +124,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
    * `Shell.holds`.
    */
   readonly #absent = new Map<string, ActiveRun & { readonly holds: number; readonly timers: readonly string[] }>();
+  /** By the key of a run that is between two rounds. */
+  readonly #backlogs = new Map<string, Backlog>();
   readonly #unknownFlows: UnknownFlows;
   /** Revision of the first read. This owner had the shard already, so later runs had no other. */
   #firstRevision = Infinity;
@@ -185,6 +190,11 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     if (delayMs > HORIZON_MS) return;
     if (delayMs > 0) return this.#timers.add(key);
     this.#timers.delete(key);
+    if (messageRevision > 0) {
+      const run = this.context.keys.run(flow, id);
+      const reader = this.#backlogs.get(run) ?? this.#runs.get(run)?.wakeUps;
+      reader?.announced.set(cause.slice(MESSAGE_CAUSE.length), revision);
+    }
     if (cause === DECISION_CAUSE) this.#runs.get(this.context.keys.run(flow, id))?.decided(revision);
     if (this.#options.flows.has(flow)) this.#wake(flow, id, cause === BACK_OFF_CAUSE ? null : key, messageRevision);
     else this.#unknownFlows.add(flow, id, Number(due) || this.context.environment.wallNow());
@@ -357,7 +367,22 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     return true;
   }
 
-  restart(run: OwnedRun): void {
+  takeBacklog({ flow, id, wakeUps }: Shell): Backlog | null {
+    const key = this.context.keys.run(flow.name, id);
+    const backlog = this.#backlogs.get(key) ?? null;
+    this.#backlogs.delete(key);
+    for (const [messageId, revision] of backlog?.announced ?? []) {
+      wakeUps.announced.set(messageId, revision);
+      wakeUps.messageRevision = Math.max(wakeUps.messageRevision, revision);
+    }
+    return backlog;
+  }
+
+  restart(run: OwnedRun, backlog: Backlog | null): void {
+    const { key } = run.journal;
+    // A run that has left earlier may have missed the timer of a message.
+    if (backlog !== null && this.#runs.get(key) === run.shell && this.#backlogs.size < MAX_BACKLOGS)
+      this.#backlogs.set(key, backlog);
     this.#restarted.add(this.context.keys.run(run.flow.name, run.id));
     this.#wakeAgain(run);
   }
@@ -368,17 +393,18 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     });
   }
 
-  afterDeliveries({ flow, id }: OwnedRun, task: () => void): void {
+  afterDeliveries({ flow, id }: OwnedRun, isForAllShards: boolean, task: () => void): void {
     const until = this.context.environment.wallNow();
     const key = this.context.keys.run(flow.name, id);
     this.#afterDeliveries.set(key, { task });
-    this.#awaitDeliveries(flow, id, key, until);
+    this.#awaitDeliveries(flow, id, isForAllShards ? null : this.shard.number, until);
   }
 
   /** Keeps no reference to the run: it may be evicted, and the database may be away for hours. */
-  #awaitDeliveries(flow: DeclaredFlow, id: string, key: string, until: number): void {
+  #awaitDeliveries(flow: DeclaredFlow, id: string, shard: number | null, until: number): void {
+    const key = this.context.keys.run(flow.name, id);
     const waiter = this.#afterDeliveries.get(key)!;
-    this.#options.deliveries.wait(this.shard.number, this.stopping, () => {
+    this.#options.deliveries.wait(shard, this.stopping, () => {
       this.deliveredUntil = until;
       if (this.#afterDeliveries.get(key) !== waiter) return;
       this.#afterDeliveries.delete(key);
@@ -411,9 +437,10 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   idle(run: OwnedRun): void {
     const { bytes, childBytes, entries } = run.journal;
     // The function has copies of its results.
-    this.#options.queue.idle(run.shell, RUN_BYTES + ENTRY_BYTES * entries.size + 2 * (bytes + childBytes), () =>
-      this.#evict(run),
-    );
+    const size = RUN_BYTES + ENTRY_BYTES * entries.size + 2 * (bytes + childBytes);
+    const due = Math.min(run.retryAt ?? Infinity, this.#alarms.get(run.shell)?.due ?? Infinity);
+    const dueInMs = this.#afterDeliveries.has(run.journal.key) ? 0 : due - this.context.environment.wallNow();
+    this.#options.queue.idle(run.shell, size, dueInMs, () => this.#evict(run));
   }
 
   pin(run: OwnedRun): void {
@@ -461,7 +488,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
       void run.left.then(() => this.#wake(flow, id, timer, messageRevision));
     } else {
       run.note(timer, messageRevision);
-      if (!hasRequests && !this.#options.queue.isPlaced(run)) return this.#enqueue(declared, id, 'due', null);
+      const needsPlace = !hasRequests && !this.#options.queue.isPlaced(run) && run.live?.hasBegunAttempt !== true;
+      if (needsPlace) return this.#enqueue(declared, id, 'due', null);
       this.#options.queue.busy(run);
       run.live?.check();
     }
@@ -554,6 +582,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     do {
       const page = await client.keys({ start, end, limit: PAGE, ...(cursor !== null && { cursor }) });
       this.#firstRevision = Math.min(this.#firstRevision, page.revision);
+      this.scans++;
       for (const { key, modRevision } of page.entries) this.timer(key, modRevision);
       cursor = page.nextCursor;
     } while (cursor !== null);
@@ -563,6 +592,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
 
   /** Reads the timers again. Never rejects. */
   async scan(): Promise<void> {
+    this.scans++;
     this.#cancelScan();
     if (this.stopping.aborted) return;
     try {

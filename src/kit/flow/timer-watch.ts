@@ -64,7 +64,9 @@ export class TimerWatch {
     const start = this.#next ?? keys.allTimers;
     const { entries, nextCursor } = await client.keys({ start, end, limit: PAGE, signal });
     this.#next = nextCursor === null ? null : `${entries.at(-1)!.key}\0`;
-    for (const { key, modRevision } of entries) if (isMissing(modRevision)) this.#deliver(key, modRevision);
+    const missed = entries.filter(({ modRevision }) => isMissing(modRevision));
+    if (missed.length > 0) for (const shard of this.#shards.values()) shard.scans++;
+    for (const { key, modRevision } of missed) this.#deliver(key, modRevision);
   }
 
   #deliver(key: string, revision: number): void {

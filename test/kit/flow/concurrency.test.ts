@@ -114,7 +114,7 @@ test.each(Object.keys(WAITS))('a run that %s takes no place meanwhile, and needs
   expect([bank.calls.length, bank.most]).toEqual([20, 2]);
 });
 
-test('a step that executes a run of its own flow gives its place to that run, and takes it back', async () => {
+test('a step that executes a run of its own flow gives its place to that run, and goes on without one', async () => {
   const app = await start(
     (run, { orders, call }) =>
       run.step('split', async () => {
@@ -124,7 +124,9 @@ test('a step that executes a run of its own flow gives its place to that run, an
     { concurrency: 1 },
   );
   await outcomesOf(app, idsOf(5), 10_000);
-  expect([bank.calls.length, bank.most]).toEqual([20, 1]);
+  // Each order has one chain of attempts.
+  expect(bank.calls).toHaveLength(20);
+  expect(bank.most).toBeLessThanOrEqual(5);
 });
 
 test('a flow whose places are taken delays neither another flow nor a cancel', async () => {

@@ -148,7 +148,7 @@ export const flows = inArea('flows', [
     name: 'attempt-needs-no-place',
     file: 'src/kit/flow/repair/attempt-control.ts',
     about: 'A run that has given up its place waits for another one before its next attempt.',
-    find: ' && this.#run.tryPlace(!this.#isPausing)',
+    find: ' && (this.#run.tryPlace(!this.#isPausing) || this.#isInner)',
     replace: '',
   },
   {
@@ -169,7 +169,7 @@ export const flows = inArea('flows', [
     name: 'cancel-spares-children',
     file: 'src/kit/flow/children/child-requests.ts',
     about: 'The cancel of a parent reaches its open children.',
-    find: 'const needsCancel = child.isCancelled &&',
-    replace: 'const needsCancel = false &&',
+    find: 'return isCancelled && failure === undefined;',
+    replace: 'return false;',
   },
 ]);

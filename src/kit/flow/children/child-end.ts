@@ -29,7 +29,7 @@ export async function tellParent(
   const backoff = new Backoff(context.environment);
   while (!run.hasLeft) {
     try {
-      await deliver();
+      await run.inCell(contextOf(context, parent.id), deliver());
       run.isParentAway = false;
       owner.busy(run);
       return !run.hasLeft;

@@ -1,11 +1,12 @@
 /**
- * Commits between a parent and its child. Each concerns one run, because the two may be in
+ * Commits between a parent and its child. Each concerns only one side, because the two may be in
  * different cells, and each may be repeated without a further effect.
  */
 import { createRevision, del, exists, get, missing, modRevision } from '../../../client/index.ts';
-import type { Client, Operation, Shard } from '../../../client/index.ts';
+import type { Client, Entry, Operation, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { KitContext } from '../../types.ts';
+import type { StoredRun } from '../record/recorded-end.ts';
 import { bytesOf, RUN_FORMAT, startFields } from '../records.ts';
 import type { ChildOutcome, FinishedRun, ParentLink, RunRecord } from '../records.ts';
 import { putJson } from '../repair/repair-calls.ts';
@@ -17,6 +18,7 @@ import { storedError } from '../stored-error.ts';
 import type { StoredError } from '../stored-error.ts';
 import { BARRIER_PART, BARRIER_TEXT, CallKeys, CHILD_CAUSE, END_PART, MAX_CHILD_BYTES } from './child-keys.ts';
 import type { ChildSlot } from './child-keys.ts';
+import { commitShared } from './shared-commits.ts';
 
 export interface ChildStart extends ChildSlot {
   readonly flow: string;
@@ -24,8 +26,6 @@ export interface ChildStart extends ChildSlot {
   readonly trace: Pick<RunRecord, 'trace' | 'traceState'>;
   /** See `RunRecord`. */
   readonly mayRepeat: boolean;
-  /** An open child is woken, so that it looks for an end that it has recorded before a restore. */
-  readonly wakes: boolean;
   /** The parent has failed or is cancelled. */
   readonly isCancelled: boolean;
 }
@@ -33,7 +33,63 @@ export interface ChildStart extends ChildSlot {
 /** Longest message of an error that is too large for an outcome, in characters. */
 const MAX_MESSAGE = 1000;
 const PAGE = 1000;
+/** Number of children that one commit starts: half a batch, with up to four operations each. */
+const MAX_STARTS = 24;
 const CHECK_CAUSE = 'check';
+
+/** Starts children of one cell in few commits. Resolves with those that need `ensureChild`. */
+export async function startChildren(
+  cell: KitContext,
+  shard: Shard,
+  children: readonly ChildStart[],
+): Promise<readonly ChildStart[]> {
+  const { client, keys } = cell;
+  const left: ChildStart[] = [];
+  for (let first = 0; first < children.length; first += MAX_STARTS) {
+    const batch = children.slice(first, first + MAX_STARTS);
+    const guards = batch.flatMap(({ flow, id }) => [missing(keys.run(flow, id)), missing(keys.finished(flow, id))]);
+    const then = batch.flatMap((child) => startOperations(cell, child));
+    shard.guard();
+    if (!(await client.txn({ if: guards, then }, { signal: shard.signal })).succeeded) left.push(...batch);
+  }
+  return left;
+}
+
+/**
+ * Reads a child that probably exists, and writes only if it needs a cancel, or has to look for the
+ * end that it has recorded before a restore. Resolves with false if it needs `ensureChild`.
+ */
+export async function checkChild(
+  own: KitContext,
+  shard: Shard,
+  child: ChildStart,
+  mayHaveEnded: (child: StoredRun) => Promise<boolean>,
+): Promise<boolean> {
+  const cell = contextOf(own, child.id);
+  const key = cell.keys.run(child.flow, child.id);
+  const { entries } = await cell.client.list({ start: key, end: `${key}${END_PART}\0`, signal: shard.signal });
+  const [open] = entries;
+  if (open?.key !== key || entries.at(-1)!.key === key + END_PART) return false;
+  const record = JSON.parse(open.value) as RunRecord;
+  if (record.parent?.call !== child.parent.call) return false;
+  if (needsCancel(child, record)) await cancelChild(own, shard, child, open);
+  else if (await mayHaveEnded({ record, entries: new Map(), createRevision: open.createRevision })) {
+    const guard = createRevision(key).is(open.createRevision);
+    await commitShared(cell, { if: [guard], then: [wakeUp(own, child)] }, shard.signal);
+  }
+  return true;
+}
+
+function needsCancel({ isCancelled }: ChildStart, { failure }: RunRecord): boolean {
+  return isCancelled && failure === undefined;
+}
+
+/** `open`: record of the child. */
+function cancelChild(own: KitContext, { signal }: Shard, child: ChildStart, open: Entry): Promise<void> {
+  const request = cancelRequest(own, child, (JSON.parse(open.value) as RunRecord).run, open.createRevision);
+  const write = { if: [createRevision(open.key).is(open.createRevision)], then: [request] };
+  return commitShared(contextOf(own, child.id), write, signal);
+}
 
 /**
  * Makes sure that the slot of a child gets its outcome: starts the child unless it exists, and
@@ -72,10 +128,7 @@ export async function ensureChild(own: KitContext, shard: Shard, child: ChildSta
     // A late commit of an earlier run of this id may have left the key.
     const end = stored?.parent?.call === link?.call ? stored : null;
     if (open !== null && isOwn && end === null) {
-      const needsCancel = child.isCancelled && (found as RunRecord).failure === undefined;
-      if (!needsCancel && !child.wakes) return true;
-      const then = [needsCancel ? cancelRequest(own, child, found.run, open.createRevision) : wakeUp(own, child)];
-      await client.txn({ if: [createRevision(key).is(open.createRevision)], then }, { signal });
+      if (needsCancel(child, found)) await cancelChild(own, shard, child, open);
       return true;
     }
     if (isEarlier && open !== null) {
@@ -108,7 +161,8 @@ export async function deliverOutcome(
   { result, lost, error }: Pick<FinishedRun, 'result' | 'lost' | 'error'>,
   signal: AbortSignal,
 ): Promise<void> {
-  const { client, keys } = contextOf(own, id);
+  const cell = contextOf(own, id);
+  const { client, keys } = cell;
   const callKeys = new CallKeys(keys.run(flow, id), call);
   const [slot, outcomeKey] = [callKeys.slot(index ?? 0), callKeys.outcome(index ?? 0)];
   const isSingle = index === undefined;
@@ -116,10 +170,10 @@ export async function deliverOutcome(
   const timer = keys.timer(NOW, flow, id, `${CHILD_CAUSE}${call}-${index ?? 0}`);
   const wake = [putText(callKeys.signal, ''), putText(timer, '')];
   const then = [del(slot), putText(outcomeKey, JSON.stringify(outcome)), ...(isSingle ? wake : [])];
-  await client.txn({ if: [exists(slot)], then }, { signal });
+  await commitShared(cell, { if: [exists(slot)], then }, signal);
   // Also in a repetition: the process may have died between the two commits.
   if (isSingle || (await hasSlots(client, callKeys, signal))) return;
-  await client.txn({ if: [exists(outcomeKey)], then: wake }, { signal });
+  await commitShared(cell, { if: [exists(outcomeKey)], then: wake }, signal);
 }
 
 /** Returns the timer that makes the owner of a child look at it. */

@@ -15,13 +15,14 @@ import { inParallel } from '../../in-parallel.ts';
 import type { KitContext } from '../../types.ts';
 import type { ChildOutcome, ChildrenState, JournalEntry } from '../records.ts';
 import { digestOfIds } from '../run-id.ts';
+import type { StoredRun } from '../record/recorded-end.ts';
 import type { Journal } from '../run/journal.ts';
 import type { OwnedRun, RunOwner } from '../run/run-types.ts';
 import { checkChildCount } from './child-call.ts';
 import type { ChildCall } from './child-call.ts';
 import { bytesOfList, CallKeys, CHILD_CAUSE, indexOfKey, SHOWN_CHILDREN } from './child-keys.ts';
 import type { ChildSlot } from './child-keys.ts';
-import { contextOf, ensureChild, hasSlots, readOutcomes, wakeUp } from './child-requests.ts';
+import { checkChild, contextOf, ensureChild, hasSlots, readOutcomes, startChildren, wakeUp } from './child-requests.ts';
 import type { ChildStart } from './child-requests.ts';
 
 interface ParentRun extends OwnedRun {
@@ -78,6 +79,8 @@ export class RunChildren {
   readonly #calls = new Map<string, OpenCall>();
   /** Cell → time until which sweeps pass it over, since a request to it has failed. */
   readonly #awayUntil = new Map<KitContext, number>();
+  /** A look-up in kit_runs has failed during this check. */
+  #isHistoryAway = false;
   /** The function has ended, so the run also waits for calls that it has not asked for. */
   #isClosing = false;
 
@@ -124,6 +127,11 @@ export class RunChildren {
       call.isSignalled = true;
       call.retryAt = 0;
     }
+  }
+
+  /** The next `advance` looks for outcomes whose signal may still be on its way. */
+  lookAgain(): void {
+    for (const call of this.#calls.values()) call.isSignalled = true;
   }
 
   /** Puts a new call into the journal. `id`: see `ChildrenState.call`. Throws ERR_TOO_LARGE. */
@@ -239,6 +247,7 @@ export class RunChildren {
     }
     if (call.needsCheck || checkAt <= this.#run.now() || (this.#hasFailed && isCancelled !== true)) {
       this.#update(call, { swept: 0, checkAt: this.#nextCheck(), ...(this.#hasFailed && { isCancelled: true }) });
+      this.#isHistoryAway = false;
       Object.assign(call, {
         cursor: 0,
         isCheck: true,
@@ -291,16 +300,18 @@ export class RunChildren {
     const { call: id, flow, slotted, swept, isSingle, isCancelled = false } = this.#stateOf(call);
     const span = { start: call.keys.slot(call.cursor), end: call.keys.slot(slotted), limit: BATCH };
     const { entries, nextCursor } = await context.client.list({ ...span, signal: shard.signal });
-    const wakes = call.isCheck && this.#owner.history !== null;
     const mayRepeat = run.mayBeRestored || call.isCheck;
-    const common = { flow, isCancelled, wakes, mayRepeat, trace: traceOf(run.journal.record) };
+    const common = { flow, isCancelled, mayRepeat, trace: traceOf(run.journal.record) };
     const link = { flow: run.flow.name, id: run.id, run: run.journal.record.run, call: id };
-    const areDone = await inParallel(entries, async ({ key, value }) => {
-      const slot = JSON.parse(value) as ChildSlot;
-      const cell = contextOf(context, slot.id);
-      if (call.repeated?.has(cell) === false) return true;
+    const children = entries.map(({ key, value }): ChildStart => {
       const parent = isSingle === true ? link : { ...link, index: indexOfKey(key) };
-      const isDone = await this.#ensure(cell, { ...slot, ...common, parent });
+      return { ...(JSON.parse(value) as ChildSlot), ...common, parent };
+    });
+    const cells = [...new Set(children.map((child) => contextOf(context, child.id)))];
+    const areDone = await inParallel(cells, async (cell) => {
+      if (call.repeated?.has(cell) === false) return true;
+      const inCell = children.filter((child) => contextOf(context, child.id) === cell);
+      const isDone = await run.inCell(cell, this.#ensure(cell, inCell, call.isCheck));
       if (!isDone) call.missed.add(cell);
       return isDone;
     });
@@ -311,15 +322,42 @@ export class RunChildren {
     if (call.isCheck || call.repeated !== null) call.isSignalled = true;
   }
 
-  /** Resolves with false if the slot has to be swept again. */
-  async #ensure(cell: KitContext, child: ChildStart): Promise<boolean> {
-    if (this.#run.now() < (this.#awayUntil.get(cell) ?? 0)) return false;
+  /** Resolves with false if the slots have to be swept again. */
+  async #ensure(cell: KitContext, children: readonly ChildStart[], isCheck: boolean): Promise<boolean> {
+    const { context, shard } = this.#owner;
+    const areNew = !isCheck && children.length > 1;
+    const left = areNew ? await this.#request(cell, () => startChildren(cell, shard, children)) : children;
+    if (left === null) return false;
+    const areDone = await inParallel(left, (child) =>
+      this.#request(cell, async () => {
+        const isOpen = isCheck && (await checkChild(context, shard, child, (run) => this.#mayHaveEnded(child, run)));
+        return isOpen || (await ensureChild(context, shard, child));
+      }),
+    );
+    return areDone.every((isDone) => isDone === true);
+  }
+
+  /** Resolves with null if the cell is away. */
+  async #request<T>(cell: KitContext, request: () => Promise<T>): Promise<T | null> {
+    if (this.#run.now() < (this.#awayUntil.get(cell) ?? 0)) return null;
     try {
-      return await ensureChild(this.#owner.context, this.#owner.shard, child);
+      return await request();
     } catch (error) {
       this.#awayUntil.set(cell, this.#run.now() + RETRY_MS);
       this.#report(error);
-      return false;
+      return null;
+    }
+  }
+
+  /** Whether a restore may have brought back a child that has ended. */
+  async #mayHaveEnded({ flow, id }: ChildStart, child: StoredRun): Promise<boolean> {
+    const { history, stopping } = this.#owner;
+    if (history === null) return false;
+    try {
+      return this.#isHistoryAway || (await history.endOf({ flow, id }, child, stopping)) !== null;
+    } catch {
+      // The child repeats the look-up, and reports its error. The parent must not wait for that.
+      return (this.#isHistoryAway = true);
     }
   }
 

@@ -122,7 +122,10 @@ export class AttemptControl implements StepScope {
     if (signal.aborted) return leave();
     const end = (): void => {
       signal.removeEventListener('abort', leave);
-      if (this.#awaited?.delete(call) === true) this.#continuedAt = this.#environment.now();
+      if (this.#awaited?.delete(call) !== true) return;
+      this.#continuedAt = this.#environment.now();
+      // The attempt goes on without a place: it may hold a lock for which the placed runs wait.
+      if (this.hasBegun && this.activity === 'working' && !this.isEnded && !this.#run.hasLeft) this.#run.tryPlace(true);
     };
     signal.addEventListener('abort', leave);
     call.then(end, end);
@@ -130,10 +133,9 @@ export class AttemptControl implements StepScope {
     this.#run.reviewPlace();
   }
 
-  continues(): Promise<void> | null {
-    // The caller may be a branch of an attempt that has ended.
-    const needsPlace = this.#attemptAt !== null && this.activity === 'working' && !this.isEnded && !this.#run.hasLeft;
-    return needsPlace && !this.#run.tryPlace(true) ? this.#nextPlace().then(() => this.continues() ?? undefined) : null;
+  /** The function of the step is under way. */
+  get hasBegun(): boolean {
+    return this.#attemptAt !== null;
   }
 
   /** The run has left the memory, so each pause ends at once. */
@@ -158,18 +160,15 @@ export class AttemptControl implements StepScope {
   tryPlace(): boolean {
     // The step waits until the failure of the run is stored, and `end` follows.
     if (this.#isPausing && this.#run.isFailing && !this.#isInner) return false;
-    return !this.#run.hasLeft && this.#run.tryPlace(!this.#isPausing);
+    // An inner step is part of an attempt that has begun.
+    return !this.#run.hasLeft && (this.#run.tryPlace(!this.#isPausing) || this.#isInner);
   }
 
   /** Resolves with true when the run may have a place, and with false if it has to stop. */
   async waitForPlace(stop: AbortSignal): Promise<boolean> {
     const mustStop = (): boolean => stop.aborted || this.#run.hasLeft;
-    if (!mustStop()) await this.#nextPlace();
+    if (!mustStop()) await (this.#placed ??= Promise.withResolvers()).promise;
     return !mustStop();
-  }
-
-  #nextPlace(): Promise<void> {
-    return (this.#placed ??= Promise.withResolvers()).promise;
   }
 
   /** Ends the waits for a place: the run has one, or will get none. */

@@ -85,6 +85,5 @@ function scopeUntil(step: StepScope, timeoutSignal: AbortSignal): Required<StepS
     },
     beforeChild: () => step.beforeChild(),
     waitsFor: (call) => (timeoutSignal.aborted ? undefined : step.waitsFor(call)),
-    continues: () => (timeoutSignal.aborted ? null : step.continues()),
   };
 }

@@ -5,6 +5,7 @@
 import { del, delPrefix, put } from '../../../client/index.ts';
 import type { Client, Entry, ListOptions, Operation } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
+import { inParallel } from '../../in-parallel.ts';
 import {
   BARRIER_PART,
   BARRIER_TEXT,
@@ -31,7 +32,7 @@ import type {
 } from '../records.ts';
 import type { StoredError } from '../stored-error.ts';
 
-interface Message extends StoredMessage {
+export interface Message extends StoredMessage {
   readonly id: string;
   /** True if the message has a TTL: an older version has sent it before the run started. */
   readonly isEarly: boolean;
@@ -117,10 +118,17 @@ export class Journal {
 
   /**
    * Reads a run. `key`: key of its record. Resolves with null if the run does not exist, and with
-   * the revision of the read.
+   * the revision of the read. `known`: its messages, which are then not read.
    */
-  static async read(client: Client, key: string): Promise<{ journal: Journal | null; revision: number }> {
-    const { revision, entries } = await readAll(client, { start: key, end: key + CHILDREN_PART });
+  static async read(
+    client: Client,
+    key: string,
+    known?: readonly Message[],
+  ): Promise<{ journal: Journal | null; revision: number }> {
+    const end = key + CHILDREN_PART;
+    const { revision, entries } = await (known
+      ? readAroundMessages(client, key)
+      : readAll(client, { start: key, end }));
     const record = entries.find((entry) => entry.key === key);
     if (record === undefined) return { journal: null, revision };
     const journal = new Journal(record);
@@ -130,7 +138,7 @@ export class Journal {
     journal.losses = Number(entries.find((entry) => entry.key === journal.#lossesKey)?.value ?? 0);
     const decided = entries.find((entry) => entry.key === decisionsKey(key));
     if (decided !== undefined) journal.decisions = JSON.parse(decided.value) as RunDecisions;
-    journal.#takeMessages(entries);
+    journal.#takeMessages(entries, known);
     for (const entry of entries) journal.#loadChildKey(entry.key.slice(key.length), entry.value);
     const stamp = entries.find((entry) => entry.key === key + STAMP_PART);
     journal.stamp = stamp === undefined ? null : parseStamp(stamp.value);
@@ -382,6 +390,21 @@ export class Journal {
     return revision;
   }
 
+  /** Reads messages that are newer than all that the run has. */
+  async addMessages(client: Client, ids: readonly string[]): Promise<void> {
+    const entries = await inParallel(ids, (id) => client.get(this.#messageKey(id)));
+    const known = new Set(this.#messages.map(({ id }) => this.#messageKey(id)));
+    this.#takeMessages(
+      entries.flatMap((entry) => (entry === null || known.has(entry.key) ? [] : entry)),
+      this.#messages,
+    );
+  }
+
+  /** After the commit of `restart`, the cluster has `messages` for good, and no taken message. */
+  get passesMessagesOn(): boolean {
+    return this.#consumed.size <= MAX_ENTRIES && !this.#messages.some(({ isEarly }) => isEarly);
+  }
+
   /** Messages that the flow has not got, the oldest first. */
   get messages(): readonly Message[] {
     return this.#messages;
@@ -508,9 +531,9 @@ export class Journal {
     this.#sizes.set(name, (this.#sizes.get(name) ?? 0) + difference);
   }
 
-  #takeMessages(entries: readonly Entry[]): void {
+  #takeMessages(entries: readonly Entry[], older: readonly Message[] = []): void {
     const prefix = `${this.key}m/`;
-    this.#messages = entries
+    const messages = entries
       .filter(({ key }) => key.startsWith(prefix) && key !== this.key + BARRIER_PART)
       .toSorted((a, b) => a.createRevision - b.createRevision)
       .map(({ key, value, lease }) => ({
@@ -523,7 +546,8 @@ export class Journal {
         if (this.#taken.has(message.id)) this.#consumed.add(this.#messageKey(message.id));
         return !this.#taken.has(message.id);
       });
-    for (const { id, isEarly, ...stored } of this.#messages) {
+    this.#messages = [...older, ...messages];
+    for (const { id, isEarly, ...stored } of messages) {
       // The run has started, so the message stays until the run asks for it.
       if (isEarly) this.#unwritten.set(this.#messageKey(id), JSON.stringify(stored));
     }
@@ -551,4 +575,13 @@ export async function readAll(
     cursor = page.nextCursor;
   }
   return { revision: first.revision, entries };
+}
+
+/** Leaves out the messages. `,` follows the `+` of BARRIER_PART, and `0` follows `/`. */
+async function readAroundMessages(client: Client, key: string): ReturnType<typeof readAll> {
+  const [before, after] = await Promise.all([
+    readAll(client, { start: key, end: `${key}m/,` }),
+    readAll(client, { start: `${key}m0`, end: key + CHILDREN_PART }),
+  ]);
+  return { revision: Math.min(before.revision, after.revision), entries: [...before.entries, ...after.entries] };
 }

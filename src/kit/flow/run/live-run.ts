@@ -12,6 +12,7 @@ import type { Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
+import type { KitContext } from '../../types.ts';
 import { RunChildren } from '../children/run-children.ts';
 import { RunRepairs } from '../repair/run-repairs.ts';
 import { storedMessage, restoredError, storedError } from '../stored-error.ts';
@@ -77,6 +78,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   /** Revision at which the journal was read. */
   readonly #readAt: number;
   readonly #isFirst: boolean;
+  /** Number of open requests that may go to another cell. */
+  #farRequests = 0;
   /** Null until the function has returned or thrown. */
   #returned: { readonly outcome: Outcome; readonly handle: RunHandle } | null = null;
   /** Error with which the run has failed. Null if an earlier owner had it. */
@@ -146,6 +149,15 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
 
   get isAttempting(): boolean {
     return this.repairs.controls.size > 0;
+  }
+
+  /** The function of a step or undo is under way. */
+  get hasBegunAttempt(): boolean {
+    return [...this.repairs.controls.values()].some(({ hasBegun }) => hasBegun);
+  }
+
+  get retryAt(): number | null {
+    return this.#attempts.retryAt;
   }
 
   get hasOpenWait(): boolean {
@@ -262,7 +274,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const isQuiet = !this.#scheduler.isDue && (activity === null || !this.#scheduler.isWorking);
     if (!isQuiet || (activity !== null && activity !== 'pausing')) return null;
     if (activity !== null) this.#waits.store();
-    const retryAt = activity === null ? null : this.#attempts.storeBackOffs();
+    const { retryAt } = this;
+    if (activity !== null) this.#attempts.storeBackOffs();
     this.leave();
     return retryAt;
   }
@@ -384,12 +397,24 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if (this.hasLeft) return;
     if (this.isParentAway) return this.#owner.idle(this);
     const { activity } = this.#attempts;
-    const isWorking = activity === 'working' || (activity === null && this.machine.isDecided) || this.#calls.isStoring;
-    if (isWorking) return this.#owner.busy(this);
+    if (activity === 'working' || this.#calls.isStoring) return this.#owner.busy(this);
+    if (this.#farRequests > 0) return this.#owner.pin(this);
+    if (activity === null && this.machine.isDecided) return this.#owner.busy(this);
     if (this.#scheduler.hasCheck || this.#scheduler.isWorking) return;
     const isIdle = activity === 'pausing' && this.openSteps.every((name) => this.repairs.controls.has(name));
     if (isIdle && !this.repairs.hasRequests) this.#owner.idle(this);
     else this.#owner.pin(this);
+  }
+
+  async inCell<T>(cell: KitContext, request: Promise<T>): Promise<T> {
+    if (cell === this.#owner.context) return await request;
+    this.#farRequests++;
+    this.reviewPlace();
+    try {
+      return await request;
+    } finally {
+      this.#farRequests--;
+    }
   }
 
   #decide(): RunEffect | null {

@@ -8,13 +8,14 @@ import { catchUp } from '../copies/catch-up.ts';
 import type { FinishedRun } from '../records.ts';
 import { Journal } from './journal.ts';
 import { isUnbegun } from './replay/flow-code.ts';
-import type { ReadJournal, RunOwner, Shell } from './run-types.ts';
+import type { Backlog, MessagesRead, ReadJournal, RunOwner, Shell } from './run-types.ts';
 
 export interface LoadedRun {
   readonly journal: Journal;
   /** Revision of the read, and `RunOwner.deliveredUntil` before it. */
   readonly revision: number;
   readonly deliveredUntil: number;
+  readonly messagesRead: MessagesRead;
   /** No step of the run can have begun before the read. */
   readonly isFirst: boolean;
   /** The run is older than this owner, or its start may be a repetition. */
@@ -33,13 +34,17 @@ export async function loadRun(owner: RunOwner, run: Shell): Promise<LoadedRun | 
   while (!stopping.aborted) {
     try {
       const { count } = wakeUps;
-      const { deliveredUntil } = owner;
-      const { journal, revision } = await owner.load(run, () => readJournal(context.client, key));
+      const { scans } = owner;
+      const backlog = owner.takeBacklog(run);
+      const deliveredUntil = backlog === null ? owner.deliveredUntil : -Infinity;
+      const { journal, revision } = await owner.load(run, () => readJournal(context.client, key, backlog));
+      if (backlog !== null && journal?.createRevision !== backlog.createRevision) continue;
+      const messagesRead = { revision: backlog?.revision ?? revision, scans: backlog?.scans ?? scans };
       if (requests.hasAny) await requests.read(journal, revision);
       if (journal !== null) {
         const found = await lookUp(owner, run, journal, trustedAfter);
         if (found === null) continue;
-        return { journal, revision, deliveredUntil, ...found };
+        return { journal, revision, messagesRead, deliveredUntil, ...found };
       }
       // Otherwise a run of this id has started meanwhile.
       if ((await owner.removeTimers(run)) && count === wakeUps.count) return null;
@@ -54,8 +59,8 @@ export async function loadRun(owner: RunOwner, run: Shell): Promise<LoadedRun | 
   return null;
 }
 
-async function readJournal(client: Client, key: string): Promise<ReadJournal> {
-  const read = await Journal.read(client, key);
+async function readJournal(client: Client, key: string, backlog: Backlog | null): Promise<ReadJournal> {
+  const read = await Journal.read(client, key, backlog?.messages);
   // Before the function is called, so that it gets its results in their stored order.
   await read.journal?.readOutcomes(client);
   return read;

@@ -11,7 +11,7 @@ import { storedError } from '../stored-error.ts';
 import { attempt } from './attempts.ts';
 import type { AttemptResult, FailedAttempt, StepOutcome } from './attempts.ts';
 import { pauseAfterLosses } from './lost-owners.ts';
-import type { DeclaredFlow, DeclaredStep, RunAttemptOptions, RunOwner } from './run-types.ts';
+import type { DeclaredFlow, DeclaredStep, RunAttemptOptions, RunOwner, Shell } from './run-types.ts';
 import type { Stall } from './stall-watch.ts';
 import { stepKey } from './step-key.ts';
 import type { KeyedRun } from './step-key.ts';
@@ -21,6 +21,7 @@ const HANG_MS = 60_000;
 
 interface AttemptedRun extends KeyedRun {
   readonly flow: DeclaredFlow;
+  readonly shell: Pick<Shell, 'wasEvicted'>;
   readonly repairs: RunRepairs;
   readonly hasLeft: boolean;
   /** An earlier owner may have begun the same step or undo. */
@@ -61,18 +62,20 @@ export class RunAttempts {
       : 'waiting';
   }
 
-  /**
-   * Stores the back-offs of a run that is evicted. `isRunning` holds until the cluster has them.
-   * Returns the time of the first next attempt, in milliseconds since 1970.
-   */
-  storeBackOffs(): number {
+  /** See `OwnedRun`. */
+  get retryAt(): number | null {
+    if (this.activity !== 'pausing') return null;
     const { environment } = this.#owner.context;
-    const backOffs = [...this.#run.repairs.controls.values()].map(({ backOff }) => backOff!);
-    for (const { store } of backOffs) store();
+    const ends = [...this.#run.repairs.controls.values()].map(({ backOff }) => backOff!.endsAt);
+    return environment.wallNow() + Math.min(...ends) - environment.now();
+  }
+
+  /** Stores the back-offs of a run that is evicted. `isRunning` holds until they are written. */
+  storeBackOffs(): void {
+    for (const { backOff } of this.#run.repairs.controls.values()) backOff!.store();
     this.#run.journal.survived();
     this.#running++;
     void this.#run.save().then(() => this.#ended());
-    return environment.wallNow() + Math.min(...backOffs.map(({ endsAt }) => endsAt)) - environment.now();
   }
 
   /**
@@ -120,7 +123,8 @@ export class RunAttempts {
       if (!this.isRunning) run.journal.survived();
       return control.settle === null ? earlier.outcome : await run.repairs.settled(control, earlier.outcome, key);
     }
-    if (run.isTakenOver && !(await (this.#mayRepeat ??= pauseAfterLosses(this.#owner, run, control)))) return null;
+    const followsLoss = run.isTakenOver && !run.shell.wasEvicted;
+    if (followsLoss && !(await (this.#mayRepeat ??= pauseAfterLosses(this.#owner, run, control)))) return null;
     if (run.hasLeft) return null;
     this.#running++;
     control.key = key;

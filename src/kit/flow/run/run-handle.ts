@@ -219,9 +219,7 @@ export class RunHandle implements Run {
     }
     const promise = new CallPromise<T>((resolve, reject) => {
       const settle = (give: () => void): void => {
-        const placed = step?.continues() ?? null;
-        if (placed !== null) void placed.then(() => settle(give));
-        else if (step?.timeoutSignal?.aborted === true) reject(reasonOf(step.timeoutSignal));
+        if (step?.timeoutSignal?.aborted === true) reject(reasonOf(step.timeoutSignal));
         else give();
       };
       outcome.then(

@@ -14,6 +14,7 @@ export class RunShell implements Shell, QueuedRun {
   readonly flow: DeclaredFlow;
   readonly id: string;
   readonly holds: number;
+  readonly wasEvicted: boolean;
   readonly wakeUps: WakeUps;
   readonly requests: RequestReader;
   readonly left: Promise<void>;
@@ -26,13 +27,15 @@ export class RunShell implements Shell, QueuedRun {
   readonly #earlyTimers: string[] = [];
   #isDropped = false;
 
-  constructor(owner: RunOwner, flow: DeclaredFlow, id: string, timers: Iterable<string>, holds = 0) {
+  /** `holds`: undefined unless this owner has had the run as held, stuck or backing off. */
+  constructor(owner: RunOwner, flow: DeclaredFlow, id: string, timers: Iterable<string>, holds?: number) {
     this.#owner = owner;
     this.#createdAt = owner.context.environment.wallNow();
     this.flow = flow;
     this.id = id;
-    this.holds = holds;
-    this.wakeUps = { timers: new Set(timers), count: 0, messageRevision: 0, decisionRevision: 0 };
+    this.holds = holds ?? 0;
+    this.wasEvicted = holds === 0;
+    this.wakeUps = { timers: new Set(timers), count: 0, messageRevision: 0, decisionRevision: 0, announced: new Map() };
     this.requests = new RequestReader(owner, this);
     const { promise, resolve } = Promise.withResolvers<void>();
     this.left = promise;

@@ -4,7 +4,7 @@ import type { RunTransaction, StartCapacity } from '../../tx/types.ts';
 import type { KitContext } from '../../types.ts';
 import type { Overruns } from './attempt-timeout.ts';
 import type { AttemptLimits, AttemptOptions, StepOutcome } from './attempts.ts';
-import type { Journal } from './journal.ts';
+import type { Journal, Message } from './journal.ts';
 import type { ChildCall } from '../children/child-call.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import type { FinishedRun, JournalEntry, WholeInput } from '../records.ts';
@@ -73,14 +73,18 @@ export interface RunOwner {
   /** Removes the timers of a run that does not exist. Resolves with false if it exists now. */
   removeTimers(run: Shell): Promise<boolean>;
   /** Begins a run that has continued as new. */
-  restart(run: OwnedRun): void;
+  restart(run: OwnedRun, backlog: Backlog | null): void;
+  /** Returns the messages that the last round of a run has passed on, once. */
+  takeBacklog(run: Shell): Backlog | null;
+  /** Changes whenever the watch of the timers may have missed one, or may lag behind a scan. */
+  readonly scans: number;
   /** The cluster has the messages to this shard that were committed before this time. */
   readonly deliveredUntil: number;
   /**
    * Calls `task` and wakes the run when the messages that were committed until now are in the
-   * cluster.
+   * cluster: those to its shard, or to all shards.
    */
-  afterDeliveries(run: OwnedRun, task: () => void): void;
+  afterDeliveries(run: OwnedRun, isForAllShards: boolean, task: () => void): void;
   /** Wakes the run at this time. */
   wakeAt(due: number, run: OwnedRun): void;
   /** The function of a run that has left the memory goes on: runs it again if it only waited. */
@@ -154,6 +158,20 @@ export interface WakeUps {
   /** Revisions of the last message, and of the last decision of an operator. */
   messageRevision: number;
   decisionRevision: number;
+  /** Id → revision of the messages whose timers have come, until the run has read them. */
+  readonly announced: Map<string, number>;
+}
+
+/** The run has all messages up to `revision`. `scans`: see `RunOwner`, before they were read. */
+export interface MessagesRead {
+  readonly revision: number;
+  readonly scans: number;
+}
+
+/** Messages that a round passes on to the next one. */
+export interface Backlog extends MessagesRead, Pick<WakeUps, 'announced'> {
+  readonly createRevision: number;
+  readonly messages: readonly Message[];
 }
 
 /** A run in memory, with or without its journal. See run-shell.ts. */
@@ -162,6 +180,8 @@ export interface Shell extends QueuedRun {
   readonly id: string;
   /** Number of replays in a row after which this owner has held the run. */
   readonly holds: number;
+  /** This owner has evicted the run during a back-off. So no owner was lost since its attempts. */
+  readonly wasEvicted: boolean;
   readonly wakeUps: WakeUps;
   readonly requests: RequestReader;
   /** Resolves when the run has left the memory, and no step of it runs any more. */
@@ -178,11 +198,12 @@ export interface OwnedRun {
   readonly hasLeft: boolean;
   /** A step or undo is being tried. */
   readonly isAttempting: boolean;
-  /**
-   * Removes an idle run from the memory, unless it has to stay. Returns the time of its next
-   * attempt, in milliseconds since 1970, or null if it does not back off.
-   */
+  /** Time of the next attempt, in milliseconds since 1970. Null unless the run only backs off. */
+  readonly retryAt: number | null;
+  /** Removes an idle run from the memory, unless it has to stay. Returns `retryAt`. */
   evict(): number | null;
+  /** Awaits a request to a cell. Another cell may be away, so the run gives up its place for it. */
+  inCell<T>(cell: KitContext, request: Promise<T>): Promise<T>;
   /** Removes the run from the memory. Its function gets no more results. */
   leave(): void;
 }

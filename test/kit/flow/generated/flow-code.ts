@@ -231,7 +231,9 @@ class Execution {
     const receipt = book();
     if (form === 'nested') await this.#run.step(`in ${name}`, () => null);
     const { during, environment } = this.#surroundings;
-    await during(this.#run.id, this.#delay(1 + 8 * environment.random()));
+    const answer = this.#delay(1 + 8 * environment.random());
+    // An attempt that has waited for the kit goes on without a place.
+    await (form === 'call' ? during(this.#run.id, answer) : answer);
     if (trouble === 'unanswered' && calls <= FEW_ATTEMPTS) throw new Error('no answer');
     return receipt;
   }

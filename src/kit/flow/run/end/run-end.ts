@@ -73,7 +73,7 @@ export class RunEnd {
     const value = 'error' in outcome ? { error: storedError(outcome.error) } : outcome;
     const unused = run.replay.unused.slice(0, MAX_UNUSED);
     const { journal } = run;
-    if (this.#waits.hasNews && !(await readLastMessages(this.#owner, this.#waits))) return run.leave();
+    if (this.#waits.reader.hasNews && !(await readLastMessages(this.#owner, this.#waits.reader))) return run.leave();
     // A taken message is deleted no earlier than its result is stored.
     if (recorded === undefined && journal.takenKeys.length > MAX_DELETED) await this.#writer.save();
     await this.#writer.close();
@@ -155,7 +155,7 @@ export class RunEnd {
     }
     run.leave();
     if (!isWritten) return;
-    this.#owner.restart(run);
+    this.#owner.restart(run, this.#waits.reader.backlog);
   }
 
   /** Before the end is stored, so that a crash can repeat the report, and cannot lose it. */

@@ -14,7 +14,7 @@ import { KvorumError } from '../../../../errors.ts';
 import type { StoredMessage } from '../../records.ts';
 import type { Journal } from '../journal.ts';
 import type { RunOwner } from '../run-types.ts';
-import type { RunWaits } from '../waits/run-waits.ts';
+import type { MessageReader } from '../waits/message-reader.ts';
 
 /** Number of messages that one commit deletes. */
 export const MAX_DELETED = 50;
@@ -25,11 +25,11 @@ const MAX_UNREAD_IDS = 50;
 const MAX_NAMES = 5;
 
 /** Reads the messages that have come meanwhile. Resolves with false if the shard was lost. */
-export async function readLastMessages({ context, shard }: RunOwner, waits: RunWaits): Promise<boolean> {
+export async function readLastMessages({ context, shard }: RunOwner, reader: MessageReader): Promise<boolean> {
   const backoff = new Backoff(context.environment);
   while (!shard.signal.aborted) {
     try {
-      await waits.readMessages();
+      await reader.readAll();
       return true;
     } catch (error) {
       const isExpected = shard.signal.aborted || (KvorumError.is(error) && isTransient(error));

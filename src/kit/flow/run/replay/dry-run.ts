@@ -68,6 +68,8 @@ export class DryRuns {
       finish: done,
       removeTimers: done,
       restart: nothing,
+      takeBacklog: () => null,
+      scans: 0,
       deliveredUntil: -Infinity,
       afterDeliveries: nothing,
       wakeAt: nothing,
@@ -103,6 +105,7 @@ export class DryRuns {
     const loaded = {
       journal,
       revision: 0,
+      messagesRead: { revision: 0, scans: 0 },
       deliveredUntil: -Infinity,
       isFirst: true,
       mayBeRestored: false,

@@ -4,7 +4,7 @@
  * paid order may still be in the outbox, or behind an event that the service has not handled.
  *
  * All runs of the instance share one look at the outbox. A run waits only for the messages of its
- * shard, and not for messages that are committed while it waits.
+ * shard unless it has children, and not for messages that are committed while it waits.
  */
 import { Backoff } from '../../../../client/calls/backoff.ts';
 import { isTransient } from '../../../../client/calls/retry.ts';
@@ -25,7 +25,8 @@ export interface EventBacklog {
 }
 
 interface Waiter {
-  readonly shard: number;
+  /** Null for all shards. */
+  readonly shard: number | null;
   readonly stop: AbortSignal;
   readonly onDelivered: () => void;
   /** Highest id of a row that the waiter waits for. Null before its first look. */
@@ -49,7 +50,7 @@ export class Deliveries {
   }
 
   /** Calls `onDelivered` when the shard has the messages that were committed until now. */
-  wait(shard: number, stop: AbortSignal, onDelivered: () => void): void {
+  wait(shard: number | null, stop: AbortSignal, onDelivered: () => void): void {
     this.#waiters.add({ shard, stop, onDelivered, lastId: null });
     if (!this.#isLooking) void this.#lookUntilDone();
   }
@@ -70,7 +71,8 @@ export class Deliveries {
         // First, since the handlers add messages to the outbox.
         await this.#backlog?.caughtUp();
         const unpublished = await this.#look();
-        for (const waiter of waiters) this.#judge(waiter, unpublished.get(waiter.shard));
+        const all = [...unpublished.values()].reduce<MessageIds | undefined>(joinedIds, undefined);
+        for (const waiter of waiters) this.#judge(waiter, waiter.shard === null ? all : unpublished.get(waiter.shard));
       } catch (error) {
         this.#backlog?.interrupted();
         for (const waiter of waiters) waiter.lastId = null;
@@ -106,4 +108,8 @@ export class Deliveries {
     if (hasAnswered) return await answer;
     throw new Error(`the database has not answered within ${LOOK_TIMEOUT_MS / 1000} s`);
   }
+}
+
+function joinedIds(a: MessageIds | undefined, b: MessageIds): MessageIds {
+  return a === undefined ? b : { first: Math.min(a.first, b.first), last: Math.max(a.last, b.last) };
 }

@@ -6,6 +6,7 @@ import { currentContext } from '../../../calls/call-context.ts';
 import { ownCopy } from '../../../own-copy.ts';
 import { approved } from '../../../topic/event-schema.ts';
 import { expiryTimer, messageIdOf } from './early-messages.ts';
+import { ChildGrace } from '../../children/child-grace.ts';
 import type { RunChildren } from '../../children/run-children.ts';
 import type { JournalWriter } from '../journal-writer.ts';
 import type { Journal } from '../journal.ts';
@@ -16,6 +17,7 @@ import type { ResultOrder } from '../replay/result-order.ts';
 import { NOW } from '../../requests.ts';
 import { restoredError, storedError } from '../../stored-error.ts';
 import type { OwnedRun, RunOwner, WaitRequest } from '../run-types.ts';
+import { MessageReader } from './message-reader.ts';
 import { WaitRaces } from './wait-races.ts';
 
 /** Fields of a wait's entry that tell a replay which call it belongs to. */
@@ -29,6 +31,8 @@ interface Wait extends WaitRequest {
   /** Idempotency key of the step that has called the wait. */
   readonly callerKey: string | undefined;
   isStored: boolean;
+  /** Set when the wait is overdue beside a child. */
+  grace?: ChildGrace | 'over';
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: Error) => void;
 }
@@ -36,7 +40,7 @@ interface Wait extends WaitRequest {
 interface WaitingRun extends OwnedRun {
   readonly journal: Journal;
   readonly order: ResultOrder;
-  readonly children: Pick<RunChildren, 'due' | 'isAwaited'>;
+  readonly children: Pick<RunChildren, 'due' | 'isAwaited' | 'hasOpen' | 'lookAgain'>;
   readonly hasLeft: boolean;
   /** Resolves when the function may get the result. */
   turn(name: string): Promise<void>;
@@ -53,6 +57,7 @@ const WAIT_CAUSE = 'wait';
 export class RunWaits {
   readonly timers: Set<string>;
   readonly races = new WaitRaces();
+  readonly reader: MessageReader;
   /** Timers that others may have written: earlier owners, and senders of early messages. */
   readonly #earlier = new Set<string>();
   /** Timer that is always due. The start of a run sets it. */
@@ -65,8 +70,6 @@ export class RunWaits {
   #lastOutrun: { readonly message: string; readonly begun: number } | null = null;
   /** Messages that an outrun wait has taken without a reaction of the function. */
   readonly #unnoticed = new Set<string>();
-  /** Revision up to which the messages were read. */
-  #readRevision: number;
   /** The run has read all messages that were committed before this time. */
   #deliveredUntil = -Infinity;
   /** Ids of the messages that it had then. They come before the sleeps that were due. */
@@ -75,7 +78,8 @@ export class RunWaits {
   #delivery: { readonly until: number; isComplete: boolean } | null = null;
 
   /** The early messages of a run that has started do not expire any more. */
-  constructor(owner: RunOwner, run: WaitingRun, writer: JournalWriter, { revision, deliveredUntil }: LoadedRun) {
+  constructor(owner: RunOwner, run: WaitingRun, writer: JournalWriter, loaded: LoadedRun) {
+    const { deliveredUntil } = loaded;
     const { context } = owner;
     const { flow, id, journal } = run;
     this.#owner = owner;
@@ -83,9 +87,9 @@ export class RunWaits {
     this.timers = run.shell.wakeUps.timers;
     this.#timerOfNow = context.keys.timer(NOW, flow.name, id, '');
     this.#writer = writer;
-    this.#readRevision = revision;
-    // The clock may have been set back.
-    if (deliveredUntil <= context.environment.wallNow()) this.#deliveredUntil = deliveredUntil;
+    this.reader = new MessageReader(owner, run, loaded);
+    // The clock may have been set back. The children are in other shards.
+    if (deliveredUntil <= context.environment.wallNow() && !run.children.hasOpen) this.#deliveredUntil = deliveredUntil;
     const isOverdue = ({ due = Infinity, order }: JournalEntry): boolean =>
       order === undefined && due <= this.#deliveredUntil;
     if ([...journal.entries.values()].some(isOverdue))
@@ -108,15 +112,6 @@ export class RunWaits {
   /** There are open waits, abandoned or not, or children that the function waits for. */
   get hasAny(): boolean {
     return this.#waits.size > 0 || this.#run.children.isAwaited;
-  }
-
-  /** A message has come since the messages were read. */
-  get hasNews(): boolean {
-    return this.#run.shell.wakeUps.messageRevision > this.#readRevision;
-  }
-
-  async readMessages(): Promise<void> {
-    this.#readRevision = await this.#run.journal.readMessages(this.#owner.context.client);
   }
 
   add(name: string, request: WaitRequest, stored: JournalEntry | undefined, fields: WaitFields): Promise<unknown> {
@@ -146,9 +141,9 @@ export class RunWaits {
     this.#lastOutrun = null;
     const waits = [...this.#waits];
     const delivery = this.#delivery?.isComplete === true ? this.#delivery : null;
-    const hasNews = this.hasNews && waits.some(([, { type }]) => type === 'message');
+    const hasNews = this.reader.hasNews && waits.some(([, { type }]) => type === 'message');
     if (hasNews || delivery !== null) {
-      await this.readMessages();
+      await (delivery === null ? this.reader.readNews() : this.reader.readAll());
       if (delivery === null) return true;
       this.#delivery = null;
       this.#deliveredUntil = delivery.until;
@@ -157,7 +152,9 @@ export class RunWaits {
     }
     const ended = this.#nextEnd(hasOpenStep);
     if (ended !== null) {
-      await this.#end(ended, this.#waits.get(ended)!);
+      const wait = this.#waits.get(ended)!;
+      const isBesideChild = this.#run.children.isAwaited && !this.#hasMessage(wait) && wait.grace !== 'over';
+      await (isBesideChild ? this.#letChildrenCatchUp(ended, wait) : this.#end(ended, wait));
       return true;
     }
     const due = this.#nextDue();
@@ -168,7 +165,26 @@ export class RunWaits {
     return false;
   }
 
+  async #letChildrenCatchUp(name: string, wait: Wait): Promise<void> {
+    const { journal, children } = this.#run;
+    const stored = journal.entries.get(name)?.graceUntil;
+    const grace =
+      wait.grace instanceof ChildGrace ? wait.grace : new ChildGrace(this.#owner.context, this.#run, wait.due!, stored);
+    wait.grace = (await grace.holds()) ? grace : 'over';
+    if (wait.grace === 'over') return children.lookAgain();
+    if (stored !== undefined || !this.#waits.has(name)) return;
+    this.store();
+    journal.set(name, { ...journal.entries.get(name)!, graceUntil: grace.until });
+  }
+
+  /** Returns the time at which a wait may end without a message. */
+  #timeOf({ due, grace }: Wait): number | null {
+    return grace instanceof ChildGrace && this.#run.children.isAwaited ? grace.lookAt : due;
+  }
+
+  /** The run waits for a message, or has a wait beside a child, which may wait for one. */
   get #awaitsMessage(): boolean {
+    if (this.#run.children.isAwaited && this.#waits.size > 0) return true;
     return [...this.#waits].some(([name, { type }]) => type === 'message' && !this.races.isAbandoned(name));
   }
 
@@ -177,7 +193,7 @@ export class RunWaits {
     if (this.#delivery !== null) return;
     const delivery = { until: this.#owner.context.environment.wallNow(), isComplete: false };
     this.#delivery = delivery;
-    this.#owner.afterDeliveries(this.#run, () => {
+    this.#owner.afterDeliveries(this.#run, this.#run.children.hasOpen, () => {
       delivery.isComplete = true;
     });
   }
@@ -306,7 +322,7 @@ export class RunWaits {
       return first;
     for (const [name, wait] of this.#waits) {
       if (receivers.includes(name)) return first!;
-      if (wait.due !== null && wait.due <= until && !this.#hasMessage(wait)) return name;
+      if (wait.due !== null && wait.due <= until && this.#timeOf(wait)! <= now && !this.#hasMessage(wait)) return name;
     }
     return null;
   }
@@ -324,7 +340,9 @@ export class RunWaits {
   }
 
   #nextDue(): number | null {
-    const dues = [...this.#waits.values()].flatMap((wait) => (this.#hasMessage(wait) ? [] : (wait.due ?? [])));
+    const dues = [...this.#waits.values()].flatMap((wait) =>
+      this.#hasMessage(wait) ? [] : (this.#timeOf(wait) ?? []),
+    );
     const { due } = this.#run.children;
     if (due !== null) dues.push(due);
     return dues.length === 0 ? null : Math.min(...dues);

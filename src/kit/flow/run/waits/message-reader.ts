@@ -1,0 +1,60 @@
+/**
+ * MessageReader keeps the messages of a run in memory up to date, and reads a backlog only once.
+ * The watch of the timers names each new message, in the order of their commits. So the run gets
+ * only these, unless the watch may have missed one. `continueAsNew` passes the backlog on.
+ */
+import type { Journal } from '../journal.ts';
+import type { LoadedRun } from '../load-run.ts';
+import type { Backlog, MessagesRead, OwnedRun, RunOwner, WakeUps } from '../run-types.ts';
+
+/** Number of listed messages that cost as much as a request for one message. */
+const MESSAGES_PER_REQUEST = 8;
+
+export class MessageReader {
+  readonly #owner: RunOwner;
+  readonly #journal: Journal;
+  readonly #wakeUps: WakeUps;
+  #read: MessagesRead;
+
+  constructor(owner: RunOwner, { journal, shell }: OwnedRun, { messagesRead }: LoadedRun) {
+    this.#owner = owner;
+    this.#journal = journal;
+    this.#wakeUps = shell.wakeUps;
+    this.#read = messagesRead;
+  }
+
+  /** A message has come since the messages were read. */
+  get hasNews(): boolean {
+    return this.#wakeUps.messageRevision > this.#read.revision;
+  }
+
+  /** Null if the next round has to read the messages, or if they are few. */
+  get backlog(): Backlog | null {
+    const { messages, createRevision, passesMessagesOn } = this.#journal;
+    if (messages.length < MESSAGES_PER_REQUEST || !passesMessagesOn) return null;
+    return { ...this.#read, createRevision, messages, announced: this.#wakeUps.announced };
+  }
+
+  /** Reads the messages of which the owner has heard. */
+  async readNews(): Promise<void> {
+    const { scans, context } = this.#owner;
+    const { announced, messageRevision: revision } = this.#wakeUps;
+    const ids = [...announced].flatMap(([id, at]) => (at > this.#read.revision ? id : []));
+    if (scans !== this.#read.scans || ids.length * MESSAGES_PER_REQUEST >= this.#journal.messages.length)
+      return await this.readAll();
+    await this.#journal.addMessages(context.client, ids);
+    this.#readUpTo({ revision, scans });
+  }
+
+  /** Also reads the messages whose timers are still on their way. */
+  async readAll(): Promise<void> {
+    const { scans, context } = this.#owner;
+    this.#readUpTo({ revision: await this.#journal.readMessages(context.client), scans });
+  }
+
+  #readUpTo(read: MessagesRead): void {
+    const { announced } = this.#wakeUps;
+    this.#read = read;
+    for (const [id, revision] of announced) if (revision <= read.revision) announced.delete(id);
+  }
+}
