@@ -460,7 +460,7 @@ export class Caller {
         attempt.abort(error);
       };
       const onAbort = (): void => {
-        // If an acquisition is aborted, a node of 0.2.0 releases the lock that the winner returned.
+        // If an acquisition is aborted, a node of 0.3.0 releases the lock that the winner returned.
         if (attempt.race?.isOver !== true) attempt.fail(reasonOf(signal!));
       };
       const onTime = (): void => {
