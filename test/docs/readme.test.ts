@@ -15,8 +15,9 @@ test('each measured figure of the README is that of the row to which it links', 
   const figures = [...README.matchAll(FIGURE)];
   expect(figures.length).toBeGreaterThan(0);
   for (const [, number, unit, anchor] of figures) {
-    // A factor is the bold ratio of its row, and another figure is a cell.
-    expect(rowOf(anchor!)).toContain(unit === 'times' ? `**${number}**` : `| ${number} ${unit} |`);
+    // A factor is the bold ratio of its row, and another figure is a cell without its range.
+    const row = rowOf(anchor!).replaceAll(/ \([\d.,]+ to [\d.,]+\)/gu, '');
+    expect(row).toContain(unit === 'times' ? `**${number}**` : `| ${number} ${unit} |`);
   }
 });
 
