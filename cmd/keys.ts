@@ -1,7 +1,5 @@
 /** Encodes keys of the command line for paths and queries of the HTTP API. */
 import { KvorumError } from '../src/errors.ts';
-import { bytesToKey, textToKey } from '../src/kv/keys.ts';
-import type { ByteKey } from '../src/kv/types.ts';
 import { UsageError } from './exit.ts';
 
 export type KeyEncoding = 'utf8' | 'base64url';
@@ -43,12 +41,6 @@ export function keyOf(key: string, encoding: KeyEncoding): string | Uint8Array {
   checkText(key);
   if (key === '') throw new KvorumError('ERR_BAD_KEY', 'the key is empty');
   return key;
-}
-
-/** Returns the key as the store has it. @throws KvorumError ERR_BAD_KEY */
-export function byteKeyOf(key: string, encoding: KeyEncoding): ByteKey {
-  const given = keyOf(key, encoding);
-  return typeof given === 'string' ? textToKey(given) : bytesToKey(given);
 }
 
 /** Encodes a name, for example of a lock, as one segment of a path. @throws UsageError */

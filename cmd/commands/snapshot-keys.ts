@@ -4,7 +4,6 @@ import type { ByteKey, KeyEntry, KvEntry } from '../../src/kv/types.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { KEY_ENCODING_OPTION } from '../connection.ts';
 import { EXIT } from '../exit.ts';
-import { byteKeyOf } from '../keys.ts';
 import { option, type Options } from '../options.ts';
 import { printableKey, printableValue, write, type JsonEntry } from '../output/output.ts';
 import { filePath, flag } from '../parse.ts';
@@ -47,6 +46,7 @@ export const get: CommandDeclaration<typeof GET_OPTIONS> = {
   notes: 'To bring a key back, use `kvorum undo KEY --snapshot FILE`.',
   run: async ({ args: [given = '', name = ''], values }) => {
     const { entryJson } = await import('../../src/http/request/entry-json.ts');
+    const { byteKeyOf } = await import('../stored-key.ts');
     const wanted = byteKeyOf(name, values.keyEncoding);
     const path = filePath(given, { base: process.cwd() });
     const entry = await withKeys(
@@ -85,6 +85,7 @@ export const ls: CommandDeclaration<typeof LS_OPTIONS> = {
   examples: [['kvorum snapshot ls backup.kvorum config/', '']],
   run: async ({ args: [given = '', start = ''], values }) => {
     const { entryJson } = await import('../../src/http/request/entry-json.ts');
+    const { byteKeyOf } = await import('../stored-key.ts');
     const prefix = start === '' ? '' : byteKeyOf(start, values.keyEncoding);
     const path = filePath(given, { base: process.cwd() });
     const isJson = values.output === 'json';

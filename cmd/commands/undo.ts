@@ -116,7 +116,7 @@ async function rangeOf(key: string | undefined, values: Values<typeof OPTIONS>):
   if ([key !== undefined, prefix !== undefined, all].filter(Boolean).length !== 1) {
     throw new UsageError('give a KEY, --prefix or --all, and only one of them');
   }
-  const { byteKeyOf } = await import('../keys.ts');
+  const { byteKeyOf } = await import('../stored-key.ts');
   const { prefixEnd } = await import('../../src/kv/keys.ts');
   const start = all ? '' : byteKeyOf(key ?? prefix!, keyEncoding);
   return { start, end: key === undefined ? prefixEnd(start) : `${start}\0` };

@@ -1,6 +1,7 @@
 /** Writes the command line that undoes a deletion. */
 import { CLIENT_OPTIONS } from '../connection.ts';
-import { byteKeyOf, type KeyEncoding } from '../keys.ts';
+import type { KeyEncoding } from '../keys.ts';
+import { byteKeyOf } from '../stored-key.ts';
 import { flagName } from '../options.ts';
 import { printable } from '../output/output.ts';
 import { isOwnedKey } from './undo-plan.ts';
