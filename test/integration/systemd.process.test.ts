@@ -31,6 +31,7 @@ test(
       'started on 0.0.0.0: active',
       'peer port: 0.0.0.0:7201',
       'written: revision 2 (created)',
+      'to undo: kvorum undo --prefix a --revision 2',
       'user: kvorum',
       'capabilities: 0000000000000000',
       'audit log: kvorum 600',
