@@ -90,8 +90,7 @@ test('a charge without the idempotency key is found, and fails again at the same
     return { pay: () => orders.execute(checkout, order.id) };
   };
   const { message, seed, crashPoint, cause } = await failureOf(main, { seed: 7 });
-  // A write in the background may be the first crash point while the request is under way.
-  expect(message).toMatch(/with a crash of process 1, after .* \(seed 7, crashPoint \d+\)/u);
+  expect(message).toContain('with a crash of process 1, after POST https://bank.example/charges (seed 7, crashPoint');
   expect(cause).toMatchObject({ actual: ['/charges 900', '/charges 900'] });
   expect((await failureOf(main, { seed, crashPoint })).message).toBe(message);
 });

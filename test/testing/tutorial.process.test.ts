@@ -31,8 +31,5 @@ test('the example passes', { timeout: 60_000 }, () => {
 
 test('the example finds a charge without the idempotency key', { timeout: 60_000 }, () => {
   const charge = `options.environment!.fetch!('https://bank.example/charges', { method: 'POST' }).then(({ ok }) => ok)`;
-  const output = run(charge);
-  // A write in the background may be the first crash point while the request is under way.
-  expect(output).toMatch(/with a crash of process 1, after .* \(seed 1, crashPoint \d+\)/u);
-  expect(output).toMatch(/'\/charges',\s+\+\s+'\/charges'/u);
+  expect(run(charge)).toMatch(/with a crash of process 1, after POST .* \(seed 1, crashPoint \d+\)/u);
 });

@@ -51,6 +51,8 @@ export class ProcessGroup {
   #effects = 0;
   /** Null for a write to the cluster. */
   #lastEffect: string | null = 'its start';
+  /** No crash point has followed `#lastEffect`, so a write in the background must not hide it. */
+  #isEffectNew = false;
   /** Newest revision of the store at the last event. */
   #revision = 0;
   /** Last write that was sent to the cluster. */
@@ -79,13 +81,14 @@ export class ProcessGroup {
   noteEffect(text: string): void {
     this.#effects++;
     this.#lastEffect = text;
+    this.#isEffectNew = true;
   }
 
   /** `method`: that of `TransportRequest`. */
   noteRequest(method: string, request: unknown): void {
     if (!WRITES.has(method)) return;
     this.#effects++;
-    this.#lastEffect = null;
+    if (!this.#isEffectNew) this.#lastEffect = null;
     this.#lastWrite = request;
   }
 
@@ -98,11 +101,12 @@ export class ProcessGroup {
     const { plan } = this;
     if (plan === null || plan.crashed !== null) return;
     const revision = this.#newestRevision();
-    if (revision !== this.#revision) this.#lastEffect = null;
+    if (revision !== this.#revision && !this.#isEffectNew) this.#lastEffect = null;
     this.#revision = revision;
     const state = `${revision} ${this.#effects}`;
     if (this.#states.get(process) === state) return;
     this.#states.set(process, state);
+    this.#isEffectNew = false;
     if (++plan.count !== plan.point) return;
     plan.crashed = `${process.name}, after ${this.#lastEffect ?? writeOf(this.#lastWrite)}`;
     process.crash();
