@@ -1,4 +1,4 @@
-/** Who holds a lock, and who fills or loads the store: the command line on real nodes. */
+/** The command line names the holders of locks and the users of the store, on real nodes. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { accessOf } from '../../src/api/access.ts';

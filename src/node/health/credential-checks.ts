@@ -6,7 +6,7 @@ import type { MemberVitals, Vital } from './vitals.ts';
 /** Warning time for a node of an earlier release, which does not tell the lifetime. */
 const CERTIFICATE_DAYS = 21;
 
-/** What to call each kind but the node's own certificate, and the heading of its renewal. */
+/** Name, remedy and heading in the manual for each kind but the node's own certificate. */
 const KINDS: Readonly<Record<string, readonly [what: string, remedy: string, section: string]>> = {
   authority: ['the authority', 'replace it, and the certificates that it has signed', 'A new authority'],
   client_certificate: ['a client certificate of', 'give its holder a new one', 'Renewals'],

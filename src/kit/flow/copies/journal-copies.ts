@@ -30,7 +30,7 @@ export interface CopyRequest {
   readonly taken?: readonly string[];
 }
 
-/** What the database lacks of one id. */
+/** Changes to the copies of one id that the database does not have yet. */
 interface Lack extends RunName {
   /** Null if there is nothing to write. `parts` is null for the whole journal. */
   commit: { readonly stamp: Stamp; readonly parts: Parts | null } | null;

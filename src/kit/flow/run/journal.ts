@@ -43,7 +43,7 @@ export interface JournalWrite {
   readonly operations: readonly Operation[];
   /** False if another commit has to follow. */
   readonly isComplete: boolean;
-  /** What the copy of the journal needs of the commit. Null if nothing. */
+  /** Parts of the commit that go into the copy of the journal. Null for none. */
   readonly copied: { readonly stamp: Stamp; readonly parts: ReadonlyMap<string, string> } | null;
   written(): void;
 }
