@@ -9,7 +9,7 @@ import { serve } from './wire.ts';
 const MAX_BYTES = 60_000;
 
 /** Limit for the script of the flows, which the page loads after its start. */
-const MAX_FLOWS_BYTES = 15_500;
+const MAX_FLOWS_BYTES = 15_000;
 
 const HTML = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' };
 

@@ -8,7 +8,7 @@ import { REAL_ENVIRONMENT, sleep } from '../../../client/environment.ts';
 import type { ClientEnvironment } from '../../../client/environment.ts';
 import { randomId } from '../../../client/random-id.ts';
 import { shardOfKey } from '../../../client/shards/key-hash.ts';
-import { createRevision, del, missing, modRevision, put } from '../../../client/txn.ts';
+import { createRevision, missing, modRevision } from '../../../client/txn.ts';
 import type { Guard, Operation } from '../../../client/txn.ts';
 import { KvorumError } from '../../../errors.ts';
 import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
@@ -144,7 +144,7 @@ export async function repairParked(
   const request = keys.request(shard, checkPart('topic', topic), key, position);
   const { succeeded } = await client.txn({
     if: [createRevision(keys.parkedEvent(shard, topic, key, position)).isNot(0)],
-    then: [put(request, action === 'retry' ? 'replay' : action, { contentType: text.contentType })],
+    then: [putText(request, action === 'retry' ? 'replay' : action)],
   });
   if (!succeeded) {
     throw new KvorumError(
@@ -205,11 +205,11 @@ async function restartCommit(
   return {
     if: [modRevision(keys.finished(flow, id)).is(entry.modRevision), missing(keys.run(flow, id))],
     then: [
-      del(keys.finished(flow, id)),
-      del(keys.wholeInput(flow, id)),
+      { type: 'delete', key: keys.finished(flow, id) },
+      { type: 'delete', key: keys.wholeInput(flow, id) },
       putJson(keys.run(flow, id), record),
       // Due at once.
-      put(keys.timer(0, flow, id, ''), '', { contentType: text.contentType }),
+      putText(keys.timer(0, flow, id, ''), ''),
     ],
   };
 }
@@ -239,5 +239,10 @@ async function isAnswered(
 }
 
 export function putJson(key: string, value: RepairRequest | RunRecord): Operation {
-  return put(key, JSON.stringify(value), { contentType: text.contentType });
+  return putText(key, JSON.stringify(value));
+}
+
+/** The client's `put` and `del` would bring their check of options into the console's script. */
+function putText(key: string, value: string): Operation {
+  return { type: 'put', key, value, contentType: text.contentType };
 }
