@@ -26,7 +26,7 @@ const violations = [...checkModules(sources, manifest), ...unusedDependencies(so
 for (const { file, line, rule, message } of violations) console.error(`${file}:${line}  ${rule}  ${message}`);
 if (violations.length > 0) {
   console.error(
-    `\n${violations.length} of the architecture rules broken (docs/architecture.md, test/architecture/modules.ts)`,
+    `\n${violations.length} of the architecture rules broken (docs/internals/architecture.md, test/architecture/modules.ts)`,
   );
 }
 

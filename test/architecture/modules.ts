@@ -1,7 +1,7 @@
 /**
  * Architecture rules as data: the layer of each module, the order of the folders in it, what a pure
  * module may use, and every exception with its reason. `rules.ts` enforces them;
- * docs/architecture.md draws them.
+ * docs/internals/architecture.md draws them.
  */
 
 export interface Module {

@@ -25,7 +25,7 @@ const LINKS = PAGES.flatMap((page) =>
   Array.from(withoutCode(readPage(page)).matchAll(/(?:\]\(|\bsrc=")(?!https?:)([^)\s"]+)[)"]/gu), ([, target = '']) => {
     const [file = '', anchor] = target.split('#');
     const linked = file === '' ? page : path.posix.join(path.posix.dirname(page), file);
-    return { place: `${page}: ${target}`, file: linked, anchor };
+    return { page, place: `${page}: ${target}`, file: linked, anchor };
   }),
 );
 
@@ -38,19 +38,21 @@ test('every link between the pages leads to a file, and to a heading in it', () 
   expect(broken.map(({ place }) => place)).toEqual([]);
 });
 
-test('the package has every page, and every file that a page links to', () => {
+test('the package has every page for users, and every file that such a page links to', () => {
   const { files } = JSON.parse(readPage('package.json')) as { files: string[] };
-  const isShipped = (file: string): boolean => files.some((entry) => `${file}/`.startsWith(`${entry}/`));
-  expect(PAGES.filter((page) => !isShipped(page))).toEqual([]);
-  const dead = LINKS.filter(({ file }) => !isShipped(file)).map(({ place }) => place);
+  const isListed = (file: string): boolean => files.some((entry) => `${file}/`.startsWith(`${entry}/`));
+  const isShipped = (file: string): boolean => isListed(file) && !isListed(`!${file}`);
+  const forContributors = PAGES.filter((page) => /^(?:CONTRIBUTING|docs\/(?:adr|internals)\/)/u.test(page));
+  expect(PAGES.filter((page) => !isShipped(page))).toEqual(forContributors);
+  const dead = LINKS.filter(({ page, file }) => isShipped(page) && !isShipped(file)).map(({ place }) => place);
   expect(dead, 'name a file outside of the package in backquotes, without a link').toEqual([]);
 });
 
-test('docs/README.md links to every page', () => {
-  const index = readPage('docs/README.md');
-  const missing = globSync('docs/*.md', { cwd: ROOT })
-    .map((page) => path.basename(page))
-    .filter((page) => page !== 'README.md' && !index.includes(`](${page})`));
+test.for(['docs', 'docs/internals'])('%s/README.md links to every page beside it', (folder) => {
+  const index = readPage(`${folder}/README.md`);
+  const missing = globSync('*.md', { cwd: path.join(ROOT, folder) }).filter(
+    (page) => page !== 'README.md' && !index.includes(`](${page})`),
+  );
   expect(missing).toEqual([]);
 });
 

@@ -1,6 +1,6 @@
 /**
  * Short form of `npm run operations`: two steps, and one that services must notice. The whole run
- * is in docs/how-it-is-tested.md#operations.
+ * is in docs/internals/how-it-is-tested.md#operations.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';

@@ -1,5 +1,6 @@
 /**
- * A short run of the scenario `shard-workers` (docs/scenarios.md), and a proof that it can fail.
+ * A short run of the scenario `shard-workers` (docs/internals/scenarios.md), and a proof that it
+ * can fail.
  */
 import { expect, test } from 'vitest';
 

@@ -1,6 +1,6 @@
 /**
  * `npm run jepsen -- [options]`: runs real nodes under faults, and checks that they keep their
- * promises. See docs/jepsen.md.
+ * promises. See docs/internals/jepsen.md.
  */
 import { mkdtempSync } from 'node:fs';
 import os from 'node:os';
@@ -28,8 +28,8 @@ const USAGE = `npm run jepsen -- [options]
   --seed N            chooses faults, their times and the operations (default: a new one, printed)
   --out DIR           histories, verdict.json and report.html (default: a new directory, printed)
   --stale-reads       clients read stale: with cuts, the run has to end as a violation
-  --scenario LIST     plays named stories instead (names, numbers, or all): docs/scenarios.md. --time is the
-                      length of those that have none of their own
+  --scenario LIST     plays named stories instead (names, numbers, or all): docs/internals/scenarios.md.
+                      --time is the length of those that have none of their own
   --defect LIST       seeds bugs in a scenario that has some: it has to end as a violation
   --list              what nemeses, workloads and scenarios there are, and which this machine can run
   --help

@@ -1,6 +1,6 @@
 /**
  * `npm run load -- [options]`: heavy but permitted load on three real members. See
- * docs/how-it-is-tested.md#heavy-load.
+ * docs/internals/how-it-is-tested.md#heavy-load.
  */
 import { parseArgs } from 'node:util';
 

@@ -1,7 +1,7 @@
 /**
  * `npm run mutants`: applies each seeded defect of `defects/` to a copy of the tree, one at a time,
  * and reports the test or simulator that notices it. Exits with 0 only if all are caught.
- * See docs/mutation-testing.md.
+ * See docs/internals/mutation-testing.md.
  */
 import { Command, Option, InvalidArgumentError } from 'commander';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';

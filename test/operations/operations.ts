@@ -1,6 +1,7 @@
 /**
  * `npm run operations -- [options]`: a week of operations on a cluster under load. See
- * docs/how-it-is-tested.md#operations. `npm run operations -- damage [options]`: the damage drill.
+ * docs/internals/how-it-is-tested.md#operations. `npm run operations -- damage [options]`: the
+ * damage drill.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';

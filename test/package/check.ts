@@ -44,7 +44,7 @@ function check(isQuick: boolean): void {
     .map(({ path }) => path)
     .filter(
       (path) =>
-        path.includes('node_modules') ||
+        /node_modules|^docs\/(?:adr|internals)\//.test(path) ||
         !/^(?:dist\/(?:src|cmd|console)\/|(?:docs|examples|ops)\/|package\.json$|[A-Z]+(?:\.md)?$)/.test(path),
     );
   if (strays.length > 0) throw new Error(`the package has files that it should not: ${strays.join(', ')}`);

@@ -1,6 +1,6 @@
 /**
- * Faults of the disk and the clock of a node. docs/scenarios.md describes how they work with root
- * and without.
+ * Faults of the disk and the clock of a node. docs/internals/scenarios.md describes how they work
+ * with root and without.
  */
 import type { Nemesis } from '../types.ts';
 import { clockDrift, clockJump } from './clock.ts';

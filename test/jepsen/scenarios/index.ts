@@ -1,4 +1,7 @@
-/** Scenarios that every release must pass, and the function that runs one: docs/scenarios.md. */
+/**
+ * Scenarios that every release must pass, and the function that runs one:
+ * docs/internals/scenarios.md.
+ */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';

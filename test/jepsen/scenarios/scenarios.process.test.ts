@@ -9,7 +9,7 @@ test('every scenario is there once, in order, and in the documentation', () => {
   const numbers = scenarios.map(({ number }) => number);
   expect(numbers).toEqual(numbers.toSorted((a, b) => a - b));
   expect(new Set(scenarios.map(({ name }) => name)).size).toBe(scenarios.length);
-  const page = readFileSync(path.join(import.meta.dirname, '../../../docs/scenarios.md'), 'utf8');
+  const page = readFileSync(path.join(import.meta.dirname, '../../../docs/internals/scenarios.md'), 'utf8');
   for (const { number, name } of scenarios) expect(page).toContain(`| ${number} | \`${name}\` |`);
 });
 

@@ -21,7 +21,7 @@ import { liars } from './liars.ts';
 const USAGE = `Usage: npm run lab -- dht [options]
 
   --seed N      every figure follows from it; default 1
-  --out DIR     where the pictures go; default docs/figures
+  --out DIR     where the pictures go; default docs/internals/figures
   --grid SIZE   full: up to 10,000 nodes and 1,000 look-ups a figure, ten minutes; small: two. Default full
   --only NAMES  some of hops, dead, growth, churn, liars, separated by commas`;
 
@@ -107,7 +107,7 @@ function parsed(args: readonly string[]): Options | null {
       args: [...args],
       options: {
         seed: { type: 'string', default: '1' },
-        out: { type: 'string', default: join('docs', 'figures') },
+        out: { type: 'string', default: join('docs', 'internals', 'figures') },
         grid: { type: 'string', default: 'full' },
         only: { type: 'string' },
         help: { type: 'boolean', default: false },

@@ -1,4 +1,4 @@
-/** Figures of docs/gossip-internals.md. */
+/** Figures of docs/internals/gossip.md. */
 import { plot } from '../plot.ts';
 import type { Detection, Dissemination, Load, Merge } from './claims.ts';
 import { PUBLISHED, type Row } from './lifeguard.ts';

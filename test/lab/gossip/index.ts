@@ -1,4 +1,4 @@
-/** `npm run lab -- gossip`: see docs/gossip-internals.md. */
+/** `npm run lab -- gossip`: see docs/internals/gossip.md. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';

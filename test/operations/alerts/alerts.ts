@@ -1,6 +1,7 @@
 /**
- * `npm run alerts -- [options]`: the alert drill. See docs/how-it-is-tested.md#alert-drill. The npm
- * script gives it a mount namespace of its own, for the disks of the members.
+ * `npm run alerts -- [options]`: the alert drill. See
+ * docs/internals/how-it-is-tested.md#alert-drill. The npm script gives it a mount namespace of its
+ * own, for the disks of the members.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import os from 'node:os';

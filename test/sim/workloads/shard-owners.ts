@@ -1,7 +1,7 @@
 /**
  * Instances of a service that share 64 shards through the client library, and callers that route
  * requests to them. Instances start, pause, lose their connection, die and leave.
- * docs/how-it-is-tested.md lists the rules that this workload checks.
+ * docs/internals/how-it-is-tested.md lists the rules that this workload checks.
  */
 import { KvorumError } from '../../../src/errors.ts';
 import { shardOf } from '../../../src/shard/hash.ts';
