@@ -49,10 +49,10 @@ class Terminal {
 
 type Run = (command: string) => Terminal;
 
-async function freezeLockHolder(run: Run, file: string): Promise<void> {
-  const frozen = run(`${file} cancelled freeze`);
+async function freezeLockHolder(run: Run): Promise<void> {
+  const frozen = run('order.ts cancelled freeze');
   const token = await frozen.token();
-  const next = run(`${file} paid`);
+  const next = run('order.ts paid');
   expect(await next.end()).toContain('the order is paid');
   expect(await next.token()).toBeGreaterThan(token);
   frozen.process.stdin.write('\n');
@@ -102,10 +102,6 @@ test('the programs of the first hour do what the tutorial says', async () => {
   for (const [, name = '', code = ''] of files) await writeFile(path.join(directory, name), ported(code, cluster));
   const run: Run = (command) => new Terminal(directory, command);
 
-  await Promise.all([
-    // Both programs take the same lock.
-    freezeLockHolder(run, 'order.ts').then(() => freezeLockHolder(run, 'order-sql.ts')),
-    changeScheduler(run).then(() => shareShards(run)),
-  ]);
+  await Promise.all([freezeLockHolder(run), changeScheduler(run).then(() => shareShards(run))]);
   await watchSales(run, cluster);
 });

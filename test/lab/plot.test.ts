@@ -25,6 +25,17 @@ describe('plot', () => {
     expect(svg.match(/<circle/g)).toHaveLength(3);
   });
 
+  it('names the categories of an axis in place of its numbers', () => {
+    const svg = plot({
+      title: 'kinds',
+      x: { label: 'kind', categories: ['old', 'new'], from: 0, to: 3 },
+      y: { label: 'share' },
+      series: [{ name: 'ours', points: [{ x: 2, y: 1 }] }],
+    });
+    const ticks = Array.from(svg.matchAll(/"middle" fill="#333333">(.*?)</gu), ([, text]) => text);
+    expect(ticks).toEqual(['old', 'new']);
+  });
+
   it('leaves out values that a logarithmic axis cannot show', () => {
     const svg = plot({
       title: 'zero',

@@ -29,6 +29,8 @@ export interface Axis {
   /** Ends of the axis; default: the range of the points, rounded. */
   readonly from?: number;
   readonly to?: number;
+  /** Names of the values 1, 2, 3, … on the x axis, which then has no other ticks. */
+  readonly categories?: readonly string[];
 }
 
 export interface Plot {
@@ -80,10 +82,10 @@ export function plot({ title, x, y, series }: Plot): string {
         `<line x1="${LEFT}" x2="${WIDTH - RIGHT}" y1="${top(tick)}" y2="${top(tick)}" stroke="#dddddd"/>` +
         `<text x="${LEFT - 8}" y="${top(tick)}" dy="4" text-anchor="end" fill="#333333">${numeral(tick)}</text>`,
     ),
-    ...across.ticks.map(
+    ...(x.categories?.map((_, i) => i + 1) ?? across.ticks).map(
       (tick) =>
         `<line x1="${left(tick)}" x2="${left(tick)}" y1="${TOP}" y2="${HEIGHT - BOTTOM}" stroke="#eeeeee"/>` +
-        `<text x="${left(tick)}" y="${HEIGHT - BOTTOM + 18}" text-anchor="middle" fill="#333333">${numeral(tick)}</text>`,
+        `<text x="${left(tick)}" y="${HEIGHT - BOTTOM + 18}" text-anchor="middle" fill="#333333">${escape(x.categories?.[tick - 1] ?? numeral(tick))}</text>`,
     ),
     `<text x="${(LEFT + WIDTH - RIGHT) / 2}" y="${HEIGHT - 10}" text-anchor="middle" fill="#111111">${escape(x.label)}</text>`,
     `<text transform="translate(18 ${(TOP + HEIGHT - BOTTOM) / 2}) rotate(-90)" text-anchor="middle" fill="#111111">${escape(y.label)}</text>`,

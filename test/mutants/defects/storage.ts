@@ -1,6 +1,6 @@
 /**
  * Defects in the contents of the disk and the order of writes. The rules are those of
- * docs/storage.md.
+ * docs/internals/storage.md.
  */
 import { inArea } from '../types.ts';
 
