@@ -4,113 +4,26 @@
  * itself, so they pay nothing for it.
  */
 import type { Watch, WatchBatch } from './api/coordination.ts';
-import type { CallGroups } from './api/group-calls.ts';
+import { DIRECT_CALLS, GROUP_CALLS, GROUPS, type CallSpec } from './api/call-table.ts';
 import type { KvorumNode } from './api/kvorum-node.ts';
 import { throwWithOwnBytes, withOwnBytes } from './api/own-bytes.ts';
-import { withCheck, type CallTable, type Exact, type OptionNames } from './client/calls/unknown-options.ts';
+import { withCheck, type OptionNames } from './client/calls/unknown-options.ts';
+import { OPTIONS } from './node/remote/arguments.ts';
 
-const CALL = { timeoutMs: 1, signal: 1 } as const;
-const WRITE = { ...CALL, once: 1 } as const;
-const STATE = { ...CALL, consistency: 1 } as const;
-const READ = { ...STATE, revision: 1 } as const;
-const SPAN = { prefix: 1, start: 1, end: 1 } as const;
-const PAGE = { ...STATE, prefix: 1, after: 1, limit: 1 } as const;
-const ACQUIRE = { ...WRITE, lease: 1, ttlMs: 1, waitMs: 1, keepPlace: 1, owner: 1 } as const;
-const QUERY = { ...CALL, paths: 1, trace: 1 } as const;
-const SHARD_SETTINGS = { drainTimeoutMs: 1, stabilizationMs: 1, maxMovingRatio: 1, paused: 1 } as const;
-
-/** Returns a function that takes the table of `T`. The compiler checks it against the calls. */
-function tableOf<T>(): <const Table extends CallTable<T>>(table: Table & NoInfer<Exact<T, Table>>) => Calls {
-  return (table) => table;
-}
-
+/** For each call: the position of its options, and their names. */
 type Calls = Readonly<Record<string, Parameters<typeof withCheck>[2]>>;
 
+function optionsOf(specs: Readonly<Record<string, CallSpec>>): Calls {
+  const rows = Object.entries(specs).map(([method, { takes, options }]) => {
+    const names = ['timeoutMs', 'signal', ...Object.keys(OPTIONS[options])];
+    return [method, [takes.length, Object.fromEntries(names.map((name) => [name, 1]))]];
+  });
+  return Object.fromEntries(rows) as Calls;
+}
+
 const CLOSE: OptionNames<NonNullable<Parameters<KvorumNode['close']>[0]>> = { drainTimeoutMs: 1 };
-
-const DIRECT: Calls = {
-  ...tableOf<KvorumNode>()({
-    put: [2, { ...WRITE, condition: 1, prev: 1, lease: 1, contentType: 1 }],
-    get: [1, READ],
-    delete: [1, { ...WRITE, condition: 1, prev: 1 }],
-    deleteRange: [1, WRITE],
-    list: [0, { ...READ, ...SPAN, limit: 1, cursor: 1, keysOnly: 1, countOnly: 1, sizes: 1, delimiter: 1 }],
-    txn: [1, WRITE],
-    watch: [0, { ...CALL, ...SPAN, key: 1, from: 1, prev: 1, filter: 1 }],
-    compact: [1, WRITE],
-    transferLeadership: [1, CALL],
-  }),
-  close: [0, CLOSE],
-};
-
-const GROUPS: Readonly<Record<keyof CallGroups, Calls>> = {
-  leases: tableOf<KvorumNode['leases']>()({
-    grant: [0, { ...WRITE, ttlMs: 1, owner: 1 }],
-    renew: [1, CALL],
-    revoke: [1, WRITE],
-    get: [1, STATE],
-    list: [0, { ...STATE, after: 1 }],
-  }),
-  locks: tableOf<KvorumNode['locks']>()({
-    acquire: [1, { ...ACQUIRE, mode: 1, permits: 1, delayMs: 1 }],
-    renew: [2, CALL],
-    release: [2, WRITE],
-    get: [1, STATE],
-    list: [0, { ...STATE, prefix: 1, after: 1 }],
-    break: [1, WRITE],
-    breakHolder: [2, WRITE],
-  }),
-  elections: tableOf<KvorumNode['elections']>()({
-    campaign: [1, { ...ACQUIRE, value: 1 }],
-    proclaim: [2, WRITE],
-    resign: [2, WRITE],
-    get: [1, STATE],
-    observe: [1, CALL],
-  }),
-  barriers: tableOf<KvorumNode['barriers']>()({ enter: [1, { ...ACQUIRE, parties: 1 }], get: [1, CALL] }),
-  counters: tableOf<KvorumNode['counters']>()({ add: [2, WRITE], get: [1, STATE], delete: [1, WRITE] }),
-  members: tableOf<KvorumNode['members']>()({
-    add: [1, CALL],
-    promote: [1, CALL],
-    demote: [1, CALL],
-    replace: [2, CALL],
-    remove: [1, CALL],
-    createToken: [0, { ...CALL, ttlMs: 1, role: 1 }],
-    list: [0, CALL],
-    watch: [0, CALL],
-    upgrade: [0, CALL],
-  }),
-  dht: tableOf<KvorumNode['dht']>()({
-    get: [1, QUERY],
-    put: [2, { ...QUERY, ttlMs: 1 }],
-    providers: [1, QUERY],
-    lookup: [1, QUERY],
-  }),
-  shards: tableOf<KvorumNode['shards']>()({
-    create: [1, { ...WRITE, ...SHARD_SETTINGS, shards: 1 }],
-    configure: [2, WRITE],
-    delete: [1, WRITE],
-    list: [0, CALL],
-    get: [1, CALL],
-    watch: [1, CALL],
-    join: [1, { ...WRITE, name: 1, address: 1, appVersion: 1, weight: 1, ttlMs: 1, drainTimeoutMs: 1, shards: 1 }],
-    sync: [2, CALL],
-    leave: [2, { ...WRITE, abandon: 1 }],
-    move: [2, WRITE],
-  }),
-  inspect: tableOf<KvorumNode['inspect']>()({
-    stats: [0, { ...CALL, series: 1, status: 1 }],
-    usage: [0, { ...STATE, prefix: 1, delimiter: 1, limit: 1 }],
-    events: [0, { ...CALL, after: 1, kind: 1, limit: 1 }],
-    versions: [1, { ...STATE, limit: 1 }],
-    revisionAt: [1, CALL],
-    locks: [0, { ...PAGE, kind: 1, exclude: 1, sort: 1 }],
-    leases: [0, { ...STATE, after: 1, limit: 1 }],
-    counters: [0, PAGE],
-    shardLoads: [1, CALL],
-    shardHistory: [2, CALL],
-  }),
-};
+const DIRECT: Calls = { ...optionsOf(DIRECT_CALLS), close: [0, CLOSE] };
+const IN_GROUPS = Object.fromEntries(GROUPS.map((group) => [group, optionsOf(GROUP_CALLS[group])]));
 
 /** Levels from the request of a transaction to its bytes, as in `then[0].put.value`. */
 const TXN_DEPTH = 4;
@@ -152,7 +65,7 @@ const HAS_BYTES = /^node\.(?:put|get|delete|deleteRange|list|txn|watch|dht\.\w+|
 const nodes = new WeakMap<KvorumNode, KvorumNode>();
 
 export function checkedNode<N extends KvorumNode>(node: N): N {
-  const view = viewOf(node, 'node', DIRECT, GROUPS);
+  const view = viewOf(node, 'node', DIRECT, IN_GROUPS);
   nodes.set(view, node);
   return view;
 }

@@ -7,7 +7,7 @@
 import { DEFAULT_SHARDS, MAX_SHARDS } from '../shard/hash.ts';
 import { DEFAULT_SETTINGS } from '../shard/shard-table.ts';
 import type { AcquireOptions, CampaignOptions, EnterOptions, GrantOptions, LockOptions } from './coordination.ts';
-import type { ArgumentKind, OptionsKind } from './group-calls.ts';
+import type { ArgumentKind, OptionsKind } from './call-table.ts';
 import {
   DEFAULT_INSTANCE_TTL_MS,
   DEFAULT_JOIN_TOKEN_MS,
@@ -51,7 +51,7 @@ export type Field<T> = FieldType & {
 
 export type Fields = Readonly<Record<string, Field<unknown>>>;
 
-type ValueOf<F extends Field<unknown>> = Required<F>['value'];
+export type ValueOf<F extends Field<unknown>> = Required<F>['value'];
 type IsRequired = { readonly required: true };
 
 /** Values of fields, under the names that they have in a call. */

@@ -4,12 +4,12 @@
  * expiry, peers and the HTTP API run in the worker thread.
  */
 import { Worker } from 'node:worker_threads';
+import { DIRECT_CALLS, GROUPS, type CallGroups, type DirectCalls } from '../api/call-table.ts';
 import { KvorumError, messageOf } from '../errors.ts';
 import { withInfo } from '../node/platform/audit/audit-log.ts';
 import { METHOD } from '../node/remote/protocol.ts';
 import { RemoteNode } from '../node/remote/remote-node.ts';
 import { Requester } from '../node/remote/requester.ts';
-import type { Shards } from '../api/shards.ts';
 import type { AnswerHead, ClusterInfo, KvorumNode, Limits, NodeOptions, Readiness } from '../api/kvorum-node.ts';
 import { errorOf, joined, type FromWorker, type State, type ToWorker, type WorkerData } from './messages.ts';
 
@@ -111,6 +111,9 @@ export async function startIsolated({
   }
 }
 
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- added by the constructor
+interface IsolatedNode extends DirectCalls, CallGroups {}
+
 class IsolatedNode implements KvorumNode {
   readonly name: string;
   readonly id: string;
@@ -120,24 +123,7 @@ class IsolatedNode implements KvorumNode {
   readonly limits: Limits;
   readonly registry: RemoteMetrics;
   readonly failed: Promise<Error>;
-  readonly leases: KvorumNode['leases'];
-  readonly locks: KvorumNode['locks'];
-  readonly elections: KvorumNode['elections'];
-  readonly barriers: KvorumNode['barriers'];
-  readonly counters: KvorumNode['counters'];
-  readonly members: KvorumNode['members'];
   readonly dht: KvorumNode['dht'];
-  readonly shards: Shards;
-  readonly inspect: KvorumNode['inspect'];
-  readonly put: KvorumNode['put'];
-  readonly get: KvorumNode['get'];
-  readonly delete: KvorumNode['delete'];
-  readonly deleteRange: KvorumNode['deleteRange'];
-  readonly list: KvorumNode['list'];
-  readonly txn: KvorumNode['txn'];
-  readonly watch: KvorumNode['watch'];
-  readonly compact: KvorumNode['compact'];
-  readonly transferLeadership: KvorumNode['transferLeadership'];
   readonly #worker: Worker;
   readonly #requester: Requester;
   readonly #group: number;
@@ -169,12 +155,10 @@ class IsolatedNode implements KvorumNode {
       contentType: metricsType,
       metrics: () => remote.ask<string>(METHOD.metrics, []),
     };
-    this.leases = remote.leases;
-    this.locks = remote.locks;
-    this.elections = remote.elections;
-    this.barriers = remote.barriers;
-    this.counters = remote.counters;
-    this.members = remote.members;
+    for (const group of GROUPS) Object.assign(this, { [group]: remote[group] });
+    for (const method of Object.keys(DIRECT_CALLS) as (keyof DirectCalls)[]) {
+      Object.assign(this, { [method]: remote[method].bind(remote) });
+    }
     this.dht = {
       ...remote.dht,
       host: async (service, instance, value) =>
@@ -183,17 +167,6 @@ class IsolatedNode implements KvorumNode {
           value === null ? [service, instance] : [service, instance, value],
         )),
     };
-    this.shards = remote.shards;
-    this.inspect = remote.inspect;
-    this.put = remote.put.bind(remote);
-    this.get = remote.get.bind(remote);
-    this.delete = remote.delete.bind(remote);
-    this.deleteRange = remote.deleteRange.bind(remote);
-    this.list = remote.list.bind(remote);
-    this.txn = remote.txn.bind(remote);
-    this.watch = remote.watch.bind(remote);
-    this.compact = remote.compact.bind(remote);
-    this.transferLeadership = remote.transferLeadership.bind(remote);
   }
 
   /**

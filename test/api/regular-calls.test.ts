@@ -1,7 +1,7 @@
 /** The routes and answers in the call table are those that the HTTP API serves. */
 import { expect, test } from 'vitest';
 
-import { GROUP_CALLS, type CallSpec } from '../../src/api/group-calls.ts';
+import { GROUP_CALLS, type CallSpec } from '../../src/api/call-table.ts';
 import { answerOf, requestOf } from '../../src/client/transport/http-call.ts';
 import { openApiOf } from '../../src/http/openapi/openapi.ts';
 import { ROUTES } from '../../src/http/routes/routes.ts';

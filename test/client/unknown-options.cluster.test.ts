@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest';
 
-import { GROUP_CALLS, type CallSpec } from '../../src/api/group-calls.ts';
+import { CALLS, DIRECT_CALLS, makeCall, nameOfCall } from '../../src/api/call-table.ts';
 import { connect, del, put, range, type Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { ownCallerOf } from '../own-options.ts';
@@ -80,19 +80,16 @@ test.each<[string, string, () => unknown]>([
 });
 
 test('each call of the call table checks the options after its arguments', async () => {
-  const calls = Object.entries(GROUP_CALLS).flatMap(([group, specs]) =>
-    Object.entries<CallSpec>(specs).map(([method, { takes }]) => ({ group, method, takes })),
-  );
+  const calls = CALLS.filter(({ group, method }) => group !== null || method in DIRECT_CALLS);
   const closed = await startNode({ dataDir: `${directory}-closed` });
   await closed.close();
   rmSync(`${directory}-closed`, { recursive: true });
-  const groups = closed as unknown as Record<string, Record<string, (...args: unknown[]) => Promise<unknown>>>;
-  for (const { group, method, takes } of calls) {
+  for (const { group, method, spec } of calls) {
     // The node is closed, so each call fails after the check.
-    await Promise.allSettled([groups[group]![method]!(...takes.map(() => 'a'), { odd: 1 })]);
+    await Promise.allSettled([makeCall(closed, group, method, [...spec.takes.map(() => 'a'), { odd: 1 }])]);
   }
   const named = warnings.map((text) => text.split('(')[0]);
-  expect(named).toEqual(calls.map(({ group, method }) => `node.${group}.${method}`));
+  expect(named).toEqual(calls.map((call) => `node.${nameOfCall(call)}`));
 });
 
 test('undefined, inherited fields, getters and the fields of a value are no options', async () => {

@@ -1,12 +1,23 @@
-/** Types of the call table: the groups of calls, and the row that describes one call. */
-import type { Written } from '../calls.ts';
-import type { Barriers, Counters, Elections, HolderOf, Leases, Locks } from '../coordination.ts';
-import type { NodeDht } from '../dht.ts';
-import type { EtcdCalls } from '../etcd-calls.ts';
-import type { Key, KvorumNode, NewMember, Value } from '../kvorum-node.ts';
-import type { Inspection } from '../inspect.ts';
-import type { Members } from '../members.ts';
-import type { Shards, ShardSyncRequest } from '../shards.ts';
+/** Types of the call table: the calls of a node, and the row that describes one call. */
+import type { CallOptions, MutationOptions, StateOptions, Written } from '../calls.ts';
+import type { CampaignOptions, EnterOptions, GrantOptions, LockOptions, WatchOptions } from '../coordination.ts';
+import type { Barriers, Counters, Elections, HolderOf, KeySpan, Leases, Locks, TxnRequest } from '../coordination.ts';
+import type { DhtPutOptions, DhtQueryOptions, NodeDht } from '../dht.ts';
+import type { EtcdCalls, LeaseRequest, NestedTxn } from '../etcd-calls.ts';
+import type {
+  Key,
+  KvorumNode,
+  ListOptions,
+  NewMember,
+  PutOptions,
+  ReadOptions,
+  Value,
+  WriteOptions,
+} from '../kvorum-node.ts';
+import type { EventsOptions, Inspection, LocksOptions, PageOptions, StatsOptions } from '../inspect.ts';
+import type { UsageOptions, VersionsOptions } from '../inspect.ts';
+import type { JoinTokenOptions, Members } from '../members.ts';
+import type { ShardCreateOptions, ShardJoinOptions, Shards, ShardSyncRequest } from '../shards.ts';
 
 export interface CallGroups {
   readonly leases: Leases;
@@ -20,13 +31,23 @@ export interface CallGroups {
   readonly inspect: Inspection;
 }
 
-/** Calls that are not in a group. Only members have the last four. */
+type MethodOf<T> = { [K in keyof T]: T[K] extends (...args: never[]) => unknown ? K : never }[keyof T];
+
+/** Calls of `KvorumNode` that are not in a group, without those that answer from memory. */
+export type DirectCalls = Pick<
+  KvorumNode,
+  Exclude<MethodOf<KvorumNode>, 'cluster' | 'head' | 'readiness' | 'close' | typeof Symbol.asyncDispose>
+>;
+
+/** All calls that have a row. */
+export interface TableCalls extends DirectCalls, EtcdCalls, CallGroups {}
+
+/** Calls outside the groups that are checked and audited. Only members have the last four. */
 export type DirectCall =
-  | Exclude<
-      { [K in keyof KvorumNode]: KvorumNode[K] extends (...args: never[]) => unknown ? K : never }[keyof KvorumNode],
-      'close' | 'readiness' | typeof Symbol.asyncDispose
-    >
+  | keyof DirectCalls
   | keyof EtcdCalls
+  | 'cluster'
+  | 'head'
   | 'snapshot'
   | 'confirmBackup'
   | 'findings'
@@ -43,6 +64,12 @@ export interface ArgumentTypes {
   readonly key: string;
   readonly value: Value;
   readonly kvKey: Key;
+  readonly span: KeySpan;
+  readonly txn: TxnRequest;
+  readonly nestedTxn: NestedTxn;
+  readonly revision: number;
+  readonly leaseRequest: LeaseRequest;
+  readonly successor: string | undefined;
   readonly delta: number;
   readonly timeMs: number;
   readonly holder: HolderOf;
@@ -57,30 +84,55 @@ export interface ArgumentTypes {
 
 export type ArgumentKind = keyof ArgumentTypes;
 
-/** Kinds of options. remote/arguments.ts lists the fields of each. */
-export type OptionsKind =
-  | 'call'
-  | 'mutation'
-  | 'grant'
-  | 'state'
-  | 'after'
-  | 'lock'
-  | 'campaign'
-  | 'enter'
-  | 'token'
-  | 'query'
-  | 'dhtPut'
-  | 'shardsCreate'
-  | 'shardsJoin'
-  | 'shardsLeave'
-  | 'versions'
-  | 'stats'
-  | 'page'
-  | 'usage'
-  | 'locks'
-  | 'events';
+/** Kinds of options. remote/arguments.ts has the names of each, with their decoders. */
+export interface OptionTypes {
+  readonly call: CallOptions;
+  readonly mutation: MutationOptions;
+  readonly state: StateOptions;
+  readonly put: PutOptions;
+  readonly read: ReadOptions;
+  readonly write: WriteOptions;
+  readonly list: ListOptions;
+  readonly watch: WatchOptions;
+  readonly nestedTxn: MutationOptions & StateOptions;
+  readonly grant: GrantOptions;
+  readonly leaseList: OptionsOf<Leases['list']>;
+  readonly lock: LockOptions;
+  readonly lockList: OptionsOf<Locks['list']>;
+  readonly campaign: CampaignOptions;
+  readonly enter: EnterOptions;
+  readonly token: JoinTokenOptions;
+  readonly query: DhtQueryOptions;
+  readonly dhtPut: DhtPutOptions;
+  readonly shardsCreate: ShardCreateOptions;
+  readonly shardsJoin: ShardJoinOptions;
+  readonly shardsLeave: OptionsOf<Shards['leave']>;
+  readonly versions: VersionsOptions;
+  readonly stats: StatsOptions;
+  readonly page: PageOptions;
+  readonly counters: OptionsOf<Inspection['counters']>;
+  readonly usage: UsageOptions;
+  readonly locks: LocksOptions;
+  readonly events: EventsOptions;
+}
 
-type KindOf<T> = { [K in ArgumentKind]: ArgumentTypes[K] extends T ? K : never }[ArgumentKind];
+export type OptionsKind = keyof OptionTypes;
+
+/** Options of a call: its last argument. */
+type OptionsOf<F> = F extends (...args: infer P) => unknown
+  ? Required<P> extends readonly [...unknown[], infer O]
+    ? O
+    : never
+  : unknown;
+
+/** Kinds whose options have the same names as `O`. */
+type OptionsKindOf<O> = unknown extends O
+  ? OptionsKind
+  : {
+      [K in OptionsKind]: [keyof O, keyof OptionTypes[K]] extends [keyof OptionTypes[K], keyof O] ? K : never;
+    }[OptionsKind];
+
+type KindOf<T> = { [K in ArgumentKind]: NonNullable<ArgumentTypes[K]> extends T ? K : never }[ArgumentKind];
 
 type WithoutLast<P extends readonly unknown[]> = P extends readonly [...infer Q, unknown] ? Q : [];
 
@@ -122,14 +174,16 @@ export interface CallSpec<F = unknown> {
    * The binary protocol drops unknown options. So an option that an older node must not ignore
    * needs a call of its own: with a token as an option of `locks.break`, all holders would lose.
    */
-  readonly options: OptionsKind;
+  readonly options: OptionsKindOf<OptionsOf<F>>;
   /**
    * `waits`: the call can take long, so an abort is passed on. `streams`: it returns an iterator.
    * Default: an abort ends the caller's wait only.
    */
   readonly kind?: 'waits' | 'streams';
   /** Encoding of the answer. Default: as it is. */
-  readonly answer?: 'shardMap' | 'dhtRecord' | 'dhtRecords';
+  readonly answer?: 'shardMap' | 'dhtRecord' | 'dhtRecords' | 'nestedTxn';
+  /** Both ends of the binary protocol encode the call by hand, because it is frequent or large. */
+  readonly isByHand?: true;
   /** An option that is required, and travels as an argument. */
   readonly lifted?: 'name';
   /** Method and path of a regular call. Absent: no route, or a request built by hand. */
@@ -138,7 +192,7 @@ export interface CallSpec<F = unknown> {
   readonly returns?: Returns<F>;
 }
 
-/** Rows of some groups. The compiler checks each row against the signature of its call. */
-export type GroupSpecs<G extends keyof CallGroups> = {
-  readonly [Name in G]: { readonly [M in keyof CallGroups[Name]]: CallSpec<CallGroups[Name][M]> };
-};
+/** Rows of some calls. The compiler checks each row against the signature of its call. */
+export type Specs<Calls> = { readonly [M in keyof Calls]: CallSpec<Calls[M]> };
+
+export type GroupSpecs<G extends keyof CallGroups> = { readonly [Name in G]: Specs<CallGroups[Name]> };

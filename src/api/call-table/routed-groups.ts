@@ -29,7 +29,7 @@ export const ROUTED_GROUPS = {
       returns: { deleted: 'number' },
     },
     get: { number: 35, takes: ['lease'], options: 'state' },
-    list: { number: 36, takes: [], options: 'after' },
+    list: { number: 36, takes: [], options: 'leaseList' },
   },
   locks: {
     acquire: {
@@ -61,7 +61,7 @@ export const ROUTED_GROUPS = {
       http: 'GET /v1/locks/{name}',
       returns: { name: 'text', kind: 'text', limit: 'number', holders: 'list', queue: 'list' },
     },
-    list: { number: 52, takes: [], options: 'after' },
+    list: { number: 52, takes: [], options: 'lockList' },
     break: {
       number: 53,
       takes: ['name'],

@@ -30,12 +30,12 @@ type OptionsOf<F> = F extends (...args: infer P) => unknown
 type CallsOf<T> = { [M in keyof T]: [OptionsOf<T[M]>] extends [never] ? never : M }[keyof T];
 
 /** For each call of `T` that has options: their position among the arguments, and their names. */
-export type CallTable<T> = {
+type CallTable<T> = {
   readonly [M in CallsOf<T>]: readonly [OptionsOf<T[M]>['at'], OptionNames<OptionsOf<T[M]>['type']>];
 };
 
 /** Refuses names that a call lacks, except `once`: reads and writes may share their options. */
-export type Exact<T, Table> = {
+type Exact<T, Table> = {
   readonly [M in keyof Table & CallsOf<T>]: Table[M] extends readonly [number, infer N]
     ? readonly [number, Record<Exclude<keyof N, KeysOf<OptionsOf<T[M]>['type']> | 'once'>, never>]
     : never;

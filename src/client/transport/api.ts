@@ -9,7 +9,7 @@
  * Answers have the types of a node's calls (src/api/). This file adds only the types that differ.
  */
 
-import type { CallGroups } from '../../api/group-calls.ts';
+import type { CallGroups } from '../../api/call-table.ts';
 import type { AnswerOf, ArgumentsOf, Group, OwnOptions, RegularMethod } from '../../api/regular-calls.ts';
 import type { CallOptions, Key, StateOptions, Value, Written } from '../../api/calls.ts';
 import type {

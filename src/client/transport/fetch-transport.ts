@@ -1,5 +1,5 @@
 /** Transport that uses the HTTP API through `fetch`, in any runtime that has it. */
-import type { CallGroups } from '../../api/group-calls.ts';
+import type { CallGroups } from '../../api/call-table.ts';
 import {
   type AnswerOf,
   type ArgumentsOf,

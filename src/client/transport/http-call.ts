@@ -1,5 +1,5 @@
 /** Builds the HTTP requests of regular calls and reads their answers, as the call table says. */
-import type { AnswerShape } from '../../api/group-calls.ts';
+import type { AnswerShape } from '../../api/call-table.ts';
 import { argumentsByName, nameInHttp, type RegularSpec } from '../../api/regular-calls.ts';
 import { KvorumError } from '../../errors.ts';
 import type { HttpRequest } from './http-link.ts';

@@ -2,7 +2,7 @@
  * Transport to a node as an object: the embedded node, or a remote one behind a binary stream. Both
  * have the same calls, with the types of `api.ts`.
  */
-import { callGroup, type CallGroups } from '../../api/group-calls.ts';
+import { makeCall, type CallGroups } from '../../api/call-table.ts';
 import {
   type AnswerOf,
   type ArgumentsOf,
@@ -106,7 +106,7 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
     // An abort takes a waiting caller out of the queue.
     if (kind === 'waits') options.signal = attempt.signal;
     given[takes.length] = options;
-    return this.on(attempt, (node) => callGroup(node, group, method, given) as Promise<AnswerOf<CallGroups[G][M]>>);
+    return this.on(attempt, (node) => makeCall(node, group, method, given) as Promise<AnswerOf<CallGroups[G][M]>>);
   }
 
   put(request: PutRequest, attempt: Attempt): Promise<PutAnswer> {

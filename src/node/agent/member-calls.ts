@@ -1,34 +1,21 @@
 /**
  * Calls of an agent that only a member can answer. Each has the signature of a node's call, and
- * waits no longer than its caller.
+ * waits no longer than its caller. The methods here are the calls with keys and values; the others
+ * follow from the call table.
  */
 import { txnUploadMs, uploadMs } from '../../api/call-timing.ts';
-import { callGroup } from '../../api/group-calls.ts';
+import { addCalls, makeCall, type TableCalls } from '../../api/call-table.ts';
 import { MAX_WAIT_MS } from '../../api/limits.ts';
-import type {
-  Barriers,
-  Counters,
-  Elections,
-  LeaseAnswer,
-  Leases,
-  Locks,
-  TxnAnswer,
-  TxnRequest,
-  Watch,
-  WatchOptions,
-} from '../../api/coordination.ts';
+import type { LeaseAnswer, TxnAnswer, TxnRequest, Watch, WatchOptions } from '../../api/coordination.ts';
 import type { StateOptions } from '../../api/calls.ts';
-import type { EtcdCalls, HistoryHash, LeaseRequest, NestedTxn, NestedTxnAnswer } from '../../api/etcd-calls.ts';
+import type { NestedTxn, NestedTxnAnswer } from '../../api/etcd-calls.ts';
 import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
 import { isReadOnly } from '../../kv/nested/check.ts';
-import type { ByteKey } from '../../kv/types.ts';
 import { checkMs, checkTimeout } from '../api/request-handler.ts';
-import { pendingGroups, type GroupCall } from '../api/pending-api.ts';
-import type { Inspection } from '../../api/inspect.ts';
+import { pendingCalls, type PendingCall } from '../api/pending-api.ts';
 import type { Members } from '../../api/members.ts';
 import { answerBytesOf } from '../replica/pacing/command-cost.ts';
 import type { RemoteNode } from '../remote/remote-node.ts';
-import type { Shards } from '../../api/shards.ts';
 import type {
   CallOptions,
   DeleteAnswer,
@@ -42,7 +29,6 @@ import type {
   ReadOptions,
   Value,
   WriteOptions,
-  Written,
 } from '../../api/kvorum-node.ts';
 import {
   isPlainGrant,
@@ -54,31 +40,19 @@ import {
 } from './repetition.ts';
 import type { Forwarding } from './upstream.ts';
 
-export abstract class MemberCalls implements EtcdCalls {
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- added by the constructor
+export interface MemberCalls extends Omit<TableCalls, 'members' | 'dht'> {}
+
+export abstract class MemberCalls {
   abstract readonly budget: Budget;
-  readonly leases: Leases;
-  readonly locks: Locks;
-  readonly elections: Elections;
-  readonly barriers: Barriers;
-  readonly counters: Counters;
-  readonly shards: Shards;
-  readonly inspect: Inspection;
   /** The agent lists the members by itself. */
   protected readonly memberChanges: Omit<Members, 'list' | 'watch'>;
 
   constructor() {
-    const pending = pendingGroups(
-      ['leases', 'locks', 'elections', 'barriers', 'counters', 'shards', 'members', 'inspect'],
-      (action, call) => (call === undefined ? this.#timed(undefined, null, action) : this.#inGroup(call, action)),
+    const build = pendingCalls<RemoteNode>((action, call) =>
+      call === undefined ? this.#timed(undefined, null, action) : this.#byRow(call, action),
     );
-    this.leases = pending.leases;
-    this.locks = pending.locks;
-    this.elections = pending.elections;
-    this.barriers = pending.barriers;
-    this.counters = pending.counters;
-    this.shards = pending.shards;
-    this.inspect = pending.inspect;
-    this.memberChanges = pending.members;
+    this.memberChanges = addCalls(this, build).members;
   }
 
   /**
@@ -103,13 +77,6 @@ export abstract class MemberCalls implements EtcdCalls {
     return this.#timed(options, repetitionOfWrite(options), (node) => node.delete(key, options));
   }
 
-  deleteRange(
-    range: { prefix: Key } | { start: Key; end: Key | null },
-    options?: MutationOptions,
-  ): Promise<DeleteAnswer> {
-    return this.#timed(options, repetitionOfWrite(options), (node) => node.deleteRange(range, options));
-  }
-
   list(options?: ListOptions): Promise<ListAnswer> {
     return this.#read(options, (node) => node.list(options), answerBytesOf);
   }
@@ -129,18 +96,6 @@ export abstract class MemberCalls implements EtcdCalls {
       : this.#timed(options, repetitionOfWrite(options), action);
   }
 
-  leaseGrantAs(request: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer> {
-    return this.#timed(options, repetitionOfWrite(options), (node) => node.leaseGrantAs(request, options));
-  }
-
-  leaseKeys(id: string, options?: StateOptions): Promise<readonly ByteKey[]> {
-    return this.#timed(options, REPEATABLE, (node) => node.leaseKeys(id, options));
-  }
-
-  hashHistory(revision: number, options?: CallOptions): Promise<HistoryHash> {
-    return this.#timed(options, null, (node) => node.hashHistory(revision, options));
-  }
-
   watch(options?: WatchOptions): Promise<Watch> {
     return this.#timed(
       options,
@@ -148,14 +103,6 @@ export abstract class MemberCalls implements EtcdCalls {
       (node) => node.watch(options),
       (watch) => watch.close(),
     );
-  }
-
-  compact(revision: number, options?: MutationOptions): Promise<Written & { readonly compactedRevision: number }> {
-    return this.#timed(options, repetitionOfWrite(options), (node) => node.compact(revision, options));
-  }
-
-  transferLeadership(to?: string, options?: CallOptions): Promise<{ leader: string | null }> {
-    return this.#timed(options, null, (node) => node.transferLeadership(to, options));
   }
 
   /**
@@ -182,7 +129,7 @@ export abstract class MemberCalls implements EtcdCalls {
     }
   }
 
-  async #inGroup<T>(call: GroupCall, action: (node: RemoteNode) => Promise<T>): Promise<T> {
+  async #byRow<T>(call: PendingCall, action: (node: RemoteNode) => Promise<T>): Promise<T> {
     const { group, method, spec, args } = call;
     const options = args[spec.takes.length] as ForwardedOptions | undefined;
     const repetition = repetitionOf(call, options);
@@ -203,7 +150,7 @@ export abstract class MemberCalls implements EtcdCalls {
     signal.addEventListener('abort', abort);
     const given = args.with(spec.takes.length, { ...options, signal: untilAnswer.signal });
     try {
-      return await this.#timed(options, repetition, (node) => callGroup(node, group, method, given) as Promise<T>);
+      return await this.#timed(options, repetition, (node) => makeCall(node, group, method, given) as Promise<T>);
     } finally {
       signal.removeEventListener('abort', abort);
     }

@@ -2,7 +2,7 @@
 import { MAX_HELD_MS } from '../../api/call-timing.ts';
 import type { MutationOptions } from '../../api/calls.ts';
 import type { RaceTiming } from '../../race.ts';
-import type { GroupCall } from '../api/pending-api.ts';
+import type { PendingCall } from '../api/pending-api.ts';
 import { checkTimeout } from '../api/request-handler.ts';
 
 /** Options that decide how long an agent waits for a call, and whether it may repeat the call. */
@@ -44,7 +44,14 @@ export function repetitionOfWrite(options: ForwardedOptions | undefined, uploadM
 }
 
 /** Returns null if the call has one attempt only. */
-export function repetitionOf({ group, method, args }: GroupCall, options: ForwardedOptions = {}): Repetition | null {
+export function repetitionOf(
+  { group, method, spec, args }: PendingCall,
+  options: ForwardedOptions = {},
+): Repetition | null {
+  if (group === null) {
+    if (spec.options === 'mutation') return repetitionOfWrite(options);
+    return spec.options === 'state' ? REPEATABLE : null;
+  }
   // Changes of members take no number. A wait in a queue is not late.
   if (group === 'members' || group === 'inspect' || (options.waitMs ?? 0) > 0) return null;
   if (READS.has(method)) return REPEATABLE;
@@ -60,7 +67,7 @@ export function repetitionOf({ group, method, args }: GroupCall, options: Forwar
 
 /** A grant of a lease without a number: each attempt makes a lease, and one of them is used. */
 export function isPlainGrant(
-  { group, method }: Pick<GroupCall, 'group' | 'method'>,
+  { group, method }: Pick<PendingCall, 'group' | 'method'>,
   options: ForwardedOptions = {},
 ): boolean {
   return group === 'leases' && method === 'grant' && options.once === undefined;

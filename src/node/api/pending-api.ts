@@ -1,32 +1,41 @@
 /**
- * Call groups whose calls go to an object that may not exist yet: a node that has not joined its
- * cluster, or the member that serves an agent.
+ * Calls that go to an object that may not exist yet: a node that has not joined its cluster, or the
+ * member that serves an agent.
  */
-import { buildGroups, callGroup, type CallGroups, type CallSpec } from '../../api/group-calls.ts';
+import {
+  buildGroups,
+  makeCall,
+  type AnyCall,
+  type Call,
+  type CallGroups,
+  type CallSpec,
+} from '../../api/call-table.ts';
 
-/** A call in a group. The options follow the arguments that its row in the call table takes. */
-export interface GroupCall {
-  readonly group: string;
-  readonly method: string;
-  readonly spec: CallSpec;
+/** A call with its arguments. The options follow the arguments that its row takes. */
+export interface PendingCall extends Call {
   readonly args: readonly unknown[];
 }
 
-type Serve<G extends keyof CallGroups> = <T>(
-  action: (api: Pick<CallGroups, G>) => Promise<T>,
-  call?: GroupCall,
-) => Promise<T>;
+/** Runs a call when its target is there, or rejects. `call` is absent for a stream. */
+type Serve<Api> = <T>(action: (api: Api) => Promise<T>, call?: PendingCall) => Promise<T>;
 
-/** `serve` runs each call when the groups are there, or rejects. */
-export function pendingGroups<G extends keyof CallGroups>(groups: readonly G[], serve: Serve<G>): Pick<CallGroups, G> {
-  return buildGroups(groups, (group, method, spec) => {
+export function pendingGroups<G extends keyof CallGroups>(
+  groups: readonly G[],
+  serve: Serve<Pick<CallGroups, G>>,
+): Pick<CallGroups, G> {
+  return buildGroups(groups, pendingCalls(serve));
+}
+
+/** Returns a builder of calls, for `buildGroups` and `addCalls`. */
+export function pendingCalls<Api extends object>(serve: Serve<Api>) {
+  return (group: Call['group'], method: string, spec: CallSpec): AnyCall => {
     if (spec.kind === 'streams') {
       return (...args) =>
-        new PendingIterator(serve((api) => Promise.resolve(callGroup(api, group, method, args) as Closable<unknown>)));
+        new PendingIterator(serve((api) => Promise.resolve(makeCall(api, group, method, args) as Closable<unknown>)));
     }
     return (...args) =>
-      serve((api) => callGroup(api, group, method, args) as Promise<unknown>, { group, method, spec, args });
-  });
+      serve((api) => makeCall(api, group, method, args) as Promise<unknown>, { group, method, spec, args });
+  };
 }
 
 type Closable<T> = AsyncIterableIterator<T> & { close(): void };

@@ -4,12 +4,15 @@
  * and sizes are checked by the call itself, as for every caller.
  */
 import { NEEDS_LEADER } from '../../api/needs-leader.ts';
-import { ARGUMENT_FIELDS, type Field, type Fields, OPTION_FIELDS } from '../../api/fields.ts';
+import { ARGUMENT_FIELDS, type Field, type Fields, OPTION_FIELDS, type ValueOf } from '../../api/fields.ts';
 import { MAX_CONTENT_TYPE_LENGTH } from '../../api/limits.ts';
 import { invalid } from '../../errors.ts';
+import { hasTooManyOperations } from '../../kv/nested/check.ts';
+import { errorOfFault } from '../../kv/nested/evaluation.ts';
+import { decodeNestedTxn, encodeNestedTxn } from '../../machine/nested/nested-txn-codec.ts';
 import type { Once } from '../../machine/types.ts';
 import type { HolderOf, KeySpan, TxnCompare, TxnRequest, TxnRequestStep } from '../../api/coordination.ts';
-import type { ArgumentKind, ArgumentTypes, OptionsKind } from '../../api/group-calls.ts';
+import type { ArgumentKind, ArgumentTypes, OptionsKind, OptionTypes } from '../../api/call-table.ts';
 import type { ShardOwnership, ShardSyncRequest } from '../../api/shards.ts';
 import type { Key, NewMember, Value, WriteOptions } from '../../api/kvorum-node.ts';
 
@@ -113,7 +116,7 @@ function json(given: unknown): unknown {
   }
 }
 
-export function span(given: unknown): KeySpan {
+function span(given: unknown): KeySpan {
   const fields = plain(given, 'range');
   if ('prefix' in fields) return { prefix: key(fields['prefix'], 'prefix') };
   const { end } = fields;
@@ -144,6 +147,8 @@ const CALL = { timeoutMs: number };
 const MUTATION = { ...CALL, once };
 export const consistency = oneOf('linearizable', 'stale');
 const STATE = { ...CALL, consistency };
+const WRITE = { ...MUTATION, condition, prev: boolean };
+const PAGE = { ...STATE, prefix: text, after: text, limit: number };
 const QUERY = { ...CALL, paths: number, trace: boolean };
 const READ = { ...CALL, consistency, revision: number };
 
@@ -167,15 +172,25 @@ function decoderOf(field: Field<unknown>): Spec[string] {
   }
 }
 
-function decodersOf(fields: Fields): Spec {
-  return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, decoderOf(field)]));
+type Decoders<F extends Fields> = { readonly [K in keyof F]: (value: unknown, name: string) => ValueOf<F[K]> };
+
+function decodersOf<F extends Fields>(fields: F): Decoders<F> {
+  return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, decoderOf(field)])) as Decoders<F>;
 }
 
 const SHARD_SETTINGS = decodersOf(ARGUMENT_FIELDS.shardSettings);
 
+/**
+ * Options of all calls, by kind, without `signal`. An embedded node warns of all other names. An
+ * option without its decoder is a compile error.
+ */
 export const OPTIONS = {
   call: CALL,
   mutation: MUTATION,
+  put: { ...WRITE, lease: text, contentType },
+  read: READ,
+  write: WRITE,
+  nestedTxn: { ...STATE, ...MUTATION },
   list: {
     ...READ,
     prefix: key,
@@ -190,19 +205,20 @@ export const OPTIONS = {
   },
   watch: {
     ...CALL,
-    key,
     prefix: key,
     start: key,
     end: (given: unknown, name: string) => (given === null ? null : key(given, name)),
+    key,
     from: number,
     prev: boolean,
     filter: oneOf('put', 'delete'),
-    lazily: boolean,
   },
   grant: { ...MUTATION, ...decodersOf(OPTION_FIELDS.grant) },
   state: STATE,
-  after: { ...STATE, after: text, prefix: text },
-  page: { ...STATE, after: text, prefix: text, limit: number },
+  leaseList: { ...STATE, after: text },
+  lockList: { ...STATE, prefix: text, after: text },
+  page: { ...STATE, after: text, limit: number },
+  counters: PAGE,
   lock: { ...MUTATION, ...decodersOf(OPTION_FIELDS.lock) },
   campaign: { ...MUTATION, ...decodersOf(OPTION_FIELDS.campaign) },
   shardsLeave: { ...MUTATION, abandon: boolean },
@@ -211,21 +227,21 @@ export const OPTIONS = {
   dhtPut: { ...QUERY, ttlMs: number },
   token: { ...CALL, ...decodersOf(OPTION_FIELDS.token) },
   locks: {
-    ...STATE,
-    prefix: text,
-    after: text,
-    limit: number,
+    ...PAGE,
     kind: oneOf('lock', 'semaphore', 'election', 'barrier'),
     exclude: oneOf('lock', 'semaphore', 'election', 'barrier'),
     sort: oneOf('name', 'waiting'),
   },
   usage: { ...STATE, prefix: key, delimiter: key, limit: number },
-  versions: { ...READ, limit: number },
+  versions: { ...STATE, limit: number },
   stats: { ...CALL, series: boolean, status: boolean },
   events: { ...CALL, after: number, kind: oneOf('leader', 'member', 'service', 'lock'), limit: number },
-  shardsCreate: { ...MUTATION, ...decodersOf(OPTION_FIELDS.shardsCreate) },
+  shardsCreate: { ...MUTATION, ...SHARD_SETTINGS, shards: number },
   shardsJoin: { ...MUTATION, ...decodersOf(OPTION_FIELDS.shardsJoin) },
-} satisfies Readonly<Record<OptionsKind | 'list' | 'watch', Spec>>;
+} satisfies { readonly [K in OptionsKind]: Record<Exclude<keyof OptionTypes[K], 'signal'>, Spec[string]> };
+
+/** A remote watch may also ask for long batches in parts. */
+export const WATCH_OPTIONS = { ...OPTIONS.watch, lazily: boolean };
 
 export type Options<S extends Spec> = { -readonly [K in keyof S]?: ReturnType<S[K]> };
 
@@ -302,7 +318,7 @@ function shardOwnership(given: unknown): ShardOwnership {
   return { shard: number(shard, 'shard'), token: number(token, 'token') };
 }
 
-export function txnRequest(given: unknown): TxnRequest {
+function txnRequest(given: unknown): TxnRequest {
   const fields = plain(given, 'transaction');
   const list = <T>(name: string, read: (one: unknown) => T): T[] => {
     const items = fields[name] ?? [];
@@ -375,22 +391,45 @@ interface Codec<T> {
   readonly width?: number;
 }
 
-function textCodec(what: string): Codec<string> {
-  return { encode: (given) => [given], decode: (fields, at) => text(fields[at], what) };
+/** Returns the codec of an argument that is sent as it is. */
+function asItIs<T>(decode: (field: unknown, what: string) => T, what = ''): Codec<T> {
+  return { encode: (given) => [given], decode: (fields, at) => decode(fields[at], what) };
 }
 
-/** Arguments of the calls in `GROUP_CALLS`, by kind. */
+/** Arguments of the calls in the call table, by kind. */
 export const ARGUMENTS: { readonly [K in keyof ArgumentTypes]: Codec<ArgumentTypes[K]> } = {
-  name: textCodec('name'),
-  lease: textCodec('lease'),
-  member: textCodec('member'),
-  by: textCodec('by'),
-  space: textCodec('space'),
-  key: textCodec('key'),
-  value: { encode: (given) => [given], decode: (fields, at) => value(fields[at]) },
-  kvKey: { encode: (given) => [given], decode: (fields, at) => key(fields[at]) },
-  shard: { encode: (given) => [given], decode: (fields, at) => number(fields[at], 'shard') },
-  timeMs: { encode: (given) => [given], decode: (fields, at) => number(fields[at], 'timeMs') },
+  name: asItIs(text, 'name'),
+  lease: asItIs(text, 'lease'),
+  member: asItIs(text, 'member'),
+  by: asItIs(text, 'by'),
+  space: asItIs(text, 'space'),
+  key: asItIs(text, 'key'),
+  value: asItIs(value),
+  kvKey: asItIs(key, 'key'),
+  shard: asItIs(number, 'shard'),
+  timeMs: asItIs(number, 'timeMs'),
+  revision: asItIs(number, 'revision'),
+  span: asItIs(span),
+  txn: asItIs(txnRequest),
+  nestedTxn: {
+    encode: (txn) => {
+      if (hasTooManyOperations(txn)) throw errorOfFault('tooManyOperations');
+      return [encodeNestedTxn(txn)];
+    },
+    decode: (fields, at) => decodeNestedTxn(fields[at], 'ERR_INVALID_ARGUMENT'),
+  },
+  leaseRequest: {
+    width: 2,
+    encode: ({ id, ttlMs }) => [id, ttlMs],
+    decode: (fields, at) => ({
+      id: fields[at] === null ? null : text(fields[at], 'id'),
+      ttlMs: number(fields[at + 1], 'ttlMs'),
+    }),
+  },
+  successor: {
+    encode: (given) => [given ?? null],
+    decode: (fields, at) => (typeof fields[at] === 'string' ? fields[at] : undefined),
+  },
   // Undefined: 1.
   delta: { encode: (given: number | undefined) => [given ?? 1], decode: (fields, at) => number(fields[at], 'delta') },
   holder: {
@@ -406,14 +445,14 @@ export const ARGUMENTS: { readonly [K in keyof ArgumentTypes]: Codec<ArgumentTyp
     encode: ({ token, value: said }) => [token, said],
     decode: (fields, at) => ({ token: number(fields[at], 'token'), value: text(fields[at + 1], 'value') }),
   },
-  newMember: { encode: (given) => [given], decode: (fields, at) => newMember(fields[at]) },
+  newMember: asItIs(newMember),
   target: {
     // A key, or [id of a node].
     encode: (given) => [typeof given === 'string' ? given : [given.node]],
     decode: (fields, at) => target(fields[at]),
   },
-  shardSettings: { encode: (given) => [given], decode: (fields, at) => options(fields[at], SHARD_SETTINGS) },
-  shardSync: { encode: (given) => [given], decode: (fields, at) => shardSync(fields[at]) },
+  shardSettings: asItIs<ArgumentTypes['shardSettings']>((given) => options(given, SHARD_SETTINGS)),
+  shardSync: asItIs(shardSync),
   shardMove: {
     width: 2,
     encode: ({ shard, to }) => [shard, to],

@@ -3,7 +3,7 @@
  * of calls for itself. So calls that wait for a lock leave room for the others, and no load keeps a
  * client from renewing or releasing what it holds.
  */
-import { GROUP_CALLS, type CallSpec } from '../../api/group-calls.ts';
+import { GROUP_CALLS, type CallSpec } from '../../api/call-table.ts';
 import { isUnlimited } from '../api/access/caller-shares.ts';
 import { METHOD } from './protocol.ts';
 

@@ -1,12 +1,12 @@
 /**
  * Methods for remote callers, but for those with single keys (session.ts): decodes the arguments,
- * makes the call, encodes the answer. Calls in groups follow from `GROUP_CALLS`.
+ * makes the call, encodes the answer. Most follow from the call table.
  */
 import type { KeyEntry, KvEntry } from '../../kv/types.ts';
 import type { KvorumNode, ListAnswer } from '../../api/kvorum-node.ts';
-import { callGroup, GROUP_CALLS, type CallSpec } from '../../api/group-calls.ts';
-import { etcdCallsOf } from '../../api/etcd-calls.ts';
-import { decodeNestedTxn } from '../../machine/nested/nested-txn-codec.ts';
+import { CALLS, makeCall, nameOfCall } from '../../api/call-table.ts';
+import type { Call, CallGroups, CallSpec, DirectCalls } from '../../api/call-table.ts';
+import type { NestedTxnAnswer } from '../../api/etcd-calls.ts';
 import { encodeResult } from '../../machine/result.ts';
 import * as args from './arguments.ts';
 import { encodeEntry } from './entries.ts';
@@ -14,29 +14,7 @@ import { METHOD } from './protocol.ts';
 import { encodeShardMap } from './shard-updates.ts';
 
 /** Calls of a node that remote callers can make. */
-export type RemoteTarget = Pick<
-  KvorumNode,
-  | 'put'
-  | 'get'
-  | 'delete'
-  | 'deleteRange'
-  | 'list'
-  | 'txn'
-  | 'watch'
-  | 'compact'
-  | 'leases'
-  | 'locks'
-  | 'elections'
-  | 'barriers'
-  | 'counters'
-  | 'shards'
-  | 'inspect'
-  | 'members'
-  | 'dht'
-  | 'cluster'
-  | 'transferLeadership'
-  | 'head'
->;
+export type RemoteTarget = Pick<KvorumNode, keyof DirectCalls | keyof CallGroups | 'cluster' | 'head'>;
 
 const { OPTIONS, ARGUMENTS, options, number } = args;
 
@@ -57,9 +35,11 @@ function quick(call: (node: RemoteTarget, a: readonly unknown[]) => Promise<unkn
 
 const ENCODERS: { readonly [K in NonNullable<CallSpec['answer']>]?: (answer: never) => unknown } = {
   shardMap: encodeShardMap,
+  // The answer travels as the result of a command, whose encoding is flat.
+  nestedTxn: (answer: NestedTxnAnswer) => encodeResult({ ok: true, type: 'nestedTxn', ...answer }),
 };
 
-function groupMethod(group: string, name: string, spec: CallSpec): Method {
+function methodOf({ group, method, spec }: Call): Method {
   const { takes, options: kind, lifted } = spec;
   const encode = spec.answer === undefined ? undefined : ENCODERS[spec.answer];
   return {
@@ -77,60 +57,22 @@ function groupMethod(group: string, name: string, spec: CallSpec): Method {
       if (lifted !== undefined) given[lifted] = args.text(a[at], lifted);
       if (kind === 'enter') number(given['parties'], 'parties');
       Object.assign(given, own);
-      return callGroup(node, group, name, [...positional, given]);
+      return makeCall(node, group, method, [...positional, given]);
     },
   };
 }
 
 export const METHODS: ReadonlyMap<number, Method> = new Map<number, Method>([
-  [METHOD.deleteRange, quick((node, a) => node.deleteRange(args.span(a[2]), options(a[3], OPTIONS.mutation)))],
   [METHOD.list, quick(async (node, a) => encodeList(await node.list(options(a[2], OPTIONS.list))))],
-  [METHOD.txn, quick((node, a) => node.txn(args.txnRequest(a[2]), options(a[3], OPTIONS.mutation)))],
-  [METHOD.compact, quick((node, a) => node.compact(number(a[2], 'revision'), options(a[3], OPTIONS.mutation)))],
-  [METHOD.nestedTxn, quick(nestedTxn)],
-  [METHOD.leaseGrantAs, quick(leaseGrantAs)],
-  [
-    METHOD.leaseKeys,
-    quick((node, a) => etcdCallsOf(node).leaseKeys(args.text(a[2], 'id'), options(a[3], OPTIONS.state))),
-  ],
-  [METHOD.hashHistory, quick((node, a) => etcdCallsOf(node).hashHistory(number(a[2], 'revision')))],
   [METHOD.cluster, quick((node) => Promise.resolve(node.cluster()))],
-  [
-    METHOD.transferLeadership,
-    quick((node, a) =>
-      node.transferLeadership(typeof a[2] === 'string' ? a[2] : undefined, options(a[3], OPTIONS.call)),
-    ),
-  ],
-  ...Object.entries(GROUP_CALLS).flatMap(([group, calls]) =>
-    Object.entries(calls as Readonly<Record<string, CallSpec>>).map(([name, spec]): [number, Method] => [
-      spec.number,
-      groupMethod(group, name, spec),
-    ]),
-  ),
+  ...CALLS.filter(({ spec }) => !spec.isByHand).map((call): [number, Method] => [call.spec.number, methodOf(call)]),
 ]);
 
 /** Names for spans. */
 export const METHOD_NAMES: ReadonlyMap<number, string> = new Map([
   ...Object.entries(METHOD).map(([name, number]): [number, string] => [number, name]),
-  ...Object.entries(GROUP_CALLS).flatMap(([group, calls]) =>
-    Object.entries(calls as Readonly<Record<string, CallSpec>>).map(([name, { number }]): [number, string] => [
-      number,
-      `${group}.${name}`,
-    ]),
-  ),
+  ...CALLS.map((call): [number, string] => [call.spec.number, nameOfCall(call)]),
 ]);
-
-/** The answer travels as the result of a command, whose encoding is flat. */
-async function nestedTxn(node: RemoteTarget, a: readonly unknown[]): Promise<Uint8Array> {
-  const txn = decodeNestedTxn(a[2], 'ERR_INVALID_ARGUMENT');
-  const answer = await etcdCallsOf(node).nestedTxn(txn, options(a[3], { ...OPTIONS.state, ...OPTIONS.mutation }));
-  return encodeResult({ ok: true, type: 'nestedTxn', ...answer });
-}
-
-function leaseGrantAs(node: RemoteTarget, a: readonly unknown[]): Promise<unknown> {
-  const request = { id: a[2] === null ? null : args.text(a[2], 'id'), ttlMs: number(a[3], 'ttlMs') };
-  return etcdCallsOf(node).leaseGrantAs(request, options(a[4], OPTIONS.mutation));
-}
 
 /** Encodes entries as arrays, because there may be a thousand. */
 function encodeList({ revision, entries, count, nextCursor, folders }: ListAnswer): unknown[] {

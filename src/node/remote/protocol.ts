@@ -14,6 +14,7 @@
  * A stream is a call with several answers. It opens with credit, in batches and in bytes, and the
  * node sends no more until it gets further credit. This limits the queues of both sides.
  */
+import { DIRECT_CALLS } from '../../api/call-table.ts';
 import { KvorumError } from '../../errors.ts';
 import { listHead, pack, unpack } from '../../msgpack.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
@@ -24,8 +25,8 @@ export const REQUESTS = FRAME.requests;
 export const ANSWERS = FRAME.answers;
 
 /**
- * Methods beside those of `GROUP_CALLS`. A number is never used again. Numbers below 16 concern
- * other requests.
+ * Methods that are encoded by hand. All others follow from the call table. A number is never used
+ * again. Numbers below 16 concern other requests.
  */
 export const METHOD = {
   cancel: 0,
@@ -33,20 +34,12 @@ export const METHOD = {
   /** The request with the given id, which follows, has this `traceparent`. */
   trace: 2,
 
-  put: 16,
-  get: 17,
-  delete: 18,
-  deleteRange: 19,
-  list: 20,
-  txn: 21,
-  compact: 22,
-  watch: 23,
+  put: DIRECT_CALLS.put.number,
+  get: DIRECT_CALLS.get.number,
+  delete: DIRECT_CALLS.delete.number,
+  list: DIRECT_CALLS.list.number,
+  watch: DIRECT_CALLS.watch.number,
   cluster: 24,
-  transferLeadership: 25,
-  nestedTxn: 26,
-  leaseGrantAs: 27,
-  hashHistory: 28,
-  leaseKeys: 29,
   /** Part of a batch that a watch with the option `lazily` has only announced. */
   watchPart: 30,
 

@@ -2,23 +2,10 @@
  * A node at the other end of a connection, with the calls of a node in this process (`KvorumNode`).
  */
 import { KvorumError } from '../../errors.ts';
-import type { ByteKey, KeyEntry, KvEntry } from '../../kv/types.ts';
-import type {
-  Barriers,
-  Counters,
-  Elections,
-  KeySpan,
-  LeaseAnswer,
-  Leases,
-  Locks,
-  TxnAnswer,
-  TxnRequest,
-  Watch,
-  WatchOptions,
-} from '../../api/coordination.ts';
-import type { StateOptions } from '../../api/calls.ts';
-import type { EtcdCalls, HistoryHash, LeaseRequest, NestedTxn, NestedTxnAnswer } from '../../api/etcd-calls.ts';
-import { buildGroups, type AnyCall, type CallGroups, type CallSpec } from '../../api/group-calls.ts';
+import type { KeyEntry, KvEntry } from '../../kv/types.ts';
+import type { Watch, WatchOptions } from '../../api/coordination.ts';
+import type { NestedTxnAnswer } from '../../api/etcd-calls.ts';
+import { addCalls, type AnyCall, type CallSpec, type TableCalls } from '../../api/call-table.ts';
 import type {
   CallOptions,
   ClusterInfo,
@@ -30,9 +17,6 @@ import type {
   Key,
   ListAnswer,
   ListOptions,
-  Members,
-  MutationOptions,
-  NodeDht,
   PutAnswer,
   PutOptions,
   ReadOptions,
@@ -40,11 +24,6 @@ import type {
   WriteOptions,
   Written,
 } from '../../api/kvorum-node.ts';
-import type { Inspection } from '../../api/inspect.ts';
-import type { Shards } from '../../api/shards.ts';
-import { hasTooManyOperations } from '../../kv/nested/check.ts';
-import { errorOfFault } from '../../kv/nested/evaluation.ts';
-import { encodeNestedTxn } from '../../machine/nested/nested-txn-codec.ts';
 import { decodeResult } from '../../machine/result.ts';
 import { encodeArgument, encodeCondition, encodeOnce, encodeOptions } from './arguments.ts';
 import { decodeEntry, decodePrev } from './entries.ts';
@@ -54,42 +33,15 @@ import { RemoteObservation, RemoteWatch } from './remote-streams.ts';
 import type { Requester } from './requester.ts';
 import { decodeShardMap, decodeShardUpdate } from './shard-updates.ts';
 
-const GROUPS: readonly (keyof CallGroups)[] = [
-  'leases',
-  'locks',
-  'elections',
-  'barriers',
-  'counters',
-  'members',
-  'dht',
-  'shards',
-  'inspect',
-];
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- added by the constructor
+export interface RemoteNode extends TableCalls {}
 
-export class RemoteNode implements CallGroups, EtcdCalls {
-  readonly leases: Leases;
-  readonly locks: Locks;
-  readonly elections: Elections;
-  readonly barriers: Barriers;
-  readonly counters: Counters;
-  readonly members: Members;
-  readonly dht: NodeDht;
-  readonly shards: Shards;
-  readonly inspect: Inspection;
+export class RemoteNode {
   readonly #requester: Requester;
 
   constructor(requester: Requester) {
     this.#requester = requester;
-    const groups = buildGroups(GROUPS, (_group, _method, spec) => this.#groupCall(spec));
-    this.leases = groups.leases;
-    this.locks = groups.locks;
-    this.elections = groups.elections;
-    this.barriers = groups.barriers;
-    this.counters = groups.counters;
-    this.members = groups.members;
-    this.dht = groups.dht;
-    this.shards = groups.shards;
-    this.inspect = groups.inspect;
+    addCalls(this, (_group, _method, spec) => this.#callOf(spec));
   }
 
   /** Makes a call that belongs to a trace. `call` sends its request at once. */
@@ -102,7 +54,7 @@ export class RemoteNode implements CallGroups, EtcdCalls {
     }
   }
 
-  #groupCall({ number, takes, kind, answer, lifted }: CallSpec): AnyCall {
+  #callOf({ number, takes, kind, answer, lifted }: CallSpec): AnyCall {
     const split = (args: readonly unknown[]): { fields: unknown[]; options: CallOptions | undefined } => {
       const fields: unknown[] = [];
       takes.forEach((argument, at) => fields.push(...encodeArgument(argument, args[at])));
@@ -158,10 +110,6 @@ export class RemoteNode implements CallGroups, EtcdCalls {
     return this.#requester.longCall(request, deleteAnswer, signal);
   }
 
-  deleteRange(range: KeySpan, options?: MutationOptions): Promise<DeleteAnswer> {
-    return this.ask<DeleteAnswer>(METHOD.deleteRange, [range], options);
-  }
-
   list(options?: ListOptions): Promise<ListAnswer> {
     const request = [0, METHOD.list, encodeOptions(options)];
     const decode = (answer: readonly unknown[], frameBytes: number): ListAnswer => {
@@ -172,41 +120,9 @@ export class RemoteNode implements CallGroups, EtcdCalls {
     return this.#requester.longCall(request, decode, options?.signal);
   }
 
-  txn(request: TxnRequest, options?: MutationOptions): Promise<TxnAnswer> {
-    return this.ask<TxnAnswer>(METHOD.txn, [request], options);
-  }
-
-  async nestedTxn(txn: NestedTxn, options?: MutationOptions & StateOptions): Promise<NestedTxnAnswer> {
-    if (hasTooManyOperations(txn)) throw errorOfFault('tooManyOperations');
-    const result = decodeResult(await this.ask<Uint8Array>(METHOD.nestedTxn, [encodeNestedTxn(txn)], options));
-    if (!('type' in result) || result.type !== 'nestedTxn') throw malformed('answer');
-    const { revision, succeeded, responses, replayed } = result;
-    return { revision, succeeded, responses, ...(replayed && { replayed }) };
-  }
-
-  leaseGrantAs({ id, ttlMs }: LeaseRequest, options?: MutationOptions): Promise<LeaseAnswer> {
-    return this.ask(METHOD.leaseGrantAs, [id, ttlMs], options);
-  }
-
-  leaseKeys(id: string, options?: StateOptions): Promise<readonly ByteKey[]> {
-    return this.ask(METHOD.leaseKeys, [id], options);
-  }
-
-  hashHistory(revision: number, options?: CallOptions): Promise<HistoryHash> {
-    return this.ask(METHOD.hashHistory, [revision], options);
-  }
-
   async watch(options: WatchOptions = {}): Promise<Watch> {
     const fields = encodeOptions(LAZILY in options ? { ...options, lazily: true } : options);
     return new RemoteWatch(this.#requester).open(fields, options.signal);
-  }
-
-  compact(revision: number, options?: MutationOptions): Promise<Written & { readonly compactedRevision: number }> {
-    return this.ask(METHOD.compact, [revision], options);
-  }
-
-  transferLeadership(to?: string, options?: CallOptions): Promise<{ leader: string | null }> {
-    return this.ask(METHOD.transferLeadership, [to ?? null], options);
   }
 
   /** State of the cluster when the node answered. */
@@ -232,6 +148,12 @@ function copied(record: DhtRecord): DhtRecord {
 
 const DECODERS: Readonly<Record<NonNullable<CallSpec['answer']>, (answer: unknown) => unknown>> = {
   shardMap: decodeShardMap,
+  nestedTxn: (given): NestedTxnAnswer => {
+    const result = decodeResult(given as Uint8Array);
+    if (!('type' in result) || result.type !== 'nestedTxn') throw malformed('answer');
+    const { revision, succeeded, responses, replayed } = result;
+    return { revision, succeeded, responses, ...(replayed && { replayed }) };
+  },
   dhtRecord: (given) => {
     const answer = given as DhtGetAnswer;
     return { ...answer, record: answer.record === null ? null : copied(answer.record) };

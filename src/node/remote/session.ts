@@ -335,7 +335,7 @@ export class Session implements Outlet {
     this.#checkStreams();
     const batches = args.number(a[2], 'batches');
     const bytes = args.number(a[3], 'bytes');
-    const { lazily = false, ...options } = args.options(a[4], args.OPTIONS.watch);
+    const { lazily = false, ...options } = args.options(a[4], args.WATCH_OPTIONS);
     const controller = new AbortController();
     this.#begin(id, controller);
     this.#node.watch({ ...options, ...this.#streamOptions(a), signal: controller.signal }).then(

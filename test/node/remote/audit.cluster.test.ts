@@ -16,18 +16,12 @@ import { createDialer, type Dialer } from '../../../src/node/remote/dialer.ts';
 import { RemoteNode } from '../../../src/node/remote/remote-node.ts';
 import { accessOf } from '../../../src/api/access.ts';
 import { auditOf } from '../../../src/api/audit.ts';
-import {
-  callGroup,
-  GROUP_CALLS,
-  type AnyCall,
-  type ArgumentTypes,
-  type CallGroups,
-  type CallSpec,
-  type DirectCall,
-} from '../../../src/api/group-calls.ts';
+import { CALLS, makeCall, nameOfCall, type ArgumentTypes, type DirectCall } from '../../../src/api/call-table.ts';
 
 const SECRET = 'a secret of sixteen bytes or more';
 const PLANTED = 'a planted value';
+
+const NESTED_PUT = { type: 'put', key: 'a', lease: null, prev: false, keepValue: false, keepLease: false } as const;
 
 const ARGUMENTS: ArgumentTypes = {
   name: 'a',
@@ -40,6 +34,12 @@ const ARGUMENTS: ArgumentTypes = {
   value: PLANTED,
   kvKey: 'a',
   timeMs: 1_800_000_000_000,
+  span: { prefix: 'a' },
+  txn: { then: [{ put: { key: 'a', value: PLANTED } }] },
+  nestedTxn: { compare: [], then: [{ ...NESTED_PUT, value: Buffer.from(PLANTED) }], otherwise: [] },
+  revision: 1,
+  leaseRequest: { id: '77', ttlMs: 60_000 },
+  successor: undefined,
   delta: 1,
   holder: { token: 1 },
   holderToken: { token: 1 },
@@ -53,31 +53,6 @@ const ARGUMENTS: ArgumentTypes = {
 /** Options that some calls need. The others ignore them. */
 const OPTIONS = { timeoutMs: 1000, value: PLANTED, parties: 1, name: 'i', owner: PLANTED };
 
-const NESTED_PUT = { type: 'put', key: 'a', lease: null, prev: false, keepValue: false, keepLease: false };
-
-const DIRECT: { readonly [K in DirectCall]: readonly unknown[] | null } = {
-  put: ['a', PLANTED],
-  get: ['a'],
-  delete: ['a'],
-  deleteRange: [{ prefix: 'a' }],
-  list: [{ prefix: 'a' }],
-  txn: [{ then: [{ put: { key: 'a', value: PLANTED } }] }],
-  nestedTxn: [{ compare: [], then: [{ ...NESTED_PUT, value: Buffer.from(PLANTED) }], otherwise: [] }],
-  leaseGrantAs: [{ id: '77', ttlMs: 60_000 }],
-  leaseKeys: ['77'],
-  hashHistory: [0],
-  watch: [{ prefix: 'a' }],
-  compact: [1],
-  transferLeadership: [],
-  // RemoteNode has no such calls.
-  cluster: null,
-  snapshot: null,
-  confirmBackup: null,
-  findings: null,
-  checkDisk: null,
-  head: null,
-};
-
 interface Row {
   readonly name: string;
   readonly permission: CallRule;
@@ -85,26 +60,19 @@ interface Row {
   readonly call: (node: RemoteNode) => unknown;
 }
 
-const ROWS: readonly Row[] = [
-  ...(Object.keys(DIRECT) as DirectCall[]).flatMap((name): Row[] => {
-    const args = DIRECT[name];
-    if (args === null) return [];
-    const call = (node: RemoteNode): unknown =>
-      (node as unknown as Readonly<Record<string, AnyCall>>)[name]!(...args, { timeoutMs: 1000 });
-    return [{ name, permission: DIRECT_RULES[name], rule: DIRECT_AUDIT[name], call }];
-  }),
-  ...(Object.keys(GROUP_CALLS) as (keyof CallGroups)[]).flatMap((group) =>
-    Object.entries(GROUP_CALLS[group] as Readonly<Record<string, CallSpec>>).map(([method, { takes }]): Row => {
-      const args = takes.map((kind) => ARGUMENTS[kind]);
-      return {
-        name: `${group}.${method}`,
-        permission: (GROUP_RULES[group] as Readonly<Record<string, CallRule>>)[method]!,
-        rule: groupAudit(group, method),
-        call: (node) => callGroup(node, group, method, [...args, OPTIONS]),
-      };
-    }),
-  ),
-];
+const ROWS = CALLS.map(({ group, method, spec }): Row => {
+  const args = [
+    ...spec.takes.map((kind) => ARGUMENTS[kind]),
+    group === null ? { timeoutMs: 1000, prefix: 'a' } : OPTIONS,
+  ];
+  const rules: Readonly<Record<string, CallRule>> = group === null ? DIRECT_RULES : GROUP_RULES[group];
+  return {
+    name: nameOfCall({ group, method }),
+    permission: rules[method]!,
+    rule: group === null ? DIRECT_AUDIT[method as DirectCall] : groupAudit(group, method),
+    call: (node) => makeCall(node, group, method, args),
+  };
+});
 
 let directory = '';
 let node: EmbeddedNode;

@@ -8,7 +8,7 @@ import { KvorumError } from '../../../src/errors.ts';
 import { startNode } from '../../../src/index.ts';
 import type { KvorumNode } from '../../../src/index.ts';
 import { ANSWERS, encodeFrame, METHOD, REQUESTS } from '../../../src/node/remote/protocol.ts';
-import { GROUP_CALLS } from '../../../src/api/group-calls.ts';
+import { CALLS, DIRECT_CALLS, GROUP_CALLS } from '../../../src/api/call-table.ts';
 import { Requester } from '../../../src/node/remote/requester.ts';
 import { Session } from '../../../src/node/remote/session.ts';
 import * as fc from '../../property.ts';
@@ -97,8 +97,8 @@ const anything = fc.letrec<{ value: unknown }>((tie) => ({
 })).value;
 
 // Methods such as `close` belong to the owner of a node, and are not available to clients.
-const inGroups = Object.values(GROUP_CALLS).flatMap((calls) => Object.values(calls).map(({ number }) => number));
-const methods = [...Object.values(METHOD), ...inGroups, 3, 15, 99, 255, -1, 1.5];
+const numbers = new Set([...Object.values(METHOD), ...CALLS.map(({ spec }) => spec.number)]);
+const methods = [...numbers, 3, 15, 99, 255, -1, 1.5];
 
 test('requests of any form are answered or refused, and the node keeps running', async () => {
   await fc.assert(
@@ -132,7 +132,12 @@ test('bytes of any kind, and honest frames with bytes changed, do no harm on eit
     encodeFrame(REQUESTS, [
       [1, METHOD.put, 'fuzz/key', 'value', 1000, 'text/plain', ['1', 2, 1], null, 5, true],
       [2, METHOD.get, 'fuzz/key', 1000],
-      [3, METHOD.txn, { if: [], then: [{ put: { key: 'fuzz/a', value: 'b' } }], else: [] }, { timeoutMs: 1000 }],
+      [
+        3,
+        DIRECT_CALLS.txn.number,
+        { if: [], then: [{ put: { key: 'fuzz/a', value: 'b' } }], else: [] },
+        { timeoutMs: 1000 },
+      ],
       [4, GROUP_CALLS.locks.acquire.number, 'fuzz', { ttlMs: 1000, waitMs: 10, owner: '{"a":1}' }],
       [5, METHOD.watch, 10, 1000, { prefix: 'fuzz/' }],
       [5, METHOD.credit, 10, 1000],

@@ -5,7 +5,7 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 
 import { KvorumError } from '../../../src/errors.ts';
-import { GROUP_CALLS } from '../../../src/api/group-calls.ts';
+import { GROUP_CALLS } from '../../../src/api/call-table.ts';
 import type { NewMember } from '../../../src/api/kvorum-node.ts';
 import { FakeNode } from '../../http/fake-node.ts';
 import { wireTo } from './wire.ts';

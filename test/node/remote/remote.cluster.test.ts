@@ -8,7 +8,7 @@ import { uncheckedNode } from '../../../src/checked-node.ts';
 import { startNode } from '../../../src/index.ts';
 import type { KvorumError, KvorumNode } from '../../../src/index.ts';
 import { MAX_INFLIGHT, MAX_STREAMS, STREAM_BATCHES } from '../../../src/node/remote/protocol.ts';
-import { GROUP_CALLS } from '../../../src/api/group-calls.ts';
+import { GROUP_CALLS } from '../../../src/api/call-table.ts';
 import type { RemoteNode } from '../../../src/node/remote/remote-node.ts';
 import { wireTo } from './wire.ts';
 import type { Wire } from './wire.ts';

@@ -11,7 +11,7 @@ import {
   type CallGroups,
   type CallSpec,
   type DirectCall,
-} from '../../../api/group-calls.ts';
+} from '../../../api/call-table.ts';
 import type { LeaseRequest, NestedOutcome, NestedStep, NestedTxn } from '../../../api/etcd-calls.ts';
 import type { Key, ListOptions } from '../../../api/kvorum-node.ts';
 import { keyToBytes } from '../../../kv/keys.ts';

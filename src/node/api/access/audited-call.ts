@@ -3,7 +3,7 @@ import { KvorumError } from '../../../errors.ts';
 import { currentCaller, currentOrigin, type RequestOrigin } from '../../platform/caller.ts';
 import type { AuditTrail } from '../../../api/audit.ts';
 import type { Watch } from '../../../api/coordination.ts';
-import type { AnyCall } from '../../../api/group-calls.ts';
+import type { AnyCall } from '../../../api/call-table.ts';
 import type { AuditRule } from './audit-rules.ts';
 
 /** Origins of refused calls. */

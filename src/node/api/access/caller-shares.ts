@@ -5,7 +5,7 @@
 import type { KvorumError } from '../../../errors.ts';
 import type { Principal } from '../../../machine/access/policy.ts';
 import { callerKey, type CallerLimits } from '../../../api/caller-limits.ts';
-import { GROUP_CALLS } from '../../../api/group-calls.ts';
+import { GROUP_CALLS } from '../../../api/call-table.ts';
 
 /**
  * Calls that are never refused, by their name in the OpenAPI document. A limited service keeps its

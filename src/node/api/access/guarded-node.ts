@@ -12,12 +12,12 @@ import type { CallOptions } from '../../../api/calls.ts';
 import type { Watch, WatchOptions } from '../../../api/coordination.ts';
 import {
   buildGroups,
-  callGroup,
-  GROUP_CALLS,
+  GROUPS,
+  makeCall,
   type AnyCall,
   type CallGroups,
   type DirectCall,
-} from '../../../api/group-calls.ts';
+} from '../../../api/call-table.ts';
 import type { Key, KvorumNode, ListOptions } from '../../../api/kvorum-node.ts';
 import { currentCaller } from '../../platform/caller.ts';
 import { decodeCursor } from '../cursor.ts';
@@ -163,9 +163,9 @@ export function guardNode<T extends KvorumNode>(node: T): T {
   const access = accessOf(node);
   const audit = auditOf(node);
   if (access === null && audit === null) return node;
-  const groups = buildGroups(Object.keys(GROUP_CALLS) as (keyof CallGroups)[], (group, method, { kind }) => {
+  const groups = buildGroups(GROUPS, (group, method, { kind }) => {
     const rule = (GROUP_RULES[group] as Readonly<Record<string, CallRule>>)[method]!;
-    const call = guarded(access, rule, (...args) => callGroup(node, group, method, args), kind === 'streams');
+    const call = guarded(access, rule, (...args) => makeCall(node, group, method, args), kind === 'streams');
     return audited(audit, `${group}.${method}`, groupAudit(group, method), call);
   });
   const target = node as unknown as Readonly<Record<string, AnyCall>>;

@@ -4,7 +4,7 @@ import { needName } from '../../../machine/access/needs.ts';
 import { PRINCIPAL_NAME } from '../../../machine/access/policy.ts';
 import { runAs } from '../../platform/caller.ts';
 import { accessOf, type Caller } from '../../../api/access.ts';
-import { buildGroups, callGroup, GROUP_CALLS, type AnyCall, type CallGroups } from '../../../api/group-calls.ts';
+import { buildGroups, GROUPS, makeCall, type AnyCall } from '../../../api/call-table.ts';
 import type { KvorumNode } from '../../../api/kvorum-node.ts';
 import { DIRECT_RULES, guardNode } from './guarded-node.ts';
 
@@ -18,15 +18,14 @@ export function restrictNode(node: KvorumNode, name: string): KvorumNode {
   const caller: Caller = { name, tokenId: null };
   const guarded = guardNode(node);
   const groups = buildGroups(
-    Object.keys(GROUP_CALLS) as (keyof CallGroups)[],
+    GROUPS,
     (group, method) =>
       (...args) =>
-        runAs(caller, () => callGroup(guarded, group, method, args)),
+        runAs(caller, () => makeCall(guarded, group, method, args)),
   );
-  const target = guarded as unknown as Readonly<Record<string, AnyCall>>;
   const direct = Object.keys(DIRECT_RULES).map((method): [string, AnyCall] => [
     method,
-    (...args) => runAs(caller, () => target[method]!(...args)),
+    (...args) => runAs(caller, () => makeCall(guarded, null, method, args)),
   ]);
   /** The DHT call of the owner, which announces instances of services. */
   const host: KvorumNode['dht']['host'] = async (service, ...rest) => {
