@@ -22,7 +22,20 @@ export interface ServiceOptions<Db = unknown> {
   /**
    * Cluster that the service has used before its cells, unless that is one of the cells. The first
    * start on cells checks that no work is left there, and copies settings, results and topics.
-   * Null: that cluster is lost, with its unfinished work.
+   * Prefer `kvorum cells move`, which also moves unfinished work.
+   *
+   * Drain the old cluster first, for all services that topics connect, until `kvorum kit runs`,
+   * `parked` and `subscribers` show nothing that waits. Stop all instances, start them on the cells
+   * with the same databases, and then restart the producers. The old cluster refuses them from then
+   * on. A `tx` of an old instance is still published, up to a minute late and out of order.
+   *
+   * Without this option, a service whose database has been used with another cluster is refused,
+   * and a service without a database starts empty. Null: that cluster is lost, with its unfinished
+   * work. To repeat that work from the outbox, first drain the services on a new single cluster.
+   *
+   * With an access policy, the services need `read` for `kit/` and for each other's shard spaces
+   * until all have moved. If the old cluster is a cell, `start` then asks an operator to delete the
+   * old shard space.
    */
   readonly previousCluster?: string | readonly string[] | Client | null | undefined;
   /**

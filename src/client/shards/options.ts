@@ -9,6 +9,22 @@ import type { EndOfShard, ReportError, Shard } from './shard.ts';
 
 /**
  * Health check of an instance in a shard space. `run`, `http` and `tcp` are as in `HealthCheck`.
+ *
+ * A failing instance withdraws when another instance has been healthy for 10 s. A longer `interval`
+ * lengthens this time, so that the others can notice the same failure. While all others fail, the
+ * back-off of a withdrawn instance is at most 30 s.
+ *
+ * With or without a check, an instance also fails if `onAcquire` or `worker` throws for more than
+ * half of its shards and for at least two, or for more than eight shards in a row. To find that
+ * out, an instance that has given up two shards for their errors exchanges up to nine working ones.
+ *
+ * Give a check if the work needs more than `onAcquire` does, may hang, or needs seconds to fail.
+ * Also give one if workers use the database less often than every 8 s. An instance counts as
+ * healthy until most of its workers have thrown. If they throw one after the other, their instance
+ * waits that much longer for the other instances, up to a minute. But if they poll in step, the
+ * first instance to notice a common outage takes the sleeping instances for healthy, and withdraws.
+ * Without a check, only a trial shows that an instance has recovered, so the three shards of the
+ * trial move even while all instances fail.
  */
 export type ShardCheck = (
   | { readonly run: (signal: AbortSignal) => Promise<unknown> }
@@ -20,7 +36,10 @@ export type ShardCheck = (
 interface JoinSettings extends Omit<CallOptions, 'once'> {
   /** Address under which `route` reaches the instance, for example `10.0.0.7:8080`. */
   readonly address?: string | undefined;
-  /** Name of the instance. Default: random. */
+  /**
+   * Name of the instance. A process that returns under its name gets most of its shards again.
+   * Default: random.
+   */
   readonly instance?: string | undefined;
   /** Application version, for example a commit hash. Controls the order in a rolling update. */
   readonly version?: string | undefined;
