@@ -67,15 +67,17 @@ export interface GateTiming {
   readonly checkMs: number;
 }
 
+/**
+ * `freeing`: frees something or keeps it alive, so no other load and no limit of its caller delays
+ * it. `waiting`: may wait for any time. `login`: needs no token. `probe`: needs no token, and is
+ * answered even under overload and while closing.
+ */
+export type RequestClass = 'ordinary' | 'freeing' | 'waiting' | 'login' | 'probe';
+
 export interface GateRules {
   readonly method: string;
   readonly path: string;
-  /** Answered without a token. */
-  readonly isOpen: boolean;
-  /** Answered even under overload and while closing. */
-  readonly isProbe: boolean;
-  /** Frees something or keeps it alive: no other load and no limit of its caller delays it. */
-  readonly isUnlimited: boolean;
+  readonly class: RequestClass;
   /** A token for a password is accepted after its expiry, until the password changes. */
   readonly acceptsExpiredLogin?: boolean;
 }

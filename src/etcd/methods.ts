@@ -1,4 +1,5 @@
 /** Table of all methods of etcd's v3 API. Their names are unique across the services. */
+import type { RequestClass } from '../api/api-gate.ts';
 import type { MessageName } from './messages.ts';
 
 export type MethodKind = 'unary' | 'serverStream' | 'twoWay';
@@ -11,6 +12,7 @@ export interface MethodSpec {
   readonly path: string;
   readonly request: MessageName;
   readonly response: MessageName;
+  readonly class: RequestClass;
 }
 
 /** Returns the function that describes the methods of a service. */
@@ -20,7 +22,8 @@ function serviceOf(service: string) {
     path: string,
     request: Request,
     response: Response,
-  ) => ({ service, kind, path, request, response });
+    requestClass: RequestClass = 'ordinary',
+  ) => ({ service, kind, path, request, response, class: requestClass });
 }
 
 const kv = serviceOf('etcdserverpb.KV');
@@ -41,8 +44,8 @@ export const METHODS = {
   Compact: kv('unary', 'kv/compaction', 'CompactionRequest', 'CompactionResponse'),
   Watch: watch('twoWay', 'watch', 'WatchRequest', 'WatchResponse'),
   LeaseGrant: lease('unary', 'lease/grant', 'LeaseGrantRequest', 'LeaseGrantResponse'),
-  LeaseRevoke: lease('unary', 'lease/revoke', 'LeaseRevokeRequest', 'LeaseRevokeResponse'),
-  LeaseKeepAlive: lease('twoWay', 'lease/keepalive', 'LeaseKeepAliveRequest', 'LeaseKeepAliveResponse'),
+  LeaseRevoke: lease('unary', 'lease/revoke', 'LeaseRevokeRequest', 'LeaseRevokeResponse', 'freeing'),
+  LeaseKeepAlive: lease('twoWay', 'lease/keepalive', 'LeaseKeepAliveRequest', 'LeaseKeepAliveResponse', 'freeing'),
   LeaseTimeToLive: lease('unary', 'lease/timetolive', 'LeaseTimeToLiveRequest', 'LeaseTimeToLiveResponse'),
   LeaseLeases: lease('unary', 'lease/leases', 'LeaseLeasesRequest', 'LeaseLeasesResponse'),
   MemberAdd: cluster('unary', 'cluster/member/add', 'MemberAddRequest', 'MemberAddResponse'),
@@ -61,7 +64,7 @@ export const METHODS = {
   AuthEnable: auth('unary', 'auth/enable', 'AuthEnableRequest', 'AuthEnableResponse'),
   AuthDisable: auth('unary', 'auth/disable', 'AuthDisableRequest', 'AuthDisableResponse'),
   AuthStatus: auth('unary', 'auth/status', 'AuthStatusRequest', 'AuthStatusResponse'),
-  Authenticate: auth('unary', 'auth/authenticate', 'AuthenticateRequest', 'AuthenticateResponse'),
+  Authenticate: auth('unary', 'auth/authenticate', 'AuthenticateRequest', 'AuthenticateResponse', 'login'),
   UserAdd: auth('unary', 'auth/user/add', 'AuthUserAddRequest', 'AuthUserAddResponse'),
   UserGet: auth('unary', 'auth/user/get', 'AuthUserGetRequest', 'AuthUserGetResponse'),
   UserList: auth('unary', 'auth/user/list', 'AuthUserListRequest', 'AuthUserListResponse'),
@@ -90,14 +93,14 @@ export const METHODS = {
     'AuthRoleRevokePermissionRequest',
     'AuthRoleRevokePermissionResponse',
   ),
-  Lock: lock('unary', 'lock/lock', 'LockRequest', 'LockResponse'),
-  Unlock: lock('unary', 'lock/unlock', 'UnlockRequest', 'UnlockResponse'),
-  Campaign: election('unary', 'election/campaign', 'CampaignRequest', 'CampaignResponse'),
+  Lock: lock('unary', 'lock/lock', 'LockRequest', 'LockResponse', 'waiting'),
+  Unlock: lock('unary', 'lock/unlock', 'UnlockRequest', 'UnlockResponse', 'freeing'),
+  Campaign: election('unary', 'election/campaign', 'CampaignRequest', 'CampaignResponse', 'waiting'),
   Proclaim: election('unary', 'election/proclaim', 'ProclaimRequest', 'ProclaimResponse'),
   Leader: election('unary', 'election/leader', 'LeaderRequest', 'LeaderResponse'),
   Observe: election('serverStream', 'election/observe', 'LeaderRequest', 'LeaderResponse'),
-  Resign: election('unary', 'election/resign', 'ResignRequest', 'ResignResponse'),
-  Check: health('unary', '', 'HealthCheckRequest', 'HealthCheckResponse'),
+  Resign: election('unary', 'election/resign', 'ResignRequest', 'ResignResponse', 'freeing'),
+  Check: health('unary', '', 'HealthCheckRequest', 'HealthCheckResponse', 'probe'),
 } as const satisfies Readonly<Record<string, MethodSpec>>;
 
 export type MethodName = keyof typeof METHODS;

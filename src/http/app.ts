@@ -87,16 +87,14 @@ export function createApp(
   for (const method of WITH_BODY) app.addHttpMethod(method, { hasBody: false, overrideExisting: true });
 
   for (const route of ROUTES) {
-    const rules = { ...route, unlimited: isUnlimited(route.operationId) };
     for (const method of methodsOf(route)) {
       const metrics = serverContext.metrics.of({ method, path: route.path });
+      const served = { ...route, isFreeing: isUnlimited(route.operationId), metrics };
       app.route({
         method,
         url: route.path.replaceAll(/\{(\w+)\}/gu, ':$1'),
-        handler: (request, reply) => {
-          const context = new RequestContext(serverContext, rules, metrics, request.raw, reply.raw);
-          context.begin(route.handle);
-        },
+        handler: (request, reply) =>
+          new RequestContext(serverContext, served, request.raw, reply.raw).begin(route.handle),
       });
     }
   }
@@ -136,7 +134,7 @@ function open(
   request: IncomingMessage,
   response: ServerResponse,
 ): RequestContext {
-  return new RequestContext(serverContext, route, serverContext.metrics.none, request, response);
+  return new RequestContext(serverContext, { ...route, metrics: serverContext.metrics.none }, request, response);
 }
 
 /**

@@ -19,7 +19,7 @@ import type { KvorumNode, Logger } from '../api/kvorum-node.ts';
 import type { Tracer } from '../tracing.ts';
 import { fileSharesOf } from '../node/platform/machine/open-files.ts';
 import { connectionOf } from './connection.ts';
-import { RequestLimiter } from './admission/request-limiter.ts';
+import { RequestLimiter } from './load-control/request-limiter.ts';
 import { BearerTokens } from './bearer-tokens.ts';
 import { BrowserGuard } from './browser-guard.ts';
 import { EventStreams } from './request/event-stream.ts';
@@ -287,11 +287,6 @@ export class ServerContext {
     const { allowedOrigin } = this.browsers;
     if (origin === undefined || allowedOrigin === '*' || allowedOrigin === origin) return this.#cors;
     return this.browsers.allows(origin) ? corsHeaders(origin) : this.#cors;
-  }
-
-  /** Returns why every request is refused now, null if it is not. */
-  refusal(): KvorumError | null {
-    return this.limiter.closing ? this.shed('closing') : null;
   }
 
   /** Refuses requests from now on, and ends all streams. */

@@ -6,18 +6,13 @@ import type { ApiGate } from '../../api/api-gate.ts';
 import { holdUntilSent, type Pace, type Sink } from '../../outflow.ts';
 import { STATUS, type EtcdError } from '../errors.ts';
 import { jsonOf } from '../long-message.ts';
-import type { MethodName } from '../methods.ts';
 import { parseTimeout } from '../grpc/metadata.ts';
 import { HTTP_STATUS, MalformedRequest } from '../serving/call-errors.ts';
-import { ServerCall } from '../serving/server-call.ts';
+import { ServerCall, tokenOf } from '../serving/server-call.ts';
 import type { Endpoint, ServerState } from '../serving/server-state.ts';
-import { tokenOf } from '../serving/token.ts';
 import { chunkOf, longChunkOf } from './http-chunk.ts';
 import { JsonReader } from './json-reader.ts';
 import { toJson } from './json.ts';
-
-/** Methods with one response that may wait for any time. */
-const WAITING: ReadonlySet<MethodName> = new Set(['Lock', 'Campaign']);
 
 /** JSON with base64 takes less than twice the bytes of protobuf. */
 const JSON_GROWTH = 2;
@@ -49,8 +44,8 @@ export class GatewayCall extends ServerCall {
     // Other versions of HTTP have no chunks. A response in a pipeline has no socket yet.
     this.#isFraming = endpoint.kind !== 'unary' && request.httpVersion === '1.1' && response.socket === socket;
     this.sink = this.#isFraming ? socket : response;
-    request.on('data', (chunk: Buffer) => (response.writableEnded ? this.#discard(chunk) : this.onData(chunk)));
-    request.on('end', () => this.onInputEnd());
+    request.on('data', (chunk: Buffer) => (response.writableEnded ? this.#discard(chunk) : this.intake.onData(chunk)));
+    request.on('end', () => this.intake.onInputEnd());
     this.#watchClient();
   }
 
@@ -111,7 +106,7 @@ export class GatewayCall extends ServerCall {
     this.#request.socket.destroy();
   }
 
-  protected setPaused(isPaused: boolean): void {
+  setPaused(isPaused: boolean): void {
     if (isPaused) this.#request.pause();
     else this.#request.resume();
   }
@@ -119,7 +114,7 @@ export class GatewayCall extends ServerCall {
   /** Ends the call when its client is gone. A call that lasts has no limit on silence. */
   #watchClient(): void {
     const { socket } = this.#request;
-    const isLasting = this.endpoint.kind !== 'unary' || WAITING.has(this.endpoint.name);
+    const isLasting = this.endpoint.kind !== 'unary' || this.endpoint.class === 'waiting';
     const onClose = (): void => this.onGone();
     const onEnd = (): void => this.reset();
     // The response of a pipelined request does not learn that its socket has closed.

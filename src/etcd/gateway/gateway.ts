@@ -42,8 +42,7 @@ export class Gateway {
       this.#endpoints.set(GATEWAY_PREFIX + spec.path, endpoint);
       if (ALSO_BELOW_KV.has(name)) this.#endpoints.set(`${GATEWAY_PREFIX}kv/${spec.path}`, endpoint);
     }
-    const route = (method: string, path: string): GateRoute =>
-      server.gate.route({ method, path, isOpen: true, isProbe: true, isUnlimited: true });
+    const route = (method: string, path: string): GateRoute => server.gate.route({ method, path, class: 'probe' });
     this.#routes = { version: route('GET', '/version'), health: route('GET', '/health'), unknown: route('', '/v3/*') };
   }
 

@@ -6,7 +6,7 @@ import { EtcdError } from '../errors.ts';
 import type { MessageName } from '../messages.ts';
 import { MalformedRequest } from '../serving/call-errors.ts';
 import { ReceivedBytes } from '../serving/received-bytes.ts';
-import type { RequestReader } from '../serving/server-call.ts';
+import type { RequestReader } from '../serving/request-intake.ts';
 
 export const FRAME_HEAD_BYTES = 5;
 

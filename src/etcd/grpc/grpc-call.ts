@@ -7,9 +7,8 @@ import type { Pace, Sink } from '../../outflow.ts';
 import { encode } from '../codec.ts';
 import { EtcdError } from '../errors.ts';
 import { protobufOf } from '../long-message.ts';
-import { ServerCall } from '../serving/server-call.ts';
+import { ServerCall, tokenOf } from '../serving/server-call.ts';
 import type { Endpoint, ServerState } from '../serving/server-state.ts';
-import { tokenOf } from '../serving/token.ts';
 import { FRAME_HEAD_BYTES, FrameReader } from './frame-reader.ts';
 import { RESPONSE_HEADERS } from './metadata.ts';
 import { endWithMessage, endWithoutResponse, endWithStatus } from './response-end.ts';
@@ -60,9 +59,9 @@ export class GrpcCall extends ServerCall {
     stream.on('data', (chunk: Buffer) => {
       if (call === null) return;
       call.#connection.touch();
-      call.onData(chunk);
+      call.intake.onData(chunk);
     });
-    stream.on('end', () => call?.onInputEnd());
+    stream.on('end', () => call?.intake.onInputEnd());
     stream.on('close', () => {
       call?.onGone();
       call = null;
@@ -136,7 +135,7 @@ export class GrpcCall extends ServerCall {
     this.#stream.close(constants.NGHTTP2_CANCEL);
   }
 
-  protected setPaused(isPaused: boolean): void {
+  setPaused(isPaused: boolean): void {
     if (isPaused) this.#stream.pause();
     else this.#stream.resume();
   }

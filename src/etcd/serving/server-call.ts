@@ -1,18 +1,19 @@
 /**
- * One call from its admission to its end: reads the requests, runs the handler and applies the
- * limits. Subclasses move the bytes, over gRPC or through the gateway.
+ * ServerCall runs one call: it checks the caller, runs the handler, keeps the deadline, and ends
+ * the call. Subclasses move the bytes, over gRPC or through the gateway.
  */
+import type { IncomingHttpHeaders } from 'node:http';
 import { performance } from 'node:perf_hooks';
 import type { TLSSocket } from 'node:tls';
 
 import type { Caller } from '../../api/access.ts';
-import { PAUSED_BYTES, READ_BYTES, type Applicant, type GatePass, type GateRequest } from '../../api/api-gate.ts';
+import type { GatePass, GateRequest } from '../../api/api-gate.ts';
 import type { KvorumNode } from '../../api/kvorum-node.ts';
 import { MAX_TIMEOUT_MS } from '../../api/limits.ts';
 import { replicaStatusOf } from '../../api/replica-status.ts';
 import type { BlockWriter } from '../../block-writer.ts';
 import { KvorumError } from '../../errors.ts';
-import { Outflow, Pace, timeToRead, type Sink } from '../../outflow.ts';
+import { Pace, type Sink } from '../../outflow.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { StreamCall } from '../handler.ts';
 import { LongResponse } from '../long-message.ts';
@@ -26,19 +27,9 @@ import {
   STATUS_HUNG_UP,
   streamTokenEnded,
 } from './call-errors.ts';
-import { RequestQueue } from './request-queue.ts';
+import { RequestIntake, type ReceivingCall, type RequestReader } from './request-intake.ts';
+import { ResponseWriter } from './response-writer.ts';
 import type { Endpoint, ServerState, Supervised } from './server-state.ts';
-
-/** Cuts received bytes into requests. Its methods throw an EtcdError for bad input. */
-export interface RequestReader {
-  /** Bytes that were pushed and are not part of a returned request. */
-  readonly bufferedBytes: number;
-  /** Size that `bufferedBytes` may reach until the next request is complete. */
-  readonly expectedBytes: number;
-  push(chunk: Buffer): void;
-  /** Returns the next request; null if it is not complete. `isLast`: no more bytes follow. */
-  read(isLast: boolean): object | null;
-}
 
 type AnyHandler = (input: object, call: ServerCall) => object | undefined | Promise<object | undefined>;
 
@@ -57,13 +48,13 @@ const WRITES: ReadonlySet<string> = new Set(['Put', 'DeleteRange', 'Txn', 'Compa
 /** Longest delay that a timer can have. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
-export abstract class ServerCall implements StreamCall<object>, Supervised, Applicant {
+export abstract class ServerCall implements StreamCall<object>, Supervised, ReceivingCall {
+  readonly endpoint: Endpoint;
   protected readonly server: ServerState;
-  protected readonly endpoint: Endpoint;
+  protected readonly intake: RequestIntake;
   /** A part of a long response is sent, and its rest is not. */
   protected isMidMessage = false;
   readonly #request: GateRequest;
-  readonly #reader: RequestReader;
   readonly #pass: GatePass;
   /** Times by the monotonic clock. */
   readonly #deadline: number;
@@ -76,46 +67,28 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   #patientUntil: number | null = null;
   /** Term and time at which a write has begun under a leader; null for other calls. */
   #writing: { readonly term: number; readonly since: number } | null = null;
-  /** Begin of the wait for the rest of a request; null if none is awaited. */
-  #readingSince: number | null;
-  /** Begin of the wait for the client to read; null if it does not lag. */
-  #laggingSince: number | null = null;
-  /** Earlier waits for the client to read the only response, which holds its memory meanwhile. */
-  #laggedMs = 0;
-  #queue: RequestQueue<object> | null = null;
-  /** Continues the call after its wait for a limit of the server; null if it does not wait. */
-  #afterWait: (() => void) | null = null;
-  /** The call has its place, and takes its requests. */
-  #isReading = false;
-  /** The only request has arrived, and waits for its turn to be decoded. */
-  #awaitsTurn = false;
-  #isPaused = false;
+  /** Null until a stream or a long response sends its first bytes. */
+  #writer: ResponseWriter | null = null;
   #isWaiter = false;
-  #isInputEnded = false;
-  #isStarted = false;
   #isRunning = false;
-  #hasSent = false;
   #isEnded = false;
   /** Status for the metrics, once the call has ended. */
   #status = 200;
-  #outflow: Outflow | null = null;
   #controller: AbortController | null = null;
   #deadlineTimer: NodeJS.Timeout | null = null;
-  #drain: PromiseWithResolvers<void> | null = null;
 
   /** `timeoutMs`: time limit that the client has set, Infinity for none. */
   constructor(server: ServerState, endpoint: Endpoint, request: GateRequest, reader: RequestReader, timeoutMs: number) {
     this.server = server;
     this.endpoint = endpoint;
     this.#request = request;
-    this.#reader = reader;
     const now = performance.now();
     this.#deadline = now + timeoutMs;
     this.#tokenCheckedAt = now;
-    this.#readingSince = now;
     this.#policyRevision = server.gate.access?.revision ?? 0;
-    this.#isEarly = !server.hasJoined() && endpoint.name !== 'Check';
+    this.#isEarly = !server.hasJoined() && endpoint.class !== 'probe';
     this.#pass = endpoint.route.enter(request);
+    this.intake = new RequestIntake(this, reader, this.#pass, server.budget, now);
   }
 
   /** Stream or response to which the responses are written. */
@@ -133,8 +106,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   protected abstract writeEnd(error: EtcdError | null): void;
   /** Drops the call with its unsent responses. */
   protected abstract reset(): void;
-  /** Stops or resumes the delivery of received bytes. */
-  protected abstract setPaused(isPaused: boolean): void;
+  abstract setPaused(isPaused: boolean): void;
 
   /** Called when the call has become a stream, or only waits. */
   protected onLasting(): void {}
@@ -165,6 +137,10 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     return isLoginOutdated(this.server.gate.access, this.caller, this.#policyRevision);
   }
 
+  get isEnded(): boolean {
+    return this.#isEnded;
+  }
+
   get isAbandoned(): boolean {
     return this.#isEnded && this.#writing !== null && performance.now() - this.#writing.since >= NODE_TIMEOUT_MS;
   }
@@ -192,23 +168,6 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     return Math.min(MAX_TIMER_MS, Math.max(0, this.#deadline - performance.now()) + 2);
   }
 
-  get heldBytes(): number {
-    const { bufferedBytes } = this.#reader;
-    return this.#isPaused || bufferedBytes >= READ_BYTES ? bufferedBytes + PAUSED_BYTES : bufferedBytes;
-  }
-
-  onTurn(refusal: KvorumError | null): void {
-    const next = this.#afterWait!;
-    this.#afterWait = null;
-    if (this.#isEnded) return;
-    try {
-      if (refusal !== null) throw refusal;
-      next();
-    } catch (error) {
-      this.fail(error);
-    }
-  }
-
   metadata(name: string): string | undefined {
     const value = this.#request.headers[name];
     return Array.isArray(value) ? value[0] : value;
@@ -227,7 +186,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     const pace = new Pace(this.server.budget, signal);
     try {
       for await (const chunks of this.encodeLong(message, pace)) {
-        if (this.#laggingSince !== null) {
+        if (this.#writer?.isLagging === true) {
           await this.drained();
           pace.endStep();
         }
@@ -249,19 +208,17 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
 
   #write(chunk: Uint8Array | string): boolean {
     if (!this.beginResponses()) return true;
-    this.#hasSent = true;
-    this.#outflow ??= new Outflow(this.server.budget, this.sink, () => {
-      this.onRead();
-      this.#onDrain();
-    });
-    if (this.#outflow.write(chunk)) return true;
-    this.#laggingSince ??= performance.now();
-    return false;
+    this.#writer ??= new ResponseWriter(
+      this.server.budget,
+      this.sink,
+      this.endpoint.kind === 'unary',
+      this.onRead.bind(this),
+    );
+    return this.#writer.write(chunk);
   }
 
   drained(): Promise<void> {
-    if (this.#isEnded || this.#laggingSince === null) return Promise.resolve();
-    return (this.#drain ??= Promise.withResolvers()).promise;
+    return !this.#isEnded && this.#writer?.isLagging === true ? this.#writer.drained() : Promise.resolve();
   }
 
   holdStream(): () => void {
@@ -275,14 +232,20 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     this.onLasting();
   }
 
+  becomeStream(): boolean {
+    const hasPlace = this.#pass.becomeStream();
+    this.onLasting();
+    this.#armDeadline();
+    return hasPlace;
+  }
+
   /** Admits the call, or answers with the reason for refusing it. */
   begin(): void {
     this.server.supervise(this);
     try {
       if (this.#isEarly) this.#admitEarly();
       else this.#admit();
-      if (this.#pass.takePlace(this)) this.#enter();
-      else this.#await(() => this.#enter());
+      this.intake.begin();
     } catch (error) {
       this.fail(error);
     }
@@ -290,14 +253,14 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
 
   checkLimits(now: number): void {
     const { requestTimeoutMs, stallMs, tokenCheckMs } = this.server.gate.timing;
-    if (now - (this.#laggingSince ?? now) > timeToRead(this.server.budget, stallMs, this.#laggedMs)) {
+    if (this.#writer?.isStalled(now, stallMs) === true) {
       this.onGone();
       this.reset();
     } else if (now >= this.#deadline) {
       this.fail(deadlineExceeded());
     } else if (this.#isWriteStranded(now)) {
       this.fail(etcdError('timeout'));
-    } else if (now - (this.#readingSince ?? now) > requestTimeoutMs) {
+    } else if (now - (this.intake.readingSince ?? now) > requestTimeoutMs) {
       this.fail(new KvorumError('ERR_REQUEST_TIMEOUT', 'the request did not arrive in time'));
     } else if (this.endpoint.kind !== 'unary' && this.server.isLeaderLost && this.#needsLeader) {
       this.fail(this.server.noLeader());
@@ -311,55 +274,13 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     if (this.endpoint.kind !== 'unary') this.fail(etcdError('stopped'));
   }
 
-  /** Called with received bytes. A call with one request ignores all bytes behind it. */
-  protected onData(chunk: Buffer): void {
-    if (this.#isEnded || (this.#isStarted && this.#queue === null)) return;
-    try {
-      this.#reader.push(chunk);
-      if (this.#queue?.isAwaited === true) {
-        this.#queue.wake();
-      } else if (this.#queue !== null) {
-        this.#pause(true);
-        this.#reserve();
-      } else if (this.#isReading) {
-        this.#readOnlyRequest();
-      } else {
-        this.#reserve();
-      }
-    } catch (error) {
-      this.fail(error);
-    }
-  }
-
-  /** Called when the client has closed its side. */
-  protected onInputEnd(): void {
-    this.#isInputEnded = true;
-    this.#queue?.end();
-    if (this.#isEnded || this.#isStarted || !this.#isReading) return;
-    try {
-      this.#readOnlyRequest();
-    } catch (error) {
-      this.fail(error);
-    }
-  }
-
-  /** Called when a lagging client has caught up. */
-  #onDrain(): void {
-    if (this.endpoint.kind === 'unary' && this.#laggingSince !== null) {
-      this.#laggedMs += performance.now() - this.#laggingSince;
-    }
-    this.#laggingSince = null;
-    this.#drain?.resolve();
-    this.#drain = null;
-  }
-
   /** Called when the client has cancelled the call, is gone, or has received the whole response. */
   protected onGone(): void {
-    this.#outflow?.close();
+    this.#writer?.close();
     if (!this.#isEnded) this.#end(STATUS_HUNG_UP, null);
   }
 
-  protected fail(thrown: unknown): void {
+  fail(thrown: unknown): void {
     if (this.#isEnded) return;
     const { access, logger } = this.server.gate;
     const { caller, endpoint, isLoginOutdated: isOutdated } = this;
@@ -380,7 +301,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
 
   /** A write whose leader is gone may never get an answer. Its client can use another member. */
   #isWriteStranded(now: number): boolean {
-    if (this.#writing === null || this.#hasSent || now - this.#writing.since < NODE_TIMEOUT_MS) return false;
+    if (this.#writing === null || this.#writer !== null || now - this.#writing.since < NODE_TIMEOUT_MS) return false;
     return !this.server.hasLeader() || this.node.head().term !== this.#writing.term;
   }
 
@@ -418,127 +339,31 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     if (this.endpoint.kind !== 'unary') throw notStarted();
   }
 
-  #await(next: () => void): void {
-    this.#afterWait = next;
-    // The client is not to blame for the rest of its request while the call does not read.
-    this.#readingSince = null;
-  }
-
-  #pause(isPaused: boolean): void {
-    if (isPaused === this.#isPaused) return;
-    this.#isPaused = isPaused;
-    this.setPaused(isPaused);
-  }
-
-  /** Goes on with a call that has its place among the requests. */
-  #enter(): void {
-    if (this.endpoint.kind !== 'twoWay') {
-      this.#isReading = true;
-      this.#readOnlyRequest();
-      return;
-    }
-    this.#readingSince = null;
-    this.#startStream(() => {
-      this.#isReading = true;
-      this.#queue = new RequestQueue({ take: () => this.#takeFromStream() });
-      if (this.#isInputEnded) this.#queue.end();
-      this.#reserve();
-      this.#start(this.#queue);
-    });
-  }
-
-  /** Reserves memory for the request that is arriving. Returns false if the call waits. */
-  #reserve(): boolean {
-    if (this.#pass.reserveBody(this.#reader.bufferedBytes, this.#reader.expectedBytes)) {
-      this.#afterWait = null;
-      return true;
-    }
-    // A short request arrives meanwhile, so that its queue counts what it really holds.
-    if (this.#reader.bufferedBytes >= READ_BYTES) this.#pause(true);
-    this.#await(this.#afterWait ?? (() => (this.#queue === null ? this.#readOnlyRequest() : this.#queue.wake())));
-    return false;
-  }
-
-  #readOnlyRequest(): void {
-    if (this.#awaitsTurn || !this.#reserve()) return;
-    const { bufferedBytes, expectedBytes } = this.#reader;
-    const { budget } = this.server;
-    const isComplete = this.#isInputEnded || bufferedBytes >= expectedBytes;
-    if (!isComplete || budget.takesAtOnce(bufferedBytes)) return this.#decodeOnlyRequest();
-    this.#awaitsTurn = true;
-    this.#pause(true);
-    this.#await(() => {
-      this.#awaitsTurn = false;
-      this.#decodeOnlyRequest();
-    });
-    budget.turn(bufferedBytes).then(
-      () => this.onTurn(null),
-      (error: KvorumError) => this.onTurn(error),
-    );
-  }
-
-  #decodeOnlyRequest(): void {
-    const { bufferedBytes } = this.#reader;
-    const request = this.#reader.read(this.#isInputEnded);
-    this.#pause(false);
-    if (request === null) {
-      this.#readingSince ??= performance.now();
-      return;
-    }
-    this.#readingSince = null;
-    if (this.timeoutMs === 0) throw deadlineExceeded();
-    this.#isStarted = true;
-    // JSON of unknown length has reserved more than it needs.
-    if (bufferedBytes > READ_BYTES) this.#pass.reserveBody(bufferedBytes, bufferedBytes);
-    if (this.endpoint.kind === 'unary') this.#start(request);
-    else this.#startStream(() => this.#start(request));
-  }
-
-  /** A complete request never waits for memory: taking it frees its bytes. */
-  #takeFromStream(): object | null {
-    if (this.#isEnded) return null;
-    try {
-      const reader = this.#reader;
-      const request = reader.bufferedBytes === 0 ? null : reader.read(this.#isInputEnded);
-      const mayRead = this.#reserve() && request === null;
-      const isPartial = mayRead && reader.bufferedBytes > 0;
-      this.#readingSince = isPartial ? (this.#readingSince ?? performance.now()) : null;
-      if (mayRead) this.#pause(false);
-      return request;
-    } catch (error) {
-      this.fail(error);
-      return null;
-    }
-  }
-
-  #startStream(start: () => void): void {
-    const hasPlace = this.#pass.becomeStream();
-    this.onLasting();
-    this.#armDeadline();
-    if (hasPlace) start();
-    else this.#await(start);
-  }
-
-  #start(input: object): void {
+  start(input: object): void {
     const { name, service } = this.endpoint;
     const handler = this.server.handlers[name] as AnyHandler | undefined;
     if (handler === undefined) throw new EtcdError('UNIMPLEMENTED', `unknown method ${name} for service ${service}`);
-    this.#isStarted = true;
     // An agent cannot take back a write that waits at its member.
     if (WRITES.has(name) && (replicaStatusOf(this.node)?.leaderId ?? null) !== null) {
       this.#writing = { term: this.node.head().term, since: performance.now() };
       this.#patientUntil = this.#endOfWait();
     }
-    const run = (): Promise<object | undefined> => Promise.resolve(this.#pass.run(() => handler(input, this)));
-    // The call can end before `run` returns, if a malformed request has arrived while it waited.
+    // The call can end before the handler returns, if a malformed request has arrived meanwhile.
     this.#isRunning = true;
     try {
-      const attempt = PATIENT.has(name) ? () => this.#runPatiently(run) : run;
       const isStarting = this.endpoint.kind === 'unary' && (this.#isEarly || this.server.isStarting());
-      this.#answerWith(isStarting ? this.#runAtStart(attempt) : attempt());
+      this.#answerWith(isStarting ? this.#runAtStart(handler, input) : this.#run(handler, input));
     } catch (error) {
       if (this.#endHandler()) this.fail(error);
     }
+  }
+
+  #run(handler: AnyHandler, input: object): Promise<object | undefined> {
+    return PATIENT.has(this.endpoint.name) ? this.#runPatiently(handler, input) : this.#runOnce(handler, input);
+  }
+
+  #runOnce(handler: AnyHandler, input: object): Promise<object | undefined> {
+    return Promise.resolve(this.#pass.run(() => handler(input, this)));
   }
 
   /**
@@ -546,11 +371,11 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
    * attempt has the node's short time-out, so that a member without a leader says so soon. A range
    * that is not confirmed in time is repeated only once: this member may lag behind the others.
    */
-  async #runPatiently(run: () => Promise<object | undefined>): Promise<object | undefined> {
+  async #runPatiently(handler: AnyHandler, input: object): Promise<object | undefined> {
     const until = this.#endOfWait();
     for (let attempt = 1; ; attempt++) {
       try {
-        return await run();
+        return await this.#runOnce(handler, input);
       } catch (error) {
         const hasWaited = KvorumError.is(error, 'ERR_OVERLOADED') && error.details['hasWaited'] === true;
         const isLateRead = attempt === 1 && this.endpoint.name === 'Range' && KvorumError.is(error, 'ERR_TIMEOUT');
@@ -561,7 +386,7 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
   }
 
   /** Holds a call until the starting node can serve it. Without a leader, it has no effect. */
-  async #runAtStart(run: () => Promise<object | undefined>): Promise<object | undefined> {
+  async #runAtStart(handler: AnyHandler, input: object): Promise<object | undefined> {
     const { server } = this;
     const waitFor = async (isMet: () => boolean): Promise<void> => {
       while (!isMet() && server.isStarting() && !this.signal.aborted) await server.pause();
@@ -574,13 +399,13 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
       this.#admit();
     }
     try {
-      return await run();
+      return await this.#run(handler, input);
     } catch (error) {
       if (!KvorumError.is(error, 'ERR_NO_LEADER') || server.hasStarted()) throw error;
       await waitFor(() => server.hasStarted());
       if (!server.hasStarted()) throw error;
     }
-    return await run();
+    return await this.#run(handler, input);
   }
 
   #answerWith(result: Promise<object | undefined>): void {
@@ -637,7 +462,13 @@ export abstract class ServerCall implements StreamCall<object>, Supervised, Appl
     // A cancelled call counts until its handler returns. Else a client could exceed every limit.
     if (!this.#isRunning) this.#pass.finish(status, cause);
     this.#controller?.abort();
-    this.#queue?.end();
-    this.#onDrain();
+    this.intake.wake();
+    this.#writer?.endLag();
   }
+}
+
+/** Returns the token in the metadata `token` or `authorization`, with or without `Bearer`. */
+export function tokenOf({ token, authorization }: IncomingHttpHeaders): string | undefined {
+  const given = (typeof token === 'string' && token) || authorization;
+  return given?.replace(/^Bearer +/iu, '') || undefined;
 }

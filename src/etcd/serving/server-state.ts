@@ -41,12 +41,6 @@ export interface Supervised {
   stopAccepting(): void;
 }
 
-/** Methods that a client calls before it has a token. */
-const OPEN: ReadonlySet<MethodName> = new Set(['Authenticate', 'Check']);
-
-/** As in the HTTP API, a limited caller keeps its leases, and can free what it holds. */
-const UNLIMITED: ReadonlySet<MethodName> = new Set(['LeaseKeepAlive', 'LeaseRevoke', 'Unlock', 'Resign']);
-
 /**
  * Methods for which etcd checks no token. Patroni and npm `etcd3` do not log in again when these
  * are refused, and would lose their leases an hour after each login.
@@ -100,17 +94,12 @@ export class ServerState {
 
   /** Registers a method at a path. */
   endpoint(name: MethodName, spec: MethodSpec, path: string): Endpoint {
-    const isOpen = OPEN.has(name);
-    const rules = { method: 'POST', path, isOpen, isProbe: name === 'Check', isUnlimited: UNLIMITED.has(name) };
-    const route = this.gate.route({ ...rules, acceptsExpiredLogin: AFTER_EXPIRY.has(name) });
-    const isResumed = spec.kind !== 'unary' || name === 'Authenticate';
-    return {
-      ...spec,
-      name,
-      route,
-      isResumed,
-      maxRequestBytes: isOpen ? MAX_OPEN_REQUEST_BYTES : this.#maxRequestBytes,
-    };
+    const acceptsExpiredLogin = AFTER_EXPIRY.has(name);
+    const route = this.gate.route({ method: 'POST', path, class: spec.class, acceptsExpiredLogin });
+    const isResumed = spec.kind !== 'unary' || spec.class === 'login';
+    const isOpen = spec.class === 'login' || spec.class === 'probe';
+    const maxRequestBytes = isOpen ? MAX_OPEN_REQUEST_BYTES : this.#maxRequestBytes;
+    return { ...spec, name, route, isResumed, maxRequestBytes };
   }
 
   header(revision: number | undefined): Message<'ResponseHeader'> {

@@ -10,35 +10,24 @@ import { budgetOf } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Role } from '../../machine/access/policy.ts';
 import type { Written } from '../../api/coordination.ts';
-import type { CallerShare } from '../../node/api/access/caller-shares.ts';
-import { runAs, runFrom, type RequestOrigin } from '../../node/platform/caller.ts';
-import { runInSpan } from '../../node/platform/current-span.ts';
-import type { Caller } from '../../api/access.ts';
 import type { AnswerHead, Key } from '../../api/kvorum-node.ts';
 import { holdUntilSent, STEP_WEIGHT } from '../../outflow.ts';
-import type { Span } from '../../tracing.ts';
 import { PAUSED_BYTES, READ_BYTES, type Applicant } from '../../api/api-gate.ts';
 import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
-import { Admission } from '../admission/admission.ts';
 import type { BodyParser } from './body.ts';
-import { enterShare, leaveShare } from './caller-share.ts';
-import { connectionOf } from '../connection.ts';
-import type { BodyReader, Connection } from '../connection.ts';
+import type { BodyReader } from '../connection.ts';
 import { sendParts, sendPieces, type Download } from './download.ts';
 import { EventStream } from './event-stream.ts';
 import type { EventSource } from './event-stream.ts';
 import { KEY_PREFIX, keyOfPath } from './key-path.ts';
 import type { KeyEncoding } from './key-path.ts';
 import { STATUS_HUNG_UP } from '../metrics.ts';
-import type { RouteMetrics } from '../metrics.ts';
 import { REPLAYED } from './idempotency.ts';
 import { MAX_JSON_BYTES } from '../options.ts';
+import { Pass, type ServedRoute } from './pass.ts';
 import { PROBLEM_TYPE, problemOf, reportable } from '../problem.ts';
 import { parseQuery, timeoutIn } from './query.ts';
-import { originOf, recordRefusal } from './request-audit.ts';
-import { endSpan, startSpan } from './request-span.ts';
 import type { QueryOf, QuerySpec } from './query.ts';
-import type { RouteRules } from './route-rules.ts';
 import { withNamelessCertificate } from '../tls/refused-certificate.ts';
 import type { ServerContext } from '../server-context.ts';
 
@@ -65,61 +54,40 @@ export class RequestContext implements BodyReader, Applicant {
   readonly server: ServerContext;
   readonly request: Request;
   readonly requestId: string;
-  readonly #route: RouteRules;
-  readonly #metrics: RouteMetrics;
+  readonly #route: ServedRoute;
   readonly #response: ServerResponse;
-  readonly #connection: Connection;
-  readonly #startedAt = performance.now();
-  /** Null: the request is not traced. */
-  readonly #span: Span | null;
-  /** Null: nothing restricts the caller. */
-  #caller: Caller | null = null;
-  /** Source of the calls; null without an audit log. */
-  readonly #origin: RequestOrigin | null;
-  readonly #admission: Admission;
+  readonly #pass: Pass;
   /** Continues the request after its wait for a limit. */
   #afterWait: (() => void) | null = null;
   /** Time that the request has waited for its place. */
   #queuedMs = 0;
   /** Source of a stream that waits for its place. */
   #source: EventSource | null = null;
-  /** Share of the caller that the request counts towards. */
-  #share: CallerShare | null = null;
   #done = false;
   #isReading = false;
   #receivedBytes = 0;
   #discardedBytes = 0;
 
-  constructor(
-    server: ServerContext,
-    route: RouteRules,
-    metrics: RouteMetrics,
-    request: IncomingMessage,
-    response: ServerResponse,
-  ) {
+  constructor(server: ServerContext, route: ServedRoute, request: IncomingMessage, response: ServerResponse) {
     this.server = server;
     this.request = request;
     this.#route = route;
-    this.#metrics = metrics;
     this.#response = response;
-    this.#connection = connectionOf(request.socket);
-    this.#connection.last = response;
-    this.#admission = new Admission(server.limiter, route, this.#connection, request.headers, this);
     this.requestId = server.requestId(request.headers['x-request-id']);
-    this.#origin = server.audit === null ? null : originOf(request, this.requestId);
-    this.#span = server.tracer === null ? null : startSpan(server.tracer, request, route);
+    this.#pass = new Pass(server, route, request, request.method ?? '', this.requestId);
+    this.#pass.connection.last = response;
   }
 
   /** Runs `handle` when the request has a place, or answers with the reason for refusing it. */
   begin(handle: (context: RequestContext) => void): void {
     try {
       if (!this.#admit()) return;
-      if (this.#admission.enter()) {
+      if (this.#pass.load.enter(this)) {
         this.run(() => handle(this));
         return;
       }
       this.#await(() => {
-        this.#queuedMs = Math.floor(performance.now() - this.#startedAt);
+        this.#queuedMs = Math.floor(performance.now() - this.#pass.startedAt);
         this.run(() => handle(this));
       });
     } catch (error) {
@@ -129,7 +97,7 @@ export class RequestContext implements BodyReader, Applicant {
 
   get maxWaitMs(): number {
     const timeoutMs = timeoutIn(this.#rawQuery) ?? DEFAULT_TIMEOUT_MS;
-    return Math.max(1, this.#startedAt + timeoutMs - performance.now());
+    return Math.max(1, this.#pass.startedAt + timeoutMs - performance.now());
   }
 
   get heldBytes(): number {
@@ -154,39 +122,33 @@ export class RequestContext implements BodyReader, Applicant {
     this.#afterWait = next;
     // The connection tells only its newest request that it has closed.
     this.request.once('close', () => {
-      if (this.request.socket.destroyed && (this.#admission.isWaiting || this.#isReading)) this.hangUp();
+      if (this.request.socket.destroyed && (this.#pass.load.isWaiting || this.#isReading)) this.hangUp();
     });
   }
 
   /** Checks the caller. Answers with the reason if it is refused. */
   #admit(): boolean {
     const { server, request } = this;
-    const { always, open, linkable = false } = this.#route;
-    const refused = (always ? null : server.refusal()) ?? server.browsers.refusal(request, linkable);
+    const refused = this.#pass.portRefusal(request);
     if (refused !== null) {
       this.fail(refused);
       return false;
     }
-    const caller = open ? 'everyone' : server.callerOf(request, this.#startedAt);
+    const caller = this.#route.open ? 'everyone' : server.callerOf(request, this.#pass.startedAt);
     if (caller === null) {
       this.fail(server.unauthenticated(request), ['WWW-Authenticate', 'Bearer realm="kvorum"']);
       return false;
     }
-    if (caller !== 'everyone') this.#caller = caller;
     // RFC 9112 §3.2. Node.js would refuse it without a problem document.
     if (request.headers.host === undefined && request.httpVersion === '1.1') {
       this.fail(new KvorumError('ERR_INVALID_ARGUMENT', 'the Host header is missing'));
       return false;
     }
-    const at = { connection: this.#connection, socket: request.socket };
-    const share = enterShare(server.shares, this.#caller, at, this.#route);
-    if (share instanceof KvorumError) {
-      // A caller with too many connections must not keep this one.
-      this.fail(share, share.details['reason'] === 'connections' ? ['Connection', 'close'] : []);
-      return false;
-    }
-    this.#share = share;
-    return true;
+    const limited = this.#pass.admit(caller);
+    // A caller with too many connections must not keep this one.
+    if (limited !== null)
+      this.fail(limited, limited.details['reason'] === 'connections' ? ['Connection', 'close'] : []);
+    return limited === null;
   }
 
   /** Checks the token again, for an answer that lasts. */
@@ -196,17 +158,12 @@ export class RequestContext implements BodyReader, Applicant {
 
   /** Runs a part of the request for its caller, whose permissions the node checks. */
   run(task: () => void): void {
-    const span = this.#span;
-    const origin = this.#origin;
-    const traced = span === null ? task : () => runInSpan(span, task);
-    const recorded = origin === null ? traced : () => runFrom(origin, traced);
-    if (this.#caller === null) recorded();
-    else runAs(this.#caller, recorded);
+    this.#pass.run(task);
   }
 
   /** Aborts when the client disconnects. */
   get signal(): AbortSignal {
-    return this.#connection.signal;
+    return this.#pass.connection.signal;
   }
 
   /**
@@ -214,9 +171,8 @@ export class RequestContext implements BodyReader, Applicant {
    * other requests. Throws ERR_OVERLOADED if too many calls wait.
    */
   wait(): void {
-    this.#admission.becomeWaiter();
-    this.#leaveShare();
-    this.#connection.waiting = true;
+    this.#pass.becomeWaiter();
+    this.#pass.connection.waiting = true;
   }
 
   /** Parses the query. Its `timeout` is what the wait for a place has left. */
@@ -300,7 +256,7 @@ export class RequestContext implements BodyReader, Applicant {
     const complete = (): void => {
       this.#isReading = false;
       // With pipelining, the body of the next request may be arriving already.
-      if (this.#connection.reading === this) this.#connection.reading = null;
+      if (this.#pass.connection.reading === this) this.#pass.connection.reading = null;
       const budget = budgetOf(this.server.node);
       if (budget.takesAtOnce(this.#receivedBytes)) handOver();
       else this.settle(budget.turn(this.#receivedBytes, { timeoutMs: this.maxWaitMs }), handOver);
@@ -309,7 +265,7 @@ export class RequestContext implements BodyReader, Applicant {
       if (this.#done) return;
       const size = this.#receivedBytes;
       try {
-        if (length === undefined) this.#admission.reserveBody(size, size);
+        if (length === undefined) this.#pass.load.reserveBody(size, size);
         const body = chunks === null ? (first ?? NO_BYTES) : Buffer.concat(chunks, size);
         // The listeners last as long as the request, and must not keep a second copy.
         chunks = null;
@@ -320,7 +276,7 @@ export class RequestContext implements BodyReader, Applicant {
       }
     };
     this.#isReading = true;
-    if (!request.complete) this.#connection.reading = this;
+    if (!request.complete) this.#pass.connection.reading = this;
     request.on('data', (chunk: Buffer) => {
       if (this.#done) {
         this.#discard(chunk);
@@ -333,7 +289,7 @@ export class RequestContext implements BodyReader, Applicant {
         if (size > limit) throw tooLarge(limit);
         // A long body of unknown length may reach the limit.
         const expected = Number(length ?? (size > READ_BYTES ? limit : size));
-        if (this.#admission.reserveBody(size, expected)) return;
+        if (this.#pass.load.reserveBody(size, expected)) return;
         request.pause();
         this.#await(() => (request.readableEnded ? complete() : request.resume()));
       } catch (error) {
@@ -341,7 +297,7 @@ export class RequestContext implements BodyReader, Applicant {
       }
     });
     request.on('end', () => {
-      if (!this.#done && !this.#admission.isWaiting) complete();
+      if (!this.#done && !this.#pass.load.isWaiting) complete();
     });
   }
 
@@ -452,12 +408,7 @@ export class RequestContext implements BodyReader, Applicant {
   /** Answers with a problem. Any error other than a KvorumError is logged as ERR_INTERNAL. */
   fail(thrown: unknown, headers: string[] = []): void {
     if (this.#done) return;
-    const { audit } = this.server;
-    if (audit !== null && this.#origin !== null) {
-      // A query may have a secret, such as a token in the wrong place.
-      const request = `${this.request.method} ${this.#target.split('?', 1)[0]}`;
-      recordRefusal(audit, thrown, { request, caller: this.#caller, origin: this.#origin });
-    }
+    this.#pass.auditRefusal(thrown, this.#target);
     if (this.request.socket.destroyed) {
       // The client is gone, which has most likely caused the error through `signal`.
       this.#finish(STATUS_HUNG_UP);
@@ -488,7 +439,7 @@ export class RequestContext implements BodyReader, Applicant {
     }
     this.#source = source;
     try {
-      if (this.#admission.becomeStream()) this.#startStream(source);
+      if (this.#pass.load.becomeStream()) this.#startStream(source);
       else this.#await(() => this.#startStream(source));
     } catch (error) {
       this.fail(error);
@@ -496,7 +447,7 @@ export class RequestContext implements BodyReader, Applicant {
   }
 
   onStreamEnd(): void {
-    this.#admission.leave();
+    this.#pass.load.leave();
   }
 
   #startStream(source: EventSource): void {
@@ -513,11 +464,10 @@ export class RequestContext implements BodyReader, Applicant {
     response.removeHeader('Transfer-Encoding');
     const head = node.head();
     response.writeHead(200, this.#head(200, headers, head, head.revision));
-    // Recorded now, because the duration of a stream says nothing about the speed of this node.
     this.#source = null;
     this.#record(200);
     const stream = new EventStream(streams, response, source, this);
-    this.#connection.probe = () => stream.sendHeartbeat();
+    this.#pass.connection.probe = () => stream.sendHeartbeat();
     streams.add(stream);
   }
 
@@ -540,7 +490,7 @@ export class RequestContext implements BodyReader, Applicant {
     this.#response.writeHead(200, this.#head(200, headers, node.head(), revision));
     this.#finish(200);
     // The connection ends with the file, and is not idle until then.
-    this.#connection.calls++;
+    this.#pass.connection.calls++;
     sendParts(this.#response, file, streams.limits.stallMs, () => this.#checkLasting(role))
       .catch((error: unknown) => {
         const { requestId } = this;
@@ -588,21 +538,14 @@ export class RequestContext implements BodyReader, Applicant {
 
   #finish(status: number): void {
     this.#record(status);
-    this.#admission.leave();
+    this.#pass.load.leave();
     this.#source?.close();
   }
 
   #record(status: number): void {
     this.#done = true;
-    if (this.#span !== null) endSpan(this.#span, status);
-    if (this.#connection.reading === this) this.#connection.reading = null;
-    this.#metrics.record(status, (performance.now() - this.#startedAt) / 1000);
-    this.#leaveShare();
-  }
-
-  #leaveShare(): void {
-    if (this.#share !== null) leaveShare(this.server.shares, this.#share);
-    this.#share = null;
+    if (this.#pass.connection.reading === this) this.#pass.connection.reading = null;
+    this.#pass.end(status);
   }
 
   #discard(chunk: Buffer): void {

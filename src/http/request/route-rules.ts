@@ -37,7 +37,7 @@ export interface RouteRules {
    */
   readonly always: boolean;
   /** Frees something or keeps it alive: no other load and no limit of its caller delays it. */
-  readonly unlimited?: boolean;
+  readonly isFreeing?: boolean;
   /** Takes no place of a caller with a token. */
   readonly isLogin?: boolean;
   /** May change something: an internal error leaves its outcome unknown. */

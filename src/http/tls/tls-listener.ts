@@ -12,7 +12,7 @@ import { createServer, type Server } from 'node:tls';
 import { stageOf, type CredentialEnd } from '../../credential-ends.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Logger, TlsOptions } from '../../api/kvorum-node.ts';
-import type { ConnectionTable } from '../admission/connection-table.ts';
+import type { ConnectionTable } from '../load-control/connection-table.ts';
 import { closeServer } from '../further-addresses.ts';
 import { RefusalLog } from '../refusal-log.ts';
 import {

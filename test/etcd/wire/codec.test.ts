@@ -14,7 +14,7 @@ import { layoutOf, type Field, type Fields } from '../../../src/etcd/layout.ts';
 import type { MessageInit, MessageName } from '../../../src/etcd/messages.ts';
 import { METHODS } from '../../../src/etcd/methods.ts';
 import { ENUMS, MESSAGES } from '../../../src/etcd/schema.ts';
-import type { RequestReader } from '../../../src/etcd/serving/server-call.ts';
+import type { RequestReader } from '../../../src/etcd/serving/request-intake.ts';
 import * as fc from '../../property.ts';
 import { frame } from './frames.ts';
 

@@ -2,9 +2,9 @@
  * RequestLimiter bounds the load of all APIs on the HTTP port. They share the event loop with Raft:
  * if they fill it, heartbeats are late and the cluster loses its leader.
  *
- * A request beyond a bound waits (admission.ts). Calls that free something or keep it alive have a
- * lane of their own, so no other load delays or displaces them. Logins have a third lane: they need
- * no token, and wait long for the check of their passwords.
+ * A request beyond a bound waits (request-load.ts). Calls that free something or keep it alive have
+ * a lane of their own, so no other load delays or displaces them. Logins have a third lane: they
+ * need no token, and wait long for the check of their passwords.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 

@@ -6,8 +6,8 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { KvorumError } from '../../../src/errors.ts';
-import { Admission } from '../../../src/http/admission/admission.ts';
-import { RequestLimiter, type RequestLimits } from '../../../src/http/admission/request-limiter.ts';
+import { RequestLoad } from '../../../src/http/load-control/request-load.ts';
+import { RequestLimiter, type RequestLimits } from '../../../src/http/load-control/request-limiter.ts';
 import { connectionOf } from '../../../src/http/connection.ts';
 import { currentCaller, runAs } from '../../../src/node/platform/caller.ts';
 import * as fc from '../../property.ts';
@@ -29,11 +29,11 @@ function limiterOf(limits: Partial<RequestLimits> = {}): RequestLimiter {
   return limiter;
 }
 
-type Step = (admission: Admission) => boolean;
+type Step = (load: RequestLoad) => boolean;
 
 /** Request that takes its steps one by one, and leaves when it is refused. */
 class Request {
-  readonly admission: Admission;
+  readonly load: RequestLoad;
   readonly steps: Step[];
   readonly maxWaitMs = 60_000;
   readonly heldBytes = 0;
@@ -41,19 +41,19 @@ class Request {
   isEnded = false;
   callerAtTurn: unknown;
 
-  constructor(limiter: RequestLimiter, steps: readonly Step[] = [], unlimited = false) {
-    const rules = { open: false, always: false, mutating: true, unlimited };
-    this.admission = new Admission(limiter, rules, connectionOf(new EventEmitter() as Socket), {}, this);
-    this.steps = [(admission) => admission.enter(), ...steps];
+  constructor(limiter: RequestLimiter, steps: readonly Step[] = [], isFreeing = false) {
+    const rules = { open: false, always: false, mutating: true, isFreeing };
+    this.load = new RequestLoad(limiter, rules, connectionOf(new EventEmitter() as Socket), {});
+    this.steps = [(load) => load.enter(this), ...steps];
     this.advance();
   }
 
   advance(): void {
-    if (this.isEnded || this.admission.isWaiting) return;
+    if (this.isEnded || this.load.isWaiting) return;
     const step = this.steps.shift();
     if (step === undefined) return this.end();
     try {
-      step(this.admission);
+      step(this.load);
     } catch (error) {
       this.onTurn(error as KvorumError);
     }
@@ -61,7 +61,7 @@ class Request {
 
   end(): void {
     this.isEnded = true;
-    this.admission.leave();
+    this.load.leave();
   }
 
   onTurn(refusal: KvorumError | null): void {
@@ -73,10 +73,10 @@ class Request {
 
 const body =
   (bytes: number): Step =>
-  (admission) =>
-    admission.reserveBody(bytes, bytes);
-const stream: Step = (admission) => admission.becomeStream();
-const waiter: Step = (admission) => (admission.becomeWaiter(), true);
+  (load) =>
+    load.reserveBody(bytes, bytes);
+const stream: Step = (load) => load.becomeStream();
+const waiter: Step = (load) => (load.becomeWaiter(), true);
 
 const anyRequest = fc.record({
   // The body grows in parts, and may exceed the whole bound.
@@ -133,7 +133,7 @@ test('requests start in their order, without the caller of the request that made
   runAs({ name: 'orders', tokenId: null }, () => first.end());
   const third = new Request(limiter);
   await nextTurn();
-  expect([second.admission.isWaiting, third.admission.isWaiting]).toEqual([false, true]);
+  expect([second.load.isWaiting, third.load.isWaiting]).toEqual([false, true]);
   expect(second.callerAtTurn).toBeNull();
   limiter.stopAccepting();
   expect(third.refusal).toBe('closing');
@@ -144,7 +144,7 @@ test('a full queue refuses a request, and takes the next one when a client has l
   const requests = Array.from({ length: 4 }, () => new Request(limiter));
   expect(requests.map(({ refusal }) => refusal)).toEqual([null, null, null, 'requests']);
   requests[1]!.end();
-  expect(new Request(limiter).admission.isWaiting).toBe(true);
+  expect(new Request(limiter).load.isWaiting).toBe(true);
   limiter.stopAccepting();
 });
 
@@ -163,7 +163,7 @@ test('while the event loop is late, a few requests start, and the others wait fo
   sampleAfter(750);
   for (let count = 0; count < 500; count++) void new Request(limiter);
   expect(limiter.inflightRequests).toBe(32);
-  expect(new Request(limiter, [], true).admission.isWaiting).toBe(false);
+  expect(new Request(limiter, [], true).load.isWaiting).toBe(false);
   sampleAfter(750);
   expect(limiter.taking.requests.used).toBe(64);
   sampleAfter(50);

@@ -1,5 +1,5 @@
 /**
- * Admission is what one request holds of the bounds of the server: a place, memory for its body,
+ * RequestLoad is what one request holds of the bounds of the server: a place, memory for its body,
  * and its connection. If a bound is reached, the request waits in the queue of that bound. It is
  * refused only if its time is over, or the queue is full.
  *
@@ -32,13 +32,14 @@ interface Wait extends Demand {
  * The methods that return a boolean return false if the request waits: `onTurn` of its applicant
  * follows. They throw ERR_OVERLOADED if it cannot wait, and ERR_CLOSED while the node closes.
  */
-export class Admission {
+export class RequestLoad {
   readonly #limiter: RequestLimiter;
   /** Null for a probe, which no bound holds for. */
   readonly #lane: Lane | null;
   readonly #connection: Connection;
   readonly #headers: IncomingHttpHeaders;
-  readonly #applicant: Applicant;
+  /** Set by `enter`. */
+  #applicant: Applicant | null = null;
   #wait: Wait | null = null;
   /** Pool of the places that the request holds. */
   #places: Pool | null = null;
@@ -52,16 +53,14 @@ export class Admission {
 
   constructor(
     limiter: RequestLimiter,
-    { always, unlimited = false, isLogin = false }: RouteRules,
+    { always, isFreeing = false, isLogin = false }: RouteRules,
     connection: Connection,
     headers: IncomingHttpHeaders,
-    applicant: Applicant,
   ) {
     this.#limiter = limiter;
-    this.#lane = always ? null : unlimited ? limiter.freeing : isLogin ? limiter.logins : limiter.taking;
+    this.#lane = always ? null : isFreeing ? limiter.freeing : isLogin ? limiter.logins : limiter.taking;
     this.#connection = connection;
     this.#headers = headers;
-    this.#applicant = applicant;
   }
 
   get isWaiting(): boolean {
@@ -73,12 +72,13 @@ export class Admission {
   }
 
   /** Takes a place among the requests in progress. */
-  enter(): boolean {
+  enter(applicant: Applicant): boolean {
     const limiter = this.#limiter;
     const lane = this.#lane;
     const connection = this.#connection;
     // The request cannot wait for this bound: it would occupy the connection meanwhile.
     if (this.#isTaking && !limiter.connections.beginTaking(connection)) throw limiter.shed('connections');
+    this.#applicant = applicant;
     this.#isEntered = true;
     connection.calls++;
     connection.wasUsed = true;
@@ -176,10 +176,10 @@ export class Admission {
       pool,
       amount: 0,
       heldBytes: 0,
-      timer: setTimeout(() => this.#settle(false), this.#applicant.maxWaitMs).unref(),
+      timer: setTimeout(() => this.#settle(false), this.#applicant!.maxWaitMs).unref(),
       settle: (isGranted) => this.#settle(isGranted),
     });
-    if (pool.enqueue(wait, amount, REQUEST_BYTES + headerBytesOf(this.#headers) + this.#applicant.heldBytes))
+    if (pool.enqueue(wait, amount, REQUEST_BYTES + headerBytesOf(this.#headers) + this.#applicant!.heldBytes))
       return false;
     this.#withdraw();
     throw this.#limiter.shed(this.#limiter.reasonOf(pool, this.#lane!));
@@ -189,7 +189,7 @@ export class Admission {
     const { pool, amount } = this.#wait!;
     this.#withdraw();
     if (isGranted) this.#hold(pool, amount);
-    this.#applicant.onTurn(isGranted ? null : this.#limiter.shed(this.#limiter.reasonOf(pool, this.#lane!)));
+    this.#applicant!.onTurn(isGranted ? null : this.#limiter.shed(this.#limiter.reasonOf(pool, this.#lane!)));
   }
 
   #withdraw(): void {
