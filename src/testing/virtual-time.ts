@@ -71,7 +71,7 @@ export class VirtualTime {
         // If all other nodes are down, a starting node may need even longer to schedule its first
         // event.
         if (++idle === MAX_IDLE) throw new Error('no events left');
-        await settleMicrotasks();
+        await drainMicrotasks();
         continue;
       }
       idle = 0;
