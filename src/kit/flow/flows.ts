@@ -103,7 +103,7 @@ export class Flows implements ServicePart {
     this.#results = new ResultWaits(context);
     this.#resultLease = new ResultLease(context);
     this.#restores = new Restores(context, history, this.#resultLease);
-    this.#writes = new WriteBatcher(context);
+    this.#writes = new WriteBatcher(context, history?.copies);
     this.#failingSteps = new FailingSteps(context, this.#flows);
     this.#stalls = new StallWatch(context.environment);
     this.#kept = new KeptAttempts(context.environment);

@@ -1,16 +1,19 @@
 /**
  * Combines the writes of many runs into few commits. A write begins at once if few are under way.
  * The other writes wait, and then share a commit. Unless they fill a commit, they also wait for a
- * large commit to end, and for its runs to write again.
+ * large commit to end, for its copy in the database, and for its runs to write again.
  */
 import type { Operation, Shard } from '../../client/index.ts';
 import { ownedShard } from '../cells/cell-shard.ts';
 import type { KitContext } from '../types.ts';
+import type { JournalCopies } from './copies/journal-copies.ts';
 import { writeOwned } from './owned-writes.ts';
 import type { OwnedWriteOptions } from './owned-writes.ts';
 
 /** Makes the operations of a write. It is called again if they have to be sent again. */
 type MakeOperations = () => readonly Operation[] | Promise<readonly Operation[]>;
+
+type Copies = Pick<JournalCopies, 'pending'>;
 
 interface WaitingWrite {
   readonly shard: Shard;
@@ -35,6 +38,7 @@ const TIMEOUT = '5s';
 
 export class WriteBatcher {
   readonly #context: KitContext;
+  readonly #copies: Copies | undefined;
   #waiting: WaitingWrite[] = [];
   #waitingOperations = 0;
   #waitingLength = 0;
@@ -42,8 +46,9 @@ export class WriteBatcher {
   /** Large commits that are under way, or whose runs may still return. */
   #largeCommits = 0;
 
-  constructor(context: KitContext) {
+  constructor(context: KitContext, copies?: Copies) {
     this.#context = context;
+    this.#copies = copies;
   }
 
   /**
@@ -105,9 +110,15 @@ export class WriteBatcher {
   }
 
   #endLargeSoon(): void {
-    this.#context.environment.after(RETURN_MS, () => {
+    const end = (): void => {
       this.#largeCommits--;
       this.#commitNext();
+    };
+    this.#context.environment.after(RETURN_MS, () => {
+      const copied = this.#copies?.pending ?? null;
+      if (copied === null) end();
+      // The runs return in the same turn as their copy.
+      else void copied.then(() => process.nextTick(end));
     });
   }
 

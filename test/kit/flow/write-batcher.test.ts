@@ -17,8 +17,16 @@ interface Played {
   readonly tookMs: number;
 }
 
-/** Lets each run write `steps` times. `stepMs` returns the duration of the steps of a run. */
-async function play(runs: number, steps: number, stepMs: (run: number) => number = () => 0): Promise<Played> {
+/**
+ * Lets each run write `steps` times. `stepMs` returns the duration of the steps of a run. `copyMs`:
+ * duration of the copy of a commit; 0 without a database.
+ */
+async function play(
+  runs: number,
+  steps: number,
+  stepMs: (run: number) => number = () => 0,
+  copyMs = 0,
+): Promise<Played> {
   const time = new VirtualTime();
   const environment = time.process(() => 0);
   const sleep = (ms: number): Promise<void> => new Promise((resolve) => environment.after(ms, resolve));
@@ -28,11 +36,14 @@ async function play(runs: number, steps: number, stepMs: (run: number) => number
     await sleep(COMMIT_MS);
     return { succeeded: true };
   };
-  const batcher = new WriteBatcher({ environment, client: { txn } } as unknown as KitContext);
+  const copies: { pending: Promise<void> | null } = { pending: null };
+  const copy = (): Promise<void> => (copies.pending ??= sleep(copyMs).then(() => void (copies.pending = null)));
+  const batcher = new WriteBatcher({ environment, client: { txn } } as unknown as KitContext, copies);
   const work = async (run: number): Promise<number> => {
     for (let step = 0; step < steps; step++) {
       if (stepMs(run) > 0) await sleep(stepMs(run));
       expect(await batcher.write(SHARD, () => [put(`${run}/${step}`, '')])).toBe(true);
+      if (copyMs > 0) await copy();
     }
     return time.now;
   };
@@ -40,8 +51,8 @@ async function play(runs: number, steps: number, stepMs: (run: number) => number
   return { sizes, endedAtMs, tookMs: time.now };
 }
 
-test('32 runs with quick steps come to share each commit', async () => {
-  const { sizes } = await play(32, 20);
+test.each([0, 3, 20])('32 runs with quick steps come to share each commit, if its copy takes %i ms', async (copyMs) => {
+  const { sizes } = await play(32, 20, () => 0, copyMs);
   expect(sizes.filter((size) => size === 32).length).toBeGreaterThanOrEqual(18);
   expect(sizes.length).toBeLessThanOrEqual(24);
 });

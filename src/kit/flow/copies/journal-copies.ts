@@ -93,6 +93,12 @@ export class JournalCopies {
     return new Set([...late.map(keyOf), ...this.#refused]).size;
   }
 
+  /** Resolves when no run waits for one of the present changes. Null if none does. */
+  get pending(): Promise<void> | null {
+    if (this.#isBehind) return null;
+    return ([...this.#lacks.values()].at(-1) ?? this.#sent[0])?.copied.promise ?? null;
+  }
+
   /** Resolves when the database has the change, or is too late for it. Never rejects. */
   change(name: RunName, { commit, dropped = [], taken = [] }: CopyRequest): Promise<void> {
     const key = keyOf(name);
