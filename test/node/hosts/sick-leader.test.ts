@@ -43,6 +43,17 @@ describe('a sick leader', () => {
     expect(sicknessesAt(at)).toEqual({ [sick.name]: CAUSES[kind] });
   });
 
+  test.each([1, 1.5])('that is starved hands over before a lease of 5 s is lost: scale %f', async (scale) => {
+    const { cluster, infect, warnings, write } = await hostCluster();
+    const sick = cluster.leader!;
+    const at = followersOf(cluster)[0]!;
+    await write(() => at, 2000);
+    infect(sick, 'starved', scale);
+    await write(() => at, 2600);
+    expect(at.node.cluster().leader).not.toBeOneOf([null, sick.name]);
+    expect(warnings[0]).toMatch(/^handing the lead to n.: its process gets too little processor time; it has stood/u);
+  });
+
   test('is named in its log and metrics until it has recovered', async () => {
     const { cluster, infect, warnings, write } = await hostCluster();
     const sick = cluster.leader!;
@@ -182,6 +193,20 @@ describe('no false alarm', () => {
     await write(() => leader, 20_000, 250);
     for (const cure of cures) cure();
     await write(() => leader, 20_000, 250);
+    expect([term(), warnings]).toEqual([before, []]);
+  });
+
+  const starvations = [0.5, 0.85, 1].flatMap((scale) => [0, 130, 390].map((apartMs) => ({ scale, apartMs })));
+  test.each(starvations)('if all hosts starve at scale $scale, $apartMs ms apart', async ({ scale, apartMs }) => {
+    const { cluster, infect, term, warnings, write } = await hostCluster();
+    const leader = cluster.leader!;
+    const before = term();
+    await write(() => leader, 2000);
+    for (const node of [...followersOf(cluster), leader]) {
+      infect(node, 'starved', scale);
+      await cluster.advance(apartMs);
+    }
+    await write(() => leader, 5000, 250);
     expect([term(), warnings]).toEqual([before, []]);
   });
 

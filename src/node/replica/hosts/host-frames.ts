@@ -12,7 +12,8 @@ export const HOSTS_PROTOCOL = 4;
 export type HostMessage =
   /** `asksAll`: the sender has noticed something, so the receiver must send probes too. */
   | { readonly type: 'probe'; readonly sentMs: number; readonly asksAll: boolean }
-  | { readonly type: 'echo'; readonly sentMs: number }
+  /** `delayMs`: see `HostMeter.delayMs`. */
+  | { readonly type: 'echo'; readonly sentMs: number; readonly delayMs: number }
   | {
       readonly type: 'report';
       readonly report: HostReport;
@@ -30,7 +31,7 @@ export function encodeHostMessage(message: HostMessage): Uint8Array[] {
 
 function fieldsOf(message: HostMessage): unknown[] {
   if (message.type === 'probe') return [message.sentMs, message.asksAll];
-  if (message.type === 'echo') return [message.sentMs];
+  if (message.type === 'echo') return [message.sentMs, message.delayMs];
   if (message.type === 'chosen') return [message.term];
   const { report, sickness, handover } = message;
   return [
@@ -51,7 +52,7 @@ export function decodeHostMessage(bytes: Uint8Array): HostMessage {
   const type = TYPES[count(code)];
   if (type === undefined) throw malformedFrame('hosts');
   if (type === 'probe') return { type, sentMs: time(fields[0]), asksAll: fields[1] === true };
-  if (type === 'echo') return { type, sentMs: time(fields[0]) };
+  if (type === 'echo') return { type, sentMs: time(fields[0]), delayMs: time(fields[1]) };
   if (type === 'chosen') return { type, term: count(fields[0]) };
   const [disk, pause, load, links, sickness, handover] = fields;
   return {

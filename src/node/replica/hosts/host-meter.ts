@@ -3,6 +3,7 @@ import type { NodeId } from '../../../raft/types.ts';
 import type { Store } from '../../../storage/types.ts';
 import type { Environment } from '../../platform/env.ts';
 import type { HostReport } from './leader-choice.ts';
+import { Starvation } from './starvation.ts';
 import { NOTICEABLE_MS, RECENT_SECONDS, WorstTimes, type Spread } from './worst-times.ts';
 
 /** Seconds in a row with an answer, or without one, from which a voter counts as such. */
@@ -32,6 +33,7 @@ interface Link {
 }
 
 export class HostMeter {
+  readonly starvation = new Starvation();
   readonly #env: Pick<Environment, 'now' | 'cpuMs'>;
   readonly #store: Pick<Store, 'stats'>;
   readonly #disk = new WorstTimes();
@@ -54,6 +56,7 @@ export class HostMeter {
     if (lateMs < LATE_MS) return;
     const isBusy = this.#takeCpuMs() >= BUSY_SHARE * lateMs;
     (isBusy ? this.#load : this.#pause).record(lateMs);
+    if (!isBusy) this.starvation.paused(lateMs, this.#env.now());
   }
 
   /** Call it equally often on all members, because the longest of more samples is longer. */
@@ -137,6 +140,11 @@ export class HostMeter {
   get isSlow(): boolean {
     const { disk, pause, links } = this.report();
     return [disk, pause, ...links.values()].some((spread) => spread === null || spread.low >= NOTICEABLE_MS);
+  }
+
+  /** Time by which the disk and the pauses of this member delay a write, now or often. */
+  get delayMs(): number {
+    return Math.max(this.#disk.spread.high, this.#pause.spread.high, this.#pause.latestHigh);
   }
 
   report(): HostReport {

@@ -75,6 +75,8 @@ export class HostMonitor {
   #healthySeconds = 0;
   /** `commit`: a second ago. A rival that lacks it would stop the writes during a transfer. */
   #leading = { term: 0, seconds: 0, commit: 0 };
+  /** This member may begin a transfer in this second. */
+  #isFree = false;
 
   constructor(options: HostMonitorOptions) {
     this.#options = options;
@@ -95,11 +97,16 @@ export class HostMonitor {
 
   /** Called several times a second. */
   tick(): void {
-    const { env, id, replica } = this.#options;
-    const now = env.now();
+    const now = this.#options.env.now();
     this.meter.sample();
-    if (now - this.#secondMs < SECOND_MS) return;
+    if (now - this.#secondMs >= SECOND_MS) this.#endSecond(now);
+    if (this.#isFree && this.meter.starvation.isSuspected(now)) this.#checkStarvation(now);
+  }
+
+  #endSecond(now: number): void {
+    const { id, replica } = this.#options;
     this.#secondMs = now;
+    this.#isFree = false;
     const status = replica.core.status();
     const { voters } = status.configuration;
     this.#others = voters.includes(id) ? voters.filter((voter) => voter !== id) : [];
@@ -110,10 +117,10 @@ export class HostMonitor {
     const unmeasured = this.#others.filter((other) => this.meter.distanceMs(other) === Infinity);
     if (unmeasured.length > 0) this.#send(unmeasured, { type: 'probe', sentMs: now, asksAll: false });
     if (isWorse || this.#needsSurvey(status, now)) this.#surveyUntilMs = now + SURVEY_MS;
-    const mayHandOver = this.#mayHandOver(status, now);
+    this.#isFree = this.#mayHandOver(status, now);
     if (now < Math.max(this.#surveyUntilMs, this.#askedUntilMs)) {
       this.#startProbes();
-      this.#judge(status, mayHandOver, now);
+      this.#judge(status, now);
     } else this.close();
     this.#leading.commit = status.commit;
   }
@@ -140,8 +147,8 @@ export class HostMonitor {
     return { ms, silentVoters: this.#others.filter((other) => report.links.get(other) === null).length };
   }
 
-  #judge(status: RaftStatus, mayHandOver: boolean, now: number): void {
-    const { id, isTrusted, logger, name: node, replica } = this.#options;
+  #judge(status: RaftStatus, now: number): void {
+    const { id } = this.#options;
     const report = this.meter.report();
     const reports = new Map([[id, report]]);
     for (const [from, each] of this.#reports) if (now - each.atMs < FRESH_MS) reports.set(from, each.report);
@@ -149,30 +156,47 @@ export class HostMonitor {
     const better = chooseLeader(hosts, id, this.#others);
     this.#diagnose(better === null || this.#isOnlyFar(better) ? null : better, now);
     if (status.role === 'leader' && hasPromisingRival(hosts, id)) this.#prolongSurvey(now);
-    const able = status.progress.filter(
-      (rival) =>
-        rival.active && rival.state === 'replicate' && rival.match >= this.#leading.commit && isTrusted(rival.id),
-    );
-    const choice = mayHandOver
-      ? chooseLeader(
-          hosts,
-          id,
-          able.map((rival) => rival.id),
-        )
-      : null;
-    if (choice !== null) this.#brake.handedOver(status.term, now);
-    this.#send(this.#others, {
-      type: 'report',
-      report,
-      sickness: this.sicknessOf(id),
-      handover: this.#brake.last(now),
-    });
-    if (choice === null || !replica.transferLeadership(choice.to)) return;
+    const choice = this.#isFree ? chooseLeader(hosts, id, this.#ableRivals(status)) : null;
+    if (choice !== null) this.#handOver(status.term, choice.to, choice.cause, this.#explain(choice));
+    else this.#report(report);
+  }
+
+  #checkStarvation(now: number): void {
+    const status = this.#options.replica.core.status();
+    if (status.role !== 'leader' || status.term !== this.#leading.term) return;
+    const verdict = this.meter.starvation.verdict(now);
+    const [to] = this.#ableRivals(status)
+      .filter((id) => verdict?.running.includes(id))
+      .toSorted((a, b) => this.meter.distanceMs(a) - this.meter.distanceMs(b));
+    if (verdict === null || to === undefined) this.#send(this.#others, { type: 'probe', sentMs: now, asksAll: false });
+    else {
+      const evidence = `it has stood still for ${Math.round(verdict.stillMs)} ms with hardly a break`;
+      this.#handOver(status.term, to, 'processor', `${SICKNESSES.processor}; ${evidence}`);
+    }
+  }
+
+  #ableRivals({ progress }: RaftStatus): NodeId[] {
+    return progress
+      .filter(({ active, state, match }) => active && state === 'replicate' && match >= this.#leading.commit)
+      .map(({ id }) => id)
+      .filter((id) => this.#options.isTrusted(id));
+  }
+
+  #handOver(term: number, to: NodeId, cause: Sickness, reason: string): void {
+    const { env, logger, name: node, replica } = this.#options;
+    this.#isFree = false;
+    this.#brake.handedOver(term, env.now());
+    // First, so that the next leader knows of this handover.
+    this.#report(this.meter.report());
+    if (!replica.transferLeadership(to)) return;
     this.handovers++;
-    logger.warn(
-      { node, cause: choice.cause },
-      `handing the lead to ${this.#nameOf(choice.to)}: ${this.#explain(choice)}`,
-    );
+    logger.warn({ node, cause }, `handing the lead to ${this.#nameOf(to)}: ${reason}`);
+  }
+
+  #report(report: HostReport): void {
+    const { env, id } = this.#options;
+    const handover = this.#brake.last(env.now());
+    this.#send(this.#others, { type: 'report', report, sickness: this.sicknessOf(id), handover });
   }
 
   /** A member in a distant region hands over, but is not sick: its links were never faster. */
@@ -251,9 +275,11 @@ export class HostMonitor {
     // An operator may call a learner.
     if (message.type === 'chosen') this.#brake.choose(message.term);
     else if (!this.#others.includes(from)) return true;
-    else if (message.type === 'echo') this.meter.answered(from, message.sentMs);
-    else if (message.type === 'probe') {
-      this.#send([from], { type: 'echo', sentMs: message.sentMs });
+    else if (message.type === 'echo') {
+      this.meter.answered(from, message.sentMs);
+      this.meter.starvation.answered(from, message.sentMs, message.delayMs);
+    } else if (message.type === 'probe') {
+      this.#send([from], { type: 'echo', sentMs: message.sentMs, delayMs: this.meter.delayMs });
       if (message.asksAll) this.#askedUntilMs = now + FRESH_MS;
     } else {
       this.#reports.set(from, { report: message.report, atMs: now });

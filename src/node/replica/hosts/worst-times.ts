@@ -53,6 +53,11 @@ export class WorstTimes {
     return this.#recent.at(-2) ?? 0;
   }
 
+  /** The longest sample of this second and of the two before. */
+  get latestHigh(): number {
+    return Math.max(this.#open ?? 0, ...this.#seconds.slice(-2));
+  }
+
   /** Two of the last three seconds were much slower than the seconds before. */
   get isRising(): boolean {
     const last = this.#seconds.slice(-3).filter((ms) => ms >= NOTICEABLE_MS);
