@@ -2,7 +2,8 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
 
-export const ENTRY = path.join(import.meta.dirname, '../../cmd/kvorum.ts');
+/** The long tests have a bundle: see test/global-setup.ts. */
+export const ENTRY = process.env['BUNDLED_KVORUM'] ?? path.join(import.meta.dirname, '../../cmd/kvorum.ts');
 
 export interface Finished {
   readonly code: number | null;

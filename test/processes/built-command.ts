@@ -14,6 +14,8 @@ const ROOT = path.join(import.meta.dirname, '../..');
  * would delete files that other tests use. `sources` may be the root of a released version.
  */
 export async function builtCommand(sources = ROOT): Promise<string> {
+  const shared = process.env['BUNDLED_KVORUM'];
+  if (sources === ROOT && shared !== undefined) return shared;
   const folder = await mkdtemp(path.join(os.tmpdir(), 'kvorum-built-'));
   onTestFinished(async () => await rm(folder, { recursive: true, force: true }));
   await copyFile(path.join(sources, 'package.json'), path.join(folder, 'package.json'));
