@@ -7,13 +7,14 @@ import type { Edit } from './edits.ts';
 import { CHILD, childId, DELIVERED } from './flow-code.ts';
 import { timeoutsOf } from './model.ts';
 import { nodesOf, randomProgram } from './programs.ts';
+import type { ProgramLimits } from './programs.ts';
 import { START_MS } from './site.ts';
 
 /**
  * `deploy` and `rollback` change the code by a handoff; `side by side` starts the other version
  * beside the running one until the next hour. `outage`: the cluster is down until the next hour.
- * `restore`: so it is, and then it has the state of `snapshot`. `move`: the service moves to
- * another set of cells.
+ * `restore`: so it is, perhaps from the middle of the work on, and then it has the state of
+ * `snapshot`. `move`: the service moves to another set of cells.
  */
 export type WorldEvent =
   | 'nothing'
@@ -52,6 +53,8 @@ export interface FlowCase {
   readonly startedBy: Exclude<Way, 'event'> | number;
   readonly edit: Edit;
   readonly startHour: number;
+  /** Hour in which a transaction starts the same id again. */
+  readonly repeatHour: number | null;
   readonly messages: readonly PlannedMessage[];
   readonly cancelHour: number | null;
   readonly isRestarted: boolean;
@@ -84,14 +87,16 @@ export function planWorld(seed: number, count: number, isPlain: boolean): WorldP
   const cells = seed % 3 === 0 && !isPlain ? CELLS[(seed / 3) % CELLS.length]! : [1];
   const events = planEvents(random, seed, { isPlain, moves: cells.length > 1 });
   const failingCell = cells.includes(2) && random.chance(0.6) ? random.between(0, 1) : null;
-  const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, isPlain));
+  const limits = { isPlain, hasDeadlines: !isPlain && failingCell === null };
+  const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, limits));
   return { seed, cells, failingCell, events, cases };
 }
 
 /** Returns a world of one cluster with the given events. */
 export function planHours(seed: number, count: number, events: readonly WorldEvent[]): WorldPlan {
   const random = new Random(seed);
-  const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, false));
+  const limits = { isPlain: false, hasDeadlines: true };
+  const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, limits));
   return { seed, cells: [1], failingCell: null, events, cases };
 }
 
@@ -108,18 +113,22 @@ function planEvents(
   const change: WorldEvent[] = goesBack
     ? [random.pick(['deploy', 'side by side'] as const), 'rollback', random.pick(['deploy', 'side by side'] as const)]
     : [deploy];
-  // Work that a restore has lost is repeated by the code that has done it.
-  const restore: WorldEvent[] = seed % 4 < 2 && !isPlain ? ['snapshot', ...faults(0, 1), 'restore'] : [];
   const first = [...faults(0, 2), ...change];
   if (moves) first.splice(random.between(0, first.length), 0, 'move');
-  const events: WorldEvent[] = ['nothing', ...first, ...restore, ...faults(2, 3)];
+  if (seed % 4 < 2 && !isPlain) {
+    // The snapshot may be older than the code, but is one of the cells in use.
+    first.splice(random.between(first.indexOf('move') + 1, first.length), 0, 'snapshot');
+    first.push(...faults(0, 1), 'restore');
+  }
+  const events: WorldEvent[] = ['nothing', ...first, ...faults(2, 3)];
   // The hour after an outage begins with the start of the cluster.
   return events.flatMap((event) => (event === 'outage' || event === 'restore' ? [event, 'nothing'] : [event]));
 }
 
-function planCase(random: Random, flow: string, events: readonly WorldEvent[], isPlain: boolean): FlowCase {
+function planCase(random: Random, flow: string, events: readonly WorldEvent[], limits: ProgramLimits): FlowCase {
+  const { isPlain } = limits;
   const restoreHour = events.indexOf('restore');
-  const program = randomProgram(random, { isPlain });
+  const program = randomProgram(random, limits);
   const nodes = nodesOf(program);
   const hasCacheFault = nodes.some((node) => node.type === 'cache' && node.failsOnce);
   const isEdited = !isPlain && !hasCacheFault && random.chance(0.65);
@@ -145,7 +154,7 @@ function planCase(random: Random, flow: string, events: readonly WorldEvent[], i
     return { ...to, hour, via: random.chance(0.3) && !isPlain ? 'event' : wayAt(hour) };
   };
   const messages = nodes.flatMap((node): PlannedMessage[] => {
-    if (node.type === 'step' && node.child === 'waits')
+    if (node.type === 'step' && node.child === 'waits' && node.trouble === undefined)
       return [plan({ flow: CHILD.name, id: childId(id, node), message: DELIVERED }, node.effect)];
     if (node.type !== 'wait' || !(node.isSent || node.isLate === true)) return [];
     return [plan({ flow, id, message: node.message }, node.message, node.isLate)];
@@ -159,12 +168,17 @@ function planCase(random: Random, flow: string, events: readonly WorldEvent[], i
   const mayRestart = isCancelled && edit.name === 'none' && !hasChild;
   const isRestarted = mayRestart && random.chance(0.5);
   const hasRival = !isPlain && random.chance(0.2);
+  const repeatHour = startHour + random.between(0, 5);
+  // A restore deletes the results, so an id that has finished before would run again.
+  const keepsResult = repeatHour < restoreHour || startHour > restoreHour;
+  const isRepeated = !isPlain && !isScheduled && !isRestarted && keepsResult && random.chance(0.3);
   return {
     flow,
     id,
     startedBy,
     edit,
     startHour,
+    repeatHour: isRepeated ? repeatHour : null,
     messages,
     cancelHour: isCancelled ? hour : null,
     isRestarted,

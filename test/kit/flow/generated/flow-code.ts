@@ -11,7 +11,7 @@ import type {
 } from '../../../../src/kit/index.ts';
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Books } from './books.ts';
-import { CHILD_HOURS } from './programs.ts';
+import { CHILD_HOURS, isCounted } from './programs.ts';
 import type { ChildKind, Program, ProgramNode, SleepNode, StepNode, WaitNode } from './programs.ts';
 
 /** Input of a run. A restart begins its second life. */
@@ -34,6 +34,10 @@ export interface Surroundings {
   readonly executeChild: (id: string, order: ChildOrder) => Promise<string>;
   /** Notes that a step of the run is under way until `call` ends. */
   readonly during: (id: string, call: Promise<void>) => Promise<void>;
+  /** An attempt of a step or undo of this run is under way. */
+  readonly works: (id: string) => void;
+  /** A function has got a message with this data. */
+  readonly got: (data: unknown, life: number) => void;
 }
 
 export const BOOKS_TABLE = `create table books (
@@ -54,6 +58,8 @@ const RETURNED = Symbol('returned');
 const CONTINUED = Symbol('continued');
 /** Attempts of a step whose answers are lost. */
 const FEW_ATTEMPTS = 2;
+/** Time in which an owner stores the failure of a run, or loses its shard. */
+const GIVE_UP_MS = 60_000;
 
 /** The input of a scheduled run is its time. */
 export function flowOf(
@@ -66,12 +72,14 @@ export function flowOf(
     const { life = 1, round = 0 } = typeof input === 'string' ? {} : input;
     const books = surroundings.booksOf(run.id, life);
     books.calledAt = Math.min(books.calledAt, surroundings.environment.wallNow());
+    const execution = new Execution(run, { life }, books, surroundings);
     try {
-      await new Execution(run, { life }, books, surroundings).all(program.slice(starts[round]));
+      await execution.all(program.slice(starts[round]));
     } catch (error) {
       if (error === RETURNED) return;
       if (error === CONTINUED) run.continueAsNew({ life, round: round + 1 });
       books.hasThrown = true;
+      execution.thrownAt = surroundings.environment.wallNow();
       throw error;
     }
   };
@@ -93,7 +101,7 @@ async function compete(run: Run<Order>, { during, environment }: Surroundings): 
 
 /** `step`: name of the step that books. */
 export function childFlow(
-  { environment, booksOf }: Surroundings,
+  { environment, booksOf, got, works }: Surroundings,
   step = 'capture',
 ): (run: Run<ChildOrder>, order: ChildOrder) => Promise<string> {
   return async (run, order) => {
@@ -102,14 +110,19 @@ export function childFlow(
     const books = booksOf(parent, life);
     const undo = ({ key, result }: UndoAttempt): void => books.reverse(key, { effect, result, results: null });
     if (kind === 'delegates') return await run.child(CHILD, `${run.id} below`, { parent, life, effect }, { undo });
-    if (kind === 'waits') await run.waitFor(DELIVERED);
+    if (kind === 'waits') got((await run.waitFor(DELIVERED))?.data, life);
     if (kind === 'sleeps') await run.sleep(`${CHILD_HOURS}h`);
-    return await run.step(step, ({ key }) => books.book(key, { effect, at: environment.wallNow() }), { undo });
+    const book = ({ key }: StepAttempt): string => {
+      works(run.id);
+      return books.book(key, { effect, at: environment.wallNow() });
+    };
+    return await run.step(step, book, { undo });
   };
 }
 
 /** One call of the function. */
 class Execution {
+  thrownAt = Infinity;
   readonly #run: Run<Order>;
   readonly #order: Order;
   readonly #books: Books;
@@ -135,7 +148,7 @@ class Execution {
     switch (node.type) {
       case 'step':
         await this.#step(node);
-        if (node.isEdited !== true) this.#results++;
+        if (isCounted(node)) this.#results++;
         return;
       case 'sleep':
         return await this.#sleep(node);
@@ -197,7 +210,7 @@ class Execution {
 
   /** In a list, a child that fails comes before the child with the effect. */
   async #children(node: StepNode, changes: StepChanges): Promise<void> {
-    const { name, effect, form, child: kind, hasUndo, trouble } = node;
+    const { name, effect, form, child: kind, deadlineHours, hasUndo, trouble } = node;
     const run = this.#run;
     const [flow, id] = [kind === 'has versions' ? VERSIONED_CHILD : CHILD, childId(run.id, node)];
     const input = { ...this.#order, parent: run.id, effect, kind, isDeclined: trouble === 'declined' };
@@ -206,8 +219,11 @@ class Execution {
       { id: `${run.id} ${effect} declined`, input: { ...input, isDeclined: true } },
       { id, input },
     ];
-    const got: unknown =
-      form === 'run.child' ? await run.child(flow, id, input, options) : await run.children(name, flow, list, options);
+    const call = form === 'run.child' ? run.child(flow, id, input, options) : run.children(name, flow, list, options);
+    const got: unknown = await (deadlineHours === undefined
+      ? call
+      : Promise.race([call, run.sleep(`${deadlineHours}h`, { name: `deadline of ${effect}` })]));
+    if (got === null) throw new NonRetryableError(`${effect} has missed its deadline`);
     const value = receiptOf(effect);
     const text = Array.isArray(got) ? (got as { value?: string }[]).map((each) => each.value).join('') : got;
     if (text !== value && changes.added === undefined)
@@ -215,7 +231,8 @@ class Execution {
   }
 
   async #call(node: StepNode, { key }: StepAttempt, calls: number): Promise<string> {
-    const { name, effect, form, trouble } = node;
+    const { name, effect, form, hasUndo, trouble } = node;
+    this.#surroundings.works(this.#run.id);
     const book = (): string => this.#books.book(key, { effect, at: this.#now() });
     if (form === 'child') {
       const parent = this.#run.id;
@@ -226,6 +243,9 @@ class Execution {
       this.#books.trouble = { step: name, isUndo: false, byHand: book };
       throw new Error('the provider is down');
     }
+    // With an undo, the step is repeated until its outcome is known.
+    if (trouble === 'throttled' && this.#now() < this.thrownAt + GIVE_UP_MS && !(hasUndo && calls > FEW_ATTEMPTS))
+      throw new Error('too many requests');
     if (form === 'sleeps') await this.#run.sleep('1s');
     if (node.hangs === true && calls <= FEW_ATTEMPTS) return await this.#delay(5 * TIMEOUT_MS).then(book);
     const receipt = book();
@@ -234,12 +254,14 @@ class Execution {
     const answer = this.#delay(1 + 8 * environment.random());
     // An attempt that has waited for the kit goes on without a place.
     await (form === 'call' ? during(this.#run.id, answer) : answer);
+    this.#surroundings.works(this.#run.id);
     if (trouble === 'unanswered' && calls <= FEW_ATTEMPTS) throw new Error('no answer');
     return receipt;
   }
 
   #undo({ name, effect, form, trouble }: StepNode, { key, result }: UndoAttempt): void {
     const books = this.#books;
+    this.#surroundings.works(this.#run.id);
     // A child that was cancelled has undone its own steps.
     if (form === 'child' && result === undefined) return;
     const reverse = (): void => books.reverse(key, { effect, result, results: this.#results });
@@ -255,6 +277,7 @@ class Execution {
 
   /** `undone`: null for the transaction itself. */
   async #insert(tx: Transaction, effect: string, undone: { readonly result: unknown } | null): Promise<string> {
+    this.#surroundings.works(this.#run.id);
     // A released version has its own context, and so no key here.
     const key = currentTrace().key ?? String(this.#surroundings.environment.random());
     const row = [
@@ -291,13 +314,16 @@ class Execution {
   async #wait({ message, hours, form, isNeeded, added }: WaitNode): Promise<void> {
     const run = this.#run;
     const timeout = `${hours}h`;
-    let hasCome: boolean;
-    if (form === 'timeout') hasCome = (await run.waitFor(message, { timeout, ...(added && { added }) })) !== null;
+    let got: { readonly data: unknown } | null | undefined;
+    if (form === 'timeout') got = await run.waitFor(message, { timeout, ...(added && { added }) });
     else {
       const rivals =
         form === 'race' ? [run.waitFor(message), run.sleep(timeout)] : [run.sleep(timeout), run.waitFor(message)];
-      hasCome = Boolean(await Promise.race<unknown>(rivals));
+      got = (await Promise.race<unknown>(rivals)) as typeof got;
     }
+    if (got) this.#surroundings.got(got.data, this.#order.life);
+    // A skipped wait resolves with undefined.
+    const hasCome = got !== null;
     if (isNeeded && !hasCome) throw new NonRetryableError(`${message} has not come in time`);
     if (!isNeeded) await this.#one(noteOf(message, hasCome));
   }

@@ -2,7 +2,7 @@
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Booking, Reversal } from './books.ts';
 import { noteOf, sideOf } from './flow-code.ts';
-import { childHours, isChild } from './programs.ts';
+import { childHours, isChild, isCounted } from './programs.ts';
 import type { Program, ProgramNode, StepNode } from './programs.ts';
 
 export interface Observed {
@@ -48,12 +48,13 @@ class Walk {
       case 'step': {
         const notBefore = time + childHours(node) * HOUR_MS;
         this.steps.set(node.effect, { ...node, notBefore, round: this.round });
-        if (node.child === 'waits') this.timeouts.set(node.effect, time + 2 * HOUR_MS);
-        if (node.trouble === 'declined' || node.trouble === 'unanswered') this.end = 'failed';
-        else if (node.isEdited !== true) this.results++;
-        // The first booking counts: a restore repeats the steps, and the sleeps between them.
+        if (node.child === 'waits') this.timeouts.set(node.effect, time + (node.deadlineHours ?? 2) * HOUR_MS);
+        if (node.trouble === 'undelivered') time += node.deadlineHours! * HOUR_MS;
+        if (/declined|unanswered|undelivered/u.test(node.trouble ?? '')) this.end = 'failed';
+        else if (isCounted(node)) this.results++;
+        // The first booking counts: a transaction that a failover has lost may be repeated.
         const times = this.#bookings.filter(({ effect }) => effect === node.effect).map(({ at }) => at);
-        return times.length === 0 ? notBefore : Math.max(notBefore, Math.min(...times));
+        return times.length === 0 ? Math.max(notBefore, time) : Math.max(notBefore, Math.min(...times));
       }
       case 'sleep':
         return time + node.hours * HOUR_MS;
@@ -117,7 +118,9 @@ export function faultsOf(program: Program, run: Observed, checksResults: boolean
     const isPast = round < lastRound;
     const isUndone = hasUndo && run.state !== 'finished' && !isPast;
     if (kept.length > 1) faults.push(`${effect} is booked ${kept.length} times`);
-    if (all.length === 0 && (!isCancelled || isPast) && trouble !== 'declined') faults.push(`${effect} is missing`);
+    const mayLack = /declined|throttled|undelivered/u.test(trouble ?? '') || (isCancelled && !isPast);
+    if (all.length === 0 && !mayLack) faults.push(`${effect} is missing`);
+    if (all.length > 0 && trouble === 'throttled' && !hasUndo) faults.push(`${effect} is retried after the throw`);
     if (all.some(({ at }) => at < notBefore - SLACK_MS)) faults.push(`${effect} is booked too early`);
     // A step without an effect may get its undo, unless it is a transaction.
     const isVoid = all.length === 0 && undos.every(({ result }) => result === undefined);

@@ -7,8 +7,10 @@ import type { Random } from '../../../../src/testing/index.ts';
  * - `unanswered`: the provider books, and answers only after the step has given up.
  * - `down`: the step fails until an operator settles it.
  * - `slow undo`: the undo fails until the next hour. `refused undo`: until an operator settles it.
+ * - `throttled`: the step backs off while another branch throws.
+ * - `undelivered`: a child waits for a message that is never sent.
  */
-export type Trouble = 'declined' | 'unanswered' | 'down' | 'slow undo' | 'refused undo';
+export type Trouble = 'declined' | 'unanswered' | 'down' | 'slow undo' | 'refused undo' | 'throttled' | 'undelivered';
 
 /**
  * A child books after a sleep, after a message (`waits`), through a grandchild that sleeps
@@ -27,6 +29,8 @@ export interface StepNode extends StepChanges {
    */
   readonly form: 'call' | 'tx' | 'sleeps' | 'nested' | 'child' | 'run.child' | 'run.children';
   readonly child?: ChildKind | undefined;
+  /** The child races a sleep of so many hours. If the sleep wins, the flow throws. */
+  readonly deadlineHours?: number;
   readonly hasUndo: boolean;
   readonly trouble?: Trouble | undefined;
   /** With `unanswered`: the attempts end by their `timeout`, and the provider books after that. */
@@ -77,6 +81,8 @@ export type Program = readonly ProgramNode[];
 export interface ProgramLimits {
   /** Only flows that the released versions replay correctly. */
   readonly isPlain: boolean;
+  /** False if one cell fails alone: a deadline that is on time does not wait for that cell. */
+  readonly hasDeadlines: boolean;
 }
 
 export const CHILD_HOURS = 2;
@@ -86,6 +92,11 @@ export const CHILD_CALLS = ['run.child', 'run.children'] as const;
 /** Whether a child run books the effect of the step. */
 export function isChild({ form }: Pick<StepNode, 'form'>): boolean {
   return form.includes('child');
+}
+
+/** Whether each replay has the result of the step before the flow ends. */
+export function isCounted({ isEdited, trouble }: StepNode): boolean {
+  return isEdited !== true && trouble !== 'throttled';
 }
 
 /** Returns the hours for which the child of a step sleeps. */
@@ -125,6 +136,8 @@ class ProgramWriter {
     if (end < 0.15) return [...nodes, { type: 'throw' }];
     if (end < 0.18 && !this.#limits.isPlain) return [...nodes, this.#step({ form: 'run.child', trouble: 'declined' })];
     if (end < 0.25) return [...nodes, this.#step({ form: 'call', trouble: 'declined' })];
+    if (end > 0.94 && !this.#limits.isPlain) return [...nodes, this.#throwDuringBackOff()];
+    if (end > 0.9 && this.#limits.hasDeadlines) return [...nodes, this.#racingChild('undelivered')];
     const isUnanswered = end < 0.35 && !this.#limits.isPlain;
     if (!isUnanswered) return nodes;
     return [...nodes, this.#step({ form: 'call', hasUndo: true, trouble: 'unanswered', hangs: end < 0.3 })];
@@ -136,7 +149,7 @@ class ProgramWriter {
     const kind = this.#hoursLeft > 0 ? random.float() : 0.6 + 0.4 * random.float();
     if (kind < 0.1 && !isPlain) {
       this.#hoursLeft -= CHILD_HOURS;
-      return [this.#child()];
+      return [this.#limits.hasDeadlines && random.chance(0.4) ? this.#racingChild() : this.#child()];
     }
     if (kind < 0.22) return this.#sleep(this.#hours(), true);
     if (kind < 0.42) return [this.#wait(this.#hours(), random.chance(0.5))];
@@ -159,6 +172,17 @@ class ProgramWriter {
   #child(): StepNode {
     const child = this.#random.pick(['sleeps', 'waits', 'waits', 'delegates', 'has versions'] as const);
     return this.#step({ form: this.#random.pick(CHILD_CALLS), child });
+  }
+
+  #racingChild(trouble?: Trouble): StepNode {
+    const form = this.#random.pick(CHILD_CALLS);
+    return this.#step({ form, child: 'waits', deadlineHours: this.#random.between(1, CHILD_HOURS), trouble });
+  }
+
+  #throwDuringBackOff(): ProgramNode {
+    const before = this.#random.chance(0.3) ? this.#sleep(1, false) : [this.#step()];
+    const throttled = this.#step({ form: 'call', trouble: 'throttled' });
+    return { type: 'parallel', branches: [[throttled], [...before, { type: 'throw' }]] };
   }
 
   #id(): string {

@@ -60,6 +60,11 @@ export class Site {
     return this.#clients[cellOfKey(id, this.#set.length)]!;
   }
 
+  /** Returns the revision of the cell that has the run of this id. Null while the cell is down. */
+  revisionOf(id: string): number | null {
+    return this.cluster.cell(this.#set[cellOfKey(id, this.#set.length)]!).leader?.node.head().revision ?? null;
+  }
+
   /** Returns the clients of a process for the set in use. */
   clientsIn({ cluster }: ServiceOptions, set = this.#set): readonly Client[] {
     return cluster instanceof Cells ? set.map((index) => cluster.all[index]!) : [cluster as Client];

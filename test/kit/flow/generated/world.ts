@@ -4,17 +4,22 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 
+import { isTransient } from '../../../../src/client/calls/retry.ts';
+import type { Client } from '../../../../src/client/index.ts';
 import { listRuns } from '../../../../src/kit/flow/record/run-list.ts';
 import { readRun } from '../../../../src/kit/flow/record/read-run.ts';
+import type { StoredMessage } from '../../../../src/kit/flow/records.ts';
 import { repairRun } from '../../../../src/kit/flow/repair/repair-calls.ts';
 import type { Repair } from '../../../../src/kit/flow/repair/repair-request.ts';
 import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
 import * as kit from '../../../../src/kit/index.ts';
+import { ServiceKeys, shardOf, sortable } from '../../../../src/kit/keys.ts';
 import { Random } from '../../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
 import { kitEnvironment } from '../../sim.ts';
+import { Accounts } from './accounts.ts';
 import { Books, HOUR_MS } from './books.ts';
-import type { FlowCase, PlannedMessage, Way, WorldEvent, WorldPlan } from './cases.ts';
+import type { FlowCase, Way, WorldEvent, WorldPlan } from './cases.ts';
 import { Costs } from './costs.ts';
 import { EDIT_MARK } from './edits.ts';
 import { BOOKS_TABLE, CHILD, childFlow, flowOf, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
@@ -33,7 +38,7 @@ type App = SimProcess<{
 }>;
 
 type End = Pick<Observed, 'state' | 'round'>;
-type Note = Readonly<Record<'flow' | 'order' | 'message', string>>;
+type Note = Readonly<Record<'flow' | 'order' | 'message' | 'data', string>>;
 
 export interface WorldResult {
   /** Id of a case → what is wrong with it. */
@@ -59,10 +64,11 @@ const SMALL_IDLE_BYTES = 300_000;
 /** Life of a row in kit_runs. The input of a scheduled run is its time. */
 const LIFE = `coalesce(input->>'life', 1)`;
 const TEXT = { type: 'string' } as const;
-const NOTE = { type: 'object', properties: { flow: TEXT, order: TEXT, message: TEXT } } as const;
+const NOTE = { type: 'object', properties: { flow: TEXT, order: TEXT, message: TEXT, data: TEXT } } as const;
 /** Reads and commits that a case may cost for each call of its flow, and for each hour. */
 const CALL_COST = 20;
 const HOUR_COST = 10;
+const KEYS = new ServiceKeys('orders');
 
 export async function playWorld(plan: WorldPlan, options: WorldOptions = {}): Promise<WorldResult> {
   const site = new Site(plan.seed, plan.cells);
@@ -82,6 +88,7 @@ class World {
   readonly #random: Random;
   readonly #db: DatabaseSync;
   readonly #costs = new Costs();
+  readonly #accounts = new Accounts();
   readonly #books = new Map<string, Books>();
   /** `ID LIFE` → time of the start. */
   readonly #startedAt = new Map<string, number>();
@@ -116,7 +123,11 @@ class World {
     await this.#startProducer();
     const last = Math.max(
       events.length - 1,
-      ...cases.flatMap(({ messages, cancelHour }) => [cancelHour ?? 0, ...messages.map(({ hour }) => hour)]),
+      ...cases.flatMap(({ messages, cancelHour, repeatHour }) => [
+        cancelHour ?? 0,
+        repeatHour ?? 0,
+        ...messages.map(({ hour }) => hour),
+      ]),
     );
     for (let hour = 0; hour <= last; hour++) await this.#hour(hour);
     const open = await this.#finish(last);
@@ -137,6 +148,7 @@ class World {
       this.#judgeCost(each);
       if (left.has(each.id + RIVAL)) this.#fault(each.id, `its rival stays ${left.get(each.id + RIVAL)}`);
     }
+    if (this.#options.oldKit === undefined) await this.#judgeAccounts();
     return { faults: this.#faults, held: this.#held, costs: this.#costs };
   }
 
@@ -182,6 +194,8 @@ class World {
           booksOf: (id, life) => this.#booksOf(id, life),
           executeChild: (id, order) => orders.execute(child, id, order),
           during: this.#watchPlaces(),
+          works: (id) => void this.#checkDueTimer(id),
+          got: (data, life) => this.#accounts.got(data, life),
         };
         const isReleased = this.#options.oldKit !== undefined;
         const child = orders.flow(CHILD.name, childFlow(surroundings), isReleased ? {} : { concurrency: 2 });
@@ -202,8 +216,8 @@ class World {
           flows.set(flow, orders.flow<Order, void>(flow, work, { ...changes, ...common }));
         }
         orders.on(events.noted, ({ data }, tx) => {
-          const { flow, order, message } = data as Note;
-          tx.send({ name: flow }, order, message);
+          const { flow, order, message, data: index } = data as Note;
+          tx.send({ name: flow }, order, message, Number(index));
         });
         await orders.start();
         return { orders, flows, publish: (tx: kit.Transaction, data: Note) => tx.publish(events.noted, data) };
@@ -239,7 +253,26 @@ class World {
     };
   }
 
+  /** Asserts the invariant of LiveRun, as the cluster has it now: a working run has a due timer. */
+  async #checkDueTimer(id: string): Promise<void> {
+    const revision = this.#site.revisionOf(id);
+    if (revision === null) return;
+    const start = KEYS.timers(shardOf(id));
+    const span = { start, end: start + sortable(Math.ceil(this.#now) + 1000), revision, limit: 1000 };
+    const client = this.#site.clientOf(id);
+    try {
+      const { entries, nextCursor } = await client.keys(span);
+      if (nextCursor !== null || entries.some(({ key }) => decodeURIComponent(key.split('/').at(-2)!) === id)) return;
+      const ofCase = this.#plan.cases.find((each) => `${id} `.startsWith(`${each.id} `));
+      this.#fault(ofCase?.id ?? id, `${id} works without a due timer`);
+    } catch (error) {
+      // The cell has failed meanwhile.
+      if (!kit.KvorumError.is(error) || !isTransient(error)) throw error;
+    }
+  }
+
   #report(id: string, error: unknown): void {
+    this.#accounts.reported(id, String(error));
     this.#options.log?.(`${id}: ${String(error)}`);
     if (kit.KvorumError.is(error, 'ERR_RUN_STUCK')) this.#held.add(id);
     if (/unexpected error|ERR_INVARIANT/u.test(String(error))) this.#fault(id, String(error));
@@ -281,13 +314,21 @@ class World {
     const event = events[hour] ?? 'nothing';
     this.#options.log?.(`hour ${hour}: ${event}`);
     const isDown = event === 'outage' || event === 'restore';
+    const isSudden = event === 'restore' && this.#random.chance(0.7);
+    const ends = this.#ends();
+    for (const { id, repeatHour } of this.#plan.cases)
+      if (repeatHour === hour && ends.has(`${id} 1`)) this.#accounts.startedLate(id);
     await this.#closeOlder();
-    if (isDown) this.#site.crash(this.#plan.failingCell);
+    if (isDown && !isSudden) this.#site.crash(this.#plan.failingCell);
     if (hour > 0) await this.#skipHour();
     if (events[hour - 1] === 'outage' || events[hour - 1] === 'restore') await this.#site.start();
     if (events[hour - 1] === 'restore') await this.#restore();
     const began = this.#now;
     await this.#commit(hour);
+    if (isSudden) {
+      await cluster.advance(this.#random.between(0, 400));
+      this.#site.crash(this.#plan.failingCell);
+    }
     // The other cells go on.
     if (isDown) return this.#plan.failingCell === null ? undefined : await cluster.advance(QUIET_MS);
     await cluster.advance(this.#random.between(0, 40));
@@ -324,20 +365,22 @@ class World {
   async #commit(hour: number): Promise<void> {
     const { cases } = this.#plan;
     const starts = cases.filter(({ startHour }) => startHour === hour);
-    const due = cases.flatMap(({ messages }) => messages.filter((each) => each.hour === hour));
+    const due = cases.flatMap(({ id, messages }) =>
+      messages.filter((each) => each.hour === hour).map((each) => ({ ...each, data: this.#accounts.send(id, each) })),
+    );
     const startsBy = (way: Way): readonly FlowCase[] => starts.filter(({ startedBy }) => startedBy === way);
-    const sentBy = (way: Way): readonly PlannedMessage[] => due.filter(({ via }) => via === way);
+    const sentBy = (way: Way): typeof due => due.filter(({ via }) => via === way);
     for (const { id, startedBy } of starts)
       this.#startedAt.set(`${id} 1`, typeof startedBy === 'number' ? startedBy : this.#now);
     const produced = this.#producer?.call(async (orders) => {
       await orders.tx((tx) => {
         for (const { flow, id } of startsBy('producer')) tx.start({ name: flow }, id, { life: 1 });
-        for (const { flow, id, message } of sentBy('producer')) tx.send({ name: flow }, id, message);
+        for (const { flow, id, message, data } of sentBy('producer')) tx.send({ name: flow }, id, message, data);
       });
       await Promise.all([
         ...startsBy('call').map(({ flow, id }) => orders.startRun({ name: flow }, id, { life: 1 })),
-        ...sentBy('call').map(({ flow, id, message }) =>
-          orders.send({ name: flow }, id, message).catch((error: unknown) => this.#refused(id, error)),
+        ...sentBy('call').map(({ flow, id, message, data }) =>
+          orders.send({ name: flow }, id, message, data).catch((error: unknown) => this.#refused(data, error)),
         ),
       ]);
     });
@@ -346,15 +389,18 @@ class World {
       orders.tx((tx) => {
         for (const { flow, id, hasRival } of starts) if (hasRival) tx.start(flows.get(flow)!, id + RIVAL, { life: 1 });
         for (const { flow, id } of startsBy('tx')) tx.start(flows.get(flow)!, id, { life: 1 });
-        for (const { flow, id, message } of sentBy('tx')) tx.send({ name: flow }, id, message);
-        for (const { flow, id, message } of sentBy('event')) publish(tx, { flow, order: id, message });
+        for (const { flow, id, repeatHour } of cases)
+          if (repeatHour === hour) tx.start(flows.get(flow)!, id, { life: 1 });
+        for (const { flow, id, message, data } of sentBy('tx')) tx.send({ name: flow }, id, message, data);
+        for (const { flow, id, message, data } of sentBy('event'))
+          publish(tx, { flow, order: id, message, data: String(data) });
       }),
     );
   }
 
-  #refused(id: string, error: unknown): void {
+  #refused(data: number, error: unknown): void {
     if (!kit.KvorumError.is(error, 'ERR_RUN_FINISHED')) throw error;
-    this.#report(id, error);
+    this.#accounts.shown(data);
   }
 
   /** Resolves with false if the state of the run does not allow the repair. */
@@ -398,10 +444,11 @@ class World {
         const at = this.#now;
         if (!(await this.#cluster.run(this.#repair(each, { action: 'restart', input: { life: 2 } })))) continue;
         this.#startedAt.set(`${id} 2`, at);
+        const sent = messages.map((message) => [message.message, this.#accounts.send(id, message)] as const);
         await this.#apps
           .at(-1)!
           .run(({ orders }) =>
-            orders.tx((tx) => messages.forEach(({ message }) => tx.send({ name: flow }, id, message))),
+            orders.tx((tx) => sent.forEach(([message, data]) => tx.send({ name: flow }, id, message, data))),
           );
       }
       if (edit.name === 'replaced step' && this.#held.has(id) && !ends.has(`${id} 1`))
@@ -534,6 +581,20 @@ class World {
       if (wasQueued && run.bookings.length > 0)
         this.#fault(id, 'the run has booked, although it was cancelled before it began');
     }
+  }
+
+  async #judgeAccounts(): Promise<void> {
+    const unread = `select value->>'data' as data from kit_runs, json_each(details, '$.unreadMessages.oldest')`;
+    for (const { data } of this.#db.prepare(unread).all()) this.#accounts.shown(data);
+    // No run is open, so these messages wait for a start, as those for a child of a cancelled run.
+    const readEarly = async (client: Client): Promise<void> => {
+      for await (const { key, value } of client.entries({ prefix: KEYS.allRuns })) {
+        const { data, expires } = (/\/m\/\w/u.test(key) ? JSON.parse(value) : {}) as Partial<StoredMessage>;
+        if (expires !== undefined) this.#accounts.shown(data);
+      }
+    };
+    await this.#cluster.run(Promise.all(this.#site.clients.map(readEarly)));
+    for (const [id, fault] of this.#accounts.faults()) this.#fault(id, fault);
   }
 
   #judgeCost({ flow, id, edit }: FlowCase): void {
