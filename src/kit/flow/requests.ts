@@ -206,8 +206,9 @@ export async function performFlowItem(
 ): Promise<void> {
   if (item.type !== 'start') return await sendMessage(context, item, itemId);
   const { result } = await startRun(context, startOf(item, firstSentAt), itemId);
-  // A repetition finds the run that it has started, or that was open at that time.
-  if (result === null || result.run === itemId || result.at >= Math.floor(Number.parseInt(itemId, 36) / 1000)) return;
+  if (result === null || result.run === itemId) return;
+  // A repetition may find the run that was open at that time. Only then does a clock decide.
+  if (firstSentAt !== undefined && result.at >= Math.floor(Number.parseInt(itemId, 36) / 1000)) return;
   const message =
     `the run ${item.id} of ${item.flow} has finished before, so this start has no effect: ` +
     'give each run an id of its own';

@@ -1,6 +1,7 @@
 /** With the copies of its journals, a service takes a restore for a crash. */
 import { expect, test } from 'vitest';
 
+import { shardOf } from '../../../src/kit/keys.ts';
 import { ID, LedgerWorld } from './ledger-world.ts';
 import type { Code } from './ledger-world.ts';
 
@@ -92,4 +93,129 @@ test('a missing table is reported once, and stops no run', async () => {
   await bill(world);
   expect(world.effects).toEqual(['month 1']);
   expect(world.reports).toEqual([expect.stringContaining('cannot use the table kit_journals')]);
+});
+
+test.each(['', 'end'])(
+  'an instance that outlives a restore keeps the copy whose successor (%j) is lost',
+  async (data) => {
+    const world = await LedgerWorld.create();
+    const code = subscription(world);
+    await world.up(code);
+    await world.start();
+    const snapshot = await world.snapshot();
+    await bill(world);
+    world.intercept = () => Promise.reject(world.outage);
+    await world.call(({ orders }) => orders.send({ name: 'checkout' }, ID, 'bill', data));
+    await world.cluster.advance('500ms');
+    await world.replaceKeys(snapshot);
+    world.intercept = () => null;
+    await world.cluster.advance('3s');
+    await world.restore(snapshot);
+    await world.up(code);
+    expect(await world.order()).toMatchObject({ state: 'waiting', input: 2 });
+    expect(world.effects.filter((effect) => effect === 'month 1')).toHaveLength(1);
+  },
+);
+
+test('the next owner marks the messages of a round whose end was not copied', async () => {
+  const world = await LedgerWorld.create();
+  const code = subscription(world);
+  await world.up(code);
+  await world.start();
+  world.intercept = () => Promise.reject(world.outage);
+  await world.call(({ orders }) => orders.send({ name: 'checkout' }, ID, 'bill', ''));
+  await world.cluster.advance('500ms');
+  await world.down();
+  world.intercept = () => null;
+  await world.up(code);
+  await bill(world);
+  expect(await sql(world, `select key from kit_done where key like 'taken:%'`)).toHaveLength(2);
+});
+
+test('an early message of the snapshot is not taken again after many others', async () => {
+  const world = await LedgerWorld.create();
+  const code: Code = (orders) =>
+    orders.flow('checkout', async (run, month: number) => {
+      await run.waitFor('bill');
+      await run.step('pay', world.effect(`month ${month}`));
+      run.continueAsNew(month + 1);
+    });
+  await world.up(code);
+  await bill(world);
+  const snapshot = await world.snapshot();
+  await world.call(({ orders, flow }) => orders.startRun(flow, ID, 1));
+  await world.cluster.advance('500ms');
+  // A record has only the last 1,000 messages.
+  await sql(world, `update kit_journals set value = json_remove(value, '$.taken') where part = ''`);
+  await world.restore(snapshot);
+  await world.up(code);
+  expect(world.effects).toEqual(['month 1']);
+});
+
+test('a copy that is half put back is completed, also after a repeated start', async () => {
+  const world = await LedgerWorld.create();
+  let banks = 0;
+  const code: Code = (orders) =>
+    orders.flow('checkout', async (run) => {
+      await run.step('prepare', () => null);
+      await run.step(`pay at ${await run.step('choose', () => ++banks)}`, world.effect('paid'));
+      await run.waitFor('end');
+    });
+  await world.up(code);
+  await world.start();
+  const half = (await world.snapshot()).flatMap((entry) => {
+    if (!entry.key.includes(`/checkout/${ID}/`) || entry.key.endsWith('/s/prepare')) return entry;
+    if (!entry.key.endsWith(`/${ID}/`)) return [];
+    return { ...entry, value: JSON.stringify({ ...(JSON.parse(entry.value) as object), at: world.now }) };
+  });
+  await world.restore(half);
+  await world.up(code);
+  await world.call(({ orders, flow }) => orders.send(flow, ID, 'end'));
+  await world.cluster.advance('500ms');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['paid']]);
+});
+
+test('an overdue deadline waits until the copy of its child is put back', async () => {
+  const world = await LedgerWorld.create();
+  const code: Code = (orders) => {
+    const parcel = orders.flow('parcel', async (run) => {
+      await run.waitFor('sent');
+      await run.sleep('1h');
+      return 'delivered';
+    });
+    return orders.flow('checkout', (run) => Promise.race([run.child(parcel, 'parcel', null), run.sleep('2h')]));
+  };
+  await world.up(code);
+  await world.start();
+  const snapshot = await world.snapshot();
+  await world.call(({ orders }) => orders.send({ name: 'parcel' }, 'parcel', 'sent'));
+  await world.cluster.advance('500ms');
+  await world.restore(snapshot);
+  await world.cluster.skip('3h');
+  world.intercept = (statement, values) =>
+    String(statement).includes('as newest') && (values as unknown[])[1] === shardOf('parcel')
+      ? Promise.reject(world.outage)
+      : null;
+  await world.up(code);
+  await world.cluster.advance('12s');
+  world.intercept = () => null;
+  await world.cluster.advance('6s');
+  expect(await world.order()).toMatchObject({ state: 'finished', result: 'delivered' });
+});
+
+test('a round whose first step was under way is held if a deploy drops its version', async () => {
+  const world = await LedgerWorld.create();
+  await world.up((orders) =>
+    orders.flow('checkout', async (run, month: number) => {
+      if (month === 1) run.continueAsNew(2);
+      await run.step('pay', (attempt) => (world.effect('paid')(attempt), world.delay(60_000)));
+    }),
+  );
+  await world.start();
+  world.crash();
+  await world.up((orders) =>
+    orders.flow('checkout', (run) => run.step('pay v2', world.effect('paid')), { version: 2 }),
+  );
+  await world.cluster.advance('25s');
+  expect([(await world.order()).state, world.effects]).toEqual(['held', ['paid']]);
 });

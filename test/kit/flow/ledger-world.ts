@@ -24,7 +24,7 @@ export class LedgerWorld {
   readonly cluster: SimCluster;
   readonly reports: string[] = [];
   /** Gets each call of the database, and may answer in its place. */
-  intercept: (statement: unknown) => Promise<never> | null = () => null;
+  intercept: (statement: unknown, values?: unknown) => Promise<never> | null = () => null;
   readonly outage = new Error('the database is down');
   readonly #ledger = new Map<string, string>();
   readonly #db: ReturnType<SimCluster['database']>;
@@ -112,6 +112,10 @@ export class LedgerWorld {
   /** Leaves the service down. */
   async restore(snapshot: readonly Entry[]): Promise<void> {
     await this.down();
+    await this.replaceKeys(snapshot);
+  }
+
+  async replaceKeys(snapshot: readonly Entry[]): Promise<void> {
     const client = this.cluster.client();
     await this.cluster.run(client.deleteRange({ prefix: 'kit/' }));
     const then = snapshot.map(({ key, value, contentType }) =>
@@ -127,7 +131,7 @@ export class LedgerWorld {
         if (name === 'isUnavailable') return (error: unknown) => error === this.outage || real.isUnavailable(error);
         if (typeof value !== 'function') return value;
         const isCall = name === 'query' || name === 'transaction' || name === 'claim';
-        return (...args: unknown[]): unknown => (isCall && this.intercept(args[0])) || value.apply(real, args);
+        return (...args: unknown[]): unknown => (isCall && this.intercept(args[0], args[1])) || value.apply(real, args);
       },
     });
   }

@@ -5,6 +5,7 @@ import { showRun } from '../../../cmd/output/run-output.ts';
 import type { Flows } from '../../../src/kit/flow/flows.ts';
 import { NonRetryableError } from '../../../src/kit/index.ts';
 import type { RunDescription } from '../../../src/kit/index.ts';
+import { ServiceKeys } from '../../../src/kit/keys.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 import { restart, startFlow } from './flow-app.ts';
@@ -103,4 +104,11 @@ test('tx.start is reported if its id has ended, and not if that run is open', as
   expect(app.errors).toEqual([]);
   await start();
   expect(app.errors).toMatchObject([{ code: 'ERR_RUN_FINISHED', message: expect.stringContaining('has no effect') }]);
+  // The clock was days ahead at the end of the run.
+  const client = cluster.client();
+  const key = new ServiceKeys('orders').finished('checkout', '1');
+  const result = JSON.parse((await cluster.run(client.get(key)))!.value) as { readonly at: number };
+  await cluster.run(client.put(key, JSON.stringify({ ...result, at: result.at + 3 * 86_400_000 })));
+  await start();
+  expect(app.errors).toHaveLength(2);
 });

@@ -9,6 +9,7 @@ import { nameInCell } from '../../cells/cell-place.ts';
 import { shardOf } from '../../keys.ts';
 import { unpublishedMessages } from '../../tx/outbox.ts';
 import type { KitContext } from '../../types.ts';
+import { recoveredShards } from '../copies/restores.ts';
 import { NOW } from '../requests.ts';
 import { Journal } from '../run/journal.ts';
 import type { OwnedRun } from '../run/run-types.ts';
@@ -35,8 +36,8 @@ export class ChildGrace {
   #pauseMs = MIN_PAUSE_MS;
   /** Prefix of the slots of a call → index of its first child that was not found at rest. */
   readonly #cursors = new Map<string, number>();
-  /** Cell → its shards with messages in the outbox, as of this look. */
-  readonly #outboxes = new Map<KitContext, ReadonlyMap<number, unknown>>();
+  /** Cell → whether the database has work for one of its shards, as of this look. */
+  readonly #backlogs = new Map<KitContext, (shard: number) => boolean>();
 
   /** `until`: as an earlier load of the run has stored it. */
   constructor(context: KitContext, run: GracingRun, due: number, until: number | undefined) {
@@ -52,7 +53,7 @@ export class ChildGrace {
 
   /** Resolves with true if the deadline has to wait until `lookAt`. Never rejects. */
   async holds(): Promise<boolean> {
-    this.#outboxes.clear();
+    this.#backlogs.clear();
     const isBusy = await this.#hasBusyChild(this.#context, this.#run.journal).catch((error: unknown) => {
       // The cell of a child, or the database, may be away.
       const isExpected = KvorumError.is(error) && isTransient(error);
@@ -84,9 +85,9 @@ export class ChildGrace {
     return false;
   }
 
-  /** Looks in the order in which work moves: outbox, timers, journal, descendants, and back up. */
+  /** Follows the way that work takes: database, timers, journal, descendants, and back up. */
   async #isBusy(cell: KitContext, flow: string, id: string): Promise<boolean> {
-    if ((await this.#outboxOf(cell)).has(shardOf(id))) return true;
+    if ((await this.#backlogOf(cell))(shardOf(id))) return true;
     const before = await this.#stateOf(cell, flow, id);
     if (typeof before === 'boolean') return before;
     if (await this.#hasBusyChild(cell, before)) return true;
@@ -110,14 +111,16 @@ export class ChildGrace {
     return open.some(({ children }) => children !== undefined) && journal;
   }
 
-  async #outboxOf(context: KitContext): Promise<ReadonlyMap<number, unknown>> {
+  /** A shard may have messages in the outbox, or copies that its owner has not put back yet. */
+  async #backlogOf(context: KitContext): Promise<(shard: number) => boolean> {
     const { cell, client, database, keys, service } = context;
-    let shards = this.#outboxes.get(context);
-    if (shards === undefined && database !== null) {
+    if (database === null) return () => false;
+    if (!this.#backlogs.has(context)) {
+      const recovered = await recoveredShards(context);
       const published = Number((await client.get(keys.published))?.value ?? 0);
-      shards = await unpublishedMessages(database, nameInCell(service, cell), published);
-      this.#outboxes.set(context, shards);
+      const messages = await unpublishedMessages(database, nameInCell(service, cell), published);
+      this.#backlogs.set(context, (shard) => messages.has(shard) || !recovered.has(shard));
     }
-    return shards ?? new Map();
+    return this.#backlogs.get(context)!;
   }
 }

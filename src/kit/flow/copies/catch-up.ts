@@ -33,7 +33,9 @@ export async function catchUp(
   }
   const known = new Set([...copies, ...(stamp === null ? [] : [stamp])].map(({ copy }) => copy));
   known.delete(journal.stamp!.copy);
-  await history.copies.change(name, { ...(!isCurrent && { commit: { stamp: journal.stamp! } }), dropped: [...known] });
+  // The marks of the last round would have come with the first copy of this round.
+  const lacking = isCurrent ? {} : { commit: { stamp: journal.stamp! }, taken: journal.record.taken ?? [] };
+  await history.copies.change(name, { ...lacking, dropped: [...known] });
   return true;
 }
 

@@ -23,7 +23,10 @@ import { isCopied, parseStamp, STAMP_PART } from './stamp.ts';
 import type { Stamp } from './stamp.ts';
 
 export interface CopyRequest {
-  /** The commit to copy. Without `parts`, the whole journal is read from the cluster. */
+  /**
+   * The commit to copy. Without `parts`, the whole journal is read from the cluster, and nothing
+   * changes if a restore has taken the commit meanwhile.
+   */
   readonly commit?: { readonly stamp: Stamp; readonly parts?: Parts };
   /** See `CopyChange`. */
   readonly dropped?: readonly string[];
@@ -114,6 +117,7 @@ export class JournalCopies {
       if (before !== null && dropped.includes(before.stamp.copy)) lack.commit = null;
     }
     const hasRoom = !this.#isTableRefused && this.#lacks.size < MAX_LACKS;
+    if (!hasRoom && lack.commit !== null && dropped.includes(lack.commit.stamp.copy)) lack.commit = null;
     if (hasRoom) for (const copy of dropped) lack.dropped.add(copy);
     if (hasRoom) for (const id of taken) lack.taken.add(id);
     if (lack.commit === null && lack.dropped.size + lack.taken.size === 0) {
@@ -178,21 +182,32 @@ export class JournalCopies {
   async #write(lacks: readonly Lack[]): Promise<void> {
     const wholes = lacks.filter(({ commit }) => commit?.parts === null);
     const read = wholes.length === 0 ? [] : await inParallel(wholes, (lack) => this.#read(lack));
-    const changes = lacks.map((lack): CopyChange => {
+    const changes = lacks.flatMap((lack): CopyChange | [] => {
       const { flow, id, commit, dropped, taken } = lack;
       const written = commit && (commit.parts ? { ...commit, parts: commit.parts } : read[wholes.indexOf(lack)]!);
+      if (written === 'lost') return [];
+      // A restore has taken the run back to the copy, so the run needs its messages again.
+      if (written !== null && dropped.has(written.stamp.copy)) return { flow, id, written, dropped: [], taken: [] };
       return { flow, id, written, dropped: [...dropped], taken: [...taken] };
     });
     await this.#store(changes);
   }
 
-  /** Resolves with null if the run has ended meanwhile. */
-  async #read({ flow, id }: RunName): Promise<CopyChange['written']> {
-    const prefix = this.#context.keys.run(flow, id);
-    const { entries } = await readAll(this.#context.client, { prefix });
+  /**
+   * Resolves with null if the run has ended meanwhile. `lost`: a restore has taken the commit, so
+   * the old copy is the newest state of the run.
+   */
+  async #read({ flow, id, commit }: Lack): Promise<CopyChange['written'] | 'lost'> {
+    const { client, keys } = this.#context;
+    const prefix = keys.run(flow, id);
+    const { entries } = await readAll(client, { prefix });
     const all = entries.map(({ key, value }) => [key.slice(prefix.length), value] as const);
-    const stamp = all.find(([part]) => part === STAMP_PART);
-    return stamp ? { stamp: parseStamp(stamp[1]), parts: new Map(all.filter(([part]) => isCopied(part))) } : null;
+    const text = all.find(([part]) => part === STAMP_PART)?.[1];
+    // A restore deletes all results.
+    if (text === undefined) return (await client.get(keys.finished(flow, id))) === null ? 'lost' : null;
+    const stamp = parseStamp(text);
+    if (stamp.number < commit!.stamp.number) return 'lost';
+    return { stamp, parts: new Map(all.filter(([part]) => isCopied(part))) };
   }
 
   async #store(changes: readonly CopyChange[]): Promise<void> {

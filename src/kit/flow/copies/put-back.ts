@@ -108,7 +108,7 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
     // No transaction may both delete and put a key.
     const puts = operations.filter(({ type }) => type === 'put');
     const deletions = operations.filter(({ type }) => type !== 'put');
-    if (present !== null) await write(owner, deletions);
+    await write(owner, deletions);
     await write(owner, puts);
     const older = copies.slice(copies.indexOf(stored) + 1);
     await history.copies.change(stored, { dropped: older.map((each) => each.copy) });
@@ -117,11 +117,12 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
   return false;
 }
 
-function isBehind(present: Journal, { number }: StoredCopy): boolean {
-  if (present.stamp !== null && present.stamp.number >= number) return false;
-  // An older version may have taken a restored run further than its copy. A new round counts too.
-  const hasResults = present.lastOrder > 0 || present.record.origin !== undefined;
-  return !(present.needsNewCopy && hasResults && (present.progressAt ?? 0) > number);
+function isBehind({ stamp, needsNewCopy, record, entries }: Journal, { number }: StoredCopy): boolean {
+  if (stamp !== null && stamp.number >= number) return false;
+  // An older version may have taken a restored run further than its copy. A new round counts too,
+  // but not a start: a repeated start may meet the entries of a copy that is half put back.
+  const times = [...entries.values()].map(({ order, end = 0, undoEnd = end }) => (order === undefined ? 0 : undoEnd));
+  return !needsNewCopy || Math.max(record.origin === undefined ? 0 : (record.at ?? 0), ...times) <= number;
 }
 
 /** The record and the stamp come last, so that the next owner completes it after a crash. */
@@ -162,13 +163,21 @@ async function operationsOf(
     if (isOpen) values.set(`${key}s/${name}`, JSON.stringify({ ...entry, children: { ...children, checkAt: 0 } }));
   }
   operations.push(hasBarrier ? put(key + BARRIER_PART, BARRIER_TEXT) : del(key + BARRIER_PART));
-  const messages = (present?.messages ?? []).map((message) => ({ ...stored, message: message.id }));
+  const ids = present?.messages.map(({ id }) => id) ?? (await earlyMessageIds(owner, key));
+  const messages = ids.map((message) => ({ ...stored, message }));
   for (const { message } of await history.read((sql) => takenAmong(sql, context.service, messages), stopping)) {
     operations.push(del(messageKey(context, stored, message)));
   }
   values.delete(key);
   for (const [each, value] of values) operations.push(put(each, value));
   return [...operations, put(key, parts.get('')!), wakeUp(owner, stored), put(key + STAMP_PART, stampText(stored))];
+}
+
+/** The snapshot may have messages that were sent before the start of their run. */
+async function earlyMessageIds({ context }: CopyOwner, run: string): Promise<readonly string[]> {
+  const prefix = `${run}m/`;
+  const { entries } = await readAll(context.client, { prefix });
+  return entries.map(({ key }) => decodeURIComponent(key.slice(prefix.length)));
 }
 
 function wakeUp({ context }: CopyOwner, { flow, id }: RunName): Operation {

@@ -40,10 +40,7 @@ export class Restores {
   /** Owners that have recovered → the result. */
   readonly #recovered = new Map<CopyOwner, number>();
   #cancelRenewal: (() => void) | null = null;
-  readonly #readMarks = shared(async () => {
-    const { entries, revision } = await readAll(this.#context.client, { prefix: this.#context.keys.marks });
-    return { revision, marks: entries.map(({ value }) => JSON.parse(value) as Mark) };
-  });
+  readonly #readMarks = shared(() => readMarks(this.#context));
   /** Spares a new service the look at each shard. */
   readonly #isEmpty = shared(async () => {
     const { client, keys, service } = this.#context;
@@ -139,6 +136,16 @@ export class Restores {
       this.#lease.failed(error);
     }
   }
+}
+
+/** Returns the shards of a cell that have all their runs back, or were never restored. */
+export async function recoveredShards(context: KitContext): Promise<ReadonlySet<number>> {
+  return new Set((await readMarks(context)).marks.flatMap(({ shards }) => Object.keys(shards).map(Number)));
+}
+
+async function readMarks({ client, keys }: KitContext): Promise<{ revision: number; marks: readonly Mark[] }> {
+  const { entries, revision } = await readAll(client, { prefix: keys.marks });
+  return { revision, marks: entries.map(({ value }) => JSON.parse(value) as Mark) };
 }
 
 /** Returns a function whose callers share one call of `work` that begins after they have asked. */

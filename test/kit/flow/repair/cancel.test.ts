@@ -1,9 +1,10 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 
+import { Client } from '../../../../src/client/client.ts';
 import { put } from '../../../../src/client/index.ts';
 import { continueRun } from '../../../../src/kit/flow/run/replay/decisions.ts';
 import { listRuns } from '../../../../src/kit/flow/record/run-list.ts';
-import { CancelledError, NonRetryableError, service } from '../../../../src/kit/index.ts';
+import { CancelledError, KvorumError, NonRetryableError, service } from '../../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../../src/kit/keys.ts';
 import { keysOf, outcomeOf, restart } from '../flow-app.ts';
 import { checkout, ORDER, RepairWorld, reportsOf } from './repair-world.ts';
@@ -404,4 +405,21 @@ test('a run of a removed flow is cancelled by a version that declares it with an
   }
   await world.reaches('cancelled');
   expect([world.bookings, await keysOf(world.cluster, 'f/')]).toEqual([['reserve', 'charge'], []]);
+});
+
+test.each(['get', 'authorOf'] as const)('a cancel is kept if %s of its request fails', async (method) => {
+  const world = await RepairWorld.create(checkout);
+  const app = await world.startOrder();
+  const real = Client.prototype[method] as (this: Client, key: string) => Promise<never>;
+  let failures = 0;
+  const spy = vi.spyOn(Client.prototype, method).mockImplementation(function (this: Client, key: unknown) {
+    const isRequest = String(key).includes('/cancel-') && this !== world.operator;
+    if (!isRequest || failures++ >= 2) return real.call(this, key as string);
+    return Promise.reject(new KvorumError('ERR_TIMEOUT', 'no answer'));
+  });
+  onTestFinished(() => spy.mockRestore());
+  expect(await world.repair(CANCEL)).toEqual({ isApplied: true });
+  await world.reaches('cancelled');
+  expect(world.bookings).toEqual(UNDONE);
+  expect(reportsOf(app, /no answer/u)).toHaveLength(2);
 });

@@ -113,8 +113,7 @@ export class RunEnd {
     if (deletion === null) return run.leave();
     const operations = [...deletion, ...this.#waits.takeLastTimers().map((timer) => del(timer))];
     if (await this.#owner.finish(run, finished, operations, { wholeInput, deferredRow })) {
-      const taken = [...journal.messageIds, ...journal.messages.map(({ id }) => id)];
-      void history?.copies.change(name, { dropped: journal.stamp === null ? [] : [journal.stamp.copy], taken });
+      this.#dropCopy(deferredRow.length > 0);
       const result = finished.isCancelled === true ? 'cancelled' : 'error' in outcome ? 'failed' : 'completed';
       context.metrics.runs.inc({ flow: name.flow, result });
       if ('error' in outcome && result === 'failed' && !isAwaited) this.#reportFailure(outcome.error);
@@ -135,8 +134,8 @@ export class RunEnd {
       format: RUN_FORMAT,
       input: state,
       at: run.now(),
-      // Without a number, the next owner could take the round for one of version 1.
-      ...(run.flow.version !== 1 && { flowVersion: run.flow.version }),
+      // The round stores nothing before its first step, so other code must not take it for new.
+      flowVersion: run.flow.version,
       ...(run.mayBeRestored && { mayRepeat: true as const }),
       ...(awaited !== undefined && { awaited }),
       ...traceOf(journal.record),
@@ -156,6 +155,21 @@ export class RunEnd {
     run.leave();
     if (!isWritten) return;
     this.#owner.restart(run, this.#waits.reader.backlog);
+  }
+
+  /** `isDeferred`: only the cluster has the end, so the copy stays if a restore takes that. */
+  #dropCopy(isDeferred: boolean): void {
+    const { flow, id, journal } = this.#run;
+    const { stamp, messageIds, messages } = journal;
+    if (isDeferred && stamp === null) return;
+    const change = {
+      dropped: stamp === null ? [] : [stamp.copy],
+      taken: [...messageIds, ...messages.map((each) => each.id)],
+    };
+    void this.#owner.history?.copies.change(
+      { flow: flow.name, id },
+      { ...change, ...(isDeferred && { commit: { stamp: stamp! } }) },
+    );
   }
 
   /** Before the end is stored, so that a crash can repeat the report, and cannot lose it. */

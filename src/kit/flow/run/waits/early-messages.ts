@@ -93,9 +93,10 @@ export async function removeTimers(
       );
     }
   }
+  // Before the commit, so that a crash can repeat a report, and cannot lose it.
+  for (const error of dropped) context.report(error, { part: `flow ${run.flow}`, key: run.id });
   // A new run of the same id may have begun meanwhile, and needs its timers and messages.
   const { succeeded } = await client.txn({ if: [ownedShard(shard), missing(keys.run(run.flow, run.id))], then });
-  for (const error of succeeded ? dropped : []) context.report(error, { part: `flow ${run.flow}`, key: run.id });
   return succeeded;
 }
 
