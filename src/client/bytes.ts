@@ -5,6 +5,9 @@ import type { ByteKey, Key, KeySpan } from './transport/api.ts';
 const encoder = new TextEncoder();
 /** Keeps a byte order mark, which is a part of the value. */
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+const lenientDecoder = new TextDecoder('utf-8', { ignoreBOM: true });
+/** Up to this length, decoding invalid bytes costs less than the error of the strict decoder. */
+const SHORT_BYTES = 256;
 
 const ASCII = /^[\0-\u007f]*$/u;
 
@@ -21,6 +24,11 @@ export function utf8(text: string): Uint8Array {
 
 /** Decodes UTF-8. Returns null for invalid bytes. */
 export function textOf(bytes: Uint8Array): string | null {
+  // U+FFFD is EF BF BD. Without that last byte, the character can only replace invalid bytes.
+  if (bytes.length <= SHORT_BYTES && !bytes.includes(0xbd)) {
+    const text = lenientDecoder.decode(bytes);
+    return text.includes('\uFFFD') ? null : text;
+  }
   try {
     return strictDecoder.decode(bytes);
   } catch {

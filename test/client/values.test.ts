@@ -1,4 +1,5 @@
 /** Tests codecs, schemas, typed transactions, keys and durations. */
+import { isUtf8 } from 'node:buffer';
 import { describe, expect, expectTypeOf, test } from 'vitest';
 
 import type { PutRequest, RawEntry, TxnRequest } from '../../src/client/transport/api.ts';
@@ -9,6 +10,7 @@ import {
   byteKeyOfText,
   bytesOfBase64,
   bytesOfByteKey,
+  textOf,
   textOfByteKey,
 } from '../../src/client/bytes.ts';
 import { durationMs } from '../../src/client/duration.ts';
@@ -387,6 +389,21 @@ describe('bytes', () => {
     expect(textOfByteKey('\xff')).toBeNull();
     const large = new Uint8Array(300_000).fill(200);
     expect(bytesOfBase64(base64(large))).toEqual(large);
+  });
+
+  test('bytes have a text if and only if they are UTF-8, also with U+FFFD or a byte order mark', () => {
+    const valid = fc.constantFrom('a', 'é', '½', '\uFFFD', '\uFEFF', '😀', 'x'.repeat(250));
+    const invalid = fc.constantFrom('ff', 'bd', 'efbf', 'f09080', 'eda080', 'c080');
+    const part = fc.oneof(
+      { arbitrary: valid.map((each) => Buffer.from(each)), weight: 4 },
+      invalid.map((each) => Buffer.from(each, 'hex')),
+    );
+    fc.assert(
+      fc.property(fc.array(part), (parts) => {
+        const given = Buffer.concat(parts);
+        expect(textOf(given)).toBe(isUtf8(given) ? given.toString() : null);
+      }),
+    );
   });
 
   test('an entry whose key is not UTF-8 has an empty text, which every call refuses', async () => {
