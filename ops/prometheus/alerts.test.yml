@@ -352,6 +352,73 @@ tests:
               summary: n1 has refused a peer with a wrong secret
               description: A node has an old secret, or a stranger dials the peer port.
 
+  - name: credentials end, and a token that was just renewed raises nothing
+    interval: 10s
+    input_series:
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumCredentialExpires", subject="token orders"}'
+        values: '1x11 stale'
+      - series: 'kvorum_finding{job="kvorum", instance="n2", alert="KvorumCredentialExpires", subject="token orders"}'
+        values: '1x11 stale'
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumCredentialExpires", subject="token backup"}'
+        values: '_x4 1x4 stale'
+      - series: 'kvorum_finding{job="kvorum", instance="n3", alert="KvorumCertificateExpires"}'
+        values: '1x36'
+      - series: 'kvorum_finding{job="kvorum", instance="n3", alert="KvorumCertificateRefused"}'
+        values: '2x36'
+      # The key was copied before the certificate.
+      - series: 'kvorum_finding{job="kvorum", instance="n2", alert="KvorumCertificateRefused"}'
+        values: '_x24 2x12'
+    alert_rule_test:
+      - eval_time: 80s
+        alertname: KvorumCredentialExpires
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum, subject: token orders }
+            exp_annotations:
+              summary: 'A credential expires soon: token orders'
+              description: '`kvorum doctor` says when. Follow "Renewals" in docs/production.md; no restart is needed.'
+      - { eval_time: 2m, alertname: KvorumCredentialExpires, exp_alerts: [] }
+      - eval_time: 10s
+        alertname: KvorumCertificateExpires
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum, instance: n3, alert: KvorumCertificateExpires }
+            exp_annotations:
+              summary: The certificate of n3 expires soon
+              description: '`kvorum doctor` says when. Replace the files of --tls-cert and --tls-key.'
+      - eval_time: 6m
+        alertname: KvorumCertificateRefused
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum, instance: n3, alert: KvorumCertificateRefused }
+            exp_annotations:
+              summary: n3 cannot use its new certificate
+              description: It serves the former one. The log of the node has the reason. Replace the files again.
+
+  - name: the policy admits callers without a token, and a change of the secret is left unfinished
+    interval: 1m
+    input_series:
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumOpenToAnonymous"}'
+        values: '1x6'
+      - series: 'kvorum_finding{job="kvorum", instance="n2", alert="KvorumOpenToAnonymous"}'
+        values: '1x6'
+      - series: 'kvorum_finding{job="kvorum", instance="n1", alert="KvorumSecretsDiffer"}'
+        values: '2x61'
+    alert_rule_test:
+      - { eval_time: 4m, alertname: KvorumOpenToAnonymous, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: KvorumOpenToAnonymous
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum }
+            exp_annotations:
+              summary: Callers without a token may write all keys, or remove members
+              description: Remove the principal `anonymous` from the access policy, or limit it to some prefixes.
+      - { eval_time: 59m, alertname: KvorumSecretsDiffer, exp_alerts: [] }
+      - eval_time: 61m
+        alertname: KvorumSecretsDiffer
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvorum }
+            exp_annotations:
+              summary: The members have different secrets
+              description: A member may be refused after its next start. `kvorum doctor` names the members. Write the same secrets on all.
+
   - name: a caller guesses tokens, another one lacks a permission, and the audit log has no space
     interval: 1m
     input_series:

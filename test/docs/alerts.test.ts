@@ -35,3 +35,8 @@ test('each alert that a check names has a rule on its finding, and no rule waits
   // Their rules compare all nodes, also those that have no findings because they are down.
   expect(named).toEqual(new Set([...read, 'KvorumNoLeader', 'KvorumNodeWithoutLeader']));
 });
+
+test('the tests for promtool try each alert', () => {
+  const tests = readPage('ops/prometheus/alerts.test.yml') + readPage('ops/prometheus/cell-alerts.test.yml');
+  expect(new Set(tests.match(/(?<=alertname: )\w+/gu))).toEqual(new Set(RULES.map(({ alert }) => alert)));
+});
