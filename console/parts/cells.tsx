@@ -1,13 +1,12 @@
 /** The cells of a set: their list, and the way to the same page of another cell. */
 import { signal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
 import type { JSX } from 'preact';
 
 import type { CellList, CellState } from '../../src/api/inspect.ts';
 import { KvorumError } from '../../src/errors.ts';
-import { connection, needsToken } from '../live.ts';
 import { cellDetail, worstFirst } from '../state/cells.ts';
 import { Card } from './basics.tsx';
+import { usePoll } from './use-poll.ts';
 
 /** Pause between two reads, ms. */
 const PAUSE_MS = 3000;
@@ -24,35 +23,12 @@ export const cellList = signal<CellList | null>(null);
 
 /** Keeps `cellList` up to date. A cluster that is no cell gets one request. */
 export function useCells(): void {
-  const isRefused = needsToken.value;
-  useEffect(() => {
-    if (isRefused) return undefined;
-    const ending = new AbortController();
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    const read = async (): Promise<void> => {
-      try {
-        if (!document.hidden) {
-          const { data } = await connection.call<CellList>(
-            { method: 'GET', path: '/v1/cells' },
-            { signal: ending.signal },
-          );
-          cellList.value = data.cells.length > 1 ? data : null;
-          if (cellList.value === null) return;
-        }
-      } catch (error) {
-        if (ending.signal.aborted) return;
-        if (!KvorumError.is(error)) throw error;
-        // A node of an earlier version lacks the route, and its cluster is no cell.
-        if (!error.retryable) return;
-      }
-      timer = setTimeout(() => void read(), PAUSE_MS);
-    };
-    void read();
-    return () => {
-      ending.abort();
-      clearTimeout(timer);
-    };
-  }, [isRefused]);
+  usePoll<CellList>('/v1/cells', PAUSE_MS, (answer) => {
+    // A node of an earlier version lacks the route, and its cluster is no cell.
+    if (KvorumError.is(answer)) return false;
+    cellList.value = answer.cells.length > 1 ? answer : null;
+    return cellList.value !== null;
+  });
 }
 
 /** Name of a cell, with a link to the present page in its console. The link has no token. */

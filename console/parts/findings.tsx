@@ -1,13 +1,13 @@
 /** The findings of `kvorum doctor` and the alerts, on the overview. */
-import { useEffect, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import type { JSX } from 'preact';
 
 import type { Finding } from '../../src/api/findings.ts';
 import { KvorumError } from '../../src/errors.ts';
-import { connection, needsToken } from '../live.ts';
 import { kindOf, problemsIn } from '../state/findings.ts';
 import { visibleName } from '../state/text.ts';
 import { Card } from './basics.tsx';
+import { usePoll } from './use-poll.ts';
 
 /** Pause between two reads, ms. */
 const PAUSE_MS = 5000;
@@ -17,34 +17,12 @@ const CHIPS = { Failure: 'chip bad', Warning: 'chip warn', Advice: 'chip plain' 
 /** Returns the present problems, and reads them again while the component is shown. */
 export function useProblems(): readonly Finding[] {
   const [problems, setProblems] = useState<readonly Finding[]>([]);
-  const isRefused = needsToken.value;
-  useEffect(() => {
-    if (isRefused) return undefined;
-    const ending = new AbortController();
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    const read = async (): Promise<void> => {
-      try {
-        if (!document.hidden) {
-          const request = { method: 'GET', path: '/v1/findings' } as const;
-          const { data } = await connection.call<{ findings: Finding[] }>(request, { signal: ending.signal });
-          setProblems(problemsIn(data.findings));
-        }
-      } catch (error) {
-        if (ending.signal.aborted) return;
-        if (!KvorumError.is(error)) throw error;
-        // The cluster counts what its policy refuses.
-        if (error.code === 'ERR_FORBIDDEN') return;
-        // An agent, or a member of an earlier release, has no findings.
-        if (!error.retryable) setProblems([]);
-      }
-      if (!ending.signal.aborted) timer = setTimeout(() => void read(), PAUSE_MS);
-    };
-    void read();
-    return () => {
-      ending.abort();
-      clearTimeout(timer);
-    };
-  }, [isRefused]);
+  usePoll<{ findings: Finding[] }>('/v1/findings', PAUSE_MS, (answer) => {
+    // An agent, or a member of an earlier release, has no findings. The next node may have them.
+    setProblems(KvorumError.is(answer) ? [] : problemsIn(answer.findings));
+    // The cluster counts what its policy refuses.
+    return !KvorumError.is(answer, 'ERR_FORBIDDEN');
+  });
   return problems;
 }
 

@@ -8,6 +8,7 @@ import { count, duration, latency } from '../state/format.ts';
 import type { Cluster, Member } from '../state/types.ts';
 import { Pill } from './held-table.tsx';
 import { useHeld } from './use-held.ts';
+import { useNow } from './use-now.ts';
 
 interface Props {
   readonly cluster: Cluster;
@@ -87,7 +88,7 @@ export function Dot({ health, role }: Pick<Member, 'health' | 'role'>): JSX.Elem
 
 function RoleText({ member, isLeader }: { readonly member: Member; readonly isLeader: boolean }): JSX.Element {
   const { name, health, role, sickness } = member;
-  if (health === 'unreachable') return <span class="chip warn">Unreachable{forHowLong(name)}</span>;
+  if (health === 'unreachable') return <Unreachable name={name} />;
   if (health === 'suspect') return <span class="chip warn">Suspect</span>;
   if (sickness !== undefined) {
     return <span class="chip warn">{`${isLeader ? 'Leader, slow' : 'Slow'} ${sickness}`}</span>;
@@ -102,11 +103,11 @@ function RoleText({ member, isLeader }: { readonly member: Member; readonly isLe
   );
 }
 
-function forHowLong(name: string): string {
+function Unreachable({ name }: { readonly name: string }): JSX.Element {
+  const now = useNow(clusterNow);
   const event = events.value?.find(({ kind, subject }) => kind === 'member' && subject === name);
-  return event === undefined || !/unreachable|stopped/u.test(event.detail['change'])
-    ? ''
-    : ` for ${duration(clusterNow() - event.timeMs)}`;
+  const isKnown = event !== undefined && /unreachable|stopped/u.test(event.detail['change']);
+  return <span class="chip warn">Unreachable{isKnown && ` for ${duration(now - event.timeMs)}`}</span>;
 }
 
 export const ROLES = { voter: 'Follower', learner: 'Learner', agent: 'Agent' } as const;

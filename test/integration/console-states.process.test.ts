@@ -36,6 +36,8 @@ async function clusterWith(down: number): Promise<Served> {
     members: [...[1, 2, 3, 4, 5].map((number) => member(number)), member(6, { role: 'learner', name: `n6.${LONG}` })],
   };
   served.node.cluster = () => info;
+  const stats = await served.node.inspect.stats();
+  served.node.script.set('inspect.stats', () => ({ ...stats, timeMs: Date.now() }));
   const event = { id: 1, timeMs: Date.now() - 48_000, node: 'n1', kind: 'member', subject: 'n5' } as const;
   served.node.script.set('inspect.events', (...args) => {
     const { after = 0 } = args.at(-1) as EventsOptions;
@@ -61,6 +63,8 @@ test.each([
   await page.getByRole('img', { name: quorum }).waitFor();
   await page.getByText('invoice').first().waitFor();
   expect(await page.getByText('Only stale reads continue.').count()).toBe(down < 3 ? 0 : 1);
+  const chip = page.getByText(/^Unreachable for /u);
+  const first = down > 0 ? await chip.innerText() : null;
   for (const width of [1440, 1280, 1200, 1100, 760, 390]) {
     await page.setViewportSize({ width, height: 1000 });
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(width);
@@ -73,6 +77,8 @@ test.each([
     expect(await violations(page), colorScheme).toEqual([]);
     expect(await quorumColours(page, colorScheme)).toEqual(colours);
   }
+  // The time goes on, although no event follows.
+  if (first !== null) await chip.filter({ hasNotText: first }).waitFor();
   expect(errors).toEqual([]);
 });
 
