@@ -6,6 +6,7 @@ import { newAccessToken } from '../../../src/transport/handshake/access-token.ts
 import { readPage } from '../../docs/pages.ts';
 import { until } from '../../integration/until.ts';
 import { blocksOf } from '../production-site.ts';
+import { newSecret, replaceFile } from '../site.ts';
 import { STATE_DAMAGE } from '../state-damage.ts';
 import { DELAY_FILE, NAMES, QUOTA_BYTES, type WatchedSite } from './watched-site.ts';
 
@@ -84,6 +85,7 @@ export const CASES: readonly AlertCase[] = [
     perform: async (watched) => {
       await renewAuthority(watched);
       await renewTokens(watched);
+      await renewSecret(watched);
     },
   },
   {
@@ -186,9 +188,31 @@ async function replace(watched: WatchedSite, name: string): Promise<void> {
 
 async function renewTokens(watched: WatchedSite): Promise<void> {
   const { site } = watched;
-  for (const commands of [...blocksOf('A new token'), blocksOf('Prometheus')[0]!]) await site.run(commands);
+  for (const commands of [...blocksOf('A new token').toReversed(), blocksOf('Prometheus')[0]!])
+    await site.run(commands);
   await distribute(watched);
   await watched.logIn();
+}
+
+/** Follows "A new secret" of the page. Each step ends when all members have read their files. */
+async function renewSecret(watched: WatchedSite): Promise<void> {
+  const { site, prometheus } = watched;
+  const file = path.join(site.home, 'kvorum.secret');
+  const [old, next] = [readFileSync(file, 'utf8').trim(), newSecret()];
+  const write = async (...secrets: readonly string[]): Promise<void> => {
+    const fingerprints = async (): Promise<string> =>
+      JSON.stringify(await prometheus.query('kvorum_secret_fingerprint'));
+    for (const name of NAMES) {
+      const before = await fingerprints();
+      replaceFile(site.fileOf(name, '/etc/kvorum.secret'), ['# kvorum secrets', ...secrets, ''].join('\n'));
+      await until(async () => (await fingerprints()) !== before, { what: `${name} reads its secrets`, pollMs: 500 });
+    }
+  };
+  await write(old, next);
+  await write(next, old);
+  replaceFile(file, next);
+  await renewTokens(watched);
+  await write(next);
 }
 
 async function renewAuthority(watched: WatchedSite): Promise<void> {
@@ -235,7 +259,8 @@ copy_extensions = copy
 [names]
 commonName = supplied
 END
-openssl req -new -key ../ca.key -subj /CN=kvorum-authority -addext basicConstraints=critical,CA:TRUE -out request
+subject=$(openssl x509 -in ../ca.crt -noout -subject -nameopt compat | cut -d= -f2-)
+openssl req -new -key ../ca.key -subj "$subject" -addext basicConstraints=critical,CA:TRUE -out request
 openssl ca -batch -notext -selfsign -config config -keyfile ../ca.key -in request -out ../ca.crt \\
   -startdate ${date(-3640)} -enddate ${date(10)}`);
 }

@@ -13,7 +13,7 @@ import { messageOf } from '../../../src/errors.ts';
 import { until } from '../../integration/until.ts';
 import { findProgram } from '../../installed.ts';
 import { CASES, FAILED_BACKUP, type AlertCase, type Incident } from './alert-cases.ts';
-import { WatchedSite, type Report } from './watched-site.ts';
+import { NAMES, WatchedSite, type Report } from './watched-site.ts';
 
 /** Divides all durations of Prometheus. The members keep their own. */
 const FACTOR = 10;
@@ -110,6 +110,8 @@ async function runCase(watched: WatchedSite, each: AlertCase, directory: string)
   const isIncident = 'alert' in each;
   const times = isIncident ? await runIncident(watched, each, directory) : await each.perform(watched).then(() => []);
   await expectQuiet(watched);
+  // The service can write at each member.
+  for (const _ of NAMES) await watched.put('orders/1', 'paid');
   const fired = await watched.prometheus.firedSince(beganMs);
   const wrong = fired.filter((alert) => !isIncident || (alert !== each.alert && alert !== each.also));
   if (wrong.length > 0) throw new Error(`false alarm: ${wrong.join(', ')}`);
