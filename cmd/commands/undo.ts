@@ -80,6 +80,8 @@ export const undo: CommandDeclaration<typeof OPTIONS> = {
     const { ask } = await import('../question.ts');
     const { changesIn } = await import('../undo/undo-plan.ts');
     const { runUndo } = await import('../undo/undo-run.ts');
+    const { limitYoungGeneration } = await import('../process/young-generation.ts');
+    limitYoungGeneration();
     const isText = values.output === 'text';
     const counts = await withClient(values, async (client) => {
       // Wrong endpoints should fail as soon as with other commands.

@@ -1,5 +1,5 @@
 /**
- * Sets flags of V8 in a process that only runs a node. V8 rejects compiled code from a process with
+ * Sets flags of V8 in a process of the command line. V8 rejects compiled code from a process with
  * other flags, also that of Node's own modules. So flags are set after the modules are loaded, and
  * are reset while the code cache is created.
  */

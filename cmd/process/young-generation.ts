@@ -1,4 +1,4 @@
-/** Limit for the young generation of V8's heap, in a process that only runs a node. */
+/** Limit for the young generation of V8's heap, in a process that only runs a node or an undo. */
 import { PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics } from 'node:v8';
 
