@@ -6,7 +6,22 @@ import { counted } from './format.ts';
 /** Failures come first, and advice last. */
 export function problemsIn(findings: readonly Finding[]): readonly Finding[] {
   const rank = (finding: Finding): number => ['Failure', 'Warning', 'Advice'].indexOf(kindOf(finding));
-  return findings.filter(({ level }) => level !== 'ok').toSorted((a, b) => rank(a) - rank(b));
+  return merged(findings.filter(({ level }) => level !== 'ok')).toSorted((a, b) => rank(a) - rank(b));
+}
+
+/** Name of the member at the start of a message. */
+const MEMBER = /^\S+(?=: )/u;
+
+/** Lists a problem once if several members report it, such as the end of a token. */
+function merged(problems: readonly Finding[]): readonly Finding[] {
+  const byText = new Map<string, Finding>();
+  for (const problem of problems) {
+    const text = problem.message.replace(MEMBER, '');
+    const key = JSON.stringify({ ...problem, message: text });
+    const before = byText.get(key)?.message.slice(0, -text.length);
+    byText.set(key, before ? { ...problem, message: `${before}, ${problem.message}` } : problem);
+  }
+  return [...byText.values()];
 }
 
 export function kindOf({ level, alert }: Finding): 'Failure' | 'Warning' | 'Advice' {

@@ -12,6 +12,21 @@ test('the overview lists failures first, then warnings, then advice', () => {
   expect(problemsIn([advice, ok, warning, failure])).toEqual([failure, warning, advice]);
 });
 
+test('a problem that several members report is listed once, with their names', () => {
+  const at = (message: string): Finding => ({ ...warning, message });
+  const messages = [
+    'n1: a token ends',
+    'n1: the disk: 3 %',
+    'n2: the disk: 4 %',
+    'n2: a token ends',
+    'n3: a token ends',
+  ];
+  expect(problemsIn([...messages.map(at), { ...failure, message: 'n4: a token ends' }])).toEqual([
+    { ...failure, message: 'n4: a token ends' },
+    ...['n1, n2, n3: a token ends', 'n1: the disk: 3 %', 'n2: the disk: 4 %'].map(at),
+  ]);
+});
+
 test.each([
   [[advice], 'Cluster healthy', 'live'],
   [[warning, warning, advice], 'Cluster healthy, 2 warnings', 'warn'],
