@@ -33,6 +33,8 @@ export class EventRecorder {
   #roles: ReadonlyMap<NodeId, { readonly name: string; readonly role: string }> | null = null;
   /** Term of the last known leader. */
   #leaderTerm = 0;
+  /** Election whose event waits for the leader's name. A joining node learns the names later. */
+  #election: { readonly term: number; readonly tookMs: number | null } | null = null;
   readonly #unreachable = new Set<NodeId>();
   /** Number of the last entry whose effects were recorded. */
   #lastNumber = Number.POSITIVE_INFINITY;
@@ -56,6 +58,7 @@ export class EventRecorder {
     this.#leader = leader;
     this.#leaderSinceMs = now;
     this.#lossReported = false;
+    this.#election = null;
     if (leader === null) return;
     // The replica learns the term after the leader.
     const { term } = replica.core.status();
@@ -64,13 +67,22 @@ export class EventRecorder {
     this.#firstTerm = null;
     // A node that starts again finds the leader that it has left.
     if (term === firstTerm) return;
-    const tookMs = firstTerm === null ? withoutMs : null;
-    this.#add('leader', `elected-${term}`, this.#nameOf(leader), { change: 'elected', term, tookMs });
+    this.#election = { term, tookMs: firstTerm === null ? withoutMs : null };
+    this.#recordElection();
+  }
+
+  #recordElection(): void {
+    if (this.#election === null) return;
+    const leader = this.#options.replica.machine.members.find(({ id }) => id === this.#leader);
+    if (leader === undefined) return;
+    this.#add('leader', `elected-${this.#election.term}`, leader.name, { change: 'elected', ...this.#election });
+    this.#election = null;
   }
 
   /** Called several times a second. */
   tick(): void {
     const { replica } = this.#options;
+    this.#recordElection();
     if (this.#leader !== null || this.#lossReported) return;
     if (this.#options.wallTime() - this.#leaderSinceMs < NO_LEADER_MS) return;
     this.#lossReported = true;

@@ -54,6 +54,14 @@ describe('a cluster', () => {
     expect(await eventsOf(restarted, 'leader')).toEqual([]);
   });
 
+  test('names the leader that a joining node has found before it knew the members', async () => {
+    cluster = await simCluster({ seed: 3 });
+    const joined = cluster.add('n4');
+    await cluster.run(joined.start());
+    await cluster.advance(1000);
+    expect((await eventsOf(joined, 'leader')).map(({ subject }) => subject)).toEqual([cluster.leader!.name]);
+  });
+
   test('reports the loss of the majority after a second', async () => {
     cluster = await simCluster({ seed: 4 });
     const observer = follower();
