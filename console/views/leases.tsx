@@ -44,7 +44,7 @@ function AllLeases(): JSX.Element {
             scope={String(options['after'])}
             columns={[
               { title: 'Owner' },
-              { title: 'Principal' },
+              { title: 'Principal', isOptional: true },
               { title: 'Time left', width: 'bar' },
               { title: 'Keys', isNumber: true, width: 'count' },
               { title: 'Locks', isNumber: true, width: 'count' },

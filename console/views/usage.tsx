@@ -42,7 +42,7 @@ function KeysByPrefix({ prefix }: { readonly prefix: string }): JSX.Element {
       <header>
         <h2>{prefix === '' ? 'Keys by prefix' : <Name text={prefix} mono />}</h2>
         {prefix !== '' && (
-          <a class="link" href={usageAddress(prefix === '/' ? '' : folderOf(prefix))}>
+          <a class="button" href={usageAddress(prefix === '/' ? '' : folderOf(prefix))}>
             Up
           </a>
         )}
