@@ -75,6 +75,9 @@ try {
   const checkout = orders.flow('checkout', checkOut);
   await orders.start({ version: '1.4.2' });
   await furnish(client);
+  // A cluster without a backup has a warning on its overview.
+  const confirmed = await fetch(`${cluster.first.url!}/v1/snapshot/confirm`, { method: 'POST' });
+  if (!confirmed.ok) throw new Error(`cannot confirm a backup: ${await confirmed.text()}`);
   const began = performance.now();
   let isOpen = true;
   const ordering = (async (): Promise<void> => {
