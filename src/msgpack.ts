@@ -24,6 +24,12 @@ const packr = new Packr({ useRecords: false });
 const MAX_DEPTH = 256;
 
 /**
+ * Nesting of the deepest plain message: a gossip message, its updates, one update, its addresses;
+ * or a DHT message, its contacts, one contact, its addresses.
+ */
+const MAX_PLAIN_DEPTH = 8;
+
+/**
  * Maximum length of strings that are built here if they are ASCII, since a call of TextDecoder
  * costs more. For longer strings, V8 keeps a chain of the parts, which takes more memory than the
  * string.
@@ -64,6 +70,25 @@ export function unpack(bytes: Uint8Array, start = 0): unknown {
   const value = reader.value(0);
   if (reader.at !== bytes.length) throw new RangeError('MessagePack: extra bytes after the value');
   return value;
+}
+
+/**
+ * Like `unpack`, for messages that consist of numbers, booleans, strings, bytes and arrays. Returns
+ * null for any other message, and for a malformed one.
+ */
+export function unpackPlain(bytes: Uint8Array, start = 0): unknown {
+  try {
+    const value = unpack(bytes, start);
+    return isPlain(value, 0) ? value : null;
+  } catch (error) {
+    if (error instanceof RangeError) return null;
+    throw error;
+  }
+}
+
+function isPlain(value: unknown, depth: number): boolean {
+  if (Array.isArray(value)) return value.every((item) => depth < MAX_PLAIN_DEPTH && isPlain(item, depth + 1));
+  return typeof value === 'object' ? ArrayBuffer.isView(value) : value !== undefined;
 }
 
 /**

@@ -30,7 +30,6 @@ import { entriesOf, entryOf, entryOrNull, keyEntryOf } from './entry.ts';
 import type { Entry, KeyEntry } from './entry.ts';
 import { REAL_ENVIRONMENT } from './environment.ts';
 import type { Host } from './transport/host.ts';
-import { refuseOthers } from './unknown-options.ts';
 import { runOptions } from './calls/run-options.ts';
 import type { Lease, LeaseOptions } from './locks/lease.ts';
 import { Locks } from './locks/lock.ts';
@@ -55,7 +54,7 @@ import { listSpaces, ShardSpace } from './shards/space.ts';
 import { txnUploadMs, uploadMs } from '../api/call-timing.ts';
 import { txnRequest, txnResult } from './txn.ts';
 import type { Operation, Transaction, TransactionResult } from './txn.ts';
-import { ACQUIRE, CALL, checkCalls, OBSERVE } from './calls/unknown-options.ts';
+import { ACQUIRE, CALL, checkCalls, OBSERVE, refuseOthers } from './calls/unknown-options.ts';
 import { openWatch } from './watch.ts';
 import type { ResyncBatch, Watch, WatchBatch, WatchOptions } from './watch.ts';
 

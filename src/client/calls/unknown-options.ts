@@ -6,6 +6,7 @@
  * Each class lists the options of its calls. The compiler refuses a list that lacks a call or an
  * option of the class, or that has an option which the call lacks.
  */
+import { invalidOption } from '../../errors.ts';
 import { warn } from '../warning.ts';
 
 /** Keys of all members of a union. */
@@ -67,6 +68,13 @@ export function checkNames<O>(call: string, options: O, names: OptionNames<NoInf
       const similar = all.find((each) => each.startsWith(start));
       warn(`${what}. ${similar ? `Did you mean ${similar}? ` : ''}Known are: ${all.join(', ')}`);
     }
+  }
+}
+
+/** Throws ERR_INVALID_ARGUMENT for an unknown name, where a call that went on would do harm. */
+export function refuseOthers(given: object, known: readonly string[]): void {
+  for (const [name, value] of Object.entries(given)) {
+    if (value !== undefined && !known.includes(name)) throw invalidOption(name, 'is unknown');
   }
 }
 

@@ -14,9 +14,8 @@
  */
 import { parseDhtMessage } from '../../dht/index.ts';
 import type { Contact, DhtMessage, RecordKind, SignedRecord } from '../../dht/index.ts';
-import { pack, unpack } from '../../msgpack.ts';
+import { pack, unpackPlain } from '../../msgpack.ts';
 import { DEFAULT_LIMITS } from '../../transport/limits.ts';
-import { isPlain } from '../platform/msgpack-guard.ts';
 
 const VERSION = 1;
 
@@ -35,9 +34,7 @@ export function encodeDht(message: DhtMessage, maxBytes = DEFAULT_LIMITS.maxFram
 
 /** Returns null for a malformed message, and for one of another version. Never throws. */
 export function decodeDht(frame: Uint8Array): DhtMessage | null {
-  const body = frame.subarray(1);
-  if (frame[0] !== VERSION || !isPlain(body)) return null;
-  const fields: unknown = unpack(body);
+  const fields = frame[0] === VERSION ? unpackPlain(frame, 1) : null;
   return Array.isArray(fields) ? parseDhtMessage(fromWire(fields as unknown[])) : null;
 }
 

@@ -3,8 +3,7 @@
  * version byte, then msgpack `[name, body]`. Nodes that keep a record read the name to know who may
  * write it.
  */
-import { pack, unpack } from '../../msgpack.ts';
-import { isPlain } from '../platform/msgpack-guard.ts';
+import { pack, unpackPlain } from '../../msgpack.ts';
 
 const VERSION = 1;
 
@@ -33,9 +32,7 @@ export function encodeNamedValue({ name, body }: NamedValue): Uint8Array {
  * copy.
  */
 export function decodeNamedValue(bytes: Uint8Array): NamedValue | null {
-  const packed = bytes.subarray(1);
-  if (bytes[0] !== VERSION || !isPlain(packed)) return null;
-  const fields: unknown = unpack(packed);
+  const fields = bytes[0] === VERSION ? unpackPlain(bytes, 1) : null;
   if (!Array.isArray(fields) || fields.length !== 2) return null;
   const [name, body] = fields as [unknown, unknown];
   if (typeof name !== 'string' || !(body instanceof Uint8Array) || body.length > MAX_BODY_BYTES) return null;

@@ -4,9 +4,8 @@
  */
 import { parseGossipMessage, toWire } from '../../gossip/index.ts';
 import type { GossipMessage, GossipRefusal } from '../../gossip/index.ts';
-import { pack, unpack } from '../../msgpack.ts';
+import { pack, unpackPlain } from '../../msgpack.ts';
 import { DEFAULT_LIMITS } from '../../transport/limits.ts';
-import { isPlain } from '../platform/msgpack-guard.ts';
 
 const VERSION = 1;
 
@@ -30,9 +29,10 @@ export function encodeGossip(message: GossipMessage, maxBytes = DEFAULT_LIMITS.m
  * Returns null for a malformed message, after calling `onRefused` with the reason. Never throws.
  */
 export function decodeGossip(frame: Uint8Array, onRefused: (reason: GossipRefusal) => void): GossipMessage | null {
-  if (frame[0] !== VERSION || !isPlain(frame.subarray(1))) {
+  const fields = frame[0] === VERSION ? unpackPlain(frame, 1) : null;
+  if (fields === null) {
     onRefused('malformed');
     return null;
   }
-  return parseGossipMessage(unpack(frame, 1), onRefused);
+  return parseGossipMessage(fields, onRefused);
 }

@@ -2,7 +2,7 @@ import { Packr } from 'msgpackr';
 import { describe, expect, test } from 'vitest';
 import type { AliveUpdate, GossipMessage, GossipRefusal } from '../../../src/gossip/index.ts';
 import { decodeGossip, encodeGossip } from '../../../src/node/gossip/frames.ts';
-import { isPlain } from '../../../src/node/platform/msgpack-guard.ts';
+import { unpackPlain } from '../../../src/msgpack.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { TEST_SEED } from '../../seed.ts';
 
@@ -83,6 +83,7 @@ describe('frames of gossip', () => {
   });
 
   test('msgpack types other than numbers, texts, bytes and lists are not decoded', () => {
+    const isPlain = (bytes: Uint8Array): boolean => unpackPlain(bytes) !== null;
     for (const value of [null, { a: 1 }, new Date(0), new Map(), undefined, [null], [[[{}]]]]) {
       expect(isPlain(packr.pack(value)), JSON.stringify(value)).toBe(false);
     }
