@@ -57,8 +57,7 @@ export function totalOf(counts: RunList['counts']): number {
   return Object.values(counts).reduce((sum, each) => sum + each, 0);
 }
 
-async function readFlows(list: ListKeys, { prefix }: ServiceKeys): Promise<readonly unknown[] | null> {
-  const key = `${prefix}declared`;
+async function readFlows(list: ListKeys, { declaration: key }: ServiceKeys): Promise<readonly unknown[] | null> {
   return declaredFlows((await list({ start: key, end: `${key}\0` })).entries[0] ?? null);
 }
 

@@ -1,6 +1,7 @@
 /**
- * Keys of the kit in the cluster. Names, ids and keys of users are written with
- * `encodeURIComponent`, so that none of them contains the separator.
+ * Keys of the kit in the cluster. Each kind of key has one row, with its path and with what a move
+ * to a new set does with it. Names, ids and keys of users are written with `encodeURIComponent`, so
+ * that none of them contains the separator.
  */
 import { shardOfKey } from '../client/shards/key-hash.ts';
 import { invalidOption } from '../errors.ts';
@@ -46,29 +47,133 @@ export function sortable(position: number): string {
   return String(position).padStart(16, '0');
 }
 
+/** Returns the first key after all keys with a prefix that ends with a slash or a digit. */
+export function endOf(prefix: string): string {
+  return prefix.slice(0, -1) + String.fromCodePoint(prefix.codePointAt(prefix.length - 1)! + 1);
+}
+
+/**
+ * A kind of key. `path` follows the prefix of the service or topic. If it ends with a slash, the
+ * kind has all keys below it whose remainder matches `rest`. `move` names a rule of
+ * move/key-layout.ts; with `none`, the kit writes the key anew, or no longer needs it.
+ */
+export type KeyKind = readonly [path: string, move: string, rest?: RegExp];
+
+const NAME = /^([^/]+)$/u;
+const IN_SHARD = /^(0|[1-9]\d*)\//u;
+
+export const SERVICE_KINDS = {
+  /** Unfinished runs of all shards, with their journals and messages. */
+  allRuns: ['f/', 'byShard', IN_SHARD],
+  allTimers: ['w/', 'byShard', IN_SHARD],
+  allResults: ['d/', 'byShard', IN_SHARD],
+  allWholeInputs: ['input/', 'byShard', IN_SHARD],
+  /** Parked events of all shards. */
+  allParked: ['p/', 'byShard', IN_SHARD],
+  /** Requests of operators to replay or drop parked events. */
+  requests: ['q/', 'byShard', IN_SHARD],
+  /** Rows of kit_runs that wait for the database. */
+  deferredRows: ['rows/', 'byNameFromAnyCell', /^[^/]+\/([^/]+)\/\d+$/u],
+  schedules: ['c/', 'byName', NAME],
+  /** Outbox of a service without a database. */
+  outbox: ['i/', 'byEvent', NAME],
+  /** Topics that the service has published. */
+  topics: ['t/', 'firstToAll', /^[^/]*$/u],
+  /** History of the versions of the handlers. One watch of `h` covers it and `handledEvents`. */
+  handlerHistory: ['handlers', 'historiesToAll'],
+  settings: ['s/', 'home', NAME],
+  fallbacks: ['fallback/', 'home', /^[^/]+\/[^/]+$/u],
+  rateLimits: ['r/', 'home', NAME],
+  /** Flows, topics and settings of the service. */
+  declaration: ['declared', 'home'],
+  /** Exists if the service must not start in this cluster: see moved-mark.ts. */
+  moved: ['moved', 'own'],
+
+  // The move writes these for the new cells.
+  publishedInCluster: ['o', 'none'],
+  publishedInCell: ['cell/o', 'none'],
+  /** Topics with which the service has started in all of its cells, and the index of this cell. */
+  admitted: ['cell/admitted', 'none'],
+
+  // These describe an old cell or its relay, or copy what the home cell has.
+  /** Position of the first commit of the last relay without a database. */
+  publishedWithoutDatabase: ['without-database', 'none'],
+  /** Rows of the outbox that this cluster has published. */
+  publishedRows: ['published/', 'none'],
+  /** Exists if this cluster takes no work from processes that use it as their only cluster. */
+  movedToCells: ['moved-to-cells', 'none'],
+  /** Copies of the settings that the service reads, in each cell except the home cell. */
+  settingCopies: ['cell/settings/', 'none'],
+
+  // These concern running instances only.
+  /** Open circuit breakers of HTTP clients, by client and instance. */
+  breakers: ['b/', 'none'],
+  /** Last invalidation of each cache. */
+  caches: ['v/', 'none'],
+  /** Keys that exist for their leases. */
+  leased: ['l/', 'none'],
+  /** Events that each instance handles. */
+  handledEvents: ['h/', 'none'],
+  delegations: ['delegated/', 'none'],
+  instanceDeclarations: ['declared/', 'none'],
+  /** Answers to refused repairs. */
+  refusals: ['refused/', 'none'],
+  /** Values that the instances check. They are below `settings`, so that one watch covers both. */
+  proposals: ['s/', 'none', /^[^/]+\/proposal$/u],
+} as const satisfies Record<string, KeyKind>;
+
+export const TOPIC_KINDS = {
+  allEvents: ['e/', 'byShard', IN_SHARD],
+  /** Positions of all subscribers. */
+  allPositions: ['c/', 'singlyByShard', /^[^/]+\/(\d+)$/u],
+  /** Schemas and publisher of a topic that a service has declared in `publishes`. */
+  schema: ['schema', 'registrationToAll'],
+  /** Publisher of a topic without declaration. */
+  publisher: ['publisher', 'registrationToAll'],
+  /** Newest position in all shards, and the publishing service. */
+  last: ['last', 'lastEventToAll'],
+  /** Highest position up to which events were deleted before all subscribers had released them. */
+  deletedEarly: ['deleted', 'highestToAll'],
+  /** Names of the subscribers that the publisher has stored in its database. */
+  subscribers: ['subscribers', 'none'],
+  /** Exists in each cell if the publisher runs on several cells. */
+  onCells: ['cells', 'none'],
+} as const satisfies Record<string, KeyKind>;
+
+type KeysOf<Kinds> = { readonly prefix: string } & { readonly [Name in keyof Kinds]: string };
+
+/** Returns a base class with a getter for each kind: its path after the prefix. */
+function withKinds<Kinds extends Record<string, KeyKind>>(kinds: Kinds): new (prefix: string) => KeysOf<Kinds> {
+  class Keys {
+    readonly prefix: string;
+
+    constructor(prefix: string) {
+      this.prefix = prefix;
+    }
+  }
+  for (const [name, [path]] of Object.entries(kinds)) {
+    Object.defineProperty(Keys.prototype, name, {
+      get(this: Keys) {
+        return this.prefix + path;
+      },
+    });
+  }
+  return Keys as new (prefix: string) => KeysOf<Kinds>;
+}
+
 /** Keys of one service. All begin with `kit/s/SERVICE/`. */
-export class ServiceKeys {
-  readonly prefix: string;
+export class ServiceKeys extends withKinds(SERVICE_KINDS) {
   /** The service runs on several cells. `published` and the marks of moves depend on it. */
   readonly isInCell: boolean;
 
   constructor(service: string, isInCell = false) {
-    this.prefix = `kit/s/${encodeURIComponent(service)}/`;
+    super(`kit/s/${encodeURIComponent(service)}/`);
     this.isInCell = isInCell;
-  }
-
-  /** Unfinished runs of all shards. */
-  get allRuns(): string {
-    return `${this.prefix}f/`;
   }
 
   /** Record of a run, and prefix of its journal and messages. */
   run(flow: string, id: string): string {
     return `${this.allRuns}${shardOf(id)}/${joined(flow, id)}/`;
-  }
-
-  get allTimers(): string {
-    return `${this.prefix}w/`;
   }
 
   /** Wake-up calls of the runs in a shard, ordered by due time. */
@@ -81,10 +186,6 @@ export class ServiceKeys {
     return `${this.timers(shardOf(id))}${sortable(due)}/${joined(flow, id, cause)}`;
   }
 
-  get allResults(): string {
-    return `${this.prefix}d/`;
-  }
-
   /** Results of the finished runs in a shard. */
   results(shard: number): string {
     return `${this.allResults}${shard}/`;
@@ -95,27 +196,14 @@ export class ServiceKeys {
     return `${this.results(shardOf(id))}${joined(flow, id)}`;
   }
 
-  get allWholeInputs(): string {
-    return `${this.prefix}input/`;
-  }
-
   /** Input of a failed or cancelled run, if it is too large for the record. */
   wholeInput(flow: string, id: string): string {
     return `${this.allWholeInputs}${shardOf(id)}/${joined(flow, id)}`;
   }
 
-  /** Rows of kit_runs that wait for the database. */
-  get deferredRows(): string {
-    return `${this.prefix}rows/`;
-  }
-
   /** Leased marks of the shards whose runs were compared with their copies. See restores.ts. */
   get marks(): string {
-    return `${this.prefix}l/compared/`;
-  }
-
-  get schedules(): string {
-    return `${this.prefix}c/`;
+    return `${this.leased}compared/`;
   }
 
   /** Time up to which the runs of a scheduled flow were started. */
@@ -128,51 +216,11 @@ export class ServiceKeys {
    * the only cluster of the service before.
    */
   get published(): string {
-    return this.isInCell ? `${this.prefix}cell/o` : `${this.prefix}o`;
-  }
-
-  /** Topics with which the service has started in all of its cells, and the place of this cell. */
-  get admitted(): string {
-    return `${this.prefix}cell/admitted`;
-  }
-
-  /** Exists if the service must not start in this cluster: see moved-mark.ts. */
-  get moved(): string {
-    return `${this.prefix}moved`;
-  }
-
-  /** Exists if this cluster takes no work from processes that use it as their only cluster. */
-  get movedToCells(): string {
-    return `${this.prefix}moved-to-cells`;
-  }
-
-  /** Copies of the settings that the service reads, in each cell except the home cell. */
-  get settingCopies(): string {
-    return `${this.prefix}cell/settings/`;
-  }
-
-  /** Position of the first commit of the last relay without a database. */
-  get publishedWithoutDatabase(): string {
-    return `${this.prefix}without-database`;
-  }
-
-  /** Outbox of a service without a database. */
-  get outbox(): string {
-    return `${this.prefix}i/`;
-  }
-
-  /** Topics that the service has published. */
-  get topics(): string {
-    return `${this.prefix}t/`;
+    return this.isInCell ? this.publishedInCell : this.publishedInCluster;
   }
 
   topic(name: string): string {
     return this.topics + encodeURIComponent(name);
-  }
-
-  /** Parked events of all shards. */
-  get allParked(): string {
-    return `${this.prefix}p/`;
   }
 
   parked(shard: number): string {
@@ -183,25 +231,12 @@ export class ServiceKeys {
     return `${this.parked(shard)}${joined(topic, key)}/${sortable(position)}`;
   }
 
-  /** Requests of operators to replay or drop parked events. */
-  get requests(): string {
-    return `${this.prefix}q/`;
-  }
-
   request(shard: number, topic: string, key: string, position: number): string {
     return `${this.requests}${shard}/${joined(topic, key)}/${sortable(position)}`;
   }
 
-  get settings(): string {
-    return `${this.prefix}s/`;
-  }
-
   setting(name: string): string {
     return this.settings + encodeURIComponent(name);
-  }
-
-  get fallbacks(): string {
-    return `${this.prefix}fallback/`;
   }
 
   /** Last valid value of a setting that this service reads, after an invalid one was stored. */
@@ -209,18 +244,8 @@ export class ServiceKeys {
     return this.fallbacks + joined(service, setting);
   }
 
-  /** Open circuit breakers of HTTP clients, by client and instance. */
-  get breakers(): string {
-    return `${this.prefix}b/`;
-  }
-
   breaker(client: string, instance: string): string {
     return this.breakers + joined(client, instance);
-  }
-
-  /** Last invalidation of each cache. */
-  get caches(): string {
-    return `${this.prefix}v/`;
   }
 
   cache(name: string): string {
@@ -229,20 +254,14 @@ export class ServiceKeys {
 
   /** Shared state of a rate limit. */
   rateLimit(name: string): string {
-    return `${this.prefix}r/${encodeURIComponent(name)}`;
+    return this.rateLimits + encodeURIComponent(name);
   }
 }
 
 /** Keys of one topic. All begin with `kit/t/TOPIC/`. */
-export class TopicKeys {
-  readonly prefix: string;
-
+export class TopicKeys extends /* @__PURE__ */ withKinds(TOPIC_KINDS) {
   constructor(topic: string) {
-    this.prefix = `kit/t/${encodeURIComponent(topic)}/`;
-  }
-
-  get allEvents(): string {
-    return `${this.prefix}e/`;
+    super(`kit/t/${encodeURIComponent(topic)}/`);
   }
 
   /** Events of a shard, ordered by position. */
@@ -254,11 +273,6 @@ export class TopicKeys {
     return `${this.events(shard)}${sortable(position)}`;
   }
 
-  /** Positions of all subscribers. */
-  get allPositions(): string {
-    return `${this.prefix}c/`;
-  }
-
   /** Positions of a subscriber, one for each shard. */
   positions(subscriber: string): string {
     return `${this.allPositions}${encodeURIComponent(subscriber)}/`;
@@ -266,35 +280,5 @@ export class TopicKeys {
 
   position(subscriber: string, shard: number): string {
     return `${this.positions(subscriber)}${shard}`;
-  }
-
-  /** Names of the subscribers that the publisher has stored in its database. */
-  get subscribers(): string {
-    return `${this.prefix}subscribers`;
-  }
-
-  /** Schemas and publisher of a topic that a service has declared in `publishes`. */
-  get schema(): string {
-    return `${this.prefix}schema`;
-  }
-
-  /** Publisher of a topic without declaration. */
-  get publisher(): string {
-    return `${this.prefix}publisher`;
-  }
-
-  /** Highest position up to which events were deleted before all subscribers had released them. */
-  get deletedEarly(): string {
-    return `${this.prefix}deleted`;
-  }
-
-  /** Exists in each cell if the publisher runs on several cells. */
-  get onCells(): string {
-    return `${this.prefix}cells`;
-  }
-
-  /** Newest position in all shards, and the publishing service. */
-  get last(): string {
-    return `${this.prefix}last`;
   }
 }

@@ -6,7 +6,7 @@ import { bytes, delPrefix, del, json, missing, put } from '../../client/index.ts
 import type { Client, Entry, Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { inParallel } from '../in-parallel.ts';
-import { ServiceKeys, TopicKeys } from '../keys.ts';
+import { endOf, ServiceKeys, TopicKeys } from '../keys.ts';
 import type { StoredPosition } from '../topic/subscriber/stored-progress.ts';
 import { servicesOfTopic } from '../names/known-names.ts';
 import { readTopic, registrationOf } from '../topic/topic-list.ts';
@@ -87,8 +87,7 @@ async function copyKeys(
   targetOf: (rest: string) => KitContext | undefined,
   ttl?: typeof RESULT_TTL,
 ): Promise<void> {
-  // The character after the last slash of the prefix.
-  const end = `${prefix.slice(0, -1)}0`;
+  const end = endOf(prefix);
   for (let start = prefix; ;) {
     // Without a cursor, which fails if its revision is compacted meanwhile.
     const { entries, nextCursor } = await source.with(bytes).list({ start, end, limit: PAGE });

@@ -71,7 +71,7 @@ export class ResultLease {
   }
 
   get #reserveKey(): string {
-    return `${this.#context.keys.prefix}l/results/reserve`;
+    return `${this.#context.keys.leased}results/reserve`;
   }
 
   /** Never rejects. */
@@ -88,7 +88,7 @@ export class ResultLease {
 
   async #grant(): Promise<string> {
     const { client, keys, instance } = this.#context;
-    const key = `${keys.prefix}l/${encodeURIComponent(instance?.name ?? '')}`;
+    const key = keys.leased + encodeURIComponent(instance?.name ?? '');
     await client.put(key, '', { ttl: TTL_MS });
     const entry = await client.get(key);
     const lease = entry?.lease ?? null;

@@ -46,7 +46,7 @@ export class ResultWaits {
   constructor(context: KitContext) {
     this.#context = context;
     this.#watch = followPrefix(context, {
-      prefix: `${context.keys.prefix}d/`,
+      prefix: context.keys.allResults,
       part: 'watch of results',
       onPut: (entry) => this.#deliver(entry.key, entry),
       onGap: () => this.#readAll(),

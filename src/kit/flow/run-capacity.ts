@@ -4,6 +4,7 @@
  * limit by the runs that they start within `COUNT_MS`.
  */
 import { KvorumError } from '../../errors.ts';
+import { endOf } from '../keys.ts';
 import type { StartCapacity } from '../tx/types.ts';
 import type { KitContext } from '../types.ts';
 import { findRun } from './requests.ts';
@@ -102,8 +103,7 @@ export class RunCapacity implements StartCapacity {
     if (environment.now() < this.#sample.until) return Math.round(this.#sample.share * total);
     let read = 0;
     let runs = 0;
-    // The character after the last slash of the prefix.
-    const end = `${prefix.slice(0, -1)}0`;
+    const end = endOf(prefix);
     let start = prefix;
     for (let page = 0; page < MAX_PAGES; page++) {
       const { entries, nextCursor } = await client.keys({ start, end, limit: PAGE });

@@ -4,6 +4,7 @@
  */
 import { followPrefix } from '../follow-prefix.ts';
 import type { IsMissing, PrefixWatch } from '../follow-prefix.ts';
+import { endOf } from '../keys.ts';
 import type { KitContext } from '../types.ts';
 import type { ShardRuns } from './shard-runs.ts';
 
@@ -59,8 +60,7 @@ export class TimerWatch {
   async #read(isMissing: IsMissing, signal: AbortSignal): Promise<void> {
     if (this.#shards.size === 0) return;
     const { client, keys } = this.#context;
-    // The character after the last slash of the prefix.
-    const end = `${keys.allTimers.slice(0, -1)}0`;
+    const end = endOf(keys.allTimers);
     const start = this.#next ?? keys.allTimers;
     const { entries, nextCursor } = await client.keys({ start, end, limit: PAGE, signal });
     this.#next = nextCursor === null ? null : `${entries.at(-1)!.key}\0`;

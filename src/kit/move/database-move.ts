@@ -8,14 +8,13 @@ import { hasClusterRows, layoutName, storedLayout } from '../cells/database-layo
 import { movesName } from '../cells/late-rows.ts';
 import type { Database, Sql } from '../database/types.ts';
 import { performFlowItem } from '../flow/requests.ts';
-import { ServiceKeys, SHARDS, sortable, TopicKeys } from '../keys.ts';
+import { endOf, ServiceKeys, SHARDS, sortable, TopicKeys } from '../keys.ts';
 import { listTopicNames } from '../names/known-names.ts';
 import type { StoredPosition } from '../topic/subscriber/stored-progress.ts';
 import { lastPosition, Outbox } from '../tx/outbox.ts';
 import { isRefusal } from '../tx/placed-items.ts';
 import type { FlowItem, InvalidationItem } from '../tx/types.ts';
 import type { KitContext, KitEnvironment, RequestContext } from '../types.ts';
-import { endOf } from './key-sync.ts';
 import type { UnguardedWrites } from './unguarded-writes.ts';
 
 /** State of the outbox of an old cell, after its relay has stopped. */
@@ -79,7 +78,7 @@ export async function checkDatabase(
 
 /** Returns the outbox from which a cell got its last rows; null if the cell does not show it. */
 async function kindOfLastRelay(client: Client, keys: ServiceKeys): Promise<'database' | 'keys' | null> {
-  const prefix = `${keys.prefix}published/`;
+  const prefix = keys.publishedRows;
   const since = await numberAt(client, keys.publishedWithoutDatabase);
   const { entries } = await client.keys({ start: prefix + sortable(since), end: endOf(prefix), limit: 1 });
   return entries.length > 0 ? 'database' : since > 0 ? 'keys' : null;

@@ -1,10 +1,10 @@
 /**
- * The key layout says for each kind of key of the kit where a move puts it. A key of no listed kind
- * stops the move, so a new kind cannot be left behind unnoticed.
+ * The key layout has the rules by which a move puts keys into cells. Each kind of key in keys.ts
+ * names one. A key of no listed kind stops the move, so it cannot be left behind unnoticed.
  */
 import { KvorumError } from '../../errors.ts';
 import { cellOfKey, cellOfShard } from '../cells/cell-place.ts';
-import { SHARDS } from '../keys.ts';
+import { SERVICE_KINDS, SHARDS, TOPIC_KINDS } from '../keys.ts';
 import { nameOfPart } from '../names/known-names.ts';
 import type { TopicPublisher, LastEvent } from '../topic/topic-list.ts';
 import { wantedVersions } from '../topic/versions/version-history.ts';
@@ -33,49 +33,42 @@ export type Placement =
 /** Prefix of all keys of the kit. */
 export const KIT_PREFIX = 'kit/';
 
-/** `parts`: the groups of the pattern. `owner`: prefix of the service or topic. */
-type Rule = readonly [pattern: RegExp, place: (parts: readonly string[], owner: string) => Placement | null];
+type Kind = readonly [path: string, move: keyof typeof RULES, rest?: RegExp];
 
-const NONE = (): Placement => ({ kind: 'none' });
-const HOME = (): Placement => ({ kind: 'one', cellIn: () => 0 });
+/** `part`: the group in the pattern of the kind. `folder`: the key up to the end of the path. */
+type Rule = (part: string, folder: string) => Placement | null;
 
-const SERVICE_RULES: readonly Rule[] = [
-  // Runs with journals and messages, timers, results, inputs, parked events and their requests.
-  [/^(f|w|d|input|p|q)\/(0|[1-9]\d*)\//u, inRange],
-  [/^rows\/[^/]+\/([^/]+)\/\d+$/u, ([id]) => byName(id!, { isAnywhere: true })],
-  [/^c\/([^/]+)$/u, ([flow]) => byName(flow!)],
-  [/^i\/[^/]+$/u, (_, owner) => ({ kind: 'outbox', range: `${owner}i/` })],
-  // Settings, their last valid values, rate limits, and the declaration.
-  [/^(?:s\/[^/]+|fallback\/[^/]+\/[^/]+|r\/[^/]+|declared)$/u, HOME],
-  [/^t\/[^/]*$/u, () => ({ kind: 'all', merge: ([first]) => first! })],
-  [/^handlers$/u, () => ({ kind: 'all', merge: mergeHistories })],
-  // The move writes these for the new cells.
-  [/^(?:o|cell\/o|cell\/admitted)$/u, NONE],
-  // These describe an old cell or its relay, or copy what the home cell has.
-  [/^(?:without-database$|moved-to-cells$|published\/|cell\/settings\/)/u, NONE],
-  // These concern running instances only: breakers, caches, leases, handlers, answers, proposals.
-  [/^(?:(?:b|v|l|h|delegated|declared|refused)\/|s\/[^/]+\/proposal$)/u, NONE],
-  [/^moved$/u, () => ({ kind: 'own' })],
-];
+const RULES = {
+  byShard: (shard, folder) =>
+    Number(shard) < SHARDS ? { kind: 'range', shard: Number(shard), range: folder + shard[0] } : null,
+  singlyByShard: (shard) => ({ kind: 'one', cellIn: (count) => cellOfShard(Number(shard), count) }),
+  byName: (name) => byName(name),
+  byNameFromAnyCell: (name) => byName(name, { isAnywhere: true }),
+  byEvent: (_, folder) => ({ kind: 'outbox', range: folder }),
+  home: () => ({ kind: 'one', cellIn: () => 0 }),
+  firstToAll: () => ({ kind: 'all', merge: ([first]) => first! }),
+  historiesToAll: () => ({ kind: 'all', merge: mergeHistories }),
+  registrationToAll: () => ({ kind: 'all', merge: mergeRegistrations }),
+  lastEventToAll: () => ({ kind: 'all', merge: highest((text) => (JSON.parse(text) as LastEvent).position) }),
+  highestToAll: () => ({ kind: 'all', merge: highest(Number) }),
+  none: () => ({ kind: 'none' }),
+  own: () => ({ kind: 'own' }),
+} satisfies Record<string, Rule>;
 
-const TOPIC_RULES: readonly Rule[] = [
-  [/^(e)\/(0|[1-9]\d*)\//u, inRange],
-  [/^c\/[^/]+\/(\d+)$/u, ([shard]) => ({ kind: 'one', cellIn: (count) => cellOfShard(Number(shard), count) })],
-  [/^(?:schema|publisher)$/u, () => ({ kind: 'all', merge: mergeRegistrations })],
-  [/^last$/u, () => ({ kind: 'all', merge: highest((text) => (JSON.parse(text) as LastEvent).position) })],
-  [/^deleted$/u, () => ({ kind: 'all', merge: highest(Number) })],
-  // The publisher lists its subscribers again, and the move writes the mark of the cells.
-  [/^(?:subscribers|cells)$/u, NONE],
-];
+const KINDS: Readonly<Record<string, readonly Kind[]>> = {
+  s: Object.values(SERVICE_KINDS),
+  t: Object.values(TOPIC_KINDS),
+};
 
 /** Throws ERR_CONFIG for a key below KIT_PREFIX that this version does not know. */
 export function placementOf(key: string): Placement {
   if (/^kit\/move-(?:out$|in$|cell$|lease\/)/u.test(key)) return { kind: 'own' };
-  const [owner, type, name = ''] = /^kit\/([st])\/([^/]+)\//u.exec(key) ?? [];
-  const rules = owner === undefined || nameOfPart(name) === null ? [] : type === 's' ? SERVICE_RULES : TOPIC_RULES;
-  for (const [pattern, place] of rules) {
-    const match = pattern.exec(key.slice(owner!.length));
-    const placement = match === null ? null : place(match.slice(1), owner!);
+  const [owner = '', type = '', name = ''] = /^kit\/([st])\/([^/]+)\//u.exec(key) ?? [];
+  for (const [path, move, rest] of nameOfPart(name) === null ? [] : KINDS[type]!) {
+    if (!key.startsWith(path, owner.length)) continue;
+    const folder = owner + path;
+    const match = (rest ?? (path.endsWith('/') ? /^/u : /^$/u)).exec(key.slice(folder.length));
+    const placement = match === null ? null : (RULES[move] as Rule)(match[1] ?? '', folder);
     if (placement !== null) return placement;
   }
   const message =
@@ -92,12 +85,6 @@ export function messagesOf(key: string): string | null {
 /** Whether a range has results, of which a full store deletes those with the lowest revisions. */
 export function isRangeOfResults(range: string): boolean {
   return /^kit\/s\/[^/]+\/d\//u.test(range);
-}
-
-function inRange([folder, shard]: readonly string[], owner: string): Placement | null {
-  return Number(shard) < SHARDS
-    ? { kind: 'range', shard: Number(shard), range: `${owner}${folder}/${shard![0]}` }
-    : null;
 }
 
 function byName(part: string, more: { readonly isAnywhere?: true } = {}): Placement | null {

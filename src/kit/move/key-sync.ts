@@ -220,11 +220,6 @@ export async function writeGuarded(
   throw new KvorumError('ERR_CAS_FAILED', 'another `kvorum cells move` has taken this move over: let only one run');
 }
 
-/** Returns the first key after all keys with a prefix that ends with a slash or a digit. */
-export function endOf(prefix: string): string {
-  return prefix.slice(0, -1) + String.fromCodePoint(prefix.codePointAt(prefix.length - 1)! + 1);
-}
-
 /**
  * Yields the entries of a range. Its pages are not of one revision, which a cluster may compact
  * during a long copy.

@@ -4,12 +4,12 @@ import type { Client, Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { cellOfKey, cellOfShard } from '../cells/cell-place.ts';
 import { inParallel } from '../in-parallel.ts';
-import { ServiceKeys, TopicKeys } from '../keys.ts';
+import { endOf, ServiceKeys, TopicKeys } from '../keys.ts';
 import { listTopicNames, servicesOfTopic } from '../names/known-names.ts';
 import type { StoredEvent } from '../types.ts';
 import { isRangeOfResults, KIT_PREFIX, messagesOf, placementOf } from './key-layout.ts';
 import type { Placement } from './key-layout.ts';
-import { compareGroups, endOf, entriesOf, grouped, merged, PAGE, writeGuarded } from './key-sync.ts';
+import { compareGroups, entriesOf, grouped, merged, PAGE, writeGuarded } from './key-sync.ts';
 import type { KeyGroup, KeySync, StoredEntry, TargetCell } from './key-sync.ts';
 import { putJson } from './move-record.ts';
 

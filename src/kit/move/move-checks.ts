@@ -7,11 +7,10 @@ import { closedSize, readMovedMark } from '../cells/moved-mark.ts';
 import { spaceOf } from '../cells/service-space.ts';
 import type { Database } from '../database/types.ts';
 import { NEVER } from '../flow/repair/repair-request.ts';
-import { ServiceKeys, SHARDS } from '../keys.ts';
+import { endOf, ServiceKeys, SHARDS } from '../keys.ts';
 import { foldersOf, listTopicNames, servicesOfTopic, shardCountOf } from '../names/known-names.ts';
 import { checkDatabase } from './database-move.ts';
 import { KIT_PREFIX } from './key-layout.ts';
-import { endOf } from './key-sync.ts';
 import { countNamedKeys } from './named-copy.ts';
 import type { Names } from './named-copy.ts';
 

@@ -2,8 +2,9 @@
 import { cellOfName } from '../../client/cells/cell-hash.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
+import { endOf } from '../keys.ts';
 import { KIT_PREFIX } from './key-layout.ts';
-import { endOf, entriesOf, grouped, merged } from './key-sync.ts';
+import { entriesOf, grouped, merged } from './key-sync.ts';
 import type { KeyGroup, KeySync } from './key-sync.ts';
 import type { UnguardedWrites } from './unguarded-writes.ts';
 

@@ -16,13 +16,13 @@ import { counted } from '../cells/drain-check.ts';
 import { closedSize, closeSpace, readMovedMark } from '../cells/moved-mark.ts';
 import type { MovedMark } from '../cells/moved-mark.ts';
 import type { Database } from '../database/types.ts';
-import { ServiceKeys, SHARDS } from '../keys.ts';
+import { endOf, ServiceKeys, SHARDS } from '../keys.ts';
 import { shardCountOf } from '../names/known-names.ts';
 import { DRAIN_TIMEOUT } from '../shard-host.ts';
 import type { KitEnvironment } from '../types.ts';
 import { checkDatabase, finishOutboxes, firstPositionAfter, isSwitched, switchDatabase } from './database-move.ts';
 import { KIT_PREFIX } from './key-layout.ts';
-import { endOf, grouped, KeySync, writeGuarded } from './key-sync.ts';
+import { grouped, KeySync, writeGuarded } from './key-sync.ts';
 import type { TargetCell } from './key-sync.ts';
 import { copyFallbacks, copyKit, survey } from './kit-copy.ts';
 import {

@@ -5,7 +5,7 @@
 import { readCellRecord } from '../../client/cells/cell-record.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { checkPart, ServiceKeys, SHARDS, STANDBY_SPACE, TopicKeys } from '../keys.ts';
+import { checkPart, endOf, ServiceKeys, SHARDS, STANDBY_SPACE, TopicKeys } from '../keys.ts';
 import { readDeclaration } from '../setting/declarations.ts';
 import { readTopic, registrationOf } from '../topic/topic-list.ts';
 
@@ -121,8 +121,7 @@ export async function unlessForbidden<T>(call: Promise<T>): Promise<T | null> {
 /** Returns the decoded names that stand between a prefix and the next slash, with a read each. */
 export async function foldersOf(client: Client, prefix: string): Promise<string[]> {
   const names: string[] = [];
-  // '0' is the character after the slash.
-  const end = `${prefix.slice(0, -1)}0`;
+  const end = endOf(prefix);
   for (let start = prefix; ;) {
     const [first] = (await client.keys({ start, end, limit: 1 })).entries;
     if (first === undefined) return names;

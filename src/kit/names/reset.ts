@@ -3,8 +3,6 @@ import { del, delPrefix, json, modRevision, put } from '../../client/index.ts';
 import type { Client, Guard, Operation } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { joined, ServiceKeys, TopicKeys } from '../keys.ts';
-import { declarationKey } from '../setting/declarations.ts';
-import { historyKey } from '../topic/versions/stored-versions.ts';
 import { withoutEvents } from '../topic/versions/version-history.ts';
 import type { VersionHistory } from '../topic/versions/version-history.ts';
 import {
@@ -59,7 +57,7 @@ export async function planReset(client: Client, name: string, only?: 'service' |
   const service = hasService ? await topicsOfService(client, name, hasTopic) : null;
   const users = usersOf({ name, service, topic });
   // An instance that the following check misses changes a declaration before its start ends.
-  const guards = await Promise.all(users.map((user) => unchanged(client, declarationKey(new ServiceKeys(user)))));
+  const guards = await Promise.all(users.map((user) => unchanged(client, new ServiceKeys(user).declaration)));
   await checkStopped(client, name, users);
   return { name, service, topic, guards };
 }
@@ -140,7 +138,7 @@ async function tracesOfTopic(client: Client, plan: ResetPlan, topic: TopicReset)
       const shards = await foldersOf(client, prefix);
       operations.push(...shards.map((shard) => delPrefix(`${prefix}${shard}/${joined(name)}/`)));
     }
-    const history = await client.with(json<VersionHistory>()).get(historyKey(keys));
+    const history = await client.with(json<VersionHistory>()).get(keys.handlerHistory);
     if (history !== null) operations.push(put<unknown>(history.key, withoutEvents(history.value, name, null)));
   }
   return operations;

@@ -6,7 +6,7 @@ import { pause } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KitContext } from '../types.ts';
 import { STANDBY_NAME } from '../keys.ts';
-import { declarationKey, instanceKey, readDeclaration } from './declarations.ts';
+import { readDeclaration } from './declarations.ts';
 import type { InstanceDeclaration, LiveSetting, ServiceDeclaration } from './declarations.ts';
 
 export interface Declared {
@@ -95,10 +95,10 @@ export class DeclarationWriter {
     const instance = JSON.stringify({ instance: name, lease, version, settings } satisfies InstanceDeclaration);
     const before = this.#written?.lease === lease ? this.#written : null;
     const then = [
-      ...(before?.service === service ? [] : [put(declarationKey(keys), service)]),
+      ...(before?.service === service ? [] : [put(keys.declaration, service)]),
       ...(before?.instance === instance || settings.length === 0
         ? []
-        : [put(instanceKey(keys, lease), instance, { lease })]),
+        : [put(keys.instanceDeclarations + lease, instance, { lease })]),
     ];
     try {
       if (then.length > 0) await this.#context.client.with(text).txn({ then }, { signal });

@@ -23,7 +23,7 @@ export interface LiveSetting extends DeclaredSetting {
   readonly answer?: { readonly id: string; readonly problem: string | null } | undefined;
 }
 
-/** Value of `declarationKey`. Each start writes it, so its revision also shows a new instance. */
+/** Value of `keys.declaration`. Each start writes it, so its revision also shows a new instance. */
 export interface ServiceDeclaration {
   /** The option `version` of `start`. */
   readonly version: string | null;
@@ -31,7 +31,7 @@ export interface ServiceDeclaration {
   readonly settings: readonly DeclaredSetting[];
 }
 
-/** Value of `instanceKey`. */
+/** Value of a key in `instanceDeclarations`. */
 export interface InstanceDeclaration {
   readonly instance: string;
   readonly lease: string;
@@ -45,17 +45,9 @@ export interface Proposal {
   readonly json: string;
 }
 
-export function declarationKey(keys: ServiceKeys): string {
-  return `${keys.prefix}declared`;
-}
-
-export function instanceKey(keys: ServiceKeys, lease: string): string {
-  return `${declarationKey(keys)}/${lease}`;
-}
-
 /** The watch of the settings includes this key, and no setting has it: names are encoded. */
 export function proposalKey(keys: ServiceKeys, name: string): string {
-  return `${keys.setting(name)}/proposal`;
+  return `${keys.proposals}${encodeURIComponent(name)}/proposal`;
 }
 
 /** Returns null if no release with declarations has started the service. */
@@ -64,13 +56,13 @@ export async function readDeclaration(
   service: string,
   signal?: AbortSignal,
 ): Promise<ServiceDeclaration | null> {
-  const entry = await client.get(declarationKey(new ServiceKeys(service)), { signal });
+  const entry = await client.get(new ServiceKeys(service).declaration, { signal });
   return entry === null ? null : (withSettings(entry.value) as ServiceDeclaration | null);
 }
 
 export async function readInstanceDeclarations(client: Client, service: string): Promise<InstanceDeclaration[]> {
   const found: InstanceDeclaration[] = [];
-  for await (const { value } of client.entries({ prefix: instanceKey(new ServiceKeys(service), '') })) {
+  for await (const { value } of client.entries({ prefix: new ServiceKeys(service).instanceDeclarations })) {
     const declaration = withSettings(value) as InstanceDeclaration | null;
     if (declaration !== null) found.push(declaration);
   }

@@ -2,13 +2,13 @@
 import { del, json, put } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { joined, ServiceKeys, shardOf, TopicKeys } from '../keys.ts';
+import { endOf, joined, ServiceKeys, shardOf, TopicKeys } from '../keys.ts';
 import { placeOf } from './event-entry.ts';
 import type { EntryPlace } from './event-entry.ts';
 import type { ParkedAction } from './subscriber/parked-retrier.ts';
 import type { ParkedCopy } from './subscriber/progress.ts';
 import type { StoredPosition } from './subscriber/stored-progress.ts';
-import { changeHistory, handledEventsPrefix, topicsOf } from './versions/stored-versions.ts';
+import { changeHistory, topicsOf } from './versions/stored-versions.ts';
 import { withoutEvents } from './versions/version-history.ts';
 
 /** Keys that are listed at a time. */
@@ -75,8 +75,7 @@ export async function countEvents(client: Client, topic: string): Promise<number
 /** Yields the places of all entries, without reading their events. */
 async function* entriesOf(client: Client, keys: TopicKeys): AsyncGenerator<EntryPlace> {
   let start = keys.allEvents;
-  // The character after the last slash of the prefix.
-  const end = `${start.slice(0, -1)}0`;
+  const end = endOf(start);
   for (;;) {
     // Without a cursor, which fails if its revision is compacted meanwhile.
     const { entries } = await client.keys({ start, end, limit: PAGE });
@@ -191,7 +190,7 @@ export async function unsubscribe(client: Client, topic: string, service: string
 
 /** Rejects with ERR_SHARDS_IN_USE if instances of the service subscribe to the topic. */
 export async function checkNotSubscribed(client: Client, topic: string, service: string): Promise<void> {
-  for await (const { value } of client.entries({ prefix: handledEventsPrefix(new ServiceKeys(service)) })) {
+  for await (const { value } of client.entries({ prefix: new ServiceKeys(service).handledEvents })) {
     if (!topicsOf(value).includes(topic)) continue;
     throw new KvorumError('ERR_SHARDS_IN_USE', `instances of ${service} subscribe to ${topic}: stop them first`);
   }

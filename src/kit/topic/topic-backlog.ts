@@ -11,7 +11,7 @@ import type { Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import { shardsOf } from '../cells/cell-place.ts';
 import { inParallel } from '../in-parallel.ts';
-import { TopicKeys } from '../keys.ts';
+import { endOf, TopicKeys } from '../keys.ts';
 import type { KitContext, StoredEvent } from '../types.ts';
 import { eventsOf, placeOf } from './event-entry.ts';
 import type { StoredPosition } from './subscriber/stored-progress.ts';
@@ -121,8 +121,7 @@ export class TopicBacklog {
     const shards = nextCursor === null ? [...new Set(unread.map(({ shard }) => shard))] : shardsOf(cell);
     const waiting = await inParallel(shards, async (shard) => {
       const position = positions.get(shard) ?? 0;
-      // The character after the last slash of the prefix.
-      const range = { start: keys.event(shard, position + 1), end: `${keys.events(shard).slice(0, -1)}0` };
+      const range = { start: keys.event(shard, position + 1), end: endOf(keys.events(shard)) };
       const [entry] = (await client.with(bytes).list({ ...range, limit: 1, signal })).entries;
       const next = entry && eventsOf(placeIn(entry.key), entry.value).find((event) => event.position > position);
       return next !== undefined && (JSON.parse(decoder.decode(next.body)) as StoredEvent).at < before ? [position] : [];

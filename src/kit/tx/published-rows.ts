@@ -84,7 +84,7 @@ export class PublishedRows {
     this.#database = database;
     this.#outbox = outbox;
     this.#service = nameInCell(context.service, context.cell);
-    this.#prefix = `${context.keys.prefix}published/`;
+    this.#prefix = context.keys.publishedRows;
   }
 
   /** Returns the operations that list the rows of a commit. `after`: position before the rows. */

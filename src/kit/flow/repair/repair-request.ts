@@ -77,5 +77,5 @@ export function actionOf(request: string): RunRepair['action'] | null {
 
 /** Key that tells the caller why its request was refused. It expires like the record of a run. */
 export function refusalKey(keys: ServiceKeys, request: string): string {
-  return `${keys.prefix}refused/${requestName(request)}`;
+  return keys.refusals + requestName(request);
 }

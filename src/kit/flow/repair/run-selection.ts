@@ -28,7 +28,7 @@ export interface SelectedRun extends RunName {
 
 /** Reads the failed and cancelled runs whose records the cluster has, the oldest first. */
 export async function selectEndedRuns(client: Client, service: string, filter: RunFilter): Promise<SelectedRun[]> {
-  const prefix = `${new ServiceKeys(service).prefix}d/`;
+  const prefix = new ServiceKeys(service).allResults;
   const found: (readonly [at: number, run: SelectedRun])[] = [];
   for await (const { key, value } of client.entries({ prefix })) {
     const [, flow = '', id = ''] = key.slice(prefix.length).split('/').map(decodeURIComponent);

@@ -4,7 +4,7 @@
  */
 import { json } from '../../../client/index.ts';
 import type { Client } from '../../../client/index.ts';
-import { TopicKeys } from '../../keys.ts';
+import { endOf, TopicKeys } from '../../keys.ts';
 import type { StoredEvent } from '../../types.ts';
 import { placeOf } from '../event-entry.ts';
 import type { EntryPlace } from '../event-entry.ts';
@@ -57,7 +57,7 @@ export async function oldestWaiting(
     const { entries } = await client.keys({ ...span, limit });
     return entries.map(({ key }) => placeOf(key.slice(keys.allEvents.length)));
   };
-  const page = await read({ start: keys.allEvents, end: afterPrefix(keys.allEvents) }, PAGE);
+  const page = await read({ start: keys.allEvents, end: endOf(keys.allEvents) }, PAGE);
   const oldest = new Map<string, number | null>();
   for (const [name, positions] of subscribers) {
     let places = page;
@@ -91,11 +91,5 @@ async function publishedAt(client: Client, keys: TopicKeys, place: EntryPlace, n
 
 /** Returns the range of the events of a shard after a position. */
 function spanAfter(keys: TopicKeys, shard: number, position: number): { readonly start: string; readonly end: string } {
-  return { start: keys.event(shard, position + 1), end: afterPrefix(keys.events(shard)) };
-}
-
-/** Returns the first key after those with a prefix that ends with a slash. */
-function afterPrefix(prefix: string): string {
-  // The character after the slash.
-  return `${prefix.slice(0, -1)}0`;
+  return { start: keys.event(shard, position + 1), end: endOf(keys.events(shard)) };
 }

@@ -6,7 +6,7 @@ import { bytes } from '../../../client/index.ts';
 import type { Entry } from '../../../client/index.ts';
 import { followPrefix } from '../../follow-prefix.ts';
 import type { IsMissing, PrefixWatch } from '../../follow-prefix.ts';
-import { TopicKeys } from '../../keys.ts';
+import { endOf, TopicKeys } from '../../keys.ts';
 import { eventsOf, placeOf } from '../event-entry.ts';
 import type { RawEvent } from '../event-entry.ts';
 import type { KitContext } from '../../types.ts';
@@ -67,8 +67,7 @@ export class TopicFeed {
     if (all !== null) return { events: all.flatMap(eventsIn), hasMore: false };
     const { entries, nextCursor } = await this.#context.client.with(bytes).list({
       start: this.#keys.event(shard, after + 1),
-      // The character after the last slash of the prefix.
-      end: `${this.#keys.events(shard).slice(0, -1)}0`,
+      end: endOf(this.#keys.events(shard)),
       limit: PAGE,
       signal: this.#end.signal,
     });

@@ -67,7 +67,7 @@ export class Delegation {
   constructor(context: KitContext, options: DelegationOptions) {
     this.#context = context;
     this.#options = options;
-    this.#prefix = `${context.keys.prefix}delegated/`;
+    this.#prefix = context.keys.delegations;
     this.#watch = followPrefix(context, { prefix: this.#prefix, part: 'watch', take: (batch) => this.#take(batch) });
   }
 

@@ -12,7 +12,7 @@ import { followPrefix } from '../../follow-prefix.ts';
 import type { KeyBatch, PrefixWatch } from '../../follow-prefix.ts';
 import type { KitContext } from '../../types.ts';
 import type { RetryPolicy } from '../handler-options.ts';
-import { changeHistory, handledEventsPrefix, historyKey } from './stored-versions.ts';
+import { changeHistory } from './stored-versions.ts';
 import type { HandlerOffer, InstanceEvents } from './stored-versions.ts';
 import {
   EMPTY_HISTORY,
@@ -204,7 +204,7 @@ export class HandledEvents {
   }
 
   #keyOf(instance: string): string {
-    return handledEventsPrefix(this.#context.keys) + encodeURIComponent(instance);
+    return this.#context.keys.handledEvents + encodeURIComponent(instance);
   }
 
   #notify(): void {
@@ -288,14 +288,14 @@ export class HandledEvents {
 
   #take(batch: KeyBatch): void {
     const { keys, environment } = this.#context;
-    const prefix = handledEventsPrefix(keys);
+    const prefix = keys.handledEvents;
     if (batch.resync) {
       this.#instances.clear();
       this.#setHistory(EMPTY_HISTORY, 0);
     }
     for (const entry of batch.resync ? batch.entries : batch.events) {
       const value = 'value' in entry ? (JSON.parse(decoder.decode(entry.value)) as unknown) : null;
-      if (entry.key === historyKey(keys)) {
+      if (entry.key === keys.handlerHistory) {
         if (!('value' in entry)) this.#setHistory(EMPTY_HISTORY, 0);
         else if (entry.modRevision > this.#historyRevision)
           this.#setHistory(value as VersionHistory, entry.modRevision);

@@ -31,16 +31,6 @@ export interface InstanceEvents {
   readonly offer?: HandlerOffer;
 }
 
-/** Prefix of the keys of all instances of a service. */
-export function handledEventsPrefix(keys: ServiceKeys): string {
-  return `${keys.prefix}h/`;
-}
-
-/** Key of the history. It shares a prefix with the keys of the instances, for a single watch. */
-export function historyKey(keys: ServiceKeys): string {
-  return `${keys.prefix}handlers`;
-}
-
 /** Returns the topics of an instance, from the value of its key. */
 export function topicsOf(value: string): string[] {
   return (JSON.parse(value) as InstanceEvents).topics.map(([topic]) => topic);
@@ -53,7 +43,7 @@ export async function changeHistory(
   change: (history: VersionHistory) => VersionHistory,
   signal?: AbortSignal,
 ): Promise<{ readonly history: VersionHistory; readonly revision: number }> {
-  const key = historyKey(keys);
+  const key = keys.handlerHistory;
   const typed = client.with(json<VersionHistory>());
   // Each further turn follows the change of another instance.
   for (;;) {

@@ -11,6 +11,7 @@ import { pause } from '../../../../client/environment.ts';
 import { del, delRange } from '../../../../client/index.ts';
 import type { Operation } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
+import { endOf } from '../../../keys.ts';
 import type { StoredMessage } from '../../records.ts';
 import type { Journal } from '../journal.ts';
 import type { RunOwner } from '../run-types.ts';
@@ -66,5 +67,5 @@ export async function deletionOfRun(owner: RunOwner, journal: Journal): Promise<
     if (!(await owner.write(messages.splice(-MAX_DELETED), () => true))) return null;
   }
   // `,` follows the `+` of BARRIER_PART, and `0` follows `/`.
-  return [delRange(key, `${key}m/,`), ...messages, delRange(`${key}m0`, `${key.slice(0, -1)}0`)];
+  return [delRange(key, `${key}m/,`), ...messages, delRange(`${key}m0`, endOf(key))];
 }
