@@ -6,7 +6,7 @@ import path from 'node:path';
 import { formatCells } from '../../src/client/cells/cell-list.ts';
 import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
 import { KvorumError, type Client } from '../../src/client/index.ts';
-import { counted } from '../../src/kit/cells/drain-check.ts';
+import { counted } from '../../src/kit/start-move/drain-check.ts';
 import { postgres, type PostgresPool } from '../../src/kit/database/postgres.ts';
 import { sqlite } from '../../src/kit/database/sqlite.ts';
 import type { Database } from '../../src/kit/database/types.ts';

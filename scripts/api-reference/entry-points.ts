@@ -48,10 +48,10 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
     summary: 'builds services: durable flows, transactions with an outbox, events, calls and settings',
     topics: [
       topic('Services', 'kit-services.md', /kit\/service\b/u),
-      topic('Flows', 'kit-flows.md', /\/flow\/(?!record|repair)/u),
+      topic('Flows', 'kit-flows.md', /\/flow\/(?!record|repair)|non-retryable-error/u),
       topic('Look-up and repair of runs', 'kit-operation.md', /\/flow\//u),
       topic('Transactions and databases', 'kit-events.md', /\/(?:tx|database)\//u),
-      topic('Events', 'kit-events.md', /\/topic\//u),
+      topic('Events', 'kit-events.md', /\/(?:topic|schema)\//u),
       topic('Calls, rate limits, caches and settings', 'kit-services.md', /\/(?:calls|setting)\//u),
       ERRORS,
     ],

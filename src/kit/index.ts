@@ -10,7 +10,7 @@ export type { EventHandler, TopicEvent } from './topic/handler.ts';
 export type { HandlerOptions } from './topic/handler-options.ts';
 export { topic } from './topic/topic.ts';
 export type { EventType, Retention, Topic, TopicDefinition, TopicOptions } from './topic/topic.ts';
-export type { EventInput, EventOutput, EventSchema, JsonSchema } from './topic/event-schema.ts';
+export type { EventInput, EventOutput, EventSchema, JsonSchema } from './schema/event-schema.ts';
 export type { KitEnvironment, KitErrorContext } from './types.ts';
 export { currentTrace, runInContext } from './calls/call-context.ts';
 export type { CallContext, TraceFields } from './calls/call-context.ts';
@@ -30,7 +30,7 @@ export type {
   UndoDescription,
   UnreadMessages,
 } from './flow/record/run-description.ts';
-export { NonRetryableError } from './flow/non-retryable-error.ts';
+export { NonRetryableError } from './calls/non-retryable-error.ts';
 export { oneAtATime } from './flow/one-at-a-time.ts';
 export type { OneAtATime } from './flow/one-at-a-time.ts';
 export { percent } from './setting/percent.ts';

@@ -93,7 +93,7 @@ export const SERVICE_KINDS = {
   publishedInCluster: ['o', 'none'],
   publishedInCell: ['cell/o', 'none'],
   /** Topics with which the service has started in all of its cells, and the index of this cell. */
-  admitted: ['cell/admitted', 'none'],
+  startedWith: ['cell/admitted', 'none'],
 
   // These describe an old cell or its relay, or copy what the home cell has.
   /** Position of the first commit of the last relay without a database. */

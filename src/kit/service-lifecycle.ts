@@ -4,7 +4,7 @@ import { isTransient } from '../client/calls/retry.ts';
 import { sleep, within } from '../client/environment.ts';
 import { randomId } from '../client/random-id.ts';
 import { KvorumError } from '../errors.ts';
-import { CellsStart } from './cells/cells-start.ts';
+import { CellsStart } from './cells-start.ts';
 import { checkDatabaseLayout } from './cells/database-layout.ts';
 import { checkStartOnCluster } from './cells/moved-mark.ts';
 import { HealthServer } from './health/health-server.ts';

@@ -2,7 +2,7 @@
 import type { Client, ClientEnvironment, Shard, ShardInstance } from '../client/index.ts';
 import type { KvorumError } from '../errors.ts';
 import type { ActiveTracer } from '../tracing.ts';
-import type { CellPlace } from './cells/cell-place.ts';
+import type { CellInSet } from './cells/cell-of-shard.ts';
 import type { Database } from './database/types.ts';
 import type { KitMetrics } from './health/metrics.ts';
 import type { ServiceKeys } from './keys.ts';
@@ -36,7 +36,7 @@ export interface KitErrorContext {
 }
 
 /** Cell of a service that runs on several cells. */
-export interface KitCell extends CellPlace {
+export interface KitCell extends CellInSet {
   /** Returns the context of the cell that has a key, such as the id of a run. */
   contextOf(key: string): KitContext;
 }

@@ -62,9 +62,10 @@ export const MODULES: readonly Module[] = [
 
 /**
  * Folders of a module, lowest first: each may import those before it. Files beside the folders may
- * import all of them, and none of the folders may import these files.
+ * import all of them, and none of the folders may import these files. A file that is listed has its
+ * own position, whatever its folder. The entries of an inner list may import each other.
  */
-export const FOLDERS: Readonly<Record<string, readonly string[]>> = {
+export const FOLDERS: Readonly<Record<string, readonly (string | readonly string[])[]>> = {
   'src/node/': [
     'types',
     'platform',
@@ -79,6 +80,26 @@ export const FOLDERS: Readonly<Record<string, readonly string[]>> = {
     'membership',
     'remote',
     'agent',
+  ],
+  'src/kit/': [
+    ['keys.ts', 'flow-name.ts', 'options.ts', 'json.ts', 'own-copy.ts', 'in-parallel.ts', 'observed-promise.ts'],
+    'schema',
+    'database',
+    // The context of all parts, the types of its fields, and the loops that take it.
+    ['types.ts', 'cells/cell-of-shard.ts', 'health/metrics.ts', 'keep-trying.ts', 'follow-prefix.ts'],
+    'health',
+    // Readers of what services have declared, which need only a client.
+    ['setting/declarations.ts', 'topic/topic-list.ts', 'names'],
+    'setting',
+    'cells',
+    'calls',
+    // A transaction publishes events, and the handler of an event runs in a transaction.
+    ['topic', 'tx'],
+    'flow',
+    'names/reset.ts',
+    'start-move',
+    ['service-clock.ts', 'shard-host.ts'],
+    'move',
   ],
 };
 

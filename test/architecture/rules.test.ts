@@ -172,6 +172,13 @@ describe('imports', () => {
       'src/node/replica/x.ts:1 import-order',
     ]);
     expect(from('src/node/agent/x.ts', '../y.ts', 'src/node/y.ts')).toEqual(['src/node/agent/x.ts:1 import-order']);
+    // Listed files, and folders of one position.
+    expect(from('src/kit/tx/x.ts', '../keys.ts', 'src/kit/keys.ts')).toEqual([]);
+    expect(from('src/kit/topic/x.ts', '../tx/y.ts', 'src/kit/tx/y.ts')).toEqual([]);
+    expect(from('src/kit/cells/x.ts', '../topic/topic-list.ts', 'src/kit/topic/topic-list.ts')).toEqual([]);
+    expect(from('src/kit/cells/x.ts', '../topic/y.ts', 'src/kit/topic/y.ts')).toEqual([
+      'src/kit/cells/x.ts:1 import-order',
+    ]);
   });
 
   it('make no circle', () => {

@@ -201,7 +201,7 @@ function checkImport(
     return null;
   }
   if (target === module) {
-    const [own, other] = [placeInOrder(module, file), placeInOrder(module, to)];
+    const [own, other] = [positionInOrder(module, file), positionInOrder(module, to)];
     if (other > own) report('import-order', `${posix.dirname(file)} comes before ${to} in the order of FOLDERS`);
     return to;
   }
@@ -320,11 +320,12 @@ function walk(root: AstNode, visit: Visit): void {
   into(root, root, '', false);
 }
 
-/** Place of the file's folder in the order of its module; files beside the folders come last. */
-function placeInOrder({ path }: Module, file: string): number {
+/** Position of a file, or else of its folder, in the order of its module. Others come last. */
+function positionInOrder({ path }: Module, file: string): number {
   const order = FOLDERS[path] ?? [];
-  const place = order.indexOf(file.slice(path.length).split('/')[0] ?? '');
-  return place === -1 ? order.length : place;
+  const find = (name = ''): number => order.findIndex((entry) => [entry].flat().includes(name));
+  const inModule = file.slice(path.length);
+  return [find(inModule), find(inModule.split('/')[0])].find((at) => at >= 0) ?? order.length;
 }
 
 /** Reports each circle once, beginning with its first file in alphabetical order. */

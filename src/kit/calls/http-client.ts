@@ -6,7 +6,7 @@ import { withOutcome } from '../../client/calls/retry.ts';
 import type { Duration, Picker } from '../../client/index.ts';
 import { invalidOption, KvorumError, messageOf } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';
-import { NonRetryableError } from '../flow/non-retryable-error.ts';
+import { NonRetryableError } from './non-retryable-error.ts';
 import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
 import type { KitContext } from '../types.ts';

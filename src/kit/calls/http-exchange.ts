@@ -1,6 +1,6 @@
 /** One HTTP request of an `HttpClient` and its answer. */
 import { KvorumError } from '../../errors.ts';
-import { NonRetryableError } from '../flow/non-retryable-error.ts';
+import { NonRetryableError } from './non-retryable-error.ts';
 
 /** Answer of another service. Plain data, so a step can return it. */
 export interface HttpAnswer<Body = unknown> {

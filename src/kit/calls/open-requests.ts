@@ -5,7 +5,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { pause, within } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
-import { NonRetryableError } from '../flow/non-retryable-error.ts';
+import { NonRetryableError } from './non-retryable-error.ts';
 import type { KitEnvironment } from '../types.ts';
 import type { StepScope } from './step-scope.ts';
 

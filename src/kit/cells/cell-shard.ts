@@ -4,7 +4,7 @@
  */
 import { owned } from '../../client/index.ts';
 import type { Guard, Shard } from '../../client/index.ts';
-import type { CellPlace } from './cell-place.ts';
+import type { CellInSet } from './cell-of-shard.ts';
 
 /**
  * Begins the names of fences in the database. Tokens of different clusters are not comparable, so a
@@ -18,7 +18,7 @@ export interface CellShard extends Shard {
 }
 
 /** Returns a shard of a cell's space under its number in the service. */
-export function cellShard(granted: Shard, { index, count }: CellPlace): CellShard {
+export function cellShard(granted: Shard, { index, count }: CellInSet): CellShard {
   const { space, number, token, draining } = granted;
   return {
     space,

@@ -5,8 +5,8 @@
 import { KvorumError } from '../../errors.ts';
 import type { Sql } from '../database/types.ts';
 import type { KitContext } from '../types.ts';
-import { nameInCell, placesOf } from './cell-place.ts';
-import type { CellPlace } from './cell-place.ts';
+import { cellsOfSet, nameInCell } from './cell-of-shard.ts';
+import type { CellInSet } from './cell-of-shard.ts';
 
 /** Time after a start or a late row in which each look of the relay includes late rows. */
 const EXPECTED_MS = 600_000;
@@ -25,7 +25,7 @@ export function movesName(service: string): string {
 export async function formerOutboxes(
   sql: Sql,
   service: string,
-  cell: CellPlace | undefined,
+  cell: CellInSet | undefined,
 ): Promise<{ readonly names: readonly string[]; readonly hasMoved: boolean }> {
   const { rows } = await sql.query<{ readonly position: unknown }>(
     'select position from kit_position where service = $1',
@@ -34,7 +34,7 @@ export async function formerOutboxes(
   // A start on cells moves a service from one cluster without a row.
   const counts = new Set([1, ...rows.map(({ position }) => Number(position))]);
   counts.delete(cell?.count ?? 1);
-  const names = [...counts].flatMap(placesOf).map((place) => nameInCell(service, place));
+  const names = [...counts].flatMap(cellsOfSet).map((each) => nameInCell(service, each));
   return { names, hasMoved: rows.length > 0 };
 }
 

@@ -5,7 +5,7 @@
 import { ERRORS, KvorumError, messageOf } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';
 import { ownCopy } from '../own-copy.ts';
-import { NonRetryableError } from './non-retryable-error.ts';
+import { NonRetryableError } from '../calls/non-retryable-error.ts';
 import { CancelledError } from './repair/cancelled-error.ts';
 
 export interface StoredError {

@@ -2,7 +2,7 @@
 import { json } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { nameInCell, placesOf } from '../cells/cell-place.ts';
+import { cellsOfSet, nameInCell } from '../cells/cell-of-shard.ts';
 import { FENCE_SCOPE } from '../cells/cell-shard.ts';
 import { hasClusterRows, layoutName, storedLayout } from '../cells/database-layout.ts';
 import { movesName } from '../cells/late-rows.ts';
@@ -56,7 +56,7 @@ export async function checkDatabase(
       throw refusal('it has not used this database with the old set. Check its address, or start the service once');
     }
   }
-  for (const [index, place] of placesOf(from.length).entries()) {
+  for (const [index, cell] of cellsOfSet(from.length).entries()) {
     const client = from[index]!;
     const published = await numberAt(client, keys.published);
     const lastRelay = await kindOfLastRelay(client, keys);
@@ -65,7 +65,7 @@ export async function checkDatabase(
         throw refusal(`it has a database: name it with --database ${service}=URL`);
       continue;
     }
-    const name = nameInCell(service, place);
+    const name = nameInCell(service, cell);
     // Positions are times, so only the right database has exactly this one.
     const kept = [await lastPosition(database, name, published), await new Outbox(database, name).deletedPosition()];
     if (kept.includes(published) || lastRelay === 'keys') continue;
@@ -120,10 +120,10 @@ export async function finishOutboxes(
   const { service, database } = old;
   const keys = new UnmarkedKeys(service, from.length > 1);
   const states: OutboxState[] = [];
-  for (const [index, place] of placesOf(from.length).entries()) {
+  for (const [index, cell] of cellsOfSet(from.length).entries()) {
     const client = from[index]!;
     const context = { ...old, client, keys, instance: null };
-    const outbox = database === null ? null : new Outbox(database, nameInCell(service, place));
+    const outbox = database === null ? null : new Outbox(database, nameInCell(service, cell));
     const published = await numberAt(client, keys.published);
     let performed = published;
     for (let rows = await outbox?.rowsAfter(performed); rows?.length; rows = await outbox!.rowsAfter(performed)) {
@@ -181,19 +181,19 @@ export async function switchDatabase(database: Database, change: DatabaseSwitch)
     // First: it waits for the open transactions of a paused relay.
     await raiseFences(sql, change);
     // A name may have rows from an earlier set, which its relay must not publish again.
-    for (const place of count === outboxes.length ? [] : placesOf(count)) {
-      const stale = [nameInCell(service, place), firstPositionAfter(outboxes)];
+    for (const cell of count === outboxes.length ? [] : cellsOfSet(count)) {
+      const stale = [nameInCell(service, cell), firstPositionAfter(outboxes)];
       await sql.query('delete from kit_outbox where service = $1 and position > $2', stale);
     }
     await relabelOutbox(sql, change);
     const hasLeftCells = (await storedLayout(sql, service)) < 0 || ![1, count].includes(outboxes.length);
     await setPosition(sql, layoutName(service), hasLeftCells ? -count : count);
-    for (const place of placesOf(count)) {
+    for (const cell of cellsOfSet(count)) {
       // As after the deletion of old rows, so that no relay looks for the rows before.
-      await setPosition(sql, nameInCell(service, place), firstPositionAfter(outboxes));
+      await setPosition(sql, nameInCell(service, cell), firstPositionAfter(outboxes));
     }
-    for (const place of [...placesOf(outboxes.length), ...placesOf(count)]) {
-      await sql.query('delete from kit_subscriber where service = $1', [nameInCell(service, place)]);
+    for (const cell of [...cellsOfSet(outboxes.length), ...cellsOfSet(count)]) {
+      await sql.query('delete from kit_subscriber where service = $1', [nameInCell(service, cell)]);
     }
   });
 }
@@ -209,10 +209,10 @@ async function raiseFences(sql: Sql, { service, count, token }: DatabaseSwitch):
 
 /** Makes all rows that the old set lacks new rows of their new cells. Their ids keep the order. */
 async function relabelOutbox(sql: Sql, { service, outboxes, count }: DatabaseSwitch): Promise<void> {
-  for (const [at, oldPlace] of placesOf(outboxes.length).entries()) {
+  for (const [at, oldCell] of cellsOfSet(outboxes.length).entries()) {
     const { published, performed } = outboxes[at]!;
-    for (const [index, place] of placesOf(count).entries()) {
-      const names = [nameInCell(service, oldPlace), nameInCell(service, place)];
+    for (const [index, cell] of cellsOfSet(count).entries()) {
+      const names = [nameInCell(service, oldCell), nameInCell(service, cell)];
       const ofCell = `shard % ${count} = ${index}`;
       const renew = `update kit_outbox set service = $2, position = 0 where service = $1 and ${ofCell}`;
       await sql.query(`${renew} and position <= 0`, names);

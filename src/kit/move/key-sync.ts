@@ -244,10 +244,10 @@ export async function* entriesOf(
 /** Yields each entry as a group, but those with the same `prefixOf` together, the oldest first. */
 export async function* grouped(
   entries: AsyncIterable<StoredEntry> | Iterable<StoredEntry>,
-  place: Pick<KeyGroup, 'cell' | 'source'>,
+  origin: Pick<KeyGroup, 'cell' | 'source'>,
   prefixOf: (key: string) => string | null = () => null,
 ): AsyncGenerator<KeyGroup> {
-  const { cell, source } = place;
+  const { cell, source } = origin;
   let name: string | null = null;
   let members: StoredEntry[] = [];
   for await (const entry of entries) {

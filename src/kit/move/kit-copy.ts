@@ -2,7 +2,7 @@
 import { bytes, get, json } from '../../client/index.ts';
 import type { Client, Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { cellOfKey, cellOfShard } from '../cells/cell-place.ts';
+import { cellOfKey, cellOfShard } from '../cells/cell-of-shard.ts';
 import { inParallel } from '../in-parallel.ts';
 import { endOf, ServiceKeys, TopicKeys } from '../keys.ts';
 import { listTopicNames, servicesOfTopic } from '../names/known-names.ts';
@@ -64,7 +64,7 @@ export async function copyKit(copy: KitCopy): Promise<number> {
   // While the services run, their relays empty the outboxes.
   const outboxes = copy.published === null ? [] : [...sources, ...targets].flatMap((each) => [...each.outboxes]);
   for (const prefix of new Set(outboxes)) count += await sync.replace(prefix, eventsOf(copy, prefix));
-  const wanted = [...placed(copy, sources), ...(await written(copy))].toSorted(compareGroups);
+  const wanted = [...singleKeys(copy, sources), ...(await written(copy))].toSorted(compareGroups);
   const present = targets.map(({ others }, cell) => grouped(withoutOwn(others), { cell }));
   return count + (await sync.run(wanted, merged(present)));
 }
@@ -165,7 +165,7 @@ export async function survey(client: Client): Promise<Survey> {
 }
 
 /** Returns the keys outside of the ranges, in their new cells. */
-function placed({ from, to }: KitCopy, sources: readonly Survey[]): KeyGroup[] {
+function singleKeys({ from, to }: KitCopy, sources: readonly Survey[]): KeyGroup[] {
   const single = new Map<string, KeyGroup>();
   const shared = new Map<string, StoredEntry[]>();
   for (const [index, { others }] of sources.entries()) {
@@ -196,7 +196,7 @@ async function written({ from, to, published }: KitCopy): Promise<KeyGroup[]> {
   for (const [service, position] of published ?? []) {
     const keys = new ServiceKeys(service, isCells);
     if (position > 0) add(keys.published, () => String(position));
-    if (isCells) add(keys.admitted, (cell) => JSON.stringify(['service', `cell ${cell}`]));
+    if (isCells) add(keys.startedWith, (cell) => JSON.stringify(['service', `cell ${cell}`]));
   }
   if (!isCells) return groups;
   const topics = new Set((await Promise.all(from.map(listTopicNames))).flat());

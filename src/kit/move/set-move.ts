@@ -12,7 +12,7 @@ import { sleep } from '../../client/environment.ts';
 import { bytes, del, delPrefix, delRange, missing } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
 import { randomId } from '../../client/random-id.ts';
-import { counted } from '../cells/drain-check.ts';
+import { counted } from '../start-move/drain-check.ts';
 import { closedSize, closeSpace, readMovedMark } from '../cells/moved-mark.ts';
 import type { MovedMark } from '../cells/moved-mark.ts';
 import type { Database } from '../database/types.ts';

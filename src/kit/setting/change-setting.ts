@@ -12,7 +12,7 @@ import { randomId } from '../../client/random-id.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkPart, ServiceKeys } from '../keys.ts';
 import { instancesOf, unknownName, unlessForbidden } from '../names/known-names.ts';
-import { compileSchema } from '../topic/event-schema.ts';
+import { compileSchema } from '../schema/event-schema.ts';
 import { proposalKey, readDeclaration } from './declarations.ts';
 import type { Proposal } from './declarations.ts';
 import { declaredBy, readersOf } from './setting-list.ts';

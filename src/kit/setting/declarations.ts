@@ -4,7 +4,7 @@
  */
 import type { Client } from '../../client/index.ts';
 import { ServiceKeys } from '../keys.ts';
-import type { JsonSchema } from '../topic/schema/schema-tree.ts';
+import type { JsonSchema } from '../schema/schema-tree.ts';
 
 export interface DeclaredSetting {
   /** Service to which the setting belongs. It differs from the reader for `SERVICE/NAME`. */

@@ -4,7 +4,7 @@ import type { Client } from '../../client/index.ts';
 import { textOf } from '../../client/bytes.ts';
 import { ServiceKeys } from '../keys.ts';
 import { foldersOf, nameOfPart, unlessForbidden } from '../names/known-names.ts';
-import type { JsonSchema } from '../topic/schema/schema-tree.ts';
+import type { JsonSchema } from '../schema/schema-tree.ts';
 import { readDeclaration, readInstanceDeclarations } from './declarations.ts';
 import type { LiveSetting } from './declarations.ts';
 

@@ -2,7 +2,7 @@
 import type { SchemaInput, SchemaOutput, StandardSchema } from '../../client/index.ts';
 import { textOf, utf8 } from '../../client/bytes.ts';
 import { checkPart, joined, ServiceKeys } from '../keys.ts';
-import { jsonSchemaOf } from '../topic/event-schema.ts';
+import { jsonSchemaOf } from '../schema/event-schema.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { DeclarationWriter } from './declaration-writer.ts';
 import { proposalKey } from './declarations.ts';

@@ -2,10 +2,12 @@
 import type { Client, Entry } from '../../client/index.ts';
 import { json } from '../../client/index.ts';
 import { TopicKeys } from '../keys.ts';
-import type { JsonSchema } from './event-schema.ts';
-import type { Retention } from './topic.ts';
+import type { JsonSchema } from '../schema/event-schema.ts';
 
 const PREFIX = 'kit/t/';
+
+/** Events that a topic keeps; see `TopicOptions.retention`. */
+export type Retention = 'processed' | 'latest';
 
 /** Value of `TopicKeys.schema`. */
 export interface TopicSchema {

@@ -4,14 +4,14 @@ import { checkPart } from '../keys.ts';
 import { checkOptions } from '../options.ts';
 import type { OptionNames } from '../options.ts';
 import type { OutgoingItem } from '../types.ts';
-import { compileSchema } from './event-schema.ts';
-import type { CompiledSchema, EventInput, EventOutput, EventSchema } from './event-schema.ts';
+import { compileSchema } from '../schema/event-schema.ts';
+import type { CompiledSchema, EventInput, EventOutput, EventSchema } from '../schema/event-schema.ts';
+import type { Retention } from './topic-list.ts';
+
+export type { Retention };
 
 /** Largest data of an event, as JSON in UTF-8. */
 export const MAX_EVENT_BYTES = 64 * 1024;
-
-/** Events that a topic keeps; see `TopicOptions.retention`. */
-export type Retention = 'processed' | 'latest';
 
 /** Options of `topic`. */
 export interface TopicOptions<Key extends string = string> {

@@ -5,8 +5,8 @@ import { Cache } from '../calls/cache.ts';
 import { currentContext, traceOf } from '../calls/call-context.ts';
 import type { Trace } from '../calls/call-context.ts';
 import { traceOfStart } from '../calls/spans.ts';
-import { cellOfShard, nameInCell } from '../cells/cell-place.ts';
-import type { CellPlace } from '../cells/cell-place.ts';
+import { cellOfShard, nameInCell } from '../cells/cell-of-shard.ts';
+import type { CellInSet } from '../cells/cell-of-shard.ts';
 import { hasEnded, OpenTransaction } from '../database/open-transaction.ts';
 import type { Database, OrmSql, QueryResult, Sql } from '../database/types.ts';
 import { nameOfFlow, versionOfFlow } from '../flow-name.ts';
@@ -29,7 +29,7 @@ const MAX_ROWS = { postgres: 100, sqlite: 8 } as const;
 export interface Envelope {
   readonly service: string;
   /** Absent for a service on one cluster. */
-  readonly cell?: CellPlace | undefined;
+  readonly cell?: CellInSet | undefined;
   readonly dialect: Database['dialect'];
   /** Time of the transaction, in milliseconds since 1970. */
   readonly at: number;

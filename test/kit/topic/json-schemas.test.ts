@@ -2,9 +2,9 @@
 import { describe, expect, test } from 'vitest';
 
 import { topic } from '../../../src/kit/index.ts';
-import { breakingChanges } from '../../../src/kit/topic/schema/schema-change.ts';
-import { mistakesOf } from '../../../src/kit/topic/schema/schema-mistakes.ts';
-import type { JsonSchema } from '../../../src/kit/topic/schema/schema-tree.ts';
+import { breakingChanges } from '../../../src/kit/schema/schema-change.ts';
+import { mistakesOf } from '../../../src/kit/schema/schema-mistakes.ts';
+import type { JsonSchema } from '../../../src/kit/schema/schema-tree.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import { simService } from '../sim.ts';
 

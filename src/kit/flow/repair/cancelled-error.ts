@@ -1,5 +1,5 @@
 /** Error of a run that an operator or the program has cancelled. */
-import { NonRetryableError } from '../non-retryable-error.ts';
+import { NonRetryableError } from '../../calls/non-retryable-error.ts';
 
 /**
  * Error with which a cancelled run ends: `execute` rejects with it. The function of the flow does

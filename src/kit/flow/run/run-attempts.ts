@@ -2,7 +2,7 @@
 import { KvorumError } from '../../../errors.ts';
 import type { SpanOptions } from '../../calls/spans.ts';
 import type { KitEnvironment } from '../../types.ts';
-import { NonRetryableError } from '../non-retryable-error.ts';
+import { NonRetryableError } from '../../calls/non-retryable-error.ts';
 import { resultName, storedValue } from '../records.ts';
 import type { StoredBackOff } from '../records.ts';
 import type { Activity, AttemptControl } from '../repair/attempt-control.ts';

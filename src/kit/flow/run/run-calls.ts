@@ -7,7 +7,7 @@ import type { ChildCall } from '../children/child-call.ts';
 import { bytesOfList } from '../children/child-keys.ts';
 import { undoChildren } from '../children/child-undo.ts';
 import type { RunChildren } from '../children/run-children.ts';
-import { NonRetryableError } from '../non-retryable-error.ts';
+import { NonRetryableError } from '../../calls/non-retryable-error.ts';
 import { MAX_STEPS } from '../records.ts';
 import type { ChildOutcome, JournalEntry } from '../records.ts';
 import type { RunRepairs } from '../repair/run-repairs.ts';

@@ -19,7 +19,7 @@ import { CallPromise } from './waits/call-promise.ts';
 import { checkChildren } from '../children/child-call.ts';
 import type { ChildCall } from '../children/child-call.ts';
 import { asJson } from '../records.ts';
-import { isStandard } from '../../topic/event-schema.ts';
+import { isStandard } from '../../schema/event-schema.ts';
 import type {
   ChildOptions,
   Flow,

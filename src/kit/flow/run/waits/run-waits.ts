@@ -4,7 +4,7 @@ import type { Operation, StandardSchema } from '../../../../client/index.ts';
 import { KvorumError } from '../../../../errors.ts';
 import { currentContext } from '../../../calls/call-context.ts';
 import { ownCopy } from '../../../own-copy.ts';
-import { approved } from '../../../topic/event-schema.ts';
+import { approved } from '../../../schema/event-schema.ts';
 import { expiryTimer, messageIdOf } from './early-messages.ts';
 import { ChildGrace } from '../../children/child-grace.ts';
 import type { RunChildren } from '../../children/run-children.ts';

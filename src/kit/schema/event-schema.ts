@@ -3,8 +3,8 @@ import { Compile } from 'typebox/schema';
 
 import type { SchemaInput, SchemaIssue, SchemaOutput, SchemaResult, StandardSchema } from '../../client/index.ts';
 import { invalid } from '../../errors.ts';
-import { mistakesOf } from './schema/schema-mistakes.ts';
-import type { JsonSchema } from './schema/schema-tree.ts';
+import { mistakesOf } from './schema-mistakes.ts';
+import type { JsonSchema } from './schema-tree.ts';
 
 export type { JsonSchema };
 

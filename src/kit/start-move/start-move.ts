@@ -1,7 +1,10 @@
 /**
- * Admits a service to its cells. A service that has used one cluster moves from there, if that
- * cluster is drained. Each step can be repeated, and several instances may take it at once. The old
- * shard space is deleted last, so an interrupted move continues at the next start.
+ * Moves a service that has used one cluster to its cells, at a start, if that cluster is drained.
+ * Each step can be repeated, and several instances may take it at once. The old shard space is
+ * deleted last, so an interrupted move continues at the next start.
+ *
+ * Only this move can make the old cluster a cell. New kinds of keys need no code here: they are for
+ * the move to a new set, in move/.
  */
 import { json } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
@@ -11,15 +14,15 @@ import { ServiceKeys } from '../keys.ts';
 import { unlessForbidden } from '../names/known-names.ts';
 import type { KitContext } from '../types.ts';
 import { copyToCells, deleteOtherShards } from './cluster-copy.ts';
-import { checkDatabaseLayout, countUnpublished, hasClusterRows, moveDatabase } from './database-layout.ts';
+import { checkDatabaseLayout, countUnpublished, hasClusterRows, moveDatabase } from '../cells/database-layout.ts';
 import { counted, notDrained, topicsOfService, workLeft, workOfService } from './drain-check.ts';
-import { closeSpace } from './moved-mark.ts';
-import type { MovedMark } from './moved-mark.ts';
-import { isOnCluster } from './service-space.ts';
-import { markOnCells, serviceOnCells } from './topic-layout.ts';
-import type { ServiceTopics } from './topic-layout.ts';
+import { closeSpace } from '../cells/moved-mark.ts';
+import type { MovedMark } from '../cells/moved-mark.ts';
+import { isOnCluster } from '../cells/service-space.ts';
+import { markOnCells, serviceOnCells } from '../cells/topic-layout.ts';
+import type { ServiceTopics } from '../cells/topic-layout.ts';
 
-export interface Admission {
+export interface StartMove {
   readonly contexts: readonly KitContext[];
   readonly topics: ServiceTopics;
   /** Client of `previousCluster`. Empty if that cluster is lost, null without the option. */
@@ -44,13 +47,13 @@ interface OldCluster extends Cluster {
 }
 
 /** Rejects with ERR_CONFIG, which names the steps, if work is left in a single cluster. */
-export async function admitService(admission: Admission): Promise<void> {
-  const { contexts, topics } = admission;
+export async function moveAtStart(move: StartMove): Promise<void> {
+  const { contexts, topics } = move;
   const home = contexts[0]!;
-  const old = await checkOldClusters(admission).catch((error: unknown) => {
+  const old = await checkOldClusters(move).catch((error: unknown) => {
     if (!KvorumError.is(error, 'ERR_CONFIG')) throw error;
     // Another instance may have moved the service between two reads.
-    return checkOldClusters(admission);
+    return checkOldClusters(move);
   });
   for (const cluster of old) await shutOutProducers(cluster, home);
   for (const { client, context, topics: known } of old) {
@@ -72,8 +75,8 @@ export async function admitService(admission: Admission): Promise<void> {
 }
 
 /** Returns the clusters that the service moves from. Writes nothing. */
-async function checkOldClusters(admission: Admission): Promise<OldCluster[]> {
-  const { contexts, topics, previous, isMoved } = admission;
+async function checkOldClusters(move: StartMove): Promise<OldCluster[]> {
+  const { contexts, topics, previous, isMoved } = move;
   const home = contexts[0]!;
   const { database, service } = home;
   const isDatabaseMoved = await checkDatabaseLayout(home);

@@ -1,5 +1,5 @@
 /**
- * Place of shards in cells: shard n of every service and topic is in cell n mod C. The functions
+ * The cell of each shard: shard n of every service and topic is in cell n mod C. The functions
  * also take `undefined` for the cell, which stands for a service on one cluster.
  */
 import { shardOf, SHARDS } from '../keys.ts';
@@ -7,7 +7,7 @@ import { shardOf, SHARDS } from '../keys.ts';
 /** Numbers of cells that a service can use. A shard space has at least 16 shards. */
 export const CELL_COUNTS: readonly number[] = [1, 2, 4, 8, 16];
 
-export interface CellPlace {
+export interface CellInSet {
   /** Invariant: 0 <= index < count. Cell 0 is the home cell. */
   readonly index: number;
   readonly count: number;
@@ -24,16 +24,16 @@ export function cellOfKey(key: string, count: number): number {
   return cellOfShard(shardOf(key), count);
 }
 
-export function hasShard(cell: CellPlace | undefined, shard: number): boolean {
+export function hasShard(cell: CellInSet | undefined, shard: number): boolean {
   return cell === undefined || cellOfShard(shard, cell.count) === cell.index;
 }
 
-export function shardsOf(cell: CellPlace | undefined): readonly number[] {
+export function shardsOf(cell: CellInSet | undefined): readonly number[] {
   return ALL_SHARDS.filter((shard) => hasShard(cell, shard));
 }
 
 /** Returns the shard whose owner runs the relay and the cleaners of a cell. */
-export function firstShardOf(cell: CellPlace | undefined): number {
+export function firstShardOf(cell: CellInSet | undefined): number {
   return cell?.index ?? 0;
 }
 
@@ -41,11 +41,11 @@ export function firstShardOf(cell: CellPlace | undefined): number {
  * Returns the value of the column `service` for the rows that belong to one cell, such as those of
  * the outbox. So the relay of a cell never scans the backlog of another cell.
  */
-export function nameInCell(service: string, cell: CellPlace | undefined): string {
+export function nameInCell(service: string, cell: CellInSet | undefined): string {
   return cell === undefined ? service : `${service}#${cell.index}/${cell.count}`;
 }
 
-/** Returns the place of each cell of a set. */
-export function placesOf(count: number): readonly (CellPlace | undefined)[] {
+/** Returns each cell of a set. */
+export function cellsOfSet(count: number): readonly (CellInSet | undefined)[] {
   return count === 1 ? [undefined] : Array.from({ length: count }, (_, index) => ({ index, count }));
 }

@@ -11,8 +11,8 @@ import type { StoredPosition } from '../topic/subscriber/stored-progress.ts';
 import { servicesOfTopic } from '../names/known-names.ts';
 import { readTopic, registrationOf } from '../topic/topic-list.ts';
 import type { KitContext } from '../types.ts';
-import { cellOfKey, hasShard, shardsOf } from './cell-place.ts';
-import type { ServiceTopics } from './topic-layout.ts';
+import { cellOfKey, hasShard, shardsOf } from '../cells/cell-of-shard.ts';
+import type { ServiceTopics } from '../cells/topic-layout.ts';
 
 /** Entries that are in memory at a time. */
 const PAGE = 1000;

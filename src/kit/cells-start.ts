@@ -3,19 +3,19 @@
  * each may have work of one cluster, and a new subscriber must exist in each before `start`
  * resolves. A later start needs one cell, and joins the others when they answer.
  */
-import { Backoff } from '../../client/calls/backoff.ts';
-import { isTransient } from '../../client/calls/retry.ts';
-import { pause, within } from '../../client/environment.ts';
-import { json } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
-import type { OpenClients } from '../service-connection.ts';
-import type { Settings } from '../setting/settings.ts';
-import type { KitContext, KitErrorContext } from '../types.ts';
-import { admitService } from './admission.ts';
-import { checkDatabaseLayout } from './database-layout.ts';
-import { checkNotMoved } from './moved-mark.ts';
-import { readSettingCopies } from './setting-copies.ts';
-import type { ServiceTopics } from './topic-layout.ts';
+import { Backoff } from '../client/calls/backoff.ts';
+import { isTransient } from '../client/calls/retry.ts';
+import { pause, within } from '../client/environment.ts';
+import { json } from '../client/index.ts';
+import { KvorumError } from '../errors.ts';
+import type { OpenClients } from './service-connection.ts';
+import type { Settings } from './setting/settings.ts';
+import type { KitContext, KitErrorContext } from './types.ts';
+import { moveAtStart } from './start-move/start-move.ts';
+import { checkDatabaseLayout } from './cells/database-layout.ts';
+import { checkNotMoved } from './cells/moved-mark.ts';
+import { readSettingCopies } from './cells/setting-copies.ts';
+import type { ServiceTopics } from './cells/topic-layout.ts';
 
 /** Time for which the start waits for further cells after the first answer. */
 const ANSWER_MS = 1000;
@@ -37,8 +37,8 @@ export interface CellsStartOptions {
 }
 
 interface CellState {
-  /** Value of `ServiceKeys.admitted`. Null until the cell has answered. */
-  admitted: readonly string[] | null;
+  /** Value of `ServiceKeys.startedWith`. Null until the cell has answered. */
+  startedWith: readonly string[] | null;
   /** A step has failed because the cell does not answer. */
   isAway: boolean;
   hasStarted: boolean;
@@ -51,12 +51,12 @@ export class CellsStart {
   readonly #home: KitContext;
   readonly #states: readonly CellState[];
   readonly #aborted = new AbortController();
-  /** Entries that `ServiceKeys.admitted` needs for this version of the service. */
+  /** Entries that `ServiceKeys.startedWith` needs for this version of the service. */
   readonly #needed: readonly string[];
   #changed = Promise.withResolvers<void>();
   /** First error that ends the start. */
   #failure: { readonly error: unknown } | null = null;
-  #isAdmitted = false;
+  #mayJoin = false;
   #hasSettings = false;
   /** `run` has resolved, so no caller gets further errors. */
   #isInBackground = false;
@@ -66,7 +66,7 @@ export class CellsStart {
     this.#options = options;
     this.#home = contexts[0]!;
     this.#states = contexts.map(() => ({
-      admitted: null,
+      startedWith: null,
       isAway: false,
       hasStarted: false,
       running: Promise.resolve(),
@@ -85,31 +85,30 @@ export class CellsStart {
     for (const [index, state] of states.entries()) {
       state.running = this.#runCell(index).catch((error: unknown) => this.#fail(error));
     }
-    const isComplete = ({ admitted }: CellState): boolean => this.#needed.every((entry) => admitted?.includes(entry));
-    const haveAnswered = (): boolean => states.every(({ admitted }) => admitted !== null);
+    const isComplete = ({ startedWith }: CellState): boolean =>
+      this.#needed.every((entry) => startedWith?.includes(entry));
+    const haveAnswered = (): boolean => states.every(({ startedWith }) => startedWith !== null);
     await this.#until(() => states.some(isComplete) || haveAnswered());
     await this.#home.database?.createTables();
     const isFirst = !states.some(isComplete);
     if (isFirst || !(await checkDatabaseLayout(this.#home))) {
       await this.#until(haveAnswered);
-      const isMoved = states.some(({ admitted }) => admitted!.length > 0);
+      const isMoved = states.some(({ startedWith }) => startedWith!.length > 0);
       const previous = openPrevious();
       try {
-        await this.#repeat(null, () =>
-          admitService({ contexts, topics, previous: previous?.clients ?? null, isMoved }),
-        );
+        await this.#repeat(null, () => moveAtStart({ contexts, topics, previous: previous?.clients ?? null, isMoved }));
       } finally {
         await previous?.close();
       }
     }
     await within(this.#home.environment, ANSWER_MS, this.#until(haveAnswered));
-    this.#isAdmitted = true;
+    this.#mayJoin = true;
     this.#notify();
-    const isSettled = ({ admitted, isAway, hasStarted }: CellState): boolean =>
-      hasStarted || (!isFirst && (isAway || admitted === null));
+    const isSettled = ({ startedWith, isAway, hasStarted }: CellState): boolean =>
+      hasStarted || (!isFirst && (isAway || startedWith === null));
     await this.#until(() => states.every(isSettled) && states.some(({ hasStarted }) => hasStarted));
     const incomplete = [...states.keys()].filter((index) => states[index]!.hasStarted && !isComplete(states[index]!));
-    await Promise.all(incomplete.map((index) => this.#noteAdmission(index)));
+    await Promise.all(incomplete.map((index) => this.#noteStart(index)));
     this.#isInBackground = true;
   }
 
@@ -130,10 +129,10 @@ export class CellsStart {
     const context = contexts[index]!;
     const state = this.#states[index]!;
     const repeat: Repeat = (step) => this.#repeat(index, step);
-    state.admitted = await repeat(() => readAdmitted(context, this.#aborted.signal));
+    state.startedWith = await repeat(() => readStartedWith(context, this.#aborted.signal));
     state.isAway = false;
     this.#notify();
-    await this.#until(() => this.#isAdmitted);
+    await this.#until(() => this.#mayJoin);
     if (index === 0) await repeat(() => settings.start(version));
     else await this.#waitForSettings(context, repeat);
     this.#hasSettings = true;
@@ -146,18 +145,18 @@ export class CellsStart {
   /** No flow or handler runs before the settings are known, from the home cell or from copies. */
   async #waitForSettings(context: KitContext, repeat: Repeat): Promise<void> {
     const home = this.#states[0]!;
-    await this.#until(() => this.#hasSettings || home.admitted === null || home.isAway);
+    await this.#until(() => this.#hasSettings || home.startedWith === null || home.isAway);
     if (this.#hasSettings) return;
     const copies = await repeat(() => readSettingCopies(context));
     if (!this.#options.settings.useCopies(copies)) await this.#until(() => this.#hasSettings);
   }
 
   /** A lost update only makes a later start wait for all cells. */
-  async #noteAdmission(index: number): Promise<void> {
+  async #noteStart(index: number): Promise<void> {
     const context = this.#options.contexts[index]!;
-    const entries = [...new Set([...this.#states[index]!.admitted!, ...this.#needed, placeEntry(context)])];
+    const entries = [...new Set([...this.#states[index]!.startedWith!, ...this.#needed, cellEntry(context)])];
     try {
-      await context.client.with(json()).put(context.keys.admitted, entries);
+      await context.client.with(json()).put(context.keys.startedWith, entries);
     } catch (error) {
       // A full store must not keep the instance from starting: only instances can end runs.
       context.report(error, { part: 'start' });
@@ -211,7 +210,7 @@ export class CellsStart {
   }
 }
 
-function placeEntry({ cell }: KitContext): string {
+function cellEntry({ cell }: KitContext): string {
   return `cell ${cell!.index}`;
 }
 
@@ -219,15 +218,15 @@ function placeEntry({ cell }: KitContext): string {
  * Rejects with ERR_CONFIG if the service is closed in the cell, or if the cluster has the shards of
  * another cell, as after a new `init`.
  */
-async function readAdmitted(context: KitContext, signal: AbortSignal): Promise<readonly string[]> {
+async function readStartedWith(context: KitContext, signal: AbortSignal): Promise<readonly string[]> {
   const { client, keys, service } = context;
   await checkNotMoved(context, { signal });
-  const entries = (await client.with(json<string[]>()).get(keys.admitted, { signal }))?.value ?? [];
-  const place = placeEntry(context);
-  const stored = entries.find((entry) => entry.startsWith('cell ')) ?? place;
-  if (stored === place) return entries;
+  const entries = (await client.with(json<string[]>()).get(keys.startedWith, { signal }))?.value ?? [];
+  const own = cellEntry(context);
+  const stored = entries.find((entry) => entry.startsWith('cell ')) ?? own;
+  if (stored === own) return entries;
   const message =
-    `${service} cannot start: ${place} has the data that ${service} stored in ${stored}. ` +
+    `${service} cannot start: ${own} has the data that ${service} stored in ${stored}. ` +
     'Run `kvorum cells forget` for all cells, and then `kvorum cells init` with the clusters in their first order';
   throw new KvorumError('ERR_CONFIG', message, { details: { option: 'cluster' } });
 }
