@@ -481,6 +481,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       wake: () => this.#loop.wake(),
       beforeInput: () => this.#loop.catchUp(),
       softStateChanged: (state) => this.#softStateChanged(state),
+      syncMs: () => this.#joined?.hosts.meter.syncMs ?? 0,
       heartbeatSent: (to, round) => this.#joined?.hosts.meter.heartbeatSent(to, round),
       heartbeatAnswered: (from, round) => this.#joined?.hosts.meter.heartbeatAnswered(from, round),
       applied: (effects, now) => {

@@ -12,6 +12,7 @@ test('each traced command of a frame gets the span of its caller, and each trace
   const tracer = new MemoryTracer();
   const added: Proposal[] = [];
   const pipeline = new ProposalPipeline({
+    syncMs: () => 0,
     env: realEnvironment,
     group: 1,
     id: 'n1',

@@ -46,6 +46,11 @@ const RETURN_TIMEOUTS = 0.6;
 /** Election timeouts in which a leader that has handed over may still answer. It may be slow. */
 const HANDOVER_TIMEOUTS = 3;
 const RETRY: Answer = { error: null, result: null, retry: true };
+/**
+ * A disk that takes this long for a write counts as a distance. Notes and probes write to the log
+ * too, and a batch that misses their write would wait for a further one.
+ */
+const SLOW_DISK_MS = 100;
 
 export interface ProposalPipelineOptions {
   readonly env: Environment;
@@ -65,6 +70,8 @@ export interface ProposalPipelineOptions {
    * a bounded queue.
    */
   readonly congested: () => boolean;
+  /** Returns the duration of a recent synced write. */
+  readonly syncMs: () => number;
   readonly applier: Pick<Applier, 'isBehind' | 'takesFreeing'>;
   readonly budget: Budget;
   readonly costOf: (operation: Operation) => Cost;
@@ -105,7 +112,9 @@ export class ProposalPipeline {
 
   #append(now: number): void {
     const { applier, core, proposals, congested, clock } = this.#options;
-    const delayMs = this.#gate.delay(proposals.queued, proposals.queuedBytes, now, core.roundTripMs());
+    const syncMs = this.#options.syncMs();
+    const roundTripMs = Math.max(core.roundTripMs(), syncMs < SLOW_DISK_MS ? 0 : syncMs);
+    const delayMs = this.#gate.delay(proposals.queued, proposals.queuedBytes, now, roundTripMs);
     // The gate waits until the last batch is applied. If that takes long, renewals go ahead: once a
     // renewal is in the log, no later expiry can end its lease.
     if (delayMs > 0 && !applier.isBehind) {

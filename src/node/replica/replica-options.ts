@@ -39,6 +39,8 @@ export interface ReplicaOptions {
   /** Asks the loop for the ticks that it has slept through. */
   beforeInput(): void;
   softStateChanged(state: SoftState): void;
+  /** Returns the duration of a recent synced write. */
+  syncMs?(): number;
   heartbeatSent?(to: NodeId, round: number): void;
   heartbeatAnswered?(from: NodeId, round: number): void;
   /**

@@ -175,6 +175,7 @@ export class Replica {
       clock: this.clock,
       send: (to, channel, parts) => options.send(to, channel, parts),
       congested: () => state.overlayBytes > maxOverlayBytes,
+      syncMs: () => options.syncMs?.() ?? 0,
       applier: this.#applier,
       budget: options.budget,
       costOf: (operation) => costOfCommand(operation, this.#machine.kv),

@@ -105,7 +105,7 @@ describe.each(['members', 'agents'] as const)('clients of %s keep their shards a
     expect(losses).toEqual({ shards: 0, locks: 0 });
   });
 
-  test.each([400, 600])('if all disks take %i ms', async (slowMs) => {
+  test.each([400, 900])('if all disks take %i ms', async (slowMs) => {
     let writeMs = 2;
     const { cluster, write } = await hostCluster({ writeMs: () => writeMs });
     const losses = await holdings(cluster, await clientsOf(cluster, via));

@@ -119,6 +119,17 @@ describe('a sick leader', () => {
     expect(sicknessesAt(sick)).toEqual({ [sick.name]: 'network' });
   });
 
+  test('with a slow disk makes a caller wait for two writes at most', async () => {
+    const { cluster, infect, write } = await hostCluster({ keepLead: true });
+    const sick = cluster.leader!;
+    infect(sick, 'disk', 1.5);
+    await write(() => sick, 3000);
+    const times = await write(() => sick, 12_000);
+    await cluster.advance('2s');
+    // Batches leave at gaps of a sixteenth of that time.
+    expect(Math.max(...times)).toBeLessThanOrEqual((2 + 1 / 16) * 600 + HEALTHY_MS);
+  });
+
   test('stays if each majority needs it', async () => {
     const { cluster, infect, write } = await hostCluster();
     const sick = cluster.leader!;

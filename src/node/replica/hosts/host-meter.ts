@@ -34,6 +34,8 @@ interface Link {
 
 export class HostMeter {
   readonly starvation = new Starvation();
+  /** Duration of the last synced write before the last sample. */
+  syncMs = 0;
   readonly #env: Pick<Environment, 'now' | 'cpuMs'>;
   readonly #store: Pick<Store, 'stats'>;
   readonly #disk = new WorstTimes();
@@ -65,6 +67,7 @@ export class HostMeter {
     const { syncedBatches, lastSyncMs } = this.#store.stats();
     if (syncedBatches !== this.#syncs) this.#disk.record(lastSyncMs);
     this.#syncs = syncedBatches;
+    this.syncMs = lastSyncMs;
   }
 
   #takeCpuMs(): number {
