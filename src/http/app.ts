@@ -14,7 +14,6 @@ import fastify from 'fastify';
 import type { FastifyInstance, HTTPMethods } from 'fastify';
 
 import { KvorumError } from '../errors.ts';
-import { isUnlimited } from '../node/api/access/caller-shares.ts';
 import type { KvorumNode } from '../api/kvorum-node.ts';
 import { answerClientError } from './client-error.ts';
 import { GuestPort } from './guest/guest-port.ts';
@@ -88,8 +87,7 @@ export function createApp(
 
   for (const route of ROUTES) {
     for (const method of methodsOf(route)) {
-      const metrics = serverContext.metrics.of({ method, path: route.path });
-      const served = { ...route, isFreeing: isUnlimited(route.operationId), metrics };
+      const served = { ...route, metrics: serverContext.metrics.of({ method, path: route.path }) };
       app.route({
         method,
         url: route.path.replaceAll(/\{(\w+)\}/gu, ':$1'),

@@ -113,6 +113,7 @@ export const ELECTION_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'resign',
+    isFreeing: true,
     method: 'POST',
     path: '/v1/elections/{name}/resign',
     tag: 'elections',

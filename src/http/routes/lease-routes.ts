@@ -148,6 +148,7 @@ export const LEASE_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'renewLease',
+    isFreeing: true,
     method: 'POST',
     path: '/v1/leases/{id}/renew',
     tag: 'leases',
@@ -161,6 +162,7 @@ export const LEASE_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'revokeLease',
+    isFreeing: true,
     method: 'DELETE',
     path: '/v1/leases/{id}',
     tag: 'leases',

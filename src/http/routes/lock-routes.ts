@@ -161,6 +161,7 @@ export const LOCK_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'renewLock',
+    isFreeing: true,
     method: 'POST',
     path: '/v1/locks/{name}/renew',
     tag: 'locks',
@@ -174,6 +175,7 @@ export const LOCK_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'releaseLock',
+    isFreeing: true,
     method: 'POST',
     path: '/v1/locks/{name}/release',
     tag: 'locks',

@@ -348,6 +348,7 @@ export const SHARD_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'syncShards',
+    isFreeing: true,
     method: 'POST',
     path: '/v1/shards/{space}/instances/{instance}/sync',
     tag: 'shards',
@@ -363,6 +364,7 @@ export const SHARD_ROUTES: readonly Route[] = [
   {
     ...WRITES,
     operationId: 'leaveShardSpace',
+    isFreeing: true,
     method: 'DELETE',
     path: '/v1/shards/{space}/instances/{instance}',
     tag: 'shards',

@@ -4,7 +4,6 @@
  * client from renewing or releasing what it holds.
  */
 import { GROUP_CALLS, type CallSpec } from '../../api/call-table.ts';
-import { isUnlimited } from '../api/access/caller-shares.ts';
 import { METHOD } from './protocol.ts';
 
 /**
@@ -21,8 +20,8 @@ const CLASSES: ReadonlyMap<unknown, CallClass> = new Map([
     .map((spec): [number, CallClass] => [spec.number, classOfSpec(spec)]),
 ]);
 
-function classOfSpec({ number, kind }: CallSpec): CallClass {
-  if (isUnlimited(number)) return 'freeing';
+function classOfSpec({ isFreeing, kind }: CallSpec): CallClass {
+  if (isFreeing === true) return 'freeing';
   if (kind === undefined) return 'ordinary';
   return kind === 'waits' ? 'waiting' : 'stream';
 }

@@ -7,11 +7,12 @@ import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Tracer } from '../../tracing.ts';
 import type { Channel, Hello, Peer, PeerCredential, AdmissionResult } from '../../transport/types.ts';
-import { CallerShares, isUnlimited, type CallerShare } from '../api/access/caller-shares.ts';
+import { CallerShares, type CallerShare } from '../api/access/caller-shares.ts';
 import { runAs, runFrom, type RequestOrigin } from '../platform/caller.ts';
 import type { Environment } from '../platform/env.ts';
 import type { Caller, NodeAccess } from '../../api/access.ts';
 import type { AuditTrail } from '../../api/audit.ts';
+import { classOf } from './call-classes.ts';
 import type { RemoteTarget } from './methods.ts';
 import { Session } from './session.ts';
 import { Turns } from './turns.ts';
@@ -149,7 +150,7 @@ export class RemoteServer {
         refusal: (method) => {
           if (!this.#shares.active) return null;
           this.#shares.count(caller);
-          return isUnlimited(method) ? null : this.#shares.requestRefusal(caller, id, share);
+          return classOf(method) === 'freeing' ? null : this.#shares.requestRefusal(caller, id, share);
         },
         openCalls: (change) => {
           share.requests += change;

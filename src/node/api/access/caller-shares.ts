@@ -5,29 +5,6 @@
 import type { KvorumError } from '../../../errors.ts';
 import type { Principal } from '../../../machine/access/policy.ts';
 import { callerKey, type CallerLimits } from '../../../api/caller-limits.ts';
-import { GROUP_CALLS } from '../../../api/call-table.ts';
-
-/**
- * Calls that are never refused, by their name in the OpenAPI document. A limited service keeps its
- * leases, locks and shards, so that its load does not move to another one, and can free them for
- * others.
- */
-const UNLIMITED: ReadonlyMap<string, number> = new Map([
-  ['renewLease', GROUP_CALLS.leases.renew.number],
-  ['renewLock', GROUP_CALLS.locks.renew.number],
-  ['syncShards', GROUP_CALLS.shards.sync.number],
-  ['revokeLease', GROUP_CALLS.leases.revoke.number],
-  ['releaseLock', GROUP_CALLS.locks.release.number],
-  ['resign', GROUP_CALLS.elections.resign.number],
-  ['leaveShardSpace', GROUP_CALLS.shards.leave.number],
-]);
-const UNLIMITED_METHODS: ReadonlySet<number> = new Set(UNLIMITED.values());
-
-/** `call`: its name in the OpenAPI document, or its number in the protocol for remote callers. */
-export function isUnlimited(call: string | number | undefined): boolean {
-  if (typeof call === 'number') return UNLIMITED_METHODS.has(call);
-  return call !== undefined && UNLIMITED.has(call);
-}
 
 /** Usage of a caller, shared by all its connections. */
 export interface CallerShare {
