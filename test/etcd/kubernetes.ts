@@ -17,6 +17,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
 import { ENTRY } from '../cmd/cli.ts';
+import { Cluster } from '../integration/cluster.ts';
 import { until } from '../integration/until.ts';
 import { Authority, type Issued } from '../operations/authority.ts';
 import { removeAfterDeath } from '../processes/leftovers.ts';
@@ -25,7 +26,6 @@ import { freePorts } from '../processes/ports.ts';
 import { ClientProcess } from './clients/client-process.ts';
 import { ControlPlane, type StoreAccess } from './kubernetes/control-plane.ts';
 import { preflightComplaints } from './kubernetes/preflight.ts';
-import { startKvorumServers, type KvorumServers } from './kvorum-servers.ts';
 
 const PROGRAMS = ['kube-apiserver', 'kube-controller-manager', 'kubeadm'];
 const PRINCIPAL = 'kube-apiserver-etcd-client';
@@ -53,7 +53,7 @@ function post(url: string, body: object, authority: Authority, client: Issued | 
   });
 }
 
-async function checkRefusals({ nodes }: KvorumServers, store: StoreAccess, foreign: Issued): Promise<void> {
+async function checkRefusals({ nodes }: Cluster, store: StoreAccess, foreign: Issued): Promise<void> {
   const { urls, authority, client } = store;
   const range = { key: btoa('/registry/namespaces/default') };
   for (const [at, url] of urls.entries()) {
@@ -67,7 +67,7 @@ async function checkRefusals({ nodes }: KvorumServers, store: StoreAccess, forei
   }
 }
 
-function findLeader({ nodes }: KvorumServers, { urls, authority, client }: StoreAccess): Promise<NodeProcess> {
+function findLeader({ nodes }: Cluster, { urls, authority, client }: StoreAccess): Promise<NodeProcess> {
   const find = async (): Promise<NodeProcess | undefined> => {
     const texts = await Promise.all(urls.map((url) => post(`${url}/v3/maintenance/status`, {}, authority, client)));
     const statuses = texts.map((each) => JSON.parse(each) as { leader?: string; header: { member_id: string } });
@@ -88,7 +88,7 @@ async function scale(plane: ControlPlane, replicas: number): Promise<void> {
   await until(hasPods, { what: `${replicas} pods`, ...WAIT });
 }
 
-async function killLeaders(servers: KvorumServers, store: StoreAccess, plane: ControlPlane, kills: number) {
+async function killLeaders(servers: Cluster, store: StoreAccess, plane: ControlPlane, kills: number) {
   await scale(plane, 1);
   const target = '/api/v1/namespaces/kube-public/configmaps';
   await until(() => plane.must('GET', `${target}/kube-root-ca.crt`), { what: 'the map of the controllers', ...WAIT });
@@ -149,15 +149,14 @@ async function run(bin: string, directory: string, kills: number, stops: (() => 
   const foreign = new Authority(path.join(directory, 'foreign')).issue(PRINCIPAL);
   const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
   const auditLog = path.join(directory, 'audit.log');
-  const servers = await startKvorumServers({
-    members: 3,
+  const servers = await Cluster.launch({
     args: ['--tls-client-ca', authority.certFile, '--audit-log', auditLog],
     argsOf(at) {
       const { certFile, keyFile } = authority.issue(`n${at + 1}`);
       return ['--https', addresses[at]!, '--tls-cert', certFile, '--tls-key', keyFile];
     },
   });
-  stops.push(() => servers.stop());
+  stops.push(() => servers.destroy());
   const policy = path.join(directory, 'access.json');
   writeFileSync(policy, documentedPolicy());
   const asAdmin = ['--secret-file', servers.secretFile, '--endpoints', servers.urls[0]!];

@@ -6,12 +6,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
+import { Cluster } from '../integration/cluster.ts';
 import { canRun, program } from '../needs.ts';
 import { Authority } from '../operations/authority.ts';
 import { removeAfterDeath } from '../processes/leftovers.ts';
 import { freePorts } from '../processes/ports.ts';
 import { whyMissing } from './clients/client-process.ts';
-import { startKvorumServers } from './kvorum-servers.ts';
 import { checkCoreDns } from './programs/coredns.ts';
 import { checkHaProxy, checkTraefik } from './programs/proxies.ts';
 import { Trial } from './programs/trial.ts';
@@ -42,7 +42,7 @@ async function run(names: readonly string[], directory: string): Promise<void> {
   const { certFile, keyFile } = authority.issue('member');
   const addresses = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
   const argsOf = (at: number): string[] => ['--https', addresses[at]!, '--tls-cert', certFile, '--tls-key', keyFile];
-  const servers = await startKvorumServers({ members: 3, argsOf });
+  const servers = await Cluster.launch({ argsOf });
   const trial = new Trial(servers, authority, addresses, directory);
   for (const name of names) {
     try {
@@ -53,7 +53,7 @@ async function run(names: readonly string[], directory: string): Promise<void> {
       process.exitCode = 1;
     }
   }
-  await servers.stop();
+  await servers.destroy();
 }
 
 const given = process.argv.slice(2);

@@ -6,11 +6,11 @@
 import { dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import { Cluster } from '../integration/cluster.ts';
 import { until } from '../integration/until.ts';
 import { canRun } from '../needs.ts';
 import { ClientProcess } from './clients/client-process.ts';
 import { buildGoProgram, goClient } from './clients/go-program.ts';
-import { startKvorumServers, type KvorumServers } from './kvorum-servers.ts';
 
 const CLIENTS = 200;
 const USERS = Number(process.argv[2] ?? 20);
@@ -18,7 +18,7 @@ const TIME_LIMIT_MS = 1_800_000;
 /** A member runs alone for longer than a stream with `hasleader` lasts, and than a login waits. */
 const ALONE_MS = 8000;
 
-async function run({ nodes, urls, secretFile }: KvorumServers): Promise<void> {
+async function run({ nodes, urls, secretFile }: Cluster): Promise<void> {
   const program = buildGoProgram('watchers', dirname(secretFile));
   let token = '';
   const post = async (path: string, body: object): Promise<Record<string, string>> => {
@@ -74,13 +74,13 @@ if (!Number.isInteger(USERS) || USERS < 1) {
   console.log('usage: node test/etcd/restarts.ts [USERS]');
   process.exit(2);
 } else if (canRun(goClient())) {
-  const servers = await startKvorumServers({ members: 3 });
+  const servers = await Cluster.launch();
   try {
     await run(servers);
   } catch (error) {
     console.log(`${servers.nodes.map((node) => node.logTail()).join('\n')}\nFAILED: ${(error as Error).message}`);
     process.exitCode = 1;
   }
-  await servers.stop();
+  await servers.destroy();
   process.exit();
 }

@@ -9,6 +9,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { onTestFinished } from 'vitest';
 
+import { removeAfterDeath } from '../processes/leftovers.ts';
 import { NodeProcess as Process, startArguments, type NodeSpec } from '../processes/node-process.ts';
 import { freePorts } from '../processes/ports.ts';
 import { Api } from './api.ts';
@@ -28,6 +29,8 @@ export interface ClusterOptions {
   readonly nodes?: number;
   /** Additional arguments of every node. */
   readonly args?: readonly string[];
+  /** Returns additional arguments of the node with this index. */
+  readonly argsOf?: (index: number) => readonly string[];
   /** Command prefix of a node, such as `nice`, from the node's name and the cluster's directory. */
   readonly wrap?: (name: string, directory: string) => readonly string[];
 }
@@ -77,13 +80,14 @@ export class Cluster {
     const nodes = names.map((name, index) => {
       const dataDir = path.join(directory, name);
       const http = `127.0.0.1:${ports[count + index] ?? 0}`;
+      const more = [...(options.args ?? []), ...(options.argsOf?.(index) ?? [])];
       return new NodeProcess({
         name,
         dataDir,
         http,
         logFile: path.join(directory, `${name}.log`),
         peerPort: ports[index] ?? 0,
-        args: [...startArguments({ name, dataDir, http, members, secretFile }), ...(options.args ?? [])],
+        args: [...startArguments({ name, dataDir, http, members, secretFile }), ...more],
         wrap: options.wrap?.(name, directory) ?? [],
       });
     });
@@ -105,6 +109,21 @@ export class Cluster {
     const cluster = await Cluster.prepare(options);
     await cluster.startAll();
     return cluster;
+  }
+
+  /** Returns a running cluster outside of a test. The caller destroys it. */
+  static async launch(options: ClusterOptions = {}): Promise<Cluster> {
+    const cluster = await Cluster.create(options);
+    removeAfterDeath(cluster.directory);
+    await cluster.startAll().catch(async (error: unknown) => {
+      await cluster.destroy();
+      throw error;
+    });
+    return cluster;
+  }
+
+  get urls(): readonly string[] {
+    return this.nodes.map(({ url }) => url);
   }
 
   node(name: string): NodeProcess {

@@ -2,8 +2,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 
+import { Cluster } from '../../integration/cluster.ts';
 import { EtcdServers, type Servers } from '../etcd-server.ts';
-import { startKvorumServers } from '../kvorum-servers.ts';
 import { DIFFERENCES, type Difference } from './differences.ts';
 import { GrpcClient, type CallOptions, type Message } from './grpc-client.ts';
 import { Side, type Case, type Step } from './side.ts';
@@ -27,17 +27,17 @@ export interface Verdict {
   readonly faults: readonly string[];
 }
 
-interface Cluster {
+interface Compared {
   readonly kind: Side['kind'];
   readonly servers: Servers;
   readonly clients: readonly GrpcClient[];
 }
 
 export class Comparison {
-  readonly #clusters: readonly Cluster[];
+  readonly #clusters: readonly Compared[];
   #runs = 0;
 
-  private constructor(clusters: readonly Cluster[]) {
+  private constructor(clusters: readonly Compared[]) {
     this.#clusters = clusters;
   }
 
@@ -45,7 +45,10 @@ export class Comparison {
   static async start(program: string, { hasSlowCases }: { readonly hasSlowCases: boolean }): Promise<Comparison> {
     const started = await Promise.allSettled([
       EtcdServers.start({ program, members: MEMBERS, args: hasSlowCases ? [] : PATIENT_ETCD }),
-      startKvorumServers({ members: MEMBERS, args: KVORUM_ARGS }),
+      Cluster.launch({ nodes: MEMBERS, args: KVORUM_ARGS }).then((own) => ({
+        urls: own.urls,
+        stop: () => own.destroy(),
+      })),
     ]);
     const running = started.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
     for (const result of started) {

@@ -2,22 +2,22 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
+import type { Cluster } from '../../integration/cluster.ts';
 import { until } from '../../integration/until.ts';
 import type { Authority } from '../../operations/authority.ts';
 import { ClientProcess } from '../clients/client-process.ts';
-import type { KvorumServers } from '../kvorum-servers.ts';
 
 const TIME_LIMIT_MS = 600_000;
 
 export class Trial {
-  readonly servers: KvorumServers;
+  readonly servers: Cluster;
   readonly authority: Authority;
   /** `HOST:PORT` of the TLS port of each member. */
   readonly secureAddresses: readonly string[];
   readonly #directory: string;
   readonly #programs: ClientProcess[] = [];
 
-  constructor(servers: KvorumServers, authority: Authority, secureAddresses: readonly string[], directory: string) {
+  constructor(servers: Cluster, authority: Authority, secureAddresses: readonly string[], directory: string) {
     this.servers = servers;
     this.authority = authority;
     this.secureAddresses = secureAddresses;
