@@ -75,7 +75,7 @@ test('a page of the origin in --cors-origin reads, writes, watches and locks', a
   const first = client.watch({ key: 'a' })[Symbol.asyncIterator]().next();
   await eventually(() => node.watches.length === 1);
   const stored = { key: 'a', value: Buffer.from('y'), createRevision: 1, version: 2, lease: null, contentType: null };
-  node.watches[0]!.push({ revision: 2, events: [{ type: 'put', entry: { ...stored, modRevision: 2 } }] });
+  node.watches[0]!.push({ revision: 3, events: [{ type: 'put', entry: { ...stored, modRevision: 3 } }] });
   expect((await first).value).toMatchObject({ events: [{ key: 'a', value: 'y' }] });
   await using lock = await client.lock('l', { ttl: '5s' });
   expect(lock.token).toBeGreaterThan(0);
@@ -98,7 +98,7 @@ test('the allowed headers of a preflight are those that the client sends, also w
   const first = watch.next();
   await eventually(() => node.watches.length === 1);
   const stored = { key: 'a', value: Buffer.from('y'), createRevision: 1, version: 1, lease: null, contentType: null };
-  node.watches[0]!.push({ revision: 3, events: [{ type: 'put', entry: { ...stored, modRevision: 3 } }] });
+  node.watches[0]!.push({ revision: 4, events: [{ type: 'put', entry: { ...stored, modRevision: 4 } }] });
   await first;
   const second = watch.next();
   node.watches[0]!.fail(new KvorumError('ERR_CLOSED', 'the node closes'));

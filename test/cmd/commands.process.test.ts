@@ -39,12 +39,12 @@ describe('put', () => {
   test('a value from the command line', async () => {
     const { code, stdout } = await run(['put', 'hello', 'world']);
     expect([code, stdout]).toEqual([0, 'revision 2 (created)\n']);
-    expect(node.store.get('hello')?.value.toString()).toBe('world');
+    expect((await node.value('hello')).toString()).toBe('world');
     expect(node.seen[0]?.query.get('timeout')).toBe('4000ms');
   });
 
   test('-o json prints the answer of the node', async () => {
-    node.set('hello', 'old');
+    await node.kv.put('hello', 'old');
     const { stdout } = await run(['put', 'hello', 'new', '--prev', '-o', 'json']);
     expect(JSON.parse(stdout)).toMatchObject({ revision: 3, created: false, prev: { value: 'old', modRevision: 2 } });
   });
@@ -57,13 +57,13 @@ describe('put', () => {
     ]) {
       const { code } = await runProcess(args, bytes);
       expect(code).toBe(0);
-      expect(Uint8Array.from(node.store.get('a')?.value ?? [])).toEqual(bytes);
+      expect(Uint8Array.from(await node.value('a'))).toEqual(bytes);
     }
   });
 
   test('an empty value is a value', async () => {
     expect((await run(['put', 'a', ''])).code).toBe(0);
-    expect(node.store.get('a')?.value.length).toBe(0);
+    expect((await node.value('a')).length).toBe(0);
   });
 
   test('a file, with its media type', async () => {
@@ -72,8 +72,8 @@ describe('put', () => {
       const file = path.join(directory, 'value');
       await writeFile(file, '{"a":1}');
       expect((await run(['put', 'a', '--file', file, '--content-type', 'application/json'])).code).toBe(0);
-      expect(node.store.get('a')).toMatchObject({ contentType: 'application/json' });
-      expect(node.store.get('a')?.value.toString()).toBe('{"a":1}');
+      expect((await node.kv.get('a')).entry).toMatchObject({ contentType: 'application/json' });
+      expect((await node.value('a')).toString()).toBe('{"a":1}');
       const both = await run(['put', 'a', 'value', '--file', file]);
       expect(both.code).toBe(2);
       expect(both.stderr).toMatch(/^kvorum: ERR_INVALID_ARGUMENT: give VALUE or --file/);
@@ -83,7 +83,7 @@ describe('put', () => {
   });
 
   test('conditions: exit code 4 and the current entry when they fail', async () => {
-    node.set('a', '1');
+    await node.kv.put('a', '1');
     const failed = await run(['put', 'a', '2', '--if-revision', '9', '-o', 'json']);
     expect(failed.code).toBe(4);
     expect(errorOf(failed)).toMatchObject({ code: 'ERR_CAS_FAILED', outcome: 'none', current: { value: '1' } });
@@ -114,7 +114,7 @@ describe('put', () => {
   test('a value that begins with a dash goes after --', async () => {
     const { code } = await inProcess(['put', '--endpoints', node.url, 'temperature', '--', '-5']);
     expect(code).toBe(0);
-    expect(node.store.get('temperature')?.value.toString()).toBe('-5');
+    expect((await node.value('temperature')).toString()).toBe('-5');
   });
 });
 
@@ -134,7 +134,7 @@ describe('keys', () => {
     expect((await run(['put', key, 'x'])).code).toBe(0);
     expect(node.seen[0]?.path).toBe(wirePath);
     expect(node.seen[0]?.query.get('keyEncoding')).toBe(keyEncoding);
-    expect([...node.store.keys()]).toEqual([Buffer.from(key).toString('latin1')]);
+    expect(await node.keys()).toEqual([key]);
     expect((await run(['get', key])).stdout).toBe('x');
   });
 
@@ -159,31 +159,31 @@ describe('keys', () => {
 describe('get', () => {
   test('raw bytes and nothing else', async () => {
     const bytes = Buffer.from([0, 1, 2, 255, 254, 10, 13]);
-    node.set('a', bytes);
+    await node.kv.put('a', bytes);
     expect((await runProcess(['get', 'a'])).stdoutBytes.equals(bytes)).toBe(true);
   });
 
   test('-o json gives the entry', async () => {
-    node.set('a', '1');
+    await node.kv.put('a', '1');
     const { stdout } = await run(['get', 'a', '-o', 'json']);
     expect(JSON.parse(stdout)).toMatchObject({ key: 'a', value: '1', encoding: 'utf8', modRevision: 2, version: 1 });
   });
 
   test('consistency and revision go along', async () => {
-    node.set('a', '1');
+    await node.kv.put('a', '1');
     await run(['get', 'a', '--consistency', 'stale', '--revision', '5', '--timeout', '1s']);
     expect(node.seen[0]?.query.toString()).toBe('consistency=stale&revision=5&timeout=1000ms');
   });
 
   test('a key that is not there: exit code 3', async () => {
     const { code, stdout, stderr } = await run(['get', 'missing']);
-    expect([code, stdout, stderr]).toEqual([3, '', 'kvorum: ERR_KEY_NOT_FOUND: detail of ERR_KEY_NOT_FOUND\n']);
+    expect([code, stdout, stderr]).toEqual([3, '', expect.stringMatching(/^kvorum: ERR_KEY_NOT_FOUND: .+\n$/)]);
   });
 });
 
 describe('del', () => {
   test('one key, and one that is not there', async () => {
-    node.set('a', '1');
+    await node.kv.put('a', '1');
     expect((await run(['del', 'a'])).stdout).toBe('deleted 1\n');
     const again = await run(['del', 'a', '-o', 'json']);
     expect(again.code).toBe(0);
@@ -191,13 +191,13 @@ describe('del', () => {
   });
 
   test('a prefix', async () => {
-    for (const key of ['s/1', 's/2', 't']) node.set(key, '');
+    for (const key of ['s/1', 's/2', 't']) await node.kv.put(key, '');
     expect((await run(['del', '--prefix', 's/'])).stdout).toBe('deleted 2\n');
-    expect([...node.store.keys()]).toEqual(['t']);
+    expect(await node.keys()).toEqual(['t']);
   });
 
   test('everything only with --all', async () => {
-    node.set('a', '');
+    await node.kv.put('a', '');
     for (const args of [
       ['del'],
       ['del', '--prefix', ''],
@@ -206,27 +206,27 @@ describe('del', () => {
     ]) {
       expect([args, (await run(args)).code]).toEqual([args, 2]);
     }
-    expect(node.store.size).toBe(1);
+    expect((await node.keys()).length).toBe(1);
     expect((await run(['del', '--all'])).stdout).toBe('deleted 1\n');
   });
 });
 
 describe('ls', () => {
   test('one line for each entry, with control characters escaped', async () => {
-    node.set('a', 'one');
-    node.set('b\u001B[31m', 'two\nlines');
-    node.set('c', Buffer.from([0xff, 0xfe]));
+    await node.kv.put('a', 'one');
+    await node.kv.put('b\u001B[31m', 'two\nlines');
+    await node.kv.put('c', Buffer.from([0xff, 0xfe]));
     const { stdout } = await run(['ls']);
     expect(stdout).toBe('a\tone\nb\\u001b[31m\ttwo\\nlines\nc\t(2 bytes)\n');
   });
 
   test('a prefix, keys only', async () => {
-    for (const key of ['config/a', 'config/b', 'x']) node.set(key, 'v');
+    for (const key of ['config/a', 'config/b', 'x']) await node.kv.put(key, 'v');
     expect((await run(['ls', 'config/', '--keys-only'])).stdout).toBe('config/a\nconfig/b\n');
   });
 
   test('one page says that there is more; --all follows the cursors', async () => {
-    for (let index = 0; index < 25; index++) node.set(`k${String(index).padStart(2, '0')}`, String(index));
+    for (let index = 0; index < 25; index++) await node.kv.put(`k${String(index).padStart(2, '0')}`, String(index));
     const first = await run(['ls', '--limit', '10', '--keys-only']);
     expect(first.stdout.split('\n')).toHaveLength(11);
     expect(first.stderr).toBe('10 of 25 keys; --all shows all of them\n');
@@ -267,7 +267,7 @@ describe('endpoints', () => {
         return true;
       };
       const { code } = await inProcess(['put', 'a', '1', '--endpoints', `${node.url},${other.url}`]);
-      expect([code, other.store.size]).toEqual([0, 1]);
+      expect([code, (await other.keys()).length]).toEqual([0, 1]);
     } finally {
       await other.close();
     }
@@ -292,7 +292,7 @@ describe('endpoints', () => {
       expect(errorOf(write)).toMatchObject({ outcome: 'unknown' });
       expect(other.seen).toEqual([]);
       // A second read continues on the next node.
-      other.set('a', '1');
+      await other.kv.put('a', '1');
       const read = await inProcess(['get', 'a', '--endpoints', both]);
       expect([read.code, read.stdout]).toEqual([0, '1']);
     } finally {

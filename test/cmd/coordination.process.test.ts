@@ -25,11 +25,12 @@ async function run(args: readonly string[], stdin?: string): Promise<Ended> {
 
 describe('--once', () => {
   test('put and del carry the key, and put its lease', async () => {
-    expect((await run(['put', 'a', '1', '--once', 'order 7', '--lease', '41'])).code).toBe(0);
+    const { id } = await node.kv.leases.grant();
+    expect((await run(['put', 'a', '1', '--once', 'order 7', '--lease', id])).code).toBe(0);
     expect((await run(['del', 'a', '--once', 'order 8'])).code).toBe(0);
     expect((await run(['put', 'a', '1'])).code).toBe(0);
     expect(node.seen.map(({ headers }) => headers['idempotency-key'])).toEqual(['order 7', 'order 8', undefined]);
-    expect(node.seen[0]?.query.get('lease')).toBe('41');
+    expect(node.seen[0]?.query.get('lease')).toBe(id);
   });
 
   test('with it a write that broke off is sent to the next node; without it, it is not', async () => {
@@ -170,8 +171,8 @@ test('a topic that does not exist cannot be transferred', async () => {
 
 test('a command ends when it is done, however long its timeout is', async () => {
   // The run waits for a message. The key of its shard does not matter here.
-  node.set('kit/s/orders/f/3/checkout/42/', '{"run":"r","at":0}');
-  node.set('kit/s/orders/f/3/checkout/42/s/wait/packed/1', '{"type":"message","due":86400000}');
+  await node.kv.put('kit/s/orders/f/3/checkout/42/', '{"run":"r","at":0}');
+  await node.kv.put('kit/s/orders/f/3/checkout/42/s/wait/packed/1', '{"type":"message","due":86400000}');
   const { code, stdout, stderr } = await kvorum(['kit', 'runs', 'orders', '--timeout', '60s', '--endpoints', node.url]);
   expect([code, stderr]).toEqual([0, '']);
   expect(stdout).toMatch(/^checkout +42 +waiting +wait for packed +- +\d+d +1970-01-02T00:00:00.000Z +-$/mu);
@@ -179,7 +180,7 @@ test('a command ends when it is done, however long its timeout is', async () => 
 
 test('kit export prints the journals of runs, and kit continue refuses what it cannot decide', async () => {
   const kit = (...args: string[]): ReturnType<typeof run> => run(['kit', ...args]);
-  node.set('kit/s/shop/f/3/checkout/42/', '{"run":"r","input":7}');
+  await node.kv.put('kit/s/shop/f/3/checkout/42/', '{"run":"r","input":7}');
   const { code, stdout } = await kit('export', 'shop');
   expect([code, JSON.parse(stdout)]).toMatchObject([
     0,

@@ -1,15 +1,13 @@
-/** Fake node for the CLI: it implements the HTTP contract with a map, and fails on demand. */
+/**
+ * FakeNode is a server for the CLI that records requests, and fails on demand. The real routes
+ * answer for keys. Cluster and members are fixed answers.
+ */
 import { once } from 'node:events';
 import http from 'node:http';
 import type { AddressInfo } from 'node:net';
 
-interface Stored {
-  value: Buffer;
-  createRevision: number;
-  modRevision: number;
-  version: number;
-  contentType: string;
-}
+import { startHttp, type HttpServer } from '../../src/http/server.ts';
+import { FakeNode as KeyNode } from '../http/fake-node.ts';
 
 export interface Seen {
   readonly method: string;
@@ -36,17 +34,16 @@ export type Failure = (request: Seen, response: http.ServerResponse) => boolean;
 
 export class FakeNode {
   readonly seen: Seen[] = [];
-  /** Values by key, with one character for each byte. */
-  readonly store = new Map<string, Stored>();
-  revision = 1;
+  /** Node behind the routes of keys. */
+  readonly kv = new KeyNode();
   name = 'n1';
   leader: string | null = 'n1';
   term = 3;
   /** Answers instead of the node if it returns true. */
   failure: Failure = () => false;
-  pageSize = 100;
   members: FakeMember[] = [];
   readonly #server: http.Server;
+  #kvServer: Promise<HttpServer> | null = null;
 
   private constructor() {
     this.#server = http.createServer((request, response) => {
@@ -82,89 +79,40 @@ export class FakeNode {
     this.#server.closeAllConnections();
     this.#server.close();
     await once(this.#server, 'close');
+    await (await this.#kvServer)?.close({ drainTimeoutMs: 0 });
   }
 
-  set(key: string, value: string | Uint8Array): void {
-    const bytes = Buffer.from(key).toString('latin1');
-    const old = this.store.get(bytes);
-    this.revision++;
-    this.store.set(bytes, {
-      value: Buffer.from(value),
-      createRevision: old?.createRevision ?? this.revision,
-      modRevision: this.revision,
-      version: (old?.version ?? 0) + 1,
-      contentType: 'application/octet-stream',
-    });
+  async keys(): Promise<string[]> {
+    return (await this.kv.list()).entries.map(({ key }) => Buffer.from(key, 'latin1').toString());
+  }
+
+  async value(key: string): Promise<Buffer> {
+    return Buffer.from((await this.kv.get(key)).entry!.value);
   }
 
   #answer(request: Seen, response: http.ServerResponse): void {
-    const { method, path, query } = request;
+    const { path } = request;
     if (path === '/readyz') return json(response, this.leader === null ? 503 : 200, {});
     if (path === '/v1/cluster') return json(response, 200, this.#cluster());
     if (path === '/v1/cluster/tokens') return json(response, 201, { token: 'kvt1.abc', expiresMs: 1_800_000_000_000 });
     if (path.startsWith('/v1/cluster/members')) return this.#changeMembers(request, response);
-    if (path === '/v1/kv')
-      return method === 'DELETE' ? this.#deletePrefix(query, response) : this.#list(query, response);
-    if (!path.startsWith('/v1/kv/')) return problem(response, 404, 'ERR_NOT_FOUND');
-    const raw = path.slice('/v1/kv/'.length);
-    const key =
-      query.get('keyEncoding') === 'base64url'
-        ? Buffer.from(raw, 'base64url').toString('latin1')
-        : Buffer.from(decodeURIComponent(raw)).toString('latin1');
-    const found = this.store.get(key);
-    const failed = this.#conditionFails(request, found);
-    if (failed) return problem(response, 412, 'ERR_CAS_FAILED', { current: found ? entry(key, found) : null });
-    if (method === 'PUT') {
-      this.set(Buffer.from(key, 'latin1').toString(), request.body);
-      const stored = this.store.get(key);
-      if (stored !== undefined) stored.contentType = request.headers['content-type'] ?? 'application/octet-stream';
-      const prev = query.get('prev') === 'true' ? { prev: found ? entry(key, found) : null } : {};
-      return json(response, 200, { revision: this.revision, created: found === undefined, ...prev });
-    }
-    if (method === 'DELETE') {
-      if (this.store.delete(key)) this.revision++;
-      return json(response, 200, { revision: this.revision, deleted: found === undefined ? 0 : 1 });
-    }
-    if (found === undefined) return problem(response, 404, 'ERR_KEY_NOT_FOUND');
-    if (request.headers.accept === 'application/vnd.kvorum.entry+json') return json(response, 200, entry(key, found));
-    response.writeHead(200, { 'content-type': found.contentType }).end(found.value);
+    if (!/^\/v1\/kv(?:\/|$)/u.test(path)) return problem(response, 404, 'ERR_NOT_FOUND');
+    void this.#forward(request.body, response);
   }
 
-  #conditionFails({ headers }: Seen, found: Stored | undefined): boolean {
-    const match = headers['if-match'];
-    if (headers['if-none-match'] === '*' && found !== undefined) return true;
-    if (match === undefined) return false;
-    return found === undefined || (match !== '*' && match !== `"${found.modRevision}"`);
-  }
-
-  #deletePrefix(query: URLSearchParams, response: http.ServerResponse): void {
-    const prefix = query.get('prefix') ?? '';
-    if (prefix === '' && query.get('all') !== 'true') return problem(response, 400, 'ERR_INVALID_ARGUMENT');
-    const gone = [...this.store.keys()].filter((key) => key.startsWith(prefix));
-    for (const key of gone) this.store.delete(key);
-    json(response, 200, { revision: ++this.revision, deleted: gone.length });
-  }
-
-  #list(query: URLSearchParams, response: http.ServerResponse): void {
-    const prefix =
-      query.get('keyEncoding') === 'base64url'
-        ? Buffer.from(query.get('prefix') ?? '', 'base64url').toString('latin1')
-        : Buffer.from(query.get('prefix') ?? '').toString('latin1');
-    const keys = [...this.store.keys()].filter((key) => key.startsWith(prefix)).toSorted();
-    const from = Number(query.get('cursor') ?? 0);
-    const limit = Number(query.get('limit') ?? this.pageSize);
-    const entries = keys.slice(from, from + limit).map((key) => {
-      const found = entry(key, this.store.get(key) as Stored);
-      if (query.get('keysOnly') !== 'true') return found;
-      const { value: _, encoding: __, contentType: ___, ...rest } = found;
-      return rest;
-    });
-    const nextCursor = from + limit < keys.length ? String(from + limit) : null;
-    json(response, 200, { revision: this.revision, entries, count: keys.length, nextCursor });
+  async #forward(body: Buffer, response: http.ServerResponse): Promise<void> {
+    const { url } = await (this.#kvServer ??= startHttp(this.kv, { port: 0, maxEventLoopDelayMs: 60_000 }));
+    const { method, url: path, headers } = response.req;
+    http
+      .request(url, { method, path, headers }, (answer) =>
+        answer.pipe(response.writeHead(answer.statusCode!, answer.headers)),
+      )
+      .on('error', (error) => response.destroy(error))
+      .end(body);
   }
 
   #cluster(): object {
-    const { name, leader, term, revision } = this;
+    const { name, leader, term } = this;
     const members = this.members.map(({ address, ...member }) => ({
       ...member,
       peerId: member.name,
@@ -172,7 +120,7 @@ export class FakeNode {
       pid: 1,
       appliedIndex: 7,
     }));
-    return { clusterId: 'c1', name, leader, term, revision, members };
+    return { clusterId: 'c1', name, leader, term, revision: 1, members };
   }
 
   #changeMembers({ method, path, body }: Seen, response: http.ServerResponse): void {
@@ -219,19 +167,4 @@ export function problem(response: http.ServerResponse, status: number, code: str
   const outcome = code === 'ERR_TIMEOUT' ? 'unknown' : 'none';
   const body = { type: 'about:blank', title: code, status, detail: `detail of ${code}`, code, outcome, ...more };
   response.writeHead(status, { 'content-type': 'application/problem+json' }).end(JSON.stringify(body));
-}
-
-function entry(key: string, { value, ...rest }: Stored): Record<string, unknown> {
-  const bytes = Buffer.from(key, 'latin1');
-  const text = bytes.toString();
-  const isText = Buffer.from(text).equals(bytes);
-  const valueText = value.toString();
-  const valueIsText = Buffer.from(valueText).equals(value);
-  return {
-    ...(isText ? { key: text } : { key: bytes.toString('base64url'), keyEncoding: 'base64url' }),
-    value: valueIsText ? valueText : value.toString('base64'),
-    encoding: valueIsText ? 'utf8' : 'base64',
-    lease: null,
-    ...rest,
-  };
 }

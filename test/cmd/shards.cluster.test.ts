@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 
 import { changesOf, rangesOf, showChanges, showShards, showSpace } from '../../cmd/output/shards-output.ts';
 import type { ShardInstance, ShardMap, ShardOwner } from '../../src/api/shards.ts';
+import { FIRST_GRANT_MS } from '../http/fake-node.ts';
 import { serve, type Served } from '../http/wire.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
@@ -28,6 +29,7 @@ test('a space, from its creation to its deletion', async () => {
   );
   expect((await shards(http, 'resume', 'a/b', '-o', 'json')).stdout).toBe('{"paused":false}\n');
   await http.node.shards.join('a/b', { name: 'one', address: 'h:1' });
+  await http.node.pass(FIRST_GRANT_MS);
   expect((await shards(http, 'owner', 'a/b', '42')).stdout).toMatch(/^shard 6: "one" at h:1, token \d+\n$/);
   expect((await shards(http, 'move', 'a/b', '7', 'one')).stdout).toBe('shard 7 moves to "one"\n');
   expect((await shards(http, 'delete', 'a/b')).code).toBe(4);

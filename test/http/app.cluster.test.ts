@@ -9,7 +9,7 @@ import { eventually, serve } from './wire.ts';
 
 const STANDARD_HEADERS = {
   'x-group': '1',
-  'x-revision': '0',
+  'x-revision': '1',
   'x-raft-term': '3',
   'x-served-by': 'n1',
   'x-request-id': expect.stringMatching(/^[\w-]+$/u),
@@ -18,7 +18,7 @@ const STANDARD_HEADERS = {
 test('inject() works, for tests of programs that mount the API', async () => {
   const app = buildApp(new FakeNode());
   const put = await app.inject({ method: 'PUT', url: '/v1/kv/a%20b', payload: 'x' });
-  expect(put.json()).toEqual({ revision: 1, created: true });
+  expect(put.json()).toEqual({ revision: 2, created: true });
   expect((await app.inject('/v1/kv/a%20b')).body).toBe('x');
   await app.close();
 });

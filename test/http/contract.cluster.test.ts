@@ -160,7 +160,7 @@ function expectDescribed(spec: OpenApiDocument, path: string, method: string, st
 test.each([
   ['/v1/kv/{key}', 'GET', '/v1/kv/a', {}, 200],
   ['/v1/kv/{key}', 'GET', '/v1/kv/a', { accept: 'application/vnd.kvorum.entry+json' }, 200],
-  ['/v1/kv/{key}', 'GET', '/v1/kv/a', { 'if-none-match': '"1"' }, 304],
+  ['/v1/kv/{key}', 'GET', '/v1/kv/a', { 'if-none-match': '"2"' }, 304],
   ['/v1/kv/{key}', 'GET', '/v1/kv/b', {}, 404],
   ['/v1/kv/{key}', 'GET', '/v1/kv/a?x', {}, 400],
   ['/v1/kv/{key}', 'HEAD', '/v1/kv/a', {}, 200],
@@ -220,7 +220,10 @@ const txn = {
 
 const NEW_MEMBER = { name: 'n2', peerId: '12D3KooWTwo', address: '10.0.0.2:7201' };
 
-/** Calls in this order on one node: method, path, target, body, status. */
+/**
+ * Calls in this order on one node: method, path, target, body, status. Lease 41, token 44 and lease
+ * 61 stand for those of the first grant, campaign and join.
+ */
 const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
   ['PUT', '/v1/kv/{key}', '/v1/kv/a', undefined, 200],
   ['PUT', '/v1/kv/{key}', '/v1/kv/a?prev=true', undefined, 200],
@@ -238,7 +241,7 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
   ['GET', '/v1/leases', '/v1/leases', undefined, 200],
   ['GET', '/v1/leases', '/v1/leases?summary=true', undefined, 200],
   ['GET', '/v1/leases/{id}', '/v1/leases/41', undefined, 200],
-  ['GET', '/v1/leases/{id}', '/v1/leases/7', undefined, 410],
+  ['GET', '/v1/leases/{id}', '/v1/leases/777', undefined, 410],
   ['POST', '/v1/leases/{id}/renew', '/v1/leases/41/renew', undefined, 200],
   [
     'POST',
@@ -247,9 +250,10 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
     { lease: '41', mode: 'write', wait: 0, delay: '1s' },
     200,
   ],
-  ['POST', '/v1/locks/{name}/acquire', '/v1/locks/a/acquire', { ttl: 1000, permits: 2, owner: null }, 409],
+  ['POST', '/v1/locks/{name}/acquire', '/v1/locks/a/acquire', { ttl: 1000, owner: null }, 409],
+  ['POST', '/v1/locks/{name}/acquire', '/v1/locks/s/acquire', { permits: 2 }, 200],
   ['POST', '/v1/locks/{name}/renew', '/v1/locks/a/renew', { lease: '41' }, 200],
-  ['POST', '/v1/locks/{name}/renew', '/v1/locks/a/renew', { token: 7 }, 410],
+  ['POST', '/v1/locks/{name}/renew', '/v1/locks/a/renew', { token: 777 }, 410],
   ['GET', '/v1/locks/{name}', '/v1/locks/a', undefined, 200],
   ['GET', '/v1/locks', '/v1/locks', undefined, 200],
   ['GET', '/v1/locks', '/v1/locks?summary=true&kind=lock&sort=waiting&consistency=stale', undefined, 200],
@@ -261,10 +265,10 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
   ['POST', '/v1/elections/{name}/campaign', '/v1/elections/e/campaign', { wait: '0s' }, 409],
   ['GET', '/v1/elections/{name}', '/v1/elections/e', undefined, 200],
   ['POST', '/v1/elections/{name}/proclaim', '/v1/elections/e/proclaim', { token: 44, value: 'y' }, 200],
-  ['POST', '/v1/elections/{name}/proclaim', '/v1/elections/e/proclaim', { token: 7, value: 'y' }, 410],
+  ['POST', '/v1/elections/{name}/proclaim', '/v1/elections/e/proclaim', { token: 777, value: 'y' }, 410],
   ['POST', '/v1/elections/{name}/resign', '/v1/elections/e/resign', { token: 44 }, 200],
   ['POST', '/v1/barriers/{name}/enter', '/v1/barriers/b/enter', { parties: 2 }, 409],
-  ['POST', '/v1/barriers/{name}/enter', '/v1/barriers/b/enter', { parties: 1, wait: '1s' }, 200],
+  ['POST', '/v1/barriers/{name}/enter', '/v1/barriers/c/enter', { parties: 1, wait: '1s' }, 200],
   ['GET', '/v1/barriers/{name}', '/v1/barriers/b', undefined, 200],
   ['POST', '/v1/counters/{name}/add', '/v1/counters/c/add', { delta: -2 }, 200],
   ['GET', '/v1/counters/{name}', '/v1/counters/c', undefined, 200],
@@ -278,7 +282,7 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
     201,
   ],
   ['PUT', '/v1/services/{name}/{instance}', '/v1/services/pay/b', { address: 'h:2', lease: '41' }, 201],
-  ['PUT', '/v1/services/{name}/{instance}', '/v1/services/pay/c', { address: 'h:2', lease: '7' }, 410],
+  ['PUT', '/v1/services/{name}/{instance}', '/v1/services/pay/c', { address: 'h:2', lease: '777' }, 410],
   ['PUT', '/v1/services/{name}/{instance}', '/v1/services/pay/c', { address: '' }, 400],
   ['GET', '/v1/services', '/v1/services', undefined, 200],
   ['GET', '/v1/services/{name}', '/v1/services/pay?passing=true', undefined, 200],
@@ -287,7 +291,7 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
     'POST',
     '/v1/services/{name}/{instance}/report',
     '/v1/services/pay/b/report',
-    { status: 'warning', note: 'x', lease: '7' },
+    { status: 'warning', note: 'x', lease: '777' },
     410,
   ],
   ['POST', '/v1/services/{name}/{instance}/report', '/v1/services/pay/z/report', { status: 'passing' }, 404],
@@ -331,7 +335,7 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
     'POST',
     '/v1/shards/{space}/instances/{instance}/sync',
     '/v1/shards/orders/instances/a/sync',
-    { lease: '7', seenVersion: 0 },
+    { lease: '777', seenVersion: 0 },
     410,
   ],
   ['DELETE', '/v1/shards/{space}/instances/{instance}', '/v1/shards/orders/instances/a?lease=61', undefined, 200],
@@ -388,9 +392,19 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
   ['POST', '/v1/snapshot/confirm', '/v1/snapshot/confirm', undefined, 404],
 ];
 
+const GRANTS: Readonly<Record<string, readonly [string, string]>> = {
+  grantLease: ['41', 'id'],
+  campaign: ['44', 'token'],
+  joinShardSpace: ['61', 'lease'],
+};
+
 test('requests and answers match their schemas', async () => {
   const { send } = await serve();
-  for (const [method, path, target, body, status] of CALLS) {
+  const granted = new Map<string, unknown>();
+  for (const call of CALLS) {
+    const text = JSON.stringify(call).replaceAll(/(?<!\w)(?:41|44|61)\b/gu, (known) => String(granted.get(known)));
+    const [method, path, target, given, status] = JSON.parse(text) as typeof call;
+    const body = given ?? undefined;
     const route = ROUTES.find((row) => row.method === method && row.path === path)!;
     if (body !== undefined && status !== 400) expectSchema(route.body!.schema!, body);
     const answer = await send(target, {
@@ -402,6 +416,8 @@ test('requests and answers match their schemas', async () => {
     expectDescribed(document, path, method, status, answer.headers['content-type'] ?? '');
     expectSchema(status >= 400 ? 'Problem' : route.answers[status]!.content![0]!.schema!, answer.json);
     if (status >= 400) expect(errorsOf(route)).toContain(answer.json['code']);
+    const [known, field] = GRANTS[route.operationId] ?? [];
+    if (known !== undefined && !granted.has(known)) granted.set(known, answer.json[field!]);
   }
   expectSchema('TxnRequest', txn);
   const called = new Set(CALLS.map(([method, path]) => `${method} ${path}`));

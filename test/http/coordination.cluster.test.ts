@@ -2,33 +2,43 @@
 import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
-import { eventually, serve, Wire } from './wire.ts';
+import { eventually, serve, shareServer, Wire } from './wire.ts';
+
+const serveShared = shareServer();
+
+const ID: unknown = expect.stringMatching(/^\d+$/u);
+const NUMBER: unknown = expect.any(Number);
 
 test('a lease, from its making to its end', async () => {
   const { node, post, send } = await serve();
   const made = await post('/v1/leases', { ttl: '20s', owner: { host: 'a' } });
-  expect([made.status, made.json]).toEqual([201, { id: '41', ttlMs: 20_000 }]);
-  expect((await post('/v1/leases', {})).json).toEqual({ id: '42', ttlMs: 15_000 });
-  expect((await post('/v1/leases', { ttl: 1000, owner: null })).json).toEqual({ id: '43', ttlMs: 1000 });
-  const renewed = await send('/v1/leases/41/renew?timeout=1s', { method: 'POST' });
-  expect([renewed.status, renewed.json]).toEqual([200, { id: '41', ttlMs: 20_000 }]);
-  expect(node.calls.at(-1)).toMatchObject({ args: ['41'], options: { timeoutMs: 1000 } });
-  expect((await post('/v1/leases/41/renew', {})).status).toBe(200);
-  await post('/v1/locks/a/acquire', { lease: '41' });
-  const lease = { id: '41', ttlMs: 20_000, remainingMs: 20_000, owner: { host: 'a' }, keys: [], locks: ['a'] };
-  expect((await send('/v1/leases/41')).json).toEqual(lease);
+  const id = made.json['id'] as string;
+  expect([made.status, made.json]).toEqual([201, { id: ID, ttlMs: 20_000 }]);
+  const [second, third] = [1, 2].map((later) => String(Number(id) + later));
+  expect((await post('/v1/leases', {})).json).toEqual({ id: second, ttlMs: 15_000 });
+  expect((await post('/v1/leases', { ttl: 1000, owner: null })).json).toEqual({ id: third, ttlMs: 1000 });
+  const renewed = await send(`/v1/leases/${id}/renew?timeout=1s`, { method: 'POST' });
+  expect([renewed.status, renewed.json]).toEqual([200, { id, ttlMs: 20_000 }]);
+  expect(node.calls.at(-1)).toMatchObject({ args: [id], options: { timeoutMs: 1000 } });
+  expect((await post(`/v1/leases/${id}/renew`, {})).status).toBe(200);
+  await post('/v1/locks/a/acquire', { lease: id });
+  const lease = { id, ttlMs: 20_000, remainingMs: 20_000, owner: { host: 'a' }, keys: [], locks: ['a'] };
+  expect((await send(`/v1/leases/${id}`)).json).toEqual(lease);
   const list = (await send('/v1/leases')).json;
-  expect(list).toMatchObject({ leases: [lease, { id: '42' }, { id: '43' }], next: null });
-  expect((await send('/v1/leases?limit=2')).json).toMatchObject({ leases: [{ id: '41' }, { id: '42' }], next: '42' });
-  expect((await send('/v1/leases?limit=2&after=42')).json).toMatchObject({ leases: [{ id: '43' }], next: null });
-  const ended = await send('/v1/leases/41', { method: 'DELETE' });
-  expect([ended.status, ended.json]).toEqual([200, { revision: 0, deleted: 0 }]);
+  expect(list).toMatchObject({ leases: [lease, { id: second }, { id: third }], next: null });
+  expect((await send('/v1/leases?limit=2')).json).toMatchObject({ leases: [{ id }, { id: second }], next: second });
+  expect((await send(`/v1/leases?limit=2&after=${second}`)).json).toMatchObject({
+    leases: [{ id: third }],
+    next: null,
+  });
+  const ended = await send(`/v1/leases/${id}`, { method: 'DELETE' });
+  expect([ended.status, ended.json]).toEqual([200, { revision: 1, deleted: 0 }]);
   for (const answer of [
-    await send('/v1/leases/41'),
-    await send('/v1/leases/41', { method: 'DELETE' }),
-    await send('/v1/leases/41/renew', { method: 'POST' }),
-    await post('/v1/locks/b/acquire', { lease: '41' }),
-    await send('/v1/kv/a?lease=41', { method: 'PUT' }),
+    await send(`/v1/leases/${id}`),
+    await send(`/v1/leases/${id}`, { method: 'DELETE' }),
+    await send(`/v1/leases/${id}/renew`, { method: 'POST' }),
+    await post('/v1/locks/b/acquire', { lease: id }),
+    await send(`/v1/kv/a?lease=${id}`, { method: 'PUT' }),
   ]) {
     expect([answer.status, answer.json['code']]).toEqual([410, 'ERR_LEASE_NOT_FOUND']);
   }
@@ -36,10 +46,10 @@ test('a lease, from its making to its end', async () => {
 
 test('a key hangs on a lease', async () => {
   const { node, post, put, send } = await serve();
-  await post('/v1/leases', {});
-  expect((await put('/v1/kv/a?lease=41', 'x')).status).toBe(200);
-  expect(node.calls.at(-2)).toMatchObject({ method: 'put', options: { lease: '41' } });
-  expect((await send('/v1/kv')).json['entries']).toMatchObject([{ key: 'a', lease: '41' }]);
+  const id = (await post('/v1/leases', {})).json['id'] as string;
+  expect((await put(`/v1/kv/a?lease=${id}`, 'x')).status).toBe(200);
+  expect(node.calls.at(-1)).toMatchObject({ method: 'put', options: { lease: id } });
+  expect((await send('/v1/kv')).json['entries']).toMatchObject([{ key: 'a', lease: id }]);
 });
 
 test.each(['abc', '', '-1', '1e3', '%31x', '9'.repeat(21), 'a%2Fb'])('a lease id %j', async (id) => {
@@ -57,26 +67,27 @@ test.each(['abc', '', '-1', '1e3', '%31x', '9'.repeat(21), 'a%2Fb'])('a lease id
 test('a lock, from its holder to the next', async () => {
   const { node, post, send } = await serve();
   const held = await post('/v1/locks/orders%2F42/acquire', { ttl: '15s', owner: 'me' });
-  expect([held.status, held.json]).toEqual([200, { name: 'orders/42', token: 42, lease: '41', ttlMs: 15_000 }]);
-  const holder = { token: 42, lease: '41', mode: 'write', owner: 'me', since: 1_800_000_000_000 };
+  expect([held.status, held.json]).toEqual([200, { name: 'orders/42', token: NUMBER, lease: ID, ttlMs: 15_000 }]);
+  const { token, lease } = held.json;
+  const holder = { token, lease, mode: 'write', owner: 'me', since: 1_700_000_000_000 };
   const refused = await post('/v1/locks/orders%2F42/acquire', {});
   expect(refused.status).toBe(409);
   expect(refused.json).toMatchObject({ code: 'ERR_LOCK_HELD', retryable: true, outcome: 'none', holder });
-  expect((await post('/v1/locks/orders%2F42/acquire', { lease: '41' })).json['token']).toBe(42);
+  expect((await post('/v1/locks/orders%2F42/acquire', { lease })).json['token']).toBe(token);
   const lock = { name: 'orders/42', kind: 'lock', limit: 1, holders: [holder], queue: [] };
   expect((await send('/v1/locks/orders%2F42')).json).toEqual(lock);
   expect((await send('/v1/locks?prefix=orders/')).json).toEqual({ locks: [lock], next: null });
   expect((await send('/v1/locks?prefix=x')).json).toEqual({ locks: [], next: null });
   expect((await send('/v1/locks?limit=1')).json).toEqual({ locks: [lock], next: 'orders/42' });
   expect((await send('/v1/locks?limit=1&after=orders%2F42')).json).toEqual({ locks: [], next: null });
-  for (const who of [{ lease: '41' }, { token: 42 }]) {
+  for (const who of [{ lease }, { token }]) {
     expect((await post('/v1/locks/orders%2F42/renew', who)).json).toEqual({ ttlMs: 15_000 });
     expect(node.calls.at(-1)!.args).toEqual(['orders/42', who]);
   }
-  const release = async (): Promise<unknown> => (await post('/v1/locks/orders%2F42/release', { token: 42 })).json;
+  const release = async (): Promise<unknown> => (await post('/v1/locks/orders%2F42/release', { token })).json;
   expect(await release()).toEqual({ released: true });
   expect(await release()).toEqual({ released: false });
-  const lost = await post('/v1/locks/orders%2F42/renew', { token: 42 });
+  const lost = await post('/v1/locks/orders%2F42/renew', { token });
   expect([lost.status, lost.json['code']]).toEqual([410, 'ERR_LOCK_LOST']);
   await post('/v1/locks/orders%2F42/acquire', {});
   const broken = await send('/v1/locks/orders%2F42', { method: 'DELETE' });
@@ -126,16 +137,17 @@ test('an election', async () => {
   const nobody = { name: 'a/b', leader: null, value: null, token: null };
   expect((await send('/v1/elections/a%2Fb')).json).toEqual(nobody);
   const elected = await post('/v1/elections/a%2Fb/campaign', { ttl: '15s', value: 'n1', owner: { pid: 1 } });
-  expect([elected.status, elected.json]).toEqual([200, { name: 'a/b', token: 42, lease: '41', ttlMs: 15_000 }]);
-  const leader = { name: 'a/b', leader: { lease: '41', owner: { pid: 1 } }, value: 'n1', token: 42 };
+  expect([elected.status, elected.json]).toEqual([200, { name: 'a/b', token: NUMBER, lease: ID, ttlMs: 15_000 }]);
+  const { token, lease } = elected.json;
+  const leader = { name: 'a/b', leader: { lease, owner: { pid: 1 } }, value: 'n1', token };
   expect((await send('/v1/elections/a%2Fb')).json).toEqual(leader);
   expect((await post('/v1/elections/a%2Fb/campaign', {})).json).toMatchObject({ code: 'ERR_LOCK_HELD', holder: {} });
-  const said = await post('/v1/elections/a%2Fb/proclaim', { token: 42, value: 'n1:8080' });
+  const said = await post('/v1/elections/a%2Fb/proclaim', { token, value: 'n1:8080' });
   expect([said.status, said.json]).toEqual([200, { proclaimed: true }]);
   expect((await send('/v1/elections/a%2Fb')).json).toEqual({ ...leader, value: 'n1:8080' });
-  const lost = await post('/v1/elections/a%2Fb/proclaim', { token: 7, value: '' });
+  const lost = await post('/v1/elections/a%2Fb/proclaim', { token: 777, value: '' });
   expect([lost.status, lost.json['code']]).toEqual([410, 'ERR_LOCK_LOST']);
-  const resign = async (): Promise<unknown> => (await post('/v1/elections/a%2Fb/resign', { token: 42 })).json;
+  const resign = async (): Promise<unknown> => (await post('/v1/elections/a%2Fb/resign', { token })).json;
   expect(await resign()).toEqual({ resigned: true });
   expect(await resign()).toEqual({ resigned: false });
 });
@@ -150,13 +162,13 @@ test('observing an election', async () => {
   });
   const nobody = { name: 'a', leader: null, value: null, token: null };
   await stream.until(({ data }) => data.length === 1);
-  const elected = { name: 'a', leader: { lease: '41', owner: null }, value: 'x', token: 42 };
-  node.coordination.observations[0]!.push(elected);
+  const { lease, token } = await node.elections.campaign('a', { value: 'x' });
+  const elected = { name: 'a', leader: { lease, owner: null }, value: 'x', token };
   await stream.until(({ data }) => data.length === 2);
   expect(stream.data).toEqual([nobody, elected]);
   expect(stream.events.every(({ event, id }) => event === undefined && id === undefined)).toBe(true);
   stream.close();
-  await eventually(() => node.coordination.observations[0]!.closed);
+  await eventually(() => node.openStreams.size === 0);
 });
 
 test('an observation that fails: before it begins by a problem, later by an event', async () => {
@@ -164,11 +176,11 @@ test('an observation that fails: before it begins by a problem, later by an even
   node.error = new KvorumError('ERR_NO_LEADER', 'nobody');
   const refused = await send('/v1/elections/a/observe');
   expect([refused.status, refused.json['code']]).toEqual([503, 'ERR_NO_LEADER']);
-  expect(node.coordination.observations[0]!.closed).toBe(true);
+  expect(node.openStreams.size).toBe(0);
   node.error = null;
   const stream = await listen('/v1/elections/a/observe', { 'x-request-id': 'r-1' });
   await stream.until(({ data }) => data.length === 1);
-  node.coordination.observations[1]!.push(new KvorumError('ERR_CLOSED', 'the node is closed'));
+  node.endStreams(new KvorumError('ERR_CLOSED', 'the node is closed'));
   await stream.until(({ ended }) => ended);
   const last = stream.events.at(-1)!;
   expect(last.event).toBe('error');
@@ -176,18 +188,19 @@ test('an observation that fails: before it begins by a problem, later by an even
   // A stream without a final event ends as well.
   const other = await listen('/v1/elections/a/observe');
   await other.until(({ data }) => data.length === 1);
-  node.coordination.observations[2]!.close();
+  node.endStreams();
   await other.until(({ ended }) => ended);
   expect(JSON.parse(other.events.at(-1)!.data!)).toMatchObject({ code: 'ERR_CLOSED' });
 });
 
 test('a barrier', async () => {
   const { node, post, send } = await serve();
-  expect((await send('/v1/barriers/a')).json).toEqual({ name: 'a', parties: 3, entered: 1 });
-  const early = await post('/v1/barriers/a/enter', { parties: 2 });
+  void node.barriers.enter('a', { parties: 3, waitMs: 60_000 });
+  await expect.poll(async () => (await send('/v1/barriers/a')).json).toEqual({ name: 'a', parties: 3, entered: 1 });
+  const early = await post('/v1/barriers/a/enter', { parties: 3 });
   expect([early.status, early.json]).toEqual([409, expect.objectContaining({ code: 'ERR_LOCK_HELD', entered: 1 })]);
-  const entered = await post('/v1/barriers/a/enter', { parties: 1, wait: '1s', owner: 'me', ttl: '9s' });
-  expect([entered.status, entered.json]).toEqual([200, { name: 'a', token: 42, lease: '41', ttlMs: 9000 }]);
+  const entered = await post('/v1/barriers/b/enter', { parties: 1, wait: '1s', owner: 'me', ttl: '9s' });
+  expect([entered.status, entered.json]).toEqual([200, { name: 'b', token: NUMBER, lease: ID, ttlMs: 9000 }]);
   expect(node.calls.at(-1)!.options).toMatchObject({ parties: 1, waitMs: 1000, owner: 'me', ttlMs: 9000 });
 });
 
@@ -271,7 +284,7 @@ test.each<[string, string, object]>([
   ['delta', '/v1/counters/a/add', { delta: 2 ** 53 }],
   ['by', '/v1/counters/a/add', { by: 1 }],
 ])('field %s of %s at fault: %j', async (field, target, body) => {
-  const { node, post } = await serve();
+  const { node, post } = await serveShared();
   const answer = await post(target, body);
   expect(answer.status).toBe(400);
   expect(answer.json).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', outcome: 'none', field });

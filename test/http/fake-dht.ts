@@ -17,7 +17,7 @@ import type {
   OwnDht,
   Value,
 } from '../../src/api/kvorum-node.ts';
-import type { Enter } from './fake-coordination.ts';
+import type { Enter } from './fake-node.ts';
 
 const NOW = 1_800_000_000_000;
 const DAY_MS = 86_400_000;

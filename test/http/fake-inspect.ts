@@ -19,7 +19,7 @@ import type {
 } from '../../src/api/kvorum-node.ts';
 import type { UsageOptions } from '../../src/api/inspect.ts';
 import type { KeyUsage } from '../../src/kv/usage.ts';
-import type { Enter } from './fake-coordination.ts';
+import type { Enter } from './fake-node.ts';
 
 const NOW = 1_800_000_000_000;
 

@@ -15,7 +15,7 @@ import type {
 } from '../../src/api/kvorum-node.ts';
 import { textOfMembers } from '../../src/node/membership/member-api.ts';
 import { Observation } from '../../src/node/api/observation.ts';
-import type { Enter } from './fake-coordination.ts';
+import type { Enter } from './fake-node.ts';
 
 const NOW = 1_800_000_000_000;
 const HOUR_MS = 3_600_000;

@@ -1,55 +1,28 @@
 /**
- * Fake single node in memory: the KvorumNode interface over sorted arrays with history, enough to
- * test all rules of the HTTP contract about revisions without a cluster. The test can delay, fail
- * and inspect calls.
+ * FakeNode records, delays, fails or scripts the calls of a test, and passes the others to a real
+ * single node in memory. The clock of that node stands still until `pass`, so nothing expires on a
+ * busy machine. Its identity, members, DHT, inspection and watches of keys are fixed answers.
  */
 import { Registry } from 'prom-client';
 
+import { addCalls, makeCall, nameOfCall, type CallSpec, type TableCalls } from '../../src/api/call-table.ts';
+import type { Watch, WatchOptions } from '../../src/api/coordination.ts';
+import type { AnswerHead, CallOptions, ClusterInfo, KvorumNode, Limits, Readiness } from '../../src/api/kvorum-node.ts';
 import { Budget } from '../../src/budget.ts';
 import { KvorumError } from '../../src/errors.ts';
+import { runAs } from '../../src/node/platform/caller.ts';
 import { realEnvironment } from '../../src/node/platform/env.ts';
-import type { ByteKey, Condition, KvEntry } from '../../src/kv/types.ts';
-import type {
-  MutationOptions,
-  TxnAnswer,
-  TxnAnswerStep,
-  TxnCompare,
-  TxnRequest,
-  TxnRequestStep,
-  Watch,
-  WatchOptions,
-  Written,
-} from '../../src/api/coordination.ts';
-import type {
-  AnswerHead,
-  CallOptions,
-  ClusterInfo,
-  DeleteAnswer,
-  GetAnswer,
-  Key,
-  KvorumNode,
-  Limits,
-  ListAnswer,
-  ListOptions,
-  PutAnswer,
-  PutOptions,
-  Readiness,
-  ReadOptions,
-  Value,
-  WriteOptions,
-} from '../../src/api/kvorum-node.ts';
-import { decodeCursor, encodeCursor } from '../../src/node/api/cursor.ts';
-import { FakeCoordination, FakeWatch } from './fake-coordination.ts';
+import { Random } from '../../src/testing/random.ts';
+import { SimNode } from '../../src/testing/sim-node.ts';
+import { VirtualTime } from '../../src/testing/virtual-time.ts';
+import { MemoryNetwork } from '../../src/transport/memory-transport.ts';
 import { FakeDht } from './fake-dht.ts';
 import { FakeInspect } from './fake-inspect.ts';
 import { FakeMembers } from './fake-members.ts';
-import { FakeShards } from './fake-shards.ts';
+import { FakeWatch } from './fake-watch.ts';
 
-interface Version {
-  readonly revision: number;
-  /** null: deleted. */
-  readonly entry: KvEntry | null;
-}
+/** Time within which the first instances of a space get their shards. */
+export const FIRST_GRANT_MS = 1200;
 
 export interface Call {
   readonly method: string;
@@ -58,9 +31,28 @@ export interface Call {
   readonly args: readonly unknown[];
 }
 
+type Stream = AsyncIterableIterator<unknown> & { close(): void };
+
 export type Script = (...args: readonly unknown[]) => unknown;
 
-export class FakeNode implements KvorumNode {
+/** Records a call, waits for the gate, and returns the scripted answer if there is one. */
+export type Enter = (method: string, args: readonly unknown[], options: CallOptions) => Promise<unknown>;
+
+/** Tasks without a delay run in the event loop of the test. Timers wait for `pass`. */
+class StoppedTime extends VirtualTime {
+  override schedule(delayMs: number, task: () => void): () => void {
+    if (delayMs > 0) return super.schedule(delayMs, task);
+    this.letCallbacksRun();
+    const immediate = setImmediate(task);
+    return () => clearImmediate(immediate);
+  }
+}
+
+/** Declares the calls that the constructor adds. */
+const PassedCalls = Object as unknown as new () => Omit<TableCalls, OwnCalls>;
+type OwnCalls = 'watch' | 'transferLeadership' | 'members' | 'dht' | 'inspect';
+
+export class FakeNode extends PassedCalls implements KvorumNode {
   readonly name = 'n1';
   readonly id = '101';
   readonly clusterId = '7000';
@@ -88,22 +80,18 @@ export class FakeNode implements KvorumNode {
   leader: string | null = 'n1';
   ready = true;
   fail: (error: Error) => void = () => undefined;
-  /**
-   * Answers of the next calls by method, instead of the fake's own; undefined: the fake's own
-   * answer.
-   */
+  /** Answers of the next calls by method. If a script returns undefined, the node answers. */
   readonly script = new Map<string, Script>();
   readonly watches: FakeWatch[] = [];
-  readonly coordination = new FakeCoordination(
-    (method, args, options) => this.#enter(method, options, args),
-    () => this.#revision,
-  );
-  readonly leases = this.coordination.leases;
-  readonly locks = this.coordination.locks;
-  readonly elections = this.coordination.elections;
-  readonly barriers = this.coordination.barriers;
-  readonly counters = this.coordination.counters;
-  readonly members = new FakeMembers((method, args, options) => this.#enter(method, options, args), {
+  /** Streams of elections and shards that are not closed. */
+  readonly openStreams = new Map<object, PromiseWithResolvers<IteratorResult<unknown>>>();
+  readonly #enter: Enter = async (method, args, options) => {
+    this.calls.push({ method, options, args });
+    if (this.gate !== null) await raceAbort(this.gate, options.signal);
+    if (this.error !== null) throw this.error as Error;
+    return this.script.get(method)?.(...args, options);
+  };
+  readonly members = new FakeMembers(this.#enter, {
     id: this.id,
     name: this.name,
     peerId: '12D3KooWFake',
@@ -117,105 +105,87 @@ export class FakeNode implements KvorumNode {
     metadata: null,
     incarnation: null,
   });
-  readonly dht = new FakeDht((method, args, options) => this.#enter(method, options, args));
-  readonly inspect = new FakeInspect((method, args, options) => this.#enter(method, options, args));
-  readonly shards = new FakeShards(
-    (method, args, options) => this.#enter(method, options, args),
-    () => this.#revision,
-  );
-  #revision = 0;
-  #compacted = 0;
-  readonly #history = new Map<ByteKey, Version[]>();
+  readonly dht = new FakeDht(this.#enter);
+  readonly inspect = new FakeInspect(this.#enter);
+  readonly #time = new StoppedTime();
+  #starting: Promise<KvorumNode> | null = null;
+  #real: KvorumNode | null = null;
 
   constructor() {
+    super();
     this.failed = new Promise((resolve) => {
       this.fail = resolve;
     });
+    const { members, dht, inspect } = this;
+    addCalls(
+      this,
+      (group, method, spec) =>
+        (...given) =>
+          this.#call(group, method, spec, given),
+    );
+    Object.assign(this, { members, dht, inspect });
   }
 
-  async put(key: Key, value: Value, options: PutOptions = {}): Promise<PutAnswer> {
-    const name = this.#key(key);
-    const scripted = await this.#enter('put', options, [key, value]);
-    if (scripted !== undefined) return scripted as PutAnswer;
-    const bytes = typeof value === 'string' ? Buffer.from(value) : Buffer.from(value);
-    if (bytes.length > this.limits.maxValueBytes) {
-      throw new KvorumError('ERR_TOO_LARGE', 'value', { details: { limit: this.limits.maxValueBytes } });
+  /** Starts the real node at the first call that needs it: most tests of bad input have none. */
+  #realNode(): Promise<KvorumNode> {
+    return (this.#starting ??= this.#start());
+  }
+
+  async #start(): Promise<KvorumNode> {
+    const time = this.#time;
+    const network = new MemoryNetwork({ schedule: (delayMs, task) => time.schedule(delayMs, task) });
+    const options = {
+      name: 'n1',
+      listen: 'n1:1',
+      initialCluster: { n1: 'n1:1' },
+      secret: 'secret of the fake node in a test',
+    };
+    const sim = new SimNode({ name: 'n1', time, network, random: new Random(1), options, writeMs: () => 0 });
+    await sim.start();
+    if (sim.failure !== null) throw sim.failure;
+    return (this.#real = sim.node);
+  }
+
+  /** Advances the clock of the real node. */
+  pass(ms: number): Promise<void> {
+    return this.#time.pass(ms);
+  }
+
+  #call(group: string | null, method: string, { takes, kind }: CallSpec, given: readonly unknown[]): unknown {
+    const options = (given[takes.length] ?? {}) as CallOptions;
+    const answer = this.#enter(nameOfCall({ group, method }), given.slice(0, takes.length), options).then(
+      // The real node has no access policy: a test that needs one brings its own.
+      (scripted) => scripted ?? runAs(null, async () => makeCall(await this.#realNode(), group, method, given)),
+    );
+    return kind === 'streams' ? this.#streamOf(answer as Promise<Stream>) : answer;
+  }
+
+  /** A call returns its stream at once, and `next` reports a failure to open it. */
+  #streamOf(opening: Promise<Stream>): Stream {
+    const opened = opening.catch(() => null);
+    const end = Promise.withResolvers<IteratorResult<unknown>>();
+    const stream: Stream = {
+      next: () => Promise.race([end.promise, opening.then((real) => real.next())]),
+      close: () => {
+        this.openStreams.delete(stream);
+        void opened.then((real) => real?.close());
+      },
+      [Symbol.asyncIterator]: () => stream,
+    };
+    this.openStreams.set(stream, end);
+    return stream;
+  }
+
+  /** Ends the open streams, with an error or without a last item. */
+  endStreams(error?: Error): void {
+    for (const { resolve, reject } of this.openStreams.values()) {
+      if (error === undefined) resolve({ done: true, value: undefined });
+      else reject(error);
     }
-    if (options.lease !== undefined) await this.leases.get(options.lease);
-    const before = this.#at(name, this.#revision);
-    this.#check(options.condition, before);
-    this.#revision++;
-    this.#remember(name, {
-      key: name,
-      value: bytes,
-      createRevision: before?.createRevision ?? this.#revision,
-      modRevision: this.#revision,
-      version: (before?.version ?? 0) + 1,
-      lease: options.lease ?? null,
-      contentType: options.contentType ?? null,
-    });
-    const answer = { revision: this.#revision, created: before === null };
-    return options.prev === true ? { ...answer, prev: before } : answer;
   }
 
-  async get(key: Key, options: ReadOptions = {}): Promise<GetAnswer> {
-    const name = this.#key(key);
-    const scripted = await this.#enter('get', options, [key]);
-    if (scripted !== undefined) return scripted as GetAnswer;
-    return { revision: this.#revision, entry: this.#at(name, this.#readable(options.revision)) };
-  }
-
-  async delete(key: Key, options: WriteOptions = {}): Promise<DeleteAnswer> {
-    const name = this.#key(key);
-    const scripted = await this.#enter('delete', options, [key]);
-    if (scripted !== undefined) return scripted as DeleteAnswer;
-    const before = this.#at(name, this.#revision);
-    this.#check(options.condition, before);
-    if (before !== null) {
-      this.#revision++;
-      this.#remember(name, null);
-    }
-    const answer = { revision: this.#revision, deleted: before === null ? 0 : 1 };
-    return options.prev === true ? { ...answer, prev: before } : answer;
-  }
-
-  async deleteRange(
-    range: { prefix: Key } | { start: Key; end: Key | null },
-    options: CallOptions = {},
-  ): Promise<DeleteAnswer> {
-    const scripted = await this.#enter('deleteRange', options, [range]);
-    if (scripted !== undefined) return scripted as DeleteAnswer;
-    const inRange =
-      'prefix' in range
-        ? within(range.prefix, undefined, undefined)
-        : within(undefined, range.start, range.end ?? undefined);
-    const live = this.#live(this.#revision).filter(({ key }) => inRange(key));
-    if (live.length > 0) this.#revision++;
-    for (const { key } of live) this.#remember(key, null);
-    return { revision: this.#revision, deleted: live.length };
-  }
-
-  async list(options: ListOptions = {}): Promise<ListAnswer> {
-    const scripted = await this.#enter('list', options);
-    if (scripted !== undefined) return scripted as ListAnswer;
-    let after = '';
-    let at = options.revision;
-    if (options.cursor !== undefined) ({ revision: at, after } = decodeCursor(options.cursor));
-    const revision = this.#readable(at);
-    const inRange = within(options.prefix, options.start, options.end);
-    const all = this.#live(revision).filter(({ key }) => inRange(key));
-    if (options.countOnly === true) return { revision, entries: [], count: all.length, nextCursor: null };
-    const rest = all.filter(({ key }) => after === '' || key > after);
-    let bytes = 0;
-    const full = rest.findIndex(({ value }) => (bytes += value.length) >= 8 * 1024 * 1024);
-    const page = rest.slice(0, Math.min(options.limit ?? 100, full === -1 ? rest.length : full + 1));
-    const last = page.at(-1);
-    const nextCursor =
-      rest.length > page.length && last !== undefined
-        ? encodeCursor({ revision, after: last.key, start: '', end: null, count: all.length })
-        : null;
-    const bare = ({ value, contentType: _type, ...entry }: KvEntry) => ({ ...entry, size: value.length });
-    return { revision, entries: options.keysOnly === true ? page.map(bare) : page, count: all.length, nextCursor };
+  get #revision(): number {
+    return this.#real?.head().revision ?? 1;
   }
 
   cluster(): ClusterInfo {
@@ -245,7 +215,7 @@ export class FakeNode implements KvorumNode {
   }
 
   async transferLeadership(to?: string, options: CallOptions = {}): Promise<{ leader: string | null }> {
-    await this.#enter('transferLeadership', options);
+    await this.#enter('transferLeadership', [], options);
     if (to !== undefined && to !== 'n1' && to !== 'n2') {
       throw new KvorumError('ERR_NOT_FOUND', `there is no member "${to}"`);
     }
@@ -261,68 +231,12 @@ export class FakeNode implements KvorumNode {
     return this.close();
   }
 
-  /** Compacts the history below this revision. */
-  forget(revision: number): void {
-    this.#compacted = revision;
-  }
-
-  async compact(
-    revision: number,
-    options: MutationOptions = {},
-  ): Promise<Written & { readonly compactedRevision: number }> {
-    const scripted = await this.#enter('compact', options, [revision]);
-    if (scripted !== undefined) return scripted as Written & { compactedRevision: number };
-    this.#readable(revision);
-    this.forget(revision);
-    return { revision: this.#revision, compactedRevision: revision };
-  }
-
   async watch(options: WatchOptions = {}): Promise<Watch> {
-    const scripted = await this.#enter('watch', options);
+    const scripted = await this.#enter('watch', [], options);
     if (scripted !== undefined) return scripted as Watch;
-    if (options.from !== undefined && options.from < this.#compacted) this.#readable(options.from);
     const watch = new FakeWatch(options.from ?? this.#revision + 1);
     this.watches.push(watch);
     return watch;
-  }
-
-  async txn(request: TxnRequest, options: MutationOptions = {}): Promise<TxnAnswer> {
-    const scripted = await this.#enter('txn', options, [request]);
-    if (scripted !== undefined) return scripted as TxnAnswer;
-    const succeeded = (request.if ?? []).every((compare) => this.#holds(compare));
-    const steps = (succeeded ? request.then : request.else) ?? [];
-    if (steps.some((step) => 'put' in step || 'delete' in step)) this.#revision++;
-    const responses = steps.map((step) => this.#step(step));
-    return { revision: this.#revision, succeeded, responses };
-  }
-
-  /** Compares versions and values, by equality only. */
-  #holds(compare: TxnCompare): boolean {
-    if (!('key' in compare) || compare.operator !== '=') throw new Error('script this');
-    const entry = this.#at(bytesOf(compare.key), this.#revision);
-    if (compare.target === 'version') return (entry?.version ?? 0) === compare.value;
-    if (compare.target !== 'value') throw new Error('script this');
-    return entry !== null && Buffer.from(compare.value as string).equals(entry.value);
-  }
-
-  #step(step: TxnRequestStep): TxnAnswerStep {
-    if ('get' in step) return { get: this.#at(bytesOf(step.get.key), this.#revision) };
-    if ('put' in step) {
-      const { value, contentType = null, prev } = step.put;
-      const key = bytesOf(step.put.key);
-      const before = this.#at(key, this.#revision);
-      this.#remember(key, {
-        key,
-        value: Buffer.from(value as string),
-        createRevision: before?.createRevision ?? this.#revision,
-        modRevision: this.#revision,
-        version: (before?.version ?? 0) + 1,
-        lease: null,
-        contentType,
-      });
-      return { put: prev === true ? { prev: before } : {} };
-    }
-    throw new Error('script this');
   }
 
   /** Delays every call until the returned function is called. */
@@ -336,68 +250,6 @@ export class FakeNode implements KvorumNode {
     });
     return () => release();
   }
-
-  async #enter(method: string, options: CallOptions, args: readonly unknown[] = []): Promise<unknown> {
-    this.calls.push({ method, options, args });
-    if (this.gate !== null) await raceAbort(this.gate, options.signal);
-    if (this.error !== null) throw this.error as Error;
-    return this.script.get(method)?.(...args, options);
-  }
-
-  #key(key: Key): ByteKey {
-    const bytes = bytesOf(key);
-    if (bytes === '') throw new KvorumError('ERR_BAD_KEY', 'the key is empty');
-    const limit = this.limits.maxKeyBytes;
-    if (bytes.length > limit) throw new KvorumError('ERR_TOO_LARGE', 'key is too long', { details: { limit } });
-    return bytes;
-  }
-
-  #check(condition: Condition | undefined, current: KvEntry | null): void {
-    if (condition === undefined) return;
-    const holds =
-      condition.type === 'absent'
-        ? current === null
-        : current !== null && (condition.type === 'exists' || current.modRevision === condition.revision);
-    if (!holds) {
-      const details = { current, revision: this.#revision };
-      throw new KvorumError('ERR_CAS_FAILED', 'the condition does not hold', { details });
-    }
-  }
-
-  #readable(revision: number | undefined): number {
-    if (revision === undefined) return this.#revision;
-    if (revision > this.#revision) throw new KvorumError('ERR_FUTURE_REVISION', `now is ${this.#revision}`);
-    if (revision < this.#compacted) {
-      throw new KvorumError('ERR_COMPACTED', 'gone', { details: { compactRevision: this.#compacted } });
-    }
-    return revision;
-  }
-
-  #remember(key: ByteKey, entry: KvEntry | null): void {
-    const versions = this.#history.get(key) ?? [];
-    versions.push({ revision: this.#revision, entry });
-    this.#history.set(key, versions);
-  }
-
-  #at(key: ByteKey, revision: number): KvEntry | null {
-    return this.#history.get(key)?.findLast((version) => version.revision <= revision)?.entry ?? null;
-  }
-
-  #live(revision: number): KvEntry[] {
-    return [...this.#history.keys()]
-      .sort()
-      .map((key) => this.#at(key, revision))
-      .filter((entry) => entry !== null);
-  }
-}
-
-function bytesOf(key: Key): ByteKey {
-  return Buffer.from(key as string).toString('latin1');
-}
-
-function within(prefix: Key | undefined, start: Key | undefined, end: Key | undefined): (key: ByteKey) => boolean {
-  const [low, from, to] = [prefix ?? '', start ?? '', end].map((key) => (key === undefined ? undefined : bytesOf(key)));
-  return (key) => key.startsWith(low!) && key >= from! && (to === undefined || key < to);
 }
 
 function raceAbort(gate: Promise<void>, signal: AbortSignal | undefined): Promise<void> {

@@ -22,7 +22,7 @@ test('a feed begins with the state of each topic', async () => {
   expect(dataOf(feed, 'events')).toMatchObject([{ events: [{ kind: 'leader' }] }]);
   expect(dataOf(feed, 'services')).toMatchObject([{ services: [{ name: 'pay', instances: 1 }] }]);
   expect(dataOf(feed, 'locks')).toMatchObject([{ totals: { contended: 1 }, locks: [{ name: 'invoice', waiting: 4 }] }]);
-  expect(dataOf(feed, 'key')).toMatchObject([{ key: 'shop/a', entry: { value: 'x', version: 1 }, revision: 2 }]);
+  expect(dataOf(feed, 'key')).toMatchObject([{ key: 'shop/a', entry: { value: 'x', version: 1 }, revision: 3 }]);
 });
 
 test('changes follow, and load comes every second without series', async () => {

@@ -10,8 +10,8 @@ test('PUT writes the body, GET gives it back byte for byte', async () => {
   const value = Buffer.from([0, 255, 13, 10, 128]);
   const written = await put('/v1/kv/a/b', value, { 'content-type': 'image/png; x=1' });
   expect(written.status).toBe(200);
-  expect(written.text).toBe('{"revision":1,"created":true}');
-  expect(written.headers).toMatchObject({ etag: '"1"', 'content-type': 'application/json', 'x-revision': '1' });
+  expect(written.text).toBe('{"revision":2,"created":true}');
+  expect(written.headers).toMatchObject({ etag: '"2"', 'content-type': 'application/json', 'x-revision': '2' });
 
   const read = await send('/v1/kv/a/b');
   expect(read.status).toBe(200);
@@ -19,13 +19,13 @@ test('PUT writes the body, GET gives it back byte for byte', async () => {
   expect(read.headers).toMatchObject({
     'content-type': 'image/png; x=1',
     'content-length': '5',
-    etag: '"1"',
-    'x-create-revision': '1',
+    etag: '"2"',
+    'x-create-revision': '2',
     'x-version': '1',
     'x-content-type-options': 'nosniff',
     'content-security-policy': 'sandbox',
     'x-group': '1',
-    'x-revision': '1',
+    'x-revision': '2',
     'x-raft-term': '3',
     'x-served-by': 'n1',
   });
@@ -39,7 +39,7 @@ test('HEAD gives the headers of GET', async () => {
   expect(read.text).toBe('');
   expect(read.headers).toMatchObject({
     'content-length': '5',
-    etag: '"1"',
+    etag: '"2"',
     'content-type': 'application/octet-stream',
   });
   const missing = await send('/v1/kv/b', { method: 'HEAD' });
@@ -140,16 +140,16 @@ test('the prefix of keys has one spelling', async () => {
 
 test('PUT with prev', async () => {
   const { put } = await serve();
-  expect((await put('/v1/kv/a?prev=true', 'ä')).json).toEqual({ revision: 1, created: true, prev: null });
+  expect((await put('/v1/kv/a?prev=true', 'ä')).json).toEqual({ revision: 2, created: true, prev: null });
   expect((await put('/v1/kv/a?prev=true', Buffer.from([255]))).json).toEqual({
-    revision: 2,
+    revision: 3,
     created: false,
     prev: {
       key: 'a',
       value: 'ä',
       encoding: 'utf8',
-      createRevision: 1,
-      modRevision: 1,
+      createRevision: 2,
+      modRevision: 2,
       version: 1,
       lease: null,
       contentType: 'application/octet-stream',
@@ -167,26 +167,26 @@ test('If-Match and If-None-Match on writes', async () => {
   const failed = [412, 'ERR_CAS_FAILED'];
   expect(await code(put('/v1/kv/a', 'x', { 'if-match': '*' }))).toEqual(failed);
   expect(await code(put('/v1/kv/a', 'x', { 'if-match': '"0"' }))).toEqual(failed);
-  const missing = await put('/v1/kv/a', 'x', { 'if-match': '"1"' });
+  const missing = await put('/v1/kv/a', 'x', { 'if-match': '"2"' });
   expect(missing.json).toMatchObject({
     code: 'ERR_CAS_FAILED',
     current: null,
-    revision: 0,
+    revision: 1,
     outcome: 'none',
     retryable: false,
   });
   expect((await put('/v1/kv/a', 'x', { 'if-none-match': '*' })).status).toBe(200);
   const there = await put('/v1/kv/a', 'y', { 'if-none-match': '*' });
   expect(there.status).toBe(412);
-  expect(there.json['current']).toMatchObject({ key: 'a', value: 'x', encoding: 'utf8', modRevision: 1 });
-  expect((await put('/v1/kv/a', 'y', { 'if-match': '"1"' })).status).toBe(200);
-  expect(await code(put('/v1/kv/a', 'z', { 'if-match': '"1"' }))).toEqual(failed);
-  expect((await send('/v1/kv/a', { method: 'DELETE', headers: { 'if-match': '"1"' } })).status).toBe(412);
-  expect((await send('/v1/kv/a', { method: 'DELETE', headers: { 'if-match': '"2"' } })).json).toEqual({
-    revision: 3,
+  expect(there.json['current']).toMatchObject({ key: 'a', value: 'x', encoding: 'utf8', modRevision: 2 });
+  expect((await put('/v1/kv/a', 'y', { 'if-match': '"2"' })).status).toBe(200);
+  expect(await code(put('/v1/kv/a', 'z', { 'if-match': '"2"' }))).toEqual(failed);
+  expect((await send('/v1/kv/a', { method: 'DELETE', headers: { 'if-match': '"2"' } })).status).toBe(412);
+  expect((await send('/v1/kv/a', { method: 'DELETE', headers: { 'if-match': '"3"' } })).json).toEqual({
+    revision: 4,
     deleted: 1,
   });
-  for (const bad of ['1', 'W/"1"', '"1", "2"', '"x"']) {
+  for (const bad of ['1', 'W/"2"', '"2", "3"', '"x"']) {
     expect(await code(put('/v1/kv/a', 'x', { 'if-match': bad }))).toEqual([400, 'ERR_INVALID_ARGUMENT']);
   }
 });
@@ -194,14 +194,14 @@ test('If-Match and If-None-Match on writes', async () => {
 test('conditional reads', async () => {
   const { put, send } = await serve();
   await put('/v1/kv/a', 'x');
-  const same = await send('/v1/kv/a', { headers: { 'if-none-match': '"1"' } });
+  const same = await send('/v1/kv/a', { headers: { 'if-none-match': '"2"' } });
   expect(same.status).toBe(304);
   expect(same.text).toBe('');
-  expect(same.headers).toMatchObject({ etag: '"1"', 'x-revision': '1' });
-  expect((await send('/v1/kv/a', { headers: { 'if-none-match': '"2"' } })).status).toBe(200);
+  expect(same.headers).toMatchObject({ etag: '"2"', 'x-revision': '2' });
+  expect((await send('/v1/kv/a', { headers: { 'if-none-match': '"3"' } })).status).toBe(200);
   expect((await send('/v1/kv/b', { headers: { 'if-none-match': '*' } })).status).toBe(404);
-  expect((await send('/v1/kv/a', { headers: { 'if-match': '"1"' } })).status).toBe(200);
-  expect((await send('/v1/kv/a', { headers: { 'if-match': '"2"' } })).json['code']).toBe('ERR_CAS_FAILED');
+  expect((await send('/v1/kv/a', { headers: { 'if-match': '"2"' } })).status).toBe(200);
+  expect((await send('/v1/kv/a', { headers: { 'if-match': '"3"' } })).json['code']).toBe('ERR_CAS_FAILED');
 });
 
 test('the entry as JSON', async () => {
@@ -213,8 +213,8 @@ test('the entry as JSON', async () => {
     key: 'köln',
     value: '{"a":1}',
     encoding: 'utf8',
-    createRevision: 1,
-    modRevision: 1,
+    createRevision: 2,
+    modRevision: 2,
     version: 1,
     lease: null,
     contentType: 'application/json',
@@ -226,14 +226,14 @@ test('reads at a revision', async () => {
   await put('/v1/kv/a', 'one');
   await put('/v1/kv/a', 'two');
   await put('/v1/kv/a', 'three');
-  expect((await send('/v1/kv/a?revision=2')).text).toBe('two');
-  const future = await send('/v1/kv/a?revision=4');
+  expect((await send('/v1/kv/a?revision=3')).text).toBe('two');
+  const future = await send('/v1/kv/a?revision=5');
   expect([future.status, future.json['code']]).toEqual([400, 'ERR_FUTURE_REVISION']);
-  node.forget(2);
-  const gone = await send('/v1/kv/a?revision=1');
+  await node.compact(3);
+  const gone = await send('/v1/kv/a?revision=2');
   expect(gone.status).toBe(410);
-  expect(gone.json).toMatchObject({ code: 'ERR_COMPACTED', compactRevision: 2 });
-  expect((await send('/v1/kv?revision=1')).json['code']).toBe('ERR_COMPACTED');
+  expect(gone.json).toMatchObject({ code: 'ERR_COMPACTED', compactRevision: 3 });
+  expect((await send('/v1/kv?revision=2')).json['code']).toBe('ERR_COMPACTED');
 });
 
 test('a put with a TTL hangs on a lease of its own, the same for a repetition', async () => {
@@ -340,14 +340,14 @@ test.each([
 test('DELETE', async () => {
   const { put, send } = await serve();
   await put('/v1/kv/a', 'x');
-  expect((await send('/v1/kv/b', { method: 'DELETE' })).json).toEqual({ revision: 1, deleted: 0 });
+  expect((await send('/v1/kv/b', { method: 'DELETE' })).json).toEqual({ revision: 2, deleted: 0 });
   expect((await send('/v1/kv/b?prev=true', { method: 'DELETE' })).json).toEqual({
-    revision: 1,
+    revision: 2,
     deleted: 0,
     prev: null,
   });
   expect((await send('/v1/kv/a?prev=true', { method: 'DELETE' })).json).toMatchObject({
-    revision: 2,
+    revision: 3,
     deleted: 1,
     prev: { key: 'a', value: 'x' },
   });
@@ -361,8 +361,8 @@ test('DELETE of a range needs a prefix, or all=true', async () => {
     const refused = await send(target, { method: 'DELETE' });
     expect([refused.status, refused.json['code']]).toEqual([400, 'ERR_INVALID_ARGUMENT']);
   }
-  expect((await send('/v1/kv?prefix=a/', { method: 'DELETE' })).json).toEqual({ revision: 5, deleted: 2 });
-  expect((await send('/v1/kv?prefix=a/', { method: 'DELETE' })).json).toEqual({ revision: 5, deleted: 0 });
+  expect((await send('/v1/kv?prefix=a/', { method: 'DELETE' })).json).toEqual({ revision: 6, deleted: 2 });
+  expect((await send('/v1/kv?prefix=a/', { method: 'DELETE' })).json).toEqual({ revision: 6, deleted: 0 });
   expect((await send('/v1/kv?prefix=Yg&keyEncoding=base64url', { method: 'DELETE' })).json).toMatchObject({
     deleted: 1,
   });
@@ -376,12 +376,12 @@ test('list: pages stay at their revision', async () => {
   for (let i = 0; i < 40; i++) await put(`/v1/kv/p/${String(i).padStart(2, '0')}`, `v${i}`);
   await put('/v1/kv/q', 'x');
   const first = (await send('/v1/kv?prefix=p/&limit=30')).json;
-  expect(first).toMatchObject({ revision: 41, count: 40, nextCursor: expect.any(String) });
+  expect(first).toMatchObject({ revision: 42, count: 40, nextCursor: expect.any(String) });
   expect(first['entries']).toHaveLength(30);
   await put('/v1/kv/p/35', 'changed');
   await put('/v1/kv/p/99', 'new');
   const second = (await send(`/v1/kv?prefix=p/&limit=30&cursor=${first['nextCursor'] as string}`)).json;
-  expect(second).toMatchObject({ revision: 41, count: 40, nextCursor: null });
+  expect(second).toMatchObject({ revision: 42, count: 40, nextCursor: null });
   expect(second['entries']).toHaveLength(10);
   expect((second['entries'] as { value: string }[])[5]).toMatchObject({ key: 'p/35', value: 'v35' });
 });
@@ -397,10 +397,10 @@ test('list: ranges, keysOnly, countOnly, empty options', async () => {
   expect(await keys('?start=a&end=c')).toEqual(['a', 'b']);
   expect(await keys('?prefix=Yg&keyEncoding=base64url')).toEqual(['b']);
   expect((await send('/v1/kv?prefix=b&keysOnly=true')).json['entries']).toEqual([
-    { key: 'b', createRevision: 2, modRevision: 2, version: 1, lease: null, size: 1 },
+    { key: 'b', createRevision: 3, modRevision: 3, version: 1, lease: null, size: 1 },
   ]);
   expect((await send('/v1/kv?countOnly=true&limit=1')).json).toEqual({
-    revision: 3,
+    revision: 4,
     entries: [],
     count: 3,
     nextCursor: null,
@@ -489,17 +489,17 @@ test('value and entry have an ETag each', async () => {
     const { status, headers: answered } = await send('/v1/kv/a', { headers });
     return [status, answered.etag];
   };
-  expect(await get({})).toEqual([200, '"1"']);
-  expect(await get({ accept })).toEqual([200, '"1-entry"']);
+  expect(await get({})).toEqual([200, '"2"']);
+  expect(await get({ accept })).toEqual([200, '"2-entry"']);
   // A cache sends the tag of its copy.
-  expect(await get({ 'if-none-match': '"1"' })).toEqual([304, '"1"']);
-  expect(await get({ accept, 'if-none-match': 'W/"1-entry", "0"' })).toEqual([304, '"1-entry"']);
-  expect(await get({ accept, 'if-none-match': '"1"' })).toEqual([200, '"1-entry"']);
-  expect(await get({ 'if-none-match': '"1-entry"' })).toEqual([200, '"1"']);
+  expect(await get({ 'if-none-match': '"2"' })).toEqual([304, '"2"']);
+  expect(await get({ accept, 'if-none-match': 'W/"2-entry", "1"' })).toEqual([304, '"2-entry"']);
+  expect(await get({ accept, 'if-none-match': '"2"' })).toEqual([200, '"2-entry"']);
+  expect(await get({ 'if-none-match': '"2-entry"' })).toEqual([200, '"2"']);
   // If-Match compares the version of the key, which both tags of the key contain.
-  expect(await get({ 'if-match': '"1-entry"' })).toEqual([200, '"1"']);
-  expect((await put('/v1/kv/a', 'y', { 'if-match': '"1-entry"' })).status).toBe(200);
-  expect((await put('/v1/kv/a', 'z', { 'if-match': '"1-entry"' })).status).toBe(412);
+  expect(await get({ 'if-match': '"2-entry"' })).toEqual([200, '"2"']);
+  expect((await put('/v1/kv/a', 'y', { 'if-match': '"2-entry"' })).status).toBe(200);
+  expect((await put('/v1/kv/a', 'z', { 'if-match': '"2-entry"' })).status).toBe(412);
 });
 
 test('a list with a delimiter has folders, and refuses what does not fit', async () => {

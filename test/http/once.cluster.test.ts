@@ -6,8 +6,10 @@ import { describe, expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import type { MutationOptions } from '../../src/api/coordination.ts';
-import { serve } from './wire.ts';
+import { serve, shareServer } from './wire.ts';
 import type { Answer, Served } from './wire.ts';
+
+const serveShared = shareServer();
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 
@@ -138,7 +140,7 @@ describe.each(CALLS)('$name', ({ name, method, target, body }) => {
     ['kvorum-unanswered', { 'Kvorum-Session': '1', 'Kvorum-Sequence': '2', 'Kvorum-Unanswered': '3' }],
     ['kvorum-unanswered', { 'Kvorum-Session': '1', 'Kvorum-Sequence': '2', 'Kvorum-Unanswered': 'x' }],
   ])('%s at fault: %j', async (header, headers) => {
-    const http = await served();
+    const http = await serveShared();
     const answer: Answer = await call(http, method, target, body, headers);
     expect(answer.status).toBe(400);
     expect(answer.json).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', outcome: 'none', header });

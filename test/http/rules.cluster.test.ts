@@ -9,7 +9,7 @@ import { describe, expect, test } from 'vitest';
 
 import type { Route } from '../../src/http/request/route.ts';
 import { methodsOf, ROUTES } from '../../src/http/routes/routes.ts';
-import { serve, Wire } from './wire.ts';
+import { serve, shareServer, Wire } from './wire.ts';
 import type { Served } from './wire.ts';
 
 /** Queries without which a call is refused. */
@@ -197,6 +197,8 @@ describe('browsers', () => {
 
 // Methods, bodies, caches.
 
+const serveShared = shareServer();
+
 /** Answer without the parts that change each time: /metrics counts its own requests. */
 function comparable({ status, headers }: Head): unknown {
   const { date: _date, 'content-length': length, ...rest } = headers;
@@ -204,7 +206,7 @@ function comparable({ status, headers }: Head): unknown {
 }
 
 test.each(readable)('HEAD $path: the headers of GET', async (route) => {
-  const { port, put } = await serve();
+  const { port, put } = await serveShared();
   await put('/v1/kv/a', 'x');
   const target = targetOf(route);
   const headers = { 'x-request-id': 'r' };
@@ -249,7 +251,7 @@ test.each(withBody)('Expect: 100-continue, $method $path: up to its limit, else 
 });
 
 test.each(calls)('caches, $method $path: may store answers with an ETag, and no errors', async (route) => {
-  const { port, put } = await serve();
+  const { port, put } = await serveShared();
   await put('/v1/kv/a', 'x');
   const target = targetOf(route);
   const answers = [await headOf(port, route.method, target), await headOf(port, route.method, `${target}?nonsense=1`)];

@@ -4,11 +4,21 @@ import { describe, expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import type { ShardMap, ShardSyncAnswer } from '../../src/api/shards.ts';
 import { shardOf } from '../../src/shard/hash.ts';
-import { eventually, serve } from './wire.ts';
+import { FIRST_GRANT_MS } from './fake-node.ts';
+import { eventually, serve, shareServer } from './wire.ts';
 import type { Answer, Served } from './wire.ts';
+
+const serveShared = shareServer();
 
 function putJson({ put }: Served, target: string, body: object): Promise<Answer> {
   return put(target, JSON.stringify(body), { 'content-type': 'application/json' });
+}
+
+/** Joins instances to the space `a`, and returns their leases. */
+async function join({ node }: Served, ...names: string[]): Promise<string[]> {
+  return (await Promise.all(names.map((name) => node.shards.join('a', { name, shards: 64 })))).map(
+    ({ lease }) => lease,
+  );
 }
 
 function mapOf(answer: Answer): ShardMap {
@@ -70,34 +80,38 @@ test('an instance, from its join to its end', async () => {
   const joining = { name: 'shop-1', address: 'h:1', appVersion: '1.4.2', weight: 2, ttl: '9s', drainTimeout: '2s' };
   const joined = await post('/v1/shards/orders/instances', { ...joining, shards: 64 });
   const { version } = mapOf(await send('/v1/shards/orders'));
+  const lease = joined.json['lease'] as string;
+  const time = 1_700_000_000_000;
   expect([joined.status, joined.json]).toEqual([
     201,
-    { name: 'shop-1', lease: '61', ttlMs: 9000, shards: 64, version, drainTimeoutMs: 2000 },
+    { name: 'shop-1', lease, ttlMs: 9000, shards: 64, version, drainTimeoutMs: 2000, time, clockMs: time },
   ]);
-  await post('/v1/shards/orders/instances', { name: 'shop-2' });
+  await node.pass(FIRST_GRANT_MS);
+  const second = (await post('/v1/shards/orders/instances', { name: 'shop-2' })).json['lease'];
   const shard = shardOf('42', 64);
   const owner = (await send('/v1/shards/orders/owner?key=42')).json;
   const { token } = mapOf(await send('/v1/shards/orders')).owners[shard]!;
-  expect(owner).toMatchObject({ shard, instance: 'shop-1', lease: '61', address: 'h:1', token });
+  expect(owner).toMatchObject({ shard, instance: 'shop-1', lease, address: 'h:1', token });
   expect((await post('/v1/shards/orders/move', { shard, to: 'shop-2' })).json).toEqual({ moved: true });
   const sync = async (released?: object[]): Promise<ShardSyncAnswer> => {
-    const answer = await post('/v1/shards/orders/instances/shop-1/sync', { lease: '61', seenVersion: 7, released });
+    const answer = await post('/v1/shards/orders/instances/shop-1/sync', { lease, seenVersion: 7, released });
     expect(answer.status).toBe(200);
     return answer.json as unknown as ShardSyncAnswer;
   };
-  expect(await sync()).toMatchObject({ ttlMs: 5000, draining: [{ shard, token }] });
+  expect(await sync()).toMatchObject({ ttlMs: 9000, draining: [{ shard, token }] });
   const after = await sync([{ shard, token }]);
   expect([after.owned.length, after.draining]).toEqual([63, []]);
   expect((await send('/v1/shards/orders/owner?key=42')).json).toMatchObject({ instance: 'shop-2', address: null });
   const left = await send('/v1/shards/orders/instances/shop-1', { method: 'DELETE' });
   expect([left.status, left.json]).toEqual([200, { left: true }]);
-  expect(node.calls.at(-1)).toMatchObject({ method: 'shards.leave', args: ['orders', '61'] });
+  expect(node.calls.at(-1)).toMatchObject({ method: 'shards.leave', args: ['orders', lease] });
   expect((await sync()).draining).toHaveLength(63);
   const dead = await send('/v1/shards/orders/instances/shop-1?abandon=true', { method: 'DELETE' });
   expect(dead.json).toEqual({ left: true });
+  await node.pass(FIRST_GRANT_MS);
   const last = mapOf(await send('/v1/shards/orders'));
   expect(last.instances.map(({ name }) => name)).toEqual(['shop-2']);
-  expect(last.owners.every(({ lease }) => lease === '62')).toBe(true);
+  expect(last.owners.every((each) => each.lease === second)).toBe(true);
 });
 
 test('the shard of a key without an owner', async () => {
@@ -124,40 +138,42 @@ test('an instance without a name gets one, and the same one when the join is rep
 
 describe('the lease of another instance', () => {
   test('is refused by a sync, also at a node that has not seen the join', async () => {
-    const { node, post } = await serve();
-    await node.shards.join('a', { name: 'one', shards: 64 });
-    await post('/v1/shards/a/instances', { name: 'two' });
+    const http = await serve();
+    const { node, post } = http;
+    const [one] = await join(http, 'one');
+    const two = (await post('/v1/shards/a/instances', { name: 'two' })).json['lease'];
     for (const [lease, name] of [
-      ['61', 'two'],
-      ['62', 'one'],
-    ]) {
+      [one, 'two'],
+      [two, 'one'],
+    ] as const) {
       const answer = await post(`/v1/shards/a/instances/${name}/sync`, { lease, seenVersion: 0 });
       expect(answer.json).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', field: 'lease' });
       // The caller may not be allowed to read the space of the other instance.
       expect(answer.json['detail']).toBe(`field "lease" belongs to another instance than "${name}"`);
     }
     expect(node.calls.map(({ method }) => method)).not.toContain('shards.sync');
-    expect((await post('/v1/shards/a/instances/one/sync', { lease: '61', seenVersion: 0 })).status).toBe(200);
-    const gone = await post('/v1/shards/a/instances/one/sync', { lease: '7', seenVersion: 0 });
+    expect((await post('/v1/shards/a/instances/one/sync', { lease: one, seenVersion: 0 })).status).toBe(200);
+    const gone = await post('/v1/shards/a/instances/one/sync', { lease: '777', seenVersion: 0 });
     expect([gone.status, gone.json['code']]).toEqual([410, 'ERR_LEASE_NOT_FOUND']);
   });
 
   test('is looked up once, not with every sync', async () => {
     const { node, post } = await serve();
-    await node.shards.join('a', { name: 'one', shards: 64 });
-    for (let i = 0; i < 3; i++) await post('/v1/shards/a/instances/one/sync', { lease: '61', seenVersion: 0 });
+    const { lease } = await node.shards.join('a', { name: 'one', shards: 64 });
+    for (let i = 0; i < 3; i++) await post('/v1/shards/a/instances/one/sync', { lease, seenVersion: 0 });
     expect(node.calls.filter(({ method }) => method === 'shards.get')).toHaveLength(1);
   });
 
   test('is refused when an instance leaves', async () => {
-    const { node, send } = await serve();
-    for (const name of ['one', 'two', 'two']) await node.shards.join('a', { name, shards: 64 });
-    const leave = (target: string): Promise<Answer> => send(`/v1/shards/a/instances/${target}`, { method: 'DELETE' });
-    expect((await leave('one?lease=62')).json).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', field: 'lease' });
+    const http = await serve();
+    const [, older, newer] = await join(http, 'one', 'two', 'two');
+    const leave = (target: string): Promise<Answer> =>
+      http.send(`/v1/shards/a/instances/${target}`, { method: 'DELETE' });
+    expect((await leave(`one?lease=${older}`)).json).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', field: 'lease' });
     const ambiguous = await leave('two');
     expect(ambiguous.json).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', option: 'lease' });
-    expect(ambiguous.json['detail']).toContain('62, 63');
-    expect((await leave('two?lease=62')).json).toEqual({ left: true });
+    expect(ambiguous.json['detail']).toContain(`${older}, ${newer}`);
+    expect((await leave(`two?lease=${older}`)).json).toEqual({ left: true });
     expect((await leave('two')).json).toEqual({ left: true });
     expect((await leave('three')).json).toEqual({ left: false });
     expect((await leave('two?lease=x')).json).toMatchObject({ option: 'lease' });
@@ -177,7 +193,7 @@ test('a stream has the whole map, and then the changes', async () => {
   await node.shards.join('a', { name: 'one' });
   await stream.until(({ data }) => data.length === 3);
   expect(stream.data[2]).toMatchObject({ since: whole.version, instances: [{ name: 'one' }] });
-  node.shards.closed.abort();
+  node.endStreams();
   await stream.until(({ ended }) => ended);
   expect(JSON.parse(stream.events.at(-1)!.data!)).toMatchObject({ code: 'ERR_CLOSED' });
 });
@@ -193,25 +209,26 @@ test('a client that hangs up ends its watch', async () => {
   const { node, listen } = await serve();
   const stream = await listen('/v1/shards/a', { accept: 'text/event-stream' });
   await stream.until(({ data }) => data.length === 1);
-  expect(node.shards.watchers).toBe(1);
+  expect(node.openStreams.size).toBe(1);
   stream.close();
-  await eventually(() => node.shards.watchers === 0);
+  await eventually(() => node.openStreams.size === 0);
 });
 
 test('a sync releases all shards of the largest space', async () => {
   const { node, post } = await serve();
-  await node.shards.join('a', { name: 'one', shards: 16_384 });
+  const { lease } = await node.shards.join('a', { name: 'one', shards: 16_384 });
+  await node.pass(FIRST_GRANT_MS);
   const { owners } = await node.shards.get('a');
   const released = owners.map(({ shard, token }) => ({ shard, token }));
-  const answer = await post('/v1/shards/a/instances/one/sync', { lease: '61', seenVersion: 1, released });
+  const answer = await post('/v1/shards/a/instances/one/sync', { lease, seenVersion: 1, released });
   expect(answer.status).toBe(200);
 });
 
 test('loads and earlier owners of shards', async () => {
   const { node, send, post } = await serve();
-  await post('/v1/shards/a/instances', { name: 'one' });
-  await post('/v1/shards/a/instances/one/sync', { lease: '61', seenVersion: 1, loads: { 17: 2.5 } });
-  expect(node.calls.at(-1)!.args).toEqual(['a', { lease: '61', seenVersion: 1, loads: { 17: 2.5 } }]);
+  const { lease } = (await post('/v1/shards/a/instances', { name: 'one' })).json;
+  await post('/v1/shards/a/instances/one/sync', { lease, seenVersion: 1, loads: { 17: 2.5 } });
+  expect(node.calls.at(-1)!.args).toEqual(['a', { lease, seenVersion: 1, loads: { 17: 2.5 } }]);
   expect((await send('/v1/shards/a/load')).json).toEqual({ loads: [12.5, 0, null] });
   const { json } = await send('/v1/shards/a/history?shard=17');
   expect(json).toMatchObject({ owners: [{ instance: 'shop-1', lease: '61', end: 'left' }] });
@@ -269,7 +286,7 @@ test.each<[string, string, string, object]>([
   ['to', 'POST', '/move', { shard: 1, to: '' }],
   ['paused', 'POST', '/pause', { paused: true }],
 ])('field %s at fault: %s %s %j', async (field, method, path, body) => {
-  const { node, send } = await serve();
+  const { node, send } = await serveShared();
   const headers = { 'content-type': 'application/json' };
   const answer = await send(`/v1/shards/a${path}`, { method, headers, body: JSON.stringify(body) });
   expect(answer.status).toBe(400);
@@ -309,10 +326,10 @@ test.each([
 
 test('names of spaces and instances are decoded once', async () => {
   const { node, post } = await serve();
-  await post('/v1/shards/a%2Fb/instances', { name: 'x/y' });
+  const { lease } = (await post('/v1/shards/a%2Fb/instances', { name: 'x/y' })).json;
   expect(node.calls.at(-1)).toMatchObject({ args: ['a/b'], options: { name: 'x/y' } });
-  await post('/v1/shards/a%2Fb/instances/x%2Fy/sync', sync);
-  expect(node.calls.at(-1)).toMatchObject({ method: 'shards.sync', args: ['a/b', sync] });
+  await post('/v1/shards/a%2Fb/instances/x%2Fy/sync', { ...sync, lease });
+  expect(node.calls.at(-1)).toMatchObject({ method: 'shards.sync', args: ['a/b', { ...sync, lease }] });
 });
 
 describe('the condition of a transaction that an instance owns a shard', () => {
@@ -336,7 +353,7 @@ describe('the condition of a transaction that an instance owns a shard', () => {
     ['value', { ...owned, value: '7' }],
     ['key', { ...owned, key: 'a' }],
   ])('field %s at fault: %j', async (field, condition) => {
-    const { node, post } = await serve();
+    const { node, post } = await serveShared();
     const answer = await post('/v1/txn', { if: [condition] });
     expect(answer.json).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', field: `if[0].${field}` });
     expect(node.calls).toEqual([]);

@@ -3,7 +3,9 @@ import { expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import type { KvEntry } from '../../src/kv/types.ts';
 import type { TxnRequest } from '../../src/api/coordination.ts';
-import { serve } from './wire.ts';
+import { serve, shareServer } from './wire.ts';
+
+const serveShared = shareServer();
 
 const entry = (key: string, value: string | Uint8Array): KvEntry => ({
   key,
@@ -36,16 +38,16 @@ test('both ways, over the wire', async () => {
   };
   const done = await post('/v1/txn', sell);
   expect(done.status).toBe(200);
-  expect(done.headers).toMatchObject({ 'content-type': 'application/json', 'x-revision': '2' });
+  expect(done.headers).toMatchObject({ 'content-type': 'application/json', 'x-revision': '3' });
   expect(done.json).toMatchObject({
     succeeded: true,
-    revision: 2,
+    revision: 3,
     responses: [{ put: { prev: { key: 'stock/7', value: '3' } } }, { put: {} }],
   });
   expect((await post('/v1/txn', sell)).json).toMatchObject({
     succeeded: false,
-    revision: 2,
-    responses: [{ get: { key: 'stock/7', value: '2', modRevision: 2 } }],
+    revision: 3,
+    responses: [{ get: { key: 'stock/7', value: '2', modRevision: 3 } }],
   });
 });
 
@@ -246,7 +248,7 @@ test.each<[string, unknown]>([
   ['then[0].range.keysOnly', then({ range: { prefix: 'a', keysOnly: 1 } })],
   ['then[0].range.countOnly', then({ range: { prefix: 'a', countOnly: true } })],
 ])('field %s at fault', async (field, body) => {
-  const { node, post } = await serve();
+  const { node, post } = await serveShared();
   const answer = await post('/v1/txn', body);
   expect(answer.status).toBe(400);
   expect(answer.json).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', outcome: 'none', field });

@@ -7,7 +7,7 @@ import type { NodeAccess } from '../../src/api/access.ts';
 import type { WatchBatch, WatchOptions } from '../../src/api/coordination.ts';
 import { NEEDS_LEADER } from '../../src/api/needs-leader.ts';
 import { LAZILY } from '../../src/node/api/watch/long-batch.ts';
-import { FakeWatch } from './fake-coordination.ts';
+import { FakeWatch } from './fake-watch.ts';
 import { FakeNode } from './fake-node.ts';
 import { eventually, serve, Wire } from './wire.ts';
 
@@ -45,7 +45,7 @@ test('the events as a client parses them', async () => {
     'x-accel-buffering': 'no',
     'x-content-type-options': 'nosniff',
     'x-group': '1',
-    'x-revision': '0',
+    'x-revision': '1',
     'x-raft-term': '3',
     'x-served-by': 'n1',
     'x-request-id': 'r-1',

@@ -2,7 +2,7 @@
 import http from 'node:http';
 import net from 'node:net';
 
-import { onTestFinished } from 'vitest';
+import { afterAll, onTestFinished } from 'vitest';
 
 import type { ServeOptions } from '../../src/http/options.ts';
 import { startHttp } from '../../src/http/server.ts';
@@ -41,8 +41,20 @@ const ANY_DELAY_MS = 60_000;
 
 /** Starts a server with a fake node, which ends with the test. */
 export async function serve(options: ServeOptions = {}, node = new FakeNode()): Promise<Served> {
+  const served = await start(options, node);
+  onTestFinished(() => served.server.close({ drainTimeoutMs: 0 }));
+  return served;
+}
+
+/** Returns a `serve` whose callers share one server, for tests that need no particular state. */
+export function shareServer(): () => Promise<Served> {
+  let served: Promise<Served> | undefined;
+  afterAll(async () => await (await served)?.server.close({ drainTimeoutMs: 0 }));
+  return () => (served ??= start({}, new FakeNode()));
+}
+
+async function start(options: ServeOptions, node: FakeNode): Promise<Served> {
   const server = await startHttp(node, { port: 0, maxEventLoopDelayMs: ANY_DELAY_MS, ...options });
-  onTestFinished(() => server.close({ drainTimeoutMs: 0 }));
   const port = Number(new URL(server.url).port);
   const call = (target: string, sent?: Sent): Promise<Answer> => send(port, target, sent);
   return {

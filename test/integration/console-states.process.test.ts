@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import type { ClusterInfo, ListOptions, MemberInfo } from '../../src/api/kvorum-node.ts';
 import type { EventsOptions } from '../../src/api/inspect.ts';
-import { FakeNode } from '../http/fake-node.ts';
+import { FakeNode, FIRST_GRANT_MS } from '../http/fake-node.ts';
 import type { Served } from '../http/wire.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
 import { needs } from '../needs.ts';
@@ -191,7 +191,7 @@ test('a change that needs an upgrade says how to finish it', async () => {
 
 /** Stores a run as `kvorum/kit` does, with the timer of a run that works. */
 async function putRun({ node, put }: Served, id: string, record: object, steps: Readonly<Record<string, object>>) {
-  // The fake node has no folders of its own.
+  // The service idle has no keys.
   node.script.set('list', (...args) => {
     const { prefix, delimiter } = args.at(-1) as ListOptions;
     const folders = ['kit/s/idle/', 'kit/s/orders/'].map((each) => ({ prefix: each, count: 1 }));
@@ -213,6 +213,7 @@ test('a run has its steps on one time axis, and an owner', async () => {
   const served = await serveMember();
   const { node, post, server } = served;
   await post('/v1/shards/orders/instances', { name: 'shop-1' });
+  await node.pass(FIRST_GRANT_MS);
   // The clock of this node differs from the one of the browser.
   const at = (await node.inspect.stats()).timeMs - 60_000;
   await putRun(
@@ -339,6 +340,7 @@ test('lists show no waiter of a lock without one, and no activity of a space wit
   node.script.set('inspect.locks', () => ({ ...answer, locks }));
   expect((await put('/v1/shards/idle', '{}', { 'content-type': 'application/json' })).status).toBe(201);
   await post('/v1/shards/orders/instances', { name: 'shop-1' });
+  await node.pass(FIRST_GRANT_MS);
   const { page } = await open(`${server.url}/#/locks`);
   await page.getByText('billing-2').first().waitFor();
   for (const { name, waiting } of locks) {
@@ -431,7 +433,9 @@ test('each address opens directly, without an error', async () => {
   const json = { 'content-type': 'application/json' };
   await put('/v1/services/pay/a', '{"address":"h:1"}', json);
   await put(`/v1/services/pay/${LONG}`, instance, json);
+  await served.node.leaseGrantAs({ id: '41', ttlMs: 60_000 });
   await post('/v1/shards/orders/instances', { name: LONG });
+  await served.node.pass(FIRST_GRANT_MS);
   await post('/v1/locks/a%20lock/acquire', { owner: 'me' });
   await post(`/v1/locks/${LONG}/acquire`, { owner: LONG });
   await post('/v1/elections/relay/campaign', { owner: LONG, value: LONG });

@@ -28,7 +28,7 @@ const MAX_SHOWN_LENGTH = 1000;
 /** Writes the sources of a commit into `directory`. They use the packages of this checkout. */
 function checkOut(commit: string, directory: string): void {
   const archive = path.join(directory, 'sources.tar');
-  execFileSync('git', ['archive', '--output', archive, commit, 'src', 'test/http', 'package.json'], { cwd: ROOT });
+  execFileSync('git', ['archive', '--output', archive, commit, 'src', 'package.json'], { cwd: ROOT });
   execFileSync('tar', ['-xf', archive], { cwd: directory });
   symlinkSync(path.join(ROOT, 'node_modules'), path.join(directory, 'node_modules'));
 }

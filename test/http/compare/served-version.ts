@@ -1,10 +1,10 @@
-/** The HTTP API of one checkout in this process, in front of its fake node, without a socket. */
+/** The HTTP API of one checkout in this process, in front of a fake node, without a socket. */
 import path from 'node:path';
 import { Duplex } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 
 import type * as app from '../../../src/http/app.ts';
-import type * as fake from '../fake-node.ts';
+import { FakeNode } from '../fake-node.ts';
 
 /** Turns of the event loop after which a request counts as waiting. The fake node needs few. */
 const MAX_TURNS = 40;
@@ -36,7 +36,7 @@ export class MemorySocket extends Duplex {
 }
 
 export interface ServedVersion {
-  readonly node: fake.FakeNode;
+  readonly node: FakeNode;
   /** Opens a connection. `push` sends a request, and `onWrite` gets the bytes of the answers. */
   connect(onWrite: (chunks: readonly Buffer[]) => void): MemorySocket;
   /** Returns the answer without its date; an empty text if the request waits. */
@@ -45,10 +45,11 @@ export interface ServedVersion {
 }
 
 export async function serveVersion(root: string): Promise<ServedVersion> {
-  const load = async (file: string): Promise<unknown> => await import(pathToFileURL(path.join(root, file)).href);
-  const { createApp } = (await load('src/http/app.ts')) as typeof app;
-  const { FakeNode } = (await load('test/http/fake-node.ts')) as typeof fake;
+  const { createApp } = (await import(pathToFileURL(path.join(root, 'src/http/app.ts')).href)) as typeof app;
+  // Both versions get the node of this checkout, with the lease that most requests name.
   const node = new FakeNode();
+  await node.leaseGrantAs({ id: '41', ttlMs: 15_000 });
+  node.calls.length = 0;
   // A busy machine must not make one version refuse requests.
   const { app: server, serverContext } = createApp(node, { maxEventLoopDelayMs: Number.MAX_SAFE_INTEGER });
   await server.ready();

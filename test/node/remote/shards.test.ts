@@ -7,7 +7,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { KvorumError } from '../../../src/errors.ts';
 import { GROUP_CALLS } from '../../../src/api/call-table.ts';
 import type { ShardUpdate } from '../../../src/api/shards.ts';
-import { FakeNode } from '../../http/fake-node.ts';
+import { FakeNode, FIRST_GRANT_MS } from '../../http/fake-node.ts';
 import { wireTo } from './wire.ts';
 import type { Wire } from './wire.ts';
 
@@ -27,19 +27,29 @@ function lastCall(): unknown[] {
 
 test('every call, with its arguments there and its answer back', async () => {
   const { shards } = wire.remote;
-  const settings = { drainTimeoutMs: 1, stabilizationMs: 2, maxMovingRatio: 0.5, paused: true };
+  const settings = { drainTimeoutMs: 1, stabilizationMs: 2000, maxMovingRatio: 0.5, paused: true };
   const once = { key: 'k' };
+  const [joinOnce, moveOnce, leaveOnce, deleteOnce] = ['j', 'm', 'l', 'd'].map((key) => ({ once: { key } }));
   expect(await shards.create('a', { shards: 64, ...settings, once, timeoutMs: 900 })).toMatchObject({ created: true });
   expect(lastCall()).toEqual(['shards.create', 'a', { shards: 64, ...settings, once, timeoutMs: 900 }]);
-  expect(await shards.configure('a', { paused: false }, { timeoutMs: 800 })).toEqual({ revision: 0 });
+  expect(await shards.configure('a', { paused: false }, { timeoutMs: 800 })).toEqual({ revision: 1 });
   expect(lastCall()).toEqual(['shards.configure', 'a', { paused: false }, { timeoutMs: 800 }]);
-  const joining = { address: 'h:1', appVersion: '1.2', weight: 3, ttlMs: 9000, drainTimeoutMs: 70, shards: 64, once };
+  const joining = {
+    address: 'h:1',
+    appVersion: '1.2',
+    weight: 3,
+    ttlMs: 9000,
+    drainTimeoutMs: 70,
+    shards: 64,
+    ...joinOnce,
+  };
   const first = await shards.join('a', { name: 'one', ...joining });
   expect(lastCall()).toEqual(['shards.join', 'a', { name: 'one', ...joining }]);
   expect(first).toMatchObject({ ttlMs: 9000, shards: 64, drainTimeoutMs: 70 });
+  await node.pass(FIRST_GRANT_MS);
   const second = await shards.join('a', { name: 'two' });
-  expect(await shards.move('a', { shard: 7, to: 'two' }, { once })).toEqual({ revision: 0 });
-  expect(lastCall()).toEqual(['shards.move', 'a', { shard: 7, to: 'two' }, { once }]);
+  expect(await shards.move('a', { shard: 7, to: 'two' }, moveOnce)).toEqual({ revision: 1 });
+  expect(lastCall()).toEqual(['shards.move', 'a', { shard: 7, to: 'two' }, moveOnce]);
   expect(await shards.list({ timeoutMs: 700 })).toEqual(await node.shards.list());
   const map = await shards.get('a', { timeoutMs: 600 });
   expect(map).toEqual(await node.shards.get('a'));
@@ -56,13 +66,13 @@ test('every call, with its arguments there and its answer back', async () => {
   expect(await shards.sync('a', renewal)).toEqual(synced);
   await shards.sync('a', { ...renewal, leaving: true });
   expect(lastCall()).toEqual(['shards.sync', 'a', { ...renewal, leaving: true }, {}]);
-  expect(await shards.leave('a', second.lease, { once })).toEqual({ revision: 0, left: true });
-  expect(lastCall()).toEqual(['shards.leave', 'a', second.lease, { once }]);
+  expect(await shards.leave('a', second.lease, leaveOnce)).toEqual({ revision: 1, left: true });
+  expect(lastCall()).toEqual(['shards.leave', 'a', second.lease, leaveOnce]);
   await shards.leave('a', first.lease, { abandon: true });
   expect(lastCall()).toEqual(['shards.leave', 'a', first.lease, { abandon: true }]);
   await expect(shards.delete('a')).rejects.toMatchObject({ code: 'ERR_SHARDS_IN_USE' });
-  expect(await shards.delete('b', { once })).toEqual({ revision: 0, deleted: false });
-  expect(lastCall()).toEqual(['shards.delete', 'b', { once }]);
+  expect(await shards.delete('b', deleteOnce)).toEqual({ revision: 1, deleted: false });
+  expect(lastCall()).toEqual(['shards.delete', 'b', deleteOnce]);
 });
 
 test('a map with every field set and with none arrives as it was', async () => {
@@ -91,7 +101,7 @@ test('a watch gets the whole map, and then the changes', async () => {
   const next = async (): Promise<ShardUpdate> => (await watch.next()).value as ShardUpdate;
   expect(await next()).toMatchObject({ shards: 0, since: null });
   expect(lastCall()).toEqual(['shards.watch', 'a', { timeoutMs: 900 }]);
-  await node.shards.create('a', { shards: 64 });
+  await node.shards.create('a', { shards: 64, stabilizationMs: 0 });
   const whole = await next();
   expect(whole).toEqual({ ...(await node.shards.get('a')), since: null, left: [] });
   const { lease } = await node.shards.join('a', { name: 'one' });
@@ -99,7 +109,7 @@ test('a watch gets the whole map, and then the changes', async () => {
   expect(joined).toMatchObject({ since: whole.version, instances: [{ lease }], left: [] });
   expect(joined.owners).toHaveLength(64);
   await node.shards.move('a', { shard: 3, to: 'one' });
-  expect(await next()).toMatchObject({ since: joined.version, instances: [], owners: [{ shard: 3, draining: true }] });
+  expect(await next()).toMatchObject({ since: joined.version, instances: [], owners: [{ shard: 3, pinned: true }] });
   watch.close();
   await expect.poll(() => wire.session.streams).toBe(0);
 });
