@@ -9,6 +9,7 @@ import { CLIENT_OPTIONS, connectionOf, KEY_ENCODING_OPTION } from '../connection
 import { EXIT, UsageError } from '../exit.ts';
 import { option, type Options, type Values } from '../options.ts';
 import { filePath, flag, integer, moment, text } from '../parse.ts';
+import { limitYoungGeneration } from '../process/young-generation.ts';
 import type { Past } from '../undo/undo-run.ts';
 
 const OPTIONS = {
@@ -80,7 +81,6 @@ export const undo: CommandDeclaration<typeof OPTIONS> = {
     const { ask } = await import('../question.ts');
     const { changesIn } = await import('../undo/undo-plan.ts');
     const { runUndo } = await import('../undo/undo-run.ts');
-    const { limitYoungGeneration } = await import('../process/young-generation.ts');
     limitYoungGeneration();
     const isText = values.output === 'text';
     const counts = await withClient(values, async (client) => {
