@@ -1,7 +1,7 @@
 /** The clusters that a `kvorum kit` command works on: one cluster, or all cells of a set. */
 import type { Client } from '../src/client/index.ts';
 import { KvorumError } from '../src/errors.ts';
-import { cellOfKey } from '../src/kit/cells/cell-of-shard.ts';
+import { cellOfKey } from '../src/kit/cells/cell-place.ts';
 import { SHARDS } from '../src/kit/keys.ts';
 import { shardCountOf, unlessForbidden } from '../src/kit/names/known-names.ts';
 import { EXIT, exitCodeOf } from './exit.ts';

@@ -1,7 +1,7 @@
 /** Scenario `cell-killed`: all nodes of a cell are killed, while the other cells go on. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { cellOfKey } from '../../src/kit/cells/cell-of-shard.ts';
+import { cellOfKey } from '../../src/kit/cells/cell-place.ts';
 import { namesOf, unreadyInstances, until } from './operations.ts';
 import type { Shop } from './shop.ts';
 import type { Stage } from './stage.ts';

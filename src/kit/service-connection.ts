@@ -5,7 +5,7 @@ import { parseCells } from '../client/cells/cell-list.ts';
 import { isCells } from '../client/cells/cells.ts';
 import { fromEnvironment } from '../client/from-environment.ts';
 import { KvorumError } from '../errors.ts';
-import { CELL_COUNTS } from './cells/cell-of-shard.ts';
+import { CELL_COUNTS } from './cells/cell-place.ts';
 import { startOwnNode } from './own-node.ts';
 import type { ServiceOptions } from './service-options.ts';
 

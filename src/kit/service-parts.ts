@@ -13,7 +13,7 @@ import { Caches } from './calls/caches.ts';
 import { HttpClients } from './calls/http-clients.ts';
 import { RateLimits } from './calls/rate-limits.ts';
 import { mergeCellMetrics, metricsOfCell } from './cells/cell-metrics.ts';
-import { cellOfKey, hasShard } from './cells/cell-of-shard.ts';
+import { cellOfKey, hasShard } from './cells/cell-place.ts';
 import { SettingCopier } from './cells/setting-copies.ts';
 import { TopicCheck } from './cells/topic-layout.ts';
 import { Flows } from './flow/flows.ts';

@@ -2,7 +2,7 @@
 import type { Client, ClientEnvironment, Shard, ShardInstance } from '../client/index.ts';
 import type { KvorumError } from '../errors.ts';
 import type { ActiveTracer } from '../tracing.ts';
-import type { CellInSet } from './cells/cell-of-shard.ts';
+import type { CellInSet } from './cells/cell-place.ts';
 import type { Database } from './database/types.ts';
 import type { KitMetrics } from './health/metrics.ts';
 import type { ServiceKeys } from './keys.ts';

@@ -86,7 +86,7 @@ export const FOLDERS: Readonly<Record<string, readonly (string | readonly string
     'schema',
     'database',
     // The context of all parts, the types of its fields, and the loops that take it.
-    ['types.ts', 'cells/cell-of-shard.ts', 'health/metrics.ts', 'keep-trying.ts', 'follow-prefix.ts'],
+    ['types.ts', 'cells/cell-place.ts', 'health/metrics.ts', 'keep-trying.ts', 'follow-prefix.ts'],
     'health',
     // Readers of what services have declared, which need only a client.
     ['setting/declarations.ts', 'topic/topic-list.ts', 'names'],

@@ -8,7 +8,7 @@ import { z } from 'zod';
 import type { Cells } from '../../src/client/index.ts';
 import { initCells } from '../../src/client/cells/init-cells.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { cellOfKey } from '../../src/kit/cells/cell-of-shard.ts';
+import { cellOfKey } from '../../src/kit/cells/cell-place.ts';
 import { service, topic } from '../../src/kit/index.ts';
 import type { Service } from '../../src/kit/index.ts';
 import { listParked } from '../../src/kit/topic/inspection.ts';

@@ -4,7 +4,7 @@
  */
 import { owned } from '../../client/index.ts';
 import type { Guard, Shard } from '../../client/index.ts';
-import type { CellInSet } from './cell-of-shard.ts';
+import type { CellInSet } from './cell-place.ts';
 
 /**
  * Begins the names of fences in the database. Tokens of different clusters are not comparable, so a

@@ -5,7 +5,7 @@
 import { KvorumError } from '../../errors.ts';
 import type { Sql } from '../database/types.ts';
 import type { KitContext } from '../types.ts';
-import { nameInCell } from './cell-of-shard.ts';
+import { nameInCell } from './cell-place.ts';
 import { FENCE_SCOPE } from './cell-shard.ts';
 
 /** Rows of the outbox that the cluster lacks. $1: the service, $2: the published position. */

@@ -7,7 +7,7 @@ import type { Shard } from '../../client/index.ts';
 import { pause } from '../../client/environment.ts';
 import type { Settings } from '../setting/settings.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
-import { firstShardOf } from './cell-of-shard.ts';
+import { firstShardOf } from './cell-place.ts';
 import { ownedShard } from './cell-shard.ts';
 
 /** Interval at which the values in memory are compared with the written copies. */

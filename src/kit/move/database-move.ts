@@ -2,7 +2,7 @@
 import { json } from '../../client/index.ts';
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { cellsOfSet, nameInCell } from '../cells/cell-of-shard.ts';
+import { cellsOfSet, nameInCell } from '../cells/cell-place.ts';
 import { FENCE_SCOPE } from '../cells/cell-shard.ts';
 import { hasClusterRows, layoutName, storedLayout } from '../cells/database-layout.ts';
 import { movesName } from '../cells/late-rows.ts';

@@ -3,7 +3,7 @@
  * names one. A key of no listed kind stops the move, so it cannot be left behind unnoticed.
  */
 import { KvorumError } from '../../errors.ts';
-import { cellOfKey, cellOfShard } from '../cells/cell-of-shard.ts';
+import { cellOfKey, cellOfShard } from '../cells/cell-place.ts';
 import { SERVICE_KINDS, SHARDS, TOPIC_KINDS } from '../keys.ts';
 import { nameOfPart } from '../names/known-names.ts';
 import type { TopicPublisher, LastEvent } from '../topic/topic-list.ts';

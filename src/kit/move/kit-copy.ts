@@ -2,7 +2,7 @@
 import { bytes, get, json } from '../../client/index.ts';
 import type { Client, Entry } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { cellOfKey, cellOfShard } from '../cells/cell-of-shard.ts';
+import { cellOfKey, cellOfShard } from '../cells/cell-place.ts';
 import { inParallel } from '../in-parallel.ts';
 import { endOf, ServiceKeys, TopicKeys } from '../keys.ts';
 import { listTopicNames, servicesOfTopic } from '../names/known-names.ts';

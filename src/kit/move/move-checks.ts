@@ -1,7 +1,7 @@
 /** Checks that a move is possible. Each refusal says what to do. */
 import type { Client } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { CELL_COUNTS } from '../cells/cell-of-shard.ts';
+import { CELL_COUNTS } from '../cells/cell-place.ts';
 import { counted } from '../start-move/drain-check.ts';
 import { closedSize, readMovedMark } from '../cells/moved-mark.ts';
 import { spaceOf } from '../cells/service-space.ts';

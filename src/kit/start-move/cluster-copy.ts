@@ -11,7 +11,7 @@ import type { StoredPosition } from '../topic/subscriber/stored-progress.ts';
 import { servicesOfTopic } from '../names/known-names.ts';
 import { readTopic, registrationOf } from '../topic/topic-list.ts';
 import type { KitContext } from '../types.ts';
-import { cellOfKey, hasShard, shardsOf } from '../cells/cell-of-shard.ts';
+import { cellOfKey, hasShard, shardsOf } from '../cells/cell-place.ts';
 import type { ServiceTopics } from '../cells/topic-layout.ts';
 
 /** Entries that are in memory at a time. */

@@ -5,7 +5,7 @@ import { json, put } from '../../client/index.ts';
 import type { Shard } from '../../client/index.ts';
 import { warn } from '../../client/warning.ts';
 import { KvorumError } from '../../errors.ts';
-import { firstShardOf } from '../cells/cell-of-shard.ts';
+import { firstShardOf } from '../cells/cell-place.ts';
 import { TopicKeys } from '../keys.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import type { JsonSchema } from '../schema/event-schema.ts';

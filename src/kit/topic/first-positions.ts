@@ -3,7 +3,7 @@
  * to the cluster. So a subscriber continues where it was if the cluster is new.
  */
 import { json, missing, put } from '../../client/index.ts';
-import { shardsOf } from '../cells/cell-of-shard.ts';
+import { shardsOf } from '../cells/cell-place.ts';
 import type { Database } from '../database/types.ts';
 import { TopicKeys } from '../keys.ts';
 import type { KitContext } from '../types.ts';

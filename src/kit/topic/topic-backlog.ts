@@ -9,7 +9,7 @@ import { pause } from '../../client/environment.ts';
 import { bytes, json } from '../../client/index.ts';
 import type { Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { shardsOf } from '../cells/cell-of-shard.ts';
+import { shardsOf } from '../cells/cell-place.ts';
 import { inParallel } from '../in-parallel.ts';
 import { endOf, TopicKeys } from '../keys.ts';
 import type { KitContext, StoredEvent } from '../types.ts';

@@ -6,7 +6,7 @@
  * it for an event. The column `topic` has the name, and `position` is -1 - SHARD.
  */
 import type { Shard } from '../../client/index.ts';
-import { nameInCell } from '../cells/cell-of-shard.ts';
+import { nameInCell } from '../cells/cell-place.ts';
 import type { Database, Sql } from '../database/types.ts';
 import { inParallel } from '../in-parallel.ts';
 import type { KitContext } from '../types.ts';

@@ -10,7 +10,7 @@ import { crc32 } from 'node:zlib';
 import { delRange, json, put } from '../../client/index.ts';
 import type { Operation, Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
-import { nameInCell } from '../cells/cell-of-shard.ts';
+import { nameInCell } from '../cells/cell-place.ts';
 import type { Database, Sql } from '../database/types.ts';
 import { sortable } from '../keys.ts';
 import type { KitContext } from '../types.ts';

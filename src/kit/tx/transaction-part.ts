@@ -1,6 +1,6 @@
 /** Part of a service that runs the relay and the cleaner, on the owner of the first shard. */
 import type { Shard } from '../../client/index.ts';
-import { firstShardOf, nameInCell } from '../cells/cell-of-shard.ts';
+import { firstShardOf, nameInCell } from '../cells/cell-place.ts';
 import { LateRows } from '../cells/late-rows.ts';
 import type { KitContext, ServicePart, ShardWork } from '../types.ts';
 import { ClusterOutbox } from '../topic/publisher/cluster-outbox.ts';

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { z } from 'zod';
 
 import { Cells } from '../../../src/client/cells/cells.ts';
-import { cellOfKey } from '../../../src/kit/cells/cell-of-shard.ts';
+import { cellOfKey } from '../../../src/kit/cells/cell-place.ts';
 import { service, topic } from '../../../src/kit/index.ts';
 import { shardOf } from '../../../src/kit/keys.ts';
 import { listParked, requestParked } from '../../../src/kit/topic/inspection.ts';

@@ -4,7 +4,7 @@ import { onTestFinished } from 'vitest';
 import { z } from 'zod';
 
 import type { Client } from '../../../src/client/index.ts';
-import { cellOfKey } from '../../../src/kit/cells/cell-of-shard.ts';
+import { cellOfKey } from '../../../src/kit/cells/cell-place.ts';
 import { service, topic } from '../../../src/kit/index.ts';
 import type { Cache, Flow, Service, ServiceOptions, Setting } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';

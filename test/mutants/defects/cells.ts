@@ -18,7 +18,7 @@ export const cells = inArea('kit', [
   },
   {
     name: 'cells-share-an-outbox',
-    file: 'src/kit/cells/cell-of-shard.ts',
+    file: 'src/kit/cells/cell-place.ts',
     about: 'The relay of a cell publishes only the rows of that cell.',
     find: '`${service}#${cell.index}/${cell.count}`',
     replace: '`${service}#0/${cell.count}`',

@@ -9,7 +9,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 
-import { cellOfKey, cellOfShard } from '../../../src/kit/cells/cell-of-shard.ts';
+import { cellOfKey, cellOfShard } from '../../../src/kit/cells/cell-place.ts';
 import { service, topic } from '../../../src/kit/index.ts';
 import type { Flow, Service, ServiceOptions } from '../../../src/kit/index.ts';
 import { Random, simCluster } from '../../../src/testing/index.ts';

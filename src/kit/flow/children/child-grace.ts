@@ -5,7 +5,7 @@
  */
 import { isTransient } from '../../../client/calls/retry.ts';
 import { KvorumError } from '../../../errors.ts';
-import { nameInCell } from '../../cells/cell-of-shard.ts';
+import { nameInCell } from '../../cells/cell-place.ts';
 import { shardOf } from '../../keys.ts';
 import { unpublishedMessages } from '../../tx/outbox.ts';
 import type { KitContext } from '../../types.ts';

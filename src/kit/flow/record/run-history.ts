@@ -10,7 +10,7 @@ import { pause, reasonOf, within } from '../../../client/environment.ts';
 import { del, put } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
-import { firstShardOf } from '../../cells/cell-of-shard.ts';
+import { firstShardOf } from '../../cells/cell-place.ts';
 import { Bulkhead } from '../../calls/bulkhead.ts';
 import type { Database, Sql } from '../../database/types.ts';
 import { joined, sortable } from '../../keys.ts';

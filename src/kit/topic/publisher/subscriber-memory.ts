@@ -8,7 +8,7 @@
  */
 import { json, missing, modRevision, put } from '../../../client/index.ts';
 import type { Shard } from '../../../client/index.ts';
-import { nameInCell, shardsOf } from '../../cells/cell-of-shard.ts';
+import { nameInCell, shardsOf } from '../../cells/cell-place.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import type { Database } from '../../database/types.ts';
 import { TopicKeys } from '../../keys.ts';

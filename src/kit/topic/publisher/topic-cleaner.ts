@@ -5,7 +5,7 @@
 import { del, json, put } from '../../../client/index.ts';
 import type { Operation, Shard } from '../../../client/index.ts';
 import { pause } from '../../../client/environment.ts';
-import { hasShard } from '../../cells/cell-of-shard.ts';
+import { hasShard } from '../../cells/cell-place.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import { TopicKeys } from '../../keys.ts';
 import type { KitContext, ShardWork, StoredEvent } from '../../types.ts';

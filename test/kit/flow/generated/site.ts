@@ -3,7 +3,7 @@ import { Cells } from '../../../../src/client/cells/cells.ts';
 import { initCells } from '../../../../src/client/cells/init-cells.ts';
 import { put } from '../../../../src/client/index.ts';
 import type { Client, Entry } from '../../../../src/client/index.ts';
-import { cellOfKey } from '../../../../src/kit/cells/cell-of-shard.ts';
+import { cellOfKey } from '../../../../src/kit/cells/cell-place.ts';
 import type { Database, ServiceOptions } from '../../../../src/kit/index.ts';
 import { moveSet } from '../../../../src/kit/move/set-move.ts';
 import { SimCluster } from '../../../../src/testing/index.ts';

@@ -10,7 +10,7 @@ import { Backoff } from '../../../../client/calls/backoff.ts';
 import { isTransient } from '../../../../client/calls/retry.ts';
 import { pause, within } from '../../../../client/environment.ts';
 import { KvorumError } from '../../../../errors.ts';
-import { nameInCell } from '../../../cells/cell-of-shard.ts';
+import { nameInCell } from '../../../cells/cell-place.ts';
 import { formerOutboxes } from '../../../cells/late-rows.ts';
 import { unpublishedMessages } from '../../../tx/outbox.ts';
 import type { MessageIds } from '../../../tx/outbox.ts';
