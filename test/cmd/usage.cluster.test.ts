@@ -23,6 +23,8 @@ beforeAll(async () => {
   } as const;
   await access.apply({ enforce: true, principals });
   for (const name of ['root', 'billing', 'viewer'] as const) tokens[name] = (await access.createToken(name)).token;
+  // A member counts requests once it has applied the policy, which this read waits for.
+  await cluster.nodes[1]!.get('b/1');
 });
 
 afterAll(() => cluster.close());
