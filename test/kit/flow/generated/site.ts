@@ -86,7 +86,7 @@ export class Site {
   }
 
   /** Moves the service, whose instances have stopped, to the next set. */
-  async move(options: SimProcessOptions): Promise<void> {
+  async move(options: SimProcessOptions, onWarning: (message: string) => void): Promise<void> {
     const [from, to] = this.#sets as [readonly number[], readonly number[]];
     const clients = await this.#create(to);
     const command = await this.cluster.startProcess((given) => given, options);
@@ -99,7 +99,7 @@ export class Site {
         names: null,
         waitMs: 30_000,
         environment: given.environment!,
-        onEvent: () => undefined,
+        onEvent: (event) => void (event.type === 'warning' && onWarning(event.message)),
       }),
     );
     await this.cluster.run(moved, 300_000);

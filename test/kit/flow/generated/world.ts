@@ -289,7 +289,7 @@ class World {
   async #move(): Promise<void> {
     for (const app of this.#apps) await app.run(({ orders }) => orders.close());
     this.#crash();
-    await this.#site.move({ db: this.#db });
+    await this.#site.move({ db: this.#db }, (text) => this.#report(/the run (.+?) of /u.exec(text)?.[1] ?? '', text));
     await this.#start(this.#code);
     await this.#startProducer();
   }
