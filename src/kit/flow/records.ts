@@ -88,8 +88,8 @@ export interface ChildrenState extends ChildrenDescription {
 
 /**
  * Value of a key `…/s/NAME`: a step, or a wait. `order` is absent as long as the flow has not got
- * the result. A step has such an entry if it fails for seconds, is interrupted, or is open when the
- * run takes a message.
+ * the result. A step has such an entry unless a result names it in `next`, and also if it fails for
+ * seconds, is interrupted, or is open when the run takes a message.
  */
 export interface JournalEntry {
   readonly type: 'step' | 'tx' | 'message' | 'sleep' | 'child';
@@ -291,8 +291,8 @@ const RESERVED_BYTES = 16 * 1024;
 
 /**
  * Returns the fields of a start that asks for this version, or for none. Unless `startVersion` is
- * absent or 1, each owner stores `flowVersion` before the first effect, also one of an older
- * version. So the record tells whether the run has begun.
+ * absent or 1, an owner of an older version stores `flowVersion` before the first effect, and one
+ * of this version stores an entry. So the journal tells whether the run has begun.
  */
 export function startFields(version = 0): Pick<RunRecord, 'startVersion' | 'askedVersion'> {
   return version === 1 ? { startVersion: 0, askedVersion: 1 } : { startVersion: version };

@@ -131,10 +131,14 @@ test('a step that only fails does not pause after handoffs', async () => {
 type Work = (run: Parameters<FlowFunction<unknown, unknown>>[0], process: SimProcess) => Promise<unknown>;
 
 /** Starts an instance, which has its shards after 2 s. The first one also starts the run. */
-async function startWith(work: Work, isFirst = false): Promise<{ orders: Service; process: SimProcess }> {
+async function startWith(
+  work: Work,
+  isFirst = false,
+  removed: readonly string[] = [],
+): Promise<{ orders: Service; process: SimProcess }> {
   const process = new SimProcess(cluster);
   const orders = process.service('orders', { onError: () => undefined });
-  orders.flow(pay.name, (run) => work(run, process));
+  orders.flow(pay.name, (run) => work(run, process), { removed });
   await cluster.run(orders.start());
   await cluster.advance(2000);
   if (isFirst) await cluster.run(orders.startRun(pay, harmless));
@@ -211,7 +215,7 @@ test('a step that fails does not end the count of a parallel one', async () => {
 
 test('a run that only waits has no count', async () => {
   await loseFour();
-  await startWith((run) => run.waitFor('go'));
+  await startWith((run) => run.waitFor('go'), false, ['charge']);
   await cluster.advance(60_000);
   expect(await list()).toMatchObject([{ state: 'waiting', reason: null }]);
 });
@@ -221,11 +225,16 @@ test('a run that continues as new needs no more commits after a handoff', async 
     await charge(50)(run, process);
     return run.continueAsNew(0);
   };
+  const revision = async (): Promise<number> => (await cluster.run(cluster.client().keys({ prefix: 'kit/' }))).revision;
+  const commitsOfRound = async (): Promise<number> => {
+    const before = { revision: await revision(), begun };
+    await cluster.advance(10_000);
+    return ((await revision()) - before.revision) / (begun - before.begun);
+  };
   const { orders } = await startWith(work, true);
+  // One commit names the step, and one ends the round.
+  expect(await commitsOfRound()).toBeCloseTo(2, 1);
   await cluster.run(orders.close());
   await startWith(work);
-  const revision = async (): Promise<number> => (await cluster.run(cluster.client().keys({ prefix: 'kit/' }))).revision;
-  const before = { revision: await revision(), begun };
-  await cluster.advance(10_000);
-  expect(((await revision()) - before.revision) / (begun - before.begun)).toBeLessThan(1.1);
+  expect(await commitsOfRound()).toBeCloseTo(2, 1);
 });

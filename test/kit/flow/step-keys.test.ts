@@ -1,7 +1,8 @@
-/** Tests the idempotency keys of runs with long ids, also of runs from an older version. */
+/** Tests that a step keeps its idempotency key: with long ids, older versions, and messages. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { currentTrace } from '../../../src/kit/index.ts';
+import type { Run, StepAttempt } from '../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../src/kit/keys.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
@@ -84,3 +85,50 @@ test('a transaction keeps its long key, under which the database has its result'
   const app = await startFlow(cluster, (run) => run.tx('book', () => currentTrace().key), { db: cluster.database() });
   expect(await cluster.run(outcomeOf(app, LONG_ID))).toContain(`/${encodeURIComponent(LONG_ID)}/`);
 });
+
+interface Branch {
+  readonly run: Run;
+  readonly charge: (attempt: StepAttempt) => Promise<void>;
+  /** Takes a second after the crash, and no time before it. */
+  readonly cache: () => Promise<void>;
+  readonly delay: (ms: number) => Promise<void>;
+}
+
+const BRANCHES: Record<string, (branch: Branch) => Promise<unknown>> = {
+  'the first step': ({ run, charge, cache }) => cache().then(() => run.step('charge', charge)),
+  'a step that follows a result at once': async ({ run, charge, cache }) => {
+    await run.step('reserve', () => null);
+    await cache();
+    await run.step('charge', charge);
+  },
+  'a step that follows a stored result': async ({ run, charge, cache, delay }) => {
+    await run.step('reserve', () => null);
+    await delay(500);
+    await cache();
+    await run.step('charge', charge);
+  },
+  'a step in a step': ({ run, charge, cache }) => run.step('pay', () => cache().then(() => run.step('charge', charge))),
+  'an added step': ({ run, charge, cache }) => cache().then(() => run.step('charge', charge, { added: 'run' })),
+};
+
+test.each(Object.keys(BRANCHES).flatMap((step) => [[step, undefined] as const, [step, 'run'] as const]))(
+  '%s keeps its key if a message comes after a crash, before the replay reaches it (wait added: %s)',
+  async (step, added) => {
+    const keys: string[] = [];
+    const app = await startFlow(cluster, (run, _input, { delay }) => {
+      const isCold = keys.length > 0;
+      const cache = (): Promise<void> => (isCold ? delay(1000) : Promise.resolve());
+      const charge = ({ key }: StepAttempt): Promise<void> => {
+        keys.push(key);
+        return delay(3000);
+      };
+      return Promise.all([BRANCHES[step]!({ run, charge, cache, delay }), run.waitFor('shipped', { added })]);
+    });
+    void outcomeOf(app, 'o1');
+    await cluster.until(() => keys.length === 1, 'the step has begun');
+    await restart(cluster, app);
+    await app.run(({ orders, flow }) => orders.send(flow, 'o1', 'shipped'));
+    expect(await cluster.run(outcomeOf(app, 'o1'))).toHaveLength(2);
+    expect(keys).toEqual([keys[0], keys[0]]);
+  },
+);

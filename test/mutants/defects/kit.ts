@@ -99,7 +99,7 @@ export const kit = inArea('kit', [
     name: 'begun-step-is-not-named',
     file: 'src/kit/flow/run/run-calls.ts',
     about: 'The journal names a step before it begins, so that other code does not repeat it.',
-    find: 'if (stored === undefined && !fields.isOptional) this.#journal.begins(name);',
+    find: 'if (!this.#replay.hasBegun(name)) this.#journal.begins(name, open);',
     replace: '',
   },
   {

@@ -178,7 +178,7 @@ function detailsOf(
   const sleeps = open.flatMap(([name, { type }]) =>
     type === 'sleep' ? (sleepName(decodeURIComponent(name)) ?? []) : [],
   );
-  // An owner stores `flowVersion` before the first step, unless `startVersion` is absent or 1.
+  // See `startFields`.
   const isUnbegun = entries.length === 0 && record.flowVersion === undefined && (record.startVersion ?? 1) !== 1;
   const isQueued = state === 'running' ? isUnbegun : state === 'waiting' && (due ?? Infinity) < now - WAKE_MS;
   return { ...(sleeps.length > 0 && { sleeps }), ...(isQueued && { isQueued }) };

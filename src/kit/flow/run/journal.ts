@@ -365,15 +365,21 @@ export class Journal {
   }
 
   /**
-   * Names a step in the result that the next commit writes, if there is one. Other code may
-   * continue the run, and must not begin the step under another name. Costs no operation.
+   * Names a step before its first attempt. The next owner then neither begins the step under
+   * another name, nor takes a message without it, which would change its idempotency key.
    */
-  begins(step: string): void {
-    if (this.#newest === null || this.#bytes + step.length > MAX_RUN_BYTES - NEXT_BYTES) return;
+  begins(step: string, entry: JournalEntry): void {
+    if (entry.isOptional === false && this.#nameInResult(step)) return;
+    if (!this.entries.has(step)) this.set(step, entry);
+  }
+
+  /** Costs no operation. Returns false if the next commit writes no result with room for it. */
+  #nameInResult(step: string): boolean {
+    if (this.#newest === null || this.#bytes + step.length > MAX_RUN_BYTES - NEXT_BYTES) return false;
     const { name, text } = this.#newest;
     const key = `${this.key}s/${name}`;
     const before = this.#unwritten.get(key);
-    if (before === undefined) return;
+    if (before === undefined) return false;
     const entry = this.entries.get(name)!;
     const next = [...(entry.next ?? []), step];
     const value = textWithNext(text, next);
@@ -381,6 +387,7 @@ export class Journal {
     this.#resize(name, value.length - before.length);
     this.entries.set(name, { ...entry, next });
     this.#unwritten.set(key, value);
+    return true;
   }
 
   /** Reads messages that came after the run was read. Resolves with the revision. */

@@ -22,7 +22,7 @@ import { isStuckInBackOff, missingUndo, undoneSteps, undoSteps } from './end/und
 import type { Journal } from './journal.ts';
 import { JournalWriter } from './journal-writer.ts';
 import type { LoadedRun } from './load-run.ts';
-import { codeOf, isBug, missingVersion, needsNumber } from './replay/flow-code.ts';
+import { codeOf, isBug, missingVersion } from './replay/flow-code.ts';
 import type { FlowCode } from './replay/flow-code.ts';
 import { Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
@@ -230,8 +230,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const halt = journal.halt?.state === 'stuck' && isStuckInBackOff(journal.entries) ? null : journal.halt;
     if (halt?.state === 'held') this.machine.loadedAsHeld();
     else if (halt !== null) journal.resume();
-    // Part of the commit before the first step.
-    if (needsNumber(journal.record, version)) journal.bindVersion(version);
+    // Part of the commit before the first step. An entry without a number means version 1.
+    if (version !== 1 && journal.record.flowVersion === undefined) journal.bindVersion(version);
     this.repairs.begin(halt !== null);
     const { transaction } = this.#owner;
     const handle = new RunHandle(this.#calls, transaction && { owner: this.#owner, run: this });

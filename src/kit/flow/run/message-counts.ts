@@ -2,7 +2,8 @@
  * MessageCounts decides how many messages of a run are part of the idempotency key of a step. A
  * replay may ask for the step at another time, or leave out a wait, and must find the same number.
  *
- * Invariant: a step without an entry has begun after all messages that this version has taken.
+ * Invariant: a step without an entry has begun after all messages that this version has taken. It
+ * holds across owners because the journal names each step before its first attempt.
  */
 import type { JournalEntry } from '../records.ts';
 import type { Journal } from './journal.ts';

@@ -111,6 +111,15 @@ export class RunCalls implements CalledRun {
     return this.#replay.isFree && this.openSteps.some((name) => !this.#run.repairs.controls.has(name));
   }
 
+  /** Steps that may have begun, here or at an earlier owner, with the fields of their entries. */
+  get #stepsInDoubt(): ReadonlyMap<string, JournalEntry> {
+    const { entries } = this.#journal;
+    const unasked = this.#replay.unaskedSteps.map(
+      (name) => [name, { isOptional: false, ...this.#fieldsOf(name, 'step', entries.get(name)) }] as const,
+    );
+    return new Map<string, JournalEntry>([...unasked, ...this.#uncertain, ...this.#open]);
+  }
+
   get #journal(): Journal {
     return this.#run.journal;
   }
@@ -134,14 +143,10 @@ export class RunCalls implements CalledRun {
    */
   cancel(error: Error): void {
     this.#cancelError = error;
-    const { entries } = this.#journal;
-    const unasked = this.#replay.unaskedSteps.map(
-      (name) => [name, this.#fieldsOf(name, 'step', entries.get(name))] as const,
-    );
-    for (const [name, fields] of [...unasked, ...this.#uncertain, ...this.#open]) {
-      const stored = entries.get(name);
+    for (const [name, fields] of this.#stepsInDoubt) {
+      const stored = this.#journal.entries.get(name);
       if (stored?.order !== undefined || stored?.type === 'child') continue;
-      const entry = { isOptional: false, at: this.#run.now(), ...fields, ...stored };
+      const entry = { at: this.#run.now(), ...fields, ...stored };
       const step = this.steps.get(name);
       // The database knows the outcome of a transaction.
       const undo = step !== undefined && step.undo === undefined ? null : entry.type === 'tx' ? 'open' : 'unknown';
@@ -232,8 +237,7 @@ export class RunCalls implements CalledRun {
     const fields = { ...this.#fieldsOf(name, type, stored), isOptional: isInner || added !== undefined };
     if (!this.#hasFailed && !this.#mayBegin) return this.#postpone(name, fields);
     if (!isInner) {
-      // No entry shows an added step that a lost owner has begun, but that owner has left a due
-      // timer.
+      // A released version stores no entry for an added step, but has left a due timer.
       const mayBeLost = added === 'run' && this.#run.isTakenOver && this.#waits.hasDueTimer;
       if (this.#replay.hasBegun(name) || (mayBeLost && repairs.isCancelDue)) this.#uncertain.set(name, fields);
       const admission = this.#replay.admit(call, this.#isAborting, this.#run.now()) ?? (await this.#defer(call));
@@ -245,9 +249,10 @@ export class RunCalls implements CalledRun {
       return forever();
     }
     this.storePassed();
-    this.#open.set(name, { ...fields, at: this.#run.now() });
-    this.#messages.keep(name, this.#open.get(name)!);
-    if (stored === undefined && !fields.isOptional) this.#journal.begins(name);
+    const open = { ...fields, at: this.#run.now() };
+    this.#open.set(name, open);
+    this.#messages.keep(name, open);
+    if (!this.#replay.hasBegun(name)) this.#journal.begins(name, open);
     // An earlier owner stored all results before it began a step.
     const isRepetition = this.#run.isTakenOver;
     this.#run.stepBegins();
@@ -533,7 +538,7 @@ export class RunCalls implements CalledRun {
   }
 
   beforeMessage(): void {
-    this.#messages.beforeMessage(this.#open);
+    this.#messages.beforeMessage(this.#stepsInDoubt);
   }
 
   used(name: string, promise: WaitPromise): void {

@@ -240,7 +240,10 @@ test('a request waits while no instance runs, and is shown meanwhile', async () 
   expect(world.bookings).toEqual(UNDONE);
 });
 
-test('a step that a killed process has begun without a trace is undone, also behind a slow promise', async () => {
+test.each([
+  ['with its entry', true],
+  ['without a trace, as 0.3.0 does', false],
+])('a step behind a slow promise is undone if a killed process has begun it %s', async (_how, hasEntry) => {
   const world = await RepairWorld.create(async ({ run, book, delay }) => {
     await Promise.all([run.waitFor('packed'), delay(500).then(() => book('charge'))]);
   });
@@ -248,6 +251,11 @@ test('a step that a killed process has begun without a trace is undone, also beh
   const app = await world.startOrder();
   app.crash();
   expect(world.bookings).toEqual(['charge']);
+  const client = world.cluster.client();
+  const { entries: stored } = await world.cluster.run(client.keys({ prefix: 'kit/' }));
+  const entries = stored.filter(({ key }) => key.endsWith('/s/charge'));
+  expect(entries).toHaveLength(1);
+  if (!hasEntry) await world.cluster.run(client.delete(entries[0]!.key));
   await world.repair(CANCEL, 0);
   await world.cluster.run(app.start());
   await world.reaches('cancelled');

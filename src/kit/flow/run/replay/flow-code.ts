@@ -1,5 +1,4 @@
 /** Selects the function of a flow for a run. A run stays with the version that has begun it. */
-import type { RunRecord } from '../../records.ts';
 import type { FlowFunction } from '../../types.ts';
 import type { Journal } from '../journal.ts';
 import type { DeclaredFlow } from '../run-types.ts';
@@ -27,12 +26,8 @@ export function codeOf(flow: DeclaredFlow, { record, entries }: Journal, isFirst
 
 /** Whether the journal says that no owner has begun the run. See `startFields`. */
 export function isUnbegun({ record, entries }: Journal): boolean {
-  return needsNumber(record, 1) && entries.size === 0 && record.failure === undefined;
-}
-
-/** Whether a later owner could choose another version, unless the record has this one. */
-export function needsNumber({ flowVersion, startVersion = 1 }: RunRecord, version: number): boolean {
-  return flowVersion === undefined && (version !== 1 || startVersion !== 1);
+  const { flowVersion, startVersion = 1, failure } = record;
+  return flowVersion === undefined && startVersion !== 1 && entries.size === 0 && failure === undefined;
 }
 
 export function missingVersion(version: number): string {
