@@ -132,3 +132,32 @@ test.each(Object.keys(BRANCHES).flatMap((step) => [[step, undefined] as const, [
     expect(keys).toEqual([keys[0], keys[0]]);
   },
 );
+
+// The journal has only the name of the transaction, so the next owner stores it as a step.
+test('a transaction keeps its long key if a message comes between two crashes', async () => {
+  const keys: unknown[] = [];
+  const app = await startFlow(
+    cluster,
+    (run, _input, { delay }) => {
+      const book = async (): Promise<void> => {
+        await run.step('reserve', () => null);
+        if (keys.length > 0) await delay(1000);
+        await run.tx('book', () => {
+          keys.push(currentTrace().key);
+          return delay(3000);
+        });
+      };
+      return Promise.all([book(), run.waitFor('shipped', { added: 'run' })]);
+    },
+    { db: cluster.database() },
+  );
+  void outcomeOf(app, LONG_ID);
+  await cluster.until(() => keys.length === 1, 'the transaction has begun');
+  await restart(cluster, app);
+  await app.run(({ orders, flow }) => orders.send(flow, LONG_ID, 'shipped'));
+  await cluster.until(() => keys.length === 2, 'the transaction has begun again');
+  await restart(cluster, app);
+  expect(await cluster.run(outcomeOf(app, LONG_ID))).toHaveLength(2);
+  expect(keys[0]).toContain(`/${encodeURIComponent(LONG_ID)}/`);
+  expect(keys).toEqual([keys[0], keys[0], keys[0]]);
+});

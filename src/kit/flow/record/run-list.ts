@@ -178,7 +178,7 @@ function detailsOf(
   const sleeps = open.flatMap(([name, { type }]) =>
     type === 'sleep' ? (sleepName(decodeURIComponent(name)) ?? []) : [],
   );
-  // See `startFields`.
+  // Only with such a `startVersion` does an empty journal mean "not begun": see `startFields`.
   const isUnbegun = entries.length === 0 && record.flowVersion === undefined && (record.startVersion ?? 1) !== 1;
   const isQueued = state === 'running' ? isUnbegun : state === 'waiting' && (due ?? Infinity) < now - WAKE_MS;
   return { ...(sleeps.length > 0 && { sleeps }), ...(isQueued && { isQueued }) };

@@ -42,7 +42,7 @@ export function unsettledSteps({ steps, error }: RunDescription): readonly strin
 function stepRefusal({ steps, error }: RunDescription, name: string): RepairRefusal | null {
   const step = steps.find((each) => each.name === name);
   if (step === undefined) {
-    // A step may run without a trace in the journal, but not in a failed run.
+    // An owner of 0.3.0 may run a step that the journal lacks, but not in a failed run.
     if (error === null) return null;
     const names = steps.filter(isStep).map((each) => each.name);
     return { code: 'ERR_NOT_FOUND', message: `it has no step ${name}. It has: ${names.join(', ')}` };

@@ -230,7 +230,7 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     const halt = journal.halt?.state === 'stuck' && isStuckInBackOff(journal.entries) ? null : journal.halt;
     if (halt?.state === 'held') this.machine.loadedAsHeld();
     else if (halt !== null) journal.resume();
-    // Part of the commit before the first step. An entry without a number means version 1.
+    // Part of the commit before the first step. A begun run without `flowVersion` has version 1.
     if (version !== 1 && journal.record.flowVersion === undefined) journal.bindVersion(version);
     this.repairs.begin(halt !== null);
     const { transaction } = this.#owner;

@@ -237,7 +237,7 @@ export class RunCalls implements CalledRun {
     const fields = { ...this.#fieldsOf(name, type, stored), isOptional: isInner || added !== undefined };
     if (!this.#hasFailed && !this.#mayBegin) return this.#postpone(name, fields);
     if (!isInner) {
-      // A released version stores no entry for an added step, but has left a due timer.
+      // An owner of 0.3.0 stores no entry for an added step that it begins, but leaves a due timer.
       const mayBeLost = added === 'run' && this.#run.isTakenOver && this.#waits.hasDueTimer;
       if (this.#replay.hasBegun(name) || (mayBeLost && repairs.isCancelDue)) this.#uncertain.set(name, fields);
       const admission = this.#replay.admit(call, this.#isAborting, this.#run.now()) ?? (await this.#defer(call));
