@@ -27,9 +27,11 @@ class Walk {
   round = 0;
   readonly endsAt: number;
   readonly #bookings: readonly Booking[];
+  readonly #reversals: readonly Reversal[];
 
-  constructor(program: Program, startedAt: number, bookings: readonly Booking[]) {
+  constructor(program: Program, { startedAt = 0, bookings = [], reversals = [] }: Partial<Observed> = {}) {
     this.#bookings = bookings;
+    this.#reversals = reversals;
     this.endsAt = this.#all(program, startedAt);
     this.end ??= 'finished';
   }
@@ -38,9 +40,12 @@ class Walk {
     return nodes.reduce((time, node) => (this.end === null ? this.#one(node, time) : time), from);
   }
 
-  /** Of two branches that are both right, the run must have taken only one. */
-  #isBooked({ effect }: StepNode): boolean {
-    return this.#bookings.some((each) => each.effect === effect);
+  /**
+   * Of two branches that are both right, the run must have taken only one. A cancel may come
+   * between the begin of a step and its effect, so that only the undo shows the branch.
+   */
+  #isTaken({ effect }: StepNode): boolean {
+    return [...this.#bookings, ...this.#reversals].some((each) => each.effect === effect);
   }
 
   #one(node: ProgramNode, time: number): number {
@@ -62,12 +67,12 @@ class Walk {
         const due = time + node.hours * HOUR_MS;
         this.timeouts.set(node.message, due);
         if (node.isNeeded && !node.isSent) this.end = 'failed';
-        const hasCome = node.isSent || (node.isLate === true && this.#isBooked(noteOf(node.message, true)));
+        const hasCome = node.isSent || (node.isLate === true && this.#isTaken(noteOf(node.message, true)));
         const ended = hasCome ? time : due;
         return node.isNeeded ? ended : this.#one(noteOf(node.message, hasCome), ended);
       }
       case 'coin':
-        return this.#one(sideOf(node.id, this.#isBooked(sideOf(node.id, true))), time);
+        return this.#one(sideOf(node.id, this.#isTaken(sideOf(node.id, true))), time);
       case 'continue':
         this.round++;
         this.results = 0;
@@ -88,12 +93,12 @@ class Walk {
 
 /** Returns the hours that a program takes if its messages come at once. */
 export function hoursOf(program: Program): number {
-  return new Walk(program, 0, []).endsAt / HOUR_MS;
+  return new Walk(program).endsAt / HOUR_MS;
 }
 
 /** Returns the hours after the start at which each wait gives up at the earliest. */
 export function timeoutsOf(program: Program): ReadonlyMap<string, number> {
-  return new Map([...new Walk(program, 0, []).timeouts].map(([message, ms]) => [message, ms / HOUR_MS]));
+  return new Map([...new Walk(program).timeouts].map(([message, ms]) => [message, ms / HOUR_MS]));
 }
 
 /**
@@ -101,7 +106,7 @@ export function timeoutsOf(program: Program): ReadonlyMap<string, number> {
  * anywhere. `checksResults`: the undos have got the results of their steps.
  */
 export function faultsOf(program: Program, run: Observed, checksResults: boolean): string[] {
-  const walk = new Walk(program, run.startedAt, run.bookings);
+  const walk = new Walk(program, run);
   const isCancelled = run.state === 'cancelled';
   const faults = isCancelled || run.state === walk.end ? [] : [`the run is ${run.state}, not ${walk.end}`];
   const lastRound = run.round ?? walk.round;
