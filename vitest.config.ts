@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { configDefaults, defineConfig } from 'vitest/config';
 
-import { SkipReporter } from './test/skip-reporter.ts';
+import { SkipReporter } from './test/support/skip-reporter.ts';
 
 /** Files that `npm test` runs beside the plain unit tests. */
 const QUICK = new Set([
@@ -15,85 +15,6 @@ const QUICK = new Set([
   'test/integration/smoke.process.test.ts',
   'test/sim/few-seeds.test.ts',
 ]);
-
-/**
- * Plain tests that `npm test` leaves to `--mode rest`, because each takes several seconds: mostly
- * long fault runs on simulated nodes and on the disk.
- */
-const SLOW = [
-  'test/client/services/dht-announcer.test.ts',
-  'test/client/services/picker.test.ts',
-  'test/compatibility/released-program.test.ts',
-  'test/dht/network.test.ts',
-  'test/docs/code-blocks.test.ts',
-  'test/docs/recipes.test.ts',
-  'test/gossip/partial-view.test.ts',
-  'test/gossip/simulation.test.ts',
-  'test/kit/calls/rate-limit.test.ts',
-  'test/kit/cells/cells.test.ts',
-  'test/kit/cells/move-kills.test.ts',
-  'test/kit/cells/move-races.test.ts',
-  'test/kit/cells/move.test.ts',
-  'test/kit/cells/outage.test.ts',
-  'test/kit/cells/set-move.test.ts',
-  'test/kit/failover/',
-  'test/kit/flow/children/',
-  'test/kit/flow/concurrency.test.ts',
-  'test/kit/flow/decided-once.test.ts',
-  'test/kit/flow/failing-steps.test.ts',
-  'test/kit/flow/generated/generated.test.ts',
-  'test/kit/flow/limits.test.ts',
-  'test/kit/flow/lost-owners.test.ts',
-  'test/kit/flow/one-at-a-time.test.ts',
-  'test/kit/flow/raced-waits.test.ts',
-  'test/kit/flow/record/run-history.test.ts',
-  'test/kit/flow/repair/cancel.test.ts',
-  'test/kit/flow/repair/settle.test.ts',
-  'test/kit/flow/replay/elapsed-waits.test.ts',
-  'test/kit/flow/replay/held-runs.test.ts',
-  'test/kit/flow/run-clock.test.ts',
-  'test/kit/flow/transaction-undo.test.ts',
-  'test/kit/flow/wrong-clocks.test.ts',
-  'test/kit/leader-outage.test.ts',
-  'test/kit/names/reset.test.ts',
-  'test/kit/producer.test.ts',
-  'test/kit/topic/database.test.ts',
-  'test/kit/topic/metrics.test.ts',
-  'test/kit/topic/new-cluster.test.ts',
-  'test/kit/topic/on.test.ts',
-  'test/kit/topic/outage.test.ts',
-  'test/kit/topic/parked.test.ts',
-  'test/kit/topic/publish.test.ts',
-  'test/kit/topic/schema-changes.test.ts',
-  'test/kit/topic/undeclared.test.ts',
-  'test/kit/topic/versions/',
-  'test/kit/tx/full-topic.test.ts',
-  'test/kit/tx/relay.property.test.ts',
-  'test/kv/sort.test.ts',
-  'test/load/simulated-load.test.ts',
-  'test/node/backup/snapshots.test.ts',
-  'test/node/bootstrap.test.ts',
-  'test/node/copied-member.test.ts',
-  'test/node/dht/',
-  'test/node/gossip/cluster.test.ts',
-  'test/node/health/health-monitor.test.ts',
-  'test/node/hosts/late-calls.test.ts',
-  'test/node/hosts/raced-histories.test.ts',
-  'test/node/hosts/sick-leader.test.ts',
-  'test/node/inspect/leaderless-streams.test.ts',
-  'test/node/inspect/stalls.test.ts',
-  'test/node/interleavings.test.ts',
-  'test/node/membership/',
-  'test/node/membership/roll-call.test.ts',
-  'test/node/pacing.test.ts',
-  'test/storage/file-check.test.ts',
-  'test/storage/level-store.test.ts',
-  'test/storage/store-properties.test.ts',
-  'test/storage/wal-scanner.test.ts',
-  'test/testing/crash-everywhere.test.ts',
-  'test/transport/admission-fuzz.test.ts',
-  'test/transport/duplicate-connections.test.ts',
-];
 
 /** Sizes of the long runs, by `--mode`. A script of package.json cannot set variables on Windows. */
 const SIZES: Readonly<Record<string, Record<string, string>>> = {
@@ -110,7 +31,7 @@ const NOT_UNDER_WINE = /^ *(?:await )?using \w+ =|execFileSync\('tar'/m;
 const sourceOf = (file: string): string => readFileSync(join(import.meta.dirname, file), 'utf8');
 
 function projectOf(file: string): string {
-  if (/^test\/(?:sim|fuzz)\//.test(file)) return 'sim';
+  if (/^test\/(?:sim|suites\/fuzz)\//.test(file)) return 'sim';
   if (file.startsWith('test/integration/')) return 'integration';
   const source = sourceOf(file);
   if (REPLACES_MODULES.test(source)) return 'mocked';
@@ -118,13 +39,14 @@ function projectOf(file: string): string {
 }
 
 function isQuick(file: string): boolean {
-  if (SLOW.some((prefix) => file.startsWith(prefix))) return false;
-  return QUICK.has(file) || !/^test\/(?:sim|fuzz|integration)\/|\.(?:cluster|process)\.test\.ts$/.test(file);
+  return (
+    QUICK.has(file) || !/^test\/(?:sim|suites\/fuzz|integration)\/|\.(?:slow|cluster|process)\.test\.ts$/.test(file)
+  );
 }
 
 function isSelected(file: string, mode: string): boolean {
   if (mode === 'wine')
-    return file.startsWith('test/platforms/') || (isQuick(file) && !NOT_UNDER_WINE.test(sourceOf(file)));
+    return file.startsWith('test/suites/platforms/') || (isQuick(file) && !NOT_UNDER_WINE.test(sourceOf(file)));
   return mode !== (isQuick(file) ? 'rest' : 'quick');
 }
 
@@ -139,7 +61,7 @@ function isSelected(file: string, mode: string): boolean {
  * - integration: real node processes on loopback.
  */
 export default defineConfig(({ mode }) => {
-  const found = globSync('test/**/*.test.ts', { cwd: import.meta.dirname, exclude: ['test/orm'] });
+  const found = globSync('test/**/*.test.ts', { cwd: import.meta.dirname, exclude: ['test/suites/orm'] });
   const all = found.map((file) => file.replaceAll('\\', '/'));
   const files = all.filter((file) => isSelected(file, mode));
   const gone = [...QUICK].filter((file) => !all.includes(file));
@@ -150,8 +72,8 @@ export default defineConfig(({ mode }) => {
   });
   return {
     test: {
-      globalSetup: 'test/global-setup.ts',
-      setupFiles: 'test/own-options.ts',
+      globalSetup: 'test/support/global-setup.ts',
+      setupFiles: 'test/support/own-options.ts',
       reporters: [...configDefaults.reporters, new SkipReporter()],
       env: SIZES[mode] ?? {},
       restoreMocks: true,

@@ -13,9 +13,9 @@ import { randomUUID } from 'node:crypto';
 import http from 'node:http';
 
 import { finalOutcome, mayRepeat, withOutcome } from '../src/client/calls/retry.ts';
-import { showDuration } from '../src/duration-text.ts';
+import { showDuration } from '../src/base/duration-text.ts';
 import { ERRORS, KvorumError, type ErrorCode } from '../src/errors.ts';
-import { alternativeAddresses } from '../src/name-addresses.ts';
+import { alternativeAddresses } from '../src/base/name-addresses.ts';
 import { noNode } from './unreachable.ts';
 
 export interface Connection {

@@ -3,7 +3,7 @@
  */
 import { Command, Option as CommanderOption } from 'commander';
 
-import { readVariable } from '../src/outside-text.ts';
+import { readVariable } from '../src/base/outside-text.ts';
 import { reportError, exitCodeOf, UsageError, type ExitCode } from './exit.ts';
 import { environmentName, option, resolveOptions, type Options, type Resolved, type Values } from './options.ts';
 import { text } from './parse.ts';

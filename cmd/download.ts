@@ -1,7 +1,7 @@
 /** Downloads long answers of the HTTP API, which do not fit into memory. */
 import http from 'node:http';
 
-import { showDuration } from '../src/duration-text.ts';
+import { showDuration } from '../src/base/duration-text.ts';
 import { KvorumError } from '../src/errors.ts';
 import { problemOf, type Connection } from './client.ts';
 

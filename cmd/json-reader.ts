@@ -4,7 +4,7 @@
  */
 import { parseTree, printParseErrorCode, type Node, type ParseError } from 'jsonc-parser';
 
-import { trimText } from '../src/outside-text.ts';
+import { trimText } from '../src/base/outside-text.ts';
 
 const CAUSES: Readonly<Record<ReturnType<typeof printParseErrorCode>, string>> = {
   InvalidSymbol: 'text needs double quotes',

@@ -6,7 +6,7 @@
 import type { KvorumError } from '../src/errors.ts';
 import type * as program from './program.ts';
 
-const refusal = await import('../src/node-version.ts').then(
+const refusal = await import('../src/base/node-version.ts').then(
   () => null,
   (error: unknown) => error as KvorumError,
 );

@@ -1,5 +1,5 @@
 /** Derives how a command reaches a node from the options that this node is started with. */
-import { isWildcardHost } from '../src/hosts.ts';
+import { isWildcardHost } from '../src/base/hosts.ts';
 import type { Derive } from './options.ts';
 
 /** Plain HTTP comes first: on the node's own machine it needs no certificate. */

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { KvorumError } from '../src/errors.ts';
-import { cleanText, readVariable } from '../src/outside-text.ts';
+import { cleanText, readVariable } from '../src/base/outside-text.ts';
 import { parseJsonFile } from './json-reader.ts';
 import { filePath, type Parse } from './parse.ts';
 

@@ -6,10 +6,10 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-import { parseDuration } from '../src/duration.ts';
-import { showDuration } from '../src/duration-text.ts';
-import { isWildcardHost } from '../src/hosts.ts';
-import { cleanText, completeEndpoint, splitList } from '../src/outside-text.ts';
+import { parseDuration } from '../src/base/duration.ts';
+import { showDuration } from '../src/base/duration-text.ts';
+import { isWildcardHost } from '../src/base/hosts.ts';
+import { cleanText, completeEndpoint, splitList } from '../src/base/outside-text.ts';
 import { parseJsonText } from './json-reader.ts';
 
 export interface ParseContext {

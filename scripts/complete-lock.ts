@@ -1,6 +1,6 @@
 /**
- * Completes package-lock.json with the platform packages that npm left out: `npm run lock`, after
- * every change of a dependency.
+ * Completes package-lock.json with the platform packages that npm left out: `npm run
+ * update-lockfile`, after every change of a dependency.
  *
  * npm locks an optional package only if the registry in use has it and, with a filled node_modules,
  * only for this platform (npm/cli#4828). On another machine `npm ci` then refuses the lock as out

@@ -14,7 +14,7 @@
  *   await node.close();
  * }
  */
-import './node-version.ts';
+import './base/node-version.ts';
 import { checkedNode } from './checked-node.ts';
 import { createClient, createContext, type Client } from './client/client.ts';
 import { text } from './client/codec.ts';
@@ -114,7 +114,7 @@ export type {
   WatchOptions,
 } from './api/coordination.ts';
 export type { Once } from './machine/types.ts';
-export type { Span, SpanContext, TraceContext, Tracer } from './tracing.ts';
+export type { Span, SpanContext, TraceContext, Tracer } from './base/tracing.ts';
 
 /** Options of `startNode`. */
 export interface NodeOptions extends Options {

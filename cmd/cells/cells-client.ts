@@ -5,7 +5,7 @@ import { MAX_CELLS } from '../../src/client/cells/cell-list.ts';
 import { openersOf } from '../../src/client/cells/cell-opener.ts';
 import { probeOptionsOf, surveyCells, type CellSurvey } from '../../src/client/cells/cell-survey.ts';
 import { connectCells, type Cells, type ConnectOptions } from '../../src/client/index.ts';
-import { firstToken } from '../../src/outside-text.ts';
+import { firstToken } from '../../src/base/outside-text.ts';
 import type { CellList } from '../cells-option.ts';
 import type { Connection } from '../client.ts';
 import type { ClientValues } from '../cluster-client.ts';

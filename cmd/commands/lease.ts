@@ -1,7 +1,7 @@
 /** `kvorum lease grant | renew | revoke | get | list | keep` */
 import { setTimeout as delay } from 'node:timers/promises';
 
-import { showDuration } from '../../src/duration-text.ts';
+import { showDuration } from '../../src/base/duration-text.ts';
 import type { Connection, Request } from '../client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf, ONCE_OPTION } from '../connection.ts';

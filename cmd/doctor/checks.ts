@@ -3,7 +3,7 @@
  * view from outside.
  */
 import type { Finding } from '../../src/api/findings.ts';
-import { isLoopbackHost } from '../../src/hosts.ts';
+import { isLoopbackHost } from '../../src/base/hosts.ts';
 import { judge } from '../../src/node/health/judge.ts';
 import { stallOf } from '../../src/node/health/member-checks.ts';
 import type { Metrics } from '../../src/node/health/metrics-text.ts';

@@ -1,7 +1,7 @@
 /** Shard maps as text. */
 import type { FailingInstance } from '../../src/api/shard-failures.ts';
 import type { ShardInstance, ShardMap, ShardOwner, ShardSpaceInfo, ShardUpdate } from '../../src/api/shards.ts';
-import { showDuration } from '../../src/duration-text.ts';
+import { showDuration } from '../../src/base/duration-text.ts';
 import { printableName } from './lock-output.ts';
 import { printable, table } from './output.ts';
 

@@ -1,6 +1,6 @@
 /** Tracer of an OpenTelemetry SDK that was loaded before the command, with `node --import`. */
 import { VERSION } from '../../src/node/types/versions.ts';
-import type { Tracer } from '../../src/tracing.ts';
+import type { Tracer } from '../../src/base/tracing.ts';
 
 /** Under this symbol, all copies of `@opentelemetry/api` 1.x in a process share their SDK. */
 const SHARED_API = Symbol.for('opentelemetry.js.api.1');

@@ -11,7 +11,7 @@ import {
 import type { Client, Shard, ShardInstance, ShardJoinOptions, ShardSpace } from '../../src/client/index.ts';
 import type { InstanceHandle } from '../../src/client/shards/instance.ts';
 import type { FailureRecord } from '../../src/client/shards/failure-record.ts';
-import { showDuration } from '../../src/duration-text.ts';
+import { showDuration } from '../../src/base/duration-text.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { CHECK_OPTIONS, checkOf } from '../check-options.ts';
 import { withClient } from '../cluster-client.ts';

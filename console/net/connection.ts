@@ -11,7 +11,7 @@ import type { HttpRequest } from '../../src/client/transport/http-link.ts';
 import { EventStream } from '../../src/client/transport/event-stream.ts';
 import type { ServerSentEvent } from '../../src/client/transport/sse.ts';
 import { KvorumError } from '../../src/errors.ts';
-import { isLoopbackHost, isWildcardHost } from '../../src/hosts.ts';
+import { isLoopbackHost, isWildcardHost } from '../../src/base/hosts.ts';
 import type { Member } from '../state/types.ts';
 
 export interface Answer<T> {

@@ -1,5 +1,5 @@
 /** Calls for the access policy and its tokens. */
-import type { CredentialEnd } from '../credential-ends.ts';
+import type { CredentialEnd } from '../base/credential-ends.ts';
 import type { AccessPolicy, Need, Principal } from '../machine/access/policy.ts';
 import type { CallOptions } from './calls.ts';
 import type { CallerLimits } from './caller-limits.ts';

@@ -1,4 +1,6 @@
-/** Times by which some calls take longer than usual, and so are not late yet: see src/race.ts. */
+/**
+ * Times by which some calls take longer than usual, and so are not late yet: see src/base/race.ts.
+ */
 import type { Value } from './calls.ts';
 import type { TxnRequest } from './coordination.ts';
 

@@ -5,7 +5,7 @@
 import type { StoreSettings } from '../kv/settings.ts';
 import type { Folder } from '../kv/folders.ts';
 import type { Condition, KeyEntry, KvEntry } from '../kv/types.ts';
-import type { Tracer } from '../tracing.ts';
+import type { Tracer } from '../base/tracing.ts';
 import type { CallOptions, Key, MutationOptions, Value, Written } from './calls.ts';
 import type { Coordination } from './coordination.ts';
 import type { OwnDht } from './dht.ts';

@@ -1,7 +1,7 @@
 /** `connect()`: creates a client from endpoints and options. */
 import { KvorumError } from '../errors.ts';
-import { isLoopbackHost, isWildcardHost } from '../hosts.ts';
-import { firstToken, splitLists } from '../outside-text.ts';
+import { isLoopbackHost, isWildcardHost } from '../base/hosts.ts';
+import { firstToken, splitLists } from '../base/outside-text.ts';
 import type { ClientTransport, MemberInfo } from './transport/api.ts';
 import { createClient } from './client.ts';
 import type { Client } from './client.ts';

@@ -1,5 +1,5 @@
 /** Durations in options. */
-import { parseDuration } from '../duration.ts';
+import { parseDuration } from '../base/duration.ts';
 import { invalidOption } from '../errors.ts';
 
 /**

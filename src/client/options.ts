@@ -1,5 +1,5 @@
 /** Options of a client and of its calls. */
-import type { Tracer } from '../tracing.ts';
+import type { Tracer } from '../base/tracing.ts';
 import type { Consistency, Key } from './transport/api.ts';
 import type { BackoffOptions } from './calls/backoff.ts';
 import type { Duration } from './duration.ts';

@@ -3,7 +3,7 @@
  * version alone does not decide: other runtimes may report an older Node.js and have the function.
  */
 import { KvorumError } from '../errors.ts';
-import { oldNodeMessage, type Runtime } from '../supported-node.ts';
+import { oldNodeMessage, type Runtime } from '../base/supported-node.ts';
 
 if (typeof Promise.withResolvers !== 'function') {
   // Browsers have no `process`.

@@ -2,7 +2,7 @@
  * Queries runs the look-ups: it asks the nodes that the searches choose, processes their answers,
  * stores records, and emits results.
  */
-import { equalBytes } from '../bytes.ts';
+import { equalBytes } from '../base/bytes.ts';
 import { log2Distance } from './id.ts';
 import { LIMITS } from './limits.ts';
 import { fail } from './path.ts';

@@ -1,5 +1,5 @@
 /** Signed records: the signed bytes and the order of records. */
-import { compareBytes } from '../bytes.ts';
+import { compareBytes } from '../base/bytes.ts';
 import { ID_BYTES } from './id.ts';
 import type { SignedRecord } from './types.ts';
 

@@ -3,7 +3,7 @@
  * §4.4). A lying node can mislead only the path that asked it. Each path learns of nodes only from
  * those that it asked itself, and each node is asked once, by the first path that found it.
  */
-import { equalBytes } from '../bytes.ts';
+import { equalBytes } from '../base/bytes.ts';
 import { compareDistance } from './id.ts';
 import { LIMITS } from './limits.ts';
 import { candidateOf, Path } from './path.ts';

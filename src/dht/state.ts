@@ -3,7 +3,7 @@
  * effects.
  */
 import type { Entry } from './bucket.ts';
-import { equalBytes } from '../bytes.ts';
+import { equalBytes } from '../base/bytes.ts';
 import { compareDistance } from './id.ts';
 import { recordBytes, sameRecord } from './record.ts';
 import type { UnsignedRecord } from './record.ts';

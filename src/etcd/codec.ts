@@ -4,7 +4,7 @@
  */
 import protobuf from 'protobufjs/minimal.js';
 
-import type { BlockWriter } from '../block-writer.ts';
+import type { BlockWriter } from '../base/block-writer.ts';
 import { etcdError } from './errors.ts';
 import { isOmitted, layoutOf, nestedLayout, setField, type Field, type Fields, type Layout } from './layout.ts';
 import type { Message, MessageInit, MessageName } from './messages.ts';

@@ -7,9 +7,9 @@
  */
 import { Buffer } from 'node:buffer';
 
-import type { BlockWriter } from '../block-writer.ts';
-import { budgetOf, type Hold } from '../budget.ts';
-import { STEP_WEIGHT, type Pace } from '../outflow.ts';
+import type { BlockWriter } from '../base/block-writer.ts';
+import { budgetOf, type Hold } from '../base/budget.ts';
+import { STEP_WEIGHT, type Pace } from '../base/outflow.ts';
 import { decodeField, encodeField, encodeFieldHead, encodeFieldInto } from './codec.ts';
 import { toJsonValue } from './gateway/json.ts';
 import { isOmitted, layoutOf, nestedLayout, type Field, type Fields, type Layout } from './layout.ts';

@@ -6,7 +6,7 @@ import { createHash, timingSafeEqual } from 'node:crypto';
 
 import type { HttpOptions, Logger } from '../api/kvorum-node.ts';
 import { messageOf } from '../errors.ts';
-import { trimText } from '../outside-text.ts';
+import { trimText } from '../base/outside-text.ts';
 
 type TokenOption = NonNullable<HttpOptions['token']>;
 

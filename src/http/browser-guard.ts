@@ -8,7 +8,7 @@ import { isIP } from 'node:net';
 import { hostname } from 'node:os';
 
 import { KvorumError } from '../errors.ts';
-import { isLoopbackHost } from '../hosts.ts';
+import { isLoopbackHost } from '../base/hosts.ts';
 import type { ServeOptions } from './options.ts';
 
 const ANY = '*';

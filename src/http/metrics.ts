@@ -5,7 +5,7 @@
 import { Counter, Gauge } from 'prom-client';
 import type { Registry } from 'prom-client';
 
-import { warnAfterMs, type CredentialEnd } from '../credential-ends.ts';
+import { warnAfterMs, type CredentialEnd } from '../base/credential-ends.ts';
 
 /** Upper bounds of the duration histogram, in seconds. */
 export const BUCKETS: readonly number[] = [

@@ -1,7 +1,7 @@
 /** Options and limits of the HTTP server. */
 import type { GuestOptions } from '../api/api-gate.ts';
 import type { HttpOptions, Limits, Logger } from '../api/kvorum-node.ts';
-import type { Tracer } from '../tracing.ts';
+import type { Tracer } from '../base/tracing.ts';
 
 export interface ServeOptions extends HttpOptions {
   /** Default: no log. */

@@ -5,8 +5,8 @@ import type { Socket } from 'node:net';
 
 import { Registry } from 'prom-client';
 
-import { budgetOf } from '../budget.ts';
-import type { CredentialEnd } from '../credential-ends.ts';
+import { budgetOf } from '../base/budget.ts';
+import type { CredentialEnd } from '../base/credential-ends.ts';
 import { KvorumError } from '../errors.ts';
 import { isOpenToAnonymous } from '../machine/access/anonymous.ts';
 import { rulesOf, type Role } from '../machine/access/policy.ts';
@@ -16,7 +16,7 @@ import { accessOf, type Caller, type NodeAccess } from '../api/access.ts';
 import { auditOf, type AuditTrail } from '../api/audit.ts';
 import { isRegistry } from '../node/types/registry.ts';
 import type { KvorumNode, Logger } from '../api/kvorum-node.ts';
-import type { Tracer } from '../tracing.ts';
+import type { Tracer } from '../base/tracing.ts';
 import { fileSharesOf } from '../node/platform/machine/open-files.ts';
 import { connectionOf } from './connection.ts';
 import { RequestLimiter } from './load-control/request-limiter.ts';

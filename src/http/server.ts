@@ -8,7 +8,7 @@ import { KvorumError } from '../errors.ts';
 import type { KvorumNode, TlsOptions } from '../api/kvorum-node.ts';
 import { createApp } from './app.ts';
 import { addressesOf, closeServer, listenFurther } from './further-addresses.ts';
-import { isLoopbackHost } from '../hosts.ts';
+import { isLoopbackHost } from '../base/hosts.ts';
 import type { GuestPort } from './guest/guest-port.ts';
 import type { ServeOptions } from './options.ts';
 import type { ServerContext } from './server-context.ts';

@@ -2,7 +2,7 @@
  * `kvorum/kit`: services that process orders, payments and other work that must not be lost or done
  * twice.
  */
-import '../node-version.ts';
+import '../base/node-version.ts';
 
 export { service, Service } from './service.ts';
 export type { ServiceOptions, StartOptions } from './service-options.ts';
@@ -51,4 +51,4 @@ export type { TransactionOptions } from './tx/transactions.ts';
 export type { Transaction } from './tx/types.ts';
 export { ERRORS, KvorumError } from '../errors.ts';
 export type { ErrorCode, Outcome } from '../errors.ts';
-export type { ActiveTracer } from '../tracing.ts';
+export type { ActiveTracer } from '../base/tracing.ts';

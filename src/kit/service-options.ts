@@ -1,7 +1,7 @@
 /** Options of a service and of its start, and their validation. */
 import type { CellEndpoints, Cells, Client, ConnectOptions, Duration } from '../client/index.ts';
 import { invalidOption } from '../errors.ts';
-import type { ActiveTracer } from '../tracing.ts';
+import type { ActiveTracer } from '../base/tracing.ts';
 import type { Database } from './database/types.ts';
 import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';

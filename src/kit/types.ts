@@ -1,7 +1,7 @@
 /** Vocabulary of the kit: what its parts have in common. */
 import type { Client, ClientEnvironment, Shard, ShardInstance } from '../client/index.ts';
 import type { KvorumError } from '../errors.ts';
-import type { ActiveTracer } from '../tracing.ts';
+import type { ActiveTracer } from '../base/tracing.ts';
 import type { CellInSet } from './cells/cell-place.ts';
 import type { Database } from './database/types.ts';
 import type { KitMetrics } from './health/metrics.ts';

@@ -19,7 +19,7 @@
  * since each write would rewrite all of them.
  */
 import { invariant } from '../errors.ts';
-import { TransientMap } from '../transient-map.ts';
+import { TransientMap } from '../base/transient-map.ts';
 import { mix32 } from './checksum.ts';
 
 /** Stored result of one write. */

@@ -2,7 +2,7 @@
  * Checks of a transaction before any write: whether it is well-formed, which branch it takes, and
  * how large its result can be.
  */
-import { compareBytes } from '../bytes.ts';
+import { compareBytes } from '../base/bytes.ts';
 import type {
   ByteKey,
   Compare,

@@ -22,7 +22,7 @@
  */
 import sortedBTree from 'sorted-btree';
 import { invariant } from '../errors.ts';
-import { TransientMap } from '../transient-map.ts';
+import { TransientMap } from '../base/transient-map.ts';
 import { freshRecord, isShared, LockState } from './lock-state.ts';
 import { LockTotals } from './lock-totals.ts';
 import { nameOfContender, contenderKey } from './contender-key.ts';

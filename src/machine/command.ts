@@ -15,7 +15,7 @@
  * lowestUnanswered are 0.
  */
 import { KvorumError, invariant } from '../errors.ts';
-import { pack, unpack } from '../msgpack.ts';
+import { pack, unpack } from '../base/msgpack.ts';
 import { COMMAND_KINDS, decodeOperation, encodeOperation, operationType } from './operations.ts';
 import { Fields } from './fields.ts';
 import type { GroupId } from '../raft/types.ts';

@@ -14,8 +14,8 @@ import { KvorumError } from '../errors.ts';
 import { mix32, xxh32 } from '../kv/checksum.ts';
 import { isAscii, keyToBytes } from '../kv/keys.ts';
 import type { RecordsOf, RecordView } from '../kv/types.ts';
-import { pack, unpack } from '../msgpack.ts';
-import { TransientMap } from '../transient-map.ts';
+import { pack, unpack } from '../base/msgpack.ts';
+import { TransientMap } from '../base/transient-map.ts';
 
 const FORMAT = 1;
 const CHECKED_FROM = 5;

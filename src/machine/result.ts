@@ -6,7 +6,7 @@ import { ERRORS, KvorumError, type ErrorCode } from '../errors.ts';
 import { keyToBytes } from '../kv/keys.ts';
 import type { NestedOutcome, NestedResponse } from '../kv/nested/types.ts';
 import type { KeyEntry, KvEntry, TxnResponse } from '../kv/types.ts';
-import { pack, unpack } from '../msgpack.ts';
+import { pack, unpack } from '../base/msgpack.ts';
 import { Fields } from './fields.ts';
 import { FlatList } from './nested/nested-txn-codec.ts';
 import type { CommandResult } from './types.ts';

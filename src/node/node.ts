@@ -3,7 +3,7 @@
  * callers.
  */
 import type { Registry } from 'prom-client';
-import type { Budget } from '../budget.ts';
+import type { Budget } from '../base/budget.ts';
 import { KvorumError } from '../errors.ts';
 import type { ByteKey } from '../kv/types.ts';
 import { members as idsIn } from '../raft/configuration.ts';

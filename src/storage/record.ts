@@ -9,7 +9,7 @@
  */
 import { crc32 } from 'node:zlib';
 import { KvorumError, invariant } from '../errors.ts';
-import { pack, unpack } from '../msgpack.ts';
+import { pack, unpack } from '../base/msgpack.ts';
 import type { Entry, EntryKind } from '../raft/types.ts';
 import { readU32BE, readU32LE, readU64LE, writeU32BE, writeU32LE, writeU64LE } from './bytes.ts';
 import { KIND, STATE_PREFIX_BYTES } from './keys.ts';

@@ -12,7 +12,7 @@
  * await cluster.until(() => cluster.leader !== null, 'a new leader');
  * cluster.close();
  */
-import '../node-version.ts';
+import '../base/node-version.ts';
 
 export { drawHistory } from '../checker/draw.ts';
 export * from '../checker/index.ts';

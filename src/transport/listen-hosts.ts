@@ -7,7 +7,7 @@ import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isLoopbackHost } from '../hosts.ts';
+import { isLoopbackHost } from '../base/hosts.ts';
 import type { TransportLogger } from './base-transport.ts';
 
 const RETRY_MS = 1000;

@@ -1,7 +1,7 @@
 /** Resolves a peer address whose host name stands for several nodes. */
 import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
-import { separateAddresses } from '../name-addresses.ts';
+import { separateAddresses } from '../base/name-addresses.ts';
 import { formatAddress, isAddress, parseAddress } from './address.ts';
 
 /** Implements `Transport.lookUp` with the resolver of the machine. */

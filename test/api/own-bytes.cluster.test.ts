@@ -12,7 +12,7 @@ import { bytes, connect, del, get, put, range, value, type Client, type Codec } 
 import { startNode, type EmbeddedNode, type KvorumError } from '../../src/index.ts';
 import { simCluster } from '../../src/testing/index.ts';
 import { Random } from '../../src/testing/random.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 const SECRET = 'a secret of this test, long enough';
 const KIB = 1024;

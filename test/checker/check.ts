@@ -1,6 +1,6 @@
 /**
- * `npm run check`: tells whether a recorded history is linearizable. docs/checker.md describes how
- * to record one.
+ * `npm run check-history`: tells whether a recorded history is linearizable. docs/checker.md
+ * describes how to record one.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -15,8 +15,8 @@ import {
   type ModelName,
 } from '../../src/checker/index.ts';
 
-const HELP = `Usage: npm run check -- [options] FILE…
-       npm run check -- [options] --expect expected.json
+const HELP = `Usage: npm run check-history -- [options] FILE…
+       npm run check-history -- [options] --expect expected.json
 
 Checks histories, JSON lines, one operation a line:
   {"client":1,"op":"put","key":"a","input":5,"output":null,"call":10,"return":20}

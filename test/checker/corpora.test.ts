@@ -6,7 +6,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 import { check, parseHistory } from '../../src/checker/index.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 const CORPORA = path.join(import.meta.dirname, '..', '..', '..', 'shared', 'corpora');
 const LIST = path.join(CORPORA, 'expected.json');

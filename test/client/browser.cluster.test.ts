@@ -11,7 +11,7 @@ import { compileFunction } from 'node:vm';
 import { rolldown } from 'rolldown';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
-import { MemoryTracer } from '../memory-tracer.ts';
+import { MemoryTracer } from '../support/memory-tracer.ts';
 import type * as Client from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { eventually, serve } from '../http/wire.ts';

@@ -20,8 +20,8 @@ import type { ClientTransport } from '../../src/client/transport/api.ts';
 import type { GivenTransport } from '../../src/client/transport/endpoints.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { inProcess } from '../cmd/in-process.ts';
-import { needs, program } from '../needs.ts';
-import { freePorts } from '../processes/ports.ts';
+import { needs, program } from '../support/needs.ts';
+import { freePorts } from '../support/processes/ports.ts';
 
 const SECRET = 'a-secret-for-this-test-0123456789';
 const TOKEN = 'a-token-for-this-test-0123456789';

@@ -11,9 +11,9 @@ import { connect, type ConnectOptions } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import { newAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { SECRET, temporaryDirectory } from '../etcd/auth/served-node.ts';
-import { needs, program } from '../needs.ts';
-import { Authority } from '../operations/authority.ts';
-import { freePorts } from '../processes/ports.ts';
+import { needs, program } from '../support/needs.ts';
+import { Authority } from '../suites/operations/authority.ts';
+import { freePorts } from '../support/processes/ports.ts';
 
 const PATIENT = { timeout: 20_000 };
 

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 
 import { Random } from '../../src/testing/random.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 import { failure, type FakeTime } from './fake-time.ts';
 import { fails, FakeStream, gives, never, scene, type Answer, type Scene } from './fake-transport.ts';
 

@@ -80,12 +80,12 @@ test('outside of src/client only the call table, limits and seven small modules 
     'src/api/call-timing.ts',
     'src/api/members.ts',
     'src/api/regular-calls.ts',
-    'src/duration.ts',
+    'src/base/duration.ts',
+    'src/base/hosts.ts',
+    'src/base/outside-text.ts',
+    'src/base/race.ts',
+    'src/base/supported-node.ts',
     'src/errors.ts',
-    'src/hosts.ts',
-    'src/outside-text.ts',
-    'src/race.ts',
-    'src/supported-node.ts',
   ]);
 });
 

@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 
 import { SseParser } from '../../src/client/transport/sse.ts';
 import type { ServerSentEvent } from '../../src/client/transport/sse.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 

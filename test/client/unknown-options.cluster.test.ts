@@ -7,7 +7,7 @@ import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest';
 import { CALLS, DIRECT_CALLS, makeCall, nameOfCall } from '../../src/api/call-table.ts';
 import { connect, del, put, range, type Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { ownCallerOf } from '../own-options.ts';
+import { ownCallerOf } from '../support/own-options.ts';
 
 let directory: string;
 let node: EmbeddedNode;

@@ -44,7 +44,7 @@ import type {
   StandardSchema,
 } from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { failure } from './fake-time.ts';
 import { fails, gives, scene } from './fake-transport.ts';
 

@@ -16,9 +16,9 @@ import { startNode } from '../../src/index.ts';
 import { postgres, service, topic } from '../../src/kit/index.ts';
 import type { Database } from '../../src/kit/index.ts';
 import { PostgresServer } from '../integration/postgres.ts';
-import { canRun, needs } from '../needs.ts';
-import { builtCommand } from '../processes/built-command.ts';
-import { history, releasedVersion } from '../processes/released-version.ts';
+import { canRun, needs } from '../support/needs.ts';
+import { builtCommand } from '../support/processes/built-command.ts';
+import { history, releasedVersion } from '../support/processes/released-version.ts';
 
 const IDS = ['1', '2', '3', '4'];
 const PATIENCE = { timeout: 120_000, interval: 50 };

@@ -2,7 +2,7 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
 
-/** The long tests have a bundle: see test/global-setup.ts. */
+/** The long tests have a bundle: see test/support/global-setup.ts. */
 export const ENTRY = process.env['BUNDLED_KVORUM'] ?? path.join(import.meta.dirname, '../../cmd/kvorum.ts');
 
 export interface Finished {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 
 import { firstWritable } from '../../cmd/compile-cache.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'kvorum-cache-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));

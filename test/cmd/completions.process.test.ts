@@ -6,7 +6,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import { COMMANDS } from '../../cmd/commands.ts';
-import { needs, program } from '../needs.ts';
+import { needs, program } from '../support/needs.ts';
 import { kvorum } from './cli.ts';
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const;

@@ -20,7 +20,7 @@ import { snapshotFile } from '../../src/storage/snapshot-file/snapshot-writer.ts
 import type { StateRecord } from '../../src/storage/types.ts';
 import { Random } from '../../src/testing/random.ts';
 import { bytesOf, collect, withSha256 } from '../etcd/bolt/memory-files.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 import { inProcess } from './in-process.ts';
 
 let directory: string;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { keepOwner } from '../../cmd/process/directory-owner.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 test('files that root writes belong to the owner of the directory, also after an error', needs('root'), async () => {
   const directory = mkdtempSync(join(tmpdir(), 'kvorum-owner-'));

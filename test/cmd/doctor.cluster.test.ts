@@ -13,7 +13,7 @@ import { checkModes } from '../../cmd/doctor/file-modes.ts';
 import { Metrics } from '../../src/node/health/metrics-text.ts';
 import { startNode } from '../../src/index.ts';
 import { ROOT } from '../docs/pages.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { FakeNode, json } from './fake-node.ts';
 import { inProcess } from './in-process.ts';
 

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { parseJsonFile, parseJsonText } from '../../cmd/json-reader.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const BOM = '\uFEFF';
 

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { LogOutput } from '../../cmd/output/log-output.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 interface Pipe {
   readonly output: LogOutput;

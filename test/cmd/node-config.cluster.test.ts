@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { CLIENT_OPTIONS } from '../../cmd/connection.ts';
 import { resolveOptions } from '../../cmd/options.ts';
 import { startNode, type KvorumNode, type NodeOptions } from '../../src/index.ts';
-import { freePorts } from '../processes/ports.ts';
+import { freePorts } from '../support/processes/ports.ts';
 import { inProcess } from './in-process.ts';
 
 const secret = 'the secret of this test, 32 long';

@@ -23,7 +23,7 @@ import {
   reachableAddress,
 } from '../../cmd/parse.ts';
 import { KvorumError } from '../../src/errors.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 const OPTIONS = {
   httpPort: option({ flags: '--http-port <port>', description: '', parse: integer(1, 65_535), fallback: 7101 }),

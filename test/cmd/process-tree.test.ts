@@ -5,7 +5,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { ProcessTree } from '../../cmd/process/process-tree.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });

@@ -11,7 +11,7 @@ import { loadMachine } from '../../src/node/replica/load-machine.ts';
 import type { Mark } from '../../src/node/replica/repair/state-trust.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { Random } from '../../src/testing/random.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 import { DAMAGES, buildDirectory, flipValue, type Model, type Shape } from './damaged-directories.ts';
 import { inProcess, type Ended } from './in-process.ts';
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 
 import { ReleaseLines } from '../../cmd/process/release-lines.ts';
 import type { ShardOwnership } from '../../src/api/shards.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 /** Returns the output for all chunks in order. */
 function sift(...chunks: readonly (string | Buffer)[]): [string, readonly ShardOwnership[]] {

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { openFile, openToOthers, readJoinToken, readSecret, readToken, readTokens } from '../../cmd/commands/secret.ts';
 import type { FileReader } from '../../cmd/commands/secret.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 let directory = '';
 beforeAll(() => {

@@ -8,12 +8,12 @@ import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 
 import { COMMAND_NOT_FOUND, COMMAND_NOT_STARTED } from '../../cmd/process/process-tree.ts';
 import { ShardWorker, type WorkerShard } from '../../cmd/process/shard-worker.ts';
-import { eachTestNeeds } from '../needs.ts';
+import { eachTestNeeds } from '../support/needs.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
 
-// test/platforms has a worker that runs on Windows.
+// test/suites/platforms has a worker that runs on Windows.
 beforeEach(eachTestNeeds('posix'));
 
 class FakeShard implements WorkerShard {

@@ -12,7 +12,7 @@ import { bytes, connect } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import { bytesToKey, keyToBytes, prefixEnd } from '../../src/kv/keys.ts';
 import { Random } from '../../src/testing/random.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 import { inProcess } from './in-process.ts';
 
 const CASES = 30;

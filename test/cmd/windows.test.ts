@@ -1,11 +1,13 @@
-/** The line for cmd.exe, read by a model of its rules. test/platforms runs the real thing. */
+/**
+ * The line for cmd.exe, read by a model of its rules. test/suites/platforms runs the real thing.
+ */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 
 import { launchOnWindows } from '../../cmd/process/windows.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const folder = mkdtempSync(path.join(os.tmpdir(), 'kvorum-windows-'));
 afterAll(() => rmSync(folder, { recursive: true }));

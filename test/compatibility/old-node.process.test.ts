@@ -1,4 +1,7 @@
-/** Imports entry points in a process that imitates an old Node.js. test/package uses a real one. */
+/**
+ * Imports entry points in a process that imitates an old Node.js. test/suites/package uses a real
+ * one.
+ */
 import { spawnSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 
@@ -23,5 +26,5 @@ test('on Node 20 the import of the client fails, and names the needed version', 
 
 test('on an early Node 22 the client loads, while the other entry points are refused', () => {
   expect(importOn('22.14.0', 'client/index.ts')).toBe('imported');
-  expect(importOn('22.14.0', 'node-version.ts')).toBe(refusal('22.14.0'));
+  expect(importOn('22.14.0', 'base/node-version.ts')).toBe(refusal('22.14.0'));
 });

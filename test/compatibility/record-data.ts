@@ -13,7 +13,7 @@ import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 
 import type * as index from '../../src/index.ts';
-import { releasedVersion } from '../processes/released-version.ts';
+import { releasedVersion } from '../support/processes/released-version.ts';
 import { fill, read, STORE } from './contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures');

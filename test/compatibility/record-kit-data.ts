@@ -18,7 +18,7 @@ import type { Client } from '../../src/client/index.ts';
 import type * as index from '../../src/index.ts';
 import type * as kit from '../../src/kit/index.ts';
 import { until } from '../integration/until.ts';
-import { releasedVersion } from '../processes/released-version.ts';
+import { releasedVersion } from '../support/processes/released-version.ts';
 import { BEFORE_PAYROLL, OPEN_WAGES, openPayroll, openShop } from './kit-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');

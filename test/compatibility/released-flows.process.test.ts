@@ -4,8 +4,8 @@ import path from 'node:path';
 import { promisify } from 'node:util';
 import { expect, test } from 'vitest';
 
-import { needs } from '../needs.ts';
-import { history } from '../processes/released-version.ts';
+import { needs } from '../support/needs.ts';
+import { history } from '../support/processes/released-version.ts';
 
 const SEARCH = path.join(import.meta.dirname, '../kit/flow/generated/search.ts');
 

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
-import { oldNodeMessage } from '../../src/supported-node.ts';
+import { oldNodeMessage } from '../../src/base/supported-node.ts';
 
 const runtime = (versions: { node?: string; bun?: string; deno?: string }) => ({ versions, execPath: '/usr/bin/node' });
 

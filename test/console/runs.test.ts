@@ -9,7 +9,7 @@ import type { ListKeys } from '../../console/state/types.ts';
 import type { RunState } from '../../src/kit/flow/record/run-description.ts';
 import { FINAL_STATES, isFinal, listRuns, OPEN_STATES } from '../../src/kit/flow/record/run-list.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { listOf } from './key-list.ts';
 
 const keys = new ServiceKeys('orders');

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { applyEdit, areaText } from '../../console/state/text-edit.ts';
 import { compareValues, MAX_SHOWN_BYTES, showValue } from '../../console/state/value.ts';
 import type { Comparison } from '../../console/state/value.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const compare = (before: string, after: string): Comparison | null => compareValues(bytes(before), bytes(after));

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { Bucket } from '../../src/dht/bucket.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { contactAt, idOfNumber } from './ids.ts';
 
 const contact = (number: number): ReturnType<typeof contactAt> => contactAt(idOfNumber(number), `${number}`);

@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 
 import { createDht, parseDhtMessage } from '../../src/dht/index.ts';
 import type { Dht, DhtMessage, DhtTuning } from '../../src/dht/index.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { frame, message } from './messages.ts';
 import { contactOf, idOf, keyOf, signatureOf, verify } from './network.ts';
 

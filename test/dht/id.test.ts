@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { compareBytes, equalBytes } from '../../src/bytes.ts';
+import { compareBytes, equalBytes } from '../../src/base/bytes.ts';
 import { bitAt, compareDistance, distanceHead, idText, log2Distance, randomIdAt } from '../../src/dht/id.ts';
 import { Random } from '../../src/testing/random.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { anyId, flipped, numberOf, someId } from './ids.ts';
 
 const distance = (x: Uint8Array, y: Uint8Array): bigint => numberOf(x) ^ numberOf(y);

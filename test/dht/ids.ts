@@ -4,7 +4,7 @@
  */
 
 import type { Contact, DhtId } from '../../src/dht/index.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 export const anyId: fc.Arbitrary<DhtId> = fc.uint8Array({ minLength: 32, maxLength: 32 });
 

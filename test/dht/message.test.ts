@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { LIMITS, parseDhtMessage } from '../../src/dht/index.ts';
 import type { Contact, DhtMessage, SignedRecord } from '../../src/dht/index.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { contactAt, idOfNumber } from './ids.ts';
 import { frame, message } from './messages.ts';
 

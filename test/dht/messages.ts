@@ -1,7 +1,7 @@
 /** Messages for tests: well-formed ones, and frames that no correct peer sends. */
 
 import type { Contact, DhtMessage, SignedRecord } from '../../src/dht/index.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { someId } from './ids.ts';
 import { idOf, keyOf, signatureOf } from './network.ts';
 

@@ -4,7 +4,7 @@ import { idText } from '../../src/dht/id.ts';
 import { compareRecords } from '../../src/dht/record.ts';
 import { RecordStore } from '../../src/dht/record-store.ts';
 import type { DhtId, RecordKind, SignedRecord, StoreRefusal } from '../../src/dht/index.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { idOfNumber } from './ids.ts';
 
 const SELF = idOfNumber(0);

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { compareRecords, recordBytes, sameRecord } from '../../src/dht/record.ts';
 import type { SignedRecord } from '../../src/dht/index.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { idOfNumber } from './ids.ts';
 
 const record: fc.Arbitrary<SignedRecord> = fc.record({

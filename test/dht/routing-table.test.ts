@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 
-import { equalBytes } from '../../src/bytes.ts';
+import { equalBytes } from '../../src/base/bytes.ts';
 import { log2Distance } from '../../src/dht/id.ts';
 import { RoutingTable } from '../../src/dht/routing-table.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { contactAt, flipped, idOfNumber, nearId, numberOf, someId } from './ids.ts';
 import { closestBySorting } from './network.ts';
 

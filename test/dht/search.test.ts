@@ -5,7 +5,7 @@ import type { Candidate, Path } from '../../src/dht/path.ts';
 import { Search } from '../../src/dht/search.ts';
 import type { Contact, DhtId } from '../../src/dht/index.ts';
 import { Random } from '../../src/testing/random.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { contactAt, idOfNumber } from './ids.ts';
 import { closestBySorting } from './network.ts';
 

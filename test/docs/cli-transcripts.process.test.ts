@@ -8,8 +8,8 @@ import { z } from 'zod';
 
 import { NonRetryableError, service, topic, type Service } from '../../src/kit/index.ts';
 import { until } from '../integration/until.ts';
-import { needs, program } from '../needs.ts';
-import { builtCommand } from '../processes/built-command.ts';
+import { needs, program } from '../support/needs.ts';
+import { builtCommand } from '../support/processes/built-command.ts';
 import { readPage } from './pages.ts';
 import { ADVICE, Terminal, type Stage } from './transcripts.ts';
 

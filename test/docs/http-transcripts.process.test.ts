@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import { until } from '../integration/until.ts';
-import { needs, program } from '../needs.ts';
+import { needs, program } from '../support/needs.ts';
 import { ADVICE, Terminal, type Stage } from './transcripts.ts';
 
 /** Measurements and positions in the log, which a node may not know yet, and versions. */

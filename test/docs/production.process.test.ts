@@ -6,8 +6,8 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import { kvorum } from '../cmd/cli.ts';
-import { needs, program } from '../needs.ts';
-import { ProductionSite } from '../operations/production-site.ts';
+import { needs, program } from '../support/needs.ts';
+import { ProductionSite } from '../suites/operations/production-site.ts';
 
 describe('the production page', { ...needs('posix', program('openssl')), timeout: 120_000 }, () => {
   let directory = '';

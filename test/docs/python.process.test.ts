@@ -6,8 +6,8 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { ClientProcess, PYTHON, whyMissing } from '../etcd/clients/client-process.ts';
-import { needs } from '../needs.ts';
-import { freePorts } from '../processes/ports.ts';
+import { needs } from '../support/needs.ts';
+import { freePorts } from '../support/processes/ports.ts';
 import { readPage } from './pages.ts';
 
 const TOKEN = 'an-example-http-token';

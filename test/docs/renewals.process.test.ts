@@ -9,9 +9,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { cleanEnvironment } from '../cmd/cli.ts';
-import { needs, program } from '../needs.ts';
-import { blocksOf, ProductionSite } from '../operations/production-site.ts';
-import { newSecret, replaceFile } from '../operations/site.ts';
+import { needs, program } from '../support/needs.ts';
+import { blocksOf, ProductionSite } from '../suites/operations/production-site.ts';
+import { newSecret, replaceFile } from '../suites/operations/site.ts';
 
 const PATIENT = { timeout: 60_000, interval: 500 };
 

@@ -1,8 +1,8 @@
 /** Short run of the comparison with a real etcd. `node test/etcd/compare.ts` is the whole run. */
 import { beforeAll, describe, expect, it } from 'vitest';
 
-import { needs } from '../needs.ts';
-import { TEST_SEED } from '../seed.ts';
+import { needs } from '../support/needs.ts';
+import { TEST_SEED } from '../support/seed.ts';
 import { CASES } from './compare/all-cases.ts';
 import { randomCase } from './compare/cases/random-cases.ts';
 import { Comparison, judge } from './compare/comparison.ts';

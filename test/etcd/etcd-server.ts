@@ -8,12 +8,12 @@ import os from 'node:os';
 import path from 'node:path';
 
 import { SERVER_VERSION } from '../../src/etcd/version.ts';
-import { findProgram } from '../installed.ts';
+import { findProgram } from '../support/installed.ts';
 import { until } from '../integration/until.ts';
-import type { Probed } from '../needs.ts';
-import { dieWithParent } from '../processes/bound-child.ts';
-import { removeAfterDeath } from '../processes/leftovers.ts';
-import { freePorts } from '../processes/ports.ts';
+import type { Probed } from '../support/needs.ts';
+import { dieWithParent } from '../support/processes/bound-child.ts';
+import { removeAfterDeath } from '../support/processes/leftovers.ts';
+import { freePorts } from '../support/processes/ports.ts';
 
 const INSTALLED_REFERENCE = path.join(import.meta.dirname, '../../node_modules/.cache/etcd/etcd');
 

@@ -4,8 +4,8 @@
  */
 import { Cluster } from '../integration/cluster.ts';
 import { until } from '../integration/until.ts';
-import { canRun } from '../needs.ts';
-import { removeAfterDeath } from '../processes/leftovers.ts';
+import { canRun } from '../support/needs.ts';
+import { removeAfterDeath } from '../support/processes/leftovers.ts';
 import { ClientProcess } from './clients/client-process.ts';
 import { buildGoProgram, goClient } from './clients/go-program.ts';
 

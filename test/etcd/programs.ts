@@ -7,10 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 import { Cluster } from '../integration/cluster.ts';
-import { canRun, program } from '../needs.ts';
-import { Authority } from '../operations/authority.ts';
-import { removeAfterDeath } from '../processes/leftovers.ts';
-import { freePorts } from '../processes/ports.ts';
+import { canRun, program } from '../support/needs.ts';
+import { Authority } from '../suites/operations/authority.ts';
+import { removeAfterDeath } from '../support/processes/leftovers.ts';
+import { freePorts } from '../support/processes/ports.ts';
 import { whyMissing } from './clients/client-process.ts';
 import { checkCoreDns } from './programs/coredns.ts';
 import { checkHaProxy, checkTraefik } from './programs/proxies.ts';

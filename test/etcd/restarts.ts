@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Cluster } from '../integration/cluster.ts';
 import { until } from '../integration/until.ts';
-import { canRun } from '../needs.ts';
+import { canRun } from '../support/needs.ts';
 import { ClientProcess } from './clients/client-process.ts';
 import { buildGoProgram, goClient } from './clients/go-program.ts';
 

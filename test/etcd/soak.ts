@@ -2,7 +2,7 @@
 import { parseArgs } from 'node:util';
 
 import { Cluster } from '../integration/cluster.ts';
-import { removeAfterDeath } from '../processes/leftovers.ts';
+import { removeAfterDeath } from '../support/processes/leftovers.ts';
 import { DEFECTS, isDefect } from './soak/defects.ts';
 import { runSoak, type SoakOptions } from './soak/soak-run.ts';
 

@@ -1,7 +1,7 @@
 /** Random updates and messages within the limits. */
 import { LIMITS } from '../../src/gossip/settings.ts';
 import type { GossipMessage, MemberUpdate } from '../../src/gossip/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const memberId = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }).map(String);
 const incarnation = fc.oneof(fc.nat(), fc.maxSafeNat());

@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { LIMITS } from '../../src/gossip/settings.ts';
 import type { GossipMessage, MemberUpdate } from '../../src/gossip/types.ts';
 import { parseGossipMessage, toWire, type WireValue } from '../../src/gossip/wire.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { message } from './arbitraries.ts';
 import { alive, dead, left, Solo, suspect } from './solo.ts';
 

@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import type { Member, MemberUpdate } from '../../src/gossip/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { alive, dead, idOf, incarnationOf, left, Solo, suspect } from './solo.ts';
 
 const MEMBERS = 4;

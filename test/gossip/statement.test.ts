@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { sameDetails, signedBytes, sizeOfUpdate } from '../../src/gossip/member-update.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { update } from './arbitraries.ts';
 import { alive, dead, left, suspect } from './solo.ts';
 

@@ -4,7 +4,7 @@ import { LIMITS } from '../../src/gossip/settings.ts';
 import { sizeOfUpdate } from '../../src/gossip/member-update.ts';
 import type { GossipRefusal } from '../../src/gossip/types.ts';
 import { parseGossipMessage, toWire, type WireValue } from '../../src/gossip/wire.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { message, update } from './arbitraries.ts';
 import { alive, idOf, suspect } from './solo.ts';
 

@@ -8,7 +8,7 @@ import { Registry } from 'prom-client';
 import { addCalls, makeCall, nameOfCall, type CallSpec, type TableCalls } from '../../src/api/call-table.ts';
 import type { Watch, WatchOptions } from '../../src/api/coordination.ts';
 import type { AnswerHead, CallOptions, ClusterInfo, KvorumNode, Limits, Readiness } from '../../src/api/kvorum-node.ts';
-import { Budget } from '../../src/budget.ts';
+import { Budget } from '../../src/base/budget.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { runAs } from '../../src/node/platform/caller.ts';
 import { realEnvironment } from '../../src/node/platform/env.ts';

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import { KEY_PREFIX, keyOfPath, pathOfKey } from '../../src/http/request/key-path.ts';
 import type { KeyEncoding } from '../../src/http/request/key-path.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 describe('a key in a path', () => {
   test.each([

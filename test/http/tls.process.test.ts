@@ -14,7 +14,7 @@ import type { ServeOptions } from '../../src/http/options.ts';
 import { startHttp, type HttpServer } from '../../src/http/server.ts';
 import { frame } from '../etcd/wire/frames.ts';
 import { connect, guestOf, RawCall } from '../etcd/wire/served.ts';
-import { needs, program } from '../needs.ts';
+import { needs, program } from '../support/needs.ts';
 import { FakeNode } from './fake-node.ts';
 import { eventually, Wire } from './wire.ts';
 

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { kvorum } from '../cmd/cli.ts';
-import { joinArguments, startArguments } from '../processes/node-process.ts';
+import { joinArguments, startArguments } from '../support/processes/node-process.ts';
 import { json, type ClusterView } from './api.ts';
 import { Cluster, freePorts, NodeProcess } from './cluster.ts';
 import { report } from './report.ts';

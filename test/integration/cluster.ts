@@ -9,9 +9,9 @@ import os from 'node:os';
 import path from 'node:path';
 import { onTestFinished } from 'vitest';
 
-import { removeAfterDeath } from '../processes/leftovers.ts';
-import { NodeProcess as Process, startArguments, type NodeSpec } from '../processes/node-process.ts';
-import { freePorts } from '../processes/ports.ts';
+import { removeAfterDeath } from '../support/processes/leftovers.ts';
+import { NodeProcess as Process, startArguments, type NodeSpec } from '../support/processes/node-process.ts';
+import { freePorts } from '../support/processes/ports.ts';
 import { Api } from './api.ts';
 import { report } from './report.ts';
 import { until } from './until.ts';

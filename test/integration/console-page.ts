@@ -10,7 +10,7 @@ import type { ServeOptions } from '../../src/http/options.ts';
 import { FakeNode } from '../http/fake-node.ts';
 import { serve } from '../http/wire.ts';
 import type { Served } from '../http/wire.ts';
-import { eachTestNeeds } from '../needs.ts';
+import { eachTestNeeds } from '../support/needs.ts';
 
 /** Starts a server with a fake node without an access policy. */
 export function serveMember(

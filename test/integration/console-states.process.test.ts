@@ -9,7 +9,7 @@ import type { EventsOptions } from '../../src/api/inspect.ts';
 import { FakeNode, FIRST_GRANT_MS } from '../http/fake-node.ts';
 import type { Served } from '../http/wire.ts';
 import { ServiceKeys } from '../../src/kit/keys.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { brokenWords, layoutFaults, quorumColours } from './console-layout.ts';
 import { serveMember, useBrowser, violations } from './console-page.ts';
 import { startSignInProxy } from './sign-in-proxy.ts';

@@ -9,8 +9,8 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { needs } from '../needs.ts';
-import { freePorts } from '../processes/ports.ts';
+import { needs } from '../support/needs.ts';
+import { freePorts } from '../support/processes/ports.ts';
 import { until } from './until.ts';
 
 const CHECKOUT = path.join(import.meta.dirname, '../..');

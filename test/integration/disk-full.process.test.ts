@@ -8,7 +8,7 @@ import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { Cluster } from './cluster.ts';
 import { until } from './until.ts';
 

@@ -6,7 +6,7 @@ import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { canRun, program } from '../needs.ts';
+import { canRun, program } from '../support/needs.ts';
 import { Cluster } from './cluster.ts';
 import { blocks, exampleDirectory, ported, ROOT } from './doc-examples.ts';
 

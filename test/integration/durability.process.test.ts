@@ -14,8 +14,8 @@ import { Load } from './load.ts';
 import { seededRandom } from './random.ts';
 import { report } from './report.ts';
 import { until } from './until.ts';
-import { builtCommand } from '../processes/built-command.ts';
-import { TEST_SEED } from '../seed.ts';
+import { builtCommand } from '../support/processes/built-command.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 const ROUNDS = Number(process.env['KVORUM_TEST_ROUNDS'] ?? 5);
 /** Acknowledged writes of all rounds; 0: a few hundred in each round. */

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 
 import { ClientProcess, PYTHON, whyMissing } from '../etcd/clients/client-process.ts';
 import { EtcdServers } from '../etcd/etcd-server.ts';
-import { needs, program } from '../needs.ts';
+import { needs, program } from '../support/needs.ts';
 import { Cluster, STABLE } from './cluster.ts';
 import { until } from './until.ts';
 

@@ -5,7 +5,7 @@ import pg from 'pg';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { PatroniCluster } from '../etcd/patroni/patroni-cluster.ts';
-import { needs, program } from '../needs.ts';
+import { needs, program } from '../support/needs.ts';
 import { Cluster } from './cluster.ts';
 import { until } from './until.ts';
 

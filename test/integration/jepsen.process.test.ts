@@ -7,11 +7,11 @@ import os from 'node:os';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
-import { run } from '../jepsen/run.ts';
-import { WORKLOADS } from '../jepsen/workloads.ts';
-import { builtCommand } from '../processes/built-command.ts';
+import { run } from '../suites/jepsen/run.ts';
+import { WORKLOADS } from '../suites/jepsen/workloads.ts';
+import { builtCommand } from '../support/processes/built-command.ts';
 import { report } from './report.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 const SECONDS = 40;
 const RATE = 160;

@@ -20,7 +20,7 @@ import { kitEnvironment, runWithSockets, simService } from '../kit/sim.ts';
 import { Publisher } from '../kit/topic/publisher.ts';
 import { keysOfOneShard, orderEvents } from '../kit/topic/sqlite-subscriber.ts';
 import { transactionSuite } from '../kit/tx/transaction-suite.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { PostgresServer } from './postgres.ts';
 import { until } from './until.ts';
 

@@ -11,7 +11,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 
 import { cleanEnvironment, ENTRY, kvorum } from '../cmd/cli.ts';
-import { freePorts } from '../processes/ports.ts';
+import { freePorts } from '../support/processes/ports.ts';
 import { retryingFetch } from './retries.ts';
 import { until } from './until.ts';
 

@@ -8,7 +8,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { joinArguments, startArguments } from '../processes/node-process.ts';
+import { joinArguments, startArguments } from '../support/processes/node-process.ts';
 import { freePorts, NodeProcess } from './cluster.ts';
 import { Load } from './load.ts';
 import { report } from './report.ts';

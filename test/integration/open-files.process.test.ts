@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/index.ts';
 import { fileSharesOf } from '../../src/node/platform/machine/open-files.ts';
 import { Wire } from '../http/wire.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { Cluster, STABLE } from './cluster.ts';
 
 const FILES = 256;

@@ -8,11 +8,11 @@ import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { needs, program } from '../needs.ts';
-import { runSteps } from '../operations/run.ts';
-import { chooseSteps } from '../operations/steps.ts';
-import type { Step } from '../operations/week.ts';
-import { TEST_SEED } from '../seed.ts';
+import { needs, program } from '../support/needs.ts';
+import { runSteps } from '../suites/operations/run.ts';
+import { chooseSteps } from '../suites/operations/steps.ts';
+import type { Step } from '../suites/operations/week.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 /** Longer than any pause of a busy machine, and shorter than the time limit of a client's call. */
 const LIMIT_MS = 3000;

@@ -11,8 +11,8 @@ import os from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
-import { findPostgres } from '../installed.ts';
-import { freePorts } from '../processes/ports.ts';
+import { findPostgres } from '../support/installed.ts';
+import { freePorts } from '../support/processes/ports.ts';
 
 const START_TIMEOUT_MS = 60_000;
 

@@ -2,8 +2,8 @@
 import { trace } from '@opentelemetry/api';
 import type { TracerProvider } from '@opentelemetry/api';
 
-import type { MemorySpan } from '../memory-tracer.ts';
-import { MemoryTracer } from '../memory-tracer.ts';
+import type { MemorySpan } from '../support/memory-tracer.ts';
+import { MemoryTracer } from '../support/memory-tracer.ts';
 
 class PrintingTracer extends MemoryTracer {
   override startSpan(...args: Parameters<MemoryTracer['startSpan']>): MemorySpan {

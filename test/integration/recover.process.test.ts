@@ -9,12 +9,12 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { kvorum } from '../cmd/cli.ts';
-import { KvClient } from '../jepsen/kv-client.ts';
-import { startLab } from '../jepsen/lab.ts';
-import { Load } from '../jepsen/load.ts';
-import { RevisionLog } from '../jepsen/revision-log.ts';
-import { chooseWorkloads } from '../jepsen/workloads.ts';
-import { TEST_SEED } from '../seed.ts';
+import { KvClient } from '../suites/jepsen/kv-client.ts';
+import { startLab } from '../suites/jepsen/lab.ts';
+import { Load } from '../suites/jepsen/load.ts';
+import { RevisionLog } from '../suites/jepsen/revision-log.ts';
+import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
+import { TEST_SEED } from '../support/seed.ts';
 import { report } from './report.ts';
 import { retryingFetch } from './retries.ts';
 import { until } from './until.ts';

@@ -12,8 +12,8 @@ import { accessOf } from '../../src/api/access.ts';
 import { connect, put } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { inProcess } from '../cmd/in-process.ts';
-import { STATE_DAMAGE } from '../operations/state-damage.ts';
-import { freePorts } from '../processes/ports.ts';
+import { STATE_DAMAGE } from '../suites/operations/state-damage.ts';
+import { freePorts } from '../support/processes/ports.ts';
 import { until } from './until.ts';
 
 const SECRET = 'correct horse battery';

@@ -14,7 +14,7 @@ import { promisify } from 'node:util';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { BUN, DENO, type Runtime } from './runtimes/runtimes.ts';
 
 /** Time after which a program is killed. Below the timeout of a test, so no process is left. */

@@ -4,9 +4,9 @@
  */
 import { expect, test } from 'vitest';
 
-import { runScenario, type ScenarioOptions, type ScenarioResult } from '../jepsen/scenarios/index.ts';
+import { runScenario, type ScenarioOptions, type ScenarioResult } from '../suites/jepsen/scenarios/index.ts';
 import { report } from './report.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 /**
  * On a busy machine, a run takes several times as long. The scenario has time limits of its own.

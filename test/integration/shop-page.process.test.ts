@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { startBrowser } from '../../bench/browser.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { layoutFaults } from './console-layout.ts';
 import { CHROMIUM } from './console-page.ts';
 

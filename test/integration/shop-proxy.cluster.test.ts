@@ -6,7 +6,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { Proxy } from '../../examples/shop/proxy.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 async function start(): Promise<{ readonly proxy: Proxy; readonly open: () => Socket }> {
   const server = createServer((socket) => socket.on('error', () => undefined).write('hello'));

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 
 import { expect, test } from 'vitest';
 
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 const MAIN = join(import.meta.dirname, '../../examples/shop/main.ts');
 

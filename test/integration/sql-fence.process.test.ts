@@ -12,7 +12,7 @@ import pg from 'pg';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { checkFence, claimFence, FENCE_SQL, KvorumError, type TokenHolder } from '../../src/client/index.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { PostgresServer } from './postgres.ts';
 import { until } from './until.ts';
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 
-import { needs, program } from '../needs.ts';
+import { needs, program } from '../support/needs.ts';
 
 const NAMESPACES = ['--mount', '--net', '--pid', '--cgroup', '--ipc', '--uts', '--fork', '--kill-child'];
 const SCRIPT = join(import.meta.dirname, 'systemd-machine.sh');

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { connect } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
-import { MemoryTracer, type MemorySpan } from '../memory-tracer.ts';
+import { MemoryTracer, type MemorySpan } from '../support/memory-tracer.ts';
 import { Running } from './cli-process.ts';
 import { retryingFetch } from './retries.ts';
 

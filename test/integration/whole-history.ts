@@ -2,11 +2,11 @@
 import { expect } from 'vitest';
 
 import { check } from '../../src/checker/index.ts';
-import { compareReplicas, findInLogs, waitUntilWhole } from '../jepsen/final-checks.ts';
-import type { KvClient } from '../jepsen/kv-client.ts';
-import type { RunningLab } from '../jepsen/lab.ts';
-import type { Load } from '../jepsen/load.ts';
-import type { RevisionLog } from '../jepsen/revision-log.ts';
+import { compareReplicas, findInLogs, waitUntilWhole } from '../suites/jepsen/final-checks.ts';
+import type { KvClient } from '../suites/jepsen/kv-client.ts';
+import type { RunningLab } from '../suites/jepsen/lab.ts';
+import type { Load } from '../suites/jepsen/load.ts';
+import type { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { report } from './report.ts';
 
 const FINAL_READ_TIMEOUT_MS = 30_000;

@@ -1,5 +1,5 @@
 import type { Compare, Condition, RangeQuery, TxnStep } from '../../src/kv/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import type { ModelOperation, Step } from './model.ts';
 
 /**

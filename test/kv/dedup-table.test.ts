@@ -12,7 +12,7 @@ import {
   type DedupResult,
   type SessionWindow,
 } from '../../src/kv/dedup-table.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 type Fingerprint = readonly [number, number];
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { KeyIndex } from '../../src/kv/versions/key-index.ts';
 import { KeyVersion } from '../../src/kv/versions/key-version.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 function live(key: string): KeyVersion {
   return new KeyVersion(key, 1, 1, 0, 1, 0, null, null);

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { bytesToKey, keyToBytes, prefixEnd, textToKey } from '../../src/kv/keys.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { keyArbitrary } from './arbitraries.ts';
 
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });

@@ -9,7 +9,7 @@ import {
   historyKeySubOperation,
   isHistoryKey,
 } from '../../src/kv/record.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { keyArbitrary, valueArbitrary } from './arbitraries.ts';
 import { bytes } from './memory-view.ts';
 

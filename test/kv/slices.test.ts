@@ -5,8 +5,8 @@ import { finish, Sorter, STEP_WORK, WorkMeter, type Sliced } from '../../src/kv/
 import { KvStore } from '../../src/kv/store.ts';
 import { answerBytesOf, costOfCommand, isLight } from '../../src/node/replica/pacing/command-cost.ts';
 import { Random } from '../../src/testing/random.ts';
-import * as fc from '../property.ts';
-import { TEST_SEED } from '../seed.ts';
+import * as fc from '../support/property.ts';
+import { TEST_SEED } from '../support/seed.ts';
 import { bytes, MemoryView } from './memory-view.ts';
 import { ALL, del, put, randomTxn, range, txn } from './nested/steps.ts';
 

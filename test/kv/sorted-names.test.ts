@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { SortedNames } from '../../src/kv/sorted-names.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const compare = (left: string, right: string): number => Number(left) - Number(right);
 

@@ -4,7 +4,7 @@ import { KvStore } from '../../src/kv/store.ts';
 import type { KvStoreOptions } from '../../src/kv/store.ts';
 import { isSettingsKey } from '../../src/kv/settings.ts';
 import { isHistoryKey } from '../../src/kv/record.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { operationArbitrary, queryArbitrary, stepsArbitrary, timedStepsArbitrary } from './arbitraries.ts';
 import { MemoryView } from './memory-view.ts';
 import { CONTEXT, Model, type Step } from './model.ts';

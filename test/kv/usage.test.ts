@@ -3,7 +3,7 @@ import { prefixEnd } from '../../src/kv/keys.ts';
 import type { KvStore } from '../../src/kv/store.ts';
 import { UsageTally, type KeyUsage, type Usage } from '../../src/kv/usage.ts';
 import { Random } from '../../src/testing/random.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 import { storeOf } from './store-of.ts';
 
 function usageOf(store: KvStore, prefix: string, delimiter: string, limit: number): KeyUsage {

@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest';
 import { KeyVersion } from '../../src/kv/versions/key-version.ts';
 import { ValueCache, ValueCopier } from '../../src/kv/versions/value-cache.ts';
 import type { KvEntry } from '../../src/kv/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { text } from './memory-view.ts';
 import { storeOf } from './store-of.ts';
 

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it } from 'vitest';
 import { CounterTable, type CounterRecord } from '../../src/lock/counter-table.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { MemoryRecords } from './harness.ts';
 
 let records: MemoryRecords<CounterRecord>;

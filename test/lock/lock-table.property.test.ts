@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { LockTable } from '../../src/lock/lock-table.ts';
 import type { AcquireOperation, At, LockEffect, LockKind, LockRecord, Contender } from '../../src/lock/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { MemoryRecords, operationOf } from './harness.ts';
 import { Model } from './model.ts';
 

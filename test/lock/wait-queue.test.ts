@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { Waiter } from '../../src/lock/types.ts';
 import { WaitQueue } from '../../src/lock/wait-queue.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 function waiterOf(waitId: number): Waiter {
   return { lease: `${waitId}`, mode: 'write', owner: null, value: null, waitId };

@@ -7,7 +7,7 @@ import { needKey, needName, needRange, needsOf } from '../../src/machine/access/
 import { ACCESS_KEY, AccessRules, parsePolicy, type PrincipalRules } from '../../src/machine/access/policy.ts';
 import { PrefixSet } from '../../src/machine/access/prefix-set.ts';
 import type { Operation } from '../../src/machine/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { ACQUIRE, Driver } from './harness.ts';
 
 const ORDERS = { name: 'orders', tokenId: null };

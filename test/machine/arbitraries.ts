@@ -5,7 +5,7 @@ import type { CommandResult, Operation } from '../../src/machine/types.ts';
 import { Random } from '../../src/testing/random.ts';
 import { endArbitrary, keyArbitrary, operationArbitrary, txnArbitrary, valueArbitrary } from '../kv/arbitraries.ts';
 import { randomTxn } from '../kv/nested/steps.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const count = fc.constantFrom(0, 1, 127, 128, 2 ** 32, Number.MAX_SAFE_INTEGER);
 const text = fc.constantFrom('', 'a', '\ufeffa', 'a\0b', '#:', 'ünï𝔽', `\ufeff${'x'.repeat(70)}`);

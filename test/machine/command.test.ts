@@ -10,7 +10,7 @@ import {
 } from '../../src/machine/command.ts';
 import type { Command, Operation } from '../../src/machine/types.ts';
 import { bytes } from '../kv/memory-view.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { anyOperation } from './arbitraries.ts';
 import { plain } from './harness.ts';
 

@@ -6,7 +6,7 @@ import { Machine } from '../../src/machine/machine.ts';
 import type { CommandResult, Once, Operation } from '../../src/machine/types.ts';
 import { MERGE_BELOW_BYTES } from '../../src/node/replica/state-flusher.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
-import { oldBytesOf } from '../heap.ts';
+import { oldBytesOf } from '../support/heap.ts';
 
 const BATCH = 32;
 const BATCHES = 8;

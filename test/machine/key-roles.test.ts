@@ -6,7 +6,7 @@ import { blind, needKey, needRange, needsOf } from '../../src/machine/access/nee
 import { ACCESS_KEY, AccessRules, parsePolicy, readRecord } from '../../src/machine/access/policy.ts';
 import type { AccessRecord, PrincipalRules } from '../../src/machine/access/policy.ts';
 import type { Operation } from '../../src/machine/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { ACQUIRE, Driver, put } from './harness.ts';
 
 const ALICE = { name: 'alice', tokenId: null };

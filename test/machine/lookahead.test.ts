@@ -4,7 +4,7 @@ import { Lookahead } from '../../src/machine/lookahead.ts';
 import type { Machine } from '../../src/machine/machine.ts';
 import type { CommandResult, Operation } from '../../src/machine/types.ts';
 import { MemoryView } from '../kv/memory-view.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { command, Driver, entry, put, start } from './harness.ts';
 import { RandomLog, stepArbitrary, type Step } from './random-log.ts';
 

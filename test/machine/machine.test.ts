@@ -5,7 +5,7 @@ import { decodeMeta, encodeMeta } from '../../src/machine/meta.ts';
 import type { CommandResult, Effect, Operation } from '../../src/machine/types.ts';
 import { encodeConfiguration } from '../../src/raft/configuration.ts';
 import { MemoryView, bytes } from '../kv/memory-view.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { CONFIGURATION, MEMBERS, command, entry, plain, put, start } from './harness.ts';
 import { RandomLog, stepArbitrary } from './random-log.ts';
 import { Rules } from './rules.ts';

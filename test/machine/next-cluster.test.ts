@@ -5,7 +5,7 @@ import { numberAt, shardNumberOf } from '../../src/machine/first-number.ts';
 import type { Machine } from '../../src/machine/machine.ts';
 import type { Space } from '../../src/shard/space.ts';
 import { MemoryView } from '../kv/memory-view.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { Driver, configuration, put, start } from './harness.ts';
 import { RandomLog, stepArbitrary } from './random-log.ts';
 import { Rules } from './rules.ts';

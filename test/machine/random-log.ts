@@ -11,7 +11,7 @@ import type { Ownership } from '../../src/shard/types.ts';
 import { Random } from '../../src/testing/random.ts';
 import { endArbitrary, keyArbitrary, operationArbitrary, txnArbitrary, valueArbitrary } from '../kv/arbitraries.ts';
 import { randomTxn } from '../kv/nested/steps.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { command, configuration, entry } from './harness.ts';
 
 /** Chooses an existing object, a former one, or one that never existed. */

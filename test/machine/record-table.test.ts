@@ -11,7 +11,7 @@ import {
   StoredDedupRecords,
 } from '../../src/machine/tables.ts';
 import { MemoryView } from '../kv/memory-view.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const corrupt = expect.objectContaining({ code: 'ERR_CORRUPT' });
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import { decodeResult, encodeResult } from '../../src/machine/result.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { anyResult } from './arbitraries.ts';
 import { plain } from './harness.ts';
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 
 import { RevisionTimes } from '../../src/machine/revision-times.ts';
 import { Random } from '../../src/testing/random.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 const START = 1_800_000_000_000;
 

@@ -8,7 +8,7 @@ import { runAs } from '../../src/node/platform/caller.ts';
 import { accessOf } from '../../src/api/access.ts';
 import type { KvorumNode } from '../../src/api/kvorum-node.ts';
 import { simCluster } from '../../src/testing/sim-cluster.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 /** Permissions of a principal, as docs/security.md describes them. */
 interface Model {

@@ -19,7 +19,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { AuditLog } from '../../src/node/platform/audit/audit-log.ts';
 import { resolveOptions } from '../../src/node/platform/options.ts';
 import type { Logger } from '../../src/api/kvorum-node.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 type Logged = readonly [level: string, fields: object, message: string];
 

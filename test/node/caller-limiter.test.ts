@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 
 import type { AccessPolicy } from '../../src/machine/access/policy.ts';
 import { CallerLimiter } from '../../src/node/api/access/caller-limiter.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const ORDERS = { name: 'orders', tokenId: '1' };
 const ROOM = { own: 0, free: 10 };

@@ -5,7 +5,7 @@ import { accessOf, type NodeAccess } from '../../src/api/access.ts';
 import { Random } from '../../src/testing/random.ts';
 import { simCluster, type SimCluster } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;

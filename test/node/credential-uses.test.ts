@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { stageOf } from '../../src/credential-ends.ts';
+import { stageOf } from '../../src/base/credential-ends.ts';
 import { CredentialUses } from '../../src/node/api/access/credential-uses.ts';
 import { lifetimeOfToken, newAccessToken } from '../../src/transport/handshake/access-token.ts';
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 
 import { groupLimitBytes } from '../../src/node/platform/machine/control-group.ts';
 import { budgetWarning, defaultBudgetBytes } from '../../src/node/platform/machine/default-budget.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;

@@ -4,7 +4,7 @@ import type { KvorumNode } from '../../src/api/kvorum-node.ts';
 import { Random } from '../../src/testing/random.ts';
 import { SimCluster, type SimClusterOptions } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 let cluster: SimCluster;
 /** Round trip of a link, by the addresses of its ends. */

@@ -1,15 +1,15 @@
 /** Watches of large revisions, and many watches: each step of the node does a bounded part. */
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-import { budgetOf } from '../../src/budget.ts';
+import { budgetOf } from '../../src/base/budget.ts';
 import { servicePrefix } from '../../src/client/services/instance.ts';
 import { openServiceSource } from '../../src/http/routes/service-feed.ts';
 import type { KvorumNode, Watch, WatchEvent, WatchOptions } from '../../src/index.ts';
 import { StoreReader } from '../../src/kv/store-reader.ts';
 import { isLong, pollLazily, type BatchPart, type LongBatch } from '../../src/node/api/watch/long-batch.ts';
-import { STEP_WEIGHT } from '../../src/outflow.ts';
+import { STEP_WEIGHT } from '../../src/base/outflow.ts';
 import { simCluster, type SimCluster } from '../../src/testing/index.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const keyOf = (at: number): string => `k/${100_000 + at}`;
 

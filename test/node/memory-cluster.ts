@@ -2,7 +2,7 @@
  * Replica loops on virtual time, disk and network: the production code without a clock, a socket or
  * a file.
  */
-import { Budget } from '../../src/budget.ts';
+import { Budget } from '../../src/base/budget.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { createRaft } from '../../src/raft/raft.ts';
 import { encodeCommand } from '../../src/machine/command.ts';

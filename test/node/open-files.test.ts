@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import { fileSharesOf } from '../../src/node/platform/machine/open-files.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 test('connections leave the store and the process 512 files, and every kind gets some', () => {
   fc.assert(

@@ -6,7 +6,7 @@ import { realEnvironment } from '../../src/node/platform/env.ts';
 import { NO_COST } from '../../src/node/replica/pacing/command-cost.ts';
 import { ProposalPipeline, type ProposalPipelineOptions } from '../../src/node/replica/proposal-pipeline.ts';
 import type { Proposal } from '../../src/node/replica/proposals.ts';
-import { MemoryTracer } from '../memory-tracer.ts';
+import { MemoryTracer } from '../support/memory-tracer.ts';
 
 test('each traced command of a frame gets the span of its caller, and each trace is read once', () => {
   const tracer = new MemoryTracer();

@@ -3,7 +3,7 @@ import type { KvorumError } from '../../src/errors.ts';
 import { Reads, type PendingRead } from '../../src/node/replica/reads.ts';
 import type { ReadState } from '../../src/raft/types.ts';
 import { Random } from '../../src/testing/random.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 function probe(deadline = 1000): PendingRead & { readonly ends: (KvorumError | null)[] } {
   const ends: (KvorumError | null)[] = [];

@@ -5,7 +5,7 @@ import { readErrorOf } from '../../src/storage/shortage.ts';
 import type { StateStore } from '../../src/storage/types.ts';
 import { encodeRecord, recordKey } from '../../src/machine/record-table.ts';
 import { TABLES } from '../../src/machine/tables.ts';
-import { pack, unpack } from '../../src/msgpack.ts';
+import { pack, unpack } from '../../src/base/msgpack.ts';
 import { Snapshots } from '../../src/node/replica/snapshots.ts';
 
 const configuration = { voters: ['1', '2'], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };

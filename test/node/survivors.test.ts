@@ -1,6 +1,6 @@
 /**
- * Regressions for seeded defects that no test of the replica loop noticed (test/mutants), each
- * named after one.
+ * Regressions for seeded defects that no test of the replica loop noticed (test/suites/mutants),
+ * each named after one.
  */
 import { describe, expect, test } from 'vitest';
 import { MemoryCluster, type MemoryNode } from './memory-cluster.ts';

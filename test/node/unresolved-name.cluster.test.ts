@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { startNode } from '../../src/index.ts';
-import { freePorts } from '../processes/ports.ts';
+import { freePorts } from '../support/processes/ports.ts';
 
 vi.mock('node:dns/promises', { spy: true });
 

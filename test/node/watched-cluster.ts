@@ -1,5 +1,5 @@
 /** Simulated cluster that records the work of each turn of its members, in counts and bytes. */
-import type { Budget } from '../../src/budget.ts';
+import type { Budget } from '../../src/base/budget.ts';
 import { etcdCallsOf, type EtcdCalls } from '../../src/api/etcd-calls.ts';
 import type { KvorumNode } from '../../src/api/kvorum-node.ts';
 import type { Slicing } from '../../src/node/platform/platform.ts';

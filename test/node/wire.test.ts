@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import type { Entry } from '../../src/raft/types.ts';
 import { clusterIdBytes, decodeMessage, MessageEncoder, type WireMessage } from '../../src/node/replica/wire.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const CLUSTER = '12345678901234567890';
 const cluster = clusterIdBytes(CLUSTER);

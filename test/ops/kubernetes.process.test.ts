@@ -9,7 +9,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 interface Resource {
   readonly apiVersion: string;

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { AuditLog } from '../../src/node/platform/audit/audit-log.ts';
-import { needs, program } from '../needs.ts';
+import { needs, program } from '../support/needs.ts';
 
 const OPS = join(import.meta.dirname, '../../ops');
 const CONFIG = readFileSync(join(OPS, 'logrotate/kvorum'), 'utf8');

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { needs, program } from '../needs.ts';
+import { needs, program } from '../support/needs.ts';
 
 const FOLDER = join(import.meta.dirname, '../../ops/systemd');
 const UNIT = join(FOLDER, 'kvorum.service');

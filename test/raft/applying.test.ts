@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { Applying } from '../../src/raft/applying.ts';
 import type { Entry } from '../../src/raft/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 function entries(from: number, sizes: readonly number[]): Entry[] {
   return sizes.map((size, i) => ({ index: from + i, term: 1, kind: 'command', data: new Uint8Array(size) }));

@@ -7,7 +7,7 @@ import { nextConfiguration, isJoint, withoutOutgoing } from '../../src/raft/chan
 import { EMPTY_CONFIGURATION, encodeConfiguration, isVoter, members } from '../../src/raft/configuration.ts';
 import { voteResult } from '../../src/raft/quorum.ts';
 import type { Configuration, ConfigurationChange, MemberChange, NodeId } from '../../src/raft/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const IDS = ['1', '2', '3', '4', '5', '6', '7'];
 type Part = MemberChange['to'];

@@ -9,7 +9,7 @@ import {
   members,
 } from '../../src/raft/configuration.ts';
 import type { Configuration, Entry, IndexedConfiguration } from '../../src/raft/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 function of(...voters: string[]): Configuration {
   return { ...EMPTY_CONFIGURATION, voters };

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { Leadership, UncommittedBytes } from '../../src/raft/leadership.ts';
 import { RaftLog } from '../../src/raft/log.ts';
 import type { LogReader } from '../../src/raft/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { configuration, DEFAULT_OPTIONS } from '../sim/cluster.ts';
 
 describe('uncommitted bytes', () => {

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { RaftLog } from '../../src/raft/log.ts';
 import { Writes } from '../../src/raft/writes.ts';
 import type { Entry, LogReader } from '../../src/raft/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 function entry(index: number, term: number, size = 10): Entry {
   return { index, term, kind: 'command', data: new Uint8Array(size) };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, expect, test } from 'vitest';
 import { Inflights, Progress } from '../../src/raft/progress.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 describe('the window of Appends in flight', () => {
   test('counts messages and bytes as a plain list does', () => {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { majorityIndex, quorumIndex, voteResult } from '../../src/raft/quorum.ts';
 import type { Configuration } from '../../src/raft/types.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const IDS = ['1', '2', '3', '4', '5', '6', '7', '8', '9'];
 

@@ -39,7 +39,7 @@
  */
 import { EMPTY_CONFIGURATION, encodeConfiguration } from '../../src/raft/configuration.ts';
 import type { Entry, NodeId } from '../../src/raft/types.ts';
-import type { WorldEvent } from '../invariants/world.ts';
+import type { WorldEvent } from '../support/invariants/world.ts';
 import { Cluster, configuration } from '../sim/cluster.ts';
 import type { HostOptions } from '../sim/cluster.ts';
 import { EMPTY_STATE } from '../sim/disk.ts';

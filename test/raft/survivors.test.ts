@@ -1,4 +1,6 @@
-/** Regressions for seeded defects that no test noticed (test/mutants), each named after one. */
+/**
+ * Regressions for seeded defects that no test noticed (test/suites/mutants), each named after one.
+ */
 import { describe, expect, test } from 'vitest';
 import { configuration } from '../sim/cluster.ts';
 import { entry, Solo, THREE } from './solo.ts';

@@ -1,6 +1,6 @@
 /** Random histories of a shard space, from a seed, with the invariants after every command. */
 import { describe, expect, it } from 'vitest';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { ShardHarness } from './harness.ts';
 
 type Step = { readonly what: number; readonly random: number; readonly passMs: number };

@@ -6,7 +6,7 @@ import { noTotals, addTotals, runCluster, runSeed } from './batch.ts';
 import { SimulationFailure } from './cluster-simulation.ts';
 import { cutPlan, drawPlan } from './plan.ts';
 import { cutArguments, shrink } from './shrink.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 /**
  * The first 64 seeds, seed 72 for the mark "a leader is marked", and seed 78 for the mark "an

@@ -6,7 +6,7 @@
  */
 import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
 import type { Machine } from '../../src/machine/machine.ts';
-import type { WorldEvent } from '../invariants/world.ts';
+import type { WorldEvent } from '../support/invariants/world.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 import { SimCluster } from '../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';

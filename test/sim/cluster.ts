@@ -4,8 +4,8 @@
  * this class.
  */
 import type { Configuration, Entry, NodeId, RaftOptions } from '../../src/raft/types.ts';
-import { allInvariants } from '../invariants/index.ts';
-import type { Invariant, NodeView, World, WorldEvent } from '../invariants/world.ts';
+import { allInvariants } from '../support/invariants/index.ts';
+import type { Invariant, NodeView, World, WorldEvent } from '../support/invariants/world.ts';
 import type { DiskImage, ReadBack } from './disk.ts';
 import { Host } from './host.ts';
 import type { Packet } from './host.ts';

@@ -3,7 +3,7 @@
  * proves nothing. Some are moments that a fault can wait for: one fault at the right moment finds
  * more than a thousand at random times.
  */
-import type { WorldEvent } from '../invariants/world.ts';
+import type { WorldEvent } from '../support/invariants/world.ts';
 import type { ShardTable } from '../../src/shard/shard-table.ts';
 import type { Space } from '../../src/shard/space.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';

@@ -1,7 +1,7 @@
 /** A few seeds of each simulation, for `npm test`. The other files of this folder run hundreds. */
 import { expect, test } from 'vitest';
 import { runSeed } from './batch.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 test.each([
   ['core', 20],

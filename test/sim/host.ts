@@ -18,7 +18,7 @@ import type {
   Ready,
   SnapshotMeta,
 } from '../../src/raft/types.ts';
-import type { NodeView, WorldEvent } from '../invariants/world.ts';
+import type { NodeView, WorldEvent } from '../support/invariants/world.ts';
 import { applyEntry, Disk, EMPTY_STATE } from './disk.ts';
 import type { AppliedState, DiskImage, ReadBack } from './disk.ts';
 

@@ -5,7 +5,7 @@
 import { isVoter, members } from '../../src/raft/configuration.ts';
 import { isJoint } from '../../src/raft/change.ts';
 import type { Configuration, IndexedConfiguration, Message, NodeId, Ready } from '../../src/raft/types.ts';
-import type { WorldEvent } from '../invariants/world.ts';
+import type { WorldEvent } from '../support/invariants/world.ts';
 import type { Host } from './host.ts';
 
 /** Marks that a run over many seeds must hit, by name for the report. */

@@ -10,7 +10,7 @@ import { isJoint } from '../../src/raft/change.ts';
 import { members } from '../../src/raft/configuration.ts';
 import type { Configuration, ConfigurationChange, MemberChange, NodeId } from '../../src/raft/types.ts';
 import type { Random } from '../../src/testing/random.ts';
-import type { WorldEvent } from '../invariants/world.ts';
+import type { WorldEvent } from '../support/invariants/world.ts';
 import type { Cluster } from './cluster.ts';
 import type { Host } from './host.ts';
 import { MembershipMarks } from './membership-marks.ts';

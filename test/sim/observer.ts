@@ -19,8 +19,8 @@ import type {
   SnapshotMeta,
 } from '../../src/raft/types.ts';
 import type { SimNode } from '../../src/testing/sim-node.ts';
-import { allInvariants } from '../invariants/index.ts';
-import type { Invariant, NodeView, World, WorldEvent } from '../invariants/world.ts';
+import { allInvariants } from '../support/invariants/index.ts';
+import type { Invariant, NodeView, World, WorldEvent } from '../support/invariants/world.ts';
 import { decodeAnswers } from '../../src/node/replica/forwarding.ts';
 import { FRAME } from '../../src/node/peers/frame-kinds.ts';
 import type { Channel, Transport } from '../../src/transport/types.ts';

@@ -4,7 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { addTotals, noTotals, runCluster, runSeed } from './batch.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 /** 60 seeds, and seed 335 for the mark "a leader is elected before the next owner begins". */
 const FIXED_SEEDS = [...seedsFrom(240, 60), 335];

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { addTotals, noTotals } from './batch.ts';
 import { RARE } from './membership-marks.ts';
 import { Simulation } from './simulation.ts';
-import { TEST_SEED } from '../seed.ts';
+import { TEST_SEED } from '../support/seed.ts';
 
 const FIXED_SEEDS = 400;
 const MORE_SEEDS = 50;

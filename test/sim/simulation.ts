@@ -6,7 +6,7 @@
  */
 import { EMPTY_CONFIGURATION, encodeConfiguration } from '../../src/raft/configuration.ts';
 import type { Configuration, NodeId } from '../../src/raft/types.ts';
-import type { WorldEvent } from '../invariants/world.ts';
+import type { WorldEvent } from '../support/invariants/world.ts';
 import { formatMessage, formatPacket, formatReady } from '../raft/format.ts';
 import { EventQueue } from '../../src/testing/event-queue.ts';
 import { QuietPhase } from './quiet-phase.ts';

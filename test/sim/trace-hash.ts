@@ -2,7 +2,7 @@
  * Hash of the trace, equal for two equal runs. It is cheap, because it is updated for every event
  * of every run.
  */
-import type { WorldEvent } from '../invariants/world.ts';
+import type { WorldEvent } from '../support/invariants/world.ts';
 
 export class TraceHash {
   #low = 0x811c9dc5;

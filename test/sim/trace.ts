@@ -3,7 +3,7 @@
  * reader.
  */
 import type { SimCluster } from '../../src/testing/sim-cluster.ts';
-import type { WorldEvent } from '../invariants/world.ts';
+import type { WorldEvent } from '../support/invariants/world.ts';
 import { formatMessage } from '../raft/format.ts';
 import type { Observer } from './observer.ts';
 import { TraceHash } from './trace-hash.ts';

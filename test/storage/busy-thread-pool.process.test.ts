@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { DiskLogFiles } from '../../src/storage/log-files/disk-log-files.ts';
 import { WriteThread } from '../../src/storage/log-files/write-thread.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 const THREADS = Number(process.env['UV_THREADPOOL_SIZE'] ?? 4);
 const FILE = { number: 1, mark: 7 };

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { commit, makeFirstFormat, temporaryDirectory } from './harness.ts';
 
 // Starts processes, which takes seconds on a busy machine.

@@ -6,7 +6,7 @@ import { readMarker } from '../../src/storage/directory/directory-marker.ts';
 import { DirectoryReplacement } from '../../src/storage/directory/directory-replacement.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import type { Store } from '../../src/storage/types.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { temporaryDirectory } from './harness.ts';
 
 let root: string;

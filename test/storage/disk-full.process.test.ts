@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });

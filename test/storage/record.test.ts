@@ -13,7 +13,7 @@ import {
   encodeState,
   encodeValue,
 } from '../../src/storage/record.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 const anyEntry: fc.Arbitrary<Entry> = fc.record({
   index: fc.maxSafeNat(),

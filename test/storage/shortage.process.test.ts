@@ -4,7 +4,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { needs } from '../needs.ts';
+import { needs } from '../support/needs.ts';
 import { temporaryDirectory } from './harness.ts';
 
 async function starved(scenario: string): Promise<unknown> {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { SizeLedger } from '../../src/storage/size-ledger.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 /** Simple model: one number for each entry. */
 it('is exact without compaction and never far off with it', () => {

@@ -6,7 +6,7 @@ import type { EngineBatch, EngineIterator } from '../../src/storage/engine.ts';
 import { KIND, kindKey, stateKey } from '../../src/storage/keys.ts';
 import { MemoryDisk } from '../../src/storage/memory/memory-disk.ts';
 import { openValueEngine, type ValueEngine } from '../../src/storage/value-files/value-engine.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { text } from './harness.ts';
 
 const LARGE_BYTES = 40;

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { FrameQueue, FrameReader, encodeFrame } from '../../src/transport/frames.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 
 function cutUp(bytes: Uint8Array, cuts: readonly number[]): Uint8Array[] {
   const at = [0, ...cuts.map((cut) => cut % (bytes.byteLength + 1)), bytes.byteLength].sort((a, b) => a - b);

@@ -6,7 +6,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 
-import { needs, program } from '../needs.ts';
+import { needs, program } from '../support/needs.ts';
 
 const PROGRAM = [process.execPath, join(import.meta.dirname, 'host-process.ts')];
 /** Reserved for documentation (RFC 9637). libp2p counts it as public, unlike 2001:db8::/32. */

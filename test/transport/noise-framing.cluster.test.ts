@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { noiseCrypto } from '../../src/transport/libp2p/noise-crypto.ts';
 import { encodeInPieces, encodeMessages, MessageReader } from '../../src/transport/libp2p/noise-framing.ts';
 import type { Bytes } from '../../src/transport/libp2p/stream-internals.ts';
-import * as fc from '../property.ts';
+import * as fc from '../support/property.ts';
 import { linked } from './conformance.ts';
 import { Libp2pHarness } from './libp2p-harness.ts';
 

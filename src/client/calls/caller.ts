@@ -4,7 +4,7 @@
  */
 import { KvorumError, messageOf } from '../../errors.ts';
 import type { Outcome } from '../../errors.ts';
-import { Pace, Race, type After, type RaceTiming } from '../../race.ts';
+import { Pace, Race, type After, type RaceTiming } from '../../base/race.ts';
 import type { Attempt, ClientTransport, ClusterInfo, Once } from '../transport/api.ts';
 import { Backoff } from './backoff.ts';
 import type { BackoffOptions } from './backoff.ts';
@@ -121,7 +121,7 @@ export class Caller {
   readonly #pace: Pace;
   readonly #quick: SessionPool;
   readonly #waiting: SessionPool;
-  /** In any order. A Set would keep ended attempts alive: see src/transient-map.ts. */
+  /** In any order. A Set would keep ended attempts alive: see src/base/transient-map.ts. */
   readonly #pending: PendingAttempt[] = [];
   #closing: KvorumError | null = null;
   /** True once the client's own calls are refused, too. */

@@ -4,7 +4,7 @@
  */
 import { KvorumError } from '../../errors.ts';
 import type { ErrorCode, Outcome } from '../../errors.ts';
-import { DEFINITE } from '../../race.ts';
+import { DEFINITE } from '../../base/race.ts';
 
 /**
  * - `read`: changes nothing.

@@ -1,6 +1,6 @@
 /** Opens the cells of a set: asks all endpoints for their cell, and makes a client of each cell. */
 import { KvorumError } from '../../errors.ts';
-import { readVariable } from '../../outside-text.ts';
+import { readVariable } from '../../base/outside-text.ts';
 import { Backoff } from '../calls/backoff.ts';
 import { isTransient } from '../calls/retry.ts';
 import { createClient } from '../client.ts';

@@ -1,5 +1,5 @@
 /** Warning about an instance address that callers on other machines cannot reach. */
-import { isLoopbackHost, isWildcardHost } from '../../hosts.ts';
+import { isLoopbackHost, isWildcardHost } from '../../base/hosts.ts';
 import type { ClientContext } from '../client-context.ts';
 import { warn } from '../warning.ts';
 

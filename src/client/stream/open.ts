@@ -8,7 +8,7 @@ import { createDialer } from '../../node/remote/dialer.ts';
 import type { Dialer } from '../../node/remote/dialer.ts';
 import { RemoteNode } from '../../node/remote/remote-node.ts';
 import type { Requester } from '../../node/remote/requester.ts';
-import { endWithError, SPAN_KIND, traceparentOf, type Tracer } from '../../tracing.ts';
+import { endWithError, SPAN_KIND, traceparentOf, type Tracer } from '../../base/tracing.ts';
 import type { Attempt, ClientTransport, ClusterInfo } from '../transport/api.ts';
 import { forwardingTransport } from '../transport/forwarding-transport.ts';
 import { NodeTransport } from '../transport/node-transport.ts';

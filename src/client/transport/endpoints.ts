@@ -1,5 +1,5 @@
 /** Chooses the endpoint of the next call: the last one that answered, as long as it answers. */
-import type { Rival } from '../../race.ts';
+import type { Rival } from '../../base/race.ts';
 import type { ClientTransport, ClusterInfo, MemberInfo } from './api.ts';
 
 export interface Endpoint extends Rival {

@@ -7,7 +7,7 @@
  * Browsers have neither that module nor a resolver, and keep to the name.
  */
 import type { LookupFunction } from 'node:net';
-import { alternativeAddresses, type FoundAddress } from '../../name-addresses.ts';
+import { alternativeAddresses, type FoundAddress } from '../../base/name-addresses.ts';
 import type { ClientTransport } from './api.ts';
 import type { AddEndpoint } from './endpoints.ts';
 import type { Fetch } from './http-link.ts';

@@ -1,5 +1,5 @@
 /** Gives each HTTP request a span. Loaded only by clients with a tracer. */
-import { endWithError, SPAN_KIND, STATUS_ERROR, traceparentOf, type Tracer } from '../../tracing.ts';
+import { endWithError, SPAN_KIND, STATUS_ERROR, traceparentOf, type Tracer } from '../../base/tracing.ts';
 import type { Fetch } from './http-link.ts';
 
 /** Groups of paths whose next segment is a key, a name or an id. */

@@ -1,7 +1,7 @@
 /** The Election service. */
 import type { TxnAnswer, TxnRequestStep, WatchOptions } from '../../api/coordination.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
-import { compareBytes } from '../../bytes.ts';
+import { compareBytes } from '../../base/bytes.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
 import { EtcdError } from '../errors.ts';

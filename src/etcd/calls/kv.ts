@@ -2,7 +2,7 @@
 import type { NestedPut, NestedResponse, NestedStep } from '../../api/etcd-calls.ts';
 import { KvorumError } from '../../errors.ts';
 import { runAs } from '../../node/platform/caller.ts';
-import { weightOf, weightOfEntries } from '../../outflow.ts';
+import { weightOf, weightOfEntries } from '../../base/outflow.ts';
 import { EtcdError, etcdError } from '../errors.ts';
 import type { Call, RequestOf, ResponseOf, Service } from '../handler.ts';
 import { responseOf, type LongResponse } from '../long-message.ts';

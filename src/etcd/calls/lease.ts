@@ -3,7 +3,7 @@ import type { LeaseAnswer } from '../../api/coordination.ts';
 import { etcdCallsOf } from '../../api/etcd-calls.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
-import { ENTRY_WEIGHT } from '../../outflow.ts';
+import { ENTRY_WEIGHT } from '../../base/outflow.ts';
 import { etcdError } from '../errors.ts';
 import type { Call, RequestOf, ResponseOf, Service, StreamCall } from '../handler.ts';
 import { responseOf, type LongResponse } from '../long-message.ts';

@@ -7,12 +7,12 @@
 import type { NestedRange, NestedResponse } from '../../api/etcd-calls.ts';
 import type { ListAnswer, ListOptions } from '../../api/kvorum-node.ts';
 import { MAX_PAGE } from '../../api/limits.ts';
-import { budgetOf, SMALL_ANSWER_BYTES, type Budget, type Hold } from '../../budget.ts';
+import { budgetOf, SMALL_ANSWER_BYTES, type Budget, type Hold } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { KeyRange, KvEntry } from '../../kv/types.ts';
 import { ACCESS_KEY } from '../../machine/access/policy.ts';
 import { encodeCursor } from '../../node/api/cursor.ts';
-import { Pace, STEP_WEIGHT } from '../../outflow.ts';
+import { Pace, STEP_WEIGHT } from '../../base/outflow.ts';
 import { EtcdError } from '../errors.ts';
 import type { Call, ResponseOf } from '../handler.ts';
 import { longList, LongResponse } from '../long-message.ts';

@@ -10,7 +10,7 @@ import {
 } from '../../api/etcd-calls.ts';
 import { KvorumError } from '../../errors.ts';
 import { faultOfNested, isReadOnly } from '../../kv/nested/check.ts';
-import { weightOf, weightOfEntries } from '../../outflow.ts';
+import { weightOf, weightOfEntries } from '../../base/outflow.ts';
 import { etcdError } from '../errors.ts';
 import type { Call } from '../handler.ts';
 import { responseOf, type ListMaker, type LongMessage, type LongResponse } from '../long-message.ts';

@@ -1,8 +1,8 @@
 /** Packs the events of a watch into responses, and sends the large revisions part by part. */
 import type { WatchEvent } from '../../api/coordination.ts';
-import { budgetOf, type Budget, type Hold } from '../../budget.ts';
+import { budgetOf, type Budget, type Hold } from '../../base/budget.ts';
 import type { BatchPart, LongBatch } from '../../node/api/watch/long-batch.ts';
-import { STEP_WEIGHT, type Pace } from '../../outflow.ts';
+import { STEP_WEIGHT, type Pace } from '../../base/outflow.ts';
 import { encodedOnce } from '../codec.ts';
 import type { ResponseOf, StreamCall } from '../handler.ts';
 import { ListPart, longList, type LongList, type LongMessage } from '../long-message.ts';

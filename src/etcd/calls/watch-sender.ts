@@ -8,7 +8,7 @@
  */
 import type { ApiGate } from '../../api/api-gate.ts';
 import type { Watch, WatchEvent } from '../../api/coordination.ts';
-import { budgetOf, SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
+import { budgetOf, SMALL_ANSWER_BYTES, type Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import { inParts, isLong, pollLazily, weightOfEvents, type LongBatch } from '../../node/api/watch/long-batch.ts';
 import type { ResponseOf } from '../handler.ts';

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { STATUS_CODES, type IncomingMessage, type ServerResponse } from 'node:http';
 
 import type { ApiGate } from '../../api/api-gate.ts';
-import { holdUntilSent, type Pace, type Sink } from '../../outflow.ts';
+import { holdUntilSent, type Pace, type Sink } from '../../base/outflow.ts';
 import { STATUS, type EtcdError } from '../errors.ts';
 import { jsonOf } from '../long-message.ts';
 import { parseTimeout } from '../grpc/metadata.ts';

@@ -2,8 +2,8 @@
 import { constants, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 
-import type { BlockWriter } from '../../block-writer.ts';
-import type { Pace, Sink } from '../../outflow.ts';
+import type { BlockWriter } from '../../base/block-writer.ts';
+import type { Pace, Sink } from '../../base/outflow.ts';
 import { encode } from '../codec.ts';
 import { EtcdError } from '../errors.ts';
 import { protobufOf } from '../long-message.ts';

@@ -6,7 +6,7 @@ import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 
 import { headerBytesOf } from '../../api/api-gate.ts';
-import { SMALL_ANSWER_BYTES, type Hold } from '../../budget.ts';
+import { SMALL_ANSWER_BYTES, type Hold } from '../../base/budget.ts';
 import { EtcdError } from '../errors.ts';
 import { METHODS, type MethodName } from '../methods.ts';
 import type { Endpoint, ServerState, Supervised } from '../serving/server-state.ts';

@@ -7,7 +7,7 @@
  */
 import type { ServerHttp2Stream } from 'node:http2';
 
-import type { Runtime } from '../../supported-node.ts';
+import type { Runtime } from '../../base/supported-node.ts';
 import type { EtcdError } from '../errors.ts';
 import { RESPONSE_HEADERS, trailersOf } from './metadata.ts';
 

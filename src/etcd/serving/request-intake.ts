@@ -5,7 +5,7 @@
 import { performance } from 'node:perf_hooks';
 
 import { PAUSED_BYTES, READ_BYTES, type Applicant, type GatePass } from '../../api/api-gate.ts';
-import type { Budget } from '../../budget.ts';
+import type { Budget } from '../../base/budget.ts';
 import type { KvorumError } from '../../errors.ts';
 import type { MethodKind } from '../methods.ts';
 import { deadlineExceeded } from './call-errors.ts';

@@ -1,8 +1,8 @@
 /** ResponseWriter writes a stream or a long response, and tracks how long its client lags. */
 import { performance } from 'node:perf_hooks';
 
-import type { Budget } from '../../budget.ts';
-import { Outflow, timeToRead, type Sink } from '../../outflow.ts';
+import type { Budget } from '../../base/budget.ts';
+import { Outflow, timeToRead, type Sink } from '../../base/outflow.ts';
 
 export class ResponseWriter {
   readonly #budget: Budget;

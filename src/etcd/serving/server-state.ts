@@ -4,8 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { ApiGate, GateRoute } from '../../api/api-gate.ts';
 import { replicaStatusOf } from '../../api/replica-status.ts';
-import { budgetOf, type Budget } from '../../budget.ts';
-import { TransientMap } from '../../transient-map.ts';
+import { budgetOf, type Budget } from '../../base/budget.ts';
+import { TransientMap } from '../../base/transient-map.ts';
 import { etcdError } from '../errors.ts';
 import type { Handlers, Service } from '../handler.ts';
 import type { Message } from '../messages.ts';

@@ -1,7 +1,7 @@
 /** Turns the fields of calls (api/fields.ts) into the fields and parsers of JSON bodies. */
 import type { Field, Fields, ValuesOf } from '../../api/fields.ts';
 import { nameInHttp } from '../../api/regular-calls.ts';
-import { showDuration } from '../../duration-text.ts';
+import { showDuration } from '../../base/duration-text.ts';
 import {
   choiceField,
   durationField,

@@ -8,8 +8,8 @@ import { Buffer } from 'node:buffer';
 import type { TSchema } from 'typebox';
 import { Type } from 'typebox';
 
-import { parseDuration } from '../../duration.ts';
-import { showDuration } from '../../duration-text.ts';
+import { parseDuration } from '../../base/duration.ts';
+import { showDuration } from '../../base/duration-text.ts';
 import { KvorumError } from '../../errors.ts';
 
 export interface Field<T> {

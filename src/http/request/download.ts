@@ -4,9 +4,9 @@ import type { ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 
-import type { Budget } from '../../budget.ts';
+import type { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
-import { holdUntilSent, Outflow, STEP_WEIGHT, timeToRead } from '../../outflow.ts';
+import { holdUntilSent, Outflow, STEP_WEIGHT, timeToRead } from '../../base/outflow.ts';
 
 export interface Download {
   readonly revision: number;

@@ -8,10 +8,10 @@ import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
 import { performance } from 'node:perf_hooks';
 
-import type { Budget } from '../../budget.ts';
+import type { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
-import { Outflow } from '../../outflow.ts';
+import { Outflow } from '../../base/outflow.ts';
 import { problemOf, reportable } from '../problem.ts';
 
 /** Source of the events of a stream. */

@@ -13,7 +13,7 @@ import { hasRefusedCall } from '../../node/api/access/audited-call.ts';
 import type { CallerShare } from '../../node/api/access/caller-shares.ts';
 import { runAs, runFrom, type RequestOrigin } from '../../node/platform/caller.ts';
 import { runInSpan } from '../../node/platform/current-span.ts';
-import { parseTraceparent, startRemoteChild, STATUS_ERROR, type Span } from '../../tracing.ts';
+import { parseTraceparent, startRemoteChild, STATUS_ERROR, type Span } from '../../base/tracing.ts';
 import { connectionOf, type Connection } from '../connection.ts';
 import { RequestLoad } from '../load-control/request-load.ts';
 import type { RouteMetrics } from '../metrics.ts';

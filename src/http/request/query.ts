@@ -8,8 +8,8 @@ import type { TSchema } from 'typebox';
 import { Type } from 'typebox';
 
 import { MAX_TIMEOUT_MS } from '../../api/limits.ts';
-import { parseDuration } from '../../duration.ts';
-import { showDuration } from '../../duration-text.ts';
+import { parseDuration } from '../../base/duration.ts';
+import { showDuration } from '../../base/duration-text.ts';
 import { KvorumError } from '../../errors.ts';
 import { decodePercent } from './percent.ts';
 

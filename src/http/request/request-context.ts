@@ -6,12 +6,12 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { performance } from 'node:perf_hooks';
 
-import { budgetOf } from '../../budget.ts';
+import { budgetOf } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Role } from '../../machine/access/policy.ts';
 import type { Written } from '../../api/coordination.ts';
 import type { AnswerHead, Key } from '../../api/kvorum-node.ts';
-import { holdUntilSent, STEP_WEIGHT } from '../../outflow.ts';
+import { holdUntilSent, STEP_WEIGHT } from '../../base/outflow.ts';
 import { PAUSED_BYTES, READ_BYTES, type Applicant } from '../../api/api-gate.ts';
 import { DEFAULT_TIMEOUT_MS } from '../../api/limits.ts';
 import type { BodyParser } from './body.ts';

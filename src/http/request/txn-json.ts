@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 
 import { MAX_TXN_OPERATIONS } from '../../api/limits.ts';
 import { KvorumError } from '../../errors.ts';
-import { weightOf, weightOfEntries } from '../../outflow.ts';
+import { weightOf, weightOfEntries } from '../../base/outflow.ts';
 import type { CompareOperator } from '../../kv/types.ts';
 import type {
   KeySpan,

@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { Type } from 'typebox';
 
 import { MAX_PATHS, MAX_RECORD_TTL_MS, MIN_TTL_MS } from '../../api/limits.ts';
-import { parseDuration } from '../../duration.ts';
+import { parseDuration } from '../../base/duration.ts';
 import { KvorumError } from '../../errors.ts';
 import { MAX_BODY_BYTES } from '../../node/dht/named-value.ts';
 import type { DhtPutOptions, DhtQueryOptions, DhtRecord, DhtReport } from '../../api/kvorum-node.ts';

@@ -9,7 +9,7 @@ import {
 } from '../../api/limits.ts';
 import { withErrorOutcome } from '../../client/calls/retry.ts';
 import { KvorumError } from '../../errors.ts';
-import { weightOfEntries } from '../../outflow.ts';
+import { weightOfEntries } from '../../base/outflow.ts';
 import type { KvEntry } from '../../kv/types.ts';
 import type {
   DeleteAnswer,

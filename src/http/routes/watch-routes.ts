@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 
 import { needingLeader } from '../../api/needs-leader.ts';
-import { budgetOf, type Budget, type Hold } from '../../budget.ts';
+import { budgetOf, type Budget, type Hold } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import {
   isLong,
@@ -12,7 +12,7 @@ import {
   type BatchPart,
   type LongBatch,
 } from '../../node/api/watch/long-batch.ts';
-import { STEP_WEIGHT } from '../../outflow.ts';
+import { STEP_WEIGHT } from '../../base/outflow.ts';
 import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../api/coordination.ts';
 import { callOptions } from '../request/call.ts';
 import type { Open } from '../request/call.ts';

@@ -3,7 +3,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
 
-import type { CredentialEnd, Lifetime } from '../../credential-ends.ts';
+import type { CredentialEnd, Lifetime } from '../../base/credential-ends.ts';
 
 /** Also matches a certificate whose end is missing, as in a file that is being written. */
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*(?:-----END CERTIFICATE-----)?/gu;

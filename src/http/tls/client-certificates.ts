@@ -9,7 +9,7 @@ import type { SecureContextOptions, TLSSocket } from 'node:tls';
 
 import type { Caller } from '../../api/access.ts';
 import type { Logger } from '../../api/kvorum-node.ts';
-import type { CredentialEnd, Lifetime } from '../../credential-ends.ts';
+import type { CredentialEnd, Lifetime } from '../../base/credential-ends.ts';
 import { WITHOUT_TOKEN } from '../../machine/access/needs.ts';
 import { PRINCIPAL_NAME } from '../../machine/access/policy.ts';
 import { CredentialUses } from '../../node/api/access/credential-uses.ts';

@@ -9,7 +9,7 @@ import type { Server as HttpServer } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import { createServer, type Server } from 'node:tls';
 
-import { stageOf, type CredentialEnd } from '../../credential-ends.ts';
+import { stageOf, type CredentialEnd } from '../../base/credential-ends.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Logger, TlsOptions } from '../../api/kvorum-node.ts';
 import type { ConnectionTable } from '../load-control/connection-table.ts';

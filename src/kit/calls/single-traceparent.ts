@@ -5,7 +5,7 @@
  */
 import { channel } from 'node:diagnostics_channel';
 
-import { parseTraceparent } from '../../tracing.ts';
+import { parseTraceparent } from '../../base/tracing.ts';
 import { currentContext } from './call-context.ts';
 
 const created = channel('undici:request:create');

@@ -6,7 +6,7 @@ import type { AddressInfo, Server as Listener } from 'node:net';
 import type { Registry } from 'prom-client';
 
 import { KvorumError, messageOf } from '../../errors.ts';
-import { isLoopbackHost, isWildcardHost } from '../../hosts.ts';
+import { isLoopbackHost, isWildcardHost } from '../../base/hosts.ts';
 import { addressesOf, closeServer, listenFurther } from '../../http/further-addresses.ts';
 import type { Readiness } from './readiness.ts';
 

@@ -2,7 +2,7 @@
  * Evaluates a nested transaction without changing the store, in the order of etcd: all conditions,
  * then the checks of the chosen puts, then those of the chosen ranges, then the steps.
  */
-import { compareBytes } from '../../bytes.ts';
+import { compareBytes } from '../../base/bytes.ts';
 import { KvorumError, type ErrorCode } from '../../errors.ts';
 import { deletableRanges } from '../keys.ts';
 import { Sorter, workOfRecord, type Sliced } from '../slices.ts';

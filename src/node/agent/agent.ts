@@ -4,7 +4,7 @@
  * each start has a new identity, and the old one is forgotten.
  */
 import type { Registry } from 'prom-client';
-import type { Budget } from '../../budget.ts';
+import type { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import { openMemoryStore } from '../../storage/memory/memory-store.ts';
 import type { MemberEffect } from '../../gossip/index.ts';

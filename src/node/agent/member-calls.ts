@@ -9,7 +9,7 @@ import { MAX_WAIT_MS } from '../../api/limits.ts';
 import type { LeaseAnswer, TxnAnswer, TxnRequest, Watch, WatchOptions } from '../../api/coordination.ts';
 import type { StateOptions } from '../../api/calls.ts';
 import type { NestedTxn, NestedTxnAnswer } from '../../api/etcd-calls.ts';
-import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
+import { SMALL_ANSWER_BYTES, type Budget } from '../../base/budget.ts';
 import { isReadOnly } from '../../kv/nested/check.ts';
 import { checkMs, checkTimeout } from '../api/request-handler.ts';
 import { pendingCalls, type PendingCall } from '../api/pending-api.ts';

@@ -1,7 +1,7 @@
-/** Says which calls an agent may also send to a second member, and how: see src/race.ts. */
+/** Says which calls an agent may also send to a second member, and how: see src/base/race.ts. */
 import { MAX_HELD_MS } from '../../api/call-timing.ts';
 import type { MutationOptions } from '../../api/calls.ts';
-import type { RaceTiming } from '../../race.ts';
+import type { RaceTiming } from '../../base/race.ts';
 import type { PendingCall } from '../api/pending-api.ts';
 import { checkTimeout } from '../api/request-handler.ts';
 

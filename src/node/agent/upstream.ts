@@ -1,10 +1,10 @@
 /**
  * Chooses the member that serves an agent's calls: one at a time, any that is linked and healthy.
- * When it fails or is overtaken (src/race.ts), another takes its place. Calls pending on a lost
- * member reject with outcome unknown; the caller decides whether to repeat them.
+ * When it fails or is overtaken (src/base/race.ts), another takes its place. Calls pending on a
+ * lost member reject with outcome unknown; the caller decides whether to repeat them.
  */
 import { KvorumError } from '../../errors.ts';
-import { Pace, Race, type After, type Rival } from '../../race.ts';
+import { Pace, Race, type After, type Rival } from '../../base/race.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Peer } from '../../transport/types.ts';
 import { RemoteNode } from '../remote/remote-node.ts';

@@ -12,7 +12,7 @@ import {
   MIN_TTL_MS,
 } from '../../api/limits.ts';
 import { NEEDS_LEADER } from '../../api/needs-leader.ts';
-import type { Budget } from '../../budget.ts';
+import type { Budget } from '../../base/budget.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import type { Cost } from '../../kv/cost.ts';
 import { bytesToKey, prefixEnd, textToKey } from '../../kv/keys.ts';

@@ -13,13 +13,13 @@
  * A small change is matched, and wakes its first watches, in the turn that applies it. A large
  * revision is matched and read in steps, and further watches are woken in steps.
  */
-import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
+import { SMALL_ANSWER_BYTES, type Budget } from '../../base/budget.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import { prefixEnd } from '../../kv/keys.ts';
 import { RangeIndex } from '../../kv/range-index.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import type { Machine } from '../../machine/machine.ts';
-import { STEP_WEIGHT } from '../../outflow.ts';
+import { STEP_WEIGHT } from '../../base/outflow.ts';
 import { checkCount, type RequestHandler, type StreamEnd } from './request-handler.ts';
 import { BatchReader, KEY_WEIGHT } from './watch/batch-reader.ts';
 import { isLong, WHOLE_BATCH_WEIGHT, type BatchPart, type LazyWatch, type LongBatch } from './watch/long-batch.ts';

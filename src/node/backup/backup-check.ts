@@ -6,7 +6,7 @@
  * the keys, as on a member, and one chunk of values.
  */
 import type { StoreContent } from '../../api/snapshot.ts';
-import { compareBytes } from '../../bytes.ts';
+import { compareBytes } from '../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import type { RecordView } from '../../kv/types.ts';
 import { FEATURE_LEVEL } from '../../machine/feature-level.ts';

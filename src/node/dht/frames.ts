@@ -14,7 +14,7 @@
  */
 import { parseDhtMessage } from '../../dht/index.ts';
 import type { Contact, DhtMessage, RecordKind, SignedRecord } from '../../dht/index.ts';
-import { pack, unpackPlain } from '../../msgpack.ts';
+import { pack, unpackPlain } from '../../base/msgpack.ts';
 import { DEFAULT_LIMITS } from '../../transport/limits.ts';
 
 const VERSION = 1;

@@ -3,7 +3,7 @@
  * version byte, then msgpack `[name, body]`. Nodes that keep a record read the name to know who may
  * write it.
  */
-import { pack, unpackPlain } from '../../msgpack.ts';
+import { pack, unpackPlain } from '../../base/msgpack.ts';
 
 const VERSION = 1;
 

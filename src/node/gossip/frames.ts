@@ -4,7 +4,7 @@
  */
 import { parseGossipMessage, toWire } from '../../gossip/index.ts';
 import type { GossipMessage, GossipRefusal } from '../../gossip/index.ts';
-import { pack, unpackPlain } from '../../msgpack.ts';
+import { pack, unpackPlain } from '../../base/msgpack.ts';
 import { DEFAULT_LIMITS } from '../../transport/limits.ts';
 
 const VERSION = 1;

@@ -1,5 +1,5 @@
 /** Checks of the credentials of a cluster. */
-import { isReplaced, type CredentialEnd, type LastUse } from '../../credential-ends.ts';
+import { isReplaced, type CredentialEnd, type LastUse } from '../../base/credential-ends.ts';
 import { each, fail, membersOf, names, secondsOf, warn, type Check, type Problem } from './problems.ts';
 import type { MemberVitals, Vital } from './vitals.ts';
 

@@ -3,7 +3,7 @@
  * that is formed already, such as a restored one. It covers the addresses in `join` that belong to
  * no first member: bootstrap connects to the first members anyway.
  */
-import { isLoopbackHost } from '../../hosts.ts';
+import { isLoopbackHost } from '../../base/hosts.ts';
 import { parseAddress } from '../../transport/address.ts';
 import { describeDialFailure, type DialFailure } from '../../transport/dial-failure.ts';
 import type { PeerEvent } from '../../transport/types.ts';

@@ -3,7 +3,7 @@
  * then a msgpack array.
  */
 import { ERRORS, KvorumError, type ErrorCode } from '../../errors.ts';
-import { pack, unpack } from '../../msgpack.ts';
+import { pack, unpack } from '../../base/msgpack.ts';
 
 /** First byte of a frame on the `client` channel. */
 export const FRAME = {

@@ -2,7 +2,7 @@
  * PeerRuntime: a process on the peer network, with its store, identity, credentials, addresses,
  * transport and links. A node with a replica and an agent are both built on it.
  */
-import { Budget } from '../../budget.ts';
+import { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Store } from '../../storage/types.ts';
 import { FEATURE_LEVEL } from '../../machine/feature-level.ts';

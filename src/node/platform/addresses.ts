@@ -12,7 +12,7 @@
  */
 import { isIP } from 'node:net';
 import { KvorumError } from '../../errors.ts';
-import { isLoopbackHost, isWildcardHost } from '../../hosts.ts';
+import { isLoopbackHost, isWildcardHost } from '../../base/hosts.ts';
 import type { Store } from '../../storage/types.ts';
 import { isAddress, parseAddress } from '../../transport/address.ts';
 import { loadClusterMap } from './cluster-map.ts';

@@ -3,7 +3,7 @@
  * the node, and read where the call waits.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Span } from '../../tracing.ts';
+import type { Span } from '../../base/tracing.ts';
 
 const spans = new AsyncLocalStorage<Span>();
 

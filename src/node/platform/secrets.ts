@@ -5,7 +5,7 @@
 import { createHmac } from 'node:crypto';
 
 import { KvorumError } from '../../errors.ts';
-import { cleanText, trimText } from '../../outside-text.ts';
+import { cleanText, trimText } from '../../base/outside-text.ts';
 import type { Credential } from '../../transport/types.ts';
 
 /** Secrets of a node: a text, a list, or a function that is called again for each handshake. */

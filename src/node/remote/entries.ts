@@ -4,7 +4,7 @@
  */
 import { KvorumError, type ErrorCode, ERRORS } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
-import { pack, unpack } from '../../msgpack.ts';
+import { pack, unpack } from '../../base/msgpack.ts';
 import type { WatchBatch, WatchEvent } from '../../api/coordination.ts';
 import { malformed } from './protocol.ts';
 

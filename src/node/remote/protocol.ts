@@ -16,7 +16,7 @@
  */
 import { DIRECT_CALLS } from '../../api/call-table.ts';
 import { KvorumError } from '../../errors.ts';
-import { listHead, pack, unpack } from '../../msgpack.ts';
+import { listHead, pack, unpack } from '../../base/msgpack.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
 
 export const PROTOCOL_VERSION = 1;

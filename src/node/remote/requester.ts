@@ -3,8 +3,8 @@
  * answers on.
  */
 import { KvorumError, messageOf } from '../../errors.ts';
-import { pack } from '../../msgpack.ts';
-import { TransientMap } from '../../transient-map.ts';
+import { pack } from '../../base/msgpack.ts';
+import { TransientMap } from '../../base/transient-map.ts';
 import { CallClasses, classOf, type CallClass } from './call-classes.ts';
 import { decodeError } from './entries.ts';
 import {

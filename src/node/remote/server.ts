@@ -3,9 +3,9 @@
  * the transport. Their Hello says `client`, and their frames are requests only. The server forgets
  * a caller when it disconnects.
  */
-import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
+import { SMALL_ANSWER_BYTES, type Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
-import type { Tracer } from '../../tracing.ts';
+import type { Tracer } from '../../base/tracing.ts';
 import type { Channel, Hello, Peer, PeerCredential, AdmissionResult } from '../../transport/types.ts';
 import { CallerShares, type CallerShare } from '../api/access/caller-shares.ts';
 import { runAs, runFrom, type RequestOrigin } from '../platform/caller.ts';

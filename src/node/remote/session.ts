@@ -3,11 +3,11 @@
  * together.
  */
 import { needingLeader } from '../../api/needs-leader.ts';
-import { budgetOf, type Budget } from '../../budget.ts';
+import { budgetOf, type Budget } from '../../base/budget.ts';
 import { invalid, KvorumError, messageOf } from '../../errors.ts';
 import type { KvEntry } from '../../kv/types.ts';
-import type { Tracer } from '../../tracing.ts';
-import { TransientMap } from '../../transient-map.ts';
+import type { Tracer } from '../../base/tracing.ts';
+import { TransientMap } from '../../base/transient-map.ts';
 import { checkCount } from '../api/request-handler.ts';
 import { runInSpan } from '../platform/current-span.ts';
 import type { PutOptions, ReadOptions, WriteOptions } from '../../api/kvorum-node.ts';

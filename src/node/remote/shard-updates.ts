@@ -2,7 +2,7 @@
  * Encoding of shard maps as arrays, with the fields in the order written here. Trailing fields are
  * left out if they are null or false.
  */
-import { pack, unpack } from '../../msgpack.ts';
+import { pack, unpack } from '../../base/msgpack.ts';
 import type { ShardInstance, ShardMap, ShardOwner, ShardUpdate } from '../../api/shards.ts';
 import { malformed, trimmed } from './protocol.ts';
 

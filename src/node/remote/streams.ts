@@ -3,9 +3,9 @@
  * to send it.
  */
 import type { Watch, WatchBatch } from '../../api/coordination.ts';
-import type { Budget } from '../../budget.ts';
+import type { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
-import { STEP_WEIGHT } from '../../outflow.ts';
+import { STEP_WEIGHT } from '../../base/outflow.ts';
 import { isLong, pollLazily, WHOLE_BATCH_WEIGHT, type BatchPart, type LongBatch } from '../api/watch/long-batch.ts';
 import { encodeAnnouncement, encodeBatch } from './entries.ts';
 import { ANSWER, STREAM_BATCHES } from './protocol.ts';

@@ -2,7 +2,7 @@
  * Moves proposals from the queue to a log. The leader appends them in batches, any other node
  * forwards them to the leader. Also answers the frames of nodes that forward proposals here.
  */
-import type { Budget } from '../../budget.ts';
+import type { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Cost } from '../../kv/cost.ts';
 import { checkedCommand, stampTime } from '../../machine/command.ts';
@@ -16,7 +16,7 @@ import {
   traceparentOf,
   type Span,
   type Tracer,
-} from '../../tracing.ts';
+} from '../../base/tracing.ts';
 import type { Environment } from '../platform/env.ts';
 import { BatchGate } from './batch-gate.ts';
 import { encodePropose, type Answer, type ProposeFrame, type ResultFrame } from './forwarding.ts';

@@ -7,8 +7,8 @@ import { KvorumError } from '../../errors.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { isKeepAlive, isUpgrade } from '../../machine/command.ts';
 import type { CommandResult } from '../../machine/types.ts';
-import type { Span } from '../../tracing.ts';
-import { TransientMap } from '../../transient-map.ts';
+import type { Span } from '../../base/tracing.ts';
+import { TransientMap } from '../../base/transient-map.ts';
 import { isFreeingCommand, ProposalWindow, type CostedCommand } from './pacing/proposal-window.ts';
 
 export interface Proposal extends CostedCommand {

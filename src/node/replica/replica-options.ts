@@ -1,11 +1,11 @@
 /** The settings of a replica, and the calls through which it reaches the rest of its node. */
-import type { Budget } from '../../budget.ts';
+import type { Budget } from '../../base/budget.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Effect } from '../../machine/types.ts';
 import type { createRaft } from '../../raft/raft.ts';
 import type { GroupId, NodeId, RaftOptions, SoftState } from '../../raft/types.ts';
 import type { GroupStore } from '../../storage/types.ts';
-import type { Tracer } from '../../tracing.ts';
+import type { Tracer } from '../../base/tracing.ts';
 import type { Channel } from '../../transport/types.ts';
 import type { Environment } from '../platform/env.ts';
 import type { Slicing } from '../platform/platform.ts';

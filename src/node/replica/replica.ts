@@ -6,7 +6,7 @@
  * A turn takes proposals and messages in, carries out the effects of the core, applies committed
  * entries, and answers. Messages that vouch for a write leave after it.
  */
-import { SMALL_ANSWER_BYTES, type Budget } from '../../budget.ts';
+import { SMALL_ANSWER_BYTES, type Budget } from '../../base/budget.ts';
 import { invariant, KvorumError } from '../../errors.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { CommandResult, Effect } from '../../machine/types.ts';

@@ -22,7 +22,7 @@
  * a damaged state.
  */
 import { KvorumError } from '../../errors.ts';
-import { pack } from '../../msgpack.ts';
+import { pack } from '../../base/msgpack.ts';
 import type { GroupId, NodeId, SnapshotMeta } from '../../raft/types.ts';
 import { isShortage } from '../../storage/shortage.ts';
 import type { SnapshotReceiver, StateRecord, StateSnapshot, StateStore } from '../../storage/types.ts';

@@ -3,7 +3,7 @@ import type { FileHandle } from 'node:fs/promises';
 import { Damage, readInto } from '../file-check/checked-file.ts';
 import { TRAILER_BYTES, contentsOf, readIndex } from '../file-check/table-check.ts';
 import type { KeyBounds } from '../keys.ts';
-import { compareBytes } from '../../bytes.ts';
+import { compareBytes } from '../../base/bytes.ts';
 import { BlockCursor } from './block-cursor.ts';
 
 /** Bytes that are read at once. More would leave the cache of the processor before their use. */

@@ -14,7 +14,7 @@ import type { RecordVisitor } from '../engine.ts';
 import { Damage } from '../file-check/checked-file.ts';
 import type { KeyBounds } from '../keys.ts';
 import { corrupt, damagedRecord, RecordDamage } from '../record.ts';
-import { compareBytes } from '../../bytes.ts';
+import { compareBytes } from '../../base/bytes.ts';
 import { readLiveFiles, type TableKeys } from './leveldb-manifest.ts';
 import { TableCursor } from './table-cursor.ts';
 

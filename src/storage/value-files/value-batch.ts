@@ -2,7 +2,7 @@
  * ValueBatch passes small records on to a batch of LevelDB, and collects the large ones for a value
  * file. They get their pointers when the batch is written.
  */
-import { BlockWriter } from '../../block-writer.ts';
+import { BlockWriter } from '../../base/block-writer.ts';
 import { byteString } from '../bytes.ts';
 import type { EngineBatch } from '../engine.ts';
 import { KIND } from '../keys.ts';

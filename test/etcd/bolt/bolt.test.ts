@@ -4,7 +4,7 @@ import { KvorumError } from '../../../src/errors.ts';
 import { META, metaChecksum, PAGE_TYPE, type BoltEntry } from '../../../src/etcd/bolt/bolt-format.ts';
 import { BoltReader } from '../../../src/etcd/bolt/bolt-reader.ts';
 import { PAGE_BYTES, writeBolt } from '../../../src/etcd/bolt/bolt-writer.ts';
-import * as fc from '../../property.ts';
+import * as fc from '../../support/property.ts';
 import { bytesOf, collect, sourceOf, withSha256 } from './memory-files.ts';
 
 function entryOf(index: number, keyBytes: number, valueBytes: number): BoltEntry {

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { describe, expect, onTestFinished, test } from 'vitest';
 
 import { inProcess } from '../../cmd/in-process.ts';
-import { needs, program } from '../../needs.ts';
+import { needs, program } from '../../support/needs.ts';
 import { enableAuth, logIn, must, SECRET, serveNode, temporaryDirectory } from '../auth/served-node.ts';
 import { GrpcClient, type Message } from '../compare/grpc-client.ts';
 import { EtcdServers, type EtcdOptions } from '../etcd-server.ts';

@@ -6,7 +6,7 @@ import { onTestFinished } from 'vitest';
 import { accessOf, type Caller } from '../../../src/api/access.ts';
 import type { ApiGate } from '../../../src/api/api-gate.ts';
 import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
-import { budgetOf } from '../../../src/budget.ts';
+import { budgetOf } from '../../../src/base/budget.ts';
 import { KvorumError } from '../../../src/errors.ts';
 import { electionService } from '../../../src/etcd/calls/election.ts';
 import { kvService } from '../../../src/etcd/calls/kv.ts';
@@ -22,7 +22,7 @@ import { METHODS, type MethodName } from '../../../src/etcd/methods.ts';
 import { clientErrorOf, isLoginOutdated } from '../../../src/etcd/serving/call-errors.ts';
 import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
 import { runAs } from '../../../src/node/platform/caller.ts';
-import { Pace } from '../../../src/outflow.ts';
+import { Pace } from '../../../src/base/outflow.ts';
 import { SimCluster, type SimClusterOptions } from '../../../src/testing/index.ts';
 
 type Request<M extends MethodName> = MessageInit<(typeof METHODS)[M]['request']>;

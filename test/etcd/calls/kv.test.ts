@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 
 import { accessOf } from '../../../src/api/access.ts';
-import { budgetOf } from '../../../src/budget.ts';
+import { budgetOf } from '../../../src/base/budget.ts';
 import type { MessageInit } from '../../../src/etcd/messages.ts';
 import { ADMINS, ALL, bytes, HandlerClient, restrictedClient, settle, startCluster, textOf } from './handler-client.ts';
 

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest';
 
-import { Budget } from '../../../src/budget.ts';
+import { Budget } from '../../../src/base/budget.ts';
 import { rangeStep } from '../../../src/etcd/calls/range-reader.ts';
 import { Selection } from '../../../src/etcd/calls/range/selection.ts';
 import type { KvEntry } from '../../../src/kv/types.ts';
 import { realEnvironment } from '../../../src/node/platform/env.ts';
-import { Pace } from '../../../src/outflow.ts';
+import { Pace } from '../../../src/base/outflow.ts';
 
 test.each([{ minModRevision: 99 }, { sortOrder: 'descend', limit: 2 }] as const)(
   'a range with %o keeps no more memory than it counts',

@@ -1,7 +1,7 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import { accessOf } from '../../../src/api/access.ts';
-import { budgetOf } from '../../../src/budget.ts';
+import { budgetOf } from '../../../src/base/budget.ts';
 import { FRAGMENT_BYTES } from '../../../src/etcd/calls/watch-responses.ts';
 import { encode } from '../../../src/etcd/codec.ts';
 import type { MessageInit } from '../../../src/etcd/messages.ts';

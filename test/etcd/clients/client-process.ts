@@ -2,13 +2,13 @@
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 
 import { until } from '../../integration/until.ts';
-import { dieWithParent } from '../../processes/bound-child.ts';
+import { dieWithParent } from '../../support/processes/bound-child.ts';
 
 const TIME_LIMIT_MS = 100_000;
 /** Debian's Python, which has Debian's packages. */
 export const PYTHON = '/usr/bin/python3';
 
-/** Returns the obstacle of a need (test/needs.ts); null if the command succeeds. */
+/** Returns the obstacle of a need (test/support/needs.ts); null if the command succeeds. */
 export function whyMissing(name: string, program: string, ...args: readonly string[]): string | null {
   const { status } = spawnSync(program, args, { stdio: 'ignore', timeout: TIME_LIMIT_MS });
   return status === 0 ? null : `${name} is not installed`;

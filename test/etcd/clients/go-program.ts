@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 
-import type { Probed } from '../../needs.ts';
+import type { Probed } from '../../support/needs.ts';
 import { whyMissing } from './client-process.ts';
 
 /** Folder of Debian's Go libraries. */

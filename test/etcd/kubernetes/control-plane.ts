@@ -8,8 +8,8 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 
 import { until } from '../../integration/until.ts';
-import type { Authority, Issued } from '../../operations/authority.ts';
-import { freePorts } from '../../processes/ports.ts';
+import type { Authority, Issued } from '../../suites/operations/authority.ts';
+import { freePorts } from '../../support/processes/ports.ts';
 import { ClientProcess } from '../clients/client-process.ts';
 
 const TIME_LIMIT_MS = 1_800_000;

@@ -8,7 +8,7 @@ import net from 'node:net';
 import path from 'node:path';
 
 import { until } from '../../integration/until.ts';
-import { freePorts } from '../../processes/ports.ts';
+import { freePorts } from '../../support/processes/ports.ts';
 import { PatroniMember } from './patroni-member.ts';
 
 /** Time limit of each wait. It is long, because the machine may be busy. */

@@ -9,7 +9,7 @@ import { chownSync, closeSync, mkdtempSync, openSync, readFileSync, writeFileSyn
 import os from 'node:os';
 import path from 'node:path';
 
-import { findPostgres, findProgram } from '../../installed.ts';
+import { findPostgres, findProgram } from '../../support/installed.ts';
 import { unprivilegedUser } from '../../integration/postgres.ts';
 
 const STATUS_TIMEOUT_MS = 5000;

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { Resolver } from 'node:dns/promises';
 
 import { until } from '../../integration/until.ts';
-import { freePorts } from '../../processes/ports.ts';
+import { freePorts } from '../../support/processes/ports.ts';
 import { send, type Trial } from './trial.ts';
 
 /** Each call has a new deadline in its headers, so these replace a header table several times. */

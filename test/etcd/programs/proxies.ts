@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 
 import { until } from '../../integration/until.ts';
-import { freePorts } from '../../processes/ports.ts';
+import { freePorts } from '../../support/processes/ports.ts';
 import { ClientProcess } from '../clients/client-process.ts';
 import { send, type Trial } from './trial.ts';
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 
 import type { Cluster } from '../../integration/cluster.ts';
 import { until } from '../../integration/until.ts';
-import type { Authority } from '../../operations/authority.ts';
+import type { Authority } from '../../suites/operations/authority.ts';
 import { ClientProcess } from '../clients/client-process.ts';
 
 const TIME_LIMIT_MS = 600_000;

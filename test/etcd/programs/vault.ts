@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 
 import { until } from '../../integration/until.ts';
-import { freePorts } from '../../processes/ports.ts';
+import { freePorts } from '../../support/processes/ports.ts';
 import { send, type Trial } from './trial.ts';
 
 export async function checkVault(trial: Trial, program: string): Promise<string> {

@@ -15,7 +15,7 @@ import type { MessageInit, MessageName } from '../../../src/etcd/messages.ts';
 import { METHODS } from '../../../src/etcd/methods.ts';
 import { ENUMS, MESSAGES } from '../../../src/etcd/schema.ts';
 import type { RequestReader } from '../../../src/etcd/serving/request-intake.ts';
-import * as fc from '../../property.ts';
+import * as fc from '../../support/property.ts';
 import { frame } from './frames.ts';
 
 /** etcd's own definitions, as its npm client has them. */

@@ -1,11 +1,11 @@
 /** The buffers of a long response die young, so lists cause no full collections. */
 import { expect, test } from 'vitest';
 
-import { Budget } from '../../../src/budget.ts';
+import { Budget } from '../../../src/base/budget.ts';
 import { longList, partsOf, protobufOf } from '../../../src/etcd/long-message.ts';
 import { realEnvironment } from '../../../src/node/platform/env.ts';
-import { Pace } from '../../../src/outflow.ts';
-import { collectYoung } from '../../heap.ts';
+import { Pace } from '../../../src/base/outflow.ts';
+import { collectYoung } from '../../support/heap.ts';
 
 const MIB = 1024 * 1024;
 

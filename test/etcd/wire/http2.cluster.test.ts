@@ -5,7 +5,7 @@ import { buffer } from 'node:stream/consumers';
 
 import { expect, test } from 'vitest';
 
-import { budgetOf } from '../../../src/budget.ts';
+import { budgetOf } from '../../../src/base/budget.ts';
 import { repairAuthority } from '../../../src/etcd/grpc/authority.ts';
 import { eventually, Wire } from '../../http/wire.ts';
 import { serveNode } from '../auth/served-node.ts';

@@ -1,7 +1,7 @@
 /** Long messages have the bytes of plain ones, and are encoded in steps. */
 import { expect, test } from 'vitest';
 
-import { Budget } from '../../../src/budget.ts';
+import { Budget } from '../../../src/base/budget.ts';
 import { encode } from '../../../src/etcd/codec.ts';
 import { longChunkOf } from '../../../src/etcd/gateway/http-chunk.ts';
 import { toJson } from '../../../src/etcd/gateway/json.ts';
@@ -9,8 +9,8 @@ import { jsonOf, longList, partsOf, protobufOf } from '../../../src/etcd/long-me
 import type { ListMaker, LongMessage } from '../../../src/etcd/long-message.ts';
 import type { MessageInit } from '../../../src/etcd/messages.ts';
 import { realEnvironment } from '../../../src/node/platform/env.ts';
-import { Pace, STEP_WEIGHT } from '../../../src/outflow.ts';
-import * as fc from '../../property.ts';
+import { Pace, STEP_WEIGHT } from '../../../src/base/outflow.ts';
+import * as fc from '../../support/property.ts';
 
 type KeyValue = MessageInit<'KeyValue'>;
 

@@ -4,8 +4,8 @@ import { get, type IncomingMessage } from 'node:http';
 import { constants, type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
-import { BlockWriter } from '../../../src/block-writer.ts';
-import { budgetOf, type Budget } from '../../../src/budget.ts';
+import { BlockWriter } from '../../../src/base/block-writer.ts';
+import { budgetOf, type Budget } from '../../../src/base/budget.ts';
 import { decode } from '../../../src/etcd/codec.ts';
 import type { Message } from '../../../src/etcd/messages.ts';
 import type { ServeOptions } from '../../../src/http/options.ts';

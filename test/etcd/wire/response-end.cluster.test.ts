@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 
 import { expect, test } from 'vitest';
 
-import { budgetOf } from '../../../src/budget.ts';
+import { budgetOf } from '../../../src/base/budget.ts';
 import { allowsShortcut, MAX_SHORTCUT_BYTES } from '../../../src/etcd/grpc/response-end.ts';
 import { eventually, Wire } from '../../http/wire.ts';
-import * as fc from '../../property.ts';
+import * as fc from '../../support/property.ts';
 import { callHeaders, frame, http2Frame, OPENING, TYPE, typesIn } from './frames.ts';
 import { connect, RawCall, serveEtcd, type ServedEtcd } from './served.ts';
 

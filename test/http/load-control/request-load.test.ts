@@ -10,7 +10,7 @@ import { RequestLoad } from '../../../src/http/load-control/request-load.ts';
 import { RequestLimiter, type RequestLimits } from '../../../src/http/load-control/request-limiter.ts';
 import { connectionOf } from '../../../src/http/connection.ts';
 import { currentCaller, runAs } from '../../../src/node/platform/caller.ts';
-import * as fc from '../../property.ts';
+import * as fc from '../../support/property.ts';
 
 const KIB = 1024;
 const LIMITS: RequestLimits = {

@@ -14,8 +14,8 @@ import type { ServeOptions } from '../../../src/http/options.ts';
 import { startNode } from '../../../src/index.ts';
 import { SECRET, serveNode, temporaryDirectory } from '../../etcd/auth/served-node.ts';
 import { connect, RawCall } from '../../etcd/wire/served.ts';
-import { needs, program } from '../../needs.ts';
-import { Authority, type Issued } from '../../operations/authority.ts';
+import { needs, program } from '../../support/needs.ts';
+import { Authority, type Issued } from '../../suites/operations/authority.ts';
 import { eventually } from '../wire.ts';
 
 const POLICY = {

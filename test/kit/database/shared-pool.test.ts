@@ -1,4 +1,4 @@
-/** Statements that reach a pool of `pg`. test/orm has the real ORMs on a real server. */
+/** Statements that reach a pool of `pg`. test/suites/orm has the real ORMs on a real server. */
 import { DatabaseSync } from 'node:sqlite';
 import { expect, onTestFinished, test } from 'vitest';
 

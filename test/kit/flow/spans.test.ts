@@ -1,4 +1,4 @@
-/** Tests the spans of runs with a small tracer. test/otel has the real SDK. */
+/** Tests the spans of runs with a small tracer. test/suites/otel has the real SDK. */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import * as z from 'zod';
 
@@ -7,7 +7,7 @@ import { TraceState, validTraceState } from '../../../src/kit/calls/trace-state.
 import type { ActiveTracer } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
-import type { Span, TraceContext } from '../../../src/tracing.ts';
+import type { Span, TraceContext } from '../../../src/base/tracing.ts';
 import { simService } from '../sim.ts';
 
 let cluster: SimCluster;

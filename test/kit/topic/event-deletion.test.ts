@@ -9,7 +9,7 @@ import {
   rangesOf,
   USUAL_ENTRIES,
 } from '../../../src/kit/topic/publisher/event-deletion.ts';
-import { assert, asyncProperty, integer, uniqueArray, record } from '../../property.ts';
+import { assert, asyncProperty, integer, uniqueArray, record } from '../../support/property.ts';
 
 const keys = new TopicKeys('orders');
 

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { TopicKeys } from '../../../src/kit/keys.ts';
 import { entryOf, eventsOf, groupsOf, placeOf } from '../../../src/kit/topic/event-entry.ts';
 import type { PlacedText } from '../../../src/kit/topic/event-entry.ts';
-import { array, assert, constantFrom, property, record, string } from '../../property.ts';
+import { array, assert, constantFrom, property, record, string } from '../../support/property.ts';
 
 const keys = new TopicKeys('orders');
 

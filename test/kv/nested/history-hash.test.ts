@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import type { KvStore } from '../../../src/kv/store.ts';
 import { HistoryHasher } from '../../../src/kv/versions/history-hash.ts';
 import { Random } from '../../../src/testing/random.ts';
-import { TEST_SEED } from '../../seed.ts';
+import { TEST_SEED } from '../../support/seed.ts';
 import { restarted, storeOf } from '../store-of.ts';
 
 function hashOf(store: KvStore, revision = store.revision, betweenParts = (): void => undefined): number {

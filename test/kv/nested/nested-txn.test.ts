@@ -7,7 +7,7 @@ import { MAX_WORK } from '../../../src/kv/nested/draft.ts';
 import type { NestedStep, NestedTxn } from '../../../src/kv/nested/types.ts';
 import type { KvStore } from '../../../src/kv/store.ts';
 import { Random } from '../../../src/testing/random.ts';
-import { TEST_SEED } from '../../seed.ts';
+import { TEST_SEED } from '../../support/seed.ts';
 import { NaiveStore } from '../../sim/naive-store.ts';
 import { text } from '../memory-view.ts';
 import { restarted, storeOf } from '../store-of.ts';

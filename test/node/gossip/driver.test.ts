@@ -5,7 +5,7 @@ import { MAX_REMEMBERED } from '../../../src/node/gossip/remembered.ts';
 import { Signatures } from '../../../src/node/platform/signatures.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { Peers, type TestPeer } from './peers.ts';
-import { TEST_SEED } from '../../seed.ts';
+import { TEST_SEED } from '../../support/seed.ts';
 
 /** The default protocol period. */
 const PERIOD_MS = 1000;

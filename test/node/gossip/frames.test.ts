@@ -2,9 +2,9 @@ import { Packr } from 'msgpackr';
 import { describe, expect, test } from 'vitest';
 import type { AliveUpdate, GossipMessage, GossipRefusal } from '../../../src/gossip/index.ts';
 import { decodeGossip, encodeGossip } from '../../../src/node/gossip/frames.ts';
-import { unpackPlain } from '../../../src/msgpack.ts';
+import { unpackPlain } from '../../../src/base/msgpack.ts';
 import { Random } from '../../../src/testing/random.ts';
-import { TEST_SEED } from '../../seed.ts';
+import { TEST_SEED } from '../../support/seed.ts';
 
 const packr = new Packr({ useRecords: false });
 

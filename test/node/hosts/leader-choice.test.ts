@@ -6,7 +6,7 @@ import { HandoverBrake } from '../../../src/node/replica/hosts/handover-brake.ts
 import { decodeHostMessage, encodeHostMessage } from '../../../src/node/replica/hosts/host-frames.ts';
 import { chooseLeader, type HostReport, type Hosts } from '../../../src/node/replica/hosts/leader-choice.ts';
 import { WorstTimes, type Spread } from '../../../src/node/replica/hosts/worst-times.ts';
-import * as fc from '../../property.ts';
+import * as fc from '../../support/property.ts';
 
 const RUNS = { numRuns: 500 };
 const IDS = ['n1', 'n2', 'n3', 'n4', 'n5'];

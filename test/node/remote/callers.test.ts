@@ -1,7 +1,7 @@
 /** Principals of remote callers, for the access policy. */
 import { expect, test } from 'vitest';
 
-import { Budget } from '../../../src/budget.ts';
+import { Budget } from '../../../src/base/budget.ts';
 import { KvorumError } from '../../../src/errors.ts';
 import { CallerLimiter } from '../../../src/node/api/access/caller-limiter.ts';
 import { currentCaller } from '../../../src/node/platform/caller.ts';

@@ -1,7 +1,7 @@
 /** A caller that floods a node over its peer port, beside another caller, on virtual time. */
 import { afterEach, expect, test } from 'vitest';
 
-import { budgetOf } from '../../../src/budget.ts';
+import { budgetOf } from '../../../src/base/budget.ts';
 import type { KvorumError } from '../../../src/errors.ts';
 import { guardNode } from '../../../src/node/api/access/guarded-node.ts';
 import { RemoteNode } from '../../../src/node/remote/remote-node.ts';

@@ -11,7 +11,7 @@ import { ANSWERS, encodeFrame, METHOD, REQUESTS } from '../../../src/node/remote
 import { CALLS, DIRECT_CALLS, GROUP_CALLS } from '../../../src/api/call-table.ts';
 import { Requester } from '../../../src/node/remote/requester.ts';
 import { Session } from '../../../src/node/remote/session.ts';
-import * as fc from '../../property.ts';
+import * as fc from '../../support/property.ts';
 import { wireTo } from './wire.ts';
 
 let directory: string;

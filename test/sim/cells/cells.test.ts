@@ -1,7 +1,7 @@
 /** Services on two cells under faults. `npm run sim -- --layer cells` runs more seeds. */
 import { expect, test } from 'vitest';
 
-import { TEST_SEED } from '../../seed.ts';
+import { TEST_SEED } from '../../support/seed.ts';
 import { CellsSimulation } from './cells-simulation.ts';
 
 test.each([1, 2].map((n) => 500 * TEST_SEED + n))('seed %i: each key has one owner and one cell', async (seed) => {

@@ -2,9 +2,9 @@
 import { Buffer } from 'node:buffer';
 
 import type { NestedRange } from '../../../api/etcd-calls.ts';
-import { BlockWriter } from '../../../block-writer.ts';
+import { BlockWriter } from '../../../base/block-writer.ts';
 import type { KvEntry } from '../../../kv/types.ts';
-import { ENTRY_WEIGHT, STEP_WEIGHT, weightOf, type Pace } from '../../../outflow.ts';
+import { ENTRY_WEIGHT, STEP_WEIGHT, weightOf, type Pace } from '../../../base/outflow.ts';
 import { EtcdError } from '../../errors.ts';
 import { layoutOf } from '../../layout.ts';
 import { partsOf, type ListPart } from '../../long-message.ts';

@@ -18,7 +18,7 @@ import { forever, otherType, valueOf } from './call-results.ts';
 import { enterFlow } from './flow-context.ts';
 import type { Journal } from './journal.ts';
 import { MessageCounts } from './message-counts.ts';
-import type { Admission, IdentifiedCall, Replay } from './replay/replay.ts';
+import type { Permission, IdentifiedCall, Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
 import { RunClock } from './run-clock.ts';
 import type { RunMachine } from './run-machine.ts';
@@ -240,8 +240,8 @@ export class RunCalls implements CalledRun {
       // An owner of 0.3.0 stores no entry for an added step that it begins, but leaves a due timer.
       const mayBeLost = added === 'run' && this.#run.isTakenOver && this.#waits.hasDueTimer;
       if (this.#replay.hasBegun(name) || (mayBeLost && repairs.isCancelDue)) this.#uncertain.set(name, fields);
-      const admission = this.#replay.admit(call, this.#isAborting, this.#run.now()) ?? (await this.#defer(call));
-      if (admission === 'skip') return this.#skip(name, fields);
+      const permission = this.#replay.permit(call, this.#isAborting, this.#run.now()) ?? (await this.#defer(call));
+      if (permission === 'skip') return this.#skip(name, fields);
     }
     if (!this.#mayBegin || (machine.hasOutcome && !isInAttempt)) return forever();
     if (repairs.isCancelDue && !isInner) {
@@ -344,8 +344,8 @@ export class RunCalls implements CalledRun {
     if (machine.hasReturned && !hasBegun) return forever();
     const keys = this.#fieldsOf(name, 'step', stored);
     const fields = { ...keys, type: 'child', isOptional: added !== undefined } as const;
-    const admission = this.#replay.admit(call, this.#isAborting, this.#run.now());
-    if ((admission ?? (await this.#defer(call))) === 'skip') return this.#skip(name, fields);
+    const permission = this.#replay.permit(call, this.#isAborting, this.#run.now());
+    if ((permission ?? (await this.#defer(call))) === 'skip') return this.#skip(name, fields);
     if (this.#hasFailed) return this.#withhold(call);
     if (!hasBegun) {
       if (this.#run.hasLeft || machine.hasOutcome || repairs.isCancelDue) return forever();
@@ -392,7 +392,7 @@ export class RunCalls implements CalledRun {
     return added === undefined || this.#replay.isComplete ? forever() : undefined;
   }
 
-  #defer(call: IdentifiedCall): Promise<Admission> {
+  #defer(call: IdentifiedCall): Promise<Permission> {
     return new Promise((resolve) => this.#replay.defer(call, resolve));
   }
 
@@ -457,16 +457,16 @@ export class RunCalls implements CalledRun {
     const isOptional = isInner || identified.added !== undefined;
     while (this.#journal.entries.get(call.name)?.order === undefined) {
       this.#endFailedStep();
-      const admission = isInner
+      const permission = isInner
         ? 'begin'
-        : (this.#replay.admit(identified, this.#isAborting, this.#run.now()) ?? (await this.#defer(identified)));
-      if (typeof admission === 'object') {
-        identified = this.#rename(call, admission.storedAs);
+        : (this.#replay.permit(identified, this.#isAborting, this.#run.now()) ?? (await this.#defer(identified)));
+      if (typeof permission === 'object') {
+        identified = this.#rename(call, permission.storedAs);
         continue;
       }
       const stored = this.#journal.entries.get(call.name);
       const fields = this.#waitFields(request, stored, isOptional, inStep);
-      if (admission === 'skip') return this.#skip(call.name, { ...fields, isSkipped: true });
+      if (permission === 'skip') return this.#skip(call.name, { ...fields, isSkipped: true });
       if (this.#hasFailed || this.#run.hasLeft || (machine.hasOutcome && inStep === undefined)) return forever();
       // An owner that stops stores the wait, and does not end it.
       const ended = this.#waits.add(call.name, request, stored, fields);

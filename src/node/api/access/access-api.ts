@@ -1,5 +1,5 @@
 /** Reads and changes the access policy, and creates, checks and revokes access tokens. */
-import type { CredentialEnd } from '../../../credential-ends.ts';
+import type { CredentialEnd } from '../../../base/credential-ends.ts';
 import { invalid, KvorumError } from '../../../errors.ts';
 import {
   ACCESS_KEY,

@@ -2,7 +2,7 @@
  * CredentialUses tells which tokens or client certificates the callers of this node still depend
  * on, so that their end can be announced. The cluster stores neither, so only their use shows this.
  */
-import { isReplaced, stageOf, warnAfterMs, type CredentialEnd, type Lifetime } from '../../../credential-ends.ts';
+import { isReplaced, stageOf, warnAfterMs, type CredentialEnd, type Lifetime } from '../../../base/credential-ends.ts';
 
 /** Time after which a use is forgotten: jobs that run once a week are still listed. */
 const KEEP_MS = 8 * 86_400_000;

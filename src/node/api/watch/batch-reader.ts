@@ -5,7 +5,7 @@
 import type { WatchBatch, WatchEvent } from '../../../api/coordination.ts';
 import type { StoreReader } from '../../../kv/store-reader.ts';
 import type { Change } from '../../../kv/types.ts';
-import { ENTRY_WEIGHT, STEP_WEIGHT, weightOf } from '../../../outflow.ts';
+import { ENTRY_WEIGHT, STEP_WEIGHT, weightOf } from '../../../base/outflow.ts';
 import type { RequestHandler } from '../request-handler.ts';
 import type { BatchPart } from './long-batch.ts';
 import { wholeSpan, type ChangeSpan, type WatchGroup } from './watch-group.ts';

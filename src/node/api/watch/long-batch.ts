@@ -3,7 +3,7 @@
  * server must not hold all of them for each of its watchers.
  */
 import type { Watch, WatchBatch, WatchEvent, WatchOptions } from '../../../api/coordination.ts';
-import { STEP_WEIGHT, weightOf } from '../../../outflow.ts';
+import { STEP_WEIGHT, weightOf } from '../../../base/outflow.ts';
 
 /** Events of up to `STEP_WEIGHT`, or one larger event. Only the part of an empty batch is empty. */
 export interface BatchPart extends WatchBatch {

@@ -2,7 +2,7 @@
 import type { WatchEvent } from '../../../api/coordination.ts';
 import type { StoreReader } from '../../../kv/store-reader.ts';
 import type { ByteKey, Change, KeyRange } from '../../../kv/types.ts';
-import { ENTRY_WEIGHT, weightOf } from '../../../outflow.ts';
+import { ENTRY_WEIGHT, weightOf } from '../../../base/outflow.ts';
 
 /** Positions of the first and the last change of a revision that can concern a group. */
 export interface ChangeSpan {

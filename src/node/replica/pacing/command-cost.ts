@@ -1,7 +1,7 @@
 /** Estimates the cost of a command before it is proposed, and measures the size of its result. */
 import type { NestedTxnAnswer } from '../../../api/etcd-calls.ts';
 import type { GetAnswer, ListAnswer } from '../../../api/kvorum-node.ts';
-import { SMALL_ANSWER_BYTES } from '../../../budget.ts';
+import { SMALL_ANSWER_BYTES } from '../../../base/budget.ts';
 import { ANSWER_ENTRY_BYTES, LIGHT_WORK, type Cost } from '../../../kv/cost.ts';
 import type { NestedResponse } from '../../../kv/nested/types.ts';
 import type { KvStore } from '../../../kv/store.ts';

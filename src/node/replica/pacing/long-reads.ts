@@ -2,7 +2,7 @@
  * LongReads queues the reads that have much work or a large answer. They run one at a time, in
  * slices, while the memory budget has room. No entry is applied between two steps of a read.
  */
-import type { Budget } from '../../../budget.ts';
+import type { Budget } from '../../../base/budget.ts';
 import { KvorumError } from '../../../errors.ts';
 import type { Sliced } from '../../../kv/slices.ts';
 import type { Machine } from '../../../machine/machine.ts';

@@ -6,7 +6,7 @@
  * Light and heavy proposals have a window each, so neither kind starves the other. Freeing
  * proposals pass both.
  */
-import { SMALL_ANSWER_BYTES } from '../../../budget.ts';
+import { SMALL_ANSWER_BYTES } from '../../../base/budget.ts';
 import { LIGHT_WORK, type Cost } from '../../../kv/cost.ts';
 import { STEP_WORK, workOfRecord } from '../../../kv/slices.ts';
 import { isFreeing } from '../../../machine/command.ts';

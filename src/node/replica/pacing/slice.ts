@@ -1,5 +1,5 @@
 /** Slice is the share of one turn of the event loop for the entries, or for the long reads. */
-import { SLICE_MS } from '../../../budget.ts';
+import { SLICE_MS } from '../../../base/budget.ts';
 import { STEP_WORK, type Sliced, type WorkMeter } from '../../../kv/slices.ts';
 import type { Environment } from '../../platform/env.ts';
 

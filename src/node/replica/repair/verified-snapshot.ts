@@ -1,5 +1,5 @@
 /** Verifies a snapshot while it is read: each record by its checksum, and all by their sum. */
-import { compareBytes } from '../../../bytes.ts';
+import { compareBytes } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../errors.ts';
 import { claimedOwner, nameOfRecord } from '../../../machine/record-name.ts';
 import { checkSum, StateSum } from '../../../machine/state-sum.ts';

@@ -1,8 +1,8 @@
 /** Instances of the releases without child runs leave parents and children alone. */
 import { expect, onTestFinished, test } from 'vitest';
 
-import { needs } from '../../../needs.ts';
-import { history, releasedVersion } from '../../../processes/released-version.ts';
+import { needs } from '../../../support/needs.ts';
+import { history, releasedVersion } from '../../../support/processes/released-version.ts';
 import { releasedKit } from '../generated/released-kit.ts';
 import { PAYOUT, PAYROLL, PayrollWorld, statusesOf, wages } from './payroll-world.ts';
 

@@ -4,7 +4,7 @@ import { pathToFileURL } from 'node:url';
 
 import { Client } from '../../../../src/client/client.ts';
 import type * as kit from '../../../../src/kit/index.ts';
-import type { ReleasedVersion } from '../../../processes/released-version.ts';
+import type { ReleasedVersion } from '../../../support/processes/released-version.ts';
 
 export async function releasedKit({ entry }: ReleasedVersion): Promise<typeof kit> {
   const load = (file: string): Promise<unknown> =>

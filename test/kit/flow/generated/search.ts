@@ -9,7 +9,7 @@
  */
 import { parseArgs } from 'node:util';
 
-import { releasedVersion } from '../../../processes/released-version.ts';
+import { releasedVersion } from '../../../support/processes/released-version.ts';
 import { planWorld } from './cases.ts';
 import { releasedKit } from './released-kit.ts';
 import { playWorld } from './world.ts';

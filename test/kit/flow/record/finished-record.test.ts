@@ -6,7 +6,7 @@ import { finishedRecord, MAX_RECORD_BYTES } from '../../../../src/kit/flow/recor
 import type { EndedRun } from '../../../../src/kit/flow/record/finished-record.ts';
 import type { RunDescription } from '../../../../src/kit/flow/record/run-description.ts';
 import type { FinishedRun, JournalEntry } from '../../../../src/kit/flow/records.ts';
-import * as fc from '../../../property.ts';
+import * as fc from '../../../support/property.ts';
 
 const NAME = { flow: 'checkout', id: '42' };
 const START = 1_700_000_000_000;

@@ -39,12 +39,12 @@ export interface IdentifiedCall {
 }
 
 /** `skip`: the run is past the call. `storedAs`: the call is this sleep of the journal. */
-export type Admission = 'begin' | 'skip' | { readonly storedAs: string };
+export type Permission = 'begin' | 'skip' | { readonly storedAs: string };
 
 interface DeferredCall extends IdentifiedCall {
   /** `Replay.#reached` when the function asked. */
   readonly reached: number;
-  readonly admit: (admission: Admission) => void;
+  readonly permit: (permission: Permission) => void;
 }
 
 /** Time after which a replay that does not move has ended. Covers a cold cache after a deploy. */
@@ -268,7 +268,7 @@ export class Replay implements ReplayFacts {
    * Decides about a call without a result. Returns null if the call has to wait: see `defer`.
    * `isAborting`: the run has failed or is being cancelled, so an added call only has to be passed.
    */
-  admit(call: IdentifiedCall, isAborting: boolean, now: number): 'begin' | 'skip' | null {
+  permit(call: IdentifiedCall, isAborting: boolean, now: number): 'begin' | 'skip' | null {
     const { name, added } = call;
     if (added === undefined || (isAborting && !this.isComplete)) return this.isComplete ? 'begin' : null;
     if (added === 'run') return 'begin';
@@ -299,9 +299,9 @@ export class Replay implements ReplayFacts {
     }
   }
 
-  /** Calls `admit` when the call may go on, which may be never. */
-  defer(call: IdentifiedCall, admit: (admission: Admission) => void): void {
-    this.#deferred.set(call.name, { ...call, reached: this.#reached, admit });
+  /** Calls `permit` when the call may go on, which may be never. */
+  defer(call: IdentifiedCall, permit: (permission: Permission) => void): void {
+    this.#deferred.set(call.name, { ...call, reached: this.#reached, permit });
   }
 
   /** The function has not moved for `REPLAY_MS`. */
@@ -340,15 +340,15 @@ export class Replay implements ReplayFacts {
   #release(): void {
     if (!this.isComplete) return;
     for (const call of this.#deferred.values()) {
-      const admission = this.admit(call, false, -Infinity);
-      if (admission === null) return;
-      this.#admit(call, admission);
+      const permission = this.permit(call, false, -Infinity);
+      if (permission === null) return;
+      this.#permit(call, permission);
     }
   }
 
-  #admit({ name, admit }: DeferredCall, admission: Admission): void {
+  #permit({ name, permit }: DeferredCall, permission: Permission): void {
     this.#deferred.delete(name);
-    admit(admission);
+    permit(permission);
   }
 
   /**
@@ -359,7 +359,7 @@ export class Replay implements ReplayFacts {
     if (call === undefined) return false;
     if (!call.isDecided && this.#areAllPassable(now)) this.#assume(this.#unasked);
     this.#moved();
-    this.#admit(call, 'skip');
+    this.#permit(call, 'skip');
     return true;
   }
 
@@ -377,7 +377,7 @@ export class Replay implements ReplayFacts {
         const isSamePlace = typeof call.unmatched === 'number' && call.reached <= entry.after!;
         if ((isElapsed(entry, now) || entry.isOptional === true) && !isSamePlace) continue;
         this.#waitNames.exchange(call.name, name);
-        this.#admit(call, { storedAs: name });
+        this.#permit(call, { storedAs: name });
         this.#found(name);
         return true;
       }

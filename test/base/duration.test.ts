@@ -1,0 +1,91 @@
+import { expect, test } from 'vitest';
+
+import { duration, wait } from '../../cmd/parse.ts';
+import { durationMs } from '../../src/client/duration.ts';
+import { parseDuration } from '../../src/base/duration.ts';
+import { showDuration } from '../../src/base/duration-text.ts';
+import { durationField } from '../../src/http/request/body.ts';
+import { duration as durationOption } from '../../src/http/request/query.ts';
+import * as fc from '../support/property.ts';
+
+const MAX_MS = Number.MAX_SAFE_INTEGER;
+const UNITS = { '': 1n, ms: 1n, s: 1000n, m: 60_000n, h: 3_600_000n, d: 86_400_000n } as const;
+const context = { base: '/' };
+
+test('the command line, a body, a query and the client read every text as the same duration', () => {
+  const digits = (maxLength: number) =>
+    fc.string({ unit: fc.constantFrom(...'0123456789'.split('')), minLength: 1, maxLength });
+  const units = fc.constantFrom(...(Object.keys(UNITS) as (keyof typeof UNITS)[]));
+  const property = fc.property(digits(15), fc.option(digits(6)), units, (whole, fraction, unit) => {
+    const text = `${whole}${fraction === null ? '' : `.${fraction}`}${unit}`;
+    const exact = Number(BigInt(whole + (fraction ?? '').padEnd(6, '0')) * UNITS[unit]) / 1e6;
+    fc.pre(exact < MAX_MS / 2);
+    const ms = durationMs('ttl', text);
+    expect(Number.isInteger(ms)).toBe(true);
+    expect(Math.abs(ms - exact)).toBeLessThanOrEqual(0.5 + 4 * Number.EPSILON * exact);
+    expect(duration(0, MAX_MS)(text, context)).toBe(ms);
+    expect(durationField('', 0, MAX_MS, '1s').parse(text, 'ttl')).toBe(ms);
+    expect(durationOption('', 0, MAX_MS).parse(text)).toBe(ms);
+  });
+  fc.assert(property, { numRuns: 1000 });
+});
+
+test('a body and the client round every number in the same way, and its shown form reads back', () => {
+  const property = fc.property(fc.double({ min: 0, max: 1e14, noNaN: true }), (value) => {
+    const ms = Math.round(value);
+    expect([durationMs('ttl', value), durationField('', 0, MAX_MS, '1s').parse(value, 'ttl')]).toEqual([ms, ms]);
+    expect(parseDuration(showDuration(ms))).toBe(ms);
+  });
+  fc.assert(property, { numRuns: 300 });
+});
+
+test('a wait may last forever, on the command line and in the client', () => {
+  expect([wait('forever', context), durationMs('wait', 'forever', { endless: true })]).toEqual([Infinity, Infinity]);
+});
+
+test.each([
+  [0, 0],
+  [250, 250],
+  ['250', 250],
+  ['250ms', 250],
+  ['1.5s', 1500],
+  ['15s', 15_000],
+  ['5m', 300_000],
+  ['1h', 3_600_000],
+  ['2d', 172_800_000],
+])('%j is %d ms', (value, ms) => {
+  expect(parseDuration(value)).toBe(ms);
+});
+
+test.each([
+  '',
+  's',
+  '1.s',
+  '.5s',
+  'forever',
+  '-1',
+  '+1',
+  '1 s',
+  '1w',
+  'soon',
+  '1e3',
+  '999999999999999h',
+  -1,
+  NaN,
+  Infinity,
+  null,
+  true,
+  {},
+])('%j is no duration', (value) => {
+  expect(parseDuration(value)).toBeNull();
+});
+
+test.each([
+  [0, '0ms'],
+  [1500, '1500ms'],
+  [15_000, '15s'],
+  [90_000, '90s'],
+  [86_400_000, '24h'],
+])('%d ms are shown as %s', (ms, text) => {
+  expect(showDuration(ms)).toBe(text);
+});

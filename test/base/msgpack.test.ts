@@ -1,0 +1,135 @@
+import { Unpackr } from 'msgpackr';
+import { describe, expect, it } from 'vitest';
+import { pack, unpack } from '../../src/base/msgpack.ts';
+import * as fc from '../support/property.ts';
+
+const BOM = '\ufeff';
+
+/** A string in the format of an old log: its UTF-8 bytes after a header of five bytes. */
+function written(text: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(5 + text.length);
+  bytes[0] = 0xdb;
+  new DataView(bytes.buffer).setUint32(1, text.length);
+  bytes.set(text, 5);
+  return bytes;
+}
+
+const text = fc.oneof(
+  fc.string({ unit: 'binary', maxLength: 80 }),
+  fc.string({ unit: 'grapheme', maxLength: 80 }),
+  fc.constantFrom(...[1, 12, 13, 31, 32, 63, 64, 70, 255, 256, 70_000].map((length) => 'x'.repeat(length))),
+);
+const plainData = fc.letrec((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 4 },
+    text,
+    fc.integer(),
+    fc.maxSafeInteger(),
+    // The encoder writes -0 as 0.
+    fc.double().map((number) => number + 0),
+    fc.constantFrom(null, undefined, true, false),
+    fc.uint8Array({ maxLength: 300 }),
+    fc.array(tie('value'), { maxLength: 20 }),
+    fc.dictionary(text, tie('value'), { maxKeys: 20, noNullPrototype: true }),
+  ),
+})).value;
+
+describe('strings', () => {
+  it.each([2, 61, 62, 63, 64, 65, 67, 70, 300])('keep a byte order mark before %i characters', (length) => {
+    const name = BOM + 'x'.repeat(length);
+    expect(unpack(pack([name, name]))).toEqual([name, name]);
+  });
+
+  it('are unchanged at every length: 0 to 100 characters of one to four bytes', () => {
+    for (const character of ['x', 'é', '日', '😀', BOM]) {
+      for (let length = 0; length <= 100; length++) {
+        const name = character.repeat(length);
+        expect(unpack(pack(name))).toBe(name);
+      }
+    }
+  });
+
+  it('have U+FFFD in place of a lone surrogate and of all else that is not UTF-8', () => {
+    for (const length of [1, 63, 64, 70]) {
+      const read = unpack(pack('\ud800'.repeat(length))) as string;
+      expect(read).toMatch(/^\ufffd+$/);
+      expect(unpack(pack(read))).toBe(read);
+    }
+    const standard = new TextDecoder('utf-8', { ignoreBOM: true });
+    fc.assert(
+      fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => {
+        expect(unpack(written(bytes))).toBe(standard.decode(bytes));
+      }),
+    );
+  });
+});
+
+describe('a value', () => {
+  it('comes back as it was', () => {
+    fc.assert(
+      fc.property(plainData, (value) => {
+        expect(unpack(new Uint8Array(pack([value])))).toEqual([value]);
+      }),
+      { numRuns: 500 },
+    );
+  });
+
+  it('equals msgpackr’s result, except for byte order marks', () => {
+    const other = new Unpackr({ useRecords: false });
+    fc.assert(
+      fc.property(plainData, (value) => {
+        const bytes = pack([value]);
+        if (bytes.some((byte, at) => byte === 0xef && bytes[at + 1] === 0xbb)) return;
+        expect(unpack(bytes)).toEqual(other.unpack(bytes));
+      }),
+      { numRuns: 500 },
+    );
+  });
+
+  it('begins where the caller left room', () => {
+    const bytes = pack(['a', 1], 15);
+    expect(unpack(bytes, 15)).toEqual(['a', 1]);
+    expect(unpack(bytes.subarray(15))).toEqual(['a', 1]);
+  });
+
+  it('shares its byte strings with the bytes given', () => {
+    const bytes = pack(new Uint8Array([1, 2, 3]));
+    const value = unpack(bytes) as Uint8Array;
+    expect(value.buffer).toBe(bytes.buffer);
+  });
+
+  it('cannot change inherited properties', () => {
+    const value = unpack(Uint8Array.of(0x81, 0xa9, ...new TextEncoder().encode('__proto__'), 0x80)) as object;
+    expect(Object.getPrototypeOf(value)).toBe(Object.prototype);
+  });
+});
+
+describe('invalid bytes', () => {
+  it('are refused if they are cut off, or have a suffix, at any position', () => {
+    fc.assert(
+      fc.property(plainData, fc.nat(), (value, at) => {
+        const bytes = pack([value]);
+        expect(() => unpack(bytes.subarray(0, at % bytes.length))).toThrow(RangeError);
+        expect(() => unpack(new Uint8Array([...bytes, 0]))).toThrow(RangeError);
+      }),
+    );
+  });
+
+  it('are refused without allocating their claimed size', () => {
+    for (const token of [0xdd, 0xdf, 0xdb, 0xc6]) {
+      expect(() => unpack(Uint8Array.of(token, 0xff, 0xff, 0xff, 0xff, 0xc0))).toThrow(RangeError);
+    }
+  });
+
+  it('is refused at the same depth on every machine', () => {
+    const nested = (levels: number): Uint8Array => new Uint8Array(levels + 1).fill(0x91, 0, levels);
+    expect(() => unpack(nested(256))).not.toThrow();
+    expect(() => unpack(nested(257))).toThrow('more than 256 levels');
+  });
+
+  it('is a type that plain data has not', () => {
+    for (const bytes of [[0xc1], [0xd4, 0x72, 0x40, 0x90], [0xd6, 0xff, 0, 0, 0, 1], [0x81, 1, 1]]) {
+      expect(() => unpack(Uint8Array.from(bytes))).toThrow(RangeError);
+    }
+  });
+});

@@ -1,0 +1,177 @@
+/**
+ * Shows that a restore of the cluster makes no payment a second time: `node
+ * test/suites/load/restore.ts`. PostgreSQL, three nodes and two workers are real processes. A
+ * worker writes each request to the provider into a file, and this process keeps the ledger from
+ * that file.
+ *
+ * Subscriptions and a payroll go on after a snapshot, and decide by chance which bank pays. All
+ * nodes and one worker are killed, and the disks of the nodes are deleted. With the argument
+ * `without-copies`, the service has `keepRuns: 0`, and the drill must fail.
+ */
+import { execFile, spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+
+import pg from 'pg';
+
+import { connect } from '../../../src/client/index.ts';
+import { postgres, service } from '../../../src/kit/index.ts';
+import type { Flow, Run } from '../../../src/kit/index.ts';
+import { until } from '../../integration/until.ts';
+
+const SUBSCRIPTION: Flow<number, void> = { name: 'subscription' };
+const PAYROLL: Flow<null, void> = { name: 'payroll' };
+const CUSTOMERS = Array.from({ length: 1000 }, (_, i) => `customer-${i}`);
+const EMPLOYEES = Array.from({ length: 500 }, (_, i) => `june/${i}`);
+const MONTHS = 3;
+const PHASE_MS = 180_000;
+
+async function work(cluster: string, connectionString: string, file: string, keepRuns: string): Promise<void> {
+  const db = postgres(new pg.Pool({ connectionString }));
+  const reported = new Set<string>();
+  const onError = (error: unknown, { part }: { readonly part: string }): void => {
+    const kind = String(error).replaceAll(/\d+/gu, '');
+    if (!reported.has(kind)) console.log(`  a worker reports: ${part}: ${String(error)}`);
+    reported.add(kind);
+  };
+  const billing = service('billing', { cluster: cluster.split(','), db, keepRuns, onError });
+  const pay = async (run: Pick<Run, 'step'>, what: string): Promise<void> => {
+    const bank = await run.step('choose', () => Math.floor(Math.random() * 1000));
+    await run.step(`pay at ${bank}`, ({ key }) => appendFileSync(file, `${what} ${key}\n`));
+  };
+  billing.flow(SUBSCRIPTION, async (run: Run<number>, month) => {
+    await run.waitFor(`bill ${month}`);
+    while ((await run.waitFor('change', { timeout: '1s' })) !== null);
+    await pay(run, `month-${month}/${run.id}`);
+    if (month < MONTHS) run.continueAsNew(month + 1);
+  });
+  const payout = billing.flow('payout', async (run, index: number) => {
+    // A fifth of the wages waits until the cluster is restored.
+    if (index % 5 === 0) await run.waitFor('approved');
+    await pay(run, `wage/${run.id}`);
+    if (index % 2 === 0) await run.waitFor('receipt');
+  });
+  billing.flow(PAYROLL, async (run) => {
+    await run.waitFor('approved');
+    const list = EMPLOYEES.map((id, input) => ({ id, input }));
+    const outcomes = await run.children('pay', payout, list);
+    const paid = outcomes.filter(({ status }) => status === 'fulfilled').length;
+    await run.step('report', ({ key }) => appendFileSync(file, `report/${paid} ${key}\n`));
+  });
+  await billing.start();
+  process.stdin.on('end', () => process.exit()).resume();
+}
+
+async function prove(keepRuns: string): Promise<boolean> {
+  const { Cluster, STABLE } = await import('../../integration/cluster.ts');
+  const { PostgresServer } = await import('../../integration/postgres.ts');
+  const { joinArguments } = await import('../../support/processes/node-process.ts');
+  await using stack = new AsyncDisposableStack();
+  const server = stack.adopt(await PostgresServer.start(), (each) => each.stop());
+  const cluster = stack.adopt(await Cluster.create({ args: STABLE }), (each) => each.destroy());
+  const urls = cluster.nodes.map(({ url }) => url);
+  const [first, ...others] = cluster.nodes;
+  const [file, snapshot] = [path.join(cluster.directory, 'ledger.txt'), path.join(cluster.directory, 'backup.kvorum')];
+  const kvorum = async (...args: string[]): Promise<void> => {
+    const env = { ...process.env, KVORUM_ENDPOINTS: urls.join(',') };
+    console.log((await promisify(execFile)(process.execPath, [first!.entry, ...args], { env })).stdout.trim());
+  };
+  const startWorker = (): ChildProcess => {
+    const args = [import.meta.filename, 'work', urls.join(','), server.url, file, keepRuns];
+    const worker = spawn(process.execPath, args, { stdio: ['pipe', 'inherit', 'inherit'] });
+    const exited = once(worker, 'exit');
+    stack.defer(async () => {
+      worker.kill('SIGKILL');
+      await exited;
+    });
+    return worker;
+  };
+  /** The provider books a request once for each idempotency key. Returns what each has paid. */
+  const booked = (kind: string): string[] =>
+    [...new Set(readFileSync(file, 'utf8').split('\n'))].flatMap((line) =>
+      line.startsWith(kind) ? line.split(' ')[0]! : [],
+    );
+  const reach = (kind: string, count: number): Promise<unknown> =>
+    until(() => new Set(booked(kind)).size >= count, { what: `${count} of ${kind}`, pollMs: 100, timeoutMs: PHASE_MS });
+
+  writeFileSync(file, '');
+  await cluster.startAll();
+  const [killed] = [startWorker(), startWorker()];
+  const pool = stack.adopt(new pg.Pool({ connectionString: server.url }), (each) => each.end());
+  const billing = stack.use(service('billing', { cluster: urls, db: postgres(pool), onError: () => undefined }));
+  await billing.start({ producer: true });
+  const send = (name: string, ids: readonly string[], message: string): Promise<void> =>
+    billing.tx((tx) => ids.forEach((id) => tx.send({ name }, id, message)));
+  const isResting = async (hasRuns: boolean): Promise<boolean> => {
+    await using client = connect(urls);
+    const keys = await client.count({ prefix: 'kit/s/billing/f/' });
+    if (!hasRuns) return keys === 0;
+    return keys > 2 * CUSTOMERS.length && (await client.count({ prefix: 'kit/s/billing/w/' })) === 0;
+  };
+  await billing.tx((tx) => {
+    for (const id of CUSTOMERS) tx.start(SUBSCRIPTION, id, 1);
+    tx.start(PAYROLL, 'june', null);
+  });
+  await until(() => isResting(true), { what: 'all runs wait', pollMs: 500, timeoutMs: PHASE_MS });
+  await kvorum('snapshot', 'save', snapshot);
+
+  await send(PAYROLL.name, ['june'], 'approved');
+  await send(SUBSCRIPTION.name, CUSTOMERS, 'bill 1');
+  await reach('month-1', CUSTOMERS.length);
+  await reach('wage', 0.8 * EMPLOYEES.length);
+  // These come after the timeout of the first month.
+  await send(SUBSCRIPTION.name, CUSTOMERS, 'change');
+  await send(SUBSCRIPTION.name, CUSTOMERS, 'bill 2');
+  await reach('month-2', CUSTOMERS.length / 4);
+  killed.kill('SIGKILL');
+  await cluster.killAll();
+  console.log(`the cluster is lost after ${booked('month').length} charges and ${booked('wage').length} wages`);
+
+  for (const { dataDir } of cluster.nodes) rmSync(dataDir, { recursive: true });
+  const peer = `127.0.0.1:${first!.peerPort}`;
+  await kvorum('snapshot', 'restore', snapshot, '--name', first!.name, '--data-dir', first!.dataDir, '--listen', peer);
+  first!.start();
+  await first!.ready();
+  const restoredAt = performance.now();
+  startWorker();
+  for (const node of others) {
+    node.args = joinArguments(node.args, [peer], null);
+    node.start();
+    await node.ready();
+  }
+  await reach('month-2', CUSTOMERS.length);
+  console.log(`the second month is charged ${Math.round((performance.now() - restoredAt) / 1000)} s after the restore`);
+  await send(SUBSCRIPTION.name, CUSTOMERS, 'bill 3');
+  await send(
+    'payout',
+    EMPLOYEES.filter((_, i) => i % 5 === 0),
+    'approved',
+  );
+  await send(
+    'payout',
+    EMPLOYEES.filter((_, i) => i % 2 === 0),
+    'receipt',
+  );
+  await until(() => isResting(false), { what: 'all runs have ended', pollMs: 1000, timeoutMs: PHASE_MS });
+  // The deletion of a copy follows the end of its run.
+  await sleep(2000);
+
+  const payments = [...booked('month'), ...booked('wage')];
+  const [expected, paid] = [MONTHS * CUSTOMERS.length + EMPLOYEES.length, new Set(payments).size];
+  const left = (await pool.query('select 1 from kit_journals')).rows.length;
+  console.log(
+    `${paid} of ${expected} payments are booked, ${payments.length - paid} of them twice; ` +
+      `the payroll has booked ${booked('report').join(', ')}; ${left} rows of copies are left`,
+  );
+  const isReported = booked('report').join() === `report/${EMPLOYEES.length}`;
+  return paid === expected && payments.length === expected && isReported && left === 0;
+}
+
+const [mode, ...rest] = process.argv.slice(2);
+if (mode === 'work') await work(...(rest as [string, string, string, string]));
+else if (mode !== undefined && mode !== 'without-copies') throw new Error('the only argument is without-copies');
+else process.exitCode = (await prove(mode === undefined ? '30d' : '0s')) ? 0 : 1;

@@ -1,0 +1,175 @@
+/**
+ * Seeded defects of flows: each takes back a part of one of their three rules. The generated flows
+ * must find each of them.
+ */
+import { inArea } from '../types.ts';
+
+const REPLAY = 'src/kit/flow/run/replay/replay.ts';
+const CALLS = 'src/kit/flow/run/run-calls.ts';
+const FORGET_POSITIONS = 'for (const names of [this.#unasked, this.#owed]) names.clear();';
+
+export const flows = inArea('flows', [
+  {
+    name: 'throw-ends-replay',
+    file: REPLAY,
+    about: 'A throw before the end of the journal holds the run.',
+    find: 'this.#outcome = outcome;',
+    replace: `this.#outcome = outcome; if (outcome.error !== undefined) ${FORGET_POSITIONS}`,
+  },
+  {
+    name: 'return-ends-replay',
+    file: REPLAY,
+    about: 'A return before the end of the journal holds the run.',
+    find: 'this.#outcome = outcome;',
+    replace: `this.#outcome = outcome; if (outcome.error === undefined) ${FORGET_POSITIONS}`,
+  },
+  {
+    name: 'open-wait-is-no-position',
+    file: REPLAY,
+    about: 'A run in a later wait is past an added step, and skips it.',
+    find: '(hasEffect || after !== undefined)',
+    replace: '(hasEffect || order !== undefined)',
+    also: [
+      { file: REPLAY, find: 'if (ahead.length > 0 && (', replace: 'if (false && (' },
+      { file: REPLAY, find: 'if (this.#olderWaits.size > 0 && (', replace: 'if (false && (' },
+    ],
+  },
+  {
+    name: 'new-wait-begins-in-replay',
+    file: CALLS,
+    about: 'A wait that the journal lacks begins only when the replay is complete.',
+    find: 'const permission = isInner\n',
+    replace: 'const permission = isInner || request.message !== null\n',
+  },
+  {
+    name: 'sleeps-are-counted',
+    file: 'src/kit/flow/run/replay/wait-names.ts',
+    about: 'A sleep does not take the deadline of a removed sleep, or of a sleep in another branch.',
+    find: 'sleeps.some(([, { duration }]) => duration === undefined);',
+    replace: 'true;',
+  },
+  {
+    name: 'negative-sleep-throws',
+    file: 'src/kit/flow/run/run-handle.ts',
+    about: '`sleep(due - Date.now())` works in a replay after that time.',
+    find: 'Number.isFinite(duration) ? 0 : duration;',
+    replace: 'Number.isFinite(duration) ? duration : duration;',
+  },
+  {
+    name: 'wait-in-step-is-position',
+    file: CALLS,
+    about: 'A replay does not expect the waits that a finished step has called.',
+    find: 'const isOptional = isInner || identified.added !== undefined;',
+    replace: 'const isOptional = identified.added !== undefined;',
+  },
+  {
+    name: 'elapsed-sleep-is-not-passed',
+    file: REPLAY,
+    about: '`if (ms > 0) await run.sleep(ms)` works in a replay after that time.',
+    find: 'return this.#unasked.has(name) && entry !== undefined && isElapsed(entry, now);',
+    replace: 'return false;',
+  },
+  {
+    name: 'elapsed-sleep-skips-added-step',
+    file: REPLAY,
+    about: 'An elapsed sleep before an added step does not make the run skip that step.',
+    find: 'this.isMisled = this.assumedAhead.size > 0 && this.#hasGoneOn;',
+    replace: 'this.isMisled = false;',
+  },
+  {
+    name: 'undo-lacks-late-result',
+    file: 'src/kit/flow/run/end/undo.ts',
+    about: 'An undo gets the result that the repetition of its step has brought.',
+    find: 'entry.late ?? resultOf(entry)',
+    replace: 'resultOf(entry)',
+  },
+  {
+    name: 'undo-begins-during-replay',
+    file: 'src/kit/flow/run/run-machine.ts',
+    about: 'No undo begins while the function lacks a stored result.',
+    find: 'const { mismatch, owesResults } = facts.replay;',
+    replace:
+      "const { mismatch, owesResults } = facts.replay; if (facts.undos === 'declared') return this.#undo(facts);",
+  },
+  {
+    name: 'added-undo-is-not-called',
+    file: CALLS,
+    about: 'The code at the time of the failure decides which steps have an undo.',
+    find: 'for (const [name, { undo }] of this.steps) {',
+    replace: 'for (const [name, { undo }] of [...this.steps].slice(0, 0)) {',
+  },
+  {
+    name: 'cancel-stops-at-added-step',
+    file: CALLS,
+    about: 'The replay of a cancelled run passes an added step, to reach the undos behind it.',
+    find: "if (permission === 'skip') return this.#skip(name, fields);",
+    replace: "if (permission === 'skip') return this.#isAborting ? forever() : this.#skip(name, fields);",
+  },
+  {
+    name: 'lost-transaction-is-undone',
+    file: 'src/kit/flow/run/transaction-step.ts',
+    about: 'A transaction that a failover has lost is not undone.',
+    find: 'if (row !== null || mayHaveExpired(run.journal, entry, run.now())) return { result };',
+    replace: 'return { result };',
+  },
+  {
+    name: 'cancel-waits-for-child',
+    file: 'src/kit/flow/repair/child-cancel.ts',
+    about: 'A cancel reaches the run that a step has started and waits for.',
+    find: 'if (cancelled === undefined) return null;',
+    replace: 'return null;',
+  },
+  {
+    name: 'timeout-overtakes-outbox',
+    file: 'src/kit/flow/run/waits/deliveries.ts',
+    about: 'No timeout ends before the messages that were committed in time.',
+    find: 'if (database === null) return new Map();',
+    replace: 'return new Map();',
+    also: [
+      { file: 'src/kit/topic/topic-backlog.ts', find: 'if (this.#topics.size === 0) return;', replace: 'return;' },
+    ],
+  },
+  {
+    name: 'timeout-overtakes-topics',
+    file: 'src/kit/topic/topic-backlog.ts',
+    about: 'After an outage, no timeout ends before the service has handled its older events.',
+    find: 'if (this.#topics.size === 0) return;',
+    replace: 'return;',
+  },
+  {
+    name: 'undo-overtakes-timed-out-attempt',
+    file: 'src/kit/flow/run/attempt-timeout.ts',
+    about: 'An attempt that has timed out may still take effect, so its step is repeated before its undo.',
+    find: 'reject(error);\n    timedOut.abort(error);\n    onTimeout(error, call);',
+    replace:
+      "reject(Object.assign(error, { [Symbol.for('kvorum.kit.nonRetryable')]: true }));\n    timedOut.abort(error);",
+  },
+  {
+    name: 'attempt-needs-no-place',
+    file: 'src/kit/flow/repair/attempt-control.ts',
+    about: 'A run that has given up its place waits for another one before its next attempt.',
+    find: ' && (this.#run.tryPlace(!this.#isPausing) || this.#isInner)',
+    replace: '',
+  },
+  {
+    name: 'recorded-end-is-ignored',
+    file: 'src/kit/flow/record/recorded-end.ts',
+    about: 'A run that a restore has brought back ends as kit_runs has recorded it.',
+    find: 'if (own === undefined) return null;',
+    replace: 'return null;',
+  },
+  {
+    name: 'child-is-no-position',
+    file: REPLAY,
+    about: 'A replay that does not ask for a child of the journal starts no other child.',
+    find: "type === 'child' || ",
+    replace: '',
+  },
+  {
+    name: 'cancel-spares-children',
+    file: 'src/kit/flow/children/child-requests.ts',
+    about: 'The cancel of a parent reaches its open children.',
+    find: 'return isCancelled && failure === undefined;',
+    replace: 'return false;',
+  },
+]);

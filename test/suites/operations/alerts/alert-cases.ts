@@ -1,0 +1,266 @@
+/** The incidents and the routine of the alert drill. Each leaves a healthy cluster behind. */
+import { readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { newAccessToken } from '../../../../src/transport/handshake/access-token.ts';
+import { readPage } from '../../../docs/pages.ts';
+import { until } from '../../../integration/until.ts';
+import { blocksOf } from '../production-site.ts';
+import { newSecret, replaceFile } from '../site.ts';
+import { STATE_DAMAGE } from '../state-damage.ts';
+import { DELAY_FILE, NAMES, QUOTA_BYTES, type WatchedSite } from './watched-site.ts';
+
+const DAY_MS = 86_400_000;
+
+export interface Incident {
+  readonly name: string;
+  readonly alert: string;
+  /** Further alert with the same cause, which may fire too. */
+  readonly also?: string;
+  /** Text of both doctor and the console. */
+  readonly says: RegExp;
+  /** No member answers, so doctor and the console have no findings. */
+  readonly isSilent?: true;
+  /** Causes the incident, and returns its remedy. */
+  readonly cause: (watched: WatchedSite) => Promise<() => Promise<unknown>>;
+}
+
+export interface Routine {
+  readonly name: string;
+  readonly perform: (watched: WatchedSite) => Promise<unknown>;
+}
+
+export type AlertCase = Incident | Routine;
+
+/** It must be the first case: a new cluster stands for one whose last backup is too old. */
+export const FAILED_BACKUP: Incident = {
+  name: 'failed-backup',
+  alert: 'KvorumBackupTooOld',
+  says: /no backup has been confirmed/u,
+  cause: async (watched) => {
+    const script = /^### Confirmed backups\n[^]*?```bash\n([^]*?)```/mu.exec(readPage('docs/operations.md'))![1]!;
+    writeFileSync(path.join(watched.site.home, 'backup.sh'), `kvorum() { "$NODE" "$ENTRY" "$@"; }\n${script}`);
+    const backUp = (age: string): Promise<string> =>
+      watched.site.run(`KEY=key bash -c 'age() { ${age}; }; . ./backup.sh'`);
+    // The whole snapshot is sent, but not stored.
+    const hasFailed = await backUp('cat > /dev/null; false').then(
+      () => false,
+      () => true,
+    );
+    if (!hasFailed) throw new Error('the script has not noticed its failure');
+    return () => backUp('cat');
+  },
+};
+
+export const CASES: readonly AlertCase[] = [
+  FAILED_BACKUP,
+  {
+    name: 'rolling-restart',
+    // The leader always goes next, which takes the most elections.
+    perform: async (watched) => {
+      const left = new Set<string>(NAMES);
+      while (left.size > 0) {
+        const leader = await leaderOf(watched);
+        const next = left.has(leader) ? leader : [...left][0]!;
+        left.delete(next);
+        await watched.restart(next);
+      }
+    },
+  },
+  { name: 'replacement', perform: async (watched) => await replace(watched, await leaderOf(watched)) },
+  {
+    name: 'full-history',
+    perform: async (watched) => {
+      const value = 'x'.repeat(QUOTA_BYTES / 64);
+      for (let count = 0; count < 128; count++) await watched.put('orders/large', value);
+      const isFull = async (): Promise<boolean> => {
+        await watched.put('orders/large', value);
+        return (await watched.prometheus.query('kvorum_kv_bytes > 0.8 * kvorum_kv_quota_bytes')).length > 0;
+      };
+      await until(isFull, { what: 'history fills the quota', pollMs: 1000 });
+    },
+  },
+  {
+    name: 'renewed-credentials',
+    perform: async (watched) => {
+      await renewAuthority(watched);
+      await renewTokens(watched);
+      await renewSecret(watched);
+    },
+  },
+  {
+    name: 'all-members-down',
+    alert: 'KvorumNoLeader',
+    also: 'KvorumNodeDown',
+    says: /ERR_UNAVAILABLE|No connection to the cluster/u,
+    isSilent: true,
+    cause: async ({ site: { members } }) => {
+      await Promise.all(members.map((member) => member.kill()));
+      return () => Promise.all(members.map((member) => member.restart()));
+    },
+  },
+  {
+    name: 'dead-voter',
+    alert: 'KvorumVoterUnreachable',
+    also: 'KvorumNodeDown',
+    says: /n3: unreachable; 0 more may fail/u,
+    cause: async (watched) => {
+      await watched.site.members[2]!.kill();
+      return () => replace(watched, 'n3');
+    },
+  },
+  {
+    name: 'filling-disk',
+    alert: 'KvorumDiskFilling',
+    says: /n2: \d % of the disk is free/u,
+    cause: ({ site }) => {
+      const file = site.fileOf('n2', '/var/lib/other-file');
+      const { bavail, blocks, bsize } = statfsSync(path.dirname(file));
+      writeFileSync(file, Buffer.alloc(Math.floor(bavail - 0.07 * blocks) * bsize));
+      return Promise.resolve(() => Promise.resolve(rmSync(file)));
+    },
+  },
+  {
+    name: 'expiring-token',
+    alert: 'KvorumCredentialExpires',
+    says: /token of orders/u,
+    cause: async (watched) => {
+      const { site } = watched;
+      const { clusterId } = JSON.parse(await site.run('kvorum member list -o json')) as { clusterId: string };
+      const secret = readFileSync(path.join(site.home, 'kvorum.secret'), 'utf8').trim();
+      // A token as the command has made it 80 days ago.
+      const claims = { clusterId, name: 'orders', expiresMs: Date.now() + 10 * DAY_MS };
+      writeFileSync(path.join(site.home, 'orders.token'), newAccessToken(secret, claims, 90 * DAY_MS).token);
+      site.deployService();
+      return () => renewTokens(watched);
+    },
+  },
+  {
+    name: 'expiring-authority',
+    alert: 'KvorumCredentialExpires',
+    says: /authority.*kvorum-authority/u,
+    cause: async (watched) => {
+      await ageAuthority(watched);
+      await renewCertificates(watched);
+      return () => renewAuthority(watched);
+    },
+  },
+  {
+    name: 'sick-member',
+    alert: 'KvorumMemberSick',
+    also: 'KvorumSlowDisk',
+    says: /n3 is sick: its disk is slow/u,
+    cause: async ({ site }) => {
+      const file = site.fileOf('n3', DELAY_FILE);
+      writeFileSync(file, '600');
+      const named = async (): Promise<boolean> => /^n3 .*sick: slow disk/mu.test((await site.kvorum('status')).stdout);
+      await until(named, { what: '`kvorum status` names the cause', pollMs: 5000 });
+      return () => Promise.resolve(rmSync(file));
+    },
+  },
+  {
+    name: 'repeated-repairs',
+    alert: 'KvorumRepeatedRepairs',
+    says: /n2: has repaired its state 2 times/u,
+    cause: async (watched) => {
+      const damage = (): string => STATE_DAMAGE['delete-db'](watched.site.members[1]!.dataDir);
+      for (const _ of [1, 2]) await watched.restart('n2', damage);
+      return () => replace(watched, 'n2');
+    },
+  },
+];
+
+async function leaderOf({ site }: WatchedSite): Promise<string> {
+  return (JSON.parse(await site.run('kvorum member list -o json')) as { leader: string }).leader;
+}
+
+/** Follows "Replacing a member" of docs/operations.md. The two options stay in the file. */
+async function replace(watched: WatchedSite, name: string): Promise<void> {
+  const { site } = watched;
+  await watched.restart(name, async () => {
+    await site.runOn(name, 'find /var/lib/kvorum/ -mindepth 1 -delete');
+    const file = site.fileOf(name, '/etc/kvorum.json');
+    const others = NAMES.flatMap((other, at) => (other === name ? [] : [`10.0.0.${at + 1}:7201`]));
+    const config = JSON.parse(readFileSync(file, 'utf8')) as object;
+    writeFileSync(file, JSON.stringify({ ...config, join: site.localize(others.join(',')), replace: name }));
+  });
+}
+
+async function renewTokens(watched: WatchedSite): Promise<void> {
+  const { site } = watched;
+  for (const commands of [...blocksOf('A new token').toReversed(), blocksOf('Prometheus')[0]!])
+    await site.run(commands);
+  await distribute(watched);
+  await watched.logIn();
+}
+
+/** Follows "A new secret" of the page. Each step ends when all members have read their files. */
+async function renewSecret(watched: WatchedSite): Promise<void> {
+  const { site, prometheus } = watched;
+  const file = path.join(site.home, 'kvorum.secret');
+  const [old, next] = [readFileSync(file, 'utf8').trim(), newSecret()];
+  const write = async (...secrets: readonly string[]): Promise<void> => {
+    const fingerprints = async (): Promise<string> =>
+      JSON.stringify(await prometheus.query('kvorum_secret_fingerprint'));
+    for (const name of NAMES) {
+      const before = await fingerprints();
+      replaceFile(site.fileOf(name, '/etc/kvorum.secret'), ['# kvorum secrets', ...secrets, ''].join('\n'));
+      await until(async () => (await fingerprints()) !== before, { what: `${name} reads its secrets`, pollMs: 500 });
+    }
+  };
+  await write(old, next);
+  await write(next, old);
+  replaceFile(file, next);
+  await renewTokens(watched);
+  await write(next);
+}
+
+async function renewAuthority(watched: WatchedSite): Promise<void> {
+  const [makeNew = '', removeOld = ''] = blocksOf('A new authority');
+  await watched.site.run(makeNew);
+  await distribute(watched);
+  await renewCertificates(watched);
+  await watched.site.run(removeOld);
+  await distribute(watched);
+}
+
+/** Copies the tokens and ca.crt to the service and to Prometheus. */
+async function distribute({ site }: WatchedSite): Promise<void> {
+  site.deployService();
+  await site.runOn('prometheus', blocksOf('Prometheus')[1]!.split('\n').slice(0, 2).join('\n'));
+}
+
+async function renewCertificates({ site, prometheus }: WatchedSite): Promise<void> {
+  const sinceSeconds = Math.floor(Date.now() / 1000);
+  await site.run(blocksOf('Certificates')[0]!);
+  for (const name of NAMES) await site.runOn(name, blocksOf('New certificates')[0]!);
+  const renewed = `kvorum_tls_not_after_seconds >= ${sinceSeconds + (365 * DAY_MS) / 1000}`;
+  await until(async () => (await prometheus.query(renewed)).length === NAMES.length, {
+    what: 'all members serve their new certificates',
+    pollMs: 1000,
+  });
+}
+
+/** Signs ca.crt again, as if its ten years ended in ten days. Only `openssl ca` takes dates. */
+async function ageAuthority({ site }: WatchedSite): Promise<void> {
+  const date = (days: number): string =>
+    new Date(Date.now() + days * DAY_MS).toISOString().replaceAll(/[-:T]|\.\d+/gu, '');
+  await site.run(`mkdir aged && cd aged && touch index
+cat > config <<END
+[ca]
+default_ca = aged
+[aged]
+database = index
+new_certs_dir = .
+rand_serial = yes
+default_md = sha256
+policy = names
+copy_extensions = copy
+[names]
+commonName = supplied
+END
+subject=$(openssl x509 -in ../ca.crt -noout -subject -nameopt compat | cut -d= -f2-)
+openssl req -new -key ../ca.key -subj "$subject" -addext basicConstraints=critical,CA:TRUE -out request
+openssl ca -batch -notext -selfsign -config config -keyfile ../ca.key -in request -out ../ca.crt \\
+  -startdate ${date(-3640)} -enddate ${date(10)}`);
+}

@@ -1,0 +1,58 @@
+/**
+ * Only voters campaign (thesis §4.2.1). A node that is a voter in neither half of its own
+ * configuration never campaigns. If it leads, it transfers its leadership at once and accepts no
+ * proposals. No leadership is transferred to it.
+ *
+ * While a node does not know that its newest configuration is committed, the previous one decides
+ * whether it may campaign (thesis §4.2.2 and figure 4.6), because it may be the only node with the
+ * entry. A learner may vote when asked, because it may have been promoted without knowing it
+ * (etcd#10998).
+ */
+import type { Configuration, NodeId } from '../../../src/raft/types.ts';
+import { fail } from './world.ts';
+import type { Invariant, NodeView } from './world.ts';
+
+function votes({ voters, votersOutgoing }: Configuration, id: NodeId): boolean {
+  return voters.includes(id) || votersOutgoing.includes(id);
+}
+
+function mayStand({ id, status, log }: NodeView): boolean {
+  const { configuration, configurationIndex, configurationCommitted } = status;
+  if (votes(configuration, id)) return true;
+  if (configurationCommitted) return false;
+  const before = log.configurations.findLast(({ index }) => index < configurationIndex);
+  return before !== undefined && votes(before.configuration, id);
+}
+
+export function learnersPassive(): Invariant {
+  const name = 'learners are passive';
+  /** Leaders that were voters, or may have been, when they were first seen as leaders. */
+  const leaderTerms = new Map<NodeId, string>();
+  return {
+    name,
+    check(node) {
+      const { role, term } = node.status;
+      if (role === 'follower') return;
+      const leaderTerm = `${node.starts}:${term}`;
+      if (mayStand(node)) {
+        if (role === 'leader') leaderTerms.set(node.id, leaderTerm);
+      } else if (role !== 'leader') {
+        fail(name, `${node.id} is no voter and campaigns`);
+      } else if (leaderTerms.get(node.id) !== leaderTerm) {
+        fail(name, `${node.id} is no voter and was elected`);
+      }
+    },
+    observe(event) {
+      const { node } = event;
+      if (event.type === 'accepted' && !mayStand(node)) {
+        fail(name, `${node.id} is no voter, which is committed, and accepts ${event.firstIndex}`);
+      }
+      if (event.type !== 'sent' || event.message.type !== 'TimeoutNow') return;
+      const { to } = event.message;
+      // Not to a voter that is being removed, either.
+      if (!node.status.configuration.voters.includes(to)) {
+        fail(name, `${node.id} hands leadership to ${to}, which is no voter`);
+      }
+    },
+  };
+}

@@ -1,0 +1,57 @@
+/**
+ * Sources of an earlier release, taken from the history of this repository, for tests with nodes of
+ * two versions.
+ */
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+
+import type { Probed } from '../needs.ts';
+
+export const FIRST_RELEASE = '2c618b9';
+
+const ROOT = path.join(import.meta.dirname, '../../..');
+
+export interface ReleasedVersion {
+  /** Folder of its sources. */
+  readonly root: string;
+  /** Path of its `cmd/kvorum.ts`. */
+  readonly entry: string;
+  remove(): void;
+}
+
+function git(...args: readonly string[]): void {
+  execFileSync('git', args, { cwd: ROOT, stdio: 'ignore' });
+}
+
+/** False in a shallow clone, and in a package without a history. */
+export function hasCommit(commit: string): boolean {
+  try {
+    git('cat-file', '-e', `${commit}^{commit}`);
+    return true;
+  } catch {
+    return false; // Here git has exited with 128.
+  }
+}
+
+/** Need of the tests that run a release. A clone with the first release must have all others. */
+export function history(commit: string): Probed {
+  const obstacle = hasCommit(commit) ? null : `the history has no commit ${commit}`;
+  return { name: hasCommit(FIRST_RELEASE) ? 'commit' : 'history', obstacle };
+}
+
+/** Throws if the history does not have the commit. */
+export function releasedVersion(commit: string): ReleasedVersion {
+  if (!hasCommit(commit)) throw new Error(`the history has no commit ${JSON.stringify(commit)}`);
+  const directory = mkdtempSync(path.join(os.tmpdir(), `kvorum-${commit}-`));
+  const archive = path.join(directory, 'sources.tar');
+  git('archive', `--output=${archive}`, commit, 'cmd', 'scripts', 'src', 'package.json');
+  execFileSync('tar', ['-xf', archive, '-C', directory]);
+  symlinkSync(path.join(ROOT, 'node_modules'), path.join(directory, 'node_modules'));
+  return {
+    root: directory,
+    entry: path.join(directory, 'cmd/kvorum.ts'),
+    remove: () => rmSync(directory, { recursive: true, force: true }),
+  };
+}
