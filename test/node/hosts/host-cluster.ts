@@ -17,9 +17,18 @@ export interface HostOptions extends Omit<SimClusterOptions, 'network'> {
 
 export async function hostCluster({ delayMs = () => 1, writeMs = () => 2, keepLead, ...options }: HostOptions = {}) {
   const hosts = new SickHosts(new Random(options.seed ?? 1));
+  // As with TCP, frames wait behind a late one. The simulated network would let the next frame take
+  // the late one along, so the phases of the members' timers would make some links faster.
+  const arrivals = new Map<string, number>();
+  const inOrder = (from: string, to: string): number => {
+    const ownMs = delayMs(nameOf(from), nameOf(to)) + hosts.delayMs(from, to);
+    const ms = Math.max(ownMs, (arrivals.get(`${from} ${to}`) ?? 0) - cluster.now);
+    arrivals.set(`${from} ${to}`, cluster.now + ms);
+    return ms;
+  };
   const cluster = new SimCluster({
     ...options,
-    network: { delayMs: (from, to) => delayMs(nameOf(from), nameOf(to)) + hosts.delayMs(from, to) },
+    network: { delayMs: inOrder },
     writeMs: (name) => writeMs(name) + hosts.writeMs(name),
   });
   onTestFinished(() => cluster.close());
