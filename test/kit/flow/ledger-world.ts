@@ -118,10 +118,17 @@ export class LedgerWorld {
   async replaceKeys(snapshot: readonly Entry[]): Promise<void> {
     const client = this.cluster.client();
     await this.cluster.run(client.deleteRange({ prefix: 'kit/' }));
-    const then = snapshot.map(({ key, value, contentType }) =>
-      put(key, value, { contentType: contentType ?? undefined }),
+    // In the order of their commits, which tells the keys that are newer than a stamp.
+    const commits = Map.groupBy(
+      snapshot.toSorted((a, b) => a.modRevision - b.modRevision),
+      ({ modRevision }) => modRevision,
     );
-    await this.cluster.run(client.txn({ then }));
+    for (const entries of commits.values()) {
+      const then = entries.map(({ key, value, contentType }) =>
+        put(key, value, { contentType: contentType ?? undefined }),
+      );
+      await this.cluster.run(client.txn({ then }));
+    }
   }
 
   #intercepted(real: Database): Database {

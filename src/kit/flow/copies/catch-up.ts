@@ -7,6 +7,7 @@ import { selectCopies } from './copies-table.ts';
 import type { StoredCopy } from './copies-table.ts';
 import { putBack, write } from './put-back.ts';
 import type { CopyOwner } from './put-back.ts';
+import { isAhead } from './stamp.ts';
 
 /**
  * Resolves with false if the journal has to be read again. `hadOtherOwner`: that owner may have
@@ -19,13 +20,13 @@ export async function catchUp(
   journal: Journal,
   hadOtherOwner: boolean,
 ): Promise<boolean> {
-  const { stamp, needsNewCopy } = journal;
+  const { stamp, needsNewCopy, entries } = journal;
   if (!needsNewCopy && (stamp === null || !hadOtherOwner)) return true;
   const copies = hadOtherOwner ? await copiesOf(owner, history, name) : [];
-  const isAhead = copies.length > 0 && copies[0]!.number > (stamp?.number ?? 0);
-  if (isAhead && (await putBack(owner, history, copies))) return false;
-  const isCurrent =
-    !needsNewCopy && copies.some(({ copy, number }) => copy === stamp!.copy && number === stamp!.number);
+  if (copies.length > 0 && isAhead(copies[0]!, stamp, entries.size) && (await putBack(owner, history, copies)))
+    return false;
+  const own = copies.find(({ copy }) => copy === stamp?.copy);
+  const isCurrent = !needsNewCopy && own?.number === stamp!.number && own.entries === entries.size;
   if (!isCurrent) {
     // A new copy, since a late statement of the last owner must not get into it.
     const stamping = journal.restamp(owner.context.environment.wallNow(), journal.record);

@@ -1,6 +1,6 @@
 /**
  * Table kit_journals: the copies of the journals of open runs, a row for each key. A row has the
- * number of the commit that has written it, so late and repeated statements change nothing.
+ * number of the stamp under which it was written, so late and repeated statements change nothing.
  */
 import type { Database, Sql } from '../../database/types.ts';
 import { shardOf } from '../../keys.ts';
@@ -21,7 +21,10 @@ export interface CopyChange extends RunName {
   readonly taken: readonly string[];
 }
 
-export interface StoredCopy extends RunName, Stamp {}
+export interface StoredCopy extends RunName, Stamp {
+  /** Number of the entries of the journal. */
+  readonly entries: number;
+}
 
 type Row = readonly (string | number)[];
 
@@ -121,17 +124,20 @@ export async function hasCopies(sql: Sql, service: string): Promise<boolean> {
 /** Returns the copies of a shard or of an id, the newest first. */
 export async function selectCopies(sql: Sql, service: string, of: number | RunName): Promise<readonly StoredCopy[]> {
   const isShard = typeof of === 'number';
-  const { rows } = await sql.query<Record<'flow' | 'id' | 'copy', string> & { readonly newest: number | string }>(
-    `select flow, id, copy, max(number) as newest from kit_journals
-  where service = $1 and shard = $2${isShard ? '' : ' and flow = $3 and id = $4'}
+  const { rows } = await sql.query<
+    Record<'flow' | 'id' | 'copy', string> & Record<'newest' | 'entries', number | string>
+  >(
+    `select flow, id, copy, max(number) as newest, count(case when part like 's/%' then 1 end) as entries
+  from kit_journals where service = $1 and shard = $2${isShard ? '' : ' and flow = $3 and id = $4'}
   group by flow, id, copy order by newest desc, flow, id`,
     [service, ...(isShard ? [of] : keyOf(of))],
   );
-  return rows.map(({ flow, id, copy, newest }) => ({
+  return rows.map(({ flow, id, copy, newest, entries }) => ({
     flow: unescaped(flow),
     id: unescaped(id),
     copy,
     number: Number(newest),
+    entries: Number(entries),
   }));
 }
 

@@ -17,7 +17,7 @@ import type { RunOwner } from '../run/run-types.ts';
 import { messageKey } from '../run/waits/early-messages.ts';
 import { selectCopies, selectParts } from './copies-table.ts';
 import type { Parts, StoredCopy } from './copies-table.ts';
-import { parseStamp, STAMP_PART, stampText } from './stamp.ts';
+import { isAhead, parseStamp, STAMP_PART, stampText } from './stamp.ts';
 
 export type CopyOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'write' | 'distrust'>;
 
@@ -35,11 +35,12 @@ export async function putBackShard(owner: CopyOwner, history: RunHistory): Promi
     const key = keys.run(stored.flow, stored.id);
     byRun.set(key, [...(byRun.get(key) ?? []), stored]);
   }
-  const stamped = await stampedRuns(owner);
+  const { stamped, entries } = await listRuns(owner);
   const errors = await inParallel([...byRun], async ([key, copies]) => {
     try {
       const stamp = stamped.has(key) ? await client.get(key + STAMP_PART, { signal: stopping }) : null;
-      if (stamp === null || parseStamp(stamp.value).number < copies[0]!.number) await putBack(owner, history, copies);
+      if (isAhead(copies[0]!, stamp && parseStamp(stamp.value), entries.get(key) ?? 0))
+        await putBack(owner, history, copies);
       return [];
     } catch (error) {
       // Not before the others have ended: a second attempt must not write beside them.
@@ -55,22 +56,28 @@ export async function putBackShard(owner: CopyOwner, history: RunHistory): Promi
   );
 }
 
-/** Returns the runs of the shard that have had a copy, by key. */
-async function stampedRuns({ context, shard, stopping }: CopyOwner): Promise<ReadonlyMap<string, RunName>> {
+/** Returns the runs of the shard that have had a copy, and the numbers of entries, by key. */
+async function listRuns({
+  context,
+  shard,
+  stopping,
+}: CopyOwner): Promise<{ stamped: ReadonlyMap<string, RunName>; entries: ReadonlyMap<string, number> }> {
   const { client, keys } = context;
   const prefix = `${keys.allRuns}${shard.number}/`;
-  const runs = new Map<string, RunName>();
+  const stamped = new Map<string, RunName>();
+  const entries = new Map<string, number>();
   let cursor: string | null = null;
   do {
     const page = await client.keys({ prefix, limit: 1000, signal: stopping, ...(cursor !== null && { cursor }) });
     for (const { key } of page.entries) {
       const [flow = '', id = '', part] = key.slice(prefix.length).split('/');
-      if (part !== STAMP_PART) continue;
-      runs.set(key.slice(0, -part.length), { flow: decodeURIComponent(flow), id: decodeURIComponent(id) });
+      const run = `${prefix}${flow}/${id}/`;
+      if (part === 's') entries.set(run, (entries.get(run) ?? 0) + 1);
+      if (part === STAMP_PART) stamped.set(run, { flow: decodeURIComponent(flow), id: decodeURIComponent(id) });
     }
     cursor = page.nextCursor;
   } while (cursor !== null);
-  return runs;
+  return { stamped, entries };
 }
 
 /**
@@ -87,10 +94,11 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
   // A restore deletes all results, so this one is newer than each copy.
   const hasResult = present === null && (await client.get(keys.finished(flow, id))) !== null;
   for (const stored of copies) {
-    if (present !== null && !isBehind(present, stored)) return false;
+    if (present !== null && !isAhead(stored, present.stamp, present.entries.size)) return false;
     const parts = hasResult ? null : await history.read((sql) => selectParts(sql, service, stored), stopping);
     // A late statement may have written a part of a copy that was deleted.
     const copy = parts?.has('') === true ? Journal.ofCopy(key, parts) : null;
+    if (present !== null && hasGoneOn(present, stored, copy)) return false;
     if (copy === null || (await history.hasEnded(stored, copy, stopping))) {
       await history.copies.change(stored, { dropped: [stored.copy] });
       // The cluster may have the run as open.
@@ -117,12 +125,21 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
   return false;
 }
 
-function isBehind({ stamp, needsNewCopy, record, entries }: Journal, { number }: StoredCopy): boolean {
-  if (stamp !== null && stamp.number >= number) return false;
-  // An older version may have taken a restored run further than its copy. A new round counts too,
-  // but not a start: a repeated start may meet the entries of a copy that is half put back.
-  const times = [...entries.values()].map(({ order, end = 0, undoEnd = end }) => (order === undefined ? 0 : undoEnd));
-  return !needsNewCopy || Math.max(record.origin === undefined ? 0 : (record.at ?? 0), ...times) <= number;
+/** Whether an older version has taken the run further than its copy. */
+function hasGoneOn(
+  { stamp, needsNewCopy, record, entries }: Journal,
+  { number }: StoredCopy,
+  copy: Journal | null,
+): boolean {
+  const results = [...entries].filter(
+    ([name, entry]) => entry.order !== undefined && JSON.stringify(entry) !== JSON.stringify(copy?.entries.get(name)),
+  );
+  // Under one stamp, owners only add entries. So no clock is needed.
+  if (stamp?.number === number) return record.run !== copy?.record.run || results.length > 0;
+  // A new round counts too, but not a start: a repeated start may meet the entries of a copy that
+  // is half put back.
+  const times = results.map(([, { end = 0, undoEnd = end }]) => undoEnd);
+  return needsNewCopy && Math.max(record.origin === undefined ? 0 : (record.at ?? 0), ...times) > number;
 }
 
 /** The record and the stamp come last, so that the next owner completes it after a crash. */

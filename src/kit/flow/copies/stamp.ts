@@ -1,15 +1,22 @@
-/** The stamp of a journal tells whether its copy in the database is behind it, or ahead. */
+/**
+ * The stamp of a journal tells whether its copy in the database is behind it, or ahead. In a row of
+ * quick steps, most commits only add an entry. They keep the stamp, and the number of entries
+ * tells.
+ */
 import type { RunRecord } from '../records.ts';
 
 export interface Stamp {
   /** Name of the copy. Each round has its own, and so has a journal that others have changed. */
   readonly copy: string;
   /**
-   * Number of the last commit. It grows with each commit of a run, and is at least the time of that
-   * commit and of each result, in milliseconds since 1970.
+   * Grows with each stamped commit of a run, and is at least the time of that commit and of each
+   * result until then, in milliseconds since 1970.
    */
   readonly number: number;
 }
+
+/** Age from which a stamp is not kept. Others take its number for the time of the last commit. */
+export const KEPT_STAMP_MS = 1000;
 
 /** Key of the stamp below that of the run. Older versions ignore it, and delete it with the run. */
 export const STAMP_PART = 'n';
@@ -20,6 +27,12 @@ const COPIED = /^(?:$|decisions$|s\/|~\/)/u;
 /** Whether a copy has this key. `part`: the key below that of the run. */
 export function isCopied(part: string): boolean {
   return COPIED.test(part);
+}
+
+/** Whether a copy has commits that a journal with this stamp and so many entries may lack. */
+export function isAhead(copy: Stamp & { readonly entries: number }, stamp: Stamp | null, entries: number): boolean {
+  if (copy.number !== stamp?.number) return copy.number > (stamp?.number ?? 0);
+  return copy.copy === stamp.copy && copy.entries > entries;
 }
 
 /** Returns the stamp of the next commit. `first`: the record, if the commit begins a new copy. */

@@ -16,7 +16,7 @@ import {
   SIGNAL_PART,
 } from '../children/child-keys.ts';
 import { readOutcomes } from '../children/child-requests.ts';
-import { isCopied, nextStamp, parseStamp, STAMP_PART, stampText } from '../copies/stamp.ts';
+import { isCopied, KEPT_STAMP_MS, nextStamp, parseStamp, STAMP_PART, stampText } from '../copies/stamp.ts';
 import type { Stamp } from '../copies/stamp.ts';
 import type { RunRepair } from '../record/run-description.ts';
 import { bytesOf, haltOf, HELD, MAX_RUN_BYTES, parseEntry, textWithNext } from '../records.ts';
@@ -81,8 +81,12 @@ export class Journal {
   childBytes = 0;
   /** Null until a commit is copied. */
   stamp: Stamp | null = null;
-  /** An older version or an operator has changed the journal, so its copy lacks something. */
+  /** The journal has changed since its stamp, so its copy may lack something. */
   needsNewCopy = false;
+  /** This owner has written the stamp, so that its rows replace late ones of an earlier owner. */
+  #isOwnStamp = false;
+  /** Keys below `key` of the entries that no commit has had yet. */
+  readonly #added = new Set<string>();
   /** Key → value that the cluster has from others, and that the copy needs with the next commit. */
   readonly #uncopied = new Map<string, object>();
   /** See `BARRIER_PART`. */
@@ -289,6 +293,7 @@ export class Journal {
 
   /** Returns the operation that stamps the next commit. `first`: see `nextStamp`. */
   restamp(now: number, first: RunRecord | null): Operation {
+    this.#isOwnStamp = true;
     this.stamp = nextStamp(this.stamp, Math.max(now, this.progressAt ?? 0), first);
     return put(this.key + STAMP_PART, stampText(this.stamp));
   }
@@ -356,6 +361,7 @@ export class Journal {
     }
     this.#resize(name, bytes);
     this.#notice(entry);
+    if (before === undefined) this.#added.add(`s/${name}`);
     this.entries.set(name, entry);
     this.#unwritten.set(`${this.key}s/${name}`, value);
     if (entry.order !== this.#lastOrder) return;
@@ -465,7 +471,9 @@ export class Journal {
     const deleted = puts.length === this.#unwritten.size ? [...this.#consumed].slice(0, MAX_ENTRIES) : [];
     const parts = now === null ? null : this.#copiedParts(puts);
     if (now === null) this.#uncopied.clear();
-    const stamp = parts === null ? [] : [this.restamp(now!, this.stamp === null ? this.#record : null)];
+    const isStamped = parts !== null && !this.#keepsStamp([...parts.keys()], now!);
+    const stamp = isStamped ? [this.restamp(now!, this.stamp === null ? this.#record : null)] : [];
+    for (const [key] of puts) this.#added.delete(key.slice(this.key.length));
     return {
       operations: [...puts.map(([key, value]) => put(key, value)), ...deleted.map((key) => del(key)), ...stamp],
       copied: parts && { stamp: this.stamp!, parts },
@@ -475,6 +483,12 @@ export class Journal {
         for (const key of deleted) this.#consumed.delete(key);
       },
     };
+  }
+
+  /** Only while a step follows, so that a run which waits needs no new copy when it is read. */
+  #keepsStamp(parts: readonly string[], now: number): boolean {
+    if (!this.#isOwnStamp || now - this.stamp!.number >= KEPT_STAMP_MS) return false;
+    return parts.every((part) => this.#added.has(part) && this.entries.get(part.slice(2))!.next !== undefined);
   }
 
   #copiedParts(puts: readonly (readonly [key: string, value: string])[]): Map<string, string> | null {

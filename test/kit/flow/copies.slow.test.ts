@@ -1,6 +1,7 @@
 /** With the copies of its journals, a service takes a restore for a crash. */
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 
+import type { Entry } from '../../../src/client/index.ts';
 import { shardOf } from '../../../src/kit/keys.ts';
 import { ID, LedgerWorld } from './ledger-world.ts';
 import type { Code } from './ledger-world.ts';
@@ -218,4 +219,70 @@ test('a round whose first step was under way is held if a deploy drops its versi
   );
   await world.cluster.advance('25s');
   expect([(await world.order()).state, world.effects]).toEqual(['held', ['paid']]);
+});
+
+describe('a row of quick steps, which keep one stamp', () => {
+  /** Takes a snapshot after each step. The last step hangs, so the copy ends without a new stamp. */
+  async function payQuickly() {
+    const world = await LedgerWorld.create();
+    let banks = 0;
+    const code: Code = (orders) =>
+      orders.flow('checkout', async (run) => {
+        for (let i = 0; i < 3; i++) {
+          const bank = await run.step(`choose ${i}`, () => world.delay(50).then(() => ++banks));
+          await run.step(`pay at ${bank}`, (attempt) => (world.effect(`wage ${i}`)(attempt), world.delay(50)));
+        }
+        await run.step('report', () => world.delay(world.now < hangsUntil ? 10_000 : 0));
+      });
+    await world.up(code);
+    const hangsUntil = world.now + 2000;
+    await world.call(({ orders, flow }) => orders.startRun(flow, ID, 1));
+    const snapshots: (readonly Entry[])[] = [];
+    for (; snapshots.length < 6; await world.cluster.advance(5)) {
+      const snapshot = await world.snapshot();
+      if (entriesOf(snapshot).length > snapshots.length) snapshots.push(snapshot);
+    }
+    await world.cluster.advance('100ms');
+    world.crash();
+    const goOn = async (snapshot: readonly Entry[]): Promise<void> => {
+      await world.replaceKeys(snapshot);
+      await world.up(code);
+      await world.cluster.advance('15s');
+    };
+    return { world, snapshots, goOn };
+  }
+  const entriesOf = (keys: readonly Entry[]): Entry[] => keys.filter(({ key }) => key.includes(`/${ID}/s/`));
+  const stampOf = (keys: readonly Entry[]): string => keys.find(({ key }) => key.endsWith(`/${ID}/n`))!.value;
+
+  test.each([0, 1, 2, 3, 4, 5])('pays each wage once after a restore of snapshot %i', async (position) => {
+    const { world, snapshots, goOn } = await payQuickly();
+    expect(new Set(snapshots.slice(1).map(stampOf)).size).toBe(1);
+    await goOn(snapshots[position]!);
+    expect([(await world.order()).state, world.effects]).toEqual(['finished', ['wage 0', 'wage 1', 'wage 2']]);
+  });
+
+  test('is completed if only its last entries are put back', async () => {
+    const { world, snapshots, goOn } = await payQuickly();
+    await goOn(snapshots.at(-1)!.filter(({ key }) => !/\/(?:n|s\/choose%201)$/u.test(key)));
+    expect([(await world.order()).state, world.effects]).toEqual(['finished', ['wage 0', 'wage 1', 'wage 2']]);
+  });
+
+  test('is put back although an older version has stored a failed attempt since the restore', async () => {
+    const { world, snapshots, goOn } = await payQuickly();
+    const last = entriesOf(snapshots[1]!).at(-1)!;
+    const key = last.key.replace(/[^/]+$/u, 'choose%201');
+    await goOn([...snapshots[1]!, { ...last, key, value: '{"type":"step","attempts":1}', modRevision: Infinity }]);
+    expect([(await world.order()).state, world.effects]).toEqual(['finished', ['wage 0', 'wage 1', 'wage 2']]);
+  });
+
+  // A move to other cells writes the keys in the order of their names.
+  test.each([Infinity, 0])('does not undo the next round of an older version: revision %f', async (modRevision) => {
+    const { world, snapshots, goOn } = await payQuickly();
+    const last = snapshots.at(-1)!;
+    const record = last.find(({ key }) => key.endsWith(`/checkout/${ID}/`))!;
+    const value = JSON.stringify({ ...(JSON.parse(record.value) as object), run: 'next-round', input: 2, at: 1 });
+    const others = last.filter((entry) => entry !== record && !entriesOf(last).includes(entry));
+    await goOn([...others, { ...record, value, modRevision }]);
+    expect(world.effects).toHaveLength(6);
+  });
 });
