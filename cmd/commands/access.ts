@@ -59,7 +59,8 @@ async function show(values: ClientValues, answer: AccessAnswer): Promise<ExitCod
       ? 'the policy is open: every caller may do everything, and change the policy'
       : `refusals are ${policy.enforce ? 'enforced' : 'only counted'}`;
   const lines = [JSON.stringify(policy, null, 2), '', `revision ${revision}; ${effect}`];
-  for (const { reason, count } of refusals) lines.push(`${count} times: ${printable(reason)}`);
+  for (const { reason, count } of refusals)
+    lines.push(`${count === 1 ? 'once' : `${count} times`}: ${printable(reason)}`);
   for (const { principal, lastUsedMs } of oldSecret)
     lines.push(`token of the old secret: last used by ${principal} at ${new Date(lastUsedMs).toISOString()}`);
   await write(`${lines.join('\n')}\n`);

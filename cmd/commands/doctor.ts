@@ -107,12 +107,13 @@ async function examineCluster(
   const { checkShards } = await import('../doctor/shard-checks.ts');
   const shards = await checkShards(connection, nodes);
   const findings = [...examine(nodes, Date.now(), clearText), ...shards, ...others, ...modes];
-  if (deep) {
-    const { checkFiles } = await import('../doctor/deep-check.ts');
-    findings.push(...(await checkFiles(connection, nodes, showProgress)));
-    showProgress(null);
-  }
-  return findings;
+  if (!deep) return findings;
+  const { checkFiles } = await import('../doctor/deep-check.ts');
+  const files = await checkFiles(connection, nodes, showProgress);
+  showProgress(null);
+  // A member whose files are intact has just removed its mark of damage.
+  const isOutdated = findings.some(({ level }) => level === 'fail') && files.every(({ level }) => level === 'ok');
+  return [...(isOutdated ? await examineCluster(connection, { deep: false, isAlone }, modes) : findings), ...files];
 }
 
 /** Shows the progress on one line of a terminal; null removes the line. */

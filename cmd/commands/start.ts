@@ -304,7 +304,7 @@ const OPTIONS = {
   }),
   maxInflightRequests: option({
     flags: '--max-inflight-requests <n>',
-    description: 'concurrent HTTP requests; others get status 503',
+    description: 'concurrent HTTP requests; further ones wait',
     parse: integer(1, 1_000_000),
     fallback: undefined,
     group: LIMITS,

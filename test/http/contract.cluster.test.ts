@@ -386,7 +386,7 @@ const CALLS: readonly (readonly [string, string, string, unknown, number])[] = [
   ['GET', '/v1/cells', '/v1/cells', undefined, 200],
   // The fake node is no cell. test/cmd/kit-cells.cluster.test.ts asks cells.
   ['GET', '/cellz', '/cellz', undefined, 404],
-  // The fake node is an agent. test/cmd/doctor-deep.cluster.test.ts asks a member.
+  // The fake node is an agent. test/cmd/doctor-deep.process.test.ts asks a member.
   ['GET', '/v1/disk-check', '/v1/disk-check', undefined, 404],
   ['GET', '/v1/findings', '/v1/findings', undefined, 404],
   ['POST', '/v1/snapshot/confirm', '/v1/snapshot/confirm', undefined, 404],

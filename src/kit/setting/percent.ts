@@ -39,6 +39,11 @@ export class Percentage {
     return this.value;
   }
 
+  /** @internal Otherwise `console.log` would print the method `name` as the name of the class. */
+  [Symbol.for('nodejs.util.inspect.custom')](): string {
+    return `${this.value} %`;
+  }
+
   /** Names all percentages in the value of a setting, so that each has its own groups. */
   static name(value: unknown, name: string): void {
     if (value instanceof Percentage) value.#name = name;

@@ -296,7 +296,7 @@ export class GossipDriver {
         logger.warn(fields, 'a member is suspected: it does not answer');
         break;
       case 'dead':
-        logger.warn(fields, 'a member is taken for dead');
+        logger.warn(fields, 'member declared dead');
         // An open link stays: the member may be alive after all. Without it, nothing would be sent
         // until the member is given up.
         links.drop(id);

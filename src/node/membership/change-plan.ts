@@ -63,7 +63,12 @@ export function planAdd(membership: MembershipState, newcomer: Newcomer): Plan {
   if (same !== undefined) return planAgain(membership, same, newcomer);
   const named = map.members.find((member) => member.name === name);
   const replaced = newcomer.replaces === null ? undefined : findMember(membership, newcomer.replaces);
-  if (newcomer.replaces !== null && replaced === undefined) throw unknownMember(newcomer.replaces);
+  if (newcomer.replaces !== null && replaced === undefined) {
+    throw new KvorumError(
+      'ERR_NOT_FOUND',
+      `there is no member ${JSON.stringify(newcomer.replaces)} to replace: correct or remove the option replace`,
+    );
+  }
   if (named !== undefined && named !== replaced) {
     throw new KvorumError(
       'ERR_MEMBER_EXISTS',

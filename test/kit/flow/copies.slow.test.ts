@@ -222,7 +222,9 @@ test('a round whose first step was under way is held if a deploy drops its versi
 });
 
 describe('a row of quick steps, which keep one stamp', () => {
-  /** Takes a snapshot after each step. The last step hangs, so the copy ends without a new stamp. */
+  /**
+   * Takes a snapshot after each step. The last step hangs, so the copy ends without a new stamp.
+   */
   async function payQuickly() {
     const world = await LedgerWorld.create();
     let banks = 0;

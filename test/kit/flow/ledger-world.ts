@@ -119,11 +119,8 @@ export class LedgerWorld {
     const client = this.cluster.client();
     await this.cluster.run(client.deleteRange({ prefix: 'kit/' }));
     // In the order of their commits, which tells the keys that are newer than a stamp.
-    const commits = Map.groupBy(
-      snapshot.toSorted((a, b) => a.modRevision - b.modRevision),
-      ({ modRevision }) => modRevision,
-    );
-    for (const entries of commits.values()) {
+    for (const revision of new Set(snapshot.map(({ modRevision }) => modRevision).toSorted((a, b) => a - b))) {
+      const entries = snapshot.filter(({ modRevision }) => modRevision === revision);
       const then = entries.map(({ key, value, contentType }) =>
         put(key, value, { contentType: contentType ?? undefined }),
       );

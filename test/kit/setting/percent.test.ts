@@ -1,3 +1,4 @@
+import { inspect } from 'node:util';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
 
@@ -56,4 +57,9 @@ test('a percentage is a schema of its own and a member of an object of zod', () 
   expect(z.toJSONSchema(schema, { io: 'input' })).toMatchObject({
     properties: { express: { type: 'number', minimum: 0, maximum: 100 } },
   });
+});
+
+test('a log shows a percentage as such', () => {
+  const rules = orders.setting('logged', z.object({ express: percent() }), { express: 10 });
+  expect(inspect(rules.value)).toBe('{ express: 10 % }');
 });

@@ -1,10 +1,12 @@
 /** Tests `kvorum doctor --deep`: with a real node, and with fake nodes that report damage. */
+import { randomBytes } from 'node:crypto';
 import { closeSync, mkdtempSync, openSync, readdirSync, rmSync, writeSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { startNode } from '../../src/index.ts';
+import { STATE_DAMAGE } from '../suites/operations/state-damage.ts';
 import { FakeNode, type Failure } from './fake-node.ts';
 import { inProcess } from './in-process.ts';
 
@@ -89,4 +91,26 @@ test.each(answers)('%s', async (_, shown, failure) => {
   fake.failure = (request, response) => request.path === '/v1/disk-check' && failure(request, response);
   const { findings } = await deep(fake.url);
   expect(findings.map(({ message, help }) => `${message} → ${help}`)).toEqual([shown]);
+});
+
+test('the check that removes the mark of a single member reports no damage', async () => {
+  const dataDir = mkdtempSync(join(tmpdir(), 'kvorum-deep-'));
+  cleanups.push(() => rmSync(dataDir, { recursive: true }));
+  const first = await startNode({ dataDir });
+  await first.put('config', randomBytes(10_000).toString('hex'));
+  await first.close();
+  const node = await startNode({ dataDir, http: { port: 0 } });
+  cleanups.push(() => node.close());
+  STATE_DAMAGE['flip-values'](dataDir);
+  expect((await deep(node.url!)).code).toBe(1);
+  await node.compact((await node.put('config', 'new')).revision);
+  // The old version leaves the disk a little later.
+  let code: number | undefined;
+  const files = async () => {
+    const result = await deep(node.url!);
+    code = result.code;
+    return result.findings;
+  };
+  await expect.poll(files, { interval: 500 }).toMatchObject([{ level: 'ok' }]);
+  expect(code).toBe(0);
 });
