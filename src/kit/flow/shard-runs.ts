@@ -75,6 +75,8 @@ const ENTRY_BYTES = 1024;
 const HORIZON_MS = 600_000;
 /** Interval at which the owner reads the next timers. */
 const SCAN_MS = 300_000;
+/** Longest time for which a resumed run is not evicted again. */
+const KEPT_MS = 60_000;
 /** Number of results that are deleted at once to make room in a full store. */
 const MAX_DELETED_RESULTS = 50;
 /**
@@ -109,6 +111,11 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly #evicted = new WeakSet<Shell>();
   /** Evicted runs whose function has gone on. */
   readonly #resumed = new WeakSet<Shell>();
+  /**
+   * Key of such a run → its progress then. Its replay awaits the same promise of its own, so it
+   * stays in memory until it has come further. It could be evicted and resumed without end.
+   */
+  readonly #kept = new Map<string, { readonly progress: number }>();
   readonly #timers: FutureTimers;
   /** Tasks of the runs that wait for deliveries, by key. Null for a run that was evicted. */
   readonly #afterDeliveries = new Map<string, { task: (() => void) | null }>();
@@ -435,11 +442,12 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   }
 
   idle(run: OwnedRun): void {
-    const { bytes, childBytes, entries } = run.journal;
+    const { bytes, childBytes, entries, key, progress } = run.journal;
+    if (this.#kept.get(key)?.progress === progress) return this.#options.queue.pin(run.shell);
     // The function has copies of its results.
     const size = RUN_BYTES + ENTRY_BYTES * entries.size + 2 * (bytes + childBytes);
     const due = Math.min(run.retryAt ?? Infinity, this.#alarms.get(run.shell)?.due ?? Infinity);
-    const dueInMs = this.#afterDeliveries.has(run.journal.key) ? 0 : due - this.context.environment.wallNow();
+    const dueInMs = this.#afterDeliveries.has(key) ? 0 : due - this.context.environment.wallNow();
     this.#options.queue.idle(run.shell, size, dueInMs, () => this.#evict(run));
   }
 
@@ -467,10 +475,20 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     void run.shell.left.then(() => this.timer(this.context.keys.timer(due, run.flow.name, run.id, BACK_OFF_CAUSE), 0));
   }
 
-  resume({ shell: run }: OwnedRun): void {
+  resume({ shell: run, journal: { key, progress } }: OwnedRun): void {
     if (!this.#evicted.has(run) || this.#resumed.has(run)) return;
     this.#resumed.add(run);
+    this.#keep(key, progress);
     void run.left.then(() => this.#wake(run.flow.name, run.id, null, 0));
+  }
+
+  #keep(key: string, progress: number): void {
+    const kept = { progress };
+    this.#kept.set(key, kept);
+    const release = (): void => {
+      if (this.#kept.get(key) === kept && this.#kept.delete(key)) this.#runs.get(key)?.live?.check();
+    };
+    this.context.environment.after(KEPT_MS, release, true);
   }
 
   #wake(flow: string, id: string, timer: string | null, messageRevision: number): void {

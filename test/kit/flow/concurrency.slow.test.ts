@@ -281,3 +281,15 @@ test.each([0, 1.5, Infinity, '2'])('concurrency %j is refused', (concurrency) =>
     'concurrency of the flow pay must be a whole number from 1 on',
   );
 });
+
+test('runs whose branches await promises of their own beside a wait do not evict each other for ever', async () => {
+  let calls = 0;
+  const work: Work = (run, { delay, call }) => {
+    calls++;
+    return Promise.all([run.waitFor('end'), delay(200).then(() => run.step('charge', () => call(run.id)))]);
+  };
+  // Each run is evicted as soon as it waits.
+  await startAll(await start(work, {}, 1), idsOf(20));
+  await cluster.advance('3s');
+  expect([bank.calls.length, calls]).toEqual([20, 40]);
+});

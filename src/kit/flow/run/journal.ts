@@ -334,6 +334,11 @@ export class Journal {
     return this.#lastOrder;
   }
 
+  /** Grows with each new entry and each new result. */
+  get progress(): number {
+    return this.entries.size + this.#lastOrder;
+  }
+
   nextOrder(): number {
     return ++this.#lastOrder;
   }

@@ -110,3 +110,54 @@ test('a round that begins at another owner stays with the newest version', async
   await world.cluster.advance('3s');
   expect(world.effects).toEqual(['1 by 2', '2 by 2']);
 });
+
+test.each(['3s', 3000])('a passed sleep does not end a later sleep of %j during the replay', async (duration) => {
+  const world = await LedgerWorld.create();
+  let isReplay = false;
+  const slept: number[] = [];
+  const code: Code = (orders) =>
+    orders.flow('checkout', async (run) => {
+      const ms = await leftMs(world, run);
+      if (ms > 0) await run.sleep(ms);
+      await run.step('remind', () => null);
+      const coolOff = async (): Promise<void> => {
+        await world.delay(isReplay ? 0 : 60_000);
+        const began = world.now;
+        await run.sleep(duration);
+        slept.push(world.now - began);
+      };
+      await Promise.all([coolOff(), world.delay(100).then(() => run.waitFor('end'))]);
+    });
+  await world.up(code);
+  await world.start();
+  await world.cluster.advance('3s');
+  await world.down();
+  isReplay = true;
+  await world.up(code);
+  await world.call(({ orders, flow }) => orders.send(flow, ID, 'end'));
+  await world.cluster.advance('20s');
+  expect([(await world.order()).state, slept.map((each) => each >= 3000)]).toEqual(['finished', [true]]);
+});
+
+test('a slow branch gets the sleep that the replay has passed meanwhile', async () => {
+  const world = await LedgerWorld.create();
+  let cacheMs = 0;
+  const code: Code = (orders) =>
+    orders.flow('checkout', async (run) => {
+      const slow = async (): Promise<void> => {
+        await world.delay(cacheMs);
+        await run.sleep(200);
+        await run.step('ship', world.effect('shipped'));
+      };
+      await Promise.all([slow(), run.step('pay', () => world.delay(500))]);
+      await run.waitFor('end');
+    });
+  await world.up(code);
+  await world.start();
+  await world.down();
+  cacheMs = 15_000;
+  await world.up(code);
+  await world.call(({ orders, flow }) => orders.send(flow, ID, 'end'));
+  await world.cluster.advance('40s');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['shipped']]);
+});

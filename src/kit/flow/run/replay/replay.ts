@@ -324,7 +324,7 @@ export class Replay implements ReplayFacts {
     if (this.#skipAdded(now)) return true;
     this.isMisled = this.assumedAhead.size > 0 && this.#hasGoneOn;
     if (this.isMisled) return false;
-    if (this.#passElapsed(now)) return true;
+    if (this.#passElapsed(now) || this.#bindPassedSleep()) return true;
     const [missing = ''] = [...this.#unasked, ...this.#owed.keys()];
     const added = [...this.#deferred.keys()].find((name) => !this.#begun.has(name));
     this.mismatch = mismatchReason({ missing, added, outcome: this.#outcome });
@@ -376,13 +376,28 @@ export class Replay implements ReplayFacts {
         // The function may have passed an elapsed sleep. Its deadline must not end a later sleep.
         const isSamePlace = typeof call.unmatched === 'number' && call.reached <= entry.after!;
         if ((isElapsed(entry, now) || entry.isOptional === true) && !isSamePlace) continue;
-        this.#waitNames.exchange(call.name, name);
-        this.#permit(call, { storedAs: name });
-        this.#found(name);
+        this.#bind(call, name);
         return true;
       }
     }
     return false;
+  }
+
+  /** The replay cannot go on without a sleep that it has passed, so that branch was only slow. */
+  #bindPassedSleep(): boolean {
+    for (const call of this.#deferred.values()) {
+      const name = call.unmatched === undefined ? undefined : this.#waitNames.passedAs(call.unmatched);
+      if (name === undefined) continue;
+      this.#bind(call, name);
+      return true;
+    }
+    return false;
+  }
+
+  #bind(call: DeferredCall, name: string): void {
+    this.#waitNames.exchange(call.name, name);
+    this.#permit(call, { storedAs: name });
+    this.#found(name);
   }
 
   /** The function has asked for something new, or has returned. A throw is no way past a wait. */

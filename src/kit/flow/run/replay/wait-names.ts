@@ -122,15 +122,21 @@ export class WaitNames {
     else this.#taken.add(name);
   }
 
+  /** Returns a sleep of this duration that the function has passed in this replay. */
+  passedAs(duration: Duration): string | undefined {
+    const ms = durationMs('duration', duration);
+    return [...this.#passed].find((name) => this.freeSleeps.get(name)?.duration === ms);
+  }
+
   #sameSleep(duration: Duration, overdueMs: number, { reached, isComplete, now }: ReplayProgress): string | null {
     const ms = durationMs('duration', duration);
     /** Order of the first free sleep whose end lies ahead of the function. */
     let ahead = Infinity;
     const elapsed: (readonly [name: string, entry: JournalEntry])[] = [];
     for (const [name, entry] of this.freeSleeps) {
-      // A passed sleep must not end a later one that happens to be as long. A slow branch may still
-      // need it to reach its positions, and so may the code from before a deploy.
-      if (isPassed(entry) ? reached > entry.after! : isComplete && this.#passed.has(name)) continue;
+      // A passed sleep must not end a later one that happens to be as long. The code from before a
+      // deploy may still need it to reach its positions, and so may a slow branch: see `passedAs`.
+      if (isPassed(entry) ? reached > entry.after! : (isComplete || ms > 0) && this.#passed.has(name)) continue;
       if (durationMs('duration', entry.duration!) === ms) return name;
       if (typeof duration !== 'number' || typeof entry.duration !== 'number') continue;
       // "Until the next full hour": each earlier round of a loop now has the deadline of the last.
