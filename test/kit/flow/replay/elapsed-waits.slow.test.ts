@@ -139,21 +139,23 @@ test.each(['3s', 3000])('a passed sleep does not end a later sleep of %j during 
   expect([(await world.order()).state, slept.map((each) => each >= 3000)]).toEqual(['finished', [true]]);
 });
 
-test('a slow branch gets the sleep that the replay has passed meanwhile', async () => {
+test.each([0, 1])('a slow branch gets the sleep that the replay has passed, before %i as long', async (later) => {
   const world = await LedgerWorld.create();
   let cacheMs = 0;
   const code: Code = (orders) =>
     orders.flow('checkout', async (run) => {
       const slow = async (): Promise<void> => {
         await world.delay(cacheMs);
-        await run.sleep(200);
+        await run.sleep(3000);
         await run.step('ship', world.effect('shipped'));
       };
-      await Promise.all([slow(), run.step('pay', () => world.delay(500))]);
+      await Promise.all([slow(), run.step('pay', () => world.delay(3500))]);
+      if (later > 0) await run.sleep(3000);
       await run.waitFor('end');
     });
   await world.up(code);
   await world.start();
+  await world.cluster.advance('3s');
   await world.down();
   cacheMs = 15_000;
   await world.up(code);

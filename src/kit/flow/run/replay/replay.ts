@@ -18,7 +18,7 @@ import { doubtReason, mismatchReason } from './mismatch-reason.ts';
 import type { Mismatch } from './mismatch-reason.ts';
 import { ResultOrder } from './result-order.ts';
 import type { StepChanges } from './step-changes.ts';
-import { encodedWait, isElapsed, isWaitName, kindOf, WaitNames } from './wait-names.ts';
+import { encodedWait, isElapsed, isNumberedSleep, isWaitName, kindOf, WaitNames } from './wait-names.ts';
 import type { WaitIdentity } from './wait-names.ts';
 
 export interface ReplayedJournal {
@@ -385,9 +385,16 @@ export class Replay implements ReplayFacts {
 
   /** The replay cannot go on without a sleep that it has passed, so that branch was only slow. */
   #bindPassedSleep(): boolean {
+    // The function is really past a sleep if it has asked for the steps that followed.
+    const isNeeded = (name: string): boolean =>
+      this.#entries.get(name)!.next?.some((step) => this.#unasked.has(step)) ?? true;
     for (const call of this.#deferred.values()) {
-      const name = call.unmatched === undefined ? undefined : this.#waitNames.passedAs(call.unmatched);
+      // The call may have taken a later sleep that is as long.
+      const later = isNumberedSleep(call.name) && call.added === undefined ? this.#entries.get(call.name) : undefined;
+      const duration = call.unmatched ?? later?.duration;
+      const name = duration === undefined ? undefined : this.#waitNames.passedAs(duration).find(isNeeded);
       if (name === undefined) continue;
+      if (later?.isOptional === false) this.#unasked.add(call.name);
       this.#bind(call, name);
       return true;
     }

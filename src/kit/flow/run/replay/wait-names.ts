@@ -50,6 +50,11 @@ export function isWaitName(name: string): boolean {
   return name.includes('/');
 }
 
+/** Whether the name is that of a sleep without the option `name`. */
+export function isNumberedSleep(name: string): boolean {
+  return /^sleep\/\d+$/u.test(name);
+}
+
 /**
  * `if (ms > 0) await run.sleep(ms)`: a replay after that time does not ask for the sleep. The same
  * holds for a wait with `timeout: ms` that has no message.
@@ -84,7 +89,7 @@ export class WaitNames {
     this.#entries = entries;
     this.#isRemoved = isRemoved;
     const numberOf = (name: string): number => Number(name.slice(SLEEP.length));
-    const sleeps = [...entries].filter(([name]) => /^sleep\/\d+$/u.test(name) && !isRemoved(name));
+    const sleeps = [...entries].filter(([name]) => isNumberedSleep(name) && !isRemoved(name));
     this.#isNumbered = sleeps.some(([, { duration }]) => duration === undefined);
     if (this.#isNumbered) return;
     for (const [name, entry] of sleeps.toSorted(([a], [b]) => numberOf(a) - numberOf(b))) {
@@ -107,8 +112,10 @@ export class WaitNames {
     this.freeSleeps.delete(name);
   }
 
-  /** A sleep gets a stored name, and gives its new number back. */
+  /** A sleep gets a stored name, and gives its number back. */
   exchange(unused: string, stored: string): void {
+    const entry = this.#entries.get(unused);
+    if (entry !== undefined) this.freeSleeps.set(unused, entry);
     this.take(stored);
     this.#taken.delete(unused);
     this.#lowest.clear();
@@ -122,10 +129,10 @@ export class WaitNames {
     else this.#taken.add(name);
   }
 
-  /** Returns a sleep of this duration that the function has passed in this replay. */
-  passedAs(duration: Duration): string | undefined {
+  /** Returns the sleeps of this duration that the function has passed in this replay. */
+  passedAs(duration: Duration): readonly string[] {
     const ms = durationMs('duration', duration);
-    return [...this.#passed].find((name) => this.freeSleeps.get(name)?.duration === ms);
+    return [...this.#passed].filter((name) => this.freeSleeps.get(name)?.duration === ms);
   }
 
   #sameSleep(duration: Duration, overdueMs: number, { reached, isComplete, now }: ReplayProgress): string | null {
