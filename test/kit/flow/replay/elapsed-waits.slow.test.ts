@@ -163,3 +163,23 @@ test.each([0, 1])('a slow branch gets the sleep that the replay has passed, befo
   await world.cluster.advance('40s');
   expect([(await world.order()).state, world.effects]).toEqual(['finished', ['shipped']]);
 });
+
+test('a slow branch gets its sleep of a random length, although later results have come first', async () => {
+  const world = await LedgerWorld.create();
+  let calls = 0;
+  const code: Code = (orders) =>
+    orders.flow('checkout', async (run) => {
+      const replays = calls++;
+      const slow = async (): Promise<void> => {
+        await world.delay(replays * 100);
+        await run.sleep(500 + replays);
+        await run.step('ship', world.effect('shipped'));
+      };
+      await Promise.all([slow(), run.step('pay', () => world.delay(200))]);
+      await run.waitFor('end');
+    });
+  await replayLater(world, code);
+  await world.call(({ orders, flow }) => orders.send(flow, ID, 'end'));
+  await world.cluster.advance('25s');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['shipped']]);
+});

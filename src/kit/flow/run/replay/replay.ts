@@ -324,7 +324,7 @@ export class Replay implements ReplayFacts {
     if (this.#skipAdded(now)) return true;
     this.isMisled = this.assumedAhead.size > 0 && this.#hasGoneOn;
     if (this.isMisled) return false;
-    if (this.#passElapsed(now) || this.#bindPassedSleep()) return true;
+    if (this.#passElapsed(now) || this.#bindNeededSleep()) return true;
     const [missing = ''] = [...this.#unasked, ...this.#owed.keys()];
     const added = [...this.#deferred.keys()].find((name) => !this.#begun.has(name));
     this.mismatch = mismatchReason({ missing, added, outcome: this.#outcome });
@@ -383,16 +383,14 @@ export class Replay implements ReplayFacts {
     return false;
   }
 
-  /** The replay cannot go on without a sleep that it has passed, so that branch was only slow. */
-  #bindPassedSleep(): boolean {
-    // The function is really past a sleep if it has asked for the steps that followed.
-    const isNeeded = (name: string): boolean =>
-      this.#entries.get(name)!.next?.some((step) => this.#unasked.has(step)) ?? true;
+  /** Before a hold: a branch that was slow may be behind the results of other branches. */
+  #bindNeededSleep(): boolean {
     for (const call of this.#deferred.values()) {
       // The call may have taken a later sleep that is as long.
       const later = isNumberedSleep(call.name) && call.added === undefined ? this.#entries.get(call.name) : undefined;
       const duration = call.unmatched ?? later?.duration;
-      const name = duration === undefined ? undefined : this.#waitNames.passedAs(duration).find(isNeeded);
+      const name =
+        duration === undefined ? undefined : this.#waitNames.needed(duration, (step) => this.#unasked.has(step));
       if (name === undefined) continue;
       if (later?.isOptional === false) this.#unasked.add(call.name);
       this.#bind(call, name);

@@ -129,10 +129,19 @@ export class WaitNames {
     else this.#taken.add(name);
   }
 
-  /** Returns the sleeps of this duration that the function has passed in this replay. */
-  passedAs(duration: Duration): readonly string[] {
+  /**
+   * Returns an ended sleep that a call of this duration has to be, because the steps that followed
+   * it are still missing. Without such steps, only a passed sleep of the same duration fits.
+   */
+  needed(duration: Duration, isMissing: (step: string) => boolean): string | undefined {
     const ms = durationMs('duration', duration);
-    return [...this.#passed].filter((name) => this.freeSleeps.get(name)?.duration === ms);
+    for (const [name, entry] of this.freeSleeps) {
+      if (typeof entry.duration !== 'number') continue;
+      const isSame = entry.duration === ms && this.#passed.has(name);
+      if (entry.next === undefined ? isSame : entry.next.some(isMissing) && (isSame || typeof duration === 'number'))
+        return name;
+    }
+    return undefined;
   }
 
   #sameSleep(duration: Duration, overdueMs: number, { reached, isComplete, now }: ReplayProgress): string | null {
@@ -142,7 +151,7 @@ export class WaitNames {
     const elapsed: (readonly [name: string, entry: JournalEntry])[] = [];
     for (const [name, entry] of this.freeSleeps) {
       // A passed sleep must not end a later one that happens to be as long. The code from before a
-      // deploy may still need it to reach its positions, and so may a slow branch: see `passedAs`.
+      // deploy may still need it to reach its positions, and so may a slow branch: see `needed`.
       if (isPassed(entry) ? reached > entry.after! : (isComplete || ms > 0) && this.#passed.has(name)) continue;
       if (durationMs('duration', entry.duration!) === ms) return name;
       if (typeof duration !== 'number' || typeof entry.duration !== 'number') continue;
