@@ -47,12 +47,19 @@ const PASS_OVER_MS = 3000;
  */
 const ANSWER_GRACE_MS = 1000;
 
+/**
+ * For this long, an answer outweighs gossip. A member that is cut off from the others suspects them
+ * all, and the agent must not leave a working member for that one.
+ */
+const ANSWERED_MS = 1000;
+
 interface Member extends Rival {
   readonly id: NodeId;
   readonly name: string;
   readonly requester: Requester;
   readonly node: RemoteNode;
   passedOverUntilMs: number;
+  answeredAtMs: number;
 }
 
 /** Carries the answer of a release that has found nothing, while other attempts are pending. */
@@ -141,8 +148,9 @@ export class Upstream {
         send: ({ node }, after) =>
           this.#within(node, Math.round(deadline - options.now()) + ANSWER_GRACE_MS, after, attempt, discard),
         choose: (busy) => (options.now() < deadline ? this.#choose(busy) : null),
-        ended: ({ node }, error) => {
-          if (KvorumError.is(error, 'ERR_NO_LEADER')) this.#passOver(node);
+        ended: (member, error) => {
+          if (error === null) member.answeredAtMs = options.now();
+          else if (KvorumError.is(error, 'ERR_NO_LEADER')) this.#passOver(member.node);
         },
         overtaken: ({ id, node }, winner) => {
           this.#passOver(node);
@@ -214,6 +222,7 @@ export class Upstream {
       requester,
       node,
       passedOverUntilMs: -Infinity,
+      answeredAtMs: -Infinity,
       overtakenAt: Infinity,
       hasScout: false,
     });
@@ -266,8 +275,9 @@ export class Upstream {
   }
 
   #isGood(id: NodeId): boolean {
-    const untilMs = this.#members.get(id)?.passedOverUntilMs ?? 0;
-    return this.#options.isWell(id) && this.#options.now() >= untilMs;
+    const { passedOverUntilMs, answeredAtMs } = this.#members.get(id)!;
+    const now = this.#options.now();
+    return now >= passedOverUntilMs && (now - answeredAtMs < ANSWERED_MS || this.#options.isWell(id));
   }
 
   #newest(of: (requester: Requester) => number, least: number): number {
