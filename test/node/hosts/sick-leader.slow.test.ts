@@ -250,6 +250,21 @@ describe('no false alarm', () => {
     MINUTES * 20_000,
   );
 
+  test('if jittery links of the leader have some bad seconds in a row, until that lasts a minute', async () => {
+    let extraMs = 0;
+    let name: string | undefined = undefined;
+    const { cluster, term, write } = await hostCluster({ delayMs: (from) => 1 + (from === name ? extraMs : 0) });
+    const leader = cluster.leader!;
+    name = leader.name;
+    const before = term();
+    const delay = async (ms: number, forMs: number): Promise<unknown> => ((extraMs = ms), write(() => leader, forMs));
+    for (let i = 0; i < 4; i++) await delay(100, 100).then(() => delay(0, 10_000));
+    await delay(50, 20_000);
+    expect(term()).toBe(before);
+    await delay(50, 50_000);
+    expect(term()).toBe(before + 1);
+  });
+
   test('healthy members send no probes', async () => {
     const { cluster, write } = await hostCluster();
     const [one, other] = followersOf(cluster) as [SimNode, SimNode];

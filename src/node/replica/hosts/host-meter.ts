@@ -150,6 +150,12 @@ export class HostMeter {
     return Math.max(this.#disk.spread.high, this.#pause.spread.high, this.#pause.latestHigh);
   }
 
+  /** Delay beyond the distance that half of the links have had at times in the last minute. */
+  get earlierJitterMs(): number {
+    const jitters = Array.from(this.#links.values(), ({ times, shortestMs }) => times.earlierHigh - shortestMs);
+    return jitters.toSorted((a, b) => a - b)[jitters.length >> 1] ?? 0;
+  }
+
   report(): HostReport {
     const links = new Map<NodeId, Spread | null>();
     for (const [id, { times, streak, askedSeconds }] of this.#links) {

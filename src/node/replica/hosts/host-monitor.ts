@@ -23,6 +23,7 @@ import {
   type Choice,
   type HostReport,
 } from './leader-choice.ts';
+import { KEPT_SECONDS } from './worst-times.ts';
 
 /** A second ends at the first tick after this time. Ticks may come a little early. */
 const SECOND_MS = 900;
@@ -71,6 +72,8 @@ export class HostMonitor {
   /** End of the survey that this member wants, and of the survey that others have asked for. */
   #surveyUntilMs = -Infinity;
   #askedUntilMs = -Infinity;
+  /** The survey under way, and the jitter of the own links before it. */
+  #survey: { readonly sinceMs: number; readonly jitterMs: number } | null = null;
   #stopProbes: (() => void) | null = null;
   #healthySeconds = 0;
   /** `commit`: a second ago. A rival that lacks it would stop the writes during a transfer. */
@@ -119,6 +122,7 @@ export class HostMonitor {
     if (isWorse || this.#needsSurvey(status, now)) this.#surveyUntilMs = now + SURVEY_MS;
     this.#isFree = this.#mayHandOver(status, now);
     if (now < Math.max(this.#surveyUntilMs, this.#askedUntilMs)) {
+      this.#survey ??= { sinceMs: now, jitterMs: this.meter.earlierJitterMs };
       this.#startProbes();
       this.#judge(status, now);
     } else this.close();
@@ -154,10 +158,11 @@ export class HostMonitor {
     for (const [from, each] of this.#reports) if (now - each.atMs < FRESH_MS) reports.set(from, each.report);
     const hosts = { voters: status.configuration.voters, reports };
     const better = chooseLeader(hosts, id, this.#others);
-    this.#diagnose(better === null || this.#isOnlyFar(better) ? null : better, now);
+    this.#diagnose(better === null || this.#isOnlyFar(better) || this.#mayBeJitter(better, now) ? null : better, now);
     if (status.role === 'leader' && hasPromisingRival(hosts, id)) this.#prolongSurvey(now);
     const choice = this.#isFree ? chooseLeader(hosts, id, this.#ableRivals(status)) : null;
-    if (choice !== null) this.#handOver(status.term, choice.to, choice.cause, this.#explain(choice));
+    if (choice !== null && !this.#mayBeJitter(choice, now))
+      this.#handOver(status.term, choice.to, choice.cause, this.#explain(choice));
     else this.#report(report);
   }
 
@@ -204,6 +209,16 @@ export class HostMonitor {
     const distances = this.#others.map((id) => this.meter.distanceMs(id)).toSorted((a, b) => a - b);
     const quorumMs = distances[(distances.length - 1) >> 1]!;
     return cause === 'network' && unreached.length === 0 && ownMs < TIMES_AS_FAST * quorumMs;
+  }
+
+  /**
+   * The links between followers are measured only in a survey, and may be lucky for some seconds.
+   * So delays that the own links had before count only once those links have their full memory.
+   */
+  #mayBeJitter({ cause, ownMs, unreached }: Choice, now: number): boolean {
+    if (cause !== 'network' || unreached.length > 0 || this.#sick.has(this.#options.id)) return false;
+    const { sinceMs, jitterMs } = this.#survey!;
+    return ownMs <= jitterMs && now - sinceMs < KEPT_SECONDS * 1000;
   }
 
   #diagnose(choice: Choice | null, now: number): void {
@@ -299,5 +314,6 @@ export class HostMonitor {
   close(): void {
     this.#stopProbes?.();
     this.#stopProbes = null;
+    this.#survey = null;
   }
 }

@@ -14,11 +14,12 @@ export interface Spread {
 /** A difference below this is not worth a handover, and healthy hosts have such jitter. */
 export const NOTICEABLE_MS = 20;
 export const RECENT_SECONDS = 6;
+const RISING_SECONDS = 3;
 /**
  * With a shorter memory, one of several equally jittery hosts would look healthy by chance a few
  * times a day.
  */
-const KEPT_SECONDS = 60;
+export const KEPT_SECONDS = 60;
 
 export class WorstTimes {
   /** Oldest first. Seconds without a sample are left out: an idle disk is neither slow nor fast. */
@@ -53,6 +54,11 @@ export class WorstTimes {
     return this.#recent.at(-2) ?? 0;
   }
 
+  /** The second longest of the seconds before those that `isRising` judges. */
+  get earlierHigh(): number {
+    return ascending(this.#seconds.slice(0, -RISING_SECONDS)).at(-2) ?? 0;
+  }
+
   /** The longest sample of this second and of the two before. */
   get latestHigh(): number {
     return Math.max(this.#open ?? 0, ...this.#seconds.slice(-2));
@@ -60,7 +66,7 @@ export class WorstTimes {
 
   /** Two of the last three seconds were much slower than the seconds before. */
   get isRising(): boolean {
-    const last = this.#seconds.slice(-3).filter((ms) => ms >= NOTICEABLE_MS);
+    const last = this.#seconds.slice(-RISING_SECONDS).filter((ms) => ms >= NOTICEABLE_MS);
     if (last.length < 2) return false;
     const limit = 2 * this.#low + NOTICEABLE_MS;
     return last.filter((ms) => ms >= limit).length >= 2;
