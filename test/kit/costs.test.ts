@@ -120,7 +120,8 @@ test.each([false, true])('a run of 20 steps takes 22 commits of small puts (data
   const { query: _, ...calls } = counts;
   expect(calls).toEqual({ txn: 22, list: 1, ...(hasDatabase && { transaction: 22 }) });
   const stamps = puts.filter(({ key }) => key.endsWith('/n'));
-  expect(stamps.map(({ bytes }) => bytes <= 30)).toEqual(Array.from({ length: hasDatabase ? 20 : 0 }, () => true));
+  // Quick steps keep the stamp, once they only add entries.
+  expect(stamps.map(({ bytes }) => bytes <= 30)).toEqual(hasDatabase ? [true, true] : []);
   const [start, timer, begin, ...others] = puts.filter((each) => !stamps.includes(each));
   expect(begin!.bytes).toBeLessThan(200);
   puts = [start!, timer!, ...others];
