@@ -112,8 +112,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   /** Evicted runs whose function has gone on. */
   readonly #resumed = new WeakSet<Shell>();
   /**
-   * Key of such a run → its progress then. Its replay awaits the same promise of its own, so it
-   * stays in memory until it has come further. It could be evicted and resumed without end.
+   * Key of a resumed run → its progress at the eviction. The run stays in memory until it has come
+   * further. Otherwise its replay would be evicted during the same promise, again and again.
    */
   readonly #kept = new Map<string, { readonly progress: number }>();
   readonly #timers: FutureTimers;

@@ -1,7 +1,6 @@
 /**
- * The stamp of a journal tells whether its copy in the database is behind it, or ahead. In a row of
- * quick steps, most commits only add an entry. They keep the stamp, and the number of entries
- * tells.
+ * The stamp of a journal tells whether its copy in the database is behind it, or ahead. Commits
+ * that only add an entry may keep the stamp. Under one stamp, the side with more entries is ahead.
  */
 import type { RunRecord } from '../records.ts';
 

@@ -490,7 +490,10 @@ export class Journal {
     };
   }
 
-  /** Only while a step follows, so that a run which waits needs no new copy when it is read. */
+  /**
+   * Whether a commit of these parts needs no new stamp. A step must follow, so that a run which
+   * waits has a fresh stamp, and needs no new copy when it is read.
+   */
   #keepsStamp(parts: readonly string[], now: number): boolean {
     if (!this.#isOwnStamp || now - this.stamp!.number >= KEPT_STAMP_MS) return false;
     return parts.every((part) => this.#added.has(part) && this.entries.get(part.slice(2))!.next !== undefined);

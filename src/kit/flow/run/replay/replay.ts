@@ -383,7 +383,7 @@ export class Replay implements ReplayFacts {
     return false;
   }
 
-  /** Before a hold: a branch that was slow may be behind the results of other branches. */
+  /** Gives a slow branch the stored sleep without which the run would be held. */
   #bindNeededSleep(): boolean {
     for (const call of this.#deferred.values()) {
       // The call may have taken a later sleep that is as long.
