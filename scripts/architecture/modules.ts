@@ -24,6 +24,8 @@ export const MODULES: readonly Module[] = [
   { path: 'src/base/outflow.ts', layer: 2 },
   { path: 'src/errors.ts', layer: 0, pure: true },
   { path: 'src/base/hosts.ts', layer: 0, pure: true },
+  { path: 'src/base/count.ts', layer: 0, pure: true },
+  { path: 'src/base/live-metrics.ts', layer: 1 },
   { path: 'src/base/msgpack.ts', layer: 0, pure: true },
   { path: 'src/base/name-addresses.ts', layer: 0, pure: true },
   { path: 'src/base/node-version.ts', layer: 1 },

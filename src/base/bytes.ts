@@ -1,4 +1,7 @@
-/** Comparison of byte strings. A loop is faster than `Buffer.compare` for keys as short as ours. */
+/**
+ * Order of byte strings, and the big-endian numbers that sort in it. A loop is faster than
+ * `Buffer.compare` for keys as short as ours.
+ */
 
 /** Compares as unsigned bytes; a prefix sorts before the longer value. */
 export function compareBytes(left: Uint8Array, right: Uint8Array): number {
@@ -15,4 +18,30 @@ export function equalBytes(left: Uint8Array, right: Uint8Array): boolean {
   if (left.length !== right.length) return false;
   for (let i = 0; i < left.length; i++) if (left[i] !== right[i]) return false;
   return true;
+}
+
+export function readU32BE(bytes: Uint8Array, at: number): number {
+  return (
+    (((bytes[at] as number) << 24) |
+      ((bytes[at + 1] as number) << 16) |
+      ((bytes[at + 2] as number) << 8) |
+      (bytes[at + 3] as number)) >>>
+    0
+  );
+}
+
+export function writeU32BE(bytes: Uint8Array, at: number, value: number): void {
+  bytes[at] = value >>> 24;
+  bytes[at + 1] = value >>> 16;
+  bytes[at + 2] = value >>> 8;
+  bytes[at + 3] = value;
+}
+
+export function readU64BE(bytes: Uint8Array, at: number): number {
+  return readU32BE(bytes, at) * 2 ** 32 + readU32BE(bytes, at + 4);
+}
+
+export function writeU64BE(bytes: Uint8Array, at: number, value: number): void {
+  writeU32BE(bytes, at, Math.floor(value / 2 ** 32));
+  writeU32BE(bytes, at + 4, value >>> 0);
 }

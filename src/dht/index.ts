@@ -2,7 +2,7 @@
 export { createDht } from './dht.ts';
 export { compareDistance, ID_BITS, ID_BYTES, log2Distance } from './id.ts';
 export { LIMITS } from './limits.ts';
-export { parseContact, parseDhtMessage, parseRecord } from './message.ts';
+export { parseContact, parseDhtMessage, parseRecord, STORE_REFUSALS } from './message.ts';
 export { recordBytes } from './record.ts';
 export { DEFAULT_TUNING } from './tuning.ts';
 export type * from './types.ts';

@@ -3,11 +3,12 @@
  * field has its type and all sizes and counts are within LIMITS, or null. The result is a copy, so
  * that it does not keep the received frame in memory.
  */
+import { isCount } from '../base/count.ts';
 import { ID_BYTES } from './id.ts';
 import { LIMITS } from './limits.ts';
 import type { Contact, DhtId, DhtMessage, RecordKind, SignedRecord, StoreRefusal } from './types.ts';
 
-const REFUSALS: ReadonlySet<unknown> = new Set<StoreRefusal>([
+export const STORE_REFUSALS: ReadonlySet<StoreRefusal> = new Set([
   'too-large',
   'expired',
   'too-far-ahead',
@@ -57,7 +58,7 @@ export function parseDhtMessage(value: unknown): DhtMessage | null {
     }
     case 'Stored': {
       const { refused } = fields;
-      if (refused !== null && !REFUSALS.has(refused)) return null;
+      if (refused !== null && !STORE_REFUSALS.has(refused as StoreRefusal)) return null;
       return { type, rpc, refused: refused as StoreRefusal | null };
     }
     default:
@@ -126,10 +127,6 @@ function parseAddress(value: unknown): string | null {
  */
 function isText(value: unknown, limit: number): value is string {
   return typeof value === 'string' && value.length <= limit && value.isWellFormed();
-}
-
-function isCount(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
 function isWanted(value: unknown): value is number {

@@ -2,10 +2,12 @@
  * HTTP metrics. Every request is counted, so counting only increments numbers in arrays. They are
  * converted for prom-client when the metrics are scraped.
  */
-import { Counter, Gauge } from 'prom-client';
 import type { Registry } from 'prom-client';
 
 import { warnAfterMs, type CredentialEnd } from '../base/credential-ends.ts';
+import { LiveMetrics } from '../base/live-metrics.ts';
+
+const DURATIONS = 'kvorum_http_request_duration_seconds';
 
 /** Upper bounds of the duration histogram, in seconds. */
 export const BUCKETS: readonly number[] = [
@@ -116,11 +118,12 @@ export class HttpMetrics {
     closing: 0,
   };
   readonly #registry: Registry;
-  readonly #names: string[] = [];
+  readonly #live: LiveMetrics;
   readonly none: RouteMetrics;
 
   constructor(registry: Registry, levels: () => Levels, credentials: CredentialState) {
     this.#registry = registry;
+    this.#live = new LiveMetrics(registry);
     this.none = this.#add('', NO_ROUTE);
     this.#register(levels);
     this.#registerCredentials(credentials);
@@ -136,7 +139,7 @@ export class HttpMetrics {
 
   /** Removes the metrics from the registry, which may outlive this server. */
   close(): void {
-    for (const name of this.#names) this.#registry.removeSingleMetric(name);
+    for (const name of [...this.#live.names, DURATIONS]) this.#registry.removeSingleMetric(name);
   }
 
   #add(method: string, route: string): RouteMetrics {
@@ -146,55 +149,32 @@ export class HttpMetrics {
   }
 
   #registerCredentials({ credentialEnds, isOpenToAnonymous }: CredentialState): void {
-    const registers = [this.#registry];
+    const metrics = this.#live;
     const gauge = (name: string, help: string, msOf: (end: CredentialEnd) => number | undefined): void => {
-      this.#names.push(name);
-      void new Gauge({
-        name,
-        help,
-        labelNames: ['kind', 'name'],
-        registers,
-        collect() {
-          this.reset();
-          for (const end of credentialEnds()) {
-            const ms = msOf(end);
-            if (ms !== undefined) this.set({ kind: end.kind, name: end.name }, ms / 1000);
-          }
-        },
+      metrics.gauges(name, help, ['kind', 'name'], (report) => {
+        for (const end of credentialEnds()) {
+          const ms = msOf(end);
+          if (ms !== undefined) report({ kind: end.kind, name: end.name }, ms / 1000);
+        }
       });
     };
     const time = 'Time in seconds since 1970';
     gauge('kvorum_credential_not_after_seconds', `${time} at which a credential expires`, (end) => end.notAfterMs);
     gauge('kvorum_credential_warn_after_seconds', `${time} from which a credential must be renewed`, warnAfterMs);
     gauge('kvorum_credential_idle_seconds', 'Time since a caller has used a credential', (end) => end.idleMs);
-    this.#names.push('kvorum_http_open_to_anonymous');
-    void new Gauge({
-      name: 'kvorum_http_open_to_anonymous',
-      help: '1 if the enforced policy lets callers without a token write all keys, or remove members',
-      registers,
-      collect() {
-        this.set(Number(isOpenToAnonymous()));
-      },
-    });
+    metrics.gauge(
+      'kvorum_http_open_to_anonymous',
+      '1 if the enforced policy lets callers without a token write all keys, or remove members',
+      () => Number(isOpenToAnonymous()),
+    );
   }
 
   #register(levels: () => Levels): void {
-    const registers = [this.#registry];
+    const metrics = this.#live;
     const routes = this.#routes;
     const shed = this.#shed;
-    const name = (suffix: string): string => {
-      this.#names.push(`kvorum_http_${suffix}`);
-      return `kvorum_http_${suffix}`;
-    };
-    const gauge = (suffix: string, help: string, read: (levels: Levels) => number): Gauge =>
-      new Gauge({
-        name: name(suffix),
-        help,
-        registers,
-        collect() {
-          this.set(read(levels()));
-        },
-      });
+    const gauge = (suffix: string, help: string, read: (levels: Levels) => number): void =>
+      metrics.gauge(`kvorum_http_${suffix}`, help, () => read(levels()));
     gauge('inflight_requests', 'Requests being answered', (now) => now.inflightRequests);
     gauge('queued_requests', 'Requests that wait because a limit is reached', (now) => now.queuedRequests);
     gauge('inflight_body_bytes', 'Bytes of request bodies in memory', (now) => now.inflightBodyBytes);
@@ -202,79 +182,55 @@ export class HttpMetrics {
     gauge('streams', 'Open streams of events', (now) => now.streams);
     gauge('event_loop_delay_seconds', 'Last measured delay of the event loop', (now) => now.eventLoopDelayMs / 1000);
 
-    this.#names.push('kvorum_audit_lost_total');
-    const auditLost: Counter = new Counter({
-      name: 'kvorum_audit_lost_total',
-      help: 'Events that could not be written to the audit log',
-      registers,
-      collect() {
-        this.reset();
-        this.inc(levels().auditLost);
-      },
-    });
-    this.#names.push('kvorum_tls_not_after_seconds');
-    const expiry: Gauge<'listener'> = new Gauge({
-      name: 'kvorum_tls_not_after_seconds',
-      help: 'Time at which the TLS certificate expires, in seconds since 1970',
-      labelNames: ['listener'],
-      registers,
-      collect() {
+    metrics.total(
+      'kvorum_audit_lost_total',
+      'Events that could not be written to the audit log',
+      () => levels().auditLost,
+    );
+    metrics.gauges(
+      'kvorum_tls_not_after_seconds',
+      'Time at which the TLS certificate expires, in seconds since 1970',
+      ['listener'],
+      (report) => {
         const { tls } = levels();
         // Without TLS there is no series, which would look like an expired certificate.
-        this.reset();
-        if (tls !== null) this.set({ listener: 'http' }, tls.notAfterMs / 1000);
+        if (tls !== null) report({ listener: 'http' }, tls.notAfterMs / 1000);
       },
-    });
-    this.#names.push('kvorum_tls_replacement_refused');
-    const refused: Gauge<'listener'> = new Gauge({
-      name: 'kvorum_tls_replacement_refused',
-      help: '1 if the certificate was replaced by one that cannot be used, so the former one stays',
-      labelNames: ['listener'],
-      registers,
-      collect() {
+    );
+    metrics.gauges(
+      'kvorum_tls_replacement_refused',
+      '1 if the certificate was replaced by one that cannot be used, so the former one stays',
+      ['listener'],
+      (report) => {
         const { tls } = levels();
-        this.reset();
-        if (tls !== null) this.set({ listener: 'http' }, tls.isReplacementRefused ? 1 : 0);
+        if (tls !== null) report({ listener: 'http' }, tls.isReplacementRefused ? 1 : 0);
       },
-    });
-    const beyondLoopback: Gauge<'protocol'> = new Gauge({
-      name: name('beyond_loopback'),
-      help: '1 if other machines can connect to this listener',
-      labelNames: ['protocol'],
-      registers,
-      collect() {
-        this.reset();
-        for (const [protocol, isOpen] of levels().listeners) this.set({ protocol }, isOpen ? 1 : 0);
+    );
+    metrics.gauges(
+      'kvorum_http_beyond_loopback',
+      '1 if other machines can connect to this listener',
+      ['protocol'],
+      (report) => {
+        for (const [protocol, isOpen] of levels().listeners) report({ protocol }, isOpen ? 1 : 0);
       },
+    );
+    metrics.totals('kvorum_http_shed_total', 'Requests and connections refused, by reason', ['reason'], (report) => {
+      for (const [reason, count] of Object.entries(shed)) report({ reason }, count);
     });
-    const shedTotal: Counter<'reason'> = new Counter({
-      name: name('shed_total'),
-      help: 'Requests and connections refused, by reason',
-      labelNames: ['reason'],
-      registers,
-      collect() {
-        this.reset();
-        for (const [reason, count] of Object.entries(shed)) this.inc({ reason }, count);
-      },
-    });
-    const requests: Counter<'method' | 'route' | 'status'> = new Counter({
-      name: name('requests_total'),
-      help: 'Requests answered, by route and status (499: the client hung up first)',
-      labelNames: ['method', 'route', 'status'],
-      registers,
-      collect() {
-        this.reset();
+    metrics.totals(
+      'kvorum_http_requests_total',
+      'Requests answered, by route and status (499: the client hung up first)',
+      ['method', 'route', 'status'],
+      (report) => {
         for (const { labels, series } of routes) {
-          for (const status of REFUSED_STATUSES) this.inc({ ...labels, status }, 0);
-          for (const { status, count } of series) this.inc({ ...labels, status: String(status) }, count);
+          for (const status of REFUSED_STATUSES) report({ ...labels, status }, 0);
+          for (const { status, count } of series) report({ ...labels, status: String(status) }, count);
         }
       },
-    });
-    const durations = durationHistogram(name('request_duration_seconds'), routes);
+    );
+    const durations = durationHistogram(DURATIONS, routes);
     // prom-client reads only name, help, type and get() of a metric.
     this.#registry.registerMetric(durations as unknown as Parameters<Registry['registerMetric']>[0]);
-    // The registry holds them; nothing here needs the handles.
-    void [shedTotal, requests, expiry, refused, beyondLoopback, auditLost];
   }
 }
 

@@ -2,8 +2,7 @@
  * ServiceClock is the one wall clock of a service. The clock of the cluster decides: an instance
  * that is ahead or behind corrects itself, so all instances agree on the times that they store.
  */
-import { Gauge } from 'prom-client';
-
+import { LiveMetrics } from '../base/live-metrics.ts';
 import type { ClockReading } from '../client/shards/messages.ts';
 import type { KitMetrics } from './health/metrics.ts';
 import type { KitEnvironment } from './types.ts';
@@ -77,16 +76,11 @@ export class ServiceClock {
   }
 
   registerGauge({ registry }: KitMetrics): void {
-    const offset = (): number => (this.#own.wallNow() - this.now()) / 1000;
-    const gauge = new Gauge({
-      name: 'kvorum_kit_clock_offset_seconds',
-      help: 'Lead of the clock of this machine over the time that the service uses; 0 within 10 s',
-      registers: [],
-      collect() {
-        this.set(Math.round(offset()) || 0);
-      },
-    });
-    registry.registerMetric(gauge);
+    new LiveMetrics(registry).gauge(
+      'kvorum_kit_clock_offset_seconds',
+      'Lead of the clock of this machine over the time that the service uses; 0 within 10 s',
+      () => Math.round((this.#own.wallNow() - this.now()) / 1000) || 0,
+    );
   }
 }
 

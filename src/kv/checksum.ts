@@ -65,3 +65,7 @@ function avalanche(value: number): number {
   hash = Math.imul(hash, PRIME3);
   return (hash ^ (hash >>> 16)) >>> 0;
 }
+
+export function hashOfBytes(bytes: Uint8Array, seed: number): number {
+  return xxh32(new DataView(bytes.buffer, bytes.byteOffset, bytes.length), 0, bytes.length, seed);
+}

@@ -18,6 +18,7 @@
  * place of another one fails the check. The head is all before the value. Its hash stands for the
  * record in the sum of the state, and includes the checksum, and with it the value.
  */
+import { readU32BE, writeU32BE } from '../base/bytes.ts';
 import { KvorumError, invariant } from '../errors.ts';
 import { xxh32 } from './checksum.ts';
 import { bytesToKey, writeKey } from './keys.ts';
@@ -55,9 +56,9 @@ const decoder = new TextDecoder();
 export function historyKey(revision: number, subOperation: number): Uint8Array {
   const key = new Uint8Array(HISTORY_KEY_BYTES);
   key[0] = HISTORY;
-  writeUint32(key, 1, Math.floor(revision / 0x1_0000_0000));
-  writeUint32(key, 5, revision);
-  writeUint32(key, 9, subOperation);
+  writeU32BE(key, 1, Math.floor(revision / 0x1_0000_0000));
+  writeU32BE(key, 5, revision);
+  writeU32BE(key, 9, subOperation);
   return key;
 }
 
@@ -67,11 +68,11 @@ export function isHistoryKey(key: Uint8Array): boolean {
 }
 
 export function historyKeyRevision(key: Uint8Array): number {
-  return readUint32(key, 1) * 0x1_0000_0000 + readUint32(key, 5);
+  return readU32BE(key, 1) * 0x1_0000_0000 + readU32BE(key, 5);
 }
 
 export function historyKeySubOperation(key: Uint8Array): number {
-  return readUint32(key, 9);
+  return readU32BE(key, 9);
 }
 
 /**
@@ -175,7 +176,7 @@ export class RecordWriter {
     at += value.length;
 
     this.checksum = xxh32(view, start + CHECKED_FROM, at, checksumSeed(record.revision, record.subOperation));
-    writeUint32(bytes, start + 1, this.checksum);
+    writeU32BE(bytes, start + 1, this.checksum);
     this.headHash = headHashOf(view, start, at - value.length, record.revision, record.subOperation);
     this.#lastStart = bytes === this.#slab ? start : this.#used;
     if (bytes === this.#slab) this.#used = at;
@@ -223,7 +224,7 @@ export class RecordReader {
     if (!skipsChecksum) {
       const seed = checksumSeed(revision, subOperation);
       const sum = xxh32(this.#view, byteOffset + CHECKED_FROM, byteOffset + bytes.length, seed);
-      if (readUint32(bytes, 1) !== sum) throw corrupt(revision, subOperation, 'fails its checksum');
+      if (readU32BE(bytes, 1) !== sum) throw corrupt(revision, subOperation, 'fails its checksum');
     }
     const format = bytes[0] as number;
     if (format !== FORMAT && format !== FORMAT_WITH_AUTHOR) {
@@ -343,7 +344,7 @@ export class RecordReader {
   }
 }
 
-function corrupt(revision: number, subOperation: number, what: string): KvorumError {
+export function corrupt(revision: number, subOperation: number, what: string): KvorumError {
   return new KvorumError('ERR_CORRUPT', `The history record of revision ${revision}.${subOperation} ${what}`);
 }
 
@@ -367,21 +368,4 @@ function writeVarint(bytes: Uint8Array, offset: number, value: number): number {
   }
   bytes[at++] = rest;
   return at;
-}
-
-function writeUint32(bytes: Uint8Array, offset: number, value: number): void {
-  bytes[offset] = value >>> 24;
-  bytes[offset + 1] = value >>> 16;
-  bytes[offset + 2] = value >>> 8;
-  bytes[offset + 3] = value;
-}
-
-function readUint32(bytes: Uint8Array, offset: number): number {
-  return (
-    (((bytes[offset] as number) << 24) |
-      ((bytes[offset + 1] as number) << 16) |
-      ((bytes[offset + 2] as number) << 8) |
-      (bytes[offset + 3] as number)) >>>
-    0
-  );
 }

@@ -16,7 +16,7 @@
  */
 import { KvorumError, invariant } from '../errors.ts';
 import { pack, unpack } from '../base/msgpack.ts';
-import { COMMAND_KINDS, decodeOperation, encodeOperation, operationType } from './operations.ts';
+import { COMMAND_KINDS, decodeOperation, encodeOperation, malformed, operationType } from './operations.ts';
 import { Fields } from './fields.ts';
 import type { GroupId } from '../raft/types.ts';
 import type { Command, Once } from './types.ts';
@@ -186,10 +186,6 @@ function decodeBody(bytes: Uint8Array, start: number): unknown {
   } catch (error) {
     throw new KvorumError('ERR_INVARIANT', 'A command is malformed: its body does not decode', { cause: error });
   }
-}
-
-function malformed(why: string): KvorumError {
-  return new KvorumError('ERR_INVARIANT', `A command is malformed: ${why}`);
 }
 
 function newer(what: string): KvorumError {

@@ -2,7 +2,7 @@
  * Digests for comparing replicas: equal states give equal digests. Their 64 bits detect accidents,
  * not forgeries.
  */
-import { mix32, xxh32 } from '../kv/checksum.ts';
+import { hashOfBytes, mix32 } from '../kv/checksum.ts';
 import type { StateRecord } from './types.ts';
 
 /**
@@ -19,9 +19,9 @@ export class StateDigest {
   #high = 0;
 
   add({ key, value }: StateRecord): void {
-    const keyHash = hash(key, this.#low);
-    this.#low = mix32(keyHash, hash(value, keyHash));
-    this.#high = mix32(this.#high ^ hash(value, ~keyHash), this.#low);
+    const keyHash = hashOfBytes(key, this.#low);
+    this.#low = mix32(keyHash, hashOfBytes(value, keyHash));
+    this.#high = mix32(this.#high ^ hashOfBytes(value, ~keyHash), this.#low);
   }
 
   /** Sixteen hexadecimal digits. */
@@ -32,17 +32,13 @@ export class StateDigest {
 
 /** Digest of bytes and 32-bit words. */
 export function digestOf(bytes: Uint8Array, words: readonly number[]): string {
-  let low = hash(bytes, 1);
-  let high = hash(bytes, 2);
+  let low = hashOfBytes(bytes, 1);
+  let high = hashOfBytes(bytes, 2);
   for (const word of words) {
     low = mix32(low, word);
     high = mix32(high ^ word, low);
   }
   return hex(high >>> 0, low >>> 0);
-}
-
-function hash(bytes: Uint8Array, seed: number): number {
-  return xxh32(new DataView(bytes.buffer, bytes.byteOffset, bytes.length), 0, bytes.length, seed);
 }
 
 function hex(high: number, low: number): string {

@@ -2,6 +2,7 @@
  * Encodings of command bodies: each operation is a msgpack array, whose layout never changes for a
  * kind number. Keys are encoded as bytes.
  */
+import { isCount } from '../base/count.ts';
 import { KvorumError } from '../errors.ts';
 import { keyToBytes } from '../kv/keys.ts';
 import type { Compare, CompareOperator, Condition, TxnStep } from '../kv/types.ts';
@@ -436,10 +437,6 @@ function text(value: unknown): string {
   throw malformed('a list has an item that is not a string');
 }
 
-function isCount(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
-}
-
-function malformed(why: string): KvorumError {
+export function malformed(why: string): KvorumError {
   return new KvorumError('ERR_INVARIANT', `A command is malformed: ${why}`);
 }

@@ -2,6 +2,7 @@
  * Encoding of results: u8 version = 1, then a msgpack array. The leader sends results to the node
  * that forwarded a command, and results of idempotent writes are stored.
  */
+import { isCount } from '../base/count.ts';
 import { ERRORS, KvorumError, type ErrorCode } from '../errors.ts';
 import { keyToBytes } from '../kv/keys.ts';
 import type { NestedOutcome, NestedResponse } from '../kv/nested/types.ts';
@@ -340,10 +341,6 @@ function decodeValues(bytes: Uint8Array): unknown {
 function countOrNull(value: unknown): number | null {
   if (value === null || isCount(value)) return value;
   throw malformed();
-}
-
-function isCount(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
 function malformed(): KvorumError {

@@ -1,10 +1,8 @@
-/**
- * Metrics of a node. They are read from live state when they are scraped, so hot paths count
- * nothing for them.
- */
-import { Counter, Gauge, type Registry } from 'prom-client';
+/** Metrics of a node. */
+import type { Registry } from 'prom-client';
 import { SICKNESSES } from '../api/members.ts';
 import { STALL_REASONS } from '../api/replica-status.ts';
+import { LiveMetrics } from '../base/live-metrics.ts';
 import type { DiskChecker } from './inspect/disk-checker.ts';
 import type { Inspector } from './inspect/inspector.ts';
 import type { StallMonitor } from './inspect/stall-monitor.ts';
@@ -53,15 +51,9 @@ const NO_REFUSALS = {
 export function registerMetrics(registry: Registry, sources: MetricsSources): void {
   const { comparison, lastBackup, replica, services, store, transport, remote } = sources;
   const group = String(replica.group);
-  const registers = [registry];
+  const metrics = new LiveMetrics(registry);
   const gauge = (name: string, help: string, value: () => number): void => {
-    const metric: Gauge = new Gauge({
-      name,
-      help,
-      labelNames: ['group'],
-      registers,
-      collect: () => metric.set({ group }, value()),
-    });
+    metrics.gauges(name, help, ['group'], (report) => report({ group }, value()));
   };
   const status = () => replica.core.status();
   gauge('kvorum_raft_term', 'Current term.', () => status().term);
@@ -91,26 +83,24 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   gauge('kvorum_log_damaged', '1 if the last check of the files has found damage in the log.', () =>
     sources.diskChecker.hasLogDamage ? 1 : 0,
   );
-  const stalled: Gauge = new Gauge({
-    name: 'kvorum_replica_stalled',
-    help: '1 while this member cannot follow its cluster, by reason.',
-    labelNames: ['group', 'reason'],
-    registers,
-    collect: () => {
+  metrics.gauges(
+    'kvorum_replica_stalled',
+    '1 while this member cannot follow its cluster, by reason.',
+    ['group', 'reason'],
+    (report) => {
       for (const reason of Object.keys(STALL_REASONS))
-        stalled.set({ group, reason }, reason === sources.stalls.reason ? 1 : 0);
+        report({ group, reason }, reason === sources.stalls.reason ? 1 : 0);
     },
-  });
-  const sick: Gauge = new Gauge({
-    name: 'kvorum_replica_sick',
-    help: '1 while another voter would lead much better than this member, by cause.',
-    labelNames: ['group', 'cause'],
-    registers,
-    collect: () => {
+  );
+  metrics.gauges(
+    'kvorum_replica_sick',
+    '1 while another voter would lead much better than this member, by cause.',
+    ['group', 'cause'],
+    (report) => {
       const sickness = sources.hosts.sicknessOf(status().id);
-      for (const cause of Object.keys(SICKNESSES)) sick.set({ group, cause }, cause === sickness ? 1 : 0);
+      for (const cause of Object.keys(SICKNESSES)) report({ group, cause }, cause === sickness ? 1 : 0);
     },
-  });
+  );
   gauge('kvorum_last_backup_seconds', 'Time of the last backup that its writer has confirmed, 0 for none.', () =>
     Math.round(lastBackup.timeMs / 1000),
   );
@@ -133,18 +123,16 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
     'Secrets that this node accepts: 2 or more while the secret is changed.',
     () => sources.secrets().length,
   );
-  const fingerprints: Gauge = new Gauge({
-    name: 'kvorum_secret_fingerprint',
-    help: 'Short number made from each secret. The node proves the secret at position 1.',
-    labelNames: ['position'],
-    registers,
-    collect: () => {
-      fingerprints.reset();
+  metrics.gauges(
+    'kvorum_secret_fingerprint',
+    'Short number made from each secret. The node proves the secret at position 1.',
+    ['position'],
+    (report) => {
       for (const [at, secret] of sources.secrets().entries()) {
-        fingerprints.set({ position: at + 1 }, secretFingerprint(secret));
+        report({ position: at + 1 }, secretFingerprint(secret));
       }
     },
-  });
+  );
   gauge('kvorum_client_streams', 'Watches and observations of these clients.', () => remote.streams);
   const { budget } = replica;
   gauge('kvorum_budget_capacity_bytes', 'Part of the memory budget that callers can occupy.', () => budget.capacity);
@@ -158,90 +146,64 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
 
   registerShardMetrics(registry, () => coordinator().shards.table, kv);
 
-  const total = (name: string, help: string, value: () => number): void => {
-    const metric: Counter = new Counter({
-      name,
-      help,
-      registers,
-      collect: () => {
-        metric.reset();
-        metric.inc(value());
-      },
-    });
-  };
-  total(
+  metrics.total(
     'kvorum_replica_repairs_total',
     'Repairs of the state in the life of this member.',
     () => replica.trust.repairs,
   );
-  total(
+  metrics.total(
     'kvorum_raft_handovers_total',
     'Transfers of the lead because this member was sick.',
     () => sources.hosts.handovers,
   );
-  total('kvorum_store_batches_total', 'Batches written to the store.', () => store.stats().batches);
-  total('kvorum_store_synced_batches_total', 'Batches written with an fsync.', () => store.stats().syncedBatches);
-  total('kvorum_store_written_bytes_total', 'Bytes written to the store.', () => store.stats().bytesWritten);
-  const lastSync: Gauge = new Gauge({
-    name: 'kvorum_store_last_sync_seconds',
-    help: 'Duration of the last synced batch.',
-    registers,
-    collect: () => lastSync.set(store.stats().lastSyncMs / 1000),
-  });
-  const usualSync: Gauge = new Gauge({
-    name: 'kvorum_store_usual_sync_seconds',
-    help: 'Median duration of a synced batch in the last two minutes, 0 if there were hardly any.',
-    registers,
-    collect: () => usualSync.set(sources.inspector.stats.usualSyncMs / 1000),
-  });
-  const pendingWrite: Gauge = new Gauge({
-    name: 'kvorum_store_pending_write_seconds',
-    help: 'Age of the oldest write that the disk has not finished, 0 for none.',
-    registers,
-    collect: () => pendingWrite.set(store.stats().pendingWriteMs / 1000),
-  });
-  total(
+  metrics.total('kvorum_store_batches_total', 'Batches written to the store.', () => store.stats().batches);
+  metrics.total(
+    'kvorum_store_synced_batches_total',
+    'Batches written with an fsync.',
+    () => store.stats().syncedBatches,
+  );
+  metrics.total('kvorum_store_written_bytes_total', 'Bytes written to the store.', () => store.stats().bytesWritten);
+  metrics.gauge(
+    'kvorum_store_last_sync_seconds',
+    'Duration of the last synced batch.',
+    () => store.stats().lastSyncMs / 1000,
+  );
+  metrics.gauge(
+    'kvorum_store_usual_sync_seconds',
+    'Median duration of a synced batch in the last two minutes, 0 if there were hardly any.',
+    () => sources.inspector.stats.usualSyncMs / 1000,
+  );
+  metrics.gauge(
+    'kvorum_store_pending_write_seconds',
+    'Age of the oldest write that the disk has not finished, 0 for none.',
+    () => store.stats().pendingWriteMs / 1000,
+  );
+  metrics.total(
     'kvorum_peer_malformed_total',
     'Links closed for bytes that are not our protocol.',
     () => transport.stats().malformed,
   );
-  const refused: Counter = new Counter({
-    name: 'kvorum_peer_refused_total',
-    help: 'Peers refused at admission, by code.',
-    labelNames: ['code'],
-    registers,
-    collect: () => {
-      refused.reset();
-      const counts = { ...NO_REFUSALS, ...transport.stats().refused };
-      for (const [code, count] of Object.entries(counts)) refused.inc({ code }, count);
-    },
+  metrics.totals('kvorum_peer_refused_total', 'Peers refused at admission, by code.', ['code'], (report) => {
+    const counts = { ...NO_REFUSALS, ...transport.stats().refused };
+    for (const [code, count] of Object.entries(counts)) report({ code }, count);
   });
-  const limited: Counter = new Counter({
-    name: 'kvorum_callers_limited_total',
-    help: 'Requests and connections above the limits of their principal, by reason.',
-    labelNames: ['principal', 'reason'],
-    registers,
-    collect: () => {
-      limited.reset();
+  metrics.totals(
+    'kvorum_callers_limited_total',
+    'Requests and connections above the limits of their principal, by reason.',
+    ['principal', 'reason'],
+    (report) => {
       for (const { principal, reason, count } of services.access.limits?.limited ?? []) {
-        limited.inc({ principal, reason }, count);
+        report({ principal, reason }, count);
       }
     },
-  });
+  );
   const perPeer = (
     name: string,
     help: string,
     pick: (peer: ReturnType<Transport['stats']>['peers'][number]) => number,
   ) => {
-    const metric: Counter = new Counter({
-      name,
-      help,
-      labelNames: ['peer'],
-      registers,
-      collect: () => {
-        metric.reset();
-        for (const peer of transport.stats().peers) metric.inc({ peer: peer.id }, pick(peer));
-      },
+    metrics.totals(name, help, ['peer'], (report) => {
+      for (const peer of transport.stats().peers) report({ peer: peer.id }, pick(peer));
     });
   };
   perPeer('kvorum_peer_frames_sent_total', 'Frames sent.', (peer) => peer.framesSent);
@@ -249,14 +211,7 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   perPeer('kvorum_peer_sent_bytes_total', 'Bytes sent.', (peer) => peer.bytesSent);
   perPeer('kvorum_peer_received_bytes_total', 'Bytes received.', (peer) => peer.bytesReceived);
   perPeer('kvorum_peer_frames_dropped_total', 'Frames dropped because a queue was full.', (peer) => peer.framesDropped);
-  const queued: Gauge = new Gauge({
-    name: 'kvorum_peer_queued_bytes',
-    help: 'Bytes queued for a peer.',
-    labelNames: ['peer'],
-    registers,
-    collect: () => {
-      queued.reset();
-      for (const peer of transport.stats().peers) queued.set({ peer: peer.id }, peer.queuedBytes);
-    },
+  metrics.gauges('kvorum_peer_queued_bytes', 'Bytes queued for a peer.', ['peer'], (report) => {
+    for (const peer of transport.stats().peers) report({ peer: peer.id }, peer.queuedBytes);
   });
 }

@@ -8,6 +8,7 @@
  * change, since the log is the only record of it (etcd#12136, #12582, #14538). A joint
  * configuration is left, any other is not; so it happens exactly once.
  */
+import { equalBytes } from '../base/bytes.ts';
 import { invariant } from '../errors.ts';
 import { nextConfiguration, isJoint, withoutOutgoing } from './change.ts';
 import { encodeConfiguration, isVoter } from './configuration.ts';
@@ -28,17 +29,13 @@ export function proposeConfig(state: RaftState, change: ConfigurationChange): Pr
   const next = nextConfiguration(configuration, change);
   if (typeof next === 'string') return refused(next);
   const data = encodeConfiguration(next);
-  if (sameBytes(data, encodeConfiguration(configuration))) return { status: 'unchanged' };
+  if (equalBytes(data, encodeConfiguration(configuration))) return { status: 'unchanged' };
   if (!leadership.uncommitted.fits(data.length, false)) return refused('uncommittedBytes');
   return { status: 'accepted', index: appendConfiguration(state, leadership, data), term, joint: isJoint(next) };
 }
 
 function refused(reason: ConfigRefusal): ProposeConfigResult {
   return { status: 'refused', reason };
-}
-
-function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, i) => byte === b[i]);
 }
 
 /**

@@ -32,32 +32,6 @@ export function writeU64LE(bytes: Uint8Array, at: number, value: number): void {
   writeU32LE(bytes, at + 4, Math.floor(value / TWO_32));
 }
 
-export function readU32BE(bytes: Uint8Array, at: number): number {
-  return (
-    (((bytes[at] as number) << 24) |
-      ((bytes[at + 1] as number) << 16) |
-      ((bytes[at + 2] as number) << 8) |
-      (bytes[at + 3] as number)) >>>
-    0
-  );
-}
-
-export function writeU32BE(bytes: Uint8Array, at: number, value: number): void {
-  bytes[at] = value >>> 24;
-  bytes[at + 1] = value >>> 16;
-  bytes[at + 2] = value >>> 8;
-  bytes[at + 3] = value;
-}
-
-export function readU64BE(bytes: Uint8Array, at: number): number {
-  return readU32BE(bytes, at) * TWO_32 + readU32BE(bytes, at + 4);
-}
-
-export function writeU64BE(bytes: Uint8Array, at: number, value: number): void {
-  writeU32BE(bytes, at, Math.floor(value / TWO_32));
-  writeU32BE(bytes, at + 4, value >>> 0);
-}
-
 /** Native code would first move a small array out of the heap, which takes longer than a copy. */
 const SHORT_BYTES = Buffer.alloc(64);
 

@@ -19,8 +19,8 @@
  * | `20` group generation key | record of the replicated state, or a pointer into a value file  |
  * | `21` group generation key | the same pointer once more                                      |
  */
+import { readU32BE, readU64BE, writeU32BE, writeU64BE } from '../base/bytes.ts';
 import type { GroupId } from '../raft/types.ts';
-import { readU32BE, readU64BE, writeU32BE, writeU64BE } from './bytes.ts';
 
 export const KIND = {
   chain: 0x00,

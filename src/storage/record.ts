@@ -8,10 +8,11 @@
  * member that creates the entry encodes it once, for the logs of all members.
  */
 import { crc32 } from 'node:zlib';
+import { readU32BE, writeU32BE } from '../base/bytes.ts';
 import { KvorumError, invariant } from '../errors.ts';
 import { pack, unpack } from '../base/msgpack.ts';
 import type { Entry, EntryKind } from '../raft/types.ts';
-import { readU32BE, readU32LE, readU64LE, writeU32BE, writeU32LE, writeU64LE } from './bytes.ts';
+import { readU32LE, readU64LE, writeU32LE, writeU64LE } from './bytes.ts';
 import { KIND, STATE_PREFIX_BYTES } from './keys.ts';
 
 export const RECORD_VERSION = 1;

@@ -1,6 +1,5 @@
 /** Readiness decides whether this instance can take requests, and says why not. */
-import { Gauge } from 'prom-client';
-
+import { LiveMetrics } from '../../base/live-metrics.ts';
 import { within } from '../../client/environment.ts';
 import type { ShardCheck } from '../../client/index.ts';
 import { messageOf } from '../../errors.ts';
@@ -39,27 +38,16 @@ export class Readiness {
   constructor(context: KitContext, cells: readonly KitContext[] = [context], registry = context.metrics.registry) {
     this.#context = context;
     this.#cells = cells;
-    const shards = new Gauge({
-      name: 'kvorum_kit_shards',
-      help: 'Shards that this instance works on',
-      registers: [],
-      collect() {
-        this.set(cells.reduce((sum, { instance }) => sum + (instance?.owned.length ?? 0), 0));
-      },
+    const metrics = new LiveMetrics(registry);
+    metrics.gauge('kvorum_kit_shards', 'Shards that this instance works on', () =>
+      cells.reduce((sum, { instance }) => sum + (instance?.owned.length ?? 0), 0),
+    );
+    const help = '1 while this instance has a lease in a cell; only for a service on several cells';
+    metrics.gauges('kvorum_kit_cell_up', help, ['cell'], (report) => {
+      for (const { cell, instance } of cells) {
+        if (cell !== undefined) report({ cell: cell.index }, Number(instance?.isAlive === true));
+      }
     });
-    const up = new Gauge({
-      name: 'kvorum_kit_cell_up',
-      help: '1 while this instance has a lease in a cell; only for a service on several cells',
-      labelNames: ['cell'] as const,
-      registers: [],
-      collect() {
-        for (const { cell, instance } of cells) {
-          if (cell !== undefined) this.set({ cell: cell.index }, Number(instance?.isAlive === true));
-        }
-      },
-    });
-    registry.registerMetric(shards);
-    registry.registerMetric(up);
   }
 
   /** Check by which the instance withdraws from its shards. Undefined without a database. */

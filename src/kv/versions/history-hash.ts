@@ -6,7 +6,7 @@
  * all later ones. The compacted revision is known only at the end, so the hashes of superseded
  * versions are kept apart until then.
  */
-import { mix32, xxh32 } from '../checksum.ts';
+import { hashOfBytes, mix32 } from '../checksum.ts';
 import { keyToBytes, textToKey } from '../keys.ts';
 import type { DraftSource } from '../nested/draft.ts';
 import type { ByteKey, KvEntry } from '../types.ts';
@@ -71,8 +71,4 @@ function isOlder(a: KeyVersion, b: KeyVersion): boolean {
 function hashOf({ key, value, createRevision, modRevision, version, lease, contentType }: KvEntry): number {
   const head = textToKey(JSON.stringify([createRevision, modRevision, version, lease, contentType]));
   return hashOfBytes(value, hashOfBytes(keyToBytes(head + key), 0));
-}
-
-function hashOfBytes(bytes: Uint8Array, seed: number): number {
-  return xxh32(new DataView(bytes.buffer, bytes.byteOffset, bytes.length), 0, bytes.length, seed);
 }

@@ -17,7 +17,7 @@ import { mix32, xxh32 } from '../checksum.ts';
 import type { KeyIndex } from './key-index.ts';
 import type { KeyVersion } from './key-version.ts';
 import { ValueCache, type ValueCopier } from './value-cache.ts';
-import { RecordReader, RecordWriter, historyKey } from '../record.ts';
+import { corrupt, RecordReader, RecordWriter, historyKey } from '../record.ts';
 import { inParts, workOfRecord, type Sliced, type WorkMeter } from '../slices.ts';
 import type { ByteKey, Change, ChangeVisitor, KvEntry, RecordView } from '../types.ts';
 
@@ -247,10 +247,10 @@ export class History {
     try {
       const record = this.#view.get(key);
       if (record === undefined && version === null && revision === EMPTY_REVISION && subOperation === 0) return false;
-      if (record === undefined) throw damaged(revision, subOperation, 'is missing');
+      if (record === undefined) throw corrupt(revision, subOperation, 'is missing');
       this.#reader.read(revision, subOperation, record);
       if (version === null || version.headHash === this.#reader.headHash) return true;
-      throw damaged(revision, subOperation, 'is not the one that was written');
+      throw corrupt(revision, subOperation, 'is not the one that was written');
     } catch (error) {
       if (KvorumError.is(error, 'ERR_CORRUPT')) this.#view.damaged?.(key, error, version?.key);
       throw error;
@@ -433,8 +433,4 @@ function liveCostOf(version: KeyVersion | null): number {
 function entryOf(version: KeyVersion, value: Uint8Array, contentType: string | null): KvEntry {
   const { key, createRevision, modRevision, lease } = version;
   return { key, value, createRevision, modRevision, version: version.version, lease, contentType };
-}
-
-function damaged(revision: number, subOperation: number, what: string): KvorumError {
-  return new KvorumError('ERR_CORRUPT', `The history record of revision ${revision}.${subOperation} ${what}`);
 }

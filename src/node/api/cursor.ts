@@ -2,6 +2,7 @@
  * Cursors of lists, opaque to users. A cursor pins a revision, and holds the position and the total
  * count of the first page.
  */
+import { isCount } from '../../base/count.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ByteKey } from '../../kv/types.ts';
 
@@ -34,7 +35,6 @@ export function decodeCursor(text: string): Cursor {
   }
   if (!Array.isArray(fields) || fields.length !== 6 || fields[0] !== VERSION) throw bad();
   const [, revision, count, after, start, end] = fields as unknown[];
-  const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0;
   const isKey = (value: unknown): value is string => typeof value === 'string' && /^[\u0000-\u00ff]*$/u.test(value);
   if (!isCount(revision) || !isCount(count) || !isKey(after) || !isKey(start) || !(end === null || isKey(end))) {
     throw bad();

@@ -1,21 +1,13 @@
-/**
- * Metrics of the DHT, for nodes and agents. They are read from live state when they are scraped.
- */
-import { Counter, Gauge, type Registry } from 'prom-client';
-import type { DhtStats, DhtRefusal } from '../../dht/index.ts';
+/** Metrics of the DHT, for nodes and agents. */
+import type { Registry } from 'prom-client';
+import { LiveMetrics } from '../../base/live-metrics.ts';
+import { STORE_REFUSALS, type DhtStats, type DhtRefusal } from '../../dht/index.ts';
 import type { DhtDriver } from './driver.ts';
 import type { MovedPeers } from './moved-peers.ts';
 import { OBJECTIONS } from './rules.ts';
 
 const REFUSALS: readonly DhtRefusal[] = [
-  'too-large',
-  'expired',
-  'too-far-ahead',
-  'bad-signature',
-  'older',
-  'not-accepted',
-  'peer-limit',
-  'full',
+  ...STORE_REFUSALS,
   'forged-contact',
   'unsolicited',
   'wrong-answer',
@@ -26,9 +18,9 @@ const REFUSALS: readonly DhtRefusal[] = [
 
 /** Registers the metrics, named `kvorum_dht_…`. */
 export function registerDhtMetrics(registry: Registry, driver: DhtDriver, moved: MovedPeers): void {
-  const registers = [registry];
+  const metrics = new LiveMetrics(registry);
   const gauge = (name: string, help: string, value: (stats: DhtStats) => number): void => {
-    const metric: Gauge = new Gauge({ name, help, registers, collect: () => metric.set(value(driver.stats())) });
+    metrics.gauge(name, help, () => value(driver.stats()));
   };
   gauge('kvorum_dht_joined', '1: somebody has answered, and not everybody is silent since.', ({ joined }) =>
     joined ? 1 : 0,
@@ -39,16 +31,10 @@ export function registerDhtMetrics(registry: Registry, driver: DhtDriver, moved:
   gauge('kvorum_dht_queries', 'Queries under way.', ({ queries, upkeepQueries }) => queries + upkeepQueries);
   gauge('kvorum_dht_pending_requests', 'Requests without an answer yet.', ({ pendingRequests }) => pendingRequests);
   const kept = (name: string, help: string, of: (stats: DhtStats) => readonly [number, number]): void => {
-    const metric: Gauge = new Gauge({
-      name,
-      help,
-      labelNames: ['kind'],
-      registers,
-      collect: () => {
-        const [value, provider] = of(driver.stats());
-        metric.set({ kind: 'value' }, value);
-        metric.set({ kind: 'provider' }, provider);
-      },
+    metrics.gauges(name, help, ['kind'], (report) => {
+      const [value, provider] = of(driver.stats());
+      report({ kind: 'value' }, value);
+      report({ kind: 'provider' }, provider);
     });
   };
   kept('kvorum_dht_records', 'Records kept for others and for itself.', ({ records, providers }) => [
@@ -61,15 +47,7 @@ export function registerDhtMetrics(registry: Registry, driver: DhtDriver, moved:
   ]);
 
   const total = (name: string, help: string, value: (stats: DhtStats) => number): void => {
-    const metric: Counter = new Counter({
-      name,
-      help,
-      registers,
-      collect: () => {
-        metric.reset();
-        metric.inc(value(driver.stats()));
-      },
-    });
+    metrics.total(name, help, () => value(driver.stats()));
   };
   total('kvorum_dht_requests_total', 'Requests sent.', ({ requestsSent }) => requestsSent);
   total('kvorum_dht_answers_total', 'Answers to requests of others.', ({ answersSent }) => answersSent);
@@ -80,15 +58,8 @@ export function registerDhtMetrics(registry: Registry, driver: DhtDriver, moved:
   total('kvorum_dht_moved_total', 'Peers dialled where the DHT said that they are.', () => moved.found);
 
   const reasons = (name: string, help: string, of: () => Readonly<Record<string, number>>): void => {
-    const metric: Counter = new Counter({
-      name,
-      help,
-      labelNames: ['reason'],
-      registers,
-      collect: () => {
-        metric.reset();
-        for (const [reason, count] of Object.entries(of())) metric.inc({ reason }, count);
-      },
+    metrics.totals(name, help, ['reason'], (report) => {
+      for (const [reason, count] of Object.entries(of())) report({ reason }, count);
     });
   };
   // Every reason has a series, because an alert on a missing series never fires.

@@ -24,7 +24,6 @@ import type {
   SendEffect,
 } from '../../gossip/index.ts';
 import type { Store } from '../../storage/types.ts';
-import type { Channel } from '../../transport/types.ts';
 import { DueTimer } from '../platform/due-timer.ts';
 import type { Environment } from '../platform/env.ts';
 import type { LinkPool } from '../peers/links.ts';
@@ -32,8 +31,6 @@ import type { NodeContext } from '../peers/node-context.ts';
 import { Signatures } from '../platform/signatures.ts';
 import { decodeGossip, encodeGossip } from './frames.ts';
 import { loadRemembered, stageRemembered } from './remembered.ts';
-
-export type GossipChannel = Extract<Channel, 'ping' | 'gossip'>;
 
 export interface Contact {
   readonly peerId: PeerId;

@@ -2,7 +2,8 @@
  * Messages by which members exchange the loads of shards. They need version 3 of the protocol
  * between peers, because an older node closes the link for an unknown frame.
  */
-import { FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
+import { isCount } from '../../base/count.ts';
+import { FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 
 /** First version of the protocol with these messages. */
 export const LOADS_PROTOCOL = 3;

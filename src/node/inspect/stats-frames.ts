@@ -2,7 +2,8 @@
  * Messages by which members exchange their load. They need version 2 of the protocol between peers,
  * because an older node closes the link for an unknown frame.
  */
-import { FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
+import { isCount } from '../../base/count.ts';
+import { FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 import { STATS_COLUMNS } from '../../api/inspect.ts';
 import type { RequestRate } from '../../api/request-rates.ts';
 import type { ReportedStatus } from './member-status.ts';

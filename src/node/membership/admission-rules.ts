@@ -27,12 +27,6 @@ export interface AdmissionContext {
 }
 
 /**
- * `Hello.extra.lastIndex`: for each group, the last index in the peer's log. Without it, only the
- * boot epoch shows the age of a data directory.
- */
-export type LastIndexes = Readonly<Record<string, number>>;
-
-/**
  * Refuses a member, or a node that wants to become a member, whose software does not support the
  * feature level of the cluster: it would stop at the first command that it does not know. Nodes of
  * the first release treat this error code as final.
@@ -128,6 +122,10 @@ function checkAge(remembered: PeerRecord | undefined, hello: Hello): AdmissionRe
   return oldCopy(hello.name, `entry ${last} of group ${group}`, `entry ${index}, which it had acknowledged`);
 }
 
+/**
+ * `Hello.extra.lastIndex` has, for each group, the last index in the peer's log. Without it, only
+ * the boot epoch shows the age of a data directory.
+ */
 function missingEntry({ indexes }: PeerRecord, hello: Hello): { group: string; last: number; index: number } | null {
   const given = hello.extra['lastIndex'];
   if (typeof given !== 'object' || given === null) return null;

@@ -3,13 +3,14 @@
  * that a member needs. They travel on the `client` channel of an admitted connection. The request
  * is for the node at the other end of the connection, so no peer can have another node added.
  */
+import { isCount } from '../../base/count.ts';
 import type { KvorumError } from '../../errors.ts';
 import { isAddress } from '../../transport/address.ts';
 import type { Hello, JoinRole } from '../../transport/types.ts';
 import type { MemberRecord } from '../../machine/types.ts';
 import type { ClusterMap } from '../platform/cluster-map.ts';
 import { parseClusterMap } from '../platform/cluster-map.ts';
-import { decodeError, FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
+import { decodeError, FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 
 export type { JoinRole } from '../../transport/types.ts';
 

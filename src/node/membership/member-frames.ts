@@ -3,10 +3,11 @@
  * the result. `bootEpoch` is that of the requesting node: a result for an earlier process of it is
  * dropped.
  */
+import { isCount } from '../../base/count.ts';
 import type { KvorumError } from '../../errors.ts';
 import type { NodeId } from '../../raft/types.ts';
 import { isU64 } from '../../transport/handshake/hello.ts';
-import { decodeError, FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
+import { decodeError, FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 import type { Newcomer } from './change-plan.ts';
 import type { MemberAnswer } from '../../api/members.ts';
 

@@ -5,11 +5,12 @@
  * A member names its time in its Hello, and again in a frame when its clock jumps. Members of
  * earlier releases name none, so their clocks are unknown.
  */
+import { isCount } from '../../base/count.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Hello, Transport } from '../../transport/types.ts';
 import { CLOCK_TOLERANCE_MS } from '../platform/clock-watch.ts';
 import type { Environment } from '../platform/env.ts';
-import { FRAME, isCount, malformedFrame, packFrame, unpackBody } from './frame-kinds.ts';
+import { FRAME, malformedFrame, packFrame, unpackBody } from './frame-kinds.ts';
 
 /** Interval of frames without a jump. They correct drift, and replace a frame that came late. */
 const SEND_EVERY_MS = 30_000;

@@ -50,10 +50,6 @@ export function unpackBody(bytes: Uint8Array, what: string): unknown[] {
   return body as unknown[];
 }
 
-export function isCount(value: unknown): value is number {
-  return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
-}
-
 /**
  * Decodes an error that was sent as [code, message, outcome, details]. The unknown code of a newer
  * node becomes ERR_INTERNAL.

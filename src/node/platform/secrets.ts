@@ -8,9 +8,6 @@ import { KvorumError } from '../../errors.ts';
 import { cleanText, trimText } from '../../base/outside-text.ts';
 import type { Credential } from '../../transport/types.ts';
 
-/** Secrets of a node: a text, a list, or a function that is called again for each handshake. */
-export type SecretOption = string | readonly string[] | (() => string | readonly string[]);
-
 export type SecretCredential = Extract<Credential, { readonly secret: string }>;
 
 /** The old secret, the new one, and two more for changes that overlap. */

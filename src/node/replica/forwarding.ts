@@ -5,10 +5,11 @@
  * `bootEpoch` is that of the asking process. After a restart the epoch differs, and late answers
  * are dropped.
  */
+import { isCount } from '../../base/count.ts';
 import { KvorumError } from '../../errors.ts';
 import { decodeResult, encodeResult } from '../../machine/result.ts';
 import type { CommandResult } from '../../machine/types.ts';
-import { decodeError, FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
+import { decodeError, FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 
 export interface ProposeFrame {
   readonly group: number;

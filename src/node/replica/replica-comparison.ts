@@ -8,9 +8,10 @@
  * have the same last entry, and one asks the others for their digests there: after the last entry,
  * after its start, and now and then.
  */
+import { isCount } from '../../base/count.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { NodeId } from '../../raft/types.ts';
-import { FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
+import { FRAME, malformedFrame, packFrame, unpackBody } from '../peers/frame-kinds.ts';
 import { REPAIR_PROTOCOL } from './repair/repairer.ts';
 
 /** Earlier releases take digests only at the multiples of this index. */

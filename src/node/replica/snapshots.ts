@@ -21,12 +21,13 @@
  * member that asks for a repair. The sender verifies what it reads, and withholds the last chunk of
  * a damaged state.
  */
+import { isCount } from '../../base/count.ts';
 import { KvorumError } from '../../errors.ts';
 import { pack } from '../../base/msgpack.ts';
 import type { GroupId, NodeId, SnapshotMeta } from '../../raft/types.ts';
 import { isShortage } from '../../storage/shortage.ts';
 import type { SnapshotReceiver, StateRecord, StateSnapshot, StateStore } from '../../storage/types.ts';
-import { isCount, malformedFrame, unpackBody } from '../peers/frame-kinds.ts';
+import { malformedFrame, unpackBody } from '../peers/frame-kinds.ts';
 import { ChunkWindow } from './chunk-window.ts';
 import { verified } from './repair/verified-snapshot.ts';
 

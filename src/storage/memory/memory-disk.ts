@@ -207,11 +207,6 @@ export class MemoryDisk {
     return files?.copy((write) => this.#startLog(write)) ?? null;
   }
 
-  /** Moves the log into files of its own, as the upgrade to data format 3 does. */
-  separateLog(files: MemoryLogFiles): void {
-    this.#logFiles = files;
-  }
-
   /**
    * Returns the engine of a store on this disk. All data on the disk counts as synced from then on.
    */

@@ -43,6 +43,7 @@
  * identifies the connection: both sides use it to choose between duplicate connections.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto';
+import { isCount } from '../../base/count.ts';
 import { accessTokenText } from './access-token.ts';
 import { base64url, bytesOfBase64url, checkClaims, checkRole } from './join-token.ts';
 import { MAX_CLAIMS_BYTES, MAX_CONTROL_BYTES } from '../limits.ts';
@@ -197,7 +198,7 @@ export class Handshake {
     const nonce = bytesOf(message['nonce']);
     if (nonce?.byteLength !== NONCE_BYTES) return this.#malformed('nonce');
     const { number } = message;
-    if (!isNumber(number)) return this.#malformed('number');
+    if (!isCount(number)) return this.#malformed('number');
     const claims = claimsOf(message['claims']);
     if (claims === undefined) return this.#malformed('claims');
     const accessClaims = claimsOf(message['accessClaims']);
@@ -400,10 +401,6 @@ function claimed(isAgentKey: boolean, claims: Uint8Array | null, accessClaims: U
 
 const SECRET: PeerCredential = { type: 'secret' };
 const AGENT_KEY: PeerCredential = { type: 'agentKey' };
-
-function isNumber(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
-}
 
 function bytesOf(value: unknown): Buffer | undefined {
   return typeof value === 'string' && value.length <= 100 ? Buffer.from(value, 'base64') : undefined;

@@ -2,6 +2,7 @@
  * Parses a Hello received from a peer: the type and size of every field are checked before it is
  * used.
  */
+import { isCount } from '../../base/count.ts';
 import type { Hello } from '../types.ts';
 
 const U64_MAX = 2n ** 64n - 1n;
@@ -13,10 +14,6 @@ export function isU64(value: unknown): value is string {
 
 function isText(value: unknown, maxLength: number): value is string {
   return typeof value === 'string' && value.length <= maxLength;
-}
-
-function isCount(value: unknown): value is number {
-  return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
 }
 
 /** Parses a Hello; returns undefined if `value` is not one. */

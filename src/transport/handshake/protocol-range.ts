@@ -2,6 +2,7 @@
  * Versions of the wire format between peers. A node supports a range of versions, and two peers use
  * the newest version that both support. So a cluster can be upgraded one node at a time.
  */
+import { isCount } from '../../base/count.ts';
 import type { Hello } from '../types.ts';
 
 export type ProtocolRange = readonly [oldest: number, newest: number];
@@ -24,7 +25,7 @@ export function protocolRangeOf({ protocol, extra }: Pick<Hello, 'protocol' | 'e
   const given = extra['protocols'];
   if (!Array.isArray(given) || given.length !== 2) return [protocol, protocol];
   const [oldest, newest] = given as unknown[];
-  return isVersion(oldest) && isVersion(newest) && oldest <= newest ? [oldest, newest] : [protocol, protocol];
+  return isCount(oldest) && isCount(newest) && oldest <= newest ? [oldest, newest] : [protocol, protocol];
 }
 
 /**
@@ -35,8 +36,4 @@ export function protocolWith(hello: Pick<Hello, 'protocol' | 'extra'>, own = PRO
   const theirs = protocolRangeOf(hello);
   const newest = Math.min(own[1], theirs[1]);
   return newest >= Math.max(own[0], theirs[0]) ? newest : null;
-}
-
-function isVersion(value: unknown): value is number {
-  return typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
 }

@@ -8,6 +8,7 @@
  * gets all data.
  */
 import type { Connection, Stream } from '@libp2p/interface';
+import { readU32BE } from '../../base/bytes.ts';
 import { isFlowing, isMuxed, isWritable, muxerOf } from './stream-internals.ts';
 import type { Bytes, Muxer, MuxedStream } from './stream-internals.ts';
 
@@ -89,10 +90,10 @@ export class DirectPath {
   #split({ maConn: encrypted, decoder }: Muxer, bytes: Uint8Array): void {
     let at = 0;
     // Version, type and flags of a plain data frame are all zero.
-    while (bytes.length - at >= HEADER_BYTES && readU32(bytes, at) === 0) {
+    while (bytes.length - at >= HEADER_BYTES && readU32BE(bytes, at) === 0) {
       if (decoder.buffer.byteLength > 0 || !isFlowing(encrypted)) break;
-      const reader = this.#readers.get(readU32(bytes, at + 4));
-      const length = readU32(bytes, at + 8);
+      const reader = this.#readers.get(readU32BE(bytes, at + 4));
+      const length = readU32BE(bytes, at + 8);
       const end = at + HEADER_BYTES + length;
       if (reader === undefined || end > bytes.length) break;
       const { stream } = reader;
@@ -104,8 +105,4 @@ export class DirectPath {
     }
     if (at < bytes.length) encrypted.onData(bytes.subarray(at));
   }
-}
-
-function readU32(bytes: Uint8Array, at: number): number {
-  return bytes[at]! * 2 ** 24 + ((bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!);
 }

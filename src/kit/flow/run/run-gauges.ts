@@ -1,6 +1,7 @@
 /** Gauges of the unfinished runs of an instance. A request for the metrics computes them. */
 import { Gauge } from 'prom-client';
 
+import { LiveMetrics } from '../../../base/live-metrics.ts';
 import type { KitContext } from '../../types.ts';
 
 /** Run that does more than wait, or that should. */
@@ -20,13 +21,11 @@ export function registerRunGauges(
   shards: () => Iterable<{ activeRuns(): Iterable<ActiveRun> }>,
   copies: { readonly uncopied: number } | undefined,
 ): void {
-  const uncopied: Gauge = new Gauge({
-    name: 'kvorum_kit_uncopied_runs',
-    help: 'Runs that have gone on although the database lacks their last commits',
-    registers: [],
-    collect: () => uncopied.set(copies?.uncopied ?? 0),
-  });
-  metrics.registry.registerMetric(uncopied);
+  new LiveMetrics(metrics.registry).gauge(
+    'kvorum_kit_uncopied_runs',
+    'Runs that have gone on although the database lacks their last commits',
+    () => copies?.uncopied ?? 0,
+  );
   const register = (name: string, help: string, collect: (gauge: Gauge<'flow'>) => void): void => {
     const gauge = new Gauge({
       name: `kvorum_kit_${name}`,

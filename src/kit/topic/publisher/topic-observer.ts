@@ -3,8 +3,7 @@
  * topics are. A subscriber that is down cannot report that, and a full topic stops all others. It
  * works on the owner of shard 0 of the publishing service.
  */
-import { Gauge } from 'prom-client';
-
+import { LiveMetrics } from '../../../base/live-metrics.ts';
 import type { Shard } from '../../../client/index.ts';
 import { pause } from '../../../client/environment.ts';
 import type { KitContext, ShardWork } from '../../types.ts';
@@ -82,36 +81,23 @@ export function registerTopicGauges(
   { metrics }: Pick<KitContext, 'metrics'>,
   observers: Iterable<Pick<TopicObserver, 'topics'>>,
 ): void {
-  const register = <Label extends string>(
-    name: string,
-    help: string,
-    labelNames: readonly Label[],
-    set: (gauge: Gauge<Label>, topic: string, state: ObservedTopic) => void,
-  ): void => {
-    const gauge = new Gauge({
-      name: `kvorum_kit_${name}`,
-      help,
-      labelNames,
-      registers: [],
-      collect() {
-        this.reset();
-        for (const { topics } of observers) for (const [topic, state] of topics) set(this, topic, state);
-      },
-    });
-    metrics.registry.registerMetric(gauge);
-  };
-  register(
-    'subscriber_lag_seconds',
+  const live = new LiveMetrics(metrics.registry);
+  const observed = (): [string, ObservedTopic][] => [...observers].flatMap(({ topics }) => [...topics]);
+  live.gauges(
+    'kvorum_kit_subscriber_lag_seconds',
     'Age of the oldest event that waits for a subscriber, as the publisher of the topic sees it',
     ['topic', 'subscriber'],
-    (gauge, topic, { lags }) => {
-      for (const [subscriber, lag] of lags) gauge.set({ topic, subscriber }, lag);
+    (report) => {
+      for (const [topic, { lags }] of observed())
+        for (const [subscriber, lag] of lags) report({ topic, subscriber }, lag);
     },
   );
-  register(
-    'topic_fill_ratio',
+  live.gauges(
+    'kvorum_kit_topic_fill_ratio',
     'Share of the limit of waiting events that a topic uses: 1 if it is full',
     ['topic'],
-    (gauge, topic, { fill }) => gauge.set({ topic }, fill),
+    (report) => {
+      for (const [topic, { fill }] of observed()) report({ topic }, fill);
+    },
   );
 }

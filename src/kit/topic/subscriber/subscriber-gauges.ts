@@ -1,6 +1,5 @@
 /** Gauges of the subscriptions of an instance. A request for the metrics computes them. */
-import { Gauge } from 'prom-client';
-
+import { LiveMetrics } from '../../../base/live-metrics.ts';
 import type { KitContext } from '../../types.ts';
 
 interface ObservedSubscriber {
@@ -13,28 +12,23 @@ interface ObservedSubscriber {
 
 /** `subscribers`: one for each owned shard of each topic. */
 export function registerGauges({ metrics, environment }: KitContext, subscribers: Iterable<ObservedSubscriber>): void {
-  const register = (name: string, help: string, collect: (gauge: Gauge<'topic'>) => void): void => {
-    const gauge = new Gauge({
-      name: `kvorum_kit_${name}`,
-      help,
-      labelNames: ['topic'] as const,
-      registers: [],
-      collect() {
-        this.reset();
-        collect(this);
-      },
-    });
-    metrics.registry.registerMetric(gauge);
-  };
-  register('lag_seconds', 'Age of the oldest event that waits for its first attempt', (gauge) => {
-    const now = environment.wallNow();
-    const lags = new Map<string, number>();
-    for (const { topic, oldestAt } of subscribers) {
-      lags.set(topic, Math.max(lags.get(topic) ?? 0, (now - (oldestAt ?? now)) / 1000));
-    }
-    for (const [topic, lag] of lags) gauge.set({ topic }, lag);
-  });
-  register('parked_events', 'Parked events, with those that wait behind them', (gauge) => {
-    for (const { topic, parkedCount } of subscribers) gauge.inc({ topic }, parkedCount);
+  const live = new LiveMetrics(metrics.registry);
+  live.gauges(
+    'kvorum_kit_lag_seconds',
+    'Age of the oldest event that waits for its first attempt',
+    ['topic'],
+    (report) => {
+      const now = environment.wallNow();
+      const lags = new Map<string, number>();
+      for (const { topic, oldestAt } of subscribers) {
+        lags.set(topic, Math.max(lags.get(topic) ?? 0, (now - (oldestAt ?? now)) / 1000));
+      }
+      for (const [topic, lag] of lags) report({ topic }, lag);
+    },
+  );
+  live.gauges('kvorum_kit_parked_events', 'Parked events, with those that wait behind them', ['topic'], (report) => {
+    const counts = new Map<string, number>();
+    for (const { topic, parkedCount } of subscribers) counts.set(topic, (counts.get(topic) ?? 0) + parkedCount);
+    for (const [topic, count] of counts) report({ topic }, count);
   });
 }

@@ -2,6 +2,7 @@
 import { statfsSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
 import { Gauge, type Registry } from 'prom-client';
+import { LiveMetrics } from '../../../base/live-metrics.ts';
 import { maxOpenFiles } from './open-files.ts';
 
 /** Longest wait of a scrape for the free space. A disk that hangs must not silence all metrics. */
@@ -62,13 +63,8 @@ export function registerMachineMetrics(registry: Registry, dataDir: string): voi
     registers,
     collect,
   });
-  const clock: Gauge = new Gauge({
-    name: 'kvorum_clock_seconds',
-    help: 'Time of the machine, in seconds since 1970.',
-    registers,
-    collect: () => clock.set(Date.now() / 1000),
-  });
+  const metrics = new LiveMetrics(registry);
+  metrics.gauge('kvorum_clock_seconds', 'Time of the machine, in seconds since 1970.', () => Date.now() / 1000);
   const limit = maxOpenFiles();
-  if (limit === null) return;
-  new Gauge({ name: 'kvorum_max_open_files', help: 'Files that the process may open.', registers }).set(limit);
+  if (limit !== null) metrics.gauge('kvorum_max_open_files', 'Files that the process may open.', () => limit);
 }

@@ -1,7 +1,8 @@
 /** Frames with which voters measure their round trips, and tell each other their times. */
 import { SICKNESSES, type Sickness } from '../../../api/members.ts';
+import { isCount } from '../../../base/count.ts';
 import type { NodeId } from '../../../raft/types.ts';
-import { FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
+import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
 import type { LastHandover } from './handover-brake.ts';
 import type { HostReport } from './leader-choice.ts';
 import type { Spread } from './worst-times.ts';

@@ -9,9 +9,10 @@
  * ```
  */
 import type { Logger } from '../../../api/kvorum-node.ts';
+import { isCount } from '../../../base/count.ts';
 import { KvorumError, messageOf } from '../../../errors.ts';
 import type { NodeId } from '../../../raft/types.ts';
-import { FRAME, isCount, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
+import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
 import type { Replica } from '../replica.ts';
 import { STANDINGS, type Standing } from './state-trust.ts';
 
