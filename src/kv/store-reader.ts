@@ -248,7 +248,7 @@ export class StoreReader {
       walk: (range, visit) => this.#walk(range, visit),
       meter: this.meter,
       count: (range) => this.#count(range),
-      entry: (version) => this.history.entry(version),
+      entry: (version, copier) => this.history.entry(version, copier),
     };
   }
 

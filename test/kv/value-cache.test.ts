@@ -1,9 +1,11 @@
 import { expect, test, vi } from 'vitest';
+import { finish } from '../../src/kv/slices.ts';
 import { KeyVersion } from '../../src/kv/versions/key-version.ts';
 import { ValueCache, ValueCopier } from '../../src/kv/versions/value-cache.ts';
 import type { KvEntry } from '../../src/kv/types.ts';
 import * as fc from '../support/property.ts';
 import { text } from './memory-view.ts';
+import { range, txn } from './nested/steps.ts';
 import { storeOf } from './store-of.ts';
 
 const KIB = 1024;
@@ -75,4 +77,18 @@ test('a second list reads no record, and a caller that changes its values harms 
     ['second', null],
   ]);
   expect(get).not.toHaveBeenCalled();
+});
+
+test.each(['list', 'transaction'])('the small values of a %s share few buffers, cached or not', (kind) => {
+  const { store, put } = storeOf();
+  const values = Array.from({ length: 1000 }, (_, at) => String(at).padStart(100, '0'));
+  for (const value of values) put(value, value);
+  for (const pass of ['from the disk', 'from the cache']) {
+    const answer = kind === 'list' ? store.range(ALL) : finish(store.readNested(txn([range(ALL)])));
+    const { entries } = ('responses' in answer ? answer.responses[0] : answer) as {
+      readonly entries: readonly KvEntry[];
+    };
+    expect(entries.map(({ value }) => text(value))).toEqual(values);
+    expect(new Set(entries.map(({ value }) => value.buffer)).size, pass).toBeLessThanOrEqual(12);
+  }
 });

@@ -8,6 +8,7 @@ import { Sorter, type Sliced, type WorkMeter } from '../slices.ts';
 import { MAX_TXN_ANSWER_BYTES } from '../txn.ts';
 import type { ByteKey, KeyEntry, KeyRange, KvEntry } from '../types.ts';
 import { type KeyVersion, versionAt } from '../versions/key-version.ts';
+import { ValueCopier } from '../versions/value-cache.ts';
 
 /** Size counted for each entry of an answer, besides its key, value and content type. */
 const ENTRY_BYTES = 64;
@@ -28,7 +29,7 @@ export interface DraftSource {
   walk(range: KeyRange, visit: (latest: KeyVersion) => boolean): Sliced<void>;
   readonly meter: WorkMeter;
   count(range: KeyRange): number;
-  entry(version: KeyVersion): KvEntry;
+  entry(version: KeyVersion, copier?: ValueCopier): KvEntry;
 }
 
 /** Version of a key that exists: in the store, or written by an earlier step. */
@@ -49,6 +50,7 @@ export class Draft {
   /** Keys whose stored version is superseded. */
   readonly #written = new Set<ByteKey>();
   readonly #puts = new Map<ByteKey, KvEntry>();
+  readonly #copier = new ValueCopier();
   #work = 0;
   #answerBytes = 0;
 
@@ -135,7 +137,7 @@ export class Draft {
   /** Reads an entry for the answer. */
   answer(version: DraftVersion): KvEntry {
     this.#addToAnswer(ENTRY_BYTES + version.key.length + sizeOf(version));
-    const entry = this.#entryOf(version);
+    const entry = this.#entryOf(version, this.#copier);
     // A character has at most three bytes in UTF-8.
     this.#addToAnswer(3 * (entry.contentType?.length ?? 0));
     return entry;
@@ -161,8 +163,8 @@ export class Draft {
     throw tooLarge(`the answer would have more than ${MAX_TXN_ANSWER_BYTES} bytes`, MAX_TXN_ANSWER_BYTES);
   }
 
-  #entryOf(version: DraftVersion): KvEntry {
-    return 'value' in version ? version : this.#source.entry(version);
+  #entryOf(version: DraftVersion, copier?: ValueCopier): KvEntry {
+    return 'value' in version ? version : this.#source.entry(version, copier);
   }
 }
 

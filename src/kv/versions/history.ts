@@ -30,6 +30,8 @@ const VERSION_BYTES = 64;
 const PRUNE_FROM = 1024;
 /** Limits the remembered keys of dropped deletions, and with it the work of `deletedAt`. */
 const MAX_DELETED_KEYS = 1000;
+/** Size from which a value stays in the buffer of its record, which then adds little to it. */
+const OWN_BUFFER_BYTES = 1024;
 const NO_VALUE = new Uint8Array(0);
 
 /**
@@ -125,13 +127,15 @@ export class History {
    * if the record is damaged or missing.
    */
   entry(version: KeyVersion, copier?: ValueCopier): KvEntry {
+    const { size } = version;
     const cached = this.#cache.find(version);
     if (cached === undefined) {
       const entry = this.storedEntry(version);
-      this.#cache.add(version, entry.value, entry.contentType);
-      return entry;
+      const { value: bytes, contentType } = entry;
+      this.#cache.add(version, bytes, contentType);
+      if (copier === undefined || size >= OWN_BUFFER_BYTES) return entry;
+      return entryOf(version, copier.copy({ bytes, at: 0, contentType }, size), contentType);
     }
-    const { size } = version;
     // The same work on all replicas, whatever their caches have.
     this.#meter.total += workOfRecord(size);
     const value = copier?.copy(cached, size) ?? cached.bytes.slice(cached.at, cached.at + size);

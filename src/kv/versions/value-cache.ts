@@ -99,27 +99,32 @@ export class ValueCache {
   }
 }
 
-/** ValueCopier copies the cached values of one answer into few buffers, which they share. */
+/**
+ * ValueCopier copies the small values of one answer into few buffers, which they share. A buffer of
+ * its own would cost a value several hundred bytes that the memory budget does not count.
+ */
 export class ValueCopier {
   #buffer: ArrayBuffer | null = null;
   #used = 0;
-  #bytesLeft: number;
+  #copiedBytes = 0;
+  readonly #allBytes: number | undefined;
 
-  /** `bytes`: size of all values of the answer. */
-  constructor(bytes: number) {
-    this.#bytesLeft = bytes;
+  /** `allBytes`: size of all values of the answer. If it is unknown, the buffers double in size. */
+  constructor(allBytes?: number) {
+    this.#allBytes = allBytes;
   }
 
   copy({ bytes, at }: CachedValue, size: number): Uint8Array {
     if (this.#buffer === null || this.#used + size > this.#buffer.byteLength) {
+      const expected = this.#allBytes === undefined ? this.#copiedBytes : this.#allBytes - this.#copiedBytes;
       // A caller that keeps one value keeps its whole buffer.
-      this.#buffer = new ArrayBuffer(Math.max(size, Math.min(this.#bytesLeft, SEGMENT_BYTES)));
+      this.#buffer = new ArrayBuffer(Math.max(size, Math.min(expected, SEGMENT_BYTES)));
       this.#used = 0;
     }
     const value = new Uint8Array(this.#buffer, this.#used, size);
     value.set(bytes.subarray(at, at + size));
     this.#used += size;
-    this.#bytesLeft -= size;
+    this.#copiedBytes += size;
     return value;
   }
 }
