@@ -59,8 +59,7 @@ async function checkRefusals({ nodes }: Cluster, store: StoreAccess, foreign: Is
   for (const [at, url] of urls.entries()) {
     const read = (as: Issued | null): Promise<string> => post(`${url}/v3/kv/range`, range, authority, as);
     assert.match(await read(client), /"count":"1"/u);
-    assert.match(await read(null), /^closed/u);
-    assert.match(await read(foreign), /^closed/u);
+    for (const as of [null, foreign]) assert.match(await read(as), /"status":401.*needs a valid client certificate/u);
     assert.match(await read(authority.issue('stranger')), /permission denied/u);
     const plain = await fetch(`${nodes[at]!.url}/v3/kv/range`, { method: 'POST', body: JSON.stringify(range) });
     assert.match(await plain.text(), /user name is empty/u);
