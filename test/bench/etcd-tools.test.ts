@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { provideEtcd, provideLoadPrograms } from '../../bench/etcd-tools.ts';
+import { needs } from '../support/needs.ts';
 
 let folder: string;
 beforeEach(() => {
@@ -20,7 +21,7 @@ function script(name: string, command: string): string {
 
 const etcd = (version: string): string => script(`etcd-${version}`, `echo 'etcd Version: ${version}'`);
 
-describe('the etcd of a benchmark', () => {
+describe('the etcd of a benchmark', needs('posix'), () => {
   it('is the first candidate of version 3.5, without a download', () => {
     const candidates = [join(folder, 'missing'), etcd('3.4.23'), etcd('3.5.16'), etcd('3.5.30')];
     const installer = script('install', `touch '${folder}/fetched'`);

@@ -136,31 +136,27 @@ describe('a late call', () => {
   });
 });
 
-test('under overload, second attempts add at most a tenth to the requests', async () => {
+const SEEDS = Array.from({ length: 24 }, (_, run) => TEST_SEED * 100 + run);
+
+test.each(SEEDS)('under overload, second attempts add at most a tenth to the requests: seed %i', async (seed) => {
   const CALLS = 1500;
-  for (let run = 0; run < 24; run++) {
-    const seed = TEST_SEED * 100 + run;
-    const random = new Random(seed);
-    const made = await warm(random.between(2, 5));
-    const { client, nodes, time } = made;
-    const meanMs = random.pick([300, 700, 1400]);
-    for (const node of nodes) {
-      const batchMs = meanMs * (0.5 + random.float());
-      // Answers come at random times, or together at the end of each batch.
-      const delayMs = run % 2 === 0 ? () => 2 * meanMs * random.float() : () => batchMs - (time.now() % batchMs);
-      node.always('put', delayed(time, delayMs));
-    }
-    const callers = random.pick([1, 10, 100]);
-    const caller = async (): Promise<void> => {
-      for (let call = 0; call < CALLS / callers; call++) await client.put('a', '2');
-    };
-    await time.until(Promise.all(Array.from({ length: callers }, caller)), CALLS * 3000);
-    // Renewals of the session earn attempts too. The calls that follow the last scout pay later.
-    const renewals = nodes.flatMap((node) => node.of('leaseRenew')).length;
-    const most = CALLS + (CALLS + renewals) * 0.04 + 5 + callers;
-    expect(
-      puts(made).reduce((sum, count) => sum + count),
-      `seed ${seed}`,
-    ).toBeLessThanOrEqual(Math.min(most, CALLS * 1.1));
+  const random = new Random(seed);
+  const made = await warm(random.between(2, 5));
+  const { client, nodes, time } = made;
+  const meanMs = random.pick([300, 700, 1400]);
+  for (const node of nodes) {
+    const batchMs = meanMs * (0.5 + random.float());
+    // Answers come at random times, or together at the end of each batch.
+    const delayMs = seed % 2 === 0 ? () => 2 * meanMs * random.float() : () => batchMs - (time.now() % batchMs);
+    node.always('put', delayed(time, delayMs));
   }
+  const callers = random.pick([1, 10, 100]);
+  const caller = async (): Promise<void> => {
+    for (let call = 0; call < CALLS / callers; call++) await client.put('a', '2');
+  };
+  await time.until(Promise.all(Array.from({ length: callers }, caller)), CALLS * 3000);
+  // Renewals of the session earn attempts too. The calls that follow the last scout pay later.
+  const renewals = nodes.flatMap((node) => node.of('leaseRenew')).length;
+  const most = CALLS + (CALLS + renewals) * 0.04 + 5 + callers;
+  expect(puts(made).reduce((sum, count) => sum + count)).toBeLessThanOrEqual(Math.min(most, CALLS * 1.1));
 });

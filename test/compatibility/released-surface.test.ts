@@ -1,11 +1,14 @@
 import { expect, test } from 'vitest';
 
+import { needs, notUnderWine } from '../support/needs.ts';
 import { missingFrom, readReleased, ROOT } from './released.ts';
 import { surfaceOf } from './surface.ts';
 
-test('everything that was released is still there', async () => {
+const compiler = notUnderWine('node_modules has the compiler of TypeScript for Linux only');
+
+test('everything that was released is still there', { ...needs(compiler), timeout: 120_000 }, async () => {
   expect(missingFrom(await surfaceOf(ROOT), readReleased())).toEqual([]);
-}, 120_000);
+});
 
 test('a thing or a part of it that is gone is named', () => {
   const before = new Map([

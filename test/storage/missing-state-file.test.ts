@@ -3,9 +3,11 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
+import { needs } from '../support/needs.ts';
 import { applyTo, bytes, commit, entries, temporaryDirectory } from './harness.ts';
 
-test('a write that finds its directory gone ends the state, and the log goes on', async () => {
+// Windows removes no file that is open.
+test('a write that finds its directory gone ends the state, and the log goes on', needs('posix'), async () => {
   const directory = await temporaryDirectory();
   const store = await openLevelStore({ directory, outlivesState: true });
   onTestFinished(async () => {

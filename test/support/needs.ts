@@ -51,6 +51,11 @@ export function program(name: string): Probed {
   return { name: 'program', obstacle: findProgram(name) === null ? `${name} is not installed` : null };
 }
 
+/** Need of something that `npm run test:windows` lacks. */
+export function notUnderWine(obstacle: string): Probed {
+  return { name: 'wine', obstacle: process.env['IS_WINE'] === undefined ? null : obstacle };
+}
+
 /** CI services set the variable `CI`, and so do `.ci/run` and `.ci/nightly`. */
 export function isCi(): boolean {
   return !['', '0', 'false'].includes(process.env['CI'] ?? '');

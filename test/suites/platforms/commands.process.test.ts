@@ -11,14 +11,12 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
 import { cleanEnvironment, ENTRY, kvorum } from '../../cmd/cli.ts';
 import { Cluster } from '../../integration/cluster.ts';
-import { canRun, needs, type Probed } from '../../support/needs.ts';
+import { canRun, needs, notUnderWine } from '../../support/needs.ts';
 
 // Starts processes, which takes seconds on a busy machine, and longer under Wine.
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });
 const PATIENT = { timeout: 100_000 };
 const IS_WINDOWS = process.platform === 'win32';
-const IS_WINE = process.env['IS_WINE'] !== undefined;
-const notUnderWine = (defect: string): Probed => ({ name: 'wine', obstacle: IS_WINE ? defect : null });
 
 let cluster: Cluster;
 let env: Record<string, string>;
