@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { check, type ModelName, type Operation } from '../../src/checker/index.ts';
+import { seededRandom } from '../integration/random.ts';
 import { bruteForce, STEPS, type Step } from './brute-force.ts';
 import * as random from './random.ts';
 
@@ -57,7 +58,7 @@ describe('the verdict is that of trying every order', () => {
   for (const one of CASES) {
     test(`${one.model}: ${one.name}`, () => {
       const { model, init = null, state = init, finish = (history) => [...history] } = one;
-      const next = random.seeded(7);
+      const next = seededRandom(7);
       const verdicts = { ok: 0, bad: 0 };
       for (let round = 0; round < ROUNDS; round++) {
         const history = finish(smallHistory(next, one, state));

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { check, drawHistory, type Operation } from '../../src/checker/index.ts';
+import { seededRandom } from '../integration/random.ts';
 import { did } from './history.ts';
 import * as random from './random.ts';
 
@@ -34,7 +35,7 @@ test('nothing comes from outside, and nothing in a history becomes HTML', () => 
 });
 
 test('bars of one lane do not cover each other', () => {
-  const history = random.correctHistory(random.seeded(5), random.registerScript, {
+  const history = random.correctHistory(seededRandom(5), random.registerScript, {
     operations: 50,
     clients: 4,
     unanswered: 0.1,

@@ -1,6 +1,7 @@
 /** Larger histories: correct ones always pass, and certain changes never do. */
 import { describe, expect, test } from 'vitest';
 import { check, type ModelName, type Operation } from '../../src/checker/index.ts';
+import { seededRandom } from '../integration/random.ts';
 import * as random from './random.ts';
 
 interface Case {
@@ -30,7 +31,7 @@ describe('a history of an atomic object is ok', () => {
     test(`${one.model}, script ${at}`, () => {
       const { model, init = null, state = init, finish = (history) => [...history] } = one;
       for (let seed = 0; seed < 25; seed++) {
-        const next = random.seeded(seed);
+        const next = seededRandom(seed);
         const shape = { operations: 120, clients: 6, unanswered: 0.1, failed: 0.05, init: state };
         const history = finish(random.correctHistory(next, one.script(), shape));
         const result = check(seed % 3 === 2 ? random.coarse(history, 20) : history, { model, init });
@@ -43,14 +44,14 @@ describe('a history of an atomic object is ok', () => {
     const script = wideScript();
     for (let seed = 0; seed < 10; seed++) {
       const shape = { operations: 400, clients: 20, unanswered: 0.2 };
-      const history = random.correctHistory(random.seeded(seed), script, shape);
+      const history = random.correctHistory(seededRandom(seed), script, shape);
       expect(check(history, { model: 'kv' }), `seed ${seed}`).toMatchObject({ verdict: 'ok' });
     }
   });
 
   test('of thousands of operations', () => {
     const shape = { operations: 5000, clients: 30, unanswered: 0.1 };
-    const history = random.correctHistory(random.seeded(1), uniqueScript(), shape);
+    const history = random.correctHistory(seededRandom(1), uniqueScript(), shape);
     const result = check(history, { model: 'kv' });
     expect(result.verdict).toBe('ok');
     // If every value is written once, the search has no choice: about one configuration for each
@@ -62,7 +63,7 @@ describe('a history of an atomic object is ok', () => {
 describe('a changed history is bad', () => {
   test('a read of a value without a write', () => {
     for (let seed = 0; seed < 200; seed++) {
-      const next = random.seeded(seed);
+      const next = seededRandom(seed);
       const script = seed % 2 === 0 ? uniqueScript() : random.appendScript;
       const history = random.correctHistory(next, script, { operations: 60, clients: 5, unanswered: 0.2 });
       const read = random.pick(next, history.filter(isAnsweredRead));
@@ -77,7 +78,7 @@ describe('a changed history is bad', () => {
   test('a read of a value that was certainly overwritten', () => {
     let tried = 0;
     for (let seed = 0; seed < 300; seed++) {
-      const next = random.seeded(seed);
+      const next = seededRandom(seed);
       const history = random.correctHistory(next, uniqueScript(), { operations: 60, clients: 5, unanswered: 0.2 });
       const read = random.pick(next, history.filter(isAnsweredRead));
       const gone = overwrittenBefore(history, read);
@@ -92,7 +93,7 @@ describe('a changed history is bad', () => {
   test('an acknowledged write that is gone', () => {
     let tried = 0;
     for (let seed = 0; seed < 200; seed++) {
-      const history = random.correctHistory(random.seeded(seed), uniqueScript(), { operations: 40, clients: 3 });
+      const history = random.correctHistory(seededRandom(seed), uniqueScript(), { operations: 40, clients: 3 });
       const end = Math.max(...history.map((operation) => operation.return ?? 0));
       const writes = history.filter(({ op, output }) => op === 'put' || (op === 'cas' && output === true));
       const last = writes.toSorted((a, b) => (b.return ?? 0) - (a.return ?? 0))[0];
@@ -115,7 +116,7 @@ describe('a changed history is bad', () => {
 });
 
 test('a used up budget is unknown, not ok and not bad', () => {
-  const history = random.correctHistory(random.seeded(3), wideScript(), {
+  const history = random.correctHistory(seededRandom(3), wideScript(), {
     operations: 200,
     clients: 10,
     unanswered: 0.2,
@@ -126,7 +127,7 @@ test('a used up budget is unknown, not ok and not bad', () => {
   expect(bySteps.parts[0]).toMatchObject({ key: 'k', verdict: 'unknown' });
   let asked = 0;
   const expired = () => ++asked >= 1;
-  const large = random.correctHistory(random.seeded(3), uniqueScript(), { operations: 5000, clients: 10 });
+  const large = random.correctHistory(seededRandom(3), uniqueScript(), { operations: 5000, clients: 10 });
   expect(check(large, { model: 'kv', budget: { expired } }).verdict).toBe('unknown');
   expect(asked).toBe(1);
 });

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { seededRandom } from '../integration/random.ts';
 import * as random from './random.ts';
 import { check } from '../../src/checker/index.ts';
 import { did, verdictOf } from './history.ts';
@@ -95,7 +96,7 @@ test('a store that has a past', () => {
 test('answers get lost: a correct history stays ok', () => {
   for (let seed = 0; seed < 100; seed++) {
     const shape = { operations: 60, clients: 5, unanswered: 0.3, init: random.STORE_INIT };
-    const history = random.withKeys(random.correctHistory(random.seeded(seed), random.revisionScript(), shape));
+    const history = random.withKeys(random.correctHistory(seededRandom(seed), random.revisionScript(), shape));
     expect(check(history, { model: 'revisions' }), `seed ${seed}`).toMatchObject({ verdict: 'ok' });
   }
 });

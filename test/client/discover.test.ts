@@ -4,10 +4,10 @@
  */
 import { expect, test } from 'vitest';
 
-import type { MemberInfo } from '../../src/client/transport/api.ts';
 import { connect } from '../../src/client/connect.ts';
 import type { ConnectOptions } from '../../src/client/options.ts';
 import { FakeTime } from './fake-time.ts';
+import { member } from './member-info.ts';
 
 /**
  * Server at an origin: a node of a cluster, or something else. An absent origin does not answer.
@@ -28,7 +28,14 @@ function world(given: string, sites: Record<string, Site>, options: ConnectOptio
       (asked[origin] ??= []).push(`${method} ${pathname}`);
       if ('status' in site) return Promise.resolve(new Response('<html>', { status: site.status }));
       const { clusterId, members } = site;
-      const cluster = { clusterId, name: 'n', leader: null, term: 1, revision: 1, members: members.map(member) };
+      const cluster = {
+        clusterId,
+        name: 'n',
+        leader: null,
+        term: 1,
+        revision: 1,
+        members: members.map((name) => member(name)),
+      };
       return Promise.resolve(Response.json(pathname === '/v1/cluster' ? cluster : { name: 'c', value: 1 }));
     },
     ...options,
@@ -39,23 +46,6 @@ function world(given: string, sites: Record<string, Site>, options: ConnectOptio
     return value;
   };
   return { asked, read, sites, time };
-}
-
-function member(http: string): MemberInfo {
-  return {
-    id: http,
-    name: http,
-    peerId: http,
-    role: 'voter',
-    addresses: ['n:1'],
-    http,
-    pid: 1,
-    health: 'alive',
-    matchIndex: 1,
-    appliedIndex: null,
-    metadata: null,
-    incarnation: 1,
-  };
 }
 
 const [A, B] = ['http://a.test:1', 'http://b.test:1'];

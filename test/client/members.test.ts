@@ -8,24 +8,7 @@ import { connect } from '../../src/client/connect.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { FakeTime } from './fake-time.ts';
 import { fails, FakeStream, FakeTransport, gives, scene } from './fake-transport.ts';
-
-function member(name: string, change: Partial<MemberInfo> = {}): MemberInfo {
-  return {
-    id: name,
-    name,
-    peerId: name,
-    role: 'voter',
-    addresses: [`${name}:7201`],
-    http: name,
-    pid: 1,
-    health: 'alive',
-    matchIndex: 1,
-    appliedIndex: null,
-    metadata: null,
-    incarnation: 1,
-    ...change,
-  };
-}
+import { member } from './member-info.ts';
 
 describe('client.members', () => {
   test('list asks any node, and another one when that fails', async () => {

@@ -4,6 +4,7 @@ import { expect, test } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import type { ErrorCode } from '../../src/errors.ts';
 import { N2_PEER } from './fake-dht.ts';
+import { lastCall } from './fake-node.ts';
 import { eventually, serve, Wire } from './wire.ts';
 
 const SEARCH = {
@@ -90,10 +91,8 @@ test('all options reach the node', async () => {
   const { node, put, send } = await serve();
   const told = async (call: Promise<unknown>): Promise<unknown> => {
     await call;
-    const { method, args, options } = node.calls.at(-1)!;
-    const { signal, ...rest } = options;
-    expect(signal).toBeInstanceOf(AbortSignal);
-    return [method, ...args, rest];
+    expect(node.calls.at(-1)!.options.signal).toBeInstanceOf(AbortSignal);
+    return lastCall(node);
   };
   expect(await told(send('/v1/dht/values/a'))).toEqual(['dht.get', 'a', { timeoutMs: 4000 }]);
   const options = { timeoutMs: 9000, paths: 8, trace: true };

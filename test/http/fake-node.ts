@@ -263,3 +263,10 @@ function raceAbort(gate: Promise<void>, signal: AbortSignal | undefined): Promis
     });
   });
 }
+
+/** Returns the last call of the node: method, arguments, and options without the signal. */
+export function lastCall(node: FakeNode): unknown[] {
+  const { method, args, options } = node.calls.at(-1)!;
+  const { signal: _, ...rest } = options;
+  return [method, ...args, rest];
+}

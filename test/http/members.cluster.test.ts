@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 
 import { KvorumError } from '../../src/errors.ts';
 import type { ErrorCode } from '../../src/errors.ts';
+import { lastCall } from './fake-node.ts';
 import { eventually, serve, Wire } from './wire.ts';
 
 const N2 = { name: 'n2', peerId: '12D3KooWTwo', address: '10.0.0.2:7201' };
@@ -66,10 +67,8 @@ test('all options reach the node, with the time limit', async () => {
   const { node, post, send } = await serve();
   const told = async (call: Promise<unknown>): Promise<unknown> => {
     await call;
-    const { method, args, options } = node.calls.at(-1)!;
-    const { signal, ...rest } = options;
-    expect(signal).toBeInstanceOf(AbortSignal);
-    return [method, ...args, rest];
+    expect(node.calls.at(-1)!.options.signal).toBeInstanceOf(AbortSignal);
+    return lastCall(node);
   };
   const whole = { ...N2, role: 'learner', replaces: 'n1' };
   expect(await told(post('/v1/cluster/members?timeout=9s', whole))).toEqual([

@@ -1,7 +1,8 @@
 /** Writes that are applied exactly once, however often and to whichever nodes they are sent. */
 import { afterEach, describe, expect, it } from 'vitest';
-import { KvorumError, type KvorumNode, type Once } from '../../src/index.ts';
+import type { KvorumNode, Once } from '../../src/index.ts';
 import { simCluster, type SimCluster, type SimNode } from '../../src/testing/index.ts';
+import { failure } from './outcomes.ts';
 
 let cluster: SimCluster;
 
@@ -9,16 +10,6 @@ afterEach(() => cluster.close());
 
 function on<T>(node: SimNode, action: (node: KvorumNode) => Promise<T>): Promise<T> {
   return cluster.run(node.call(action));
-}
-
-async function failure(promise: Promise<unknown>): Promise<KvorumError> {
-  try {
-    await promise;
-  } catch (error) {
-    if (KvorumError.is(error)) return error;
-    throw error;
-  }
-  throw new Error('it succeeded');
 }
 
 describe('a write under a key', () => {

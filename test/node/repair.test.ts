@@ -1,6 +1,6 @@
 /** Members with a damaged state, on simulated nodes: what they refuse, and how they heal. */
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import type { NestedPut, NestedRange, NestedStep } from '../../src/kv/nested/types.ts';
+import type { NestedStep } from '../../src/kv/nested/types.ts';
 import { historyKey } from '../../src/kv/record.ts';
 import { recordKey } from '../../src/machine/record-table.ts';
 import { TABLES } from '../../src/machine/tables.ts';
@@ -9,35 +9,14 @@ import type { Replica } from '../../src/node/replica/replica.ts';
 import { STATE_PREFIX_BYTES } from '../../src/storage/keys.ts';
 import { MemoryDisk } from '../../src/storage/memory/memory-disk.ts';
 import { simCluster, type SimCluster, type SimClusterOptions, type SimNode } from '../../src/testing/index.ts';
+import * as steps from '../kv/nested/steps.ts';
 import { addCounter, dropSum, stateKeys } from '../sim/state-damage.ts';
 
 /** The state is on the disk after this time. */
 const FLUSHED_MS = 1500;
 
-const PUT: NestedPut = {
-  type: 'put',
-  key: 'b',
-  value: new Uint8Array(0),
-  lease: null,
-  prev: false,
-  keepValue: false,
-  keepLease: false,
-};
-const RANGE: NestedRange = {
-  type: 'range',
-  start: 'a',
-  end: 'c',
-  limit: 0,
-  revision: 0,
-  sortTarget: 'key',
-  sortOrder: 'none',
-  keysOnly: false,
-  countOnly: false,
-  minModRevision: 0,
-  maxModRevision: 0,
-  minCreateRevision: 0,
-  maxCreateRevision: 0,
-};
+const PUT = steps.put('b', '');
+const RANGE = steps.range({ start: 'a', end: 'c' });
 
 let cluster: SimCluster;
 const replicas = new Map<string, Replica>();

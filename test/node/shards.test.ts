@@ -1,9 +1,10 @@
 /** Work sharding of whole nodes on virtual time. */
 import type { Registry } from 'prom-client';
 import { afterEach, describe, expect, it } from 'vitest';
-import { KvorumError, type KvorumNode } from '../../src/index.ts';
+import type { KvorumError, KvorumNode } from '../../src/index.ts';
 import type { ShardSyncAnswer, ShardUpdate } from '../../src/api/shards.ts';
 import { simCluster, type SimCluster, type SimNode } from '../../src/testing/index.ts';
+import { failure } from './outcomes.ts';
 
 let cluster: SimCluster;
 
@@ -11,16 +12,6 @@ afterEach(() => cluster.close());
 
 function on<T>(node: SimNode, action: (node: KvorumNode) => Promise<T>): Promise<T> {
   return cluster.run(node.call(action));
-}
-
-async function failure(promise: Promise<unknown>): Promise<KvorumError> {
-  try {
-    await promise;
-  } catch (error) {
-    if (KvorumError.is(error)) return error;
-    throw error;
-  }
-  throw new Error('it succeeded');
 }
 
 function follower(): SimNode {

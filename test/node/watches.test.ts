@@ -1,7 +1,8 @@
 /** Watches of whole nodes on virtual time: every revision once, in order, on any node. */
 import { afterEach, describe, expect, it } from 'vitest';
-import { KvorumError, type KvorumNode, type Watch, type WatchBatch } from '../../src/index.ts';
+import type { KvorumNode, Watch, WatchBatch } from '../../src/index.ts';
 import { simCluster, type SimCluster, type SimNode } from '../../src/testing/index.ts';
+import { failure } from './outcomes.ts';
 
 let cluster: SimCluster;
 
@@ -36,16 +37,6 @@ async function next(watch: Watch, count: number): Promise<unknown[][]> {
     if (value.events.length > 0) batches.push(shown(value));
   }
   return batches;
-}
-
-async function failure(promise: Promise<unknown>): Promise<KvorumError> {
-  try {
-    await promise;
-  } catch (error) {
-    if (KvorumError.is(error)) return error;
-    throw error;
-  }
-  throw new Error('it succeeded');
 }
 
 describe('a watch', () => {

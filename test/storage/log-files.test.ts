@@ -7,7 +7,8 @@ import { openStore } from '../../src/storage/store.ts';
 import type { EngineStore } from '../../src/storage/store.ts';
 import { MemoryDisk, openMemoryStore, sparesOf } from '../../src/storage/memory/memory-store.ts';
 import type { LogFileName } from '../../src/storage/log-files/log-files.ts';
-import { applyTo, commit, entries, entry, seeded, text } from './harness.ts';
+import { seededRandom } from '../integration/random.ts';
+import { applyTo, commit, entries, entry, text } from './harness.ts';
 
 function land(write: LogWrite): void {
   queueMicrotask(() => {
@@ -23,7 +24,7 @@ interface Opened {
 
 /** Opens a store whose log is in these files. */
 async function open(files: MemoryLogFiles, seed = 1, state = new MemoryDisk()): Promise<Opened> {
-  const random = seeded(seed);
+  const random = seededRandom(seed);
   const messages: string[] = [];
   const log = await openLogEngine(
     {
@@ -48,7 +49,7 @@ async function interrupted(count: number, bytes: number): Promise<{ files: Memor
     else land(write);
   });
   const { store } = await open(files);
-  const random = seeded(bytes);
+  const random = seededRandom(bytes);
   const add = (index: number): void => {
     const data = Buffer.from(Array.from({ length: bytes }, () => random() * 256));
     store.group(1).log.append([entry(index, 1, data)]);
@@ -82,7 +83,7 @@ describe('a write that a power failure has torn', () => {
     ['at the beginning of a file', 8, 3000],
     ['of a small batch', 3, 10],
   ])('%s is there as a whole or cut off, and the log continues', async (_where, count, bytes) => {
-    const random = seeded(count);
+    const random = seededRandom(count);
     for (let attempt = 0; attempt < 60; attempt++) {
       const { files, write } = await interrupted(count, bytes);
       const part = random();
@@ -120,7 +121,7 @@ describe('damage', () => {
   test('of any bit before the last write is refused', async () => {
     const { files, write } = await interrupted(9, 3000);
     write.apply();
-    const random = seeded(9);
+    const random = seededRandom(9);
     for (let attempt = 0; attempt < 300; attempt++) {
       const copy = files.copy(land);
       expect(copy.damage((below) => Math.floor(random() * below))).toBe(true);

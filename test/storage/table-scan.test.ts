@@ -4,12 +4,12 @@ import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { seeded } from './harness.ts';
 import { crc32c } from '../../src/storage/crc32c.ts';
 import { collect, type Engine, type EngineRange } from '../../src/storage/engine.ts';
 import { readIndex } from '../../src/storage/file-check/table-check.ts';
 import { BlockCursor } from '../../src/storage/leveldb/block-cursor.ts';
 import { openLevelEngine } from '../../src/storage/leveldb/level-engine.ts';
+import { seededRandom } from '../integration/random.ts';
 
 vi.mock('node:fs/promises', { spy: true });
 
@@ -49,7 +49,7 @@ describe('a scan of the tables', () => {
   }
 
   test('finds the newest record of each key, whichever tables have it', async () => {
-    const random = seeded(5);
+    const random = seededRandom(5);
     const below = (limit: number): number => Math.floor(random() * limit);
     const keyOf = (number: number): Uint8Array =>
       // Long keys share their beginning, and some are longer than the first buffer.
@@ -114,7 +114,7 @@ describe('a scan of the tables', () => {
 
   /** Writes 100 records, in a table of several blocks. Returns its file and the range. */
   async function writeTable(): Promise<{ readonly file: string; readonly range: EngineRange }> {
-    const random = seeded(6);
+    const random = seededRandom(6);
     await write((batch) => {
       for (let i = 0; i < 100; i++) {
         // Random bytes are not compressed, so the keys can be found in the file.

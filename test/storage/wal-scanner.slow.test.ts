@@ -4,7 +4,8 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { readLogFile } from '../../src/storage/leveldb/leveldb-log.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { scanWriteAheadFiles } from '../../src/storage/leveldb/wal-scanner.ts';
-import { commit, entry, makeFirstFormat, seeded, temporaryDirectory } from './harness.ts';
+import { seededRandom } from '../integration/random.ts';
+import { commit, entry, makeFirstFormat, temporaryDirectory } from './harness.ts';
 
 interface Image {
   /** Data directory after its process was killed. */
@@ -29,7 +30,7 @@ async function makeImage(sizes: readonly number[]): Promise<Image> {
   const directory = join(root, `image-${copies++}`);
   await makeFirstFormat(live);
   const store = await openLevelStore({ directory: live });
-  const random = seeded(42);
+  const random = seededRandom(42);
   for (const [at, size] of sizes.entries()) {
     store.group(1).log.append([entry(at + 1, 1, Buffer.from(Array.from({ length: size }, () => random() * 256)))]);
     await commit(store);
@@ -90,7 +91,7 @@ const MIXED = Array.from({ length: 40 }, (_, i) => (i % 7 === 3 ? 50_000 : i % 5
 describe('a flipped byte in the write-ahead file', () => {
   it('is refused, or cut when it lies in the last batch; never are acknowledged entries dropped in silence', async () => {
     const image = await makeImage(MIXED);
-    const random = seeded(1);
+    const random = seededRandom(1);
     const lastOffset = image.offsets.at(-1) as number;
     for (let round = 0; round < 400; round++) {
       const inLast = round % 8 === 0;
@@ -173,7 +174,7 @@ describe('a torn tail', () => {
   it('of zeros or garbage where data should be is cut', async () => {
     const image = await makeImage([100, 3000, 200]);
     const from = image.offsets.at(-1) as number;
-    const random = seeded(7);
+    const random = seededRandom(7);
     for (let length = from; length < image.log.length; length += 9) {
       const zeros = Buffer.from(image.log);
       zeros.fill(0, length);

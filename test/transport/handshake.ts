@@ -3,6 +3,7 @@ import { Handshake, decodeControl, encodeControl } from '../../src/transport/han
 import type { HandshakeOptions, HandshakeOutcome, HandshakeStep } from '../../src/transport/handshake/handshake.ts';
 import { createJoinToken, parseJoinToken } from '../../src/transport/handshake/join-token.ts';
 import type { NewJoinToken } from '../../src/transport/handshake/join-token.ts';
+import { PROTOCOL_VERSION } from '../../src/transport/limits.ts';
 import type { Hello, JoinToken } from '../../src/transport/types.ts';
 
 export const SECRET = 'correct horse battery';
@@ -80,4 +81,9 @@ export function token(given: Partial<NewJoinToken> = {}): JoinToken {
 /** Hello of a member of the cluster. */
 export function memberHello(name: 'd' | 'l'): Hello {
   return { ...hello(name, name === 'd' ? '1' : '2'), clusterId: CLUSTER };
+}
+
+/** Hello of a peer of this release that no cluster knows. */
+export function strangerHello(address: string, extra: Hello['extra'] = {}): Hello {
+  return { ...hello('x', '77'), peerId: 'zz77', address, protocol: PROTOCOL_VERSION, extra };
 }

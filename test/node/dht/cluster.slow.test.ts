@@ -7,8 +7,8 @@ import type { NodeCard, NodeDht } from '../../../src/api/kvorum-node.ts';
 import { simCluster, type SimCluster, type SimClusterOptions } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { parseJoinToken } from '../../../src/transport/handshake/join-token.ts';
-import { PROTOCOL_VERSION } from '../../../src/transport/limits.ts';
 import type { Credential, Hello, Transport } from '../../../src/transport/types.ts';
+import { strangerHello } from '../../transport/handshake.ts';
 
 let cluster: SimCluster;
 afterEach(() => cluster.close());
@@ -176,19 +176,7 @@ describe('a peer that is not a member', () => {
       credential: () => credential,
       wallTime: () => 0,
       handlers: {
-        hello: () => ({
-          clusterId: null,
-          id: '77',
-          name: 'x',
-          peerId: 'zz77',
-          bootEpoch: 1,
-          address,
-          http: '',
-          pid: 1,
-          protocol: PROTOCOL_VERSION,
-          extra: {},
-          ...hello,
-        }),
+        hello: () => ({ ...strangerHello(address), ...hello }),
         admit: () => ({ ok: true }),
         frame: () => expect.unreachable(),
         peer: () => undefined,

@@ -7,22 +7,13 @@ import { simCluster, type SimCluster } from '../../../src/testing/sim-cluster.ts
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { SimTransport } from '../../../src/testing/sim-transport.ts';
 import { TEST_SEED } from '../../support/seed.ts';
+import { consume } from '../outcomes.ts';
 
 const UNAVAILABLE = { code: 'ERR_UNAVAILABLE', message: expect.stringContaining('no leader') as unknown };
 
 let cluster: SimCluster;
 
 afterEach(() => cluster.close());
-
-/** Reads a stream until it ends. */
-function consume<T>(stream: AsyncIterable<T>): { items: T[]; error: unknown } {
-  const result = { items: [] as T[], error: null as unknown };
-  const read = async (): Promise<void> => {
-    for await (const item of stream) result.items.push(item);
-  };
-  read().catch((error: unknown) => (result.error = error));
-  return result;
-}
 
 /** Opens a stream of each kind. */
 async function consumeAll(node: SimNode['node'], options: object): Promise<{ items: unknown[]; error: unknown }[]> {

@@ -5,6 +5,7 @@ import type { KvorumNode } from '../../../src/api/kvorum-node.ts';
 import type { Replica } from '../../../src/node/replica/replica.ts';
 import { simCluster, type SimCluster, type SimClusterOptions } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
+import { consume } from '../outcomes.ts';
 
 let cluster: SimCluster;
 let warnings: string[];
@@ -32,16 +33,6 @@ async function start(options: SimClusterOptions = {}): Promise<{ leader: SimNode
   return { leader, follower: cluster.nodes.find((node) => node !== leader)! };
 }
 
-/** Reads a stream until it ends. */
-function consume(stream: AsyncIterable<unknown>): { items: unknown[]; error: unknown } {
-  const result = { items: [] as unknown[], error: null as unknown };
-  const read = async (): Promise<void> => {
-    for await (const item of stream) result.items.push(item);
-  };
-  read().catch((error: unknown) => (result.error = error));
-  return result;
-}
-
 /** Writes once, with any outcome. */
 function write({ node }: SimNode): void {
   node.put('key', 'value').catch(() => undefined);
@@ -57,7 +48,7 @@ test.each([1, 3])('a pause of the disks of all %i members costs no leader, watch
   const { term } = leader.node.cluster();
   const lease = await cluster.run(leader.node.leases.grant({ ttlMs: 5000 }));
   const watches = await cluster.run(Promise.all(cluster.nodes.map(({ node }) => node.watch({ key: 'key' }))));
-  const streams = watches.map(consume);
+  const streams = watches.map(consume<unknown>);
   for (const { disk } of cluster.nodes) disk.hold();
   write(leader);
   await cluster.advance('20s');
@@ -91,7 +82,9 @@ test.each(['leader', 'follower'] as const)('a %s whose disk hangs ends its strea
   const { node } = hung;
   await cluster.run(other.node.locks.acquire('lock', { ttlMs: 60_000 }));
   const wait = node.locks.acquire('lock', { ttlMs: 60_000, waitMs: 60_000 }).catch((error: unknown) => error);
-  const streams = [await cluster.run(node.watch()), node.elections.observe('e'), node.shards.watch('s')].map(consume);
+  const streams = [await cluster.run(node.watch()), node.elections.observe('e'), node.shards.watch('s')].map(
+    consume<unknown>,
+  );
   await cluster.advance(100);
   hung.disk.hold();
   write(other);

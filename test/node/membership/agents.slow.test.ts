@@ -5,10 +5,10 @@ import { stageSecret } from '../../../src/node/platform/join-records.ts';
 import { collect } from '../../../src/storage/engine.ts';
 import { kindKey } from '../../../src/storage/keys.ts';
 import { openEngines, openMemoryStore } from '../../../src/storage/memory/memory-store.ts';
-import { PROTOCOL_VERSION } from '../../../src/transport/limits.ts';
 import { agentKeyOf } from '../../../src/transport/handshake/proof.ts';
 import { simCluster, type SimCluster, type SimClusterOptions } from '../../../src/testing/sim-cluster.ts';
 import type { SimNode } from '../../../src/testing/sim-node.ts';
+import { strangerHello } from '../../transport/handshake.ts';
 
 /** Everything on the disk of a node, as text. */
 async function stored({ disk }: SimNode): Promise<string> {
@@ -294,18 +294,7 @@ describe('an agent', () => {
         credential: () => ({ agentKey: agentKeyOf(secret as string) }),
         wallTime: () => 0,
         handlers: {
-          hello: () => ({
-            clusterId: null,
-            id: '77',
-            name: 'x',
-            peerId: 'zz77',
-            bootEpoch: 1,
-            address: 'x:1',
-            http: '',
-            pid: 1,
-            protocol: PROTOCOL_VERSION,
-            extra,
-          }),
+          hello: () => strangerHello('x:1', extra),
           admit: () => ({ ok: true }),
           frame: () => undefined,
           peer: (event) => void (event.type === 'refused' && refused.push(`${event.by} ${event.code}`)),

@@ -10,8 +10,8 @@ import { simCluster, type SimCluster } from '../../../src/testing/sim-cluster.ts
 import type { SimNode } from '../../../src/testing/sim-node.ts';
 import { Random } from '../../../src/testing/random.ts';
 import { parseJoinToken } from '../../../src/transport/handshake/join-token.ts';
-import { PROTOCOL_VERSION } from '../../../src/transport/limits.ts';
-import type { Hello, Transport } from '../../../src/transport/types.ts';
+import type { Transport } from '../../../src/transport/types.ts';
+import { strangerHello } from '../../transport/handshake.ts';
 
 let cluster: SimCluster;
 
@@ -112,18 +112,8 @@ test('a node with a join token gets no more rights by closing one of two connect
       credential: () => ({ token: joinToken }),
       wallTime: () => 0,
       handlers: {
-        hello: (): Hello => ({
-          clusterId: null,
-          id: '77',
-          name: 'x',
-          peerId: 'zz77',
-          bootEpoch: 1,
-          address,
-          http: '',
-          pid: 1,
-          protocol: PROTOCOL_VERSION,
-          extra: { ...ownVersions(FEATURE_LEVEL), join: 'learner', role: 'learner', process: 'p' },
-        }),
+        hello: () =>
+          strangerHello(address, { ...ownVersions(FEATURE_LEVEL), join: 'learner', role: 'learner', process: 'p' }),
         admit: () => ({ ok: true }),
         frame: () => undefined,
         peer: () => undefined,

@@ -6,7 +6,7 @@ import { beforeEach, expect, test } from 'vitest';
 
 import { KvorumError } from '../../../src/errors.ts';
 import { GROUP_CALLS } from '../../../src/api/call-table.ts';
-import { FakeNode } from '../../http/fake-node.ts';
+import { FakeNode, lastCall } from '../../http/fake-node.ts';
 import { wireTo } from './wire.ts';
 import type { Wire } from './wire.ts';
 
@@ -17,13 +17,6 @@ beforeEach(() => {
   wire = wireTo(node);
 });
 
-/** Last call of the node: method, arguments, and options without the signal. */
-function told(): unknown[] {
-  const { method, args, options } = node.calls.at(-1)!;
-  const { signal: _, ...rest } = options;
-  return [method, ...args, rest];
-}
-
 test('every call, with its arguments there and its answer back', async () => {
   const { dht } = wire.remote;
   const options = { timeoutMs: 900, paths: 4, trace: true };
@@ -31,16 +24,16 @@ test('every call, with its arguments there and its answer back', async () => {
     await node.dht.put('k', 'v', options).then((answer) => ({ ...answer, seq: answer.seq - 1 })),
   );
   const { record, steps, ...report } = await dht.get('k', options);
-  expect(told()).toEqual(['dht.get', 'k', options]);
+  expect(lastCall(node)).toEqual(['dht.get', 'k', options]);
   expect(record?.value).toEqual(new Uint8Array(Buffer.from('v')));
   const own = await node.dht.get('k', options);
   expect({ record, steps, ...report }).toEqual(own);
   for (const target of ['k', { node: '102' }]) {
     expect(await dht.lookup(target, options)).toEqual(await node.dht.lookup(target, options));
-    expect(told()).toEqual(['dht.lookup', target, options]);
+    expect(lastCall(node)).toEqual(['dht.lookup', target, options]);
   }
   expect(await dht.providers('group/1')).toEqual(await node.dht.providers('group/1'));
-  expect(told()).toEqual(['dht.providers', 'group/1', {}]);
+  expect(lastCall(node)).toEqual(['dht.providers', 'group/1', {}]);
   expect((await dht.get('nothing')).record).toBeNull();
 });
 

@@ -7,7 +7,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { KvorumError } from '../../../src/errors.ts';
 import { GROUP_CALLS } from '../../../src/api/call-table.ts';
 import type { NewMember } from '../../../src/api/kvorum-node.ts';
-import { FakeNode } from '../../http/fake-node.ts';
+import { FakeNode, lastCall } from '../../http/fake-node.ts';
 import { wireTo } from './wire.ts';
 import type { Wire } from './wire.ts';
 
@@ -20,41 +20,34 @@ beforeEach(() => {
   wire = wireTo(node);
 });
 
-/** Last call of the node: method, arguments, and options without the signal. */
-function told(): unknown[] {
-  const { method, args, options } = node.calls.at(-1)!;
-  const { signal: _, ...rest } = options;
-  return [method, ...args, rest];
-}
-
 test('every call, with its arguments there and its answer back', async () => {
   const { members } = wire.remote;
   expect(await members.add(N2, { timeoutMs: 900 })).toEqual({ id: '102', name: 'n2', role: 'learner' });
-  expect(told()).toEqual(['members.add', N2, { timeoutMs: 900 }]);
+  expect(lastCall(node)).toEqual(['members.add', N2, { timeoutMs: 900 }]);
   expect(await members.promote('n2', { timeoutMs: 800 })).toEqual({ id: '102', name: 'n2', role: 'voter' });
-  expect(told()).toEqual(['members.promote', 'n2', { timeoutMs: 800 }]);
+  expect(lastCall(node)).toEqual(['members.promote', 'n2', { timeoutMs: 800 }]);
   expect(await members.demote('101', { timeoutMs: 700 })).toEqual({ id: '101', name: 'n1', role: 'learner' });
-  expect(told()).toEqual(['members.demote', '101', { timeoutMs: 700 }]);
+  expect(lastCall(node)).toEqual(['members.demote', '101', { timeoutMs: 700 }]);
   expect(await members.replace('n2', 'n1', { timeoutMs: 600 })).toEqual({ id: '101', name: 'n1', role: 'voter' });
-  expect(told()).toEqual(['members.replace', 'n2', 'n1', { timeoutMs: 600 }]);
+  expect(lastCall(node)).toEqual(['members.replace', 'n2', 'n1', { timeoutMs: 600 }]);
   expect(await members.remove('n2', { timeoutMs: 500 })).toEqual({ removed: false });
-  expect(told()).toEqual(['members.remove', 'n2', { timeoutMs: 500 }]);
+  expect(lastCall(node)).toEqual(['members.remove', 'n2', { timeoutMs: 500 }]);
   const token = { ttlMs: 60_000, role: 'agent', timeoutMs: 400 } as const;
   expect(await members.createToken(token)).toEqual({ token: 'kvt-agent', expiresMs: 1_800_000_060_000 });
-  expect(told()).toEqual(['members.createToken', token]);
+  expect(lastCall(node)).toEqual(['members.createToken', token]);
 });
 
 test('optional arguments can be left out', async () => {
   const { members } = wire.remote;
   const whole: NewMember = { ...N2, role: 'voter', replaces: 'n9' };
   await expect(members.add(whole)).rejects.toMatchObject({ code: 'ERR_NOT_FOUND' });
-  expect(told()).toEqual(['members.add', whole, {}]);
+  expect(lastCall(node)).toEqual(['members.add', whole, {}]);
   await members.add(N2);
-  expect(told()).toEqual(['members.add', N2, {}]);
+  expect(lastCall(node)).toEqual(['members.add', N2, {}]);
   await members.promote('n2');
-  expect(told()).toEqual(['members.promote', 'n2', {}]);
+  expect(lastCall(node)).toEqual(['members.promote', 'n2', {}]);
   await members.createToken();
-  expect(told()).toEqual(['members.createToken', {}]);
+  expect(lastCall(node)).toEqual(['members.createToken', {}]);
 });
 
 test('an error of the node arrives with its code, outcome and details', async () => {
@@ -123,7 +116,7 @@ describe('arguments of another type do not reach the node', () => {
   test('unknown fields of a newer caller are ignored', async () => {
     const given = { ...N2, zone: 'eu', role: undefined, replaces: undefined };
     await wire.requester.call([0, GROUP_CALLS.members.add.number, given, { urgent: true }], (answer) => answer);
-    expect(told()).toEqual(['members.add', N2, {}]);
+    expect(lastCall(node)).toEqual(['members.add', N2, {}]);
   });
 
   test('text that has no UTF-8 form is not sent', async () => {
@@ -136,7 +129,7 @@ describe('arguments of another type do not reach the node', () => {
 test('the member list arrives at once, and again after each change', async () => {
   const { members } = wire.remote;
   expect((await members.list({ timeoutMs: 300 })).map(({ name }) => name)).toEqual(['n1']);
-  expect(told()).toEqual(['members.list', { timeoutMs: 300 }]);
+  expect(lastCall(node)).toEqual(['members.list', { timeoutMs: 300 }]);
   node.members.show('n1', { metadata: { zone: 'b' }, incarnation: 2 ** 40 });
   const watch = members.watch();
   const first = await watch.next();

@@ -7,7 +7,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { KvorumError } from '../../../src/errors.ts';
 import { GROUP_CALLS } from '../../../src/api/call-table.ts';
 import type { ShardUpdate } from '../../../src/api/shards.ts';
-import { FakeNode, FIRST_GRANT_MS } from '../../http/fake-node.ts';
+import { FakeNode, FIRST_GRANT_MS, lastCall } from '../../http/fake-node.ts';
 import { wireTo } from './wire.ts';
 import type { Wire } from './wire.ts';
 
@@ -18,22 +18,15 @@ beforeEach(() => {
   wire = wireTo(node);
 });
 
-/** Method, arguments and options of the last call, without the signal. */
-function lastCall(): unknown[] {
-  const { method, args, options } = node.calls.at(-1)!;
-  const { signal: _, ...rest } = options;
-  return [method, ...args, rest];
-}
-
 test('every call, with its arguments there and its answer back', async () => {
   const { shards } = wire.remote;
   const settings = { drainTimeoutMs: 1, stabilizationMs: 2000, maxMovingRatio: 0.5, paused: true };
   const once = { key: 'k' };
   const [joinOnce, moveOnce, leaveOnce, deleteOnce] = ['j', 'm', 'l', 'd'].map((key) => ({ once: { key } }));
   expect(await shards.create('a', { shards: 64, ...settings, once, timeoutMs: 900 })).toMatchObject({ created: true });
-  expect(lastCall()).toEqual(['shards.create', 'a', { shards: 64, ...settings, once, timeoutMs: 900 }]);
+  expect(lastCall(node)).toEqual(['shards.create', 'a', { shards: 64, ...settings, once, timeoutMs: 900 }]);
   expect(await shards.configure('a', { paused: false }, { timeoutMs: 800 })).toEqual({ revision: 1 });
-  expect(lastCall()).toEqual(['shards.configure', 'a', { paused: false }, { timeoutMs: 800 }]);
+  expect(lastCall(node)).toEqual(['shards.configure', 'a', { paused: false }, { timeoutMs: 800 }]);
   const joining = {
     address: 'h:1',
     appVersion: '1.2',
@@ -44,12 +37,12 @@ test('every call, with its arguments there and its answer back', async () => {
     ...joinOnce,
   };
   const first = await shards.join('a', { name: 'one', ...joining });
-  expect(lastCall()).toEqual(['shards.join', 'a', { name: 'one', ...joining }]);
+  expect(lastCall(node)).toEqual(['shards.join', 'a', { name: 'one', ...joining }]);
   expect(first).toMatchObject({ ttlMs: 9000, shards: 64, drainTimeoutMs: 70 });
   await node.pass(FIRST_GRANT_MS);
   const second = await shards.join('a', { name: 'two' });
   expect(await shards.move('a', { shard: 7, to: 'two' }, moveOnce)).toEqual({ revision: 1 });
-  expect(lastCall()).toEqual(['shards.move', 'a', { shard: 7, to: 'two' }, moveOnce]);
+  expect(lastCall(node)).toEqual(['shards.move', 'a', { shard: 7, to: 'two' }, moveOnce]);
   expect(await shards.list({ timeoutMs: 700 })).toEqual(await node.shards.list());
   const map = await shards.get('a', { timeoutMs: 600 });
   expect(map).toEqual(await node.shards.get('a'));
@@ -60,19 +53,19 @@ test('every call, with its arguments there and its answer back', async () => {
     released: [{ shard: 7, token: map.owners[7]!.token! }],
   };
   const synced = await shards.sync('a', request, { timeoutMs: 500 });
-  expect(lastCall()).toEqual(['shards.sync', 'a', request, { timeoutMs: 500 }]);
+  expect(lastCall(node)).toEqual(['shards.sync', 'a', request, { timeoutMs: 500 }]);
   expect(synced.owned).toHaveLength(63);
   const { released: _, ...renewal } = request;
   expect(await shards.sync('a', renewal)).toEqual(synced);
   await shards.sync('a', { ...renewal, leaving: true });
-  expect(lastCall()).toEqual(['shards.sync', 'a', { ...renewal, leaving: true }, {}]);
+  expect(lastCall(node)).toEqual(['shards.sync', 'a', { ...renewal, leaving: true }, {}]);
   expect(await shards.leave('a', second.lease, leaveOnce)).toEqual({ revision: 1, left: true });
-  expect(lastCall()).toEqual(['shards.leave', 'a', second.lease, leaveOnce]);
+  expect(lastCall(node)).toEqual(['shards.leave', 'a', second.lease, leaveOnce]);
   await shards.leave('a', first.lease, { abandon: true });
-  expect(lastCall()).toEqual(['shards.leave', 'a', first.lease, { abandon: true }]);
+  expect(lastCall(node)).toEqual(['shards.leave', 'a', first.lease, { abandon: true }]);
   await expect(shards.delete('a')).rejects.toMatchObject({ code: 'ERR_SHARDS_IN_USE' });
   expect(await shards.delete('b', deleteOnce)).toEqual({ revision: 1, deleted: false });
-  expect(lastCall()).toEqual(['shards.delete', 'b', deleteOnce]);
+  expect(lastCall(node)).toEqual(['shards.delete', 'b', deleteOnce]);
 });
 
 test('a map with every field set and with none arrives as it was', async () => {
@@ -100,7 +93,7 @@ test('a watch gets the whole map, and then the changes', async () => {
   const watch = wire.remote.shards.watch('a', { timeoutMs: 900 });
   const next = async (): Promise<ShardUpdate> => (await watch.next()).value as ShardUpdate;
   expect(await next()).toMatchObject({ shards: 0, since: null });
-  expect(lastCall()).toEqual(['shards.watch', 'a', { timeoutMs: 900 }]);
+  expect(lastCall(node)).toEqual(['shards.watch', 'a', { timeoutMs: 900 }]);
   await node.shards.create('a', { shards: 64, stabilizationMs: 0 });
   const whole = await next();
   expect(whole).toEqual({ ...(await node.shards.get('a')), since: null, left: [] });

@@ -7,6 +7,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
+import { exitOnSignals } from '../../support/processes/leftovers.ts';
 import { KvClient } from './kv-client.ts';
 import { allNemeses, chooseNemeses } from './nemeses.ts';
 import { findNetwork, NETWORKS, type NetworkChoice } from './networks/choose.ts';
@@ -207,13 +208,7 @@ async function main(): Promise<number> {
 }
 
 // The clean-up of the lab runs when the process exits.
-for (const [signal, code] of [
-  ['SIGINT', 130],
-  ['SIGTERM', 143],
-  ['SIGHUP', 129],
-] as const) {
-  process.on(signal, () => process.exit(code));
-}
+exitOnSignals();
 
 try {
   process.exit(await main());

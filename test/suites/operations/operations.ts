@@ -8,6 +8,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
+import { exitOnSignals } from '../../support/processes/leftovers.ts';
 import { CASES, chooseCases, runDrill, type CaseResult } from './damage-drill.ts';
 import { FAILOVER_MS, obstacle, runSteps, type StepResult } from './run.ts';
 import { chooseSteps, STEPS } from './steps.ts';
@@ -155,13 +156,7 @@ async function main(): Promise<number> {
 }
 
 // Nodes end with this process, and the sources of the first release are removed at its exit.
-for (const [signal, code] of [
-  ['SIGINT', 130],
-  ['SIGTERM', 143],
-  ['SIGHUP', 129],
-] as const) {
-  process.on(signal, () => process.exit(code));
-}
+exitOnSignals();
 
 try {
   process.exit(await main());

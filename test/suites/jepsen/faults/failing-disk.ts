@@ -15,7 +15,7 @@ import {
   requireShim,
   wellNodes,
 } from './equipment.ts';
-import { probeLoopDisk } from './loop-disk.ts';
+import { hasDisk } from './loop-disk.ts';
 import { probeShim } from './shim.ts';
 import { endsByItself, lastErrorCode, startAgain, WrongUnderFault } from './starting.ts';
 
@@ -86,10 +86,6 @@ export const ioError: Nemesis = {
     });
   },
 };
-
-async function hasDisk(): Promise<boolean> {
-  return (await probeLoopDisk()) === null;
-}
 
 export const diskFull: Nemesis = {
   name: 'disk-full',

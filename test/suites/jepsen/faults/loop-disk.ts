@@ -127,3 +127,7 @@ export class LoopDisk {
 
 /** Names in a data directory that belong to the disk, not to the node. */
 export const DISK_NAMES: ReadonlySet<string> = new Set([BALLAST, 'lost+found']);
+
+export async function hasDisk(): Promise<boolean> {
+  return (await probeLoopDisk()) === null;
+}

@@ -14,7 +14,7 @@ import {
   shimOf,
   wellNodes,
 } from './equipment.ts';
-import { probeLoopDisk } from './loop-disk.ts';
+import { hasDisk } from './loop-disk.ts';
 import { probeShim, type PowerLossOptions } from './shim.ts';
 import { startAgain } from './starting.ts';
 
@@ -47,10 +47,6 @@ export async function cutFiles(
     lab.log(`${node.name} lost power: ${lostBytes} bytes gone, ${undone} names taken back, torn: ${torn.join(' ')}`);
   }
   return losses;
-}
-
-async function hasDisk(): Promise<boolean> {
-  return (await probeLoopDisk()) === null;
 }
 
 export const powerLoss: Nemesis = {

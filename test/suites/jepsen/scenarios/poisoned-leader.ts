@@ -8,7 +8,7 @@ import {
   requireShim,
 } from '../faults/equipment.ts';
 import { POISONED } from '../faults/failing-disk.ts';
-import { probeLoopDisk } from '../faults/loop-disk.ts';
+import { hasDisk } from '../faults/loop-disk.ts';
 import { probeShim } from '../faults/shim.ts';
 import { endsByItself, lastErrorCode } from '../faults/starting.ts';
 import type { RealNode } from '../lab-node.ts';
@@ -24,10 +24,6 @@ interface Failure {
    * it.
    */
   break(stage: Stage, node: RealNode): Promise<{ met: () => boolean; mend: () => void }>;
-}
-
-async function hasDisk(): Promise<boolean> {
-  return (await probeLoopDisk()) === null;
 }
 
 const SHIM_FAILURES: readonly Failure[] = [

@@ -1,14 +1,10 @@
 import { acquireDisks, acquireShims, releaseDisks, releaseShims, requireShim } from '../faults/equipment.ts';
-import { probeLoopDisk } from '../faults/loop-disk.ts';
+import { hasDisk } from '../faults/loop-disk.ts';
 import { cutDisks, cutFiles } from '../faults/power-loss.ts';
 import { probeShim } from '../faults/shim.ts';
 import type { Scenario } from './scenario.ts';
 
 const ROUNDS = 5;
-
-async function hasDisk(): Promise<boolean> {
-  return (await probeLoopDisk()) === null;
-}
 
 export const powerLoss: Scenario = {
   number: 5,
