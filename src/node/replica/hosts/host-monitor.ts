@@ -27,7 +27,7 @@ import { KEPT_SECONDS } from './worst-times.ts';
 
 /** A second ends at the first tick after this time. Ticks may come a little early. */
 const SECOND_MS = 900;
-/** So many probes meet a lost packet in nearly each second, if one packet of 20 is lost. */
+/** So many probes meet a lost packet in nearly each second, if one packet of 10 is lost. */
 const PROBE_EVERY_MS = 50;
 /** Length of a survey after its last reason. All recent seconds of a link are then new. */
 const SURVEY_MS = 9000;
