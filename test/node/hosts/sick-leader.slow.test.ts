@@ -43,13 +43,17 @@ describe('a sick leader', () => {
     expect(sicknessesAt(at)).toEqual({ [sick.name]: CAUSES[kind] });
   });
 
-  test.each([1, 1.5])('that is starved hands over before a lease of 5 s is lost: scale %f', async (scale) => {
-    const { cluster, infect, warnings, write } = await hostCluster();
+  test.each([
+    { scale: 1, diskMs: 2, withinMs: 1200 },
+    { scale: 1.5, diskMs: 2, withinMs: 1800 },
+    { scale: 1, diskMs: 60, withinMs: 1800 },
+  ])('that is starved hands over before a lease of 5 s is lost: %o', async ({ scale, diskMs, withinMs }) => {
+    const { cluster, infect, warnings, write } = await hostCluster({ writeMs: () => diskMs });
     const sick = cluster.leader!;
     const at = followersOf(cluster)[0]!;
     await write(() => at, 2000);
     infect(sick, 'starved', scale);
-    await write(() => at, 2600);
+    await write(() => at, withinMs);
     expect(at.node.cluster().leader).not.toBeOneOf([null, sick.name]);
     expect(warnings[0]).toMatch(/^handing the lead to n.: its process gets too little processor time; it has stood/u);
   });
@@ -234,6 +238,20 @@ describe('no false alarm', () => {
       await cluster.start();
     }
     expect(term()).toBe(before);
+  });
+
+  test('if two pauses of a leader that pauses often meet, until a third one follows', async () => {
+    const { cluster, infect, term, write } = await hostCluster();
+    const leader = cluster.leader!;
+    const before = term();
+    for (const pauses of [1, 2, 2, 3]) {
+      await write(() => leader, 20_000, 500);
+      const cure = infect(leader, 'starved');
+      await cluster.advance(400 * pauses);
+      cure();
+      await cluster.advance('1s');
+      expect(term()).toBe(pauses === 3 ? before + 1 : before);
+    }
   });
 
   test.each([0.003, 0.02, 0.1])(

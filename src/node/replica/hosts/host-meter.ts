@@ -55,10 +55,10 @@ export class HostMeter {
 
   /** A timer of the loop has fired `lateMs` after its time. */
   woke(lateMs: number): void {
-    if (lateMs < LATE_MS) return;
+    if (lateMs < LATE_MS) return this.starvation.woke(0, this.#env.now());
     const isBusy = this.#takeCpuMs() >= BUSY_SHARE * lateMs;
     (isBusy ? this.#load : this.#pause).record(lateMs);
-    if (!isBusy) this.starvation.paused(lateMs, this.#env.now());
+    this.starvation.woke(isBusy ? 0 : lateMs, this.#env.now());
   }
 
   /** Call it equally often on all members, because the longest of more samples is longer. */

@@ -103,7 +103,9 @@ export class HostMonitor {
     const now = this.#options.env.now();
     this.meter.sample();
     if (now - this.#secondMs >= SECOND_MS) this.#endSecond(now);
-    if (this.#isFree && this.meter.starvation.isSuspected(now)) this.#checkStarvation(now);
+    this.#checkStarvation();
+    if (this.#isFree && this.meter.starvation.isSuspected)
+      this.#send(this.#others, { type: 'probe', sentMs: now, asksAll: false });
   }
 
   #endSecond(now: number): void {
@@ -166,18 +168,17 @@ export class HostMonitor {
     else this.#report(report);
   }
 
-  #checkStarvation(now: number): void {
+  #checkStarvation(): void {
+    const { verdict } = this.meter.starvation;
+    if (!this.#isFree || verdict === null) return;
     const status = this.#options.replica.core.status();
     if (status.role !== 'leader' || status.term !== this.#leading.term) return;
-    const verdict = this.meter.starvation.verdict(now);
     const [to] = this.#ableRivals(status)
-      .filter((id) => verdict?.running.includes(id))
+      .filter((id) => verdict.running.includes(id))
       .toSorted((a, b) => this.meter.distanceMs(a) - this.meter.distanceMs(b));
-    if (verdict === null || to === undefined) this.#send(this.#others, { type: 'probe', sentMs: now, asksAll: false });
-    else {
-      const evidence = `it has stood still for ${Math.round(verdict.stillMs)} ms with hardly a break`;
-      this.#handOver(status.term, to, 'processor', `${SICKNESSES.processor}; ${evidence}`);
-    }
+    if (to === undefined) return;
+    const evidence = `it has stood still for ${Math.round(verdict.shortestMs)} ms or more, again and again`;
+    this.#handOver(status.term, to, 'processor', `${SICKNESSES.processor}; ${evidence}`);
   }
 
   #ableRivals({ progress }: RaftStatus): NodeId[] {
@@ -293,6 +294,8 @@ export class HostMonitor {
     else if (message.type === 'echo') {
       this.meter.answered(from, message.sentMs);
       this.meter.starvation.answered(from, message.sentMs, message.delayMs);
+      // The next tick may be several pauses away.
+      this.#checkStarvation();
     } else if (message.type === 'probe') {
       this.#send([from], { type: 'echo', sentMs: message.sentMs, delayMs: this.meter.delayMs });
       if (message.asksAll) this.#askedUntilMs = now + FRESH_MS;
