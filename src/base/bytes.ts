@@ -1,5 +1,5 @@
 /**
- * Order of byte strings, and the big-endian numbers that sort in it. A loop is faster than
+ * Comparison of byte strings, and big-endian numbers in them. A loop is faster than
  * `Buffer.compare` for keys as short as ours.
  */
 

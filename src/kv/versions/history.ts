@@ -30,7 +30,7 @@ const VERSION_BYTES = 64;
 const PRUNE_FROM = 1024;
 /** Limits the remembered keys of dropped deletions, and with it the work of `deletedAt`. */
 const MAX_DELETED_KEYS = 1000;
-/** Size from which a value stays in the buffer of its record, which then adds little to it. */
+/** Size from which a value stays in the buffer of its record. The overhead is then small. */
 const OWN_BUFFER_BYTES = 1024;
 const NO_VALUE = new Uint8Array(0);
 

@@ -100,8 +100,8 @@ export class ValueCache {
 }
 
 /**
- * ValueCopier copies the small values of one answer into few buffers, which they share. A buffer of
- * its own would cost a value several hundred bytes that the memory budget does not count.
+ * ValueCopier copies the small values of one answer into few buffers, which they share. Each buffer
+ * has an overhead of several hundred bytes, which the memory budget does not count.
  */
 export class ValueCopier {
   #buffer: ArrayBuffer | null = null;

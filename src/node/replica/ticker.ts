@@ -6,7 +6,7 @@ import { DueTimer } from '../platform/due-timer.ts';
 import type { Environment } from '../platform/env.ts';
 
 /** Longest sleep. It also limits the ticks that are counted for a pause of the process. */
-const MAX_SLEEP_MS = 200;
+export const MAX_SLEEP_MS = 200;
 
 export interface TickerOptions {
   readonly env: Pick<Environment, 'now' | 'after'>;

@@ -4,6 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { FRAME, packFrame } from '../../../src/node/peers/frame-kinds.ts';
 import { HandoverBrake } from '../../../src/node/replica/hosts/handover-brake.ts';
 import { decodeHostMessage, encodeHostMessage } from '../../../src/node/replica/hosts/host-frames.ts';
+import { HostMeter } from '../../../src/node/replica/hosts/host-meter.ts';
 import { chooseLeader, type HostReport, type Hosts } from '../../../src/node/replica/hosts/leader-choice.ts';
 import { WorstTimes, type Spread } from '../../../src/node/replica/hosts/worst-times.ts';
 import * as fc from '../../support/property.ts';
@@ -113,6 +114,14 @@ test.each([
     worst.endSecond();
   }
   expect(worst.spread.low).toBe(low);
+});
+
+test('a member reports a late timer to a starved leader, even if it takes the delay for load', () => {
+  let cpuMs = 0;
+  const stats = { batches: 0, syncedBatches: 0, bytesWritten: 0, lastSyncMs: 0, maxSyncMs: 0, pendingWriteMs: 0 };
+  const meter = new HostMeter({ now: () => 0, cpuMs: () => (cpuMs += 40) }, { stats: () => stats });
+  meter.woke(150);
+  expect(meter.delayMs).toBe(150);
 });
 
 describe('the brake', () => {

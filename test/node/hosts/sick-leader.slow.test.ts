@@ -58,6 +58,16 @@ describe('a sick leader', () => {
     expect(warnings[0]).toMatch(/^handing the lead to n.: its process gets too little processor time; it has stood/u);
   });
 
+  test.each([0, 1])('that is starved passes over follower %i, whose disk is slow', async (slow) => {
+    const { cluster, infect, write } = await hostCluster();
+    const [sick, followers] = [cluster.leader!, followersOf(cluster)];
+    infect(followers[slow]!, 'disk', 0.4);
+    await write(() => sick, 4000);
+    infect(sick, 'starved', 1.5);
+    await cluster.advance('3s');
+    expect(cluster.leader?.name).toBe(followers[1 - slow]!.name);
+  });
+
   test('is named in its log and metrics until it has recovered', async () => {
     const { cluster, infect, warnings, write } = await hostCluster();
     const sick = cluster.leader!;

@@ -41,6 +41,8 @@ export class HostMeter {
   readonly #disk = new WorstTimes();
   readonly #pause = new WorstTimes();
   readonly #load = new WorstTimes();
+  /** All late timers. A sleeping member sees only the end of a pause, and may take it for load. */
+  readonly #late = new WorstTimes();
   readonly #links = new Map<NodeId, Link>();
   #cpuMs: number;
   #syncs: number;
@@ -55,6 +57,7 @@ export class HostMeter {
 
   /** A timer of the loop has fired `lateMs` after its time. */
   woke(lateMs: number): void {
+    this.#late.record(lateMs);
     if (lateMs < LATE_MS) return this.starvation.woke(0, this.#env.now());
     const isBusy = this.#takeCpuMs() >= BUSY_SHARE * lateMs;
     (isBusy ? this.#load : this.#pause).record(lateMs);
@@ -119,6 +122,7 @@ export class HostMeter {
     this.#load.record(isCopying ? Infinity : ((bytesWritten - this.#writtenBytes) / 2 ** 20) * MS_A_MIB);
     this.#writtenBytes = bytesWritten;
     this.#load.endSecond();
+    this.#late.endSecond();
     this.#pause.record(0);
     let isWorse = false;
     for (const times of [this.#disk, this.#pause]) if (times.endSecond() && times.isRising) isWorse = true;
@@ -147,7 +151,7 @@ export class HostMeter {
 
   /** Time by which the disk and the pauses of this member delay a write, now or often. */
   get delayMs(): number {
-    return Math.max(this.#disk.spread.high, this.#pause.spread.high, this.#pause.latestHigh);
+    return Math.max(this.#disk.spread.high, this.#pause.spread.high, this.#late.latestHigh);
   }
 
   /** Delay beyond the distance that half of the links have had at times in the last minute. */

@@ -23,6 +23,7 @@ import {
   type Choice,
   type HostReport,
 } from './leader-choice.ts';
+import { JITTER_MS } from './starvation.ts';
 import { KEPT_SECONDS } from './worst-times.ts';
 
 /** A second ends at the first tick after this time. Ticks may come a little early. */
@@ -118,7 +119,7 @@ export class HostMonitor {
     this.#forgetFormerVoters();
     const isWorse = this.meter.endSecond(this.#others, replica.activeSnapshots > 0);
     // With fewer than three voters, each commit waits for all of them.
-    if (this.#others.length < 2) return this.close();
+    if (this.#others.length < 2) return this.#endSurvey();
     const unmeasured = this.#others.filter((other) => this.meter.distanceMs(other) === Infinity);
     if (unmeasured.length > 0) this.#send(unmeasured, { type: 'probe', sentMs: now, asksAll: false });
     if (isWorse || this.#needsSurvey(status, now)) this.#surveyUntilMs = now + SURVEY_MS;
@@ -127,7 +128,7 @@ export class HostMonitor {
       this.#survey ??= { sinceMs: now, jitterMs: this.meter.earlierJitterMs };
       this.#startProbes();
       this.#judge(status, now);
-    } else this.close();
+    } else this.#endSurvey();
     this.#leading.commit = status.commit;
   }
 
@@ -173,11 +174,12 @@ export class HostMonitor {
     if (!this.#isFree || verdict === null) return;
     const status = this.#options.replica.core.status();
     if (status.role !== 'leader' || status.term !== this.#leading.term) return;
+    const commitMs = (id: NodeId): number => verdict.delays.get(id)! + this.meter.distanceMs(id);
     const [to] = this.#ableRivals(status)
-      .filter((id) => verdict.running.includes(id))
-      .toSorted((a, b) => this.meter.distanceMs(a) - this.meter.distanceMs(b));
+      .filter((id) => verdict.delays.has(id))
+      .toSorted((a, b) => commitMs(a) - commitMs(b));
     if (to === undefined) return;
-    const evidence = `it has stood still for ${Math.round(verdict.shortestMs)} ms or more, again and again`;
+    const evidence = `it has stood still ${verdict.pauses} times in a row, for ${Math.round(verdict.shortestMs)} ms or more`;
     this.#handOver(status.term, to, 'processor', `${SICKNESSES.processor}; ${evidence}`);
   }
 
@@ -294,8 +296,8 @@ export class HostMonitor {
     else if (message.type === 'echo') {
       this.meter.answered(from, message.sentMs);
       this.meter.starvation.answered(from, message.sentMs, message.delayMs);
-      // The next tick may be several pauses away.
-      this.#checkStarvation();
+      // The next tick may be several pauses away, so a healthy voter gets the lead at once.
+      if (message.delayMs < JITTER_MS) this.#checkStarvation();
     } else if (message.type === 'probe') {
       this.#send([from], { type: 'echo', sentMs: message.sentMs, delayMs: this.meter.delayMs });
       if (message.asksAll) this.#askedUntilMs = now + FRESH_MS;
@@ -313,8 +315,13 @@ export class HostMonitor {
     this.#setSickness(id, null);
   }
 
-  /** Stops the probes. */
+  /** Stops the probes. A late echo must not disturb the transfer of a member that shuts down. */
   close(): void {
+    this.#isFree = false;
+    this.#endSurvey();
+  }
+
+  #endSurvey(): void {
     this.#stopProbes?.();
     this.#stopProbes = null;
     this.#survey = null;

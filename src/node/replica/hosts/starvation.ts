@@ -4,12 +4,13 @@
  * one more pause is costly: requests pile up, until a turn of the event loop spans several pauses.
  */
 import type { NodeId } from '../../../raft/types.ts';
+import { MAX_SLEEP_MS } from '../ticker.ts';
 import { TIMES_AS_FAST } from './leader-choice.ts';
 
-/** A follower sleeps for up to this time, and notices only the rest of a pause. */
-const SLEEP_MS = 200;
-/** Shortest pause that counts. Its rest stands out from the jitter of a follower. */
-const LONG_PAUSE_MS = SLEEP_MS + 50;
+/** Delay that a healthy member may have. */
+export const JITTER_MS = 50;
+/** Shortest pause that counts. Even a follower that was asleep measures more than jitter. */
+const LONG_PAUSE_MS = MAX_SLEEP_MS + JITTER_MS;
 /** Pauses are in a row if no more lies between them than the sleep until the next heartbeat. */
 const MAX_GAP_MS = 150;
 /**
@@ -18,6 +19,7 @@ const MAX_GAP_MS = 150;
  */
 const CALM_MS = 10 * 60_000;
 
+/** Pauses in a row. */
 interface Row {
   readonly neededPauses: number;
   pauses: number;
@@ -54,11 +56,11 @@ export class Starvation {
     if (this.#row !== null && sentMs >= this.#row.suspectedMs) this.#row.delays.set(id, delayMs);
   }
 
-  /** The voters that have had no such pause, and are much faster. Null unless starved. */
-  get verdict(): { readonly shortestMs: number; readonly running: readonly NodeId[] } | null {
-    if (this.#row === null || this.#row.pauses < this.#row.neededPauses) return null;
-    const { shortestMs, delays } = this.#row;
-    const limitMs = Math.min(shortestMs - SLEEP_MS, shortestMs / TIMES_AS_FAST);
-    return { shortestMs, running: [...delays].filter(([, delay]) => delay < limitMs).map(([id]) => id) };
+  /** The row, with only those voters that are too fast to share its pauses. Null unless starved. */
+  get verdict(): Readonly<Row> | null {
+    const row = this.#row;
+    if (row === null || row.pauses < row.neededPauses) return null;
+    const limitMs = Math.min(row.shortestMs - MAX_SLEEP_MS, row.shortestMs / TIMES_AS_FAST);
+    return { ...row, delays: new Map([...row.delays].filter(([, delayMs]) => delayMs < limitMs)) };
   }
 }
