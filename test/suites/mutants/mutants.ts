@@ -6,10 +6,12 @@
 import { Command, Option, InvalidArgumentError } from 'commander';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { testFileIn } from './catchers.ts';
+import { readCatchingTests, writeCatchingTests } from './catching-tests.ts';
 import { DEFECTS } from './defects/index.ts';
+import { killAll } from './process.ts';
 import { markdownTable, summary, textTable } from './report.ts';
 import { cleanUpOnSignals, removeTrees, Tree } from './tree.ts';
-import { calibrate, tryDefect, type Plan, type Verdict } from './trial.ts';
+import { tryDefect, type Plan, type Verdict } from './trial.ts';
 import type { Defect } from './types.ts';
 
 interface Flags {
@@ -23,7 +25,7 @@ interface Flags {
   readonly jobs: number;
   readonly committed: boolean;
   readonly resume?: string;
-  readonly earlier?: string;
+  readonly record: boolean;
   readonly json: boolean;
   readonly markdown: boolean;
 }
@@ -49,7 +51,7 @@ const program = new Command('npm run mutants --')
   .option('--jobs <n>', 'defects at a time', count, 2)
   .option('--committed', 'copy the last commit instead of the working tree', false)
   .option('--resume <file>', 'write each verdict into this file, and leave out those that it has')
-  .option('--earlier <file>', 'verdicts of an earlier --resume: the test that caught a defect runs first')
+  .option('--record', 'note the test that has caught each defect, so that later runs begin with it', false)
   .option('--json', 'print JSON', false)
   .option('--markdown', 'print the results as a Markdown table', false)
   .showHelpAfterError('(--help says more)')
@@ -72,22 +74,8 @@ function chosen(): Defect[] {
 
 /** Verdicts of an earlier run that was stopped. After a change of the source, use a new file. */
 function known(): Verdict[] {
-  return flags.resume !== undefined && existsSync(flags.resume) ? verdictsIn(flags.resume) : [];
-}
-
-function earlierTests(): Map<string, string> {
-  if (flags.earlier === undefined) return new Map();
-  if (!existsSync(flags.earlier)) program.error(`--earlier: there is no file ${flags.earlier}`);
-  return new Map(
-    verdictsIn(flags.earlier).flatMap(({ name, detail }) => {
-      const file = testFileIn(detail);
-      return file === undefined ? [] : [[name, file]];
-    }),
-  );
-}
-
-function verdictsIn(file: string): Verdict[] {
-  const lines = readFileSync(file, 'utf8').split('\n');
+  if (flags.resume === undefined || !existsSync(flags.resume)) return [];
+  const lines = readFileSync(flags.resume, 'utf8').split('\n');
   return lines.filter((line) => line !== '').map((line) => JSON.parse(line) as Verdict);
 }
 
@@ -105,19 +93,17 @@ async function main(): Promise<number> {
   const plan: Plan = {
     seeds: { core: flags.coreSeeds, cluster: flags.clusterSeeds },
     simulatorOnly: flags.simulatorOnly,
-    earlierTests: earlierTests(),
+    catchingTests: readCatchingTests(),
   };
   const startedMs = performance.now();
   const verdicts = new Map<string, Verdict>(known().map((verdict) => [verdict.name, verdict]));
   const waiting = defects.filter(({ name }) => !verdicts.has(name));
   const copies = Math.min(Math.max(1, flags.jobs), waiting.length);
   const trees = Array.from({ length: copies }, () => Tree.copy(flags.committed));
-  const areas = [...new Set(waiting.map(({ area }) => area))];
-  const baseline = trees[0] === undefined ? new Map<string, number>() : await calibrate(trees[0], areas, plan, say);
   await Promise.all(
     trees.map(async (tree) => {
       for (let defect = waiting.shift(); defect !== undefined; defect = waiting.shift()) {
-        const verdict = await tryDefect(tree, defect, plan, baseline);
+        const verdict = await tryDefect(tree, defect, plan);
         verdicts.set(defect.name, verdict);
         if (flags.resume !== undefined) appendFileSync(flags.resume, `${JSON.stringify(verdict)}\n`);
         say(`${verdicts.size}/${defects.length} ${textTable([verdict]).split('\n')[1] ?? ''}`);
@@ -125,6 +111,10 @@ async function main(): Promise<number> {
     }),
   );
   const all = defects.map(({ name }) => verdicts.get(name) as Verdict);
+  if (flags.record) {
+    const found = all.map(({ name, detail }) => [name, testFileIn(detail) ?? plan.catchingTests.get(name)] as const);
+    writeCatchingTests(new Map([...plan.catchingTests, ...found]));
+  }
   if (flags.json) console.log(JSON.stringify(all, null, 2));
   else console.log(`\n${flags.markdown ? markdownTable(all) : textTable(all)}`);
   say(`\n${summary(all)}; ${((performance.now() - startedMs) / 60_000).toFixed(1)} minutes`);
@@ -135,5 +125,6 @@ cleanUpOnSignals();
 try {
   process.exitCode = await main();
 } finally {
+  killAll();
   removeTrees();
 }

@@ -49,5 +49,6 @@ export function summary(verdicts: readonly Verdict[]): string {
   const caught = verdicts.filter(({ status }) => status === 'caught').length;
   const asked = verdicts.filter(({ simulator, inVain }) => simulator !== null || Object.keys(inVain).length > 0);
   const found = asked.filter(({ simulator }) => simulator !== null).length;
-  return `${caught} of ${verdicts.length} caught; a simulator alone finds ${found} of the ${asked.length} that it was shown`;
+  const simulated = `; a simulator alone finds ${found} of the ${asked.length} that it was shown`;
+  return `${caught} of ${verdicts.length} caught${asked.length > 0 ? simulated : ''}`;
 }
