@@ -11,6 +11,7 @@ import {
   mkdirSync,
   openSync,
   readdirSync,
+  readFileSync,
   readSync,
   realpathSync,
   renameSync,
@@ -232,7 +233,9 @@ export class Shim {
       const synced = lengths.get(ino);
       if (synced === undefined || synced >= size) continue;
       const unsynced = size - synced;
-      const kept = keptOf(unsynced, tail, chance);
+      // A log file grows by zeros ahead of its records, and a cut among these tears nothing.
+      const end = tail === 'torn' ? readFileSync(file).findLastIndex((byte) => byte !== 0) + 1 : size;
+      const kept = keptOf(end - synced, tail, chance);
       unsyncedBytes += unsynced;
       lostBytes += unsynced - kept;
       truncateSync(file, synced + kept);
@@ -301,7 +304,7 @@ export class Shim {
 
 function keptOf(unsynced: number, tail: 'some' | 'none' | 'torn', chance: Chance): number {
   if (tail === 'none') return 0;
-  if (tail === 'torn') return unsynced === 1 ? 0 : chance.between(1, unsynced - 1);
+  if (tail === 'torn') return unsynced <= 1 ? 0 : chance.between(1, unsynced - 1);
   return chance.between(0, unsynced);
 }
 

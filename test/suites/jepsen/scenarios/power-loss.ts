@@ -5,6 +5,8 @@ import { probeShim } from '../faults/shim.ts';
 import type { Scenario } from './scenario.ts';
 
 const ROUNDS = 5;
+/** The shim tears only a write that makes its file grow, which one of about five rounds meets. */
+const MAX_TORN_ROUNDS = 40;
 
 export const powerLoss: Scenario = {
   number: 5,
@@ -42,7 +44,7 @@ export const tornTail: Scenario = {
     // Large values and slow syncs, so that the power fails while a batch is being written.
     stage.startLoad({ workloads: ['register', 'append', 'put-get'], rate: 200 });
     let torn = 0;
-    for (let round = 1; round <= ROUNDS; round++) {
+    for (let round = 1; round <= (torn > 0 ? ROUNDS : MAX_TORN_ROUNDS); round++) {
       for (const node of lab.nodes) (await requireShim(lab, node)).slowSyncs(5, 20);
       await stage.acknowledgedMore(chance.between(10, 80));
       const losses = await cutFiles(lab, lab.nodes, { tail: 'torn' });
