@@ -125,11 +125,15 @@ describe('snapshots', () => {
     const cluster = await MemoryCluster.start({ limits: { logKeepBytes: 8 * 1024 } });
     const { leader, late } = await behind(cluster);
     let transfers = 0;
+    let isSlow = true;
+    const delayed: (() => unknown)[] = [];
     const { transport } = leader;
     const send = transport.send.bind(transport);
     transport.send = (to, channel, parts) => {
       if (channel === 'snapshot' && to === late.id && parts[0]![0] === BEGIN) transfers++;
-      return send(to, channel, parts);
+      if (channel !== 'snapshot' || !isSlow) return send(to, channel, parts);
+      delayed.push(() => send(to, channel, parts));
+      return true;
     };
     let stop = false;
     const writers = Array.from({ length: 20 }, async (_, writer) => {
@@ -139,6 +143,11 @@ describe('snapshots', () => {
       const follower = leader.replica.core.status().progress.find(({ id }) => id === late.id);
       return follower?.state === 'replicate' && follower.match > leader.replica.core.status().commit - 100;
     };
+    // The transfer lasts for several flushes, each of which would let the leader compact its log.
+    await cluster.time.run(() => transfers > 0, 3000);
+    await cluster.time.pass(200);
+    isSlow = false;
+    for (const deliver of delayed) deliver();
     await cluster.time.run(caughtUp, 3000);
     const { firstIndex } = leader.replica.core.status();
     await cluster.time.pass(500);

@@ -116,6 +116,16 @@ describe('an entry that takes longer than an election timeout', () => {
   });
 });
 
+test('a read that takes many turns sees none of the writes that are committed meanwhile', async () => {
+  const { cluster, members } = await start({ stepWork: 1, sliceMs: 100 });
+  const [{ node }] = members;
+  const steps = [range(ALL), range(ALL, { countOnly: true })];
+  const reading = callsOf(members[0]).nestedTxn(txn(steps), { consistency: 'stale', ...LONG });
+  await cluster.advance(100);
+  const [{ responses }] = await cluster.run(Promise.all([reading, node.put('k/new', 'v', LONG)]));
+  expect(responses).toMatchObject([{ count: KEYS }, { count: KEYS }]);
+});
+
 describe.each([
   ['the leader', 0],
   ['a follower', 1],

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
-import type { MemoryDisk, MemoryStore } from '../../src/storage/memory/memory-store.ts';
+import { MemoryDisk, openMemoryStore } from '../../src/storage/memory/memory-store.ts';
+import type { MemoryStore } from '../../src/storage/memory/memory-store.ts';
 import { extentKey, stateKey } from '../../src/storage/keys.ts';
 import { applyTo, bytes, commit, entries, entry, text } from './harness.ts';
 
@@ -128,6 +128,16 @@ describe('a power loss', () => {
       await new Promise((resolve) => setImmediate(resolve));
       expect(called).toBe(false);
     }
+  });
+
+  it('cannot take a flushed state that has an engine of its own, since the log may forget it', async () => {
+    const store = await openMemoryStore({ disk: new MemoryDisk({ hasLogFiles: true }) });
+    store.group(1).log.append(entries(1, 3, 1));
+    await commit(store);
+    applyTo(store.group(1), 3, 1);
+    await commit(store, false);
+    await expect.poll(() => store.group(1).state.flushed.index).toBe(3);
+    expect((await store.crash()).group(1).state.flushed.index).toBe(3);
   });
 
   it('cannot take data covered by an empty synced commit', async () => {

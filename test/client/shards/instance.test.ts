@@ -189,8 +189,10 @@ test('the drain timer starts before the version is acknowledged', async () => {
 test('an older map changes nothing after a newer sync, nor does a map that comes twice', async () => {
   const made = sharding();
   const { instance, events } = await joined(made);
-  const old = { ...made.cluster.map, since: null, left: [] };
   made.cluster.isMute = true;
+  // The old map is news to the stream, which would drop a map that it has had.
+  made.cluster.join({ name: 'other' });
+  const old = { ...made.cluster.map, since: null, left: [] };
   made.cluster.grant(17, instance.lease);
   await made.time.pass(2000);
   expect(instance.owned).toHaveLength(1);

@@ -186,12 +186,12 @@ test('transactions that overtake each other are sent again, and their events cou
   await time.settle(relay.stop());
 });
 
-test('a relay that stops publishes no event before the events that it leaves to the next owner', async () => {
+test.each([0, 1])('a relay that stops publishes no row before the rows it leaves: %i later starts', async (starts) => {
   const { time, relay, publish, placed, commits } = await start();
   // A start must take effect before `o` passes it, so the relay sends one transaction at a time.
   await publish(149, true);
-  await publish(1);
-  expect(await placed()).toBe(151);
+  await publish(1, starts > 0);
+  expect(await placed()).toBe(151 + starts);
   await time.settle(relay.stop());
   expect(commits).toHaveLength(1);
   expect(commits[0]).toBeLessThan(149);

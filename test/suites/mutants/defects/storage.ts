@@ -161,6 +161,14 @@ export const storage = inArea('storage', [
     about: 'The log forgets an entry only when the state that contains it is on disk.',
     find: 'makePart(state, ofState.link, true)',
     replace: 'makePart(state, ofState.link, false)',
+    also: [
+      {
+        file: 'src/storage/store.ts',
+        find: 'commit(true, () => undefined)',
+        replace: 'commit(false, () => undefined)',
+      },
+      { file: 'src/storage/value-files/value-engine.ts', find: 'inner.write(true,', replace: 'inner.write(false,' },
+    ],
   },
   {
     name: 'installation-not-finished',
