@@ -6,7 +6,6 @@ import type { Registry } from 'prom-client';
 import type { Budget } from '../base/budget.ts';
 import { KvorumError } from '../errors.ts';
 import type { ByteKey } from '../kv/types.ts';
-import { members as idsIn } from '../raft/configuration.ts';
 import type { NodeId, SoftState } from '../raft/types.ts';
 import { KEEPER_EVERY_MS } from './api/lease-expirer.ts';
 import { AgentGate } from './peers/agent-gate.ts';
@@ -46,7 +45,7 @@ import { raftOptions } from './replica/raft-options.ts';
 import { readinessOf } from './readiness.ts';
 import { RemoteServer } from './remote/server.ts';
 import type { NodeServer } from './types/server.ts';
-import { lostAlone } from './replica/repair/repairer.ts';
+import { isAlone, lostAlone } from './replica/repair/repairer.ts';
 import { StateTrust } from './replica/repair/state-trust.ts';
 import { Replica } from './replica/replica.ts';
 import { permitFormatOf } from './platform/data-format.ts';
@@ -415,9 +414,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     const map = await this.#startup.enter(this.#runtime.transport);
     const replica = await this.#openReplica(map.clusterId);
     const { mark, isUsable } = replica.trust;
-    if (!isUsable && idsIn(replica.core.status().configuration).every((id) => id === this.id)) {
-      throw lostAlone(mark!.reason);
-    }
+    if (!isUsable && isAlone(replica)) throw lostAlone(mark!.reason);
     this.#tickClock(replica);
     this.#loop.add(replica);
     const joined = createJoinedNode({

@@ -10,7 +10,7 @@ import { STATE_PREFIX_BYTES } from '../../src/storage/keys.ts';
 import { MemoryDisk } from '../../src/storage/memory/memory-disk.ts';
 import { simCluster, type SimCluster, type SimClusterOptions, type SimNode } from '../../src/testing/index.ts';
 import * as steps from '../kv/nested/steps.ts';
-import { addCounter, dropSum, stateKeys } from '../sim/state-damage.ts';
+import { addCounter, dropSum, dropValueFile, stateKeys } from '../sim/state-damage.ts';
 
 /** The state is on the disk after this time. */
 const FLUSHED_MS = 1500;
@@ -83,6 +83,20 @@ describe('a member with a healthy donor', () => {
       expect([await get(node, 'config'), trustOf(node).repairs]).toEqual(['value', 1]);
     },
   );
+
+  test('heals if its first snapshot was damaged, although it knows no configuration yet', async () => {
+    const [n1] = await begin({ limits: { logKeepBytes: 8192 } });
+    for (let i = 0; i < 12; i++) await store(n1, `key${i}`, 'x'.repeat(200_000));
+    const n4 = cluster.add('n4');
+    void n4.start();
+    await cluster.until(() => stateKeys(n4.disk).length > 0, 'a part of the snapshot');
+    expect(replicas.get('n4')!.core.status().configuration.voters).toEqual([]);
+    n4.crash({ keepUnsynced: Infinity });
+    expect(dropValueFile(n4.disk, cluster.random)).not.toBeNull();
+    await cluster.run(n4.start());
+    await healed(n4);
+    expect([(await get(n4, 'key0'))?.length, trustOf(n4).repairs]).toEqual([200_000, 1]);
+  });
 
   test('does not grant a held lock whose record it has lost, and heals at its start', async () => {
     const [n1, n2] = await begin();

@@ -11,6 +11,7 @@
 import type { Logger } from '../../../api/kvorum-node.ts';
 import { isCount } from '../../../base/count.ts';
 import { KvorumError, messageOf } from '../../../errors.ts';
+import { members } from '../../../raft/configuration.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
 import type { Replica } from '../replica.ts';
@@ -89,12 +90,12 @@ export class Repairer {
     const now = this.#options.now();
     const marked = (this.#marked ??= { sinceMs: now, donorSeenMs: now, remindedMs: -Infinity });
     const others = this.#others();
-    if (others.length === 0 && !trust.isUsable && !replica.isRepairing)
+    if (isAlone(replica) && !trust.isUsable && !replica.isRepairing)
       return this.#options.fail(lostAlone(trust.mark.reason));
     const healthy = others.filter((id) => this.#isHealthy(id));
     const hasDonor = healthy.length > 0 || replica.isRepairing;
     if (hasDonor) marked.donorSeenMs = now;
-    const haveAllAnswered = others.every((id) => this.#known(id) !== undefined);
+    const haveAllAnswered = others.length > 0 ? others.every((id) => this.#known(id) !== undefined) : isAlone(replica);
     const lacksDonor = !hasDonor && (haveAllAnswered || now - marked.donorSeenMs >= DONOR_WAIT_MS);
     trust.setLacksDonor(lacksDonor);
     const donors = healthy.filter((id) => this.#known(id) !== undefined);
@@ -145,8 +146,7 @@ export class Repairer {
 
   #others(): readonly NodeId[] {
     const { id: ownId, replica } = this.#options;
-    const { voters, votersOutgoing, learners } = replica.core.status().configuration;
-    const others = new Set([...voters, ...votersOutgoing, ...learners]);
+    const others = new Set(members(replica.core.status().configuration));
     others.delete(ownId);
     for (const id of this.#peers.keys()) if (!others.has(id)) this.#peers.delete(id);
     return [...others];
@@ -204,6 +204,13 @@ export class Repairer {
         : 'this member serves nothing until one returns';
     logger.error({ node: name }, `no member was found to repair the state from: ${next}; see docs/repair.md`);
   }
+}
+
+/** A member that joins is not alone, although it has no configuration until the leader sends it. */
+export function isAlone({ core }: Replica): boolean {
+  const { id, configuration } = core.status();
+  const ids = members(configuration);
+  return ids.length > 0 && ids.every((each) => each === id);
 }
 
 /** Returns the error of the only member of a cluster, if its state cannot be used. */
