@@ -130,3 +130,16 @@ test.each([{ name: '1' }, { name: 'a/b' }, { name: '' }, { added: 'skip' }] as c
     });
   },
 );
+
+test('a cancel passes an added step, and calls the undo that the step behind it has gained', async () => {
+  const { booked, book, call, deploy, start, reasons } = await createShop();
+  await deploy((run) => run.step('charge', () => 1).then(() => run.waitFor('packed')));
+  await start('1');
+  await deploy(async (run) => {
+    await run.step('check', () => booked.push('check'), { added: 'run' });
+    await book(run, 'charge');
+    await run.waitFor('packed');
+  });
+  await call((orders) => orders.cancel(FLOW, '1'));
+  expect([booked, await reasons()]).toEqual([['undo charge 1'], []]);
+});
