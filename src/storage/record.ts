@@ -16,6 +16,8 @@ import { readU32LE, readU64LE, writeU32LE, writeU64LE } from './bytes.ts';
 import { KIND, STATE_PREFIX_BYTES } from './keys.ts';
 
 export const RECORD_VERSION = 1;
+/** Stands in the place of the version if the record points into a value file. */
+export const POINTER_LAYOUT = 0x81;
 
 /** Size of crc32 and version. */
 export const RECORD_HEADER_BYTES = 5;
@@ -71,6 +73,8 @@ function verify(bytes: Uint8Array, seed: number, what: string): void {
   if (bytes.length < RECORD_HEADER_BYTES) throw corrupt(`${what} is truncated (${bytes.length} bytes)`);
   if (crc32(bytes.subarray(4), seed) !== readU32LE(bytes, 0)) throw corrupt(`${what} fails its checksum`);
   const version = bytes[4] as number;
+  // An engine without any value file passes its pointers on unresolved.
+  if (version === POINTER_LAYOUT) throw corrupt(`${what} is in a value file that is missing`);
   if (version > RECORD_VERSION) throw newerVersion(what, version);
   if (version === 0) throw corrupt(`${what} has no layout version`);
 }

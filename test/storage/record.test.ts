@@ -13,6 +13,7 @@ import {
   encodeState,
   encodeValue,
 } from '../../src/storage/record.ts';
+import { encodePointer } from '../../src/storage/value-files/pointer-record.ts';
 import * as fc from '../support/property.ts';
 
 const anyEntry: fc.Arbitrary<Entry> = fc.record({
@@ -152,4 +153,10 @@ describe('CRC-32C', () => {
       }),
     );
   });
+});
+
+it('a pointer whose value file is gone is damage, and no record of a newer version', () => {
+  const key = Uint8Array.of(7);
+  const pointer = encodePointer(stateKey(1, 1, key), { number: 1, at: 0, length: 5000 });
+  expect(() => decodeState(key, pointer)).toThrow(expect.objectContaining({ code: 'ERR_CORRUPT' }));
 });

@@ -9,9 +9,8 @@
 import { crc32 } from 'node:zlib';
 import { readU32LE, writeU32LE } from '../bytes.ts';
 import { STATE_PREFIX_BYTES } from '../keys.ts';
-import { corrupt } from '../record.ts';
+import { corrupt, POINTER_LAYOUT } from '../record.ts';
 
-const POINTER_LAYOUT = 0x81;
 const POINTER_BYTES = 17;
 
 export interface StoredPointer {
