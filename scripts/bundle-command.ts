@@ -26,7 +26,7 @@ const LIBRARY = '../../src/index.ts';
 
 /** Small modules that every command with a client loads. */
 const CLIENT_BASE =
-  /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|base[\\/](?:name-addresses|duration-text|hosts))\.ts$/u;
+  /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|base[\\/](?:name-addresses|duration-text|hosts|count))\.ts$/u;
 
 const common = {
   platform: 'node',
