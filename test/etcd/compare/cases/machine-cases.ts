@@ -76,6 +76,9 @@ async function compareHashes(side: Side): Promise<void> {
   side.record('an old hash stays', first === (await hashes('old', 'Maintenance.HashKV', { revision })));
   await hashes('future', 'Maintenance.HashKV', { revision: revision + 2 });
   await side.call('KV.Compact', { revision, physical: true });
+  // etcd waits only for the asked member, and the others hash a half-compacted store. The repeated
+  // request is refused, but only after that member has finished.
+  for (const client of side.clients) await client.call('KV.Compact', { revision, physical: true });
   for (const at of [revision - 1, revision, revision + 1]) {
     await hashes(`at ${at}, after a compaction`, 'Maintenance.HashKV', { revision: at });
   }
