@@ -244,6 +244,7 @@ class Raft implements RaftCore {
       persistedTerm: writes.term,
       uncommittedBytes: leadership?.uncommitted.total ?? 0,
       round: this.#state.round,
+      isTransferring: leadership !== null && leadership.transferTo !== null,
       configuration,
       configurationIndex: configurations.currentIndex,
       configurationCommitted,

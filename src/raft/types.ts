@@ -464,6 +464,7 @@ export interface RaftStatus {
   readonly uncommittedBytes: number;
   /** Last heartbeat round that this node has sent as a leader. */
   readonly round: number;
+  readonly isTransferring: boolean;
   /** Newest configuration in the log. It is in force whether or not it is committed. */
   readonly configuration: Configuration;
   /**

@@ -186,6 +186,24 @@ test('a leader in a distant region hands over, and is not called sick', async ()
 });
 
 describe("an operator's choice", () => {
+  test.each(SICKNESS_KINDS)('is not replaced by the handover of a sick leader: %s', async (kind) => {
+    const infected = async () => {
+      const hosts = await hostCluster();
+      const sick = hosts.cluster.leader!;
+      await hosts.write(() => sick, 2000);
+      hosts.infect(sick, kind);
+      return { ...hosts, sick };
+    };
+    // The first run shows when the leader hands over, and to whom.
+    const first = await infected();
+    while (!first.warnings.at(-1)?.startsWith('handing')) await first.write(() => first.sick, 50, 50);
+    const { cluster, sick, warnings, write } = await infected();
+    await write(() => sick, first.cluster.now - cluster.now - 100, 50);
+    const { name } = followersOf(cluster).find((node) => !first.warnings.at(-1)!.includes(`to ${node.name}:`))!;
+    expect(await cluster.run(sick.node.transferLeadership(name))).toEqual({ leader: name });
+    expect(warnings.join()).not.toContain('handing');
+  });
+
   test.each([0, 1, 2])('of a distant member stands until it gets worse (asked at member %i)', async (asked) => {
     const { cluster, infect, write } = await hostCluster({ delayMs: (...ends) => (ends.includes('n3') ? 40 : 1) });
     const far = cluster.node('n3');

@@ -57,6 +57,7 @@ function fake({ id = '1', status = {}, log = [], durable = log, term = 1, vote =
       lastIndex,
       persistedIndex: lastIndex,
       persistedTerm: 0,
+      isTransferring: false,
       uncommittedBytes: 0,
       round: 0,
       configuration: THREE,

@@ -183,7 +183,9 @@ export class HostMonitor {
     this.#handOver(status.term, to, 'processor', `${SICKNESSES.processor}; ${evidence}`);
   }
 
-  #ableRivals({ progress }: RaftStatus): NodeId[] {
+  #ableRivals({ isTransferring, progress }: RaftStatus): NodeId[] {
+    // A second transfer would replace the first, which may be the choice of an operator.
+    if (isTransferring) return [];
     return progress
       .filter(({ active, state, match }) => active && state === 'replicate' && match >= this.#leading.commit)
       .map(({ id }) => id)
