@@ -123,7 +123,6 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     send: (to: NodeId, parts: readonly Uint8Array[]): void => void send(to, 'client', parts),
   };
   const repairer = new Repairer({ ...peers, name, logger, replica, now: () => env.now(), fail: options.lost });
-  const isTrusted = (id: NodeId): boolean => repairer.standingOf(id) === 'trusted';
   const hosts = new HostMonitor({
     ...peers,
     name,
@@ -132,7 +131,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     store: runtime.store,
     replica,
     keepsLead: runtime.options.keepLead,
-    isTrusted,
+    isTrusted: (id) => repairer.standingOf(id) === 'trusted',
     changed: () => joined.discovery.changed(),
   });
   const joined: JoinedNode = {
@@ -201,7 +200,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       replica,
       electionTimeoutMs: timing.electionTimeoutMs,
       limits,
-      isTrusted,
+      standingOf: (id) => repairer.standingOf(id),
       supportedLevel: runtime.supportedLevel,
       secret: () => runtime.credentials.secret,
       audit: runtime.audit,

@@ -496,6 +496,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       },
       configurationChanged: () => {
         this.#joined?.members.configurationChanged();
+        this.#joined?.repairer.announce();
         this.#joined?.inspector.recorder.configurationChanged();
         this.#joined?.discovery.changed();
       },

@@ -142,6 +142,7 @@ export class PeerDispatcher {
           transport().prepare(peer.id, 'raft');
           this.#options.copies.peerUp(peer);
           this.#options.clock.peerUp(peer.id, said);
+          joined?.repairer.announce();
         }
         joined?.replica.peersLinked(idsOf(transport()));
         joined?.members.peerUp();

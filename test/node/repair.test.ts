@@ -6,7 +6,7 @@ import { recordKey } from '../../src/machine/record-table.ts';
 import { TABLES } from '../../src/machine/tables.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { Replica } from '../../src/node/replica/replica.ts';
-import { STATE_PREFIX_BYTES } from '../../src/storage/keys.ts';
+import { groupKey, KIND, STATE_PREFIX_BYTES } from '../../src/storage/keys.ts';
 import { MemoryDisk } from '../../src/storage/memory/memory-disk.ts';
 import { simCluster, type SimCluster, type SimClusterOptions, type SimNode } from '../../src/testing/index.ts';
 import * as steps from '../kv/nested/steps.ts';
@@ -229,6 +229,32 @@ describe('a member with a healthy donor', () => {
     await expect(get(n2, 'config')).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
     await expect(cluster.run(n1.node.members.remove('n1'))).rejects.toMatchObject({ code: 'ERR_MEMBERSHIP_BUSY' });
     await expect(cluster.run(n1.node.transferLeadership('n2'))).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' });
+  });
+});
+
+describe.each([0, 1000])('a learner that loses its state %i ms after it has joined', (afterMs) => {
+  test.for([1, 2, 3, 4, 5, 6, 7, 8])('replaces the only voter once it is repaired (seed %i)', async (seed) => {
+    const [n1] = await begin({ nodes: 1, seed });
+    const [key, hasDonor] = [await store(n1, 'a'), seed % 2 === 0];
+    await store(n1, 'b');
+    replicas.delete('n2');
+    const n2 = cluster.add('n2', { role: 'learner' });
+    void n2.start();
+    await cluster.until(() => replicas.has('n2'), 'the join');
+    if (afterMs > 0) await cluster.advance(afterMs);
+    n2.crash({ keepUnsynced: Infinity });
+    n2.disk.insert(groupKey(KIND.stateMeta, 1), new Uint8Array(9));
+    if (!hasDonor) {
+      flip(n1, key);
+      await expect(get(n1, 'a')).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
+    }
+    await cluster.advance(7000 + seed * 137);
+    void n2.start();
+    const replaced = cluster.run(n1.node.members.replace('n1', 'n2'));
+    if (hasDonor) await replaced;
+    else await expect(replaced).rejects.toMatchObject({ code: 'ERR_MEMBERSHIP_BUSY' });
+    await cluster.advance('3s');
+    expect(await get(hasDonor ? n2 : n1, 'b')).toBe('value');
   });
 });
 

@@ -16,6 +16,7 @@ import { decodeMemberCall, decodeMemberResult, encodeMemberCall, encodeMemberRes
 import type { MemberChanged, MemberOperation } from './member-frames.ts';
 import type { MembershipState, Plan } from './change-plan.ts';
 import { planAdd, planDemote, planPromote, planRemove, planReplace, roleOf } from './change-plan.ts';
+import type { Standing } from '../replica/repair/state-trust.ts';
 import type { Replica } from '../replica/replica.ts';
 import { RollCall } from './roll-call.ts';
 import { planUpgrade, type MemberSupport } from './upgrade-plan.ts';
@@ -40,7 +41,7 @@ export interface MemberChangeHandlerOptions {
   readonly replica: Replica;
   readonly bootEpoch: number;
   readonly electionTimeoutMs: number;
-  readonly isTrusted: (id: NodeId) => boolean;
+  readonly standingOf: (id: NodeId) => Standing;
   readonly send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]) => boolean;
   readonly calls: Pick<RequestHandler, 'propose'>;
   /** Highest feature level that a member supports; null while it is not connected. */
@@ -86,8 +87,8 @@ export class MemberChangeHandler {
 
   /** Returns a roll call for a new request. Every change of the voters must pass one. */
   rollCall(): RollCall {
-    const { electionTimeoutMs, env, isTrusted, replica } = this.#options;
-    return new RollCall({ status: () => replica.core.status(), now: () => env.now(), electionTimeoutMs, isTrusted });
+    const { electionTimeoutMs, env, replica, standingOf } = this.#options;
+    return new RollCall({ status: () => replica.core.status(), now: () => env.now(), electionTimeoutMs, standingOf });
   }
 
   /** Carries out a change. Rejects as documented for `Members`. */

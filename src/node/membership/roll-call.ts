@@ -10,14 +10,16 @@ import { KvorumError } from '../../errors.ts';
 import { parseMembers } from '../../machine/members.ts';
 import { isJoint, nextConfiguration } from '../../raft/change.ts';
 import type { ConfigurationChange, NodeId, RaftStatus } from '../../raft/types.ts';
+import type { Standing } from '../replica/repair/state-trust.ts';
+
+const RANKS: Readonly<Record<Standing, number>> = { withdrawn: 0, degraded: 1, trusted: 2 };
 
 export interface RollCallOptions {
   readonly status: () => RaftStatus;
   readonly now: () => number;
   /** Time that the voters have to answer. */
   readonly electionTimeoutMs: number;
-  /** False for a member whose state is marked, and needs another member for its repair. */
-  readonly isTrusted: (id: NodeId) => boolean;
+  readonly standingOf: (id: NodeId) => Standing;
 }
 
 /** Reason why a change cannot be proposed now. */
@@ -49,10 +51,11 @@ export class RollCall {
     // Raft refuses an invalid change by itself, and a change that is not joint keeps the voters.
     if (typeof next === 'string' || !isJoint(next)) return null;
     const { voters } = next;
-    const { isTrusted } = this.#options;
-    const isDonor = (id: NodeId): boolean =>
-      isTrusted(id) && status.progress.find((one) => one.id === id)?.active !== false;
-    if (!voters.some(isTrusted) && status.configuration.voters.some(isDonor))
+    // No change may take away the best state that the voters have.
+    const bestOf = (ids: readonly NodeId[]): number =>
+      Math.max(...ids.map((id) => RANKS[this.#options.standingOf(id)]));
+    const isActive = (id: NodeId): boolean => status.progress.find((one) => one.id === id)?.active !== false;
+    if (bestOf(voters) < bestOf(status.configuration.voters.filter(isActive)))
       return { isFinal: false, error: onlyDamaged() };
     const { round, atMs } = this.#startOf(status, voters);
     const others = status.progress.filter(({ id }) => voters.includes(id));

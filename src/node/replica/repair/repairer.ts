@@ -110,6 +110,11 @@ export class Repairer {
     for (const id of others) this.#sendStanding(id, id === donor ? replica.repairIndex : null);
   }
 
+  /** Called for a new link or member. By the next tick, the leader may have trusted the silence. */
+  announce(): void {
+    if (this.#marked !== null) for (const id of this.#others()) this.#sendStanding(id, null);
+  }
+
   #trusted(): void {
     // The only member of a cluster never withdraws, not even until the next tick.
     this.#options.replica.trust.setLacksDonor(this.#others().length === 0);
