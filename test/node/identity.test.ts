@@ -1,6 +1,6 @@
 import { peerIdFromPrivateKey } from '@libp2p/peer-id';
 import { describe, expect, test } from 'vitest';
-import { openIdentity } from '../../src/node/platform/identity.ts';
+import { commit, openIdentity } from '../../src/node/platform/identity.ts';
 import { MAX_STARTS, stageRefusal } from '../../src/node/platform/starts.ts';
 import { realPlatform } from '../../src/node/platform/real-platform.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
@@ -36,7 +36,7 @@ describe('an identity', () => {
       [2, 'b'],
     ]);
     stageRefusal(store);
-    await new Promise<void>((resolve) => store.commit(true, () => resolve()));
+    await commit(store);
     expect(await start('c')).toHaveLength(2);
     expect((await start('d')).at(-1)).toEqual([4, 'd']);
     for (let i = 0; i < MAX_STARTS; i++) await start(String(i));

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { PeerHistory } from '../../src/node/peers/peer-history.ts';
+import { commit } from '../../src/node/platform/identity.ts';
 import { openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 
 describe('the stored history of peers', () => {
@@ -21,7 +22,7 @@ describe('the stored history of peers', () => {
     expect(memory.stage(5000)).toBe(false);
     memory.forget('8');
     expect(memory.stage(6000)).toBe(true);
-    await new Promise<void>((resolve) => store.commit(true, () => resolve()));
+    await commit(store);
     const again = new PeerHistory((await store.crash()).node);
     expect(again.get('7')).toEqual({ bootEpoch: 3, indexes: { 1: 101 } });
     expect(again.get('8')).toBeUndefined();
@@ -36,7 +37,7 @@ describe('the stored history of peers', () => {
     expect(memory.stage(1)).toBe(true);
     memory.noteStart('7', [2, 'second']);
     expect(memory.stage(5000)).toBe(false);
-    await new Promise<void>((resolve) => store.commit(true, () => resolve()));
+    await commit(store);
     const again = new PeerHistory((await store.crash()).node);
     expect(again.get('7')).toEqual({ bootEpoch: 1, start: [2, 'second'], indexes: {} });
   });
@@ -50,7 +51,7 @@ describe('the stored history of peers', () => {
     memory.noteCopy('7', 'on the copy');
     expect(memory.get('7')).toEqual({ bootEpoch: 0, copies: ['on the copy'], indexes: {} });
     memory.stage(0);
-    await new Promise<void>((resolve) => store.commit(true, () => resolve()));
+    await commit(store);
     expect([...new PeerHistory((await store.crash()).node).copies()]).toEqual([['7', 'on the copy']]);
   });
 

@@ -1,4 +1,5 @@
 import { describe, expect, it, vi } from 'vitest';
+import { commit } from '../../src/node/platform/identity.ts';
 import type { SnapshotMeta } from '../../src/raft/types.ts';
 import { openMemoryStore, type MemoryStore } from '../../src/storage/memory/memory-store.ts';
 import { readErrorOf } from '../../src/storage/shortage.ts';
@@ -67,7 +68,7 @@ async function filled(index: number, value: string): Promise<MemoryStore> {
   putRecord(state, 'key', value);
   state.seal({ index, term: 1 });
   state.stageFlush(1000);
-  await new Promise<void>((resolve) => store.commit(true, () => resolve()));
+  await commit(store);
   return store;
 }
 
@@ -78,7 +79,7 @@ async function large(): Promise<MemoryStore> {
   for (let i = 0; i < 40; i++) putRecord(state, `key ${i}`, Buffer.alloc(200_000));
   state.seal({ index: 5, term: 1 });
   state.stageFlush(Infinity);
-  await new Promise<void>((resolve) => store.commit(true, () => resolve()));
+  await commit(store);
   return store;
 }
 
@@ -254,7 +255,7 @@ describe('Snapshots', () => {
     for (let i = 0; i < 9; i++) putRecord(state, `key ${i}`, Buffer.alloc(50_000));
     state.seal({ index: 5, term: 1 });
     state.stageFlush(Infinity);
-    await new Promise<void>((resolve) => store.commit(true, () => resolve()));
+    await commit(store);
     const sender = end(store, '1', 1);
     const receiver = end(await openMemoryStore(), '2', 1);
     sender.snapshots.start('2', 1, 1);

@@ -1,6 +1,7 @@
 /** Writes the content of a store as the database of an etcd, for `etcdctl snapshot restore`. */
 import type { StoreContent, StoredLease, StoredVersion } from '../../api/snapshot.ts';
 import { keyToBytes } from '../../kv/keys.ts';
+import { wireIdOf } from '../calls/key-values.ts';
 import { encode } from '../codec.ts';
 import type { BoltEntry } from './bolt-format.ts';
 import { writeBolt, type BoltOutput } from './bolt-writer.ts';
@@ -58,7 +59,7 @@ function versionEntry(stored: StoredVersion): BoltEntry {
   const { revision, subOperation, createRevision, version, value, lease } = stored;
   const key = keyToBytes(stored.key);
   const isDeletion = version === 0;
-  const fields = { key, createRevision, modRevision: revision, version, value, lease: signedId(lease ?? '0') };
+  const fields = { key, createRevision, modRevision: revision, version, value, lease: wireIdOf(lease ?? '0') };
   return {
     key: encodeRevision(revision, subOperation, isDeletion),
     value: encode('KeyValue', isDeletion ? { key } : fields),
@@ -68,9 +69,5 @@ function versionEntry(stored: StoredVersion): BoltEntry {
 function leaseEntry({ id, ttlMs }: StoredLease): BoltEntry {
   const key = Buffer.alloc(8);
   key.writeBigUInt64BE(BigInt(id));
-  return { key, value: encode('Lease', { ID: signedId(id), TTL: Math.ceil(ttlMs / 1000) }) };
-}
-
-function signedId(id: string): bigint {
-  return BigInt.asIntN(64, BigInt(id));
+  return { key, value: encode('Lease', { ID: wireIdOf(id), TTL: Math.ceil(ttlMs / 1000) }) };
 }

@@ -3,6 +3,7 @@ import type { StoreContent, StoredLease, StoredVersion } from '../../api/snapsho
 import { KvorumError } from '../../errors.ts';
 import { bytesToKey } from '../../kv/keys.ts';
 import { MAX_CHOSEN_TTL_MS } from '../../machine/limits.ts';
+import { leaseIdOf } from '../calls/key-values.ts';
 import { decode } from '../codec.ts';
 import type { Message, MessageName } from '../messages.ts';
 import type { BoltEntry } from './bolt-format.ts';
@@ -99,14 +100,14 @@ function versionOf(entry: BoltEntry): Omit<StoredVersion, 'subOperation'> {
   if (isDeletion || key === '' || !isNumbered || createRevision > revision || modRevision !== revision) {
     throw corrupt(`an entry of revision ${revision} is malformed`);
   }
-  return { revision, key, createRevision, version, lease: lease === 0n ? null : unsignedId(lease), value };
+  return { revision, key, createRevision, version, lease: lease === 0n ? null : leaseIdOf(lease), value };
 }
 
 /** A lease begins with its whole TTL, as after a restart of etcd. */
 function leaseOf({ key, value }: BoltEntry): StoredLease {
   const { ID, TTL } = decodeStored('Lease', value);
   if (ID === 0n || key.length !== 8 || Buffer.from(key).readBigInt64BE() !== ID) throw corrupt('a lease is malformed');
-  return { id: unsignedId(ID), ttlMs: Math.min(MAX_CHOSEN_TTL_MS, Math.max(1, TTL) * 1000) };
+  return { id: leaseIdOf(ID), ttlMs: Math.min(MAX_CHOSEN_TTL_MS, Math.max(1, TTL) * 1000) };
 }
 
 async function readAuth(reader: BoltReader): Promise<ConvertedAuth> {
@@ -138,8 +139,4 @@ function decodeStored<N extends MessageName>(name: N, bytes: Uint8Array): Messag
   } catch (error) {
     throw corrupt(`a stored ${name} does not decode: ${(error as Error).message}`);
   }
-}
-
-function unsignedId(id: bigint): string {
-  return BigInt.asUintN(64, id).toString();
 }

@@ -3,6 +3,7 @@
  * node, and serves no callers.
  */
 import type { Hello, PeerCredential, AdmissionResult } from '../../transport/types.ts';
+import { refusal } from '../membership/admission-rules.ts';
 import { checkProtocol } from '../peers/protocol-check.ts';
 import type { JoinClient } from '../membership/join-client.ts';
 import { isClient } from '../peers/peer-kinds.ts';
@@ -32,8 +33,4 @@ export function judgePeer(
   if (hello.clusterId === clusterId) return { ok: true };
   const { name, clusterId: theirs } = hello;
   return refusal('ERR_WRONG_CLUSTER', `${name} belongs to cluster ${theirs}, this is cluster ${clusterId}`);
-}
-
-function refusal(code: string, message: string): AdmissionResult {
-  return { ok: false, code, message };
 }

@@ -179,6 +179,6 @@ function oldCopy(name: string, found: string, expected: string): AdmissionResult
   );
 }
 
-function refusal(code: string, message: string): AdmissionResult {
+export function refusal(code: string, message: string): AdmissionResult {
   return { ok: false, code, message };
 }

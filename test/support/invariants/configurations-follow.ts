@@ -7,14 +7,11 @@
  * - No log has two uncommitted configurations (§4.1), because the quorums of the second need not
  *   overlap with those of the one before the first.
  */
+import { equalBytes } from '../../../src/base/bytes.ts';
 import { decodeConfiguration, encodeConfiguration } from '../../../src/raft/configuration.ts';
 import type { Configuration, Entry, NodeId } from '../../../src/raft/types.ts';
 import { fail } from './world.ts';
 import type { Invariant, NodeView } from './world.ts';
-
-function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, i) => byte === b[i]);
-}
 
 function same(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.toSorted().join() === b.toSorted().join();
@@ -34,7 +31,7 @@ function objection(before: Configuration, next: Configuration): string | null {
   }
   if (votersOutgoing.length === 0) {
     if (!same(voters, before.voters)) return 'the voters change without a joint configuration';
-    return sameBytes(encodeConfiguration(next), encodeConfiguration(before)) ? 'nothing changes' : null;
+    return equalBytes(encodeConfiguration(next), encodeConfiguration(before)) ? 'nothing changes' : null;
   }
   if (!same(votersOutgoing, before.voters)) return 'the old voters are others';
   if (same(voters, before.voters)) return 'it is joint, and no voter changes';
@@ -52,7 +49,7 @@ export function configurationsFollow(): Invariant {
     if (newest === undefined) return;
     if (newest.index >= log.firstIndex()) {
       const entry = log.entry(newest.index);
-      const there = entry?.kind === 'config' && sameBytes(entry.data, encodeConfiguration(newest.configuration));
+      const there = entry?.kind === 'config' && equalBytes(entry.data, encodeConfiguration(newest.configuration));
       if (!there)
         fail(name, `${node.id} holds on to the configuration at ${newest.index}, which its log does not have`);
     }

@@ -4,6 +4,7 @@
  * check that two entries of one index and term are equal, and follow entries of one term; the rest
  * is induction.
  */
+import { equalBytes } from '../../../src/base/bytes.ts';
 import type { Entry } from '../../../src/raft/types.ts';
 import { fail } from './world.ts';
 import type { Invariant, LogView } from './world.ts';
@@ -11,10 +12,6 @@ import type { Invariant, LogView } from './world.ts';
 interface Seen {
   readonly entry: Entry;
   readonly previousTerm: number | undefined;
-}
-
-function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, i) => byte === b[i]);
 }
 
 export function logMatching(): Invariant {
