@@ -123,6 +123,10 @@ export class RealNode implements LabNode {
     this.#process.args = args.includes('--advertise') ? args : [...args, '--advertise', this.peerAddress];
   }
 
+  get joins(): boolean {
+    return this.#process.args.includes('--join');
+  }
+
   logs(): string {
     return this.#process.logs();
   }

@@ -39,6 +39,8 @@ export interface LabNode {
    * of its name.
    */
   becomeNew(options: { readonly replaces: boolean }): void;
+  /** It starts with `--join`, since `becomeNew`. */
+  readonly joins: boolean;
   /** Log of all its starts. */
   logs(): string;
 }

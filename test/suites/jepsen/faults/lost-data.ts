@@ -167,7 +167,9 @@ export function truncatedFile(chance: Chance): (node: LabNode) => Damage {
 
 export function wiped(node: LabNode): Damage {
   emptyDirectory(node.dataDir);
-  return { what: 'wiped', codes: [REPLACED] };
+  // With the `--replace` of an earlier fault, it would rightly take its own place again.
+  if (node.joins) node.becomeNew({ replaces: false });
+  return { what: 'wiped', codes: [node.joins ? 'ERR_MEMBER_EXISTS' : REPLACED] };
 }
 
 const always = async (): Promise<null> => await Promise.resolve(null);
