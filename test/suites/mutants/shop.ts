@@ -61,7 +61,7 @@ const TRIALS: readonly Trial[] = [
   { about: 'no defect, with the hold of a renamed step', edits: [], scenario: 'renamed-step', problem: null },
   {
     about: 'no hold of changed code',
-    edits: defects('changed-code-is-not-held'),
+    edits: defects('replay-is-always-complete'),
     scenario: 'renamed-step',
     problem: /^ +order \S+ was charged twice$/mu,
   },

@@ -89,6 +89,13 @@ export const kit = inArea('kit', [
       "this.#replay.permit(call, this.#isAborting, this.#run.now()) ?? (added === undefined ? 'begin' : await this.#defer(call));",
   },
   {
+    name: 'replay-is-always-complete',
+    file: 'src/kit/flow/run/replay/replay.ts',
+    about: 'A run neither waits nor ends before the code has asked for all steps of the journal.',
+    find: 'return this.#unasked.size === 0 && this.#owed.size === 0 && this.#conflict === null;',
+    replace: 'return true;',
+  },
+  {
     name: 'message-changes-key-of-open-step',
     file: 'src/kit/flow/run/message-counts.ts',
     about: 'A step that is open when the run takes a message keeps its idempotency key.',
