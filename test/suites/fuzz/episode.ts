@@ -10,6 +10,8 @@
  * only: a state is wrong by definition if a majority says so.
  */
 import { KvorumError } from '../../../src/errors.ts';
+import { decodeJoin } from '../../../src/node/membership/join-frames.ts';
+import { decodeMemberCall } from '../../../src/node/membership/member-frames.ts';
 import { FRAME } from '../../../src/node/peers/frame-kinds.ts';
 import type { Replica } from '../../../src/node/replica/replica.ts';
 import { clusterIdBytes, decodeMessage } from '../../../src/node/replica/wire.ts';
@@ -54,6 +56,20 @@ export async function playEpisode(seed: number, frames: number): Promise<Episode
     return { frames, outcomes: episode.outcomes };
   } finally {
     episode.end();
+  }
+}
+
+/** Name or id of the member that a valid frame asks to remove; null for all other frames. */
+function removedBy(bytes: Uint8Array): string | null {
+  try {
+    if (bytes[0] === FRAME.join) return decodeJoin(bytes).replaces;
+    if (bytes[0] !== FRAME.memberCall) return null;
+    const { operation } = decodeMemberCall(bytes);
+    if (operation.type === 'add') return operation.member.replaces;
+    return operation.type === 'remove' || operation.type === 'replace' ? operation.member : null;
+  } catch (error) {
+    if (KvorumError.is(error)) return null;
+    throw error;
   }
 }
 
@@ -137,6 +153,7 @@ class Episode {
     const clusterBytes = clusterIdBytes(cluster.node('n1').node.cluster().clusterId);
     const kinds = [...this.#corpus.keys()].toSorted();
     const idOf = new Map(cluster.nodes.map(({ node, name }) => [name, (node as unknown as { id: string }).id]));
+    const namesAndIds = new Set<string | null>([...idOf].flat());
     for (let i = 0; i < frames; i++) {
       const sent = random.pick(this.#corpus.get(random.pick(kinds)) as Sent[]);
       const other = random.pick(this.#corpus.get(random.pick(kinds)) as Sent[]);
@@ -150,7 +167,10 @@ class Episode {
       if (sent.channel === 'raft')
         this.#tally('decoding', () => void decodeMessage(bytes, sent.from, '1', clusterBytes));
       const { frame } = this.#handlers.get(victim.name) as TransportHandlers;
-      if (victim.state === 'running') this.#tally(sent.channel, () => frame(from, sent.channel, bytes, SECRET));
+      // Two frames can join into a valid request to remove a member, which then rightly stops.
+      const isRemoval = sent.channel === 'client' && namesAndIds.has(removedBy(bytes));
+      if (victim.state === 'running' && !isRemoval)
+        this.#tally(sent.channel, () => frame(from, sent.channel, bytes, SECRET));
       if (i % 25 === 24) await cluster.advance(20);
     }
   }
