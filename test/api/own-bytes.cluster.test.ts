@@ -3,8 +3,6 @@
  * each of them must get nevertheless.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
@@ -13,6 +11,7 @@ import { startNode, type EmbeddedNode, type KvorumError } from '../../src/index.
 import { simCluster } from '../../src/testing/index.ts';
 import { Random } from '../../src/testing/random.ts';
 import { TEST_SEED } from '../support/seed.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 const SECRET = 'a secret of this test, long enough';
 const KIB = 1024;
@@ -213,13 +212,10 @@ let directory: string;
 let open: AsyncDisposable[];
 
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), 'kvorum-test-'));
+  directory = testDirectory();
   open = [];
 });
-afterEach(async () => {
-  await closeAll();
-  rmSync(directory, { recursive: true });
-});
+afterEach(() => closeAll());
 
 async function closeAll(): Promise<void> {
   for (const each of open.splice(0).toReversed()) await each[Symbol.asyncDispose]();

@@ -1,15 +1,14 @@
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { provideEtcd, provideLoadPrograms } from '../../bench/etcd-tools.ts';
 import { needs } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 let folder: string;
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'kvorum-etcd-tools-'));
+  folder = testDirectory();
 });
-afterEach(() => rmSync(folder, { recursive: true }));
 
 const say = (): void => undefined;
 

@@ -1,17 +1,16 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { beforeAll, expect, test, vi } from 'vitest';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
 
 const COMMAND = path.join(import.meta.dirname, 'check.ts');
-let dir = '';
+const dir = suiteDirectory();
 
 beforeAll(() => {
-  dir = mkdtempSync(path.join(tmpdir(), 'kvorum-check-'));
   const put = '{"client":1,"op":"put","key":"a","input":5,"output":null,"call":10,"return":20}\n';
   const get = (value: number) =>
     `{"client":2,"op":"get","key":"a","input":null,"output":${value},"call":30,"return":40}\n`;
@@ -25,8 +24,6 @@ beforeAll(() => {
   writeFileSync(path.join(dir, 'expected.json'), JSON.stringify(expected(false)));
   writeFileSync(path.join(dir, 'surprise.json'), JSON.stringify(expected(true)));
 });
-
-afterAll(() => rmSync(dir, { recursive: true, force: true }));
 
 function run(...args: string[]) {
   const { status, stdout, stderr } = spawnSync(process.execPath, [COMMAND, ...args], { cwd: dir, encoding: 'utf8' });

@@ -2,33 +2,28 @@
  * Tests clients with the rights of a principal: by an access token at the peer port, and embedded.
  */
 import { readFileSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
 import { connect, type Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { accessOf, type NodeAccess } from '../../src/api/access.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
 const SECRET = 'correct horse battery';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 let access: NodeAccess;
 
 beforeAll(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'kvorum-access-'));
   const auditLog = join(directory, 'audit.log');
   node = await startNode({ dataDir: directory, secret: SECRET, auditLog });
   access = accessOf(node)!;
   await access.apply({ enforce: true, principals: { orders: { write: ['orders/'] }, root: { roles: ['admin'] } } });
 });
 
-afterAll(async () => {
-  await node.close();
-  await rm(directory, { recursive: true, force: true });
-});
+afterAll(() => node.close());
 
 function clientWith(token: string, options: { readonly secret?: string } = {}): Client {
   const [address] = node.cluster().members[0]!.addresses;

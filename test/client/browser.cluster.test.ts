@@ -2,24 +2,23 @@
  * Runs `kvorum/client` as in a browser: bundled from the published package, without the globals of
  * Node.
  */
-import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { stripTypeScriptTypes } from 'node:module';
-import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { compileFunction } from 'node:vm';
 
 import { rolldown } from 'rolldown';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { beforeAll, expect, test } from 'vitest';
 
 import { MemoryTracer } from '../support/memory-tracer.ts';
 import type * as Client from '../../src/client/index.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { eventually, serve } from '../http/wire.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { fetchOfPage } from './page.ts';
 
 const root = join(import.meta.dirname, '..', '..');
-const folder = mkdtempSync(join(tmpdir(), 'kvorum-browser-'));
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
+const folder = suiteDirectory();
 
 /** Globals that neither a window nor a worker has. */
 const ONLY_NODE = ['process', 'Buffer', 'global', 'setImmediate', 'clearImmediate', 'require', 'module'];

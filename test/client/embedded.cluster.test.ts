@@ -9,19 +9,16 @@ import { bytes, connect, delRange, json, put, range as rangeOf, value } from '..
 import type { Attempt } from '../../src/client/transport/api.ts';
 import { startNode } from '../../src/index.ts';
 import type { EmbeddedNode } from '../../src/index.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 
 beforeAll(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'kvorum-embedded-'));
   node = await startNode({ dataDir: directory, http: { port: 0 } });
 });
 
-afterAll(async () => {
-  await node.close();
-  await rm(directory, { recursive: true, force: true });
-});
+afterAll(() => node.close());
 
 test('the whole client works on it', async () => {
   const client = node.client({ owner: 'test' });

@@ -1,12 +1,12 @@
 /** Tests how `connect()` and services read the variables of the command line. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
+import { afterEach, expect, test, vi } from 'vitest';
 
 import { fromEnvironment } from '../../src/client/from-environment.ts';
 import { connect, type ConnectOptions } from '../../src/client/index.ts';
 import { service } from '../../src/kit/index.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 afterEach(() => {
   vi.unstubAllEnvs();
@@ -29,23 +29,19 @@ test('takes the endpoints and secrets that the command line takes', async () => 
 });
 
 test('secrets may be in files', () => {
-  const directory = mkdtempSync(join(tmpdir(), 'kvorum-environment-'));
-  try {
-    writeFileSync(join(directory, 'token'), 'from-a-file\n');
-    vi.stubEnv('KVORUM_ENDPOINTS', 'kvorum://a:7201');
-    vi.stubEnv('KVORUM_HTTP_TOKEN', 'other');
-    vi.stubEnv('KVORUM_HTTP_TOKEN_FILE', join(directory, 'token'));
-    expect((fromEnvironment({}).options.token as () => string)()).toBe('from-a-file');
-    writeFileSync(join(directory, 'secret'), 'old');
-    vi.stubEnv('KVORUM_SECRET_FILE', join(directory, 'secret'));
-    const secret = fromEnvironment({}).options.secret as () => string;
-    writeFileSync(join(directory, 'secret'), 'new');
-    expect(secret()).toBe('new');
-    vi.stubEnv('KVORUM_HTTP_TOKEN_FILE', join(directory, 'none'));
-    expect(() => connect()).toThrow(/KVORUM_HTTP_TOKEN_FILE: ENOENT/u);
-  } finally {
-    rmSync(directory, { recursive: true });
-  }
+  const directory = testDirectory();
+  writeFileSync(join(directory, 'token'), 'from-a-file\n');
+  vi.stubEnv('KVORUM_ENDPOINTS', 'kvorum://a:7201');
+  vi.stubEnv('KVORUM_HTTP_TOKEN', 'other');
+  vi.stubEnv('KVORUM_HTTP_TOKEN_FILE', join(directory, 'token'));
+  expect((fromEnvironment({}).options.token as () => string)()).toBe('from-a-file');
+  writeFileSync(join(directory, 'secret'), 'old');
+  vi.stubEnv('KVORUM_SECRET_FILE', join(directory, 'secret'));
+  const secret = fromEnvironment({}).options.secret as () => string;
+  writeFileSync(join(directory, 'secret'), 'new');
+  expect(secret()).toBe('new');
+  vi.stubEnv('KVORUM_HTTP_TOKEN_FILE', join(directory, 'none'));
+  expect(() => connect()).toThrow(/KVORUM_HTTP_TOKEN_FILE: ENOENT/u);
 });
 
 test('names the missing variable', () => {
@@ -86,8 +82,7 @@ async function read(endpoints: string | readonly string[] | undefined, options: 
 }
 
 function tokenFile(content: string | Uint8Array): string {
-  const directory = mkdtempSync(join(tmpdir(), 'kvorum-environment-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = testDirectory();
   writeFileSync(join(directory, 'token'), content);
   return join(directory, 'token');
 }

@@ -5,10 +5,9 @@
 import { execFileSync } from 'node:child_process';
 import dns from 'node:dns';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import net from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import tls from 'node:tls';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
@@ -22,6 +21,7 @@ import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { inProcess } from '../cmd/in-process.ts';
 import { needs, program } from '../support/needs.ts';
 import { freePorts } from '../support/processes/ports.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
 const SECRET = 'a-secret-for-this-test-0123456789';
 const TOKEN = 'a-token-for-this-test-0123456789';
@@ -31,14 +31,13 @@ describe('a name with several addresses', { ...needs('linux', program('openssl')
   const trusted = tls.getCACertificates('default');
   const silent: net.Server[] = [];
   const sockets: net.Socket[] = [];
-  let directory: string;
+  const directory = suiteDirectory();
   let node: EmbeddedNode;
   let ports: Readonly<Record<string, number>>;
   let addresses: readonly string[];
   let lookups: number;
 
   beforeAll(async () => {
-    directory = mkdtempSync(path.join(tmpdir(), 'kvorum-test-'));
     const [certFile, keyFile] = [path.join(directory, 'crt'), path.join(directory, 'key')];
     const key = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', keyFile];
     const subject = ['-subj', '/CN=nodes.test', '-addext', 'subjectAltName=DNS:nodes.test'];
@@ -64,7 +63,6 @@ describe('a name with several addresses', { ...needs('linux', program('openssl')
     for (const socket of sockets) socket.destroy();
     for (const server of silent) server.close();
     await node.close();
-    rmSync(directory, { recursive: true });
   });
 
   beforeEach(() => {

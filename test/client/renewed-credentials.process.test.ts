@@ -10,10 +10,11 @@ import { following } from '../../src/client/credential-file.ts';
 import { connect, type ConnectOptions } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import { newAccessToken } from '../../src/transport/handshake/access-token.ts';
-import { SECRET, temporaryDirectory } from '../etcd/auth/served-node.ts';
+import { SECRET } from '../etcd/auth/served-node.ts';
 import { needs, program } from '../support/needs.ts';
 import { Authority } from '../suites/operations/authority.ts';
 import { freePorts } from '../support/processes/ports.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 const PATIENT = { timeout: 20_000 };
 
@@ -23,7 +24,7 @@ afterEach(() => {
 });
 
 async function serve(http = {}) {
-  const node = await startNode({ dataDir: temporaryDirectory(), secret: SECRET, http: { port: 0, ...http } });
+  const node = await startNode({ dataDir: testDirectory(), secret: SECRET, http: { port: 0, ...http } });
   onTestFinished(() => node.close());
   return node;
 }
@@ -65,11 +66,11 @@ test.each(['http', 'kvorum'])('%s: a lock and a watch outlast the token of their
 });
 
 test('a client trusts the authorities that KVORUM_CA_FILE has now', needs(program('openssl')), async () => {
-  const [right, wrong] = [new Authority(temporaryDirectory()), new Authority(temporaryDirectory(), 'other')];
+  const [right, wrong] = [new Authority(testDirectory()), new Authority(testDirectory(), 'other')];
   const { certFile, keyFile } = right.issue('n1');
   const [port] = await freePorts(1);
   await serve({ tls: { port, certFile, keyFile } });
-  const file = path.join(temporaryDirectory(), 'ca.crt');
+  const file = path.join(testDirectory(), 'ca.crt');
   vi.stubEnv('KVORUM_ENDPOINTS', `https://127.0.0.1:${port}`);
   vi.stubEnv('KVORUM_CA_FILE', file);
   expect(() => connect()).toThrow(/KVORUM_CA_FILE: ENOENT/u);

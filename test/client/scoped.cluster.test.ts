@@ -1,26 +1,20 @@
 /** Tests that a client with a prefix sees only its part of the cluster. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 
 import { connect, del, delPrefix, delRange, get, json, put, range, token, value } from '../../src/client/index.ts';
 import type { Client } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import type { EmbeddedNode } from '../../src/index.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 
 beforeAll(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'kvorum-scoped-'));
   node = await startNode({ dataDir: directory, http: { port: 0 } });
 });
 
-afterAll(async () => {
-  await node.close();
-  await rm(directory, { recursive: true, force: true });
-});
+afterAll(() => node.close());
 
 const keysOf = (entries: readonly { readonly key: string }[]): string[] => entries.map(({ key }) => key);
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);

@@ -1,15 +1,14 @@
 /** Calls of the client and of an embedded node with options that they do not have. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
+import { rmSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest';
 
 import { CALLS, DIRECT_CALLS, makeCall, nameOfCall } from '../../src/api/call-table.ts';
 import { connect, del, put, range, type Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { ownCallerOf } from '../support/own-options.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 let client: Client;
 let warnings: string[];
@@ -18,14 +17,10 @@ let warnings: string[];
 const untyped = (options: unknown): never => options as never;
 
 beforeAll(async () => {
-  directory = mkdtempSync(path.join(tmpdir(), 'kvorum-test-'));
   node = await startNode({ dataDir: directory, http: { port: 0 } });
   client = node.client();
 });
-afterAll(async () => {
-  await node.close();
-  rmSync(directory, { recursive: true });
-});
+afterAll(() => node.close());
 beforeEach(() => {
   warnings = [];
   vi.spyOn(process, 'emitWarning').mockImplementation((text) => void warnings.push(String(text)));

@@ -1,6 +1,5 @@
 /** Tests access control in the command line: the first policy, and tokens made with the secret. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { expect, onTestFinished, test } from 'vitest';
@@ -8,6 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { accessOf } from '../../src/api/access.ts';
 import { parseAccessToken, verifyAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { startNode } from '../../src/index.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { FakeNode } from './fake-node.ts';
 import { inProcess } from './in-process.ts';
 
@@ -15,8 +15,7 @@ const SECRET = 'correct horse battery';
 const NOBODY = 'http://127.0.0.1:1';
 
 function secretFile(text: string): string {
-  const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-token-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = testDirectory();
   writeFileSync(path.join(directory, 'secret'), text, { mode: 0o600 });
   return path.join(directory, 'secret');
 }

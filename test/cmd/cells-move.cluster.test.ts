@@ -1,6 +1,5 @@
 /** Tests `kvorum cells move` over sockets, with clusters of one node each. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -9,6 +8,7 @@ import { connect, connectCells } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import { service, sqlite } from '../../src/kit/index.ts';
 import type { Service, ServiceOptions } from '../../src/kit/index.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 const checkout = { name: 'checkout' };
@@ -30,8 +30,7 @@ async function startProducer(options: ServiceOptions): Promise<Service> {
 }
 
 test('a service, keys and counters move from one cluster to two cells, after a move that was given up', async () => {
-  const directory = await mkdtemp(path.join(tmpdir(), 'kvorum-test-'));
-  onTestFinished(() => rm(directory, { recursive: true }));
+  const directory = testDirectory();
   const [file, names] = [path.join(directory, 'orders.db'), path.join(directory, 'names.mjs')];
   await writeFile(names, "export default (key) => key.split('/')[1] ?? null;");
   const connection = new DatabaseSync(file);

@@ -1,7 +1,5 @@
 /** The bundled `kvorum cells move` moves a service with PostgreSQL, under an access policy. */
 import { execFile } from 'node:child_process';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
@@ -19,6 +17,7 @@ import { PostgresServer } from '../integration/postgres.ts';
 import { canRun, needs } from '../support/needs.ts';
 import { builtCommand } from '../support/processes/built-command.ts';
 import { history, releasedVersion } from '../support/processes/released-version.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 const IDS = ['1', '2', '3', '4'];
 const PATIENCE = { timeout: 120_000, interval: 50 };
@@ -39,8 +38,7 @@ interface GuardedSet {
 async function startSet(count: number): Promise<GuardedSet> {
   const nodes = [];
   for (let index = 0; index < count; index++) {
-    const dataDir = await mkdtemp(path.join(tmpdir(), 'kvorum-test-'));
-    onTestFinished(() => rm(dataDir, { recursive: true }));
+    const dataDir = testDirectory();
     const node = await startNode({ dataDir, secret: 'correct horse battery', http: { port: 0 } });
     onTestFinished(() => node.close());
     await vi.waitUntil(() => node.readiness().ready, PATIENCE);

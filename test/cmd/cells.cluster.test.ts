@@ -1,6 +1,5 @@
 /** Tests `kvorum cells`, and `connectCells` over sockets, with cells of one node each. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
@@ -8,12 +7,13 @@ import type { CellsStatus } from '../../cmd/cells/cells-status.ts';
 import { accessOf } from '../../src/api/access.ts';
 import { connectCells } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 const SECRET = 'correct horse battery';
 const NOBODY = 'http://127.0.0.1:1';
 
-let directory: string;
+const directory = suiteDirectory();
 const nodes: EmbeddedNode[] = [];
 /** Cells 0 and 1 of a set, and a cluster that is no cell. */
 let a: string, b: string, plain: string;
@@ -33,14 +33,12 @@ async function healthOf(...args: string[]): Promise<[code: number, ...rows: stri
 }
 
 beforeAll(async () => {
-  directory = await mkdtemp(path.join(tmpdir(), 'kvorum-test-'));
   [a, b, plain] = await Promise.all([start('a'), start('b'), start('plain')]);
   const { code, stderr } = await cells('init', a, b);
   if (code !== 0) throw new Error(stderr);
 });
 afterAll(async () => {
   await Promise.all(nodes.map((node) => node.close()));
-  await rm(directory, { recursive: true });
 });
 
 test('a second init, in another order, changes nothing and prints the variable', async () => {

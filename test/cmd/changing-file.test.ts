@@ -1,14 +1,13 @@
 /** Tests that a file is read again after a change, and only then. */
-import { mkdtempSync, renameSync, rmSync, writeFileSync, readFileSync } from 'node:fs';
-import os from 'node:os';
+import { renameSync, rmSync, writeFileSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { readChanging } from '../../cmd/changing-file.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 test('a file is read again after it was replaced, and after an error', () => {
-  const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-changing-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = testDirectory();
   const file = path.join(directory, 'secret');
   writeFileSync(file, 'one');
   let reads = 0;

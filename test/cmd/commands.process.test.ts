@@ -1,9 +1,9 @@
 /** Tests put, get, del, ls and status with a fake node: the requests and the output. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import os from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 
+import { testDirectory } from '../support/temporary-directory.ts';
 import { kvorum, type Finished } from './cli.ts';
 import { FakeNode, problem } from './fake-node.ts';
 import { inProcess, type Ended } from './in-process.ts';
@@ -18,9 +18,7 @@ let node: FakeNode;
 beforeEach(async () => {
   node = await FakeNode.start();
 });
-afterEach(async () => {
-  await node.close();
-});
+afterEach(() => node.close());
 
 async function run(args: readonly string[]): Promise<Ended> {
   return await inProcess([...args, '--endpoints', node.url]);
@@ -67,19 +65,15 @@ describe('put', () => {
   });
 
   test('a file, with its media type', async () => {
-    const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-cli-'));
-    try {
-      const file = path.join(directory, 'value');
-      await writeFile(file, '{"a":1}');
-      expect((await run(['put', 'a', '--file', file, '--content-type', 'application/json'])).code).toBe(0);
-      expect((await node.kv.get('a')).entry).toMatchObject({ contentType: 'application/json' });
-      expect((await node.value('a')).toString()).toBe('{"a":1}');
-      const both = await run(['put', 'a', 'value', '--file', file]);
-      expect(both.code).toBe(2);
-      expect(both.stderr).toMatch(/^kvorum: ERR_INVALID_ARGUMENT: give VALUE or --file/);
-    } finally {
-      await rm(directory, { recursive: true });
-    }
+    const directory = testDirectory();
+    const file = path.join(directory, 'value');
+    await writeFile(file, '{"a":1}');
+    expect((await run(['put', 'a', '--file', file, '--content-type', 'application/json'])).code).toBe(0);
+    expect((await node.kv.get('a')).entry).toMatchObject({ contentType: 'application/json' });
+    expect((await node.value('a')).toString()).toBe('{"a":1}');
+    const both = await run(['put', 'a', 'value', '--file', file]);
+    expect(both.code).toBe(2);
+    expect(both.stderr).toMatch(/^kvorum: ERR_INVALID_ARGUMENT: give VALUE or --file/);
   });
 
   test('conditions: exit code 4 and the current entry when they fail', async () => {

@@ -1,14 +1,13 @@
-import { chmodSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, mkdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import { afterAll, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { firstWritable } from '../../cmd/compile-cache.ts';
 import { needs } from '../support/needs.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'kvorum-cache-'));
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
+const folder = suiteDirectory();
 
 test('the compile cache moves on if its first folder cannot be created, and is private', () => {
   const file = join(folder, 'file');

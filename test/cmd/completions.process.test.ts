@@ -1,29 +1,25 @@
 /** Tests the completions in the shells that are installed. */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { beforeAll, describe, expect, test } from 'vitest';
 
 import { COMMANDS } from '../../cmd/commands.ts';
 import { needs, program } from '../support/needs.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { kvorum } from './cli.ts';
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const;
 
-let directory = '';
+const directory = suiteDirectory();
 const scripts = new Map<string, string>();
 beforeAll(async () => {
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-completions-'));
   for (const shell of SHELLS) {
     const { code, stdout, stderr } = await kvorum(['completions', shell]);
     if (code !== 0 || stderr !== '') throw new Error(`kvorum completions ${shell}: ${code}, ${stderr}`);
     scripts.set(shell, stdout);
     writeFileSync(path.join(directory, shell), stdout);
   }
-});
-afterAll(() => {
-  rmSync(directory, { recursive: true });
 });
 
 /** Separators between the words of a line, and between the lines of an answer. */

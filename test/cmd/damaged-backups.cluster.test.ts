@@ -1,9 +1,8 @@
 /** `save`, `verify` and `restore` on files with right outer checksums and wrong records. */
 import { once } from 'node:events';
-import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { readdir, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 
@@ -21,15 +20,15 @@ import type { StateRecord } from '../../src/storage/types.ts';
 import { Random } from '../../src/testing/random.ts';
 import { bytesOf, collect, withSha256 } from '../etcd/bolt/memory-files.ts';
 import { TEST_SEED } from '../support/seed.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { inProcess } from './in-process.ts';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 let header: SnapshotHeader;
 let records: readonly StateRecord[];
 
 beforeAll(async () => {
-  directory = await mkdtemp(path.join(tmpdir(), 'kvorum-test-'));
   node = await startNode({ dataDir: path.join(directory, 'n1'), http: { port: 0 } });
   const leases = [await node.leases.grant({ ttlMs: 600_000 }), await node.leases.grant({ ttlMs: 600_000 })];
   for (const { id } of leases) await node.locks.acquire('shared', { lease: id, mode: 'read' });
@@ -42,10 +41,7 @@ beforeAll(async () => {
   [header, records] = [reader.header, (await collect(reader.chunks())).flat()];
   snapshot.close();
 });
-afterAll(async () => {
-  await node.close();
-  await rm(directory, { recursive: true });
-});
+afterAll(() => node.close());
 
 /** Returns a file with two chunks. */
 async function fileOf(some: readonly StateRecord[], hasSum: boolean): Promise<Buffer> {

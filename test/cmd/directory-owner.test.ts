@@ -1,14 +1,13 @@
-import { chownSync, mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chownSync, mkdirSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { keepOwner } from '../../cmd/process/directory-owner.ts';
 import { needs } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 test('files that root writes belong to the owner of the directory, also after an error', needs('root'), async () => {
-  const directory = mkdtempSync(join(tmpdir(), 'kvorum-owner-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = testDirectory();
   const outside = join(directory, '..', 'kvorum-outside');
   chownSync(directory, 1234, 1235);
   const failing = keepOwner(directory, async () => {

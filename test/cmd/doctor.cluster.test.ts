@@ -1,8 +1,7 @@
 /** Tests `kvorum doctor` with fake nodes: what it finds, and the exit codes. */
-import { chmodSync, chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, chownSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import http from 'node:http';
 import https from 'node:https';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -14,6 +13,7 @@ import { Metrics } from '../../src/node/health/metrics-text.ts';
 import { startNode } from '../../src/index.ts';
 import { ROOT } from '../docs/pages.ts';
 import { needs } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { FakeNode, json } from './fake-node.ts';
 import { inProcess } from './in-process.ts';
 
@@ -219,8 +219,7 @@ test.each([
 });
 
 test('a single node that listens for the network without a token is found over loopback', async () => {
-  const dataDir = mkdtempSync(path.join(tmpdir(), 'kvorum-doctor-'));
-  onTestFinished(() => rmSync(dataDir, { recursive: true }));
+  const dataDir = testDirectory();
   const real = await startNode({ dataDir, http: { host: '0.0.0.0', port: 0 } });
   onTestFinished(async () => await real.close());
   expect(real.url).toMatch(/^http:\/\/127\.0\.0\.1:/u);
@@ -434,8 +433,7 @@ describe('kvorum doctor', () => {
   });
 
   test('checks the modes of the files that the config names', needs('posix'), async () => {
-    const directory = mkdtempSync(path.join(tmpdir(), 'kvorum-doctor-'));
-    onTestFinished(() => rmSync(directory, { recursive: true }));
+    const directory = testDirectory();
     const config = path.join(directory, 'kvorum.json');
     const [secret, data] = [path.join(directory, 'secret'), path.join(directory, 'data')];
     writeFileSync(config, JSON.stringify({ name: 'n1', dataDir: 'data', secretFile: 'secret', tlsKey: 'tls.key' }));
@@ -456,8 +454,7 @@ describe('kvorum doctor', () => {
   });
 
   test('never advises to take the access from the node', needs('root'), () => {
-    const directory = mkdtempSync(path.join(tmpdir(), 'kvorum-doctor-'));
-    onTestFinished(() => rmSync(directory, { recursive: true }));
+    const directory = testDirectory();
     const [secret, data] = [path.join(directory, 'secret'), path.join(directory, 'data')];
     writeFileSync(secret, 'the secret of a test');
     mkdirSync(data);

@@ -1,23 +1,17 @@
 /** Tests endpoints with a path that is not that of the HTTP API, with a node in this process. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { inProcess } from './in-process.ts';
 
 let node: EmbeddedNode;
-let directory: string;
+const directory = suiteDirectory();
 
 beforeAll(async () => {
-  directory = await mkdtemp(path.join(tmpdir(), 'kvorum-test-'));
   node = await startNode({ dataDir: directory, http: { port: 0 } });
 });
-afterAll(async () => {
-  await node.close();
-  await rm(directory, { recursive: true });
-});
+afterAll(() => node.close());
 
 test.each([
   [['get', 'k'], 2],

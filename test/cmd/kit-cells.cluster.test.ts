@@ -1,6 +1,5 @@
 /** `kvorum kit` and `kvorum doctor` on two cells of one real node each. The tests run in order. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { z } from 'zod';
@@ -12,6 +11,7 @@ import { cellOfKey } from '../../src/kit/cells/cell-place.ts';
 import { service, topic } from '../../src/kit/index.ts';
 import type { Service } from '../../src/kit/index.ts';
 import { listParked } from '../../src/kit/topic/inspection.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 const POLL = { timeout: 30_000 };
@@ -19,14 +19,13 @@ const POLL = { timeout: 30_000 };
 const IDS = [0, 1].map((cell) => ['a', 'b', 'c', 'd'].find((id) => cellOfKey(id, 2) === cell)!) as [string, string];
 const news = topic('news', { sent: z.object({ id: z.string() }) }, { key: 'id' });
 
-let directory: string;
+const directory = suiteDirectory();
 let nodes: EmbeddedNode[];
 let urls: string[];
 let cells: Cells;
 let orders: Service;
 
 beforeAll(async () => {
-  directory = mkdtempSync(join(tmpdir(), 'kvorum-kit-cells-'));
   nodes = await Promise.all(
     ['a', 'b'].map((name) => startNode({ name, dataDir: join(directory, name), http: { port: 0 } })),
   );
@@ -57,7 +56,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await orders.close();
   await Promise.all(nodes.map((node) => node.close({ drainTimeoutMs: 0 })));
-  rmSync(directory, { recursive: true });
 });
 
 /** The order of the cells does not matter. */

@@ -1,6 +1,5 @@
 /** Tests the repairs of `kvorum kit` against a real node with an access policy and an audit log. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { z } from 'zod';
@@ -14,6 +13,7 @@ import { repairParked } from '../../src/kit/flow/repair/repair-calls.ts';
 import { NonRetryableError, service, topic } from '../../src/kit/index.ts';
 import type { Flow, Service } from '../../src/kit/index.ts';
 import { listParked } from '../../src/kit/topic/inspection.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 const PRINCIPALS = {
@@ -23,7 +23,7 @@ const PRINCIPALS = {
 };
 const news = topic('news', { sent: z.object({ id: z.string() }) }, { key: 'id' });
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 let client: Client;
 let orders: Service;
@@ -32,7 +32,6 @@ let isSoldOut = true;
 const tokens = new Map<string, string>();
 
 beforeAll(async () => {
-  directory = mkdtempSync(join(tmpdir(), 'kvorum-repair-'));
   const auditLog = join(directory, 'audit.log');
   const secret = 'a secret of sixteen bytes or more';
   node = await startNode({ dataDir: join(directory, 'node'), secret, auditLog, http: { port: 0 } });
@@ -54,7 +53,6 @@ afterAll(async () => {
   await orders.close();
   await client.close();
   await node.close({ drainTimeoutMs: 0 });
-  rmSync(directory, { recursive: true });
 });
 
 function kit(line: string, principal = 'clerk'): Promise<Ended> {

@@ -1,21 +1,19 @@
 /** Tests `kvorum kit run` against one real node and a running service. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { NonRetryableError, service } from '../../src/kit/index.ts';
 import type { Flow, Service } from '../../src/kit/index.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 let orders: Service;
 let checkout: Flow<{ card: string }, string>;
 
 beforeAll(async () => {
-  directory = mkdtempSync(join(tmpdir(), 'kvorum-kit-run-'));
   node = await startNode({ dataDir: join(directory, 'node'), http: { port: 0 } });
   orders = service('orders', { cluster: node.client() });
   checkout = orders.flow('checkout', async (run, { card }: { card: string }) => {
@@ -31,7 +29,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await orders.close();
   await node.close();
-  rmSync(directory, { recursive: true });
 });
 
 const kitRun = (...args: string[]): Promise<Ended> =>

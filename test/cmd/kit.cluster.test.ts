@@ -1,6 +1,5 @@
 /** Tests `kvorum kit` against one real node. Each test has services and topics of its own. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { z } from 'zod';
@@ -8,21 +7,18 @@ import { z } from 'zod';
 import type { Client } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { service } from '../../src/kit/index.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 let client: Client;
 
 beforeAll(async () => {
-  directory = mkdtempSync(join(tmpdir(), 'kvorum-kit-'));
   node = await startNode({ dataDir: join(directory, 'node'), http: { port: 0 } });
   client = node.client();
 });
-afterAll(async () => {
-  await node.close();
-  rmSync(directory, { recursive: true });
-});
+afterAll(() => node.close());
 
 const kit = (...args: string[]): Promise<Ended> => inProcess(['kit', ...args], { KVORUM_ENDPOINTS: node.url! });
 

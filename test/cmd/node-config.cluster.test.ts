@@ -1,6 +1,5 @@
 /** Commands that take the file of a node, and commands that ask all members. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
@@ -8,16 +7,11 @@ import { CLIENT_OPTIONS } from '../../cmd/connection.ts';
 import { resolveOptions } from '../../cmd/options.ts';
 import { startNode, type KvorumNode, type NodeOptions } from '../../src/index.ts';
 import { freePorts } from '../support/processes/ports.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { inProcess } from './in-process.ts';
 
 const secret = 'the secret of this test, 32 long';
 const token = 'the-http-token-of-this-test';
-
-function temporary(): string {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kvorum-config-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
-  return directory;
-}
 
 async function start(directory: string, name: string, options: NodeOptions = {}): Promise<KvorumNode> {
   const dataDir = path.join(directory, name);
@@ -37,7 +31,7 @@ test.each([
   [{ http: '127.0.0.1:0' }, 'http://127.0.0.1:7101', undefined],
   [{ name: 'n1' }, 'http://127.0.0.1:7101', undefined],
 ])('a command with the file %j calls %s', (config, origin, caFile) => {
-  const workingDirectory = temporary();
+  const workingDirectory = testDirectory();
   writeFileSync(path.join(workingDirectory, 'node.json'), JSON.stringify(config));
   const sources = { flags: {}, environment: {}, configFile: 'node.json', knownKeys: new Set(Object.keys(config)) };
   const { values } = resolveOptions(CLIENT_OPTIONS, { ...sources, workingDirectory });
@@ -46,7 +40,7 @@ test.each([
 });
 
 test('a restore takes the address of its member from initialCluster', async () => {
-  const directory = temporary();
+  const directory = testDirectory();
   const [file, config] = [path.join(directory, 'backup'), path.join(directory, 'n1.json')];
   const old = await start(directory, 'old');
   await inProcess(['snapshot', 'save', file, '--endpoints', old.url!], { KVORUM_HTTP_TOKEN: token });
@@ -57,7 +51,7 @@ test('a restore takes the address of its member from initialCluster', async () =
 });
 
 test('`access show` adds up the refusals of all members, and names a member that it cannot ask', async () => {
-  const directory = temporary();
+  const directory = testDirectory();
   const first = await start(directory, 'n1');
   const learner = { join: [first.address], role: 'learner' } as const;
   const second = await start(directory, 'n2', learner);

@@ -1,8 +1,7 @@
 /** Tests the sources of an option's value, and the messages for invalid ones. */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 
 import { environmentName, flagName, option, resolveOptions } from '../../cmd/options.ts';
 import {
@@ -24,6 +23,7 @@ import {
 } from '../../cmd/parse.ts';
 import { KvorumError } from '../../src/errors.ts';
 import { needs } from '../support/needs.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
 const OPTIONS = {
   httpPort: option({ flags: '--http-port <port>', description: '', parse: integer(1, 65_535), fallback: 7101 }),
@@ -37,13 +37,7 @@ const OPTIONS = {
   }),
 };
 
-let directory = '';
-beforeAll(() => {
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-options-'));
-});
-afterAll(() => {
-  rmSync(directory, { recursive: true });
-});
+const directory = suiteDirectory();
 
 function resolve(sources: {
   flags?: Record<string, string | true>;

@@ -1,8 +1,7 @@
 /** `kvorum recover --drop-damaged` on real directories with seeded damage, against a model. */
-import { cp, mkdtemp, readdir, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { cp, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { beforeAll, describe, expect, test, vi } from 'vitest';
 
 import type { SnapshotSource } from '../../src/api/snapshot.ts';
 import { startNode } from '../../src/index.ts';
@@ -12,20 +11,19 @@ import type { Mark } from '../../src/node/replica/repair/state-trust.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { Random } from '../../src/testing/random.ts';
 import { TEST_SEED } from '../support/seed.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { DAMAGES, buildDirectory, flipValue, type Model, type Shape } from './damaged-directories.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 const CASES = 2;
 const PATIENT = { timeoutMs: 30_000 };
 
-let directory: string;
+const directory = suiteDirectory();
 let dataDir: string;
 
 beforeAll(async () => {
-  directory = await mkdtemp(path.join(tmpdir(), 'kvorum-test-'));
   dataDir = path.join(directory, 'damaged');
 });
-afterAll(async () => await rm(directory, { recursive: true }));
 
 const recover = (...args: string[]): Promise<Ended> => inProcess(['recover', '--data-dir', dataDir, ...args]);
 

@@ -1,20 +1,14 @@
 /** Tests the sources of the secret and the token. */
-import { chmodSync, chownSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { chmodSync, chownSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { openFile, openToOthers, readJoinToken, readSecret, readToken, readTokens } from '../../cmd/commands/secret.ts';
 import type { FileReader } from '../../cmd/commands/secret.ts';
 import { needs } from '../support/needs.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
-let directory = '';
-beforeAll(() => {
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-secret-'));
-});
-afterAll(() => {
-  rmSync(directory, { recursive: true });
-});
+const directory = suiteDirectory();
 
 function file(content: string): string {
   const name = path.join(directory, 'secret');

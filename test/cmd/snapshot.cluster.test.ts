@@ -1,6 +1,5 @@
 /** Tests `kvorum snapshot save | verify | restore | get | ls` with a node in this process. */
-import { mkdir, mkdtemp, readFile, readdir, rm, stat, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir, readFile, readdir, stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
@@ -10,11 +9,12 @@ import type { SnapshotSource } from '../../src/api/snapshot.ts';
 import { writeEtcdDatabase } from '../../src/etcd/bolt/etcd-export.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { bytesOf, withSha256 } from '../etcd/bolt/memory-files.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { FakeNode } from './fake-node.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 let node: EmbeddedNode;
-let directory: string;
+const directory = suiteDirectory();
 let file: string;
 
 const run = (...args: string[]): Promise<Ended> => inProcess(['snapshot', ...args]);
@@ -22,7 +22,6 @@ const saveFrom = (url: string | null, ...args: string[]): Promise<Ended> =>
   run('save', ...args, '--endpoints', url ?? '');
 
 beforeAll(async () => {
-  directory = await mkdtemp(path.join(tmpdir(), 'kvorum-test-'));
   file = path.join(directory, 'backup.kvorum');
   node = await startNode({ dataDir: path.join(directory, 'n1'), http: { port: 0 } });
   await node.put('config/a', 'first');
@@ -34,10 +33,7 @@ beforeAll(async () => {
   const { code, stderr } = await saveFrom(node.url, file);
   if (code !== 0) throw new Error(stderr);
 });
-afterAll(async () => {
-  await node.close();
-  await rm(directory, { recursive: true });
-});
+afterAll(() => node.close());
 
 describe('kvorum snapshot save', () => {
   test('names the revision and the cluster; only the owner can read the file', async () => {

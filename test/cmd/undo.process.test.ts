@@ -1,7 +1,6 @@
 /** Tests `kvorum undo` as an operator uses it, with a node in this process. */
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 
@@ -9,12 +8,13 @@ import { revisionAt } from '../../cmd/undo/time-revision.ts';
 import { runUndo } from '../../cmd/undo/undo-run.ts';
 import { accessOf } from '../../src/api/access.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { FakeNode } from './fake-node.ts';
 import { inProcess, type Ended } from './in-process.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 
 const runAt = ({ url }: { url: string | null }, args: readonly string[], variables = {}): Promise<Ended> =>
@@ -41,14 +41,10 @@ async function ownNode(options: Partial<Parameters<typeof startNode>[0]>): Promi
 }
 
 beforeAll(async () => {
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-undo-'));
   mkdirSync(path.join(directory, 'kvorum/undo'), { recursive: true, mode: 0o700 });
   node = await startNode({ dataDir: path.join(directory, 'n1'), http: { port: 0 } });
 });
-afterAll(async () => {
-  await node.close();
-  rmSync(directory, { recursive: true });
-});
+afterAll(() => node.close());
 
 describe('the command that del prints', () => {
   test('shows its plan, changes nothing unless confirmed, and keeps later writes', async () => {

@@ -1,20 +1,21 @@
 /**
  * The line for cmd.exe, read by a model of its rules. test/suites/platforms runs the real thing.
  */
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { afterAll, expect, test } from 'vitest';
+import { beforeAll, expect, test } from 'vitest';
 
 import { launchOnWindows } from '../../cmd/process/windows.ts';
 import * as fc from '../support/property.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
-const folder = mkdtempSync(path.join(os.tmpdir(), 'kvorum-windows-'));
-afterAll(() => rmSync(folder, { recursive: true }));
-for (const file of ['a/npm', 'a/npm.cmd', 'a/both.exe', 'a/both.cmd', 'b/npm.exe', 'b/old.v2.bat']) {
-  mkdirSync(path.dirname(path.join(folder, file)), { recursive: true });
-  writeFileSync(path.join(folder, file), '');
-}
+const folder = suiteDirectory();
+beforeAll(() => {
+  for (const file of ['a/npm', 'a/npm.cmd', 'a/both.exe', 'a/both.cmd', 'b/npm.exe', 'b/old.v2.bat']) {
+    mkdirSync(path.dirname(path.join(folder, file)), { recursive: true });
+    writeFileSync(path.join(folder, file), '');
+  }
+});
 const environment = { Path: `${path.join(folder, 'a')};;"${path.join(folder, 'b')}"` };
 const lineOf = (...command: string[]): string | undefined =>
   launchOnWindows(command, environment).environment['KVORUM_BATCH_LINE'];

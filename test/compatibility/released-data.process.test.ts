@@ -1,11 +1,11 @@
 /** Data directories of released versions can be opened with all their contents. */
 import { execFileSync } from 'node:child_process';
-import { globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import os from 'node:os';
+import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { startNode } from '../../src/index.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { addOnce, read } from './contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures');
@@ -14,8 +14,7 @@ const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.repla
 test.each(COMMITS.flatMap((commit) => [[commit, 'stopped'] as const, [commit, 'killed'] as const]))(
   'the data of a node of version %s that was %s works with this version',
   async (commit, copy) => {
-    const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-released-'));
-    onTestFinished(() => rmSync(home, { recursive: true, force: true }));
+    const home = testDirectory();
     execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
     const { recordedMs, contents } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
       recordedMs: number;

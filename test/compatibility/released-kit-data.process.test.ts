@@ -1,21 +1,20 @@
 /** Services continue from the state that a released version of the kit has stored. */
 import { execFileSync } from 'node:child_process';
-import { globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import os from 'node:os';
+import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import type { Client } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import * as kit from '../../src/kit/index.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { BEFORE_PAYROLL, OPEN_WAGES, openPayroll, openShop } from './kit-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
 const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
 
 async function startRecorded(commit: string): Promise<{ cluster: Client; home: string }> {
-  const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-released-'));
-  onTestFinished(() => rmSync(home, { recursive: true, force: true }));
+  const home = testDirectory();
   execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
   const { recordedMs } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
     recordedMs: number;

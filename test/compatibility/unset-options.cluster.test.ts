@@ -2,15 +2,13 @@
  * An option that is `undefined` counts as absent, so that programs can pass on what may be unset,
  * such as `process.env.KVORUM_SECRET`, also with TypeScript's `exactOptionalPropertyTypes`.
  */
-import { mkdtemp, rm } from 'node:fs/promises';
-import os from 'node:os';
-import path from 'node:path';
 import { afterAll, beforeAll, expect, expectTypeOf, test } from 'vitest';
 
 import * as client from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import type * as embedded from '../../src/index.ts';
 import type * as testing from '../../src/testing/index.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
 /** Names of the optional fields of T that cannot be `undefined`. */
 type Strict<T> = T extends unknown
@@ -67,11 +65,10 @@ test('no option refuses undefined', () => {
 });
 
 const SECRET = 'a secret of sixteen bytes or more';
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 
 beforeAll(async () => {
-  directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-unset-'));
   node = await startNode({
     dataDir: directory,
     secret: SECRET,
@@ -96,10 +93,7 @@ beforeAll(async () => {
   });
 });
 
-afterAll(async () => {
-  await node.close();
-  await rm(directory, { recursive: true, force: true });
-});
+afterAll(() => node.close());
 
 test('a node takes unset options of its calls for absent', async () => {
   const call = { timeoutMs: undefined, signal: undefined };

@@ -3,13 +3,13 @@
  * comments. Most blocks are fragments. So the usual names have their types from `CONTEXT`, and any
  * other undeclared name stands for code of the reader.
  */
-import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { API } from 'typescript/unstable/sync';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { ENTRY_POINTS } from '../../scripts/api-reference/entry-points.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { PAGES, readPage, ROOT } from './pages.ts';
 
 const CONTEXT = `
@@ -53,8 +53,7 @@ function blocksOf(page: string): Block[] {
 
 /** Returns the errors of the type checker, each with its place on the page. */
 function errorsIn(blocks: readonly Block[]): string[] {
-  const folder = mkdtempSync(path.join(os.tmpdir(), 'kvorum-blocks-'));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  const folder = testDirectory();
   const write = (name: string, content: string): string => {
     writeFileSync(path.join(folder, name), content);
     return path.join(folder, name);

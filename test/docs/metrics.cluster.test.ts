@@ -1,7 +1,4 @@
 /** Compares docs/metrics.md with the metrics of a running node, and with those of a service. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import path from 'node:path';
 import { Registry } from 'prom-client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
@@ -14,18 +11,15 @@ import { ServiceClock } from '../../src/kit/service-clock.ts';
 import { registerTopicGauges } from '../../src/kit/topic/publisher/topic-observer.ts';
 import { registerGauges } from '../../src/kit/topic/subscriber/subscriber-gauges.ts';
 import { OutboxGauge } from '../../src/kit/tx/outbox-gauge.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { codeIn, readPage, tableRows } from './pages.ts';
 
 let node: KvorumNode;
-let directory = '';
+const directory = suiteDirectory();
 beforeAll(async () => {
-  directory = mkdtempSync(path.join(tmpdir(), 'kvorum-metrics-'));
   node = await startNode({ dataDir: directory, http: { port: 0 } });
 });
-afterAll(async () => {
-  await node.close();
-  rmSync(directory, { recursive: true });
-});
+afterAll(() => node.close());
 
 /**
  * All metrics of the node, and those of a service. The latter read their sources only when they are

@@ -1,26 +1,20 @@
 /** Follows docs/production.md with real processes. */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import { kvorum } from '../cmd/cli.ts';
 import { needs, program } from '../support/needs.ts';
 import { ProductionSite } from '../suites/operations/production-site.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
 describe('the production page', { ...needs('posix', program('openssl')), timeout: 120_000 }, () => {
-  let directory = '';
+  const directory = suiteDirectory();
   let site: ProductionSite;
   beforeAll(async () => {
-    directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-production-'));
     site = await ProductionSite.in(directory);
     await site.start();
   }, 180_000);
-  afterAll(async () => {
-    await site.close();
-    rmSync(directory, { recursive: true, force: true });
-  });
+  afterAll(() => site.close());
 
   test('a service writes its keys, and a caller without a token is refused', async () => {
     const env = site.serviceVariables;

@@ -1,6 +1,5 @@
 /** Runs the code of docs/python.md against a real node. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { mkdtempSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
@@ -8,6 +7,7 @@ import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { ClientProcess, PYTHON, whyMissing } from '../etcd/clients/client-process.ts';
 import { needs } from '../support/needs.ts';
 import { freePorts } from '../support/processes/ports.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { readPage } from './pages.ts';
 
 const TOKEN = 'an-example-http-token';
@@ -34,7 +34,7 @@ describe(
   'docs/python.md',
   { ...needs({ name: 'python', obstacle: whyMissing('Python', PYTHON, '-V') }), timeout: 60_000 },
   () => {
-    let directory: string;
+    const directory = suiteDirectory();
     let node: EmbeddedNode;
     const start = (name: string): Promise<EmbeddedNode> =>
       startNode({ dataDir: path.join(directory, name), http: { port: 0, token: TOKEN } });
@@ -59,13 +59,9 @@ describe(
     const tokensOf = ({ stdout }: ClientProcess): number[] => stdout.split('\n').slice(0, -1).map(Number);
 
     beforeAll(async () => {
-      directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-python-'));
       node = await start('n1');
     });
-    afterAll(async () => {
-      await node.close();
-      rmSync(directory, { recursive: true });
-    });
+    afterAll(() => node.close());
 
     test('a lock outlives its TTL, and its release lets a process in that has waited as long', async () => {
       const first = await runExample(LOCK);

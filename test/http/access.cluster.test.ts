@@ -2,8 +2,7 @@
  * The permission of every route, and the calls for access control. The policy of the node enforces
  * its rules.
  */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import os from 'node:os';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
@@ -11,6 +10,7 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { ROUTES } from '../../src/http/routes/routes.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { auditOf } from '../../src/api/audit.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
 const PRINCIPALS = {
   any: {},
@@ -127,13 +127,12 @@ const READ_FIRST = new Set(['reportInstance', 'leaveShardSpace']);
 
 const SECRET = 'a secret of sixteen bytes or more';
 let secrets: readonly string[] = [SECRET];
-let directory = '';
+const directory = suiteDirectory();
 const auditLog = (): string => path.join(directory, 'audit.log');
 let node: EmbeddedNode;
 const tokens = new Map<string, string>();
 
 beforeAll(async () => {
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-access-'));
   const http = { port: 0, token: 'the-token-of-the-operator' };
   const audit = { auditLog: auditLog(), audit: 'writes' } as const;
   node = await startNode({ dataDir: directory, secret: () => secrets, http, ...audit });
@@ -144,10 +143,7 @@ beforeAll(async () => {
     tokens.set(name, json['token'] as string);
   }
 });
-afterAll(async () => {
-  await node.close({ drainTimeoutMs: 0 });
-  rmSync(directory, { recursive: true });
-});
+afterAll(() => node.close({ drainTimeoutMs: 0 }));
 
 /** Sends a request, and reads its body unless it is a stream. */
 async function send(

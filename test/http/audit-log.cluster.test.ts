@@ -1,12 +1,12 @@
 /** Requests in the audit log: those of each call, and those that are refused before any call. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import os from 'node:os';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { AuditLog } from '../../src/node/platform/audit/audit-log.ts';
 import type { ServeOptions } from '../../src/http/options.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { FakeNode } from './fake-node.ts';
 import { serve, type Served } from './wire.ts';
 
@@ -18,8 +18,7 @@ async function serveAudited(
   options: ServeOptions = {},
   name = 'audit.log',
 ): Promise<Served & { readonly lines: () => Promise<unknown[]> }> {
-  const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-audit-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = testDirectory();
   const file = path.join(directory, name);
   const audit = new AuditLog({ file, node: 'n1', hasWrites: false, logger: silent });
   const lines = async (): Promise<unknown[]> => {

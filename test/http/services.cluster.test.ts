@@ -1,7 +1,4 @@
 /** Tests the service registry over real HTTP, with a real node. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { MockInstance } from 'vitest';
@@ -12,13 +9,13 @@ import { startHttp } from '../../src/http/server.ts';
 import type { HttpServer } from '../../src/http/server.ts';
 import { startNode } from '../../src/index.ts';
 import type { EmbeddedNode, KvEntry, ListAnswer } from '../../src/index.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 let server: HttpServer;
 
 beforeAll(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'kvorum-services-'));
   node = await startNode({ dataDir: directory });
   // A machine that is busy with other tests must not make the node refuse clients.
   server = await startHttp(node, { port: 0, maxEventLoopDelayMs: 60_000 });
@@ -27,7 +24,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await server.close({ drainTimeoutMs: 0 });
   await node.close();
-  await rm(directory, { recursive: true, force: true });
 });
 
 interface Answer {

@@ -1,10 +1,8 @@
 /** Tests the shard spaces of a real node over HTTP: each error has a code, and names a remedy. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
 interface Problem {
   readonly status: number;
@@ -13,21 +11,17 @@ interface Problem {
 }
 
 describe.each([{ isolate: false }, { isolate: true }])('of a node with %j', ({ isolate }) => {
-  let directory: string;
+  const directory = suiteDirectory();
   let node: EmbeddedNode;
   let lease: string;
 
   beforeAll(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'kvorum-shards-'));
     node = await startNode({ dataDir: directory, http: { port: 0 }, isolate });
     ({ lease } = await node.shards.join('orders', { name: 'one', shards: 64 }));
     await node.shards.create('other', { shards: 64 });
   });
 
-  afterAll(async () => {
-    await node.close();
-    await rm(directory, { recursive: true, force: true });
-  });
+  afterAll(() => node.close());
 
   async function call(method: string, path: string, body?: object): Promise<Record<string, unknown>> {
     const answer = await fetch(`${node.url}/v1/shards/${path}`, {

@@ -1,13 +1,12 @@
 /** Tests HTTPS with certificates that openssl makes. */
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import https from 'node:https';
-import os from 'node:os';
 import path from 'node:path';
 import tls, { type TLSSocket } from 'node:tls';
 
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
+import { beforeAll, expect, onTestFinished, test, vi } from 'vitest';
 
 import type { AuditEvent, AuditTrail } from '../../src/api/audit.ts';
 import type { ServeOptions } from '../../src/http/options.ts';
@@ -15,14 +14,14 @@ import { startHttp, type HttpServer } from '../../src/http/server.ts';
 import { frame } from '../etcd/wire/frames.ts';
 import { connect, guestOf, RawCall } from '../etcd/wire/served.ts';
 import { needs, program } from '../support/needs.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { FakeNode } from './fake-node.ts';
 import { eventually, Wire } from './wire.ts';
 
 const OPENSSL = needs(program('openssl'));
 
-let directory = '';
+const directory = suiteDirectory();
 beforeAll(() => {
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-tls-'));
   if (OPENSSL.skip === true) return;
   writeFileSync(file('index'), '');
   writeFileSync(file('ca.conf'), CA_CONFIG.replaceAll('DIRECTORY', directory));
@@ -32,7 +31,6 @@ beforeAll(() => {
   makeCertificate('expired', -60, -1);
   makeCertificate('later', 10, 60);
 });
-afterAll(() => rmSync(directory, { recursive: true }));
 
 const DAY_MS = 86_400_000;
 /** The other commands of openssl 3.0 make no certificate that has expired. */

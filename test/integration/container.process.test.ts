@@ -5,12 +5,12 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import fs from 'node:fs';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { needs } from '../support/needs.ts';
 import { freePorts } from '../support/processes/ports.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { until } from './until.ts';
 
 const CHECKOUT = path.join(import.meta.dirname, '../..');
@@ -50,8 +50,7 @@ function unpackImage(root: string): void {
 }
 
 test('the image runs a node as another user than root, and stops in order', needs('linux', 'root'), async () => {
-  const root = fs.mkdtempSync(path.join(tmpdir(), 'kvorum-image-'));
-  onTestFinished(() => fs.rmSync(root, { recursive: true }));
+  const root = testDirectory();
   // Other users than root must get to the files.
   fs.chmodSync(root, 0o755);
   unpackImage(root);

@@ -3,8 +3,6 @@
  * need the new feature level say so until the upgrade is finished. All others work on each upgraded
  * member, while older members apply their commands.
  */
-import { mkdtemp, rm } from 'node:fs/promises';
-import os from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
@@ -19,6 +17,7 @@ import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
 import { needs } from '../support/needs.ts';
 import { history, releasedVersion } from '../support/processes/released-version.ts';
 import { TEST_SEED } from '../support/seed.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { report } from './report.ts';
 import { retryingKvorum } from './retries.ts';
 import { until } from './until.ts';
@@ -56,8 +55,7 @@ for (const commit of ['637b3d1', '2c618b9']) {
     async () => {
       const released = releasedVersion(commit);
       onTestFinished(() => released.remove());
-      const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-etcd-upgrade-'));
-      onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
+      const directory = testDirectory();
       const lab = await startLab({ nodes: 3, seed: TEST_SEED, network: 'proxy' });
       onTestFinished(async ({ task }) => {
         if (task.result?.state === 'fail') report(lab.logTails());

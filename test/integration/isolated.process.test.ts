@@ -1,7 +1,5 @@
 /** Nodes in separate threads: a busy event loop delays their owner, but not the cluster. */
 import { existsSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { pino } from 'pino';
@@ -9,6 +7,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { startNode } from '../../src/index.ts';
 import type { EmbeddedNode, NodeOptions } from '../../src/index.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { freePorts } from './cluster.ts';
 import { retryingFetch } from './retries.ts';
 import { until } from './until.ts';
@@ -17,12 +16,6 @@ const SECRET = 'a secret that all of them share';
 /** Longer than a busy machine delays a thread. Nodes campaign after one to two times as long. */
 const ELECTION_TIMEOUT_MS = 2000;
 
-async function directory(): Promise<string> {
-  const dir = await mkdtemp(join(tmpdir(), 'kvorum-isolated-'));
-  onTestFinished(() => rm(dir, { recursive: true, force: true }));
-  return dir;
-}
-
 async function start(options: NodeOptions): Promise<EmbeddedNode> {
   const node = await startNode({ isolate: true, ...options });
   onTestFinished(() => node.close());
@@ -30,7 +23,7 @@ async function start(options: NodeOptions): Promise<EmbeddedNode> {
 }
 
 async function three(more: Partial<NodeOptions> = {}): Promise<EmbeddedNode[]> {
-  const dir = await directory();
+  const dir = testDirectory();
   const ports = await freePorts(3);
   const initialCluster = Object.fromEntries(ports.map((port, i) => [`n${i + 1}`, `127.0.0.1:${port}`]));
   return Promise.all(
@@ -76,7 +69,7 @@ test('an event loop that is blocked for seconds deposes no leader and loses no l
 });
 
 test('the same interface: calls, watches, clients, HTTP, metrics, and an end', async () => {
-  const dir = await directory();
+  const dir = testDirectory();
   const lines: string[] = [];
   const log = (_: object, message: string): void => void lines.push(message);
   const node = await start({
@@ -127,14 +120,14 @@ test('the same interface: calls, watches, clients, HTTP, metrics, and an end', a
 test('events of the audit log reach a logger of any level', async () => {
   const lines: string[] = [];
   const logger = pino({ level: 'error' }, { write: (line: string) => void lines.push(line) });
-  const node = await start({ dataDir: await directory(), http: { port: 0 }, auditLog: '-', logger });
+  const node = await start({ dataDir: testDirectory(), http: { port: 0 }, auditLog: '-', logger });
   await retryingFetch(`${node.url}/v1/kv?prefix=a`, { method: 'DELETE' });
   await until(() => lines.length > 0, { what: 'an event' });
   expect(lines.map((line) => JSON.parse(line) as unknown)).toMatchObject([{ audit: true, call: 'deleteRange' }]);
 });
 
 test('a start that fails fails as without a thread', async () => {
-  const dir = await directory();
+  const dir = testDirectory();
   await expect(startNode({ isolate: true, name: 'no/name' })).rejects.toMatchObject({ code: 'ERR_CONFIG' });
   await expect(startNode({ isolate: true, registry: {} })).rejects.toMatchObject({ code: 'ERR_CONFIG' });
   await expect(startNode({ isolate: true, dataDir: join(dir, 'x'), http: (() => 1) as never })).rejects.toMatchObject({
@@ -162,7 +155,7 @@ test('a start that fails fails as without a thread', async () => {
 });
 
 test('the death of the thread is reported by `failed`, and calls are rejected', async () => {
-  const dir = await directory();
+  const dir = testDirectory();
   const node = await start({ dataDir: join(dir, 'n1') });
   await node.put('a', 'x');
   // Only the node uses the thread, so the next message identifies it.

@@ -2,17 +2,15 @@
  * Short form of `npm run operations`: two steps, and one that services must notice. The whole run
  * is in docs/internals/how-it-is-tested.md#operations.
  */
-import { mkdtemp, rm } from 'node:fs/promises';
-import os from 'node:os';
-import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { needs, program } from '../support/needs.ts';
 import { runSteps } from '../suites/operations/run.ts';
 import { chooseSteps } from '../suites/operations/steps.ts';
 import type { Step } from '../suites/operations/week.ts';
 import { TEST_SEED } from '../support/seed.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 /** Longer than any pause of a busy machine, and shorter than the time limit of a client's call. */
 const LIMIT_MS = 3000;
@@ -34,8 +32,7 @@ test(
   async () => {
     const steps = chooseSteps(['secret', 'http-token']);
     const seed = TEST_SEED;
-    const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-operations-'));
-    onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
+    const directory = testDirectory();
     const result = await runSteps({ steps: [...steps, careless], seed, directory, limitMs: LIMIT_MS });
     const problems = Object.fromEntries(result.steps.map((step) => [step.name, step.problems]));
     expect(problems, `seed ${seed}`).toEqual({

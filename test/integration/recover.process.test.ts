@@ -3,8 +3,7 @@
  * continues from the third one. The checker verifies the whole history of the clients, before and
  * after. The seed is printed, and can be set with `KVORUM_TEST_SEED`.
  */
-import { mkdtemp, rm } from 'node:fs/promises';
-import os from 'node:os';
+import { rm } from 'node:fs/promises';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
@@ -15,6 +14,7 @@ import { Load } from '../suites/jepsen/load.ts';
 import { RevisionLog } from '../suites/jepsen/revision-log.ts';
 import { chooseWorkloads } from '../suites/jepsen/workloads.ts';
 import { TEST_SEED } from '../support/seed.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { report } from './report.ts';
 import { retryingFetch } from './retries.ts';
 import { until } from './until.ts';
@@ -35,8 +35,7 @@ interface Inspected {
 
 test('the most advanced member recovers, two new nodes join it, and clients see one consistent history', async () => {
   const seed = TEST_SEED;
-  const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-recover-'));
-  onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
+  const directory = testDirectory();
   const lab = await startLab({ nodes: 3, seed, network: 'proxy' });
   onTestFinished(async ({ task }) => {
     if (task.result?.state === 'fail') report(lab.logTails());

@@ -1,8 +1,6 @@
 /** Embedded members on real disks repair their damaged states. The damage drill has more cases. */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { promisify } from 'node:util';
 import type { Registry } from 'prom-client';
@@ -14,6 +12,7 @@ import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { inProcess } from '../cmd/in-process.ts';
 import { STATE_DAMAGE } from '../suites/operations/state-damage.ts';
 import { freePorts } from '../support/processes/ports.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { until } from './until.ts';
 
 const SECRET = 'correct horse battery';
@@ -74,7 +73,7 @@ async function doctor(endpoint: string, ...options: readonly string[]) {
 }
 
 beforeEach(async () => {
-  directory = mkdtempSync(path.join(tmpdir(), 'kvorum-repair-'));
+  directory = testDirectory();
   ports = await freePorts(2 * NAMES.length);
   const [first] = await Promise.all(NAMES.map(start));
   await first!.client({ timeout: '60s' }).txn({ then: [...VALUES].map(([key, value]) => put(key, value)) });
@@ -83,7 +82,6 @@ beforeEach(async () => {
 
 afterEach(async () => {
   await stop(...running.keys());
-  rmSync(directory, { recursive: true });
 });
 
 test('a member repairs each kind of damage at its start, and its first call succeeds', async () => {

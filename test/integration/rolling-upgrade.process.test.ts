@@ -3,8 +3,6 @@
  * at a time, and some go back and forward again. The histories of all clients are checked. The seed
  * is printed, and can be set with `KVORUM_TEST_SEED`.
  */
-import { mkdtemp, rm } from 'node:fs/promises';
-import os from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
@@ -20,6 +18,7 @@ import { builtCommand } from '../support/processes/built-command.ts';
 import { joinArguments, NodeProcess } from '../support/processes/node-process.ts';
 import { freePorts } from '../support/processes/ports.ts';
 import { FIRST_RELEASE, history, releasedVersion } from '../support/processes/released-version.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 import { report } from './report.ts';
 import { TEST_SEED } from '../support/seed.ts';
 import { retryingKvorum } from './retries.ts';
@@ -37,8 +36,7 @@ test(
     onTestFinished(() => released.remove());
     const built = await builtCommand();
     const seed = TEST_SEED;
-    const directory = await mkdtemp(path.join(os.tmpdir(), 'kvorum-upgrade-'));
-    onTestFinished(async () => await rm(directory, { recursive: true, force: true }));
+    const directory = testDirectory();
     const lab = await startLab({ nodes: 3, seed, network: 'proxy' });
     onTestFinished(async ({ task }) => {
       if (task.result?.state === 'fail') report(lab.logTails());

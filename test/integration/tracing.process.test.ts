@@ -1,6 +1,4 @@
 /** A trace contains the call of a client, its follower, and the commit of the leader. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -8,17 +6,17 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { connect } from '../../src/client/index.ts';
 import { startNode, type EmbeddedNode } from '../../src/index.ts';
 import { MemoryTracer, type MemorySpan } from '../support/memory-tracer.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 import { Running } from './cli-process.ts';
 import { retryingFetch } from './retries.ts';
 
 const SECRET = 'a secret of sixteen bytes or more';
 const tracers = { client: new MemoryTracer(), follower: new MemoryTracer(), leader: new MemoryTracer() };
-let directory = '';
+const directory = suiteDirectory();
 let leader: EmbeddedNode;
 let follower: EmbeddedNode;
 
 beforeAll(async () => {
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-tracing-'));
   const common = { secret: SECRET, listen: '127.0.0.1:0' };
   leader = await startNode({ ...common, dataDir: path.join(directory, 'n1'), tracer: tracers.leader });
   follower = await startNode({
@@ -34,7 +32,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await follower.close({ drainTimeoutMs: 0 });
   await leader.close({ drainTimeoutMs: 0 });
-  rmSync(directory, { recursive: true });
 });
 
 function childOf(parent: MemorySpan, tracer: MemoryTracer): MemorySpan {

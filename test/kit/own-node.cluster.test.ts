@@ -1,14 +1,12 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { startNode } from '../../src/index.ts';
 import { service } from '../../src/kit/index.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 test('a second instance without `cluster` is told to start `kvorum local` and to name the cluster', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'kvorum-own-node-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const folder = testDirectory();
   const first = await startNode({ dataDir: join(folder, '.kvorum', 'orders') });
   onTestFinished(() => first.close());
   vi.spyOn(process, 'cwd').mockReturnValue(folder);

@@ -1,16 +1,5 @@
 /** The file of the audit log: its mode, its lines, and failures of the disk. */
-import {
-  chmodSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmdirSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
-import os from 'node:os';
+import { chmodSync, mkdirSync, readFileSync, renameSync, rmdirSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { pino } from 'pino';
@@ -20,6 +9,7 @@ import { AuditLog } from '../../src/node/platform/audit/audit-log.ts';
 import { resolveOptions } from '../../src/node/platform/options.ts';
 import type { Logger } from '../../src/api/kvorum-node.ts';
 import { needs } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 type Logged = readonly [level: string, fields: object, message: string];
 
@@ -37,8 +27,7 @@ function open(name = 'audit.log'): {
   lines: () => unknown[];
   logged: Logged[];
 } {
-  const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-audit-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = testDirectory();
   const logged: Logged[] = [];
   const file = name === '-' ? name : path.join(directory, name);
   const lines = (): unknown[] =>

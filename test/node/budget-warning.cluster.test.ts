@@ -1,8 +1,7 @@
-import { rm } from 'node:fs/promises';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { startNode } from '../../src/index.ts';
-import { temporaryDirectory } from '../storage/harness.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 const ignore = (): void => undefined;
 
@@ -10,8 +9,7 @@ test.each([
   ['a budget of a TiB', { memoryBudgetBytes: 2 ** 40 }, 1],
   ['the default budget', {}, 0],
 ])('a node with %s warns only if its machine cannot hold it', async (_, limits, count) => {
-  const dataDir = await temporaryDirectory();
-  onTestFinished(() => rm(dataDir, { recursive: true }));
+  const dataDir = testDirectory();
   const warnings: unknown[] = [];
   const warn = (_fields: unknown, message?: string): void => void warnings.push(message);
   const logger = { debug: ignore, info: ignore, warn, error: ignore };

@@ -1,10 +1,8 @@
 /** A start checks each record of the state in LevelDB's tables, with one checksum of its own. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 import { ClassicLevel } from 'classic-level';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 
 import { historyKey, RecordWriter } from '../../src/kv/record.ts';
 import { settingsKey } from '../../src/kv/settings.ts';
@@ -12,12 +10,12 @@ import { loadMachine } from '../../src/node/replica/load-machine.ts';
 import { stateKey } from '../../src/storage/keys.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { RECORD_HEADER_BYTES } from '../../src/storage/record.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 let directory: string;
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), 'kvorum-load-'));
+  directory = testDirectory();
 });
-afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
 const HISTORY_RECORD = new RecordWriter().encode({
   revision: 2,

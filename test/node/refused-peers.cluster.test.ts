@@ -1,6 +1,5 @@
 /** Peers that the peer port refuses, in the audit log. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import os from 'node:os';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { generateKeyPair } from '@libp2p/crypto/keys';
@@ -17,23 +16,20 @@ import { createLibp2pTransport } from '../../src/transport/libp2p/libp2p-transpo
 import { memberId } from '../../src/transport/libp2p/peer-id.ts';
 import { PROTOCOL_VERSION } from '../../src/transport/limits.ts';
 import type { Credential } from '../../src/transport/types.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
 const SECRET = 'a secret of sixteen bytes or more';
 const OTHER = 'the secret of another cluster';
 
-let directory = '';
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 
 beforeAll(async () => {
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-refused-'));
   const auditLog = path.join(directory, 'audit.log');
   node = await startNode({ dataDir: directory, secret: SECRET, listen: '127.0.0.1:0', auditLog });
   await accessOf(node)!.apply({ enforce: true, principals: { orders: {} } });
 });
-afterAll(async () => {
-  await node.close({ drainTimeoutMs: 0 });
-  rmSync(directory, { recursive: true });
-});
+afterAll(() => node.close({ drainTimeoutMs: 0 }));
 
 async function linesOf(calls: readonly string[]): Promise<unknown[]> {
   await auditOf(node)!.flushed();

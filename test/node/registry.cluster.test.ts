@@ -1,16 +1,15 @@
-import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdirSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import os from 'node:os';
 import path from 'node:path';
 import type * as prometheus from 'prom-client';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { startNode } from '../../src/index.ts';
 import { resolveRegistry } from '../../src/node/types/registry.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 test("the metrics appear in the application's registry, whichever copy of prom-client made it", async () => {
-  const home = mkdtempSync(path.join(os.tmpdir(), 'kvorum-registry-'));
-  onTestFinished(() => rmSync(home, { recursive: true, force: true }));
+  const home = testDirectory();
   const modules = path.join(home, 'node_modules');
   mkdirSync(modules);
   for (const name of ['prom-client', 'tdigest', 'bintrees', '@opentelemetry/api']) {

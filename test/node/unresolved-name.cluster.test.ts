@@ -1,11 +1,9 @@
 /** Tests the start of a node while the host name in its peer address does not resolve. */
 import { lookup } from 'node:dns/promises';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { beforeEach, expect, test, vi } from 'vitest';
 import { startNode } from '../../src/index.ts';
 import { freePorts } from '../support/processes/ports.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 vi.mock('node:dns/promises', { spy: true });
 
@@ -14,12 +12,8 @@ let dataDir: string;
 let port: number;
 
 beforeEach(async () => {
-  dataDir = await mkdtemp(join(tmpdir(), 'kvorum-name-'));
+  dataDir = testDirectory();
   [port = 0] = await freePorts(1);
-});
-
-afterEach(async () => {
-  await rm(dataDir, { recursive: true, force: true });
 });
 
 async function get(path: string): Promise<string> {

@@ -3,13 +3,13 @@
  * `kubernetes-models`. The compiler also finds fields that do not exist, which a server ignores.
  */
 import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 
 import { needs } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 interface Resource {
   readonly apiVersion: string;
@@ -36,8 +36,7 @@ function printCells(...args: readonly string[]): SpawnSyncReturns<string> {
 
 /** Returns what the compiler says about the resources, which is nothing if they are correct. */
 function check(given: readonly object[]): string {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kvorum-manifests-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = testDirectory();
   symlinkSync(MODULES, path.join(directory, 'node_modules'));
   const lines = (given as readonly Resource[]).map((resource, index) => {
     const { apiVersion, kind } = resource;

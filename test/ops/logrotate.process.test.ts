@@ -1,12 +1,12 @@
 /** The file of ops/logrotate, with the audit log of a node. */
 import { spawnSync } from 'node:child_process';
-import { chmodSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { AuditLog } from '../../src/node/platform/audit/audit-log.ts';
 import { needs, program } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 const OPS = join(import.meta.dirname, '../../ops');
 const CONFIG = readFileSync(join(OPS, 'logrotate/kvorum'), 'utf8');
@@ -22,8 +22,7 @@ test('it rotates the audit logs of the systemd units, as their user', () => {
 });
 
 test('the node goes on in a file of its own, and no line is lost', needs(program('logrotate')), async () => {
-  const directory = mkdtempSync(join(tmpdir(), 'kvorum-logrotate-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = testDirectory();
   const config = join(directory, 'kvorum');
   writeFileSync(config, CONFIG.replaceAll('/var/log/kvorum', directory).replace(/^ *su .*\n/mu, ''));
   chmodSync(config, 0o644);

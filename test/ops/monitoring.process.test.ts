@@ -1,12 +1,12 @@
 /** Alerts, dashboard and scrape configurations, beside the metrics and addresses of nodes. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { parse, parseAllDocuments } from 'yaml';
 
 import { needs, program } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8');
@@ -58,8 +58,7 @@ test.for(['prometheus.yml', 'kubernetes.yml'])(
       job_name: 'kvorum',
       authorization: { credentials_file: expect.any(String) as string },
     });
-    const directory = mkdtempSync(join(tmpdir(), 'kvorum-prometheus-'));
-    onTestFinished(() => rmSync(directory, { recursive: true }));
+    const directory = testDirectory();
     // promtool also looks for the files that the configuration names.
     const local = text.replaceAll(/\/etc\/(?:prometheus|kvorum)\//gu, `${directory}/`);
     writeFileSync(join(directory, name), local);

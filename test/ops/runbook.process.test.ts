@@ -5,21 +5,19 @@ import {
   copyFileSync,
   lstatSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
-  rmSync,
   statSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { secretsIn } from '../../src/node/platform/secrets.ts';
 import { codeIn, readPage, tableRows } from '../docs/pages.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 /** Text of a section, up to the next heading. */
 function sectionOf(heading: string): string {
@@ -35,12 +33,6 @@ function firstBlock(section: string): string {
   return blocks(section)[0] ?? '';
 }
 
-function temporaryDirectory(): string {
-  const directory = mkdtempSync(path.join(tmpdir(), 'kvorum-runbook-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
-  return directory;
-}
-
 function runShell(script: string, input = ''): void {
   const { status, stderr } = spawnSync('bash', ['-c', script], { input, encoding: 'utf8' });
   expect({ status, stderr }).toEqual({ status: 0, stderr: '' });
@@ -49,7 +41,7 @@ function runShell(script: string, input = ''): void {
 test('two changes of the secret, each with the commands of the runbook', () => {
   const section = sectionOf('Changing the secret');
   const steps = tableRows(section, 3).map(([, command = '']) => codeIn(command)[0]!);
-  const file = path.join(temporaryDirectory(), 'secret');
+  const file = path.join(testDirectory(), 'secret');
   const secrets = (): readonly string[] => secretsIn(readFileSync(file, 'utf8'));
   /** Runs steps in a new shell. */
   const run = (secret: string, ...commands: readonly string[]): void => {
@@ -80,7 +72,7 @@ test('two changes of the secret, each with the commands of the runbook', () => {
 test.each(['a directory', 'a link, as with DynamicUser= of systemd'])('the data of %s is moved or deleted', (what) => {
   const section = sectionOf('Emptying a data directory');
   const [, remove = ''] = /^To delete it instead: `(.+)`$/mu.exec(section) ?? [];
-  const parent = temporaryDirectory();
+  const parent = testDirectory();
   const [data, old] = [path.join(parent, 'kvorum'), path.join(parent, 'kvorum.old')];
   const isLink = what !== 'a directory';
   const real = isLink ? path.join(parent, 'private') : data;
@@ -118,7 +110,7 @@ esac
 
 test('a recovery on Kubernetes inspects each volume, and keeps that of the recovered member', () => {
   const [prepare = '', inspect = '', choose = '', , end = ''] = blocks(sectionOf('Restore and recovery on Kubernetes'));
-  const directory = temporaryDirectory();
+  const directory = testDirectory();
   const fill = (): void => {
     for (const name of ['kvorum-0', 'kvorum-1', 'kvorum-2'])
       writeFileSync(path.join(directory, `pvc/data-${name}`), '');

@@ -1,10 +1,10 @@
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 
 import { needs, program } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 const FOLDER = join(import.meta.dirname, '../../ops/systemd');
 const UNIT = join(FOLDER, 'kvorum.service');
@@ -42,8 +42,7 @@ test(
     // A credential is a copy from the start of the service, so another secret would need a restart.
     expect(unit).not.toMatch(/^(?:Load|Set)Credential/mu);
     expect(unit).toMatch(/^ExecStart=.* --secret-file \/etc\/kvorum\.secret$/mu);
-    const root = mkdtempSync(join(tmpdir(), 'kvorum-sysusers-'));
-    onTestFinished(() => rmSync(root, { recursive: true }));
+    const root = testDirectory();
     mkdirSync(join(root, 'etc'));
     const created = spawnSync('systemd-sysusers', [`--root=${root}`, join(FOLDER, 'kvorum.sysusers')]);
     expect(created.status).toBe(0);
@@ -54,8 +53,7 @@ test(
 
 test('the steps at the top of the unit install it from any folder', () => {
   const [, steps = ''] = /^# A Kvorum node.*\n#\n((?:# {3}.*\n)+)/u.exec(readFileSync(UNIT, 'utf8')) ?? [];
-  const root = mkdtempSync(join(tmpdir(), 'kvorum-unit-'));
-  onTestFinished(() => rmSync(root, { recursive: true }));
+  const root = testDirectory();
   mkdirSync(join(root, 'etc/systemd/system'), { recursive: true });
   mkdirSync(join(root, 'modules'));
   symlinkSync(join(FOLDER, '../..'), join(root, 'modules/kvorum'));

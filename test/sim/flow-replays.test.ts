@@ -2,9 +2,6 @@
  * Replays all cases after one end of their process. The runs of a case start one after the other,
  * so the end finds each of them at another point.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 
 import type { RunInfo } from '../../src/kit/flow/record/run-list.ts';
@@ -17,6 +14,7 @@ import type { HeldRun, SimCluster } from '../../src/testing/index.ts';
 import { CHANGED_CODE } from '../kit/flow/replay/changed-code-cases.ts';
 import { Bank, exportTo, faultsOf, openRuns, startOrders } from '../kit/flow/replay/flow-versions.ts';
 import { SAME_CODE } from '../kit/flow/replay/same-code-cases.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
 
 const CASES = { ...SAME_CODE, ...CHANGED_CODE };
 const RUNS = 14;
@@ -50,11 +48,10 @@ describe.each(['a kill', 'an orderly deploy'])('after %s', (end) => {
   let bank: Bank;
   let open: readonly RunInfo[];
   let named: readonly HeldRun[];
-  let directory: string;
+  const directory = suiteDirectory();
 
   beforeAll(async () => {
     cluster = await simCluster({ seed: 31, nodes: 1 });
-    directory = mkdtempSync(join(tmpdir(), 'kvorum-replay-'));
     bank = new Bank(cluster);
     const next = Object.fromEntries(Object.entries(CASES).map(([name, each]) => [name, each.next ?? each]));
     let starts = 0;
@@ -90,7 +87,6 @@ describe.each(['a kill', 'an orderly deploy'])('after %s', (end) => {
 
   afterAll(() => {
     cluster.close();
-    rmSync(directory, { recursive: true });
   });
 
   test('checkReplay has named the held runs, and none of a flow that continues at once', () => {

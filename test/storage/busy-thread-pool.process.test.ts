@@ -2,12 +2,12 @@
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import fs from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import { DiskLogFiles } from '../../src/storage/log-files/disk-log-files.ts';
 import { WriteThread } from '../../src/storage/log-files/write-thread.ts';
 import { needs } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 const THREADS = Number(process.env['UV_THREADPOOL_SIZE'] ?? 4);
 const FILE = { number: 1, mark: 7 };
@@ -15,10 +15,8 @@ const FILE = { number: 1, mark: 7 };
 let directory: string;
 
 beforeEach(() => {
-  directory = fs.mkdtempSync(join(tmpdir(), 'kvorum-pool-'));
+  directory = testDirectory();
 });
-
-afterEach(() => fs.rmSync(directory, { recursive: true }));
 
 /**
  * Occupies all threads of the pool without any work: opening a FIFO waits for a writer. Returns the

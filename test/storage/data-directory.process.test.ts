@@ -4,10 +4,11 @@ import { chmod, cp, mkdir, readFile, readdir, rm, stat, symlink, writeFile } fro
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { ClassicLevel } from 'classic-level';
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { needs } from '../support/needs.ts';
-import { commit, makeFirstFormat, temporaryDirectory } from './harness.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+import { commit, makeFirstFormat } from './harness.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
@@ -27,12 +28,9 @@ async function openElsewhere(directory: string, command: readonly string[] = [])
 describe('data directory', () => {
   let root: string;
   let directory: string;
-  beforeEach(async () => {
-    root = await temporaryDirectory();
+  beforeEach(() => {
+    root = testDirectory();
     directory = join(root, 'a', 'b');
-  });
-  afterEach(async () => {
-    await rm(root, { recursive: true, force: true });
   });
   const make = async (): Promise<void> => {
     const store = await openLevelStore({ directory });

@@ -7,16 +7,13 @@ import { DirectoryReplacement } from '../../src/storage/directory/directory-repl
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import type { Store } from '../../src/storage/types.ts';
 import { needs } from '../support/needs.ts';
-import { temporaryDirectory } from './harness.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 let root: string;
 let directory: string;
-beforeEach(async () => {
-  root = await temporaryDirectory();
+beforeEach(() => {
+  root = testDirectory();
   directory = join(root, 'n1');
-});
-afterEach(async () => {
-  await rm(root, { recursive: true });
 });
 
 async function using<T>(path: string, action: (store: Store) => T): Promise<T> {

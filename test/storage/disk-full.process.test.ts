@@ -9,6 +9,7 @@ import { promisify } from 'node:util';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { needs } from '../support/needs.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 // Starts processes, which takes seconds on a busy machine.
 vi.setConfig({ testTimeout: 40_000 });
@@ -82,28 +83,24 @@ describe('a full disk', needs({ name: 'kernel', obstacle }), () => {
 
 describe('a killed process', () => {
   it('loses nothing that it acknowledged, however often', async () => {
-    const directory = await mkdtemp(join(tmpdir(), 'kvorum-kill-'));
-    try {
-      let acknowledged = 0;
-      for (let round = 0; round < 5; round++) {
-        const child = spawn(process.execPath, [join(here, 'writer.ts'), directory, 'small'], {
-          stdio: ['ignore', 'pipe', 'inherit'],
-        });
-        const until = acknowledged + 100 + 37 * round;
-        for await (const line of createInterface({ input: child.stdout })) {
-          acknowledged = Number(line);
-          if (acknowledged === until) child.kill('SIGKILL');
-        }
-        expect(acknowledged).toBeGreaterThanOrEqual(until);
-        const store = await openLevelStore({ directory });
-        const { log } = store.group(1);
-        expect(log.lastIndex()).toBeGreaterThanOrEqual(acknowledged);
-        expect(log.entries(1, log.lastIndex() + 1, Infinity)).toHaveLength(log.lastIndex());
-        acknowledged = log.lastIndex();
-        await store.close();
+    const directory = testDirectory();
+    let acknowledged = 0;
+    for (let round = 0; round < 5; round++) {
+      const child = spawn(process.execPath, [join(here, 'writer.ts'), directory, 'small'], {
+        stdio: ['ignore', 'pipe', 'inherit'],
+      });
+      const until = acknowledged + 100 + 37 * round;
+      for await (const line of createInterface({ input: child.stdout })) {
+        acknowledged = Number(line);
+        if (acknowledged === until) child.kill('SIGKILL');
       }
-    } finally {
-      await rm(directory, { recursive: true });
+      expect(acknowledged).toBeGreaterThanOrEqual(until);
+      const store = await openLevelStore({ directory });
+      const { log } = store.group(1);
+      expect(log.lastIndex()).toBeGreaterThanOrEqual(acknowledged);
+      expect(log.entries(1, log.lastIndex() + 1, Infinity)).toHaveLength(log.lastIndex());
+      acknowledged = log.lastIndex();
+      await store.close();
     }
   });
 });

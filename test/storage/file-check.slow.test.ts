@@ -1,6 +1,5 @@
 /** The check of all files of a store in use, which `kvorum doctor --deep` runs. */
 import { closeSync, openSync, readSync, readdirSync, rmSync, statSync, writeSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
@@ -8,7 +7,8 @@ import { decompress } from '../../src/storage/file-check/snappy.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import type { Store } from '../../src/storage/types.ts';
 import * as fc from '../support/property.ts';
-import { commit, makeFirstFormat, temporaryDirectory } from './harness.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+import { commit, makeFirstFormat } from './harness.ts';
 
 const KEYS = 3000;
 
@@ -44,7 +44,7 @@ describe.each([
   let directory: string;
   let store: Store;
   beforeEach(async () => {
-    directory = await temporaryDirectory();
+    directory = testDirectory();
     if (isFirstFormat) await makeFirstFormat(directory);
     store = await openLevelStore({ directory });
     await write('first');
@@ -53,10 +53,7 @@ describe.each([
     store = await openLevelStore({ directory });
     await write('second');
   });
-  afterEach(async () => {
-    await store.close();
-    await rm(directory, { recursive: true });
-  });
+  afterEach(() => store.close());
 
   async function write(round: string): Promise<void> {
     const { log, state } = store.group(1);

@@ -19,10 +19,6 @@ export interface Harness {
   dispose(): Promise<void>;
 }
 
-export async function temporaryDirectory(): Promise<string> {
-  return mkdtemp(join(tmpdir(), 'kvorum-storage-'));
-}
-
 /** Prepares a new data directory with the format of the first release. */
 export async function makeFirstFormat(directory: string): Promise<void> {
   await mkdir(directory, { recursive: true });
@@ -38,7 +34,7 @@ export function levelHarness({ isFirstFormat = false }: { isFirstFormat?: boolea
     engines: isFirstFormat ? 1 : 2,
     async open() {
       if (root === null) {
-        root = await temporaryDirectory();
+        root = await mkdtemp(join(tmpdir(), 'kvorum-storage-'));
         if (isFirstFormat) await makeFirstFormat(join(root, '0'));
       }
       return openLevelStore({ directory: join(root, String(lives)) });

@@ -4,12 +4,10 @@
  */
 import { ClassicLevel } from 'classic-level';
 import { randomBytes } from 'node:crypto';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import type { EngineBatch, EngineIterator } from '../../src/storage/engine.ts';
 import { openLevelEngine } from '../../src/storage/leveldb/level-engine.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 /** Database of the next engine that is opened. */
 function nextDatabase(): { database: ClassicLevel<Uint8Array, Uint8Array> | null } {
@@ -24,10 +22,9 @@ function nextDatabase(): { database: ClassicLevel<Uint8Array, Uint8Array> | null
 
 describe('LevelDB as the engine', () => {
   let directory: string;
-  beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'kvorum-level-engine-'));
+  beforeEach(() => {
+    directory = testDirectory();
   });
-  afterEach(() => rm(directory, { recursive: true, force: true }));
 
   test('uses two native batches for any number of writes, and refuses a write after the close', async () => {
     const engine = await openLevelEngine(directory);

@@ -4,16 +4,14 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { needs } from '../support/needs.ts';
-import { applyTo, bytes, commit, entries, temporaryDirectory } from './harness.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+import { applyTo, bytes, commit, entries } from './harness.ts';
 
 // Windows removes no file that is open.
 test('a write that finds its directory gone ends the state, and the log goes on', needs('posix'), async () => {
-  const directory = await temporaryDirectory();
+  const directory = testDirectory();
   const store = await openLevelStore({ directory, outlivesState: true });
-  onTestFinished(async () => {
-    await store.close();
-    await rm(directory, { recursive: true });
-  });
+  onTestFinished(() => store.close());
   const group = store.group(1);
   group.log.append(entries(1, 2, 1));
   await commit(store);

@@ -1,19 +1,20 @@
 /** The move of the log out of LevelDB, from data format 2 to 3. */
 import { cp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test } from 'vitest';
 import { permitFormat } from '../../src/storage/directory/format-permit.ts';
 import { firstOf } from '../../src/storage/engine.ts';
 import { KIND, kindKey } from '../../src/storage/keys.ts';
 import { openLevelEngine } from '../../src/storage/leveldb/level-engine.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import type { Store } from '../../src/storage/types.ts';
-import { applyTo, bytes, commit, entries, makeFirstFormat, temporaryDirectory, text } from './harness.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+import { applyTo, bytes, commit, entries, makeFirstFormat, text } from './harness.ts';
 
 let root: string;
 let directory: string;
 beforeEach(async () => {
-  root = await temporaryDirectory();
+  root = testDirectory();
   directory = join(root, 'old');
   await makeFirstFormat(directory);
   const store = await openLevelStore({ directory });
@@ -27,9 +28,6 @@ beforeEach(async () => {
   group.log.compact(200);
   await commit(store);
   await store.close();
-});
-afterEach(async () => {
-  await rm(root, { recursive: true, force: true });
 });
 
 async function allow(): Promise<void> {

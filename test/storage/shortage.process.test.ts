@@ -1,15 +1,13 @@
 /** A store in a process that has used up its file descriptors. */
 import { execFile } from 'node:child_process';
-import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { needs } from '../support/needs.ts';
-import { temporaryDirectory } from './harness.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 async function starved(scenario: string): Promise<unknown> {
-  const directory = await temporaryDirectory();
-  onTestFinished(() => rm(directory, { recursive: true }));
+  const directory = testDirectory();
   const command = [process.execPath, join(import.meta.dirname, 'starved-store.ts'), directory, scenario];
   const { stdout } = await promisify(execFile)('sh', ['-c', 'ulimit -n 256 && exec "$@"', 'sh', ...command]);
   return JSON.parse(stdout);

@@ -1,11 +1,12 @@
 /** The exchange of a database for its spare one: after any interruption, the new state is whole. */
 import type * as fs from 'node:fs/promises';
-import { cp, readdir, rm, writeFile } from 'node:fs/promises';
+import { cp, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { EMPTY_CONFIGURATION } from '../../src/raft/configuration.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
-import { applyTo, bytes, commit, entries, temporaryDirectory, text } from './harness.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+import { applyTo, bytes, commit, entries, text } from './harness.ts';
 
 /** Called before each change of a directory. */
 const hook = vi.hoisted(() => ({ beforeStep: null as ((path: string) => Promise<void>) | null }));
@@ -41,10 +42,9 @@ async function contentOf(directory: string): Promise<object> {
 }
 
 test('a crash before any step of the exchange leaves the new state, the log and foreign files', async () => {
-  const root = await temporaryDirectory();
-  onTestFinished(async () => {
+  const root = testDirectory();
+  onTestFinished(() => {
     hook.beforeStep = null;
-    await rm(root, { recursive: true });
   });
   const directory = join(root, 'n1');
   const store = await openLevelStore({ directory });

@@ -1,15 +1,15 @@
 /** A start reads the state from the tables of LevelDB. It must find what LevelDB itself finds. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { mkdtemp, open, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { beforeEach, describe, expect, test, vi } from 'vitest';
 import { crc32c } from '../../src/storage/crc32c.ts';
 import { collect, type Engine, type EngineRange } from '../../src/storage/engine.ts';
 import { readIndex } from '../../src/storage/file-check/table-check.ts';
 import { BlockCursor } from '../../src/storage/leveldb/block-cursor.ts';
 import { openLevelEngine } from '../../src/storage/leveldb/level-engine.ts';
 import { seededRandom } from '../integration/random.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 vi.mock('node:fs/promises', { spy: true });
 
@@ -34,10 +34,9 @@ function hex(bytes: Uint8Array): string {
 
 describe('a scan of the tables', () => {
   let directory: string;
-  beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'kvorum-table-scan-'));
+  beforeEach(() => {
+    directory = testDirectory();
   });
-  afterEach(() => rm(directory, { recursive: true, force: true }));
 
   /** Opens the engine, which moves the earlier writes into a table, and writes to it. */
   async function write(change: (batch: ReturnType<Engine['batch']>) => void): Promise<void> {

@@ -3,13 +3,12 @@
  * ERR_INTERNAL ("a bug, please report it").
  */
 import { readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test } from 'vitest';
 
 import { collect, type Engine } from '../../src/storage/engine.ts';
 import { openLevelEngine } from '../../src/storage/leveldb/level-engine.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 const RECORDS = 200;
 const keyOf = (index: number): Uint8Array => Uint8Array.of(0x20, index >> 8, index & 0xff);
@@ -27,7 +26,7 @@ describe('a table file that cannot be read', () => {
   let directory: string;
   let table: string;
   beforeEach(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'kvorum-unreadable-'));
+    directory = testDirectory();
     const engine = await openLevelEngine(directory);
     await write(engine);
     await engine.close();
@@ -35,7 +34,6 @@ describe('a table file that cannot be read', () => {
     await (await openLevelEngine(directory)).close();
     table = join(directory, readdirSync(directory).find((name) => name.endsWith('.ldb')) ?? '');
   });
-  afterEach(() => rm(directory, { recursive: true, force: true }));
 
   const damages: readonly [string, () => void][] = [
     ['because it is shorter than it was', () => truncateSync(table, 100)],

@@ -6,20 +6,18 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { permitFormatOf } from '../../src/node/platform/data-format.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import type { Store } from '../../src/storage/types.ts';
-import { applyTo, commit, entry, settled, temporaryDirectory } from './harness.ts';
+import { testDirectory } from '../support/temporary-directory.ts';
+import { applyTo, commit, entry, settled } from './harness.ts';
 
 const MIB = 1024 * 1024;
 const VALUE = randomBytes(MIB / 2);
 
 let directory: string;
 let store: Store;
-beforeEach(async () => {
-  directory = await temporaryDirectory();
+beforeEach(() => {
+  directory = testDirectory();
 });
-afterEach(async () => {
-  await store.close();
-  rmSync(directory, { recursive: true });
-});
+afterEach(() => store.close());
 
 const keyOf = (number: number): Buffer => Buffer.from(`h${String(number).padStart(4, '0')}`);
 const valueOf = (number: number): Buffer => VALUE.subarray(number);

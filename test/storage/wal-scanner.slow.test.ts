@@ -1,11 +1,12 @@
 import { appendFile, cp, mkdir, readFile, readdir, rm, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { readLogFile } from '../../src/storage/leveldb/leveldb-log.ts';
 import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { scanWriteAheadFiles } from '../../src/storage/leveldb/wal-scanner.ts';
 import { seededRandom } from '../integration/random.ts';
-import { commit, entry, makeFirstFormat, temporaryDirectory } from './harness.ts';
+import { suiteDirectory } from '../support/temporary-directory.ts';
+import { commit, entry, makeFirstFormat } from './harness.ts';
 
 interface Image {
   /** Data directory after its process was killed. */
@@ -16,14 +17,8 @@ interface Image {
   readonly offsets: readonly number[];
 }
 
-let root: string;
+const root = suiteDirectory();
 let copies = 0;
-beforeAll(async () => {
-  root = await temporaryDirectory();
-});
-afterAll(async () => {
-  await rm(root, { recursive: true, force: true });
-});
 
 async function makeImage(sizes: readonly number[]): Promise<Image> {
   const live = join(root, `live-${copies}`);

@@ -1,9 +1,9 @@
 /** A run of Vitest skips a test on a laptop, and in CI only if the skip is permitted. */
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import os from 'node:os';
+import { symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
+import { testDirectory } from './temporary-directory.ts';
 
 const MODULES = path.join(import.meta.dirname, '../../node_modules');
 const moduleOf = (file: string): string => JSON.stringify(path.join(import.meta.dirname, file));
@@ -38,8 +38,7 @@ function testsWith(need: string): string {
 }
 
 function runVitest(tests: string, ci: string, ...args: readonly string[]): { status: number | null; output: string } {
-  const cwd = mkdtempSync(path.join(os.tmpdir(), 'kvorum-needs-'));
-  onTestFinished(() => rmSync(cwd, { recursive: true }));
+  const cwd = testDirectory();
   symlinkSync(MODULES, path.join(cwd, 'node_modules'), 'junction');
   writeFileSync(path.join(cwd, 'vitest.config.mjs'), CONFIG);
   writeFileSync(path.join(cwd, 'a.test.mjs'), HEAD + tests);

@@ -1,10 +1,10 @@
 /** Runs the example of docs/kit.md: it passes, and finds the defect that the text names. */
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
+import { testDirectory } from '../support/temporary-directory.ts';
 
 const ROOT = path.join(import.meta.dirname, '../..');
 const CHARGE = `bank.post('/charges', order)`;
@@ -14,8 +14,7 @@ function run(charge: string): string {
   const [, section = ''] = readFileSync(path.join(ROOT, 'docs/kit.md'), 'utf8').split('### 6. Tests\n');
   const [, code = ''] = /```ts\n(.*?)```/su.exec(section) ?? [];
   expect(code).toContain(CHARGE);
-  const directory = mkdtempSync(path.join(tmpdir(), 'kvorum-tutorial-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = testDirectory();
   const file = path.join(directory, 'orders.test.mts');
   const source = (entry: string): string => `'${pathToFileURL(path.join(ROOT, 'src', entry, 'index.ts')).href}'`;
   writeFileSync(

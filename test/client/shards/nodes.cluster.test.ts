@@ -1,7 +1,4 @@
 /** Tests sharding with real nodes: embedded, and over HTTP. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
@@ -9,14 +6,14 @@ import { connect, owned, put } from '../../../src/client/index.ts';
 import type { Client, Shard, ShardInstance } from '../../../src/client/index.ts';
 import { startNode } from '../../../src/index.ts';
 import type { EmbeddedNode } from '../../../src/index.ts';
+import { suiteDirectory } from '../../support/temporary-directory.ts';
 import { failure } from '../fake-time.ts';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 const clients: Record<string, Client> = {};
 
 beforeAll(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'kvorum-shards-'));
   node = await startNode({ dataDir: directory, http: { port: 0 } });
   clients['embedded'] = node.client();
   await node.put('a', '1');
@@ -27,7 +24,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await Promise.all(Object.values(clients).map((client) => client.close()));
   await node.close();
-  await rm(directory, { recursive: true, force: true });
 });
 
 for (const way of ['embedded', 'http']) {

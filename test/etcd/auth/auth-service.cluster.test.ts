@@ -10,8 +10,9 @@ import { accessOf } from '../../../src/api/access.ts';
 import { auditOf } from '../../../src/api/audit.ts';
 import { parseAccessToken } from '../../../src/transport/handshake/access-token.ts';
 import { inProcess } from '../../cmd/in-process.ts';
+import { testDirectory } from '../../support/temporary-directory.ts';
 import type { Message } from '../compare/grpc-client.ts';
-import { enableAuth, logIn, must, SECRET, serveNode, temporaryDirectory } from './served-node.ts';
+import { enableAuth, logIn, must, SECRET, serveNode } from './served-node.ts';
 
 const AUTH_FAILED = { error: { code: 3, text: 'etcdserver: authentication failed, invalid user ID or password' } };
 
@@ -22,7 +23,7 @@ async function send(url: string, token: string | null, init: RequestInit = {}): 
 }
 
 test('a token for a password lasts an hour, holds for the HTTP API, and can be revoked', async () => {
-  const auditLog = path.join(temporaryDirectory(), 'audit.log');
+  const auditLog = path.join(testDirectory(), 'audit.log');
   const { node, url, client } = await serveNode({ secret: SECRET, auditLog });
   await enableAuth(client);
   const before = accessOf(node)!.now()!;

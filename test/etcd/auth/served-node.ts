@@ -1,11 +1,9 @@
 /** Starts a node in this process, with a client of etcd's API. Both end with the test. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { onTestFinished } from 'vitest';
 
 import type { ServeOptions } from '../../../src/http/options.ts';
 import { startNode, type EmbeddedNode, type NodeOptions } from '../../../src/index.ts';
+import { testDirectory } from '../../support/temporary-directory.ts';
 import { GrpcClient, type Message } from '../compare/grpc-client.ts';
 
 export const SECRET = 'correct horse battery staple';
@@ -16,19 +14,13 @@ export interface ServedNode {
   readonly client: GrpcClient;
 }
 
-export function temporaryDirectory(): string {
-  const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-etcd-'));
-  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-  return directory;
-}
-
 export async function serveNode(
   options: Partial<NodeOptions> & { readonly http?: ServeOptions } = {},
   token?: string,
 ): Promise<ServedNode> {
   // A busy machine must not make the node refuse a call.
   const http = { port: 0, maxEventLoopDelayMs: 60_000, ...options.http, ...(token !== undefined && { token }) };
-  const node = await startNode({ ...options, dataDir: options.dataDir ?? temporaryDirectory(), http });
+  const node = await startNode({ ...options, dataDir: options.dataDir ?? testDirectory(), http });
   const url = node.url!;
   const client = new GrpcClient(url);
   onTestFinished(async () => {

@@ -7,7 +7,8 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 
 import { inProcess } from '../../cmd/in-process.ts';
 import { needs, program } from '../../support/needs.ts';
-import { enableAuth, logIn, must, SECRET, serveNode, temporaryDirectory } from '../auth/served-node.ts';
+import { testDirectory } from '../../support/temporary-directory.ts';
+import { enableAuth, logIn, must, SECRET, serveNode } from '../auth/served-node.ts';
 import { GrpcClient, type Message } from '../compare/grpc-client.ts';
 import { EtcdServers, type EtcdOptions } from '../etcd-server.ts';
 
@@ -87,7 +88,7 @@ async function observe(client: GrpcClient, compacted: number, token?: string): P
 
 describe('snapshots', { ...needs(program('etcd'), program('etcdctl')), timeout: 120_000 }, () => {
   test('a node that is restored from etcd has its data, and stays closed until root sets passwords', async () => {
-    const directory = temporaryDirectory();
+    const directory = testDirectory();
     const [file, dataDir, secretFile] = ['etcd.db', 'node', 'secret'].map((name) => path.join(directory, name));
     const etcd = await startEtcd();
     await must(etcd.client, 'KV.Put', { key: 'large', value: 'x'.repeat(1_600_000) });
@@ -126,7 +127,7 @@ describe('snapshots', { ...needs(program('etcd'), program('etcdctl')), timeout: 
   });
 
   test('an etcd that is restored from a node has its data, and goes on writing and compacting', async () => {
-    const directory = temporaryDirectory();
+    const directory = testDirectory();
     const [file, dataDir] = [path.join(directory, 'kvorum.db'), path.join(directory, 'etcd')];
     const { url, client } = await serveNode({ secret: SECRET });
     const compacted = await fill(client);

@@ -1,11 +1,10 @@
 /** The Cluster and Maintenance services on a voter in a thread, a learner and an agent. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { startNode, type EmbeddedNode, type NodeOptions } from '../../../src/index.ts';
+import { suiteDirectory } from '../../support/temporary-directory.ts';
 import { GrpcClient, type Message } from '../compare/grpc-client.ts';
 
 const SECRET = 'the secret of the test cluster';
@@ -13,7 +12,7 @@ const WAIT = { timeout: 30_000, interval: 20 };
 
 const nodes = new Map<string, EmbeddedNode>();
 const clients = new Map<string, GrpcClient>();
-let directory = '';
+const directory = suiteDirectory();
 
 async function start(name: string, options: NodeOptions): Promise<EmbeddedNode> {
   const common = { name, dataDir: path.join(directory, name), secret: SECRET, http: { port: 0 } };
@@ -39,7 +38,6 @@ async function rolesAt(name: string): Promise<Record<string, boolean>> {
 }
 
 beforeAll(async () => {
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-etcd-'));
   const join = [(await start('n1', { isolate: true })).address];
   await start('n2', { join, role: 'learner' });
   await start('a1', { join, role: 'agent' });
@@ -48,7 +46,6 @@ beforeAll(async () => {
 afterAll(async () => {
   for (const client of clients.values()) client.close();
   await Promise.all([...nodes.values()].map((node) => node.close({ drainTimeoutMs: 0 })));
-  rmSync(directory, { recursive: true, force: true });
 });
 
 test.each(['n1', 'n2', 'a1'])('%s serves keys, members, its status and its health', async (name) => {

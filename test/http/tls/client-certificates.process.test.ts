@@ -12,10 +12,11 @@ import { accessOf } from '../../../src/api/access.ts';
 import { encode } from '../../../src/etcd/codec.ts';
 import type { ServeOptions } from '../../../src/http/options.ts';
 import { startNode } from '../../../src/index.ts';
-import { SECRET, serveNode, temporaryDirectory } from '../../etcd/auth/served-node.ts';
+import { SECRET, serveNode } from '../../etcd/auth/served-node.ts';
 import { connect, RawCall } from '../../etcd/wire/served.ts';
 import { needs, program } from '../../support/needs.ts';
 import { Authority, type Issued } from '../../suites/operations/authority.ts';
+import { testDirectory } from '../../support/temporary-directory.ts';
 import { eventually } from '../wire.ts';
 
 const POLICY = {
@@ -31,9 +32,9 @@ function install(file: string, content: string): void {
 }
 
 async function serve(options: ServeOptions = {}) {
-  const authority = new Authority(temporaryDirectory());
+  const authority = new Authority(testDirectory());
   const { certFile, keyFile } = authority.issue('n1');
-  const clientCaFile = path.join(temporaryDirectory(), 'clients.crt');
+  const clientCaFile = path.join(testDirectory(), 'clients.crt');
   install(clientCaFile, authority.certificate);
   const lines: string[] = [];
   const logged: object[] = [];
@@ -43,7 +44,7 @@ async function serve(options: ServeOptions = {}) {
     logged.push({ message, ...fields });
     if (message.endsWith('listening with TLS')) url = fields.url!;
   };
-  const auditLog = path.join(temporaryDirectory(), 'audit.log');
+  const auditLog = path.join(testDirectory(), 'audit.log');
   const { node } = await serveNode({
     secret: SECRET,
     auditLog,
@@ -114,7 +115,7 @@ describe('client certificates', needs(program('openssl')), () => {
     const { authority, node, send, grpcPut, logged, goAwayFor } = await serve({ token: 'sixteen-or-more-characters' });
     const headers = { authorization: 'Bearer sixteen-or-more-characters' };
     // The other authority has the same name.
-    for (const client of [new Authority(temporaryDirectory()).issue('alice'), null]) {
+    for (const client of [new Authority(testDirectory()).issue('alice'), null]) {
       for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
         expect(await send(client, 'GET /livez', '', { headers, maxVersion })).toMatch(REFUSED);
         expect(await send(client, 'PUT /v1/kv/a/1', 'a', { headers, maxVersion })).toMatch(REFUSED);
@@ -141,8 +142,8 @@ describe('client certificates', needs(program('openssl')), () => {
 
   test('an intermediate authority needs no root, and admits no other certificate of that root', async () => {
     const { clientCaFile, lines, send } = await serve();
-    const root = new Authority(temporaryDirectory(), 'root');
-    const [own, other] = ['own', 'other'].map((name) => new Authority(temporaryDirectory(), name, root));
+    const root = new Authority(testDirectory(), 'root');
+    const [own, other] = ['own', 'other'].map((name) => new Authority(testDirectory(), name, root));
     const withChain = (issuer: Authority): Issued => {
       const issued = issuer.issue('alice');
       return { ...issued, certificate: issued.certificate + issuer.certificate + root.certificate };
@@ -221,7 +222,7 @@ describe('client certificates', needs(program('openssl')), () => {
 
   test('an added authority closes no connection, and a removed one ends its connections and sessions', async () => {
     const { authority, clientCaFile, lines, open, send } = await serve();
-    const next = new Authority(temporaryDirectory(), 'next');
+    const next = new Authority(testDirectory(), 'next');
     const [oldClient, newClient] = [authority.issue('alice'), next.issue('alice')];
     const socket = await open(oldClient);
     // This agent resumes sessions if it can.
@@ -259,19 +260,19 @@ describe('client certificates', needs(program('openssl')), () => {
   });
 
   test('a node does not start with unusable authorities, as an agent, or for all web pages', async () => {
-    const authority = new Authority(temporaryDirectory());
+    const authority = new Authority(testDirectory());
     const { certFile, keyFile } = authority.issue('n1');
     const refusal = async (clientCaFile: string, http = {}, options = {}): Promise<string> => {
       const tlsOptions = { port: 0, certFile, keyFile, clientCaFile };
       const starting = startNode({
-        dataDir: temporaryDirectory(),
+        dataDir: testDirectory(),
         http: { port: 0, tls: tlsOptions, ...http },
         ...options,
       });
       await expect(starting).rejects.toMatchObject({ code: 'ERR_CONFIG' });
       return await starting.then(String, String);
     };
-    const cut = path.join(temporaryDirectory(), 'cut.crt');
+    const cut = path.join(testDirectory(), 'cut.crt');
     install(cut, authority.certificate + authority.certificate.slice(0, 200));
     expect(await refusal(keyFile)).toContain('has no certificate');
     expect(await refusal(cut)).toContain('damaged certificate');
@@ -282,7 +283,7 @@ describe('client certificates', needs(program('openssl')), () => {
   });
 
   test('a public HTTPS port warns only if it has neither a token nor client certificates', async () => {
-    const authority = new Authority(temporaryDirectory());
+    const authority = new Authority(testDirectory());
     const { certFile, keyFile } = authority.issue('n1');
     const open = { host: '0.0.0.0', port: 0, certFile, keyFile };
     const warns = async (options: ServeOptions) =>

@@ -1,5 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setImmediate as turn } from 'node:timers/promises';
@@ -8,6 +6,7 @@ import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { sqlite } from '../../../src/kit/index.ts';
 import type { Database, Sql } from '../../../src/kit/index.ts';
 import { VirtualTime } from '../../../src/testing/virtual-time.ts';
+import { testDirectory } from '../../support/temporary-directory.ts';
 import { shardOwner } from '../shard-owner.ts';
 
 const open: DatabaseSync[] = [];
@@ -23,9 +22,7 @@ function connect(file = ':memory:'): DatabaseSync {
 }
 
 function temporaryFile(): string {
-  const directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-sqlite-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
-  return path.join(directory, 'orders.db');
+  return path.join(testDirectory(), 'orders.db');
 }
 
 /** Time that the test advances. */

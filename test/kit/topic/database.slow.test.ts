@@ -1,5 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -9,6 +7,7 @@ import { sqlite, topic } from '../../../src/kit/index.ts';
 import type { Service } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
+import { testDirectory } from '../../support/temporary-directory.ts';
 import { SimProcess } from '../sim-process.ts';
 import { Publisher } from './publisher.ts';
 
@@ -24,14 +23,13 @@ const connections: DatabaseSync[] = [];
 beforeEach(async () => {
   cluster = await simCluster({ seed: 31 });
   publisher = new Publisher(cluster.client());
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-topic-'));
+  directory = testDirectory();
   errors = [];
 });
 
 afterEach(() => {
   cluster.close();
   for (const connection of connections.splice(0)) if (connection.isOpen) connection.close();
-  rmSync(directory, { recursive: true });
 });
 
 function connect(): DatabaseSync {

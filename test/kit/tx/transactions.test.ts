@@ -1,5 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
 import path from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setImmediate as turn } from 'node:timers/promises';
@@ -9,6 +7,7 @@ import { service, sqlite } from '../../../src/kit/index.ts';
 import { Transactions } from '../../../src/kit/tx/transactions.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import { VirtualTime } from '../../../src/testing/virtual-time.ts';
+import { testDirectory } from '../../support/temporary-directory.ts';
 import { kitEnvironment, simService } from '../sim.ts';
 import { contextWithDatabase } from './context.ts';
 import { transactionSuite } from './transaction-suite.ts';
@@ -18,12 +17,11 @@ describe('SQLite', () => {
   const connections: DatabaseSync[] = [];
 
   beforeEach(() => {
-    directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-tx-'));
+    directory = testDirectory();
   });
 
   afterEach(() => {
     for (const connection of connections.splice(0)) connection.close();
-    rmSync(directory, { recursive: true });
   });
 
   transactionSuite({

@@ -2,8 +2,7 @@
  * Calls over `kvorum://` in the audit log. They come from the tables of the node, so that each new
  * call is tested, too.
  */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import os from 'node:os';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -17,6 +16,7 @@ import { RemoteNode } from '../../../src/node/remote/remote-node.ts';
 import { accessOf } from '../../../src/api/access.ts';
 import { auditOf } from '../../../src/api/audit.ts';
 import { CALLS, makeCall, nameOfCall, type ArgumentTypes, type DirectCall } from '../../../src/api/call-table.ts';
+import { suiteDirectory } from '../../support/temporary-directory.ts';
 
 const SECRET = 'a secret of sixteen bytes or more';
 const PLANTED = 'a planted value';
@@ -74,7 +74,7 @@ const ROWS = CALLS.map(({ group, method, spec }): Row => {
   };
 });
 
-let directory = '';
+const directory = suiteDirectory();
 let node: EmbeddedNode;
 const dialers: Dialer[] = [];
 const nodes = new Map<string, RemoteNode>();
@@ -84,7 +84,6 @@ const start = (name: string, options: NodeOptions): Promise<EmbeddedNode> =>
   startNode({ name, dataDir: path.join(directory, name), secret: SECRET, listen: '127.0.0.1:0', ...options });
 
 beforeAll(async () => {
-  directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-audit-'));
   node = await start('n1', { auditLog: path.join(directory, 'audit.log'), audit: 'writes' });
   const access = accessOf(node)!;
   await access.apply({ enforce: true, principals: { nothing: {}, root: { roles: ['admin'] } } });
@@ -99,7 +98,6 @@ beforeAll(async () => {
 afterAll(async () => {
   for (const dialer of dialers) await dialer.close();
   await node.close({ drainTimeoutMs: 0 });
-  rmSync(directory, { recursive: true });
 });
 
 const text = (): string => readFileSync(path.join(directory, 'audit.log'), { encoding: 'utf8', flag: 'a+' });

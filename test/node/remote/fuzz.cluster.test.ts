@@ -1,7 +1,4 @@
 /** Frames that no correct peer sends are refused without any other effect. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 
 import { KvorumError } from '../../../src/errors.ts';
@@ -12,24 +9,21 @@ import { CALLS, DIRECT_CALLS, GROUP_CALLS } from '../../../src/api/call-table.ts
 import { Requester } from '../../../src/node/remote/requester.ts';
 import { Session } from '../../../src/node/remote/session.ts';
 import * as fc from '../../support/property.ts';
+import { suiteDirectory } from '../../support/temporary-directory.ts';
 import { wireTo } from './wire.ts';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: KvorumNode;
 let stopped: Error | null = null;
 
 beforeAll(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'kvorum-fuzz-'));
   node = await startNode({ dataDir: directory });
   void node.failed.then((error) => {
     stopped = error;
   });
 });
 
-afterAll(async () => {
-  await node.close();
-  await rm(directory, { recursive: true, force: true });
-});
+afterAll(() => node.close());
 
 const joined = (parts: readonly Uint8Array[]): Uint8Array => new Uint8Array(Buffer.concat(parts));
 

@@ -1,7 +1,4 @@
 /** Calls through the remote protocol have the same results as in the node's own process. */
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 
 import { uncheckedNode } from '../../../src/checked-node.ts';
@@ -10,16 +7,16 @@ import type { KvorumError, KvorumNode } from '../../../src/index.ts';
 import { MAX_INFLIGHT, MAX_STREAMS, STREAM_BATCHES } from '../../../src/node/remote/protocol.ts';
 import { GROUP_CALLS } from '../../../src/api/call-table.ts';
 import type { RemoteNode } from '../../../src/node/remote/remote-node.ts';
+import { suiteDirectory } from '../../support/temporary-directory.ts';
 import { wireTo } from './wire.ts';
 import type { Wire } from './wire.ts';
 
-let directory: string;
+const directory = suiteDirectory();
 let node: KvorumNode;
 let wire: Wire;
 let remote: RemoteNode;
 
 beforeAll(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'kvorum-remote-'));
   // Servers call the node itself, whose watches share their batches.
   node = uncheckedNode(await startNode({ dataDir: directory }));
 });
@@ -29,10 +26,7 @@ beforeEach(() => {
   ({ remote } = wire);
 });
 
-afterAll(async () => {
-  await node.close();
-  await rm(directory, { recursive: true, force: true });
-});
+afterAll(() => node.close());
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const plain = (value: unknown): unknown =>

@@ -1,10 +1,10 @@
 /** The command line as the package has it, for tests of the program that ships. */
 import { execFile } from 'node:child_process';
-import { copyFile, mkdtemp, rm, symlink } from 'node:fs/promises';
-import os from 'node:os';
+import { copyFile, symlink } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
-import { onTestFinished, vi } from 'vitest';
+import { vi } from 'vitest';
+import { testDirectory } from '../temporary-directory.ts';
 
 const ROOT = path.join(import.meta.dirname, '../../..');
 
@@ -16,8 +16,7 @@ const ROOT = path.join(import.meta.dirname, '../../..');
 export async function builtCommand(sources = ROOT): Promise<string> {
   const shared = process.env['BUNDLED_KVORUM'];
   if (sources === ROOT && shared !== undefined) return shared;
-  const folder = await mkdtemp(path.join(os.tmpdir(), 'kvorum-built-'));
-  onTestFinished(async () => await rm(folder, { recursive: true, force: true }));
+  const folder = testDirectory();
   await copyFile(path.join(sources, 'package.json'), path.join(folder, 'package.json'));
   await symlink(path.join(ROOT, 'node_modules'), path.join(folder, 'node_modules'), 'junction');
   const commands = path.join(folder, 'dist', 'cmd');

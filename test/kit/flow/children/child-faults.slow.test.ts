@@ -1,7 +1,5 @@
 /** Child runs under crashes, at scale, on cells, and after restores. */
-import { mkdtempSync, rmSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
@@ -14,6 +12,7 @@ import { KvorumError, NonRetryableError } from '../../../../src/kit/index.ts';
 import type { Run } from '../../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../../src/kit/keys.ts';
 import { checkReplay, crashEverywhere, simCluster } from '../../../../src/testing/index.ts';
+import { testDirectory } from '../../../support/temporary-directory.ts';
 import { MovingShop } from '../../cells/sets.ts';
 import { clientOf } from '../../cells/shop.ts';
 import { PAYOUT, PAYROLL, PayrollWorld, statusesOf, wages } from './payroll-world.ts';
@@ -294,8 +293,7 @@ test('checkReplay has the outcomes of children, and names a changed list', async
     void run.child(PAYOUT, `after ${String(statusesOf(outcomes)[1])}`, 'waits');
   };
   const world = await PayrollWorld.begin(code(2));
-  const directory = mkdtempSync(join(tmpdir(), 'kvorum-children-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const directory = testDirectory();
   const read = async (): Promise<string> => {
     let text = '';
     for await (const part of exportRuns(world.cluster.client(), 'hr')) text += part;

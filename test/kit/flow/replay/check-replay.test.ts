@@ -1,11 +1,11 @@
 /** Tests `checkReplay` with files as shells and older versions produce them. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 
 import type { JournalEntry } from '../../../../src/kit/flow/records.ts';
 import { checkReplay } from '../../../../src/testing/index.ts';
+import { testDirectory } from '../../../support/temporary-directory.ts';
 import { startOrders } from './flow-versions.ts';
 import type { FlowCode } from './flow-versions.ts';
 import { inRow } from './same-code-cases.ts';
@@ -20,14 +20,10 @@ function exportOf(entries: Record<string, JournalEntry>): string {
 }
 
 async function reasonsOf(content: string | Buffer, checkout: FlowCode): Promise<string[]> {
-  const directory = mkdtempSync(join(tmpdir(), 'kvorum-replay-'));
-  try {
-    const file = join(directory, 'runs.json');
-    writeFileSync(file, content);
-    return (await checkReplay((options) => startOrders(options, { checkout }), file)).map(({ reason }) => reason);
-  } finally {
-    rmSync(directory, { recursive: true });
-  }
+  const directory = testDirectory();
+  const file = join(directory, 'runs.json');
+  writeFileSync(file, content);
+  return (await checkReplay((options) => startOrders(options, { checkout }), file)).map(({ reason }) => reason);
 }
 
 test.each(['utf8', 'utf16le'] as const)('a file in %s with a byte order mark and CRLF is read', async (encoding) => {

@@ -1,7 +1,5 @@
 /** Tests what operators see of held runs, how they continue them, and the check before a deploy. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { writeFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 
 import { exportRuns } from '../../../../src/kit/flow/inspection.ts';
@@ -12,6 +10,7 @@ import type { ServiceOptions } from '../../../../src/kit/index.ts';
 import { ServiceKeys } from '../../../../src/kit/keys.ts';
 import { checkReplay, simCluster } from '../../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
+import { testDirectory } from '../../../support/temporary-directory.ts';
 import { Bank, exportTo, openRuns, startOrders } from './flow-versions.ts';
 import type { FlowCode, OrdersApp } from './flow-versions.ts';
 import { chain, inRow } from './same-code-cases.ts';
@@ -29,12 +28,11 @@ beforeEach(async () => {
   cluster = await simCluster({ seed: 31, nodes: 1 });
   bank = new Bank(cluster);
   app = null;
-  directory = mkdtempSync(join(tmpdir(), 'kvorum-replay-'));
+  directory = testDirectory();
 });
 
 afterEach(() => {
   cluster.close();
-  rmSync(directory, { recursive: true });
 });
 
 /** Replaces the instance, and lets its replays end. */
