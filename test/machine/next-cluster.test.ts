@@ -1,7 +1,7 @@
 /** A state that continues in another cluster: no number is given twice, and all leases end. */
 import { describe, expect, it } from 'vitest';
 import { FEATURE_LEVEL } from '../../src/machine/feature-level.ts';
-import { numberAt, shardNumberOf } from '../../src/machine/first-number.ts';
+import { numberAt, reusableIdOf, shardNumberOf } from '../../src/machine/first-number.ts';
 import type { Machine } from '../../src/machine/machine.ts';
 import type { Space } from '../../src/shard/space.ts';
 import { MemoryView } from '../kv/memory-view.ts';
@@ -34,14 +34,17 @@ function cluster(): Driver {
   return d;
 }
 
-/** All numbers that a state shows to its callers, by kind. */
+/** All numbers that the cluster has given, by kind. A lease id that a caller chose is none. */
 function numbersOf({ kv, coordinator }: Machine): Record<'revision' | 'lease' | 'lock' | 'shard', number[]> {
   const { leases, locks, shards } = coordinator;
   const names = locks.names('', null, 1000);
   const spaces = shards.table.names().map((name) => shards.table.get(name) as Space);
   return {
     revision: [kv.revision],
-    lease: [...leases.all()].map(({ id }) => Number(id)),
+    lease: [...leases.all()].flatMap(({ id }) => {
+      const number = Number(coordinator.hasUniqueLease(id) ? id : BigInt(id) - BigInt(reusableIdOf(0)));
+      return Number.isSafeInteger(number) ? [number] : [];
+    }),
     lock: names.flatMap((name) => [
       ...(locks.get(name)?.holders ?? []).flatMap(({ token, waitId }) => [token, waitId]),
       ...locks.queue(name).map(({ waitId }) => waitId),
