@@ -94,6 +94,10 @@ const text = fc.string({ unit: fc.constantFrom('a', 'b', '/'), minLength: 1, max
 const prefixes = fc.array(fc.oneof(text, fc.constant('')), { maxLength: 2 });
 const rules = fc.record({ read: prefixes, write: prefixes, roles: fc.subarray([...ROLES], { maxLength: 1 }) });
 const calls = fc.array(fc.tuple(fc.constantFrom(...Object.keys(CALLS)), text), { minLength: 20, maxLength: 60 });
+const allCallsAs = (...roles: Role[]): [{ read: string[]; write: string[]; roles: Role[] }, [string, string][]] => [
+  { read: [], write: [], roles },
+  Object.keys(CALLS).map((name) => [name, 'a']),
+];
 
 test('the guarded node allows the calls that a naive model allows', async () => {
   const cluster = await simCluster({ nodes: 1 });
@@ -120,7 +124,8 @@ test('the guarded node allows the calls that a naive model allows', async () => 
           outcomes.add(`${name}: ${isAllowed ? 'allowed' : 'refused'}`);
         }
       }),
-      { numRuns: 50 },
+      // Chance alone may miss an outcome, so an admin and a caller without rights make all calls.
+      { numRuns: 52, examples: [allCallsAs('admin'), allCallsAs()] },
     );
     for (const [name, [, isAllowed]] of Object.entries(CALLS)) {
       expect(outcomes).toContain(`${name}: allowed`);
