@@ -14,6 +14,7 @@ import { STATUSES } from '../../../src/client/services/instance.ts';
 import type { ServiceInstance } from '../../../src/client/services/instance.ts';
 import type { Registration } from '../../../src/client/services/registration.ts';
 import { Random, simCluster, type SimCluster } from '../../../src/testing/index.ts';
+import { failure } from '../fake-time.ts';
 
 let cluster: SimCluster;
 
@@ -26,15 +27,6 @@ async function started(seed = 5): Promise<Client> {
 
 const register = (client: Client, instance: string, more: object = {}): Promise<Registration> =>
   cluster.run(client.services.register('payments', { address: `${instance}:1`, instance, ...more }));
-
-async function failure(promise: Promise<unknown>): Promise<unknown> {
-  return cluster.run(
-    promise.then(
-      () => 'nothing went wrong',
-      (error: unknown) => error,
-    ),
-  );
-}
 
 /** Client of a node or agent, on virtual time, as `node.client()` returns it. */
 function beside(name: string): Client {
@@ -90,7 +82,7 @@ describe('no instance', () => {
     expect(picker.next().instance).toBe('a');
     await cluster.run(picker.close());
     expect(thrown(() => picker.next())).toMatchObject({ code: 'ERR_CLOSED' });
-    expect(await failure(picker.ready())).toMatchObject({ code: 'ERR_CLOSED' });
+    expect(await cluster.run(failure(picker.ready()))).toMatchObject({ code: 'ERR_CLOSED' });
     await cluster.run(client.close());
   });
 
@@ -98,7 +90,7 @@ describe('no instance', () => {
     const client = await started();
     for (const node of cluster.nodes) node.crash();
     const picker = client.services.pick('payments');
-    expect(await failure(picker.ready())).toMatchObject({ retryable: true });
+    expect(await cluster.run(failure(picker.ready()))).toMatchObject({ retryable: true });
     await cluster.start();
     await register(client, 'a');
     await cluster.run(picker.ready());

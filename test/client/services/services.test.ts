@@ -13,6 +13,7 @@ import { instanceKey, SERVICES_PREFIX } from '../../../src/client/services/insta
 import { KvorumError } from '../../../src/errors.ts';
 import { simCluster, type SimCluster } from '../../../src/testing/index.ts';
 import { SimTransport } from '../../../src/testing/sim-transport.ts';
+import { failure } from '../fake-time.ts';
 
 let cluster: SimCluster;
 let client: Client;
@@ -32,15 +33,6 @@ const idsOf = ({ instances }: ServiceView): string[] => instances.map(({ instanc
 
 async function passing(name = 'payments'): Promise<string[]> {
   return idsOf(await cluster.run(client.services.list(name, { passing: true })));
-}
-
-async function failure(promise: Promise<unknown>): Promise<unknown> {
-  return cluster.run(
-    promise.then(
-      () => 'nothing went wrong',
-      (error: unknown) => error,
-    ),
-  );
 }
 
 /** Health check with a result that the test sets. */
@@ -132,7 +124,7 @@ describe('register', () => {
       ['check.ttl', 'n', { address: 'a:1', check: { ttl: 0 } }],
     ];
     for (const [option, name, options] of wrong) {
-      const refused = await failure(client.services.register(name, options));
+      const refused = await cluster.run(failure(client.services.register(name, options)));
       expect(refused, option).toMatchObject({ code: 'ERR_INVALID_ARGUMENT', details: { option } });
     }
     const { entries } = await cluster.run(client.list({ prefix: SERVICES_PREFIX }));
@@ -144,9 +136,9 @@ describe('register', () => {
     await cluster.run(me.close());
     await cluster.run(me.close());
     expect(await passing()).toEqual([]);
-    expect(await failure(client.leaseInfo(me.lease))).toMatchObject({ code: 'ERR_LEASE_NOT_FOUND' });
+    expect(await cluster.run(failure(client.leaseInfo(me.lease)))).toMatchObject({ code: 'ERR_LEASE_NOT_FOUND' });
     expect(me.signal.aborted).toBe(true);
-    expect(await failure(me.report('warning'))).toMatchObject({ code: 'ERR_REGISTRATION_LOST' });
+    expect(await cluster.run(failure(me.report('warning')))).toMatchObject({ code: 'ERR_REGISTRATION_LOST' });
   });
 
   test('with a lease of the caller: close removes the instance and keeps the lease; the instance ends with the lease', async () => {
@@ -160,7 +152,9 @@ describe('register', () => {
     expect(await passing()).toEqual([]);
     await cluster.until(() => again.signal.aborted, 'it knows');
     expect(() => again.guard()).toThrow(/its lease has ended/u);
-    expect(await failure(client.services.register('payments', { address: ADDRESS, lease: '999' }))).toMatchObject({
+    expect(
+      await cluster.run(failure(client.services.register('payments', { address: ADDRESS, lease: '999' }))),
+    ).toMatchObject({
       code: 'ERR_LEASE_NOT_FOUND',
     });
   });
@@ -171,7 +165,7 @@ describe('register', () => {
     const silent = await cluster.run(client.services.register('payments', given));
     const talking = await cluster.run(client.services.register('payments', given));
     await cluster.run(lease.close());
-    expect(await failure(talking.report('warning'))).toMatchObject({ code: 'ERR_REGISTRATION_LOST' });
+    expect(await cluster.run(failure(talking.report('warning')))).toMatchObject({ code: 'ERR_REGISTRATION_LOST' });
     await cluster.until(() => silent.signal.aborted, 'it knows', 15_000);
     for (const one of [silent, talking]) expect(() => one.guard()).toThrow(/its lease has ended/u);
   });
@@ -185,7 +179,7 @@ describe('register', () => {
       (await cluster.run(client.services.list('payments'))).instances.map(({ address, status }) => [address, status]);
     const [talking, closing, silent] = [await register('a:1'), await register('a:2'), await register('a:3')];
     const last = await register('a:4');
-    expect(await failure(talking.report('critical'))).toMatchObject({ code: 'ERR_REGISTRATION_LOST' });
+    expect(await cluster.run(failure(talking.report('critical')))).toMatchObject({ code: 'ERR_REGISTRATION_LOST' });
     await cluster.run(closing.close());
     expect(await there()).toEqual([['a:4', 'passing']]);
     await cluster.until(() => silent.signal.aborted, 'it knows', 15_000);
@@ -271,7 +265,9 @@ describe('an instance whose process dies', () => {
     const before = await cluster.run(client.services.register('payments', { ...options, version: '1' }));
     const other = cluster.client();
     const after = await cluster.run(other.services.register('payments', { ...options, version: '2' }));
-    expect(await failure(before.report('critical', 'from the past'))).toMatchObject({ code: 'ERR_REGISTRATION_LOST' });
+    expect(await cluster.run(failure(before.report('critical', 'from the past')))).toMatchObject({
+      code: 'ERR_REGISTRATION_LOST',
+    });
     expect(before.signal.aborted).toBe(true);
     await cluster.advance(20_000);
     const { instances } = await cluster.run(client.services.list('payments'));
@@ -283,7 +279,7 @@ describe('an instance whose process dies', () => {
     const me = await cluster.run(client.services.register('payments', { address: ADDRESS, instance: 'a' }));
     expect(await cluster.run(client.services.deregister('payments', 'a'))).toBe(true);
     expect(await cluster.run(client.services.deregister('payments', 'a'))).toBe(false);
-    expect(await failure(me.report('warning'))).toMatchObject({ code: 'ERR_REGISTRATION_LOST' });
+    expect(await cluster.run(failure(me.report('warning')))).toMatchObject({ code: 'ERR_REGISTRATION_LOST' });
     expect(() => me.guard()).toThrow(/deregistered/u);
     expect(await passing()).toEqual([]);
   });
@@ -410,7 +406,9 @@ describe('health', () => {
       ['well', undefined],
       ['passing', 'x'.repeat(513)],
     ] as const) {
-      expect(await failure(me.report(status as never, note))).toMatchObject({ code: 'ERR_INVALID_ARGUMENT' });
+      expect(await cluster.run(failure(me.report(status as never, note)))).toMatchObject({
+        code: 'ERR_INVALID_ARGUMENT',
+      });
     }
   });
 
