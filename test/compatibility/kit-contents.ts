@@ -109,3 +109,31 @@ export function openPayroll({ service, sqlite }: typeof kit, cluster: Client, ho
   };
   return { payroll, wage, month, paid, close };
 }
+
+/** Releases without `run.now`, `oneAtATime` and copies of journals. Their data has no bank. */
+export const BEFORE_BANK = new Set([...BEFORE_PAYROLL, 'ed32444']);
+
+/** Declares a service that pays out one at a time, after sleeps without names. Does not start it. */
+export function openBank({ oneAtATime, service, sqlite }: typeof kit, cluster: Client, home: string) {
+  const database = new DatabaseSync(path.join(home, 'bank.db'));
+  const bank = service('bank', { cluster, db: sqlite(database), keepRuns: '300d' });
+  /** Steps that this process has executed. */
+  const executed: string[] = [];
+  const payout = bank.flow('payout', async (run, waits: boolean) => {
+    const step = (name: string) => run.step(name, () => void executed.push(`${run.id} ${name}`));
+    const beganMs = run.now();
+    await run.sleep(1);
+    await run.sleep(1);
+    await Promise.all([1, 50].map((ms, part) => run.sleep(ms).then(() => step(`part ${part}`))));
+    if (waits) await Promise.race([run.waitFor('approved'), run.sleep('200d')]);
+    await step('pay');
+    return beganMs;
+  });
+  const payouts = oneAtATime('payouts', payout);
+  bank.flow(payouts, payouts.loop);
+  const close = async (): Promise<void> => {
+    await bank.close();
+    database.close();
+  };
+  return { bank, payout, payouts, executed, close };
+}

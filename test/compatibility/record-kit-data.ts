@@ -19,7 +19,7 @@ import type * as index from '../../src/index.ts';
 import type * as kit from '../../src/kit/index.ts';
 import { until } from '../integration/until.ts';
 import { releasedVersion } from '../support/processes/released-version.ts';
-import { BEFORE_PAYROLL, OPEN_WAGES, openPayroll, openShop } from './kit-contents.ts';
+import { BEFORE_BANK, BEFORE_PAYROLL, OPEN_WAGES, openBank, openPayroll, openShop } from './kit-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
 const LOCK_FILES = new Set(['LOCK', 'kvorum.pid']);
@@ -36,6 +36,7 @@ try {
   await cluster.put('kit/s/orders/s/rules', '{"vat":21}');
   const version = (await load('src/kit/index.ts')) as typeof kit;
   if (!BEFORE_PAYROLL.has(commit)) await fillPayroll(version, cluster, running);
+  if (!BEFORE_BANK.has(commit)) await fillBank(version, cluster, running);
   const shop = openShop(version, cluster, running);
   const { orders, accounting, checkout, executed } = shop;
   await Promise.all([orders.start(), accounting.start()]);
@@ -89,4 +90,15 @@ async function fillPayroll(version: typeof kit, cluster: Client, directory: stri
   });
   await producer.close();
   database.close();
+}
+
+async function fillBank(version: typeof kit, cluster: Client, directory: string): Promise<void> {
+  const { bank, payout, payouts, executed, close } = openBank(version, cluster, directory);
+  await bank.start();
+  await payouts.add(bank, 'seller', 'first', true);
+  await payouts.add(bank, 'seller', 'second', false);
+  await until(async () => executed.length === 2 && (await bank.run(payout, 'first'))?.state === 'waiting', {
+    what: 'the first payout waits for its approval',
+  });
+  await close();
 }

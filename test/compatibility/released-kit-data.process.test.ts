@@ -8,12 +8,12 @@ import type { Client } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import * as kit from '../../src/kit/index.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
-import { BEFORE_PAYROLL, OPEN_WAGES, openPayroll, openShop } from './kit-contents.ts';
+import { BEFORE_BANK, BEFORE_PAYROLL, OPEN_WAGES, openBank, openPayroll, openShop } from './kit-contents.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
 const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
 
-async function startRecorded(commit: string): Promise<{ cluster: Client; home: string }> {
+async function startRecorded(commit: string): Promise<{ cluster: Client; home: string; recordedMs: number }> {
   const home = testDirectory();
   execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
   const { recordedMs } = JSON.parse(readFileSync(path.join(FIXTURES, `${commit}.json`), 'utf8')) as {
@@ -27,7 +27,7 @@ async function startRecorded(commit: string): Promise<{ cluster: Client; home: s
   onTestFinished(async () => await node.close());
   const cluster = node.client();
   onTestFinished(async () => await cluster.close());
-  return { cluster, home };
+  return { cluster, home, recordedMs };
 }
 
 test.each(COMMITS)(
@@ -66,6 +66,23 @@ test.each(COMMITS.filter((commit) => !BEFORE_PAYROLL.has(commit)))(
     expect(await payroll.execute(month, 'may', undefined)).toBe('5,6000,5,6000;6000');
     await expect.poll(async () => (await payroll.run(wage, 'late'))?.state).toBe('finished');
     expect(paid).toEqual(['late']);
+  },
+  60_000,
+);
+
+test.each(COMMITS.filter((commit) => !BEFORE_BANK.has(commit)))(
+  'sleeps without names, the time of a run and the queue of a key of version %s continue with this version',
+  async (commit) => {
+    const { cluster, home, recordedMs } = await startRecorded(commit);
+    const { bank, payout, executed, close } = openBank(kit, cluster, home);
+    onTestFinished(close);
+    await bank.start();
+
+    await bank.send(payout, 'first', 'approved', {});
+    expect(await bank.execute(payout, 'first', true)).toBeLessThan(recordedMs);
+    await expect.poll(() => executed, { timeout: 30_000 }).toContain('second pay');
+    expect(executed[0]).toBe('first pay');
+    expect(executed.toSorted()).toEqual(['first pay', 'second part 0', 'second part 1', 'second pay']);
   },
   60_000,
 );

@@ -3,7 +3,7 @@
  *
  *     npm run flows -- --cases 20000          # --world 500: in smaller worlds
  *     npm run flows -- --seed 7 --case 41     # one world again, with the reports of one case
- *     npm run flows -- --release ed32444      # unchanged flows, from that release to this code
+ *     npm run flows -- --release 4ff985d      # unchanged flows, from that release to this code
  *
  * Exits with 1 if a case is wrong.
  */
