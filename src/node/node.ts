@@ -470,7 +470,6 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       bootEpoch: identity.bootEpoch,
       store: store.group(GROUP),
       raft: raftOptions(timing, limits),
-      electionTimeoutMs: timing.electionTimeoutMs,
       limits,
       budget: this.budget,
       slicing: this.#platform.slicing,

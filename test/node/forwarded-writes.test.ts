@@ -23,38 +23,68 @@ function isolate({ name }: SimNode): void {
   );
 }
 
-/** Adds 1 without a number, as etcd's clients write. Resolves with the sum, or with the error. */
+/** Adds 1, without a number as etcd's clients write. Resolves with the sum, or with the error. */
 function add(node: SimNode): Promise<number | KvorumError> {
-  return node
-    .call(({ counters }) => counters.add('c', 1, PATIENT))
-    .then(
-      ({ value }) => value,
-      (error: unknown) => {
-        if (KvorumError.is(error)) return error;
-        throw error;
-      },
-    );
+  return outcomeOf(node.call(({ counters }) => counters.add('c', 1, PATIENT)));
+}
+
+function addOnce(node: SimNode): Promise<number | KvorumError> {
+  const once = { key: `${node.name} ${cluster.now}` };
+  return outcomeOf(node.call(({ counters }) => counters.add('c', 1, { ...PATIENT, once })));
+}
+
+function outcomeOf(call: Promise<{ value: number }>): Promise<number | KvorumError> {
+  return call.then(
+    ({ value }) => value,
+    (error: unknown) => {
+      if (KvorumError.is(error)) return error;
+      throw error;
+    },
+  );
 }
 
 describe.each([3, 5])('a forwarded write, with %i members', (nodes) => {
-  it.each(['is cut off', 'hangs'])(
-    'ends with an unknown outcome as soon as its leader, which %s, is given up',
-    async (fault) => {
-      cluster = await simCluster({ nodes, seed: nodes });
-      const { leader, followers } = roles();
-      if (fault === 'hangs') leader.pause();
-      else isolate(leader);
-      for (const outcome of await cluster.run(Promise.all(followers.map(add)), NOTICED_MS)) {
-        expect(outcome).toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
-      }
-    },
-  );
+  it.each(['is cut off', 'hangs'])('ends early if it can be repeated, and its leader %s', async (fault) => {
+    cluster = await simCluster({ nodes, seed: nodes });
+    const { leader, followers } = roles();
+    const { id } = await cluster.run(leader.call(({ leases }) => leases.grant({ ttlMs: 60_000 })));
+    if (fault === 'hangs') leader.pause();
+    else isolate(leader);
+    const renewal = followers[0]!.call(({ leases }) => leases.renew(id, PATIENT)).catch((error: unknown) => error);
+    for (const outcome of await cluster.run(Promise.all([renewal, ...followers.map(addOnce)]), NOTICED_MS)) {
+      expect(outcome).toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
+    }
+  });
 
-  it('ends at a follower that is cut off, although no other leader is elected', async () => {
+  it('ends early at a follower that is cut off if it can be repeated, although the leader stays', async () => {
     cluster = await simCluster({ nodes, seed: 2 });
     const follower = roles().followers[0]!;
     isolate(follower);
-    expect(await cluster.run(add(follower), NOTICED_MS)).toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
+    expect(await cluster.run(addOnce(follower), NOTICED_MS)).toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
+  });
+
+  it.each([1700, 4000])('without a number is applied once and answered after a pause of %i ms', async (pauseMs) => {
+    cluster = await simCluster({ nodes, seed: pauseMs, writeMs: () => 25 });
+    const { leader, followers } = roles();
+    // The first writes are in the log of the leader when it pauses, and the others are not.
+    const sums = followers.map(add);
+    await cluster.advance(10);
+    leader.pause();
+    sums.push(...followers.map(add));
+    await cluster.advance(pauseMs);
+    leader.resume();
+    expect(new Set(await cluster.run(Promise.all(sums), 2000))).toEqual(new Set(sums.map((_, at) => at + 1)));
+    expect(cluster.leader).not.toBe(leader);
+  });
+
+  it('with a number is answered through a handover between healthy members', async () => {
+    cluster = await simCluster({ nodes, seed: 7 });
+    const { leader, followers } = roles();
+    const handover = leader.call((node) => node.transferLeadership());
+    await cluster.advance(0);
+    const sums = await cluster.run(Promise.all(followers.map(addOnce)));
+    await cluster.run(handover);
+    expect(new Set(sums)).toEqual(new Set(sums.map((_, at) => at + 1)));
   });
 
   it.each([
@@ -99,15 +129,14 @@ it('a forwarded write succeeds if its follower gives up the leader only for a mo
   expect(await cluster.run(sum)).toBe(1);
 });
 
-it('a leader that hands over and then hangs keeps a forwarded write for three election timeouts', async () => {
-  cluster = await simCluster({ seed: 4, network: { delayMs: () => 10 } });
+it('writes that wait for a hanging leader do not hold up the writes to the next one', async () => {
+  cluster = await simCluster({ seed: 4 });
   const { leader, followers } = roles();
-  leader.call((node) => node.transferLeadership(followers[0]!.name)).catch(() => undefined);
-  await cluster.advance(1);
+  const put = (node: SimNode): Promise<unknown> => node.call((each) => each.put('k', new Uint8Array(1e6), PATIENT));
   leader.pause();
-  const startedAt = cluster.now;
-  expect(await cluster.run(add(followers[1]!), 3100)).toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
-  expect(cluster.now - startedAt).toBeGreaterThan(3000);
+  for (const follower of followers) for (let at = 0; at < 12; at++) put(follower).catch(() => undefined);
+  await cluster.advance(NOTICED_MS);
+  expect(await cluster.run(Promise.all(followers.map(put)), 1000)).toHaveLength(2);
 });
 
 it('a leader that is deposed does not pass on the queued writes of other members', async () => {
@@ -117,7 +146,9 @@ it('a leader that is deposed does not pass on the queued writes of other members
   // The first write is appended, and the second one waits for it in the queue of the leader.
   const outcomes = [];
   for (const key of ['appended', 'queued']) {
-    outcomes.push(followers[0]!.call((node) => node.put(key, '', PATIENT)).catch((error: unknown) => error));
+    outcomes.push(
+      followers[0]!.call((node) => node.put(key, '', { ...PATIENT, once: { key } })).catch((error: unknown) => error),
+    );
     await cluster.advance(100);
   }
   expect(await cluster.run(Promise.all(outcomes), NOTICED_MS)).toMatchObject([

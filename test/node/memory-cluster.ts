@@ -130,7 +130,6 @@ export class MemoryNode {
       store: group,
       trust: trustOf(this.store.node),
       raft: TEST_RAFT,
-      electionTimeoutMs: 10 * TEST_RAFT.electionTicks,
       limits: { ...TEST_LIMITS, ...limits },
       send: (to, channel, parts) => this.transport.send(to, channel, parts),
       wake: () => this.loop.wake(),

@@ -20,7 +20,7 @@ import { finish, type Sliced } from '../../kv/slices.ts';
 import type { ByteKey, KeyRange } from '../../kv/types.ts';
 import { needsOf, needsOfGrant, needsOfLease } from '../../machine/access/needs.ts';
 import { encodePrincipal, type Need } from '../../machine/access/policy.ts';
-import { encodeProposal, featureLevelOf, featureNameOf } from '../../machine/command.ts';
+import { encodeProposal, featureLevelOf, featureNameOf, isKeepAlive } from '../../machine/command.ts';
 import { featureLevelMessage } from '../../machine/feature-level.ts';
 import type { Machine } from '../../machine/machine.ts';
 import type { Command, CommandResult, Once, Operation } from '../../machine/types.ts';
@@ -309,6 +309,7 @@ export class RequestHandler {
         data,
         cost: costOfCommand(operation, this.machine.kv),
         deadline: startedAt + timeoutMs,
+        isRepeatable: once !== null || isKeepAlive(data),
         isAbandoned: options[IS_ABANDONED],
         span,
         done: (error, result) => {

@@ -33,18 +33,6 @@ const MAX_BATCH_BYTES = 4 * 1024 * 1024;
 const FORWARD_PAUSE_MS = 20;
 /** Longest wait of a forwarded proposal on this node, whatever the asking node allows. */
 const MAX_FORWARD_WAIT_MS = 60_000;
-/**
- * Silence, in election timeouts, after which a replaced leader counts as lost. It is under 1 since
- * another follower may have heard its last heartbeat a little earlier.
- */
-const LOST_AFTER_TIMEOUTS = 0.75;
-/**
- * Election timeouts in which a leader that was given up may return, unless another member is
- * elected. If a packet is lost three times, TCP delivers it after 1.4 s.
- */
-const RETURN_TIMEOUTS = 0.6;
-/** Election timeouts in which a leader that has handed over may still answer. It may be slow. */
-const HANDOVER_TIMEOUTS = 3;
 const RETRY: Answer = { error: null, result: null, retry: true };
 /**
  * A disk that takes this long for a write counts as a distance. Notes and probes write to the log
@@ -57,7 +45,6 @@ export interface ProposalPipelineOptions {
   readonly group: GroupId;
   readonly id: NodeId;
   readonly bootEpoch: number;
-  readonly electionTimeoutMs: number;
   readonly core: RaftCore;
   readonly proposals: Proposals;
   /** Clock for the time stamps of entries. */
@@ -93,10 +80,6 @@ export class ProposalPipeline {
   #isHoldingBack = false;
   /** Callers that the entries since the last `applied` have put into the queue of a lock. */
   #queuedWaiters = 0;
-  /** Time of the last message from the leader. */
-  #leaderHeardAt = 0;
-  /** The leader that this node has given up for its silence, until it knows a leader again. */
-  #silentLeader: NodeId | null = null;
   /** Requests of other nodes of which some commands are answered, and others are not. */
   readonly #partlyAnswered = new Set<ForwardedAnswers>();
 
@@ -195,7 +178,7 @@ export class ProposalPipeline {
     const paused = this.#pausedForwardTo;
     if (leader === id || (paused !== null && paused.leader === leader && paused.until > now)) return;
     const admits = proposals
-      .forwardedWindow()
+      .forwardedWindow(leader)
       .admitter({ takesFreeing: true, takesOthers: true, hasRoom: this.#hasRoom });
     while (proposals.queued > 0) {
       const taken = proposals.take(MAX_BATCH_COUNT, MAX_BATCH_BYTES, admits);
@@ -237,7 +220,6 @@ export class ProposalPipeline {
   }
 
   roleChanged({ role, leader }: SoftState, formerLeader: NodeId | null): void {
-    if (leader !== formerLeader) this.#limitWaitFor(formerLeader, leader);
     if (role !== 'leader') {
       this.#gate.reset();
       this.#unapplied = [];
@@ -247,31 +229,6 @@ export class ProposalPipeline {
       this.#options.proposals.handBack();
     }
     if (leader !== formerLeader) this.#pausedForwardTo = null;
-  }
-
-  leaderHeard(now: number): void {
-    this.#leaderHeardAt = now;
-  }
-
-  /**
-   * Limits the wait of the writes that were forwarded to a former leader. If it has fallen silent,
-   * they end when another member leads: a few lost packets are no reason to fail them. If it has
-   * handed over, it still answers them when it has applied their entries. Only it can: the log does
-   * not say which of two equal commands is that of this node.
-   */
-  #limitWaitFor(former: NodeId | null, leader: NodeId | null): void {
-    const { electionTimeoutMs, env, proposals } = this.#options;
-    const now = env.now();
-    if (former !== null) {
-      const isSilent = now - this.#leaderHeardAt >= LOST_AFTER_TIMEOUTS * electionTimeoutMs;
-      if (isSilent) this.#silentLeader = former;
-      proposals.awaitAnswers(former, now + (isSilent ? RETURN_TIMEOUTS : HANDOVER_TIMEOUTS) * electionTimeoutMs);
-    }
-    this.#leaderHeardAt = now;
-    if (leader === null) return;
-    if (this.#silentLeader !== null) proposals.awaitAnswers(this.#silentLeader, now);
-    this.#silentLeader = null;
-    proposals.awaitAnswers(leader, Infinity);
   }
 
   /** Takes proposals that another node forwards. `leads`: this node is the leader. */

@@ -16,6 +16,8 @@ export interface Proposal extends CostedCommand {
   readonly data: Uint8Array;
   /** By the environment's monotonic clock. */
   readonly deadline: number;
+  /** A second copy of the command does no harm, so its caller may send it to the next leader. */
+  readonly isRepeatable?: boolean | undefined;
   /** If this returns true, the proposal does not leave the queue, and ends as at its deadline. */
   readonly isAbandoned?: (() => boolean) | undefined;
   /** Returns a forwarded proposal without an effect to its node. It is called instead of `done`. */
@@ -37,8 +39,6 @@ interface Forwarded {
   /** Which of `proposals` still wait: a sweep ends those past their deadline. */
   readonly open: boolean[];
   openCount: number;
-  /** End of the wait for an answer, once `to` is no longer the leader. */
-  answerBy: number;
 }
 
 export interface ProposalLimits {
@@ -165,6 +165,10 @@ export class Proposals {
     }
   }
 
+  get hasForwarded(): boolean {
+    return this.#forwardedCount > 0;
+  }
+
   get hasWaiting(): boolean {
     return this.#waiting.size > 0;
   }
@@ -233,15 +237,16 @@ export class Proposals {
   forward(to: NodeId, proposals: readonly Proposal[]): number {
     const request = this.#nextRequest++;
     const open = proposals.map(() => true);
-    this.#forwarded.set(request, { to, proposals, open, openCount: proposals.length, answerBy: Infinity });
+    this.#forwarded.set(request, { to, proposals, open, openCount: proposals.length });
     this.#forwardedCount += proposals.length;
     return request;
   }
 
-  /** Returns the forwarded proposals that have no answer yet. */
-  forwardedWindow(): ProposalWindow {
+  /** Returns the proposals that `leader` has not answered. A former leader must not block it. */
+  forwardedWindow(leader: NodeId): ProposalWindow {
     const window = new ProposalWindow();
-    for (const [, { proposals, open }] of this.#forwarded) {
+    for (const [, { to, proposals, open }] of this.#forwarded) {
+      if (to !== leader) continue;
       for (let i = 0; i < proposals.length; i++) if (open[i]) window.add(proposals[i] as Proposal);
     }
     return window;
@@ -285,9 +290,14 @@ export class Proposals {
     this.putBack(back);
   }
 
-  /** The proposals that were forwarded to `to` end if it has not answered them by `answerBy`. */
-  awaitAnswers(to: NodeId, answerBy: number): void {
-    for (const [, forwarded] of this.#forwarded) if (forwarded.to === to) forwarded.answerBy = answerBy;
+  /**
+   * Ends the repeatable proposals that were forwarded to another node than `leader`. The others wait
+   * for their answer: a leader that was only paused still knows their outcome, and no other node
+   * does. The log does not say which of two equal commands is that of this node.
+   */
+  endRepeatable(leader: NodeId | null): void {
+    const why = 'the leader changed after the write was forwarded';
+    this.#endForwarded(why, ({ isRepeatable }, to) => isRepeatable === true && to !== leader);
   }
 
   /** The link to `to` closed, so no answer will come. */
@@ -326,12 +336,14 @@ export class Proposals {
       this.#waiting.delete(index);
       waiter.proposal.done(outcomeUnknown('the entry was appended but not committed in time'), null);
     }
+    this.#endForwarded('the leader did not answer in time', ({ deadline }) => deadline <= now);
+  }
+
+  #endForwarded(why: string, isDue: (proposal: Proposal, to: NodeId) => boolean): void {
     for (const [request, forwarded] of this.#forwarded) {
-      const isLost = forwarded.answerBy <= now;
-      const why = isLost ? 'the leader changed after the write was forwarded' : 'the leader did not answer in time';
       for (let i = 0; i < forwarded.proposals.length; i++) {
         const proposal = forwarded.proposals[i] as Proposal;
-        if (!forwarded.open[i] || (proposal.deadline > now && !isLost)) continue;
+        if (!forwarded.open[i] || !isDue(proposal, forwarded.to)) continue;
         forwarded.open[i] = false;
         forwarded.openCount--;
         this.#forwardedCount--;

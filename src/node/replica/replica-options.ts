@@ -29,7 +29,6 @@ export interface ReplicaOptions {
   readonly store: GroupStore;
   readonly trust: StateTrust;
   readonly raft: Omit<RaftOptions, 'group' | 'id' | 'bootEpoch' | 'random'>;
-  readonly electionTimeoutMs: number;
   readonly limits: ReplicaLimits;
   readonly budget: Budget;
   readonly slicing?: Slicing | undefined;

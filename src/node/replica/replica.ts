@@ -168,7 +168,6 @@ export class Replica {
       group: options.group,
       id: options.id,
       bootEpoch: options.bootEpoch,
-      electionTimeoutMs: options.electionTimeoutMs,
       core: this.#core,
       proposals: this.#proposals,
       tracer: options.tracer ?? null,
@@ -428,11 +427,7 @@ export class Replica {
     if (this.#closed || message.group !== this.group) return;
     if (message.type === 'HeartbeatResponse') this.#options.heartbeatAnswered?.(from, message.round);
     this.#guard(() => {
-      const now = this.#env.now();
-      // Only a living leader asks for the election of its successor.
-      if (from === this.#soft.leader || (message.type === 'VoteRequest' && message.transfer))
-        this.#pipeline.leaderHeard(now);
-      this.#core.clock(now);
+      this.#core.clock(this.#env.now());
       this.#core.step(message);
     });
     this.#options.wake();
@@ -493,10 +488,19 @@ export class Replica {
     if (now - this.#lastSweep >= SWEEP_EVERY_MS) {
       this.#lastSweep = now;
       this.#proposals.sweep(now, this.#pipeline.unsent);
+      if (this.#proposals.hasForwarded && !this.#isElecting) this.#proposals.endRepeatable(this.#soft.leader);
       this.#longReads.sweep(now);
       this.#reads.sweep(now, this.#soft.leader !== null);
       this.#probe(now);
     }
+  }
+
+  /**
+   * No entry of the current term is known to be committed. A leader that has handed over answers its
+   * last writes meanwhile. A member that gives up a silent leader keeps its term (pre-vote).
+   */
+  get #isElecting(): boolean {
+    return this.#store.log.term(this.#core.status().commit) !== this.#term;
   }
 
   /**
