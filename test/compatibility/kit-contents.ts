@@ -113,7 +113,7 @@ export function openPayroll({ service, sqlite }: typeof kit, cluster: Client, ho
 /** Releases without `run.now`, `oneAtATime` and copies of journals. Their data has no bank. */
 export const BEFORE_BANK = new Set([...BEFORE_PAYROLL, 'ed32444']);
 
-/** Declares a service that pays out one at a time, after sleeps without names. Does not start it. */
+/** Declares a service that pays out one at a time, after unnamed sleeps. Does not start it. */
 export function openBank({ oneAtATime, service, sqlite }: typeof kit, cluster: Client, home: string) {
   const database = new DatabaseSync(path.join(home, 'bank.db'));
   const bank = service('bank', { cluster, db: sqlite(database), keepRuns: '300d' });
