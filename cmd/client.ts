@@ -16,6 +16,7 @@ import { finalOutcome, mayRepeat, withOutcome } from '../src/client/calls/retry.
 import { showDuration } from '../src/base/duration-text.ts';
 import { ERRORS, KvorumError, type ErrorCode } from '../src/errors.ts';
 import { alternativeAddresses } from '../src/base/name-addresses.ts';
+import { NAMES } from '../src/base/name-resolver.ts';
 import { noNode } from './unreachable.ts';
 
 export interface Connection {
@@ -85,11 +86,10 @@ export async function call(connection: Connection, request: Request): Promise<An
 /** Yields the endpoints, and then each address of those whose name stands for several nodes. */
 async function* targetsOf(endpoints: readonly URL[]): AsyncGenerator<{ endpoint: URL; address?: string }> {
   for (const endpoint of endpoints) yield { endpoint };
-  const { lookup } = await import('node:dns/promises');
   for (const endpoint of endpoints) {
     if (endpoint.hostname.startsWith('[')) continue;
     // The attempt at the name has reported that it cannot be resolved.
-    const found = await lookup(endpoint.hostname, { all: true }).catch(() => []);
+    const found = await NAMES.addressesOf(endpoint.hostname).catch(() => []);
     for (const { address } of alternativeAddresses(found)) yield { endpoint, address };
   }
 }
@@ -142,6 +142,7 @@ export async function attempt(
       protocol: endpoint.protocol,
       hostname: address ?? endpoint.hostname.replace(/^\[|\]$/g, ''),
       port: endpoint.port,
+      lookup: NAMES.lookup,
       method: request.method,
       path: `${endpoint.pathname.replace(/\/$/, '')}${request.path}${search}`,
       headers,

@@ -28,6 +28,7 @@ export const MODULES: readonly Module[] = [
   { path: 'src/base/live-metrics.ts', layer: 1 },
   { path: 'src/base/msgpack.ts', layer: 0, pure: true },
   { path: 'src/base/name-addresses.ts', layer: 0, pure: true },
+  { path: 'src/base/name-resolver.ts', layer: 1 },
   { path: 'src/base/node-version.ts', layer: 1 },
   { path: 'src/base/credential-ends.ts', layer: 0, pure: true },
   { path: 'src/base/outside-text.ts', layer: 0, pure: true },

@@ -153,11 +153,18 @@ function tokenOf(option: ConnectOptions['token']): string | null | (() => string
 }
 
 function fetchOf(endpoint: string, ca: ConnectOptions['ca']): Fetch {
+  if (ca !== undefined && endpoint.startsWith('https:')) {
+    return lazyFetch(async () => (await import('./transport/node-fetch.ts')).nodeFetch('https:', { ca }).fetch);
+  }
+  // A browser resolves names by itself.
+  if (isName(hostOf(endpoint)) && 'process' in globalThis) {
+    return lazyFetch(async () => (await import('./transport/name-fetch.ts')).nameFetch(endpoint));
+  }
   // Reads the global `fetch` at each call, so that a later replacement takes effect.
-  if (ca === undefined || !endpoint.startsWith('https:')) return (url, init) => fetch(url, init);
-  let send: Promise<{ readonly fetch: Fetch }> | undefined;
-  return async (url, init) => {
-    send ??= import('./transport/node-fetch.ts').then(({ nodeFetch }) => nodeFetch('https:', { ca }));
-    return (await send).fetch(url, init);
-  };
+  return (url, init) => fetch(url, init);
+}
+
+function lazyFetch(load: () => Promise<Fetch>): Fetch {
+  let send: Promise<Fetch> | undefined;
+  return async (url, init) => (await (send ??= load()))(url, init);
 }

@@ -1,16 +1,16 @@
 /** Resolves a peer address whose host name stands for several nodes. */
-import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import { separateAddresses } from '../base/name-addresses.ts';
+import { NAMES } from '../base/name-resolver.ts';
 import { formatAddress, isAddress, parseAddress } from './address.ts';
 
-/** Implements `Transport.lookUp` with the resolver of the machine. */
+/** Implements `Transport.lookUp` with the resolver of the process. */
 export function lookUpAddress(address: string, done: (found: readonly string[] | null) => void): void {
   // A malformed address from another node is never dialled.
   if (!isAddress(address)) return done([address]);
   const { host, port } = parseAddress(address);
   if (isIP(host) !== 0) return done([address]);
-  lookup(host, { all: true }).then(
+  NAMES.addressesOf(host).then(
     (all) => {
       const found = separateAddresses(all).map((each) => formatAddress(each.address, port));
       done(found.length === 0 ? [address] : found);

@@ -10,8 +10,9 @@ import { syncBuiltinESMExports } from 'node:module';
 import net from 'node:net';
 import path from 'node:path';
 import tls from 'node:tls';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 
+import { NAMES } from '../../src/base/name-resolver.ts';
 import { initCells } from '../../src/client/cells/init-cells.ts';
 import { openEndpoints } from '../../src/client/connect.ts';
 import { connect, connectCells } from '../../src/client/index.ts';
@@ -155,14 +156,50 @@ describe('a name with several addresses', { ...needs('linux', program('openssl')
     expect((await reading)?.value).toBe('hello');
   });
 
-  test('a name that answers, and a client with a fetch of its own, need no lookup', async () => {
+  test('a name that answers needs one lookup, and a client with a fetch of its own none', async () => {
     addresses = ['127.0.0.1', '127.0.0.2'];
     const url = `http://nodes.test:${ports['http']}`;
     await using healthy = connect(url, { token: TOKEN, attemptTimeout: '10s' });
-    await healthy.get('greeting');
+    for (let call = 0; call < 3; call++) await healthy.get('greeting');
     await using own = connect(url, { fetch: () => Promise.reject(new Error('offline')), timeout: 200 });
     await expect(own.get('greeting')).rejects.toMatchObject({ code: 'ERR_UNAVAILABLE' });
-    expect(lookups).toBe(0);
+    expect(lookups).toBe(1);
+  });
+
+  /** From now on no lookup gets an answer. Returns the numbers of lookups, by their function. */
+  function silence(): { readonly shared: number; readonly byFetch: number } {
+    const counts = { shared: 0, byFetch: 0 };
+    const end = Promise.withResolvers<void>();
+    vi.spyOn(dns, 'lookup').mockImplementation(() => void counts.byFetch++);
+    vi.spyOn(dns.promises, 'lookup').mockImplementation(async () => {
+      counts.shared++;
+      await end.promise;
+      throw Object.assign(new Error('getaddrinfo EAI_AGAIN'), { code: 'EAI_AGAIN' });
+    });
+    onTestFinished(() => end.resolve());
+    return counts;
+  }
+
+  test.each(['http', 'https', 'kvorum'])('%s:// reaches the last known address of a silent name', async (scheme) => {
+    addresses = ['127.0.0.1'];
+    await NAMES.addressesOf('nodes.test');
+    const counts = silence();
+    await using client = connect(`${scheme}://nodes.test:${ports[scheme]}`, { ...OPTIONS, attemptTimeout: '1s' });
+    const entries = await Promise.all(Array.from({ length: 20 }, () => client.get('greeting')));
+    expect(new Set(entries.map((entry) => entry?.value))).toEqual(new Set(['hello']));
+    expect(counts).toEqual({ shared: 1, byFetch: scheme === 'kvorum' ? 0 : 1 });
+  });
+
+  test('a proxy of the global fetch is used although this machine cannot resolve the name', async () => {
+    const counts = silence();
+    const { fetch } = globalThis;
+    let requests = 0;
+    vi.stubGlobal('fetch', (url: string, init: RequestInit) =>
+      ++requests === 2 ? Promise.reject(new Error('reset')) : fetch(url.replace('far.test', '127.0.0.1'), init),
+    );
+    await using client = connect(`http://far.test:${ports['http']}`, { ...OPTIONS, attemptTimeout: '5s' });
+    for (let call = 0; call < 2; call++) expect((await client.get('greeting'))?.value).toBe('hello');
+    expect([requests, counts.shared]).toEqual([3, 1]);
   });
 
   test('a runtime without the modules of Node.js keeps to the name', async () => {

@@ -36,6 +36,7 @@ const LAZY = new Set([
   "src/client/connect.ts './transport/node-fetch.ts'",
   "src/client/connect.ts './transport/cluster-check.ts'",
   "src/client/connect.ts './transport/name-endpoints.ts'",
+  "src/client/connect.ts './transport/name-fetch.ts'",
   "src/client/transport/fetch-transport.ts '../shards/shard-requests.ts'",
 ]);
 

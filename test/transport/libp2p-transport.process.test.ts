@@ -279,19 +279,11 @@ describe('libp2p', () => {
   });
 
   test('dials a name at its IPv4 address if the IPv6 address before it does not answer', async () => {
-    const { lookup } = dns;
     const found = [
       { address: '::1', family: 6 },
       { address: '127.0.0.1', family: 4 },
     ];
-    vi.spyOn(dns, 'lookup').mockImplementation(((
-      name: string,
-      options: unknown,
-      done: (...answer: unknown[]) => void,
-    ) => {
-      if (name === 'both.test') setImmediate(done, null, found);
-      else Reflect.apply(lookup, dns, [name, options, done]);
-    }) as typeof lookup);
+    vi.spyOn(dns.promises, 'lookup').mockResolvedValue(found as never);
     onTestFinished(() => void vi.restoreAllMocks());
     const h = start();
     const [a, b] = [await h.create({ name: 'a' }), await h.create({ name: 'b' })];

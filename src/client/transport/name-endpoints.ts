@@ -8,6 +8,7 @@
  */
 import type { LookupFunction } from 'node:net';
 import { alternativeAddresses, type FoundAddress } from '../../base/name-addresses.ts';
+import { NAMES } from '../../base/name-resolver.ts';
 import type { ClientTransport } from './api.ts';
 import type { AddEndpoint } from './endpoints.ts';
 import type { Fetch } from './http-link.ts';
@@ -15,8 +16,7 @@ import { builtin, nodeFetch, type Authorities, type NodeFetch } from './node-fet
 
 /** Resolves with null if the name cannot be resolved: a call to the name reports that. */
 function lookUp(host: string): Promise<readonly FoundAddress[] | null> {
-  const dns = builtin('node:dns');
-  return dns?.promises.lookup(host, { all: true }).catch(() => null) ?? Promise.resolve(null);
+  return builtin('node:dns') === undefined ? Promise.resolve(null) : NAMES.addressesOf(host).catch(() => null);
 }
 
 /** A configured endpoint whose host is a name. */

@@ -6,6 +6,7 @@ import type * as Dns from 'node:dns';
 import type * as Http from 'node:http';
 import type { LookupFunction } from 'node:net';
 import type * as Tls from 'node:tls';
+import { NAMES } from '../../base/name-resolver.ts';
 import { currentOf } from '../credential-file.ts';
 import type { Fetch } from './http-link.ts';
 
@@ -67,7 +68,7 @@ export function nodeFetch(protocol: string, { ca, lookup }: { ca: Authorities; l
         method,
         headers: Object.fromEntries(new Headers(headers)),
         agent: currentAgent(),
-        lookup,
+        lookup: lookup ?? NAMES.lookup,
       });
       const abort = (): void => void request.destroy(signal?.reason as Error);
       signal?.addEventListener('abort', abort);

@@ -9,6 +9,7 @@ import type { ComponentLogger, Libp2p, PrivateKey } from '@libp2p/interface';
 import { tcp } from '@libp2p/tcp';
 import { yamux } from '@libp2p/yamux';
 import { createLibp2p } from 'libp2p';
+import { NAMES } from '../../base/name-resolver.ts';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { formatAddress, parseAddress, toMultiaddr } from '../address.ts';
 import type { TransportLogger } from '../base-transport.ts';
@@ -38,11 +39,17 @@ export interface Libp2pHost {
  */
 const MAX_CONNECTIONS = 10_000 + 1024;
 
+/** Nagle's algorithm would delay a small frame until the previous one is acknowledged. */
+const SOCKET_OPTIONS = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 };
+
+/** libp2p passes on `lookup`, which its type lacks. */
+const DIAL_OPTIONS = { ...SOCKET_OPTIONS, lookup: NAMES.lookup };
+
 /**
  * `::` includes IPv4, as for HTTP and most programs. libp2p passes on this option, which its type
  * lacks.
  */
-const LISTEN_OPTIONS = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000, ipv6Only: false };
+const LISTEN_OPTIONS = { ...SOCKET_OPTIONS, ipv6Only: false };
 
 /**
  * Maximum number of streams per connection and direction: one per channel, one for admission, and
@@ -75,9 +82,7 @@ export async function createHost(
         // dead host only after some hours.
         inboundSocketInactivityTimeout: 0,
         outboundSocketInactivityTimeout: 0,
-        // Nagle's algorithm would delay a small frame until the previous one is acknowledged, up to
-        // 40 ms.
-        dialOpts: { noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 },
+        dialOpts: DIAL_OPTIONS,
         listenOpts: LISTEN_OPTIONS,
         maxConnections: maxSockets,
         backlog: 128,
