@@ -143,8 +143,8 @@ export class PeerDispatcher {
           this.#options.copies.peerUp(peer);
           this.#options.clock.peerUp(peer.id, said);
           joined?.repairer.announce();
+          joined?.replica.peersLinked(idsOf(transport()));
         }
-        joined?.replica.peersLinked(idsOf(transport()));
         joined?.members.peerUp();
         joined?.discovery.peerUp(peer);
         return;

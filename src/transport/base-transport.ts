@@ -137,6 +137,8 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
   protected readonly reconnector: Reconnector;
   readonly #refusals: ConnectionRefusals;
   readonly #peers = new Map<NodeId, PeerState<L>>();
+  /** Peers of `#peers` without a connection, the first to be forgotten first. */
+  readonly #disconnected = new Set<NodeId>();
   readonly #options: BaseOptions;
   #nextNumber: number;
   readonly #timers = new Set<() => void>();
@@ -428,12 +430,20 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
     if (state === undefined || index < 0) return;
     state.links.splice(index, 1);
     state.framesDropped += link.queuedFrames();
+    if (state.links.length === 0 && !state.transient) this.#rememberDisconnected(state.id);
     if (state.current !== link) return;
     state.current = null;
     for (const duplicate of Array.from(state.links)) duplicate.close();
     if (state.transient) this.#peers.delete(state.id);
     this.#emit({ type: 'down', peer: state.peer });
     this.reconnector.down(state.id, link.wanted);
+  }
+
+  #rememberDisconnected(id: NodeId): void {
+    if (this.#disconnected.add(id).size <= MAX_PEERS_REMEMBERED) return;
+    const oldest = this.#disconnected.values().next().value!;
+    this.#disconnected.delete(oldest);
+    this.#peers.delete(oldest);
   }
 
   /**
@@ -449,17 +459,9 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
   }
 
   #stateOf(peer: Peer): PeerState<L> {
+    this.#disconnected.delete(peer.id);
     let state = this.#peers.get(peer.id);
     if (state !== undefined) return state;
-    // Evicts a disconnected peer only. The number of connected peers is limited where they are
-    // admitted.
-    if (this.#peers.size >= MAX_PEERS_REMEMBERED) {
-      for (const [id, old] of this.#peers) {
-        if (old.links.length > 0) continue;
-        this.#peers.delete(id);
-        break;
-      }
-    }
     state = {
       id: peer.id,
       links: [],

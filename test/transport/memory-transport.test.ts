@@ -2,6 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { eventTypes, joinToken, linked, SECRET, transportConformance } from './conformance.ts';
 import type { TestNode } from './conformance.ts';
 import { MemoryHarness } from './memory-harness.ts';
+import { MAX_PEERS_REMEMBERED } from '../../src/transport/limits.ts';
 import type { Credential } from '../../src/transport/types.ts';
 
 // The delay of a frame grows with its size, as on a real network.
@@ -21,6 +22,21 @@ async function pair(h: MemoryHarness): Promise<[TestNode, TestNode]> {
 }
 
 describe('a network in memory', () => {
+  test('counters are kept for all connected peers, and for the last disconnected ones', async () => {
+    const h = new MemoryHarness();
+    const [a, b] = await pair(h);
+    const gone: string[] = [];
+    for (let at = 0; at < MAX_PEERS_REMEMBERED + 2; at++) {
+      const peer = await h.create({ name: `peer${at}` });
+      peer.transport.connect(a.transport.address);
+      await h.until(() => linked(a, peer), 'linked');
+      await peer.transport.close();
+      await h.until(() => !linked(a, peer), 'closed');
+      gone.push(peer.id);
+    }
+    expect(a.transport.stats().peers.map(({ id }) => id)).toEqual([b.id, ...gone.slice(2)]);
+  });
+
   test('a cut is noticed only by missing keep-alives, is never taken for a dead process, and heals', async () => {
     const h = new MemoryHarness();
     const [a, b] = await pair(h);

@@ -25,6 +25,7 @@ import { hostInternals } from './host-internals.ts';
 import { emptyPeerStore } from './peer-store.ts';
 import { quietNoise } from './quiet-noise.ts';
 import type { SocketGuard } from './socket-guard.ts';
+import { uncountedConnections } from './uncounted-connections.ts';
 
 export interface Libp2pHost {
   readonly libp2p: Libp2p;
@@ -112,7 +113,6 @@ export async function createHost(
       }),
     ],
     connectionManager: {
-      maxConnections: MAX_CONNECTIONS,
       // Connections per second from one host. The default of 5 would lock out a restarting cluster
       // on one machine or behind one NAT.
       inboundConnectionThreshold: 500,
@@ -135,7 +135,7 @@ export async function createHost(
     // Disabled: it would open a new stream every ten seconds and close connections of peers that
     // are merely busy.
     connectionMonitor: { enabled: false },
-    services: { internals: hostInternals, emptyPeerStore },
+    services: { internals: hostInternals, emptyPeerStore, uncountedConnections },
   });
   await serve(libp2p);
   try {
