@@ -86,6 +86,7 @@ export const FOLDERS: Readonly<Record<string, readonly (string | readonly string
   ],
   'src/kit/': [
     ['keys.ts', 'flow-name.ts', 'options.ts', 'json.ts', 'own-copy.ts', 'in-parallel.ts', 'observed-promise.ts'],
+    'calls/bulkhead.ts',
     'schema',
     'database',
     // The context of all parts, the types of its fields, and the loops that take it.

@@ -42,7 +42,7 @@ export class ServiceLifecycle {
     this.#parts = parts;
     this.#connection = connection;
     const contexts = parts.cells.map(({ context }) => context);
-    this.#readiness = new Readiness(parts.home.context, contexts, parts.registry);
+    this.#readiness = new Readiness(parts.home.context, contexts, parts.registry, () => parts.transactions.committedAt);
   }
 
   /** `start` was called. */

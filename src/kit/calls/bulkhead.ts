@@ -22,7 +22,7 @@ export class Bulkhead {
    * Runs `call` when it is its turn. Rejects with ERR_OVERLOADED if too many calls wait, and with
    * the reason of the signal if it aborts before.
    */
-  async run<T>(signal: AbortSignal, call: () => Promise<T>): Promise<T> {
+  async run<T>(signal: AbortSignal | null, call: () => Promise<T>): Promise<T> {
     await this.#acquire(signal);
     try {
       return await call();
@@ -31,8 +31,8 @@ export class Bulkhead {
     }
   }
 
-  #acquire(signal: AbortSignal): Promise<void> {
-    if (signal.aborted) return Promise.reject(reasonOf(signal));
+  #acquire(signal: AbortSignal | null): Promise<void> {
+    if (signal?.aborted === true) return Promise.reject(reasonOf(signal));
     if (this.#running < this.#limit) {
       this.#running++;
       return Promise.resolve();
@@ -45,15 +45,15 @@ export class Bulkhead {
     }
     return new Promise((resolve, reject) => {
       const begin = (): void => {
-        signal.removeEventListener('abort', onAbort);
+        signal?.removeEventListener('abort', onAbort);
         resolve();
       };
       const onAbort = (): void => {
         this.#waiting.delete(begin);
-        reject(reasonOf(signal));
+        reject(reasonOf(signal!));
       };
       this.#waiting.add(begin);
-      signal.addEventListener('abort', onAbort, { once: true });
+      signal?.addEventListener('abort', onAbort, { once: true });
     });
   }
 

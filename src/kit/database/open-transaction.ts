@@ -133,6 +133,12 @@ export class OpenTransaction implements OrmSql {
     if (transaction.#abortedBy !== null) throw transaction.#abortedBy;
   }
 
+  /** Whether the caller runs inside of a transaction of any database. */
+  static get isInside(): boolean {
+    const outer = current.getStore();
+    return outer !== undefined && outer.#isOpen;
+  }
+
   /**
    * Throws if the caller runs inside of a transaction of the same database: both could wait for
    * each other for ever.

@@ -5,6 +5,7 @@ import { Backoff } from '../../client/calls/backoff.ts';
 import type { ClientEnvironment } from '../../client/environment.ts';
 import { REAL_ENVIRONMENT, sleep } from '../../client/environment.ts';
 import { invalidOption, KvorumError } from '../../errors.ts';
+import { Bulkhead } from '../calls/bulkhead.ts';
 import { checkOptions } from '../options.ts';
 import {
   checkIsolation,
@@ -43,6 +44,8 @@ export interface PostgresConnection extends ErrorEmitter {
 
 /** Part of a `Pool` of `pg` that the kit uses. */
 export interface PostgresPool extends ErrorEmitter {
+  /** `max`: number of connections. A pool that does not tell it counts as one of 10. */
+  readonly options?: { readonly max?: number | undefined } | undefined;
   connect(callback: (error: Error | undefined, connection: PostgresConnection | undefined) => void): void;
   query(text: string, values?: unknown[]): Promise<PostgresResult>;
 }
@@ -106,12 +109,19 @@ const ATOMIC_BODY = /\bbegin\s+atomic\b[^]*?;\s*end\b/giu;
 const UNWINDING = /^\s*(?:rollback|release)\b|kvorum\.outgoing/iu;
 /** Lock for creating the tables: `create table if not exists` fails if two callers create one. */
 const CREATE_LOCK = 7_527_184_301;
+/** Default of `max` in `pg`. */
+const POOL_SIZE = 10;
+/** Share of a pool for steps and handlers. The statements of all others are mostly short. */
+const BACKGROUND_SHARE = 0.8;
+
+/** By pool, since several services may use one. */
+const backgroundShares = new WeakMap<PostgresPool, Bulkhead>();
 
 /**
  * Uses PostgreSQL as the database of a service. The pool must lead to the primary, and its commits
- * must wait for the disk (`synchronous_commit`, on by default). Waiting transactions keep their
- * connections, so the pool needs a few more than the service has concurrent requests. With
- * `query_timeout`, the service continues soon after a network failure that closes no connection.
+ * must wait for the disk (`synchronous_commit`, on by default). Steps and handlers use up to four
+ * fifths of the connections, and leave the others to requests. With `query_timeout`, the service
+ * continues soon after a network failure that closes no connection.
  *
  * @example
  * import pg from 'pg';
@@ -143,6 +153,7 @@ class PostgresDatabase implements Database {
   readonly dialect = 'postgres';
   readonly withOrm: Database['withOrm'];
   readonly #pool: PostgresPool;
+  readonly #background: Bulkhead;
   readonly #environment: ClientEnvironment;
   /** Errors of this database that say that it was unavailable. */
   readonly #outages = new WeakSet<object>();
@@ -157,6 +168,7 @@ class PostgresDatabase implements Database {
     this.#places = places;
     if (orm !== undefined) this.withOrm = (sql, work) => withOrm(orm, pool, sql, work);
     this.#pool = originalOf(pool);
+    this.#background = backgroundShareOf(this.#pool);
     this.#environment = environment;
     // The pool reports each idle connection that the server closes, and would end the process.
     if (pool.listenerCount('error') === 0) pool.on('error', () => undefined);
@@ -195,9 +207,12 @@ class PostgresDatabase implements Database {
     checkIsolation(options);
     OpenTransaction.refuseNested(this);
     const backoff = new Backoff(this.#environment, CONFLICT_PAUSE);
+    // An outer transaction of another service may have the place for which this one would wait.
+    const isLimited = options.isBackground === true && !OpenTransaction.isInside;
+    const run = (): Promise<T> => this.#attempt(work, options);
     for (let attempt = 1; ; attempt++) {
       try {
-        return await this.#attempt(work, options);
+        return await (isLimited ? this.#background.run(null, run) : run());
       } catch (error) {
         if (error instanceof RoleRefusal) continue;
         if (!CONFLICTS.includes(codeOf(error)) || attempt >= MAX_ATTEMPTS) throw error;
@@ -334,6 +349,14 @@ class PostgresDatabase implements Database {
     await changeRole(connection, role);
     return result;
   }
+}
+
+function backgroundShareOf(pool: PostgresPool): Bulkhead {
+  const max = Number(pool.options?.max);
+  const limit = Math.max(1, Math.floor((max >= 1 ? max : POOL_SIZE) * BACKGROUND_SHARE));
+  const share = backgroundShares.get(pool) ?? new Bulkhead('transactions of steps and handlers', limit, Infinity);
+  backgroundShares.set(pool, share);
+  return share;
 }
 
 /** Sets the role for the rest of the transaction, and returns the earlier one. */

@@ -6,6 +6,7 @@ import type { ClientEnvironment } from '../../client/environment.ts';
 import { REAL_ENVIRONMENT, sleep } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { checkOptions } from '../options.ts';
+import { ConnectionTurns } from './connection-turns.ts';
 import { checkText, IDLE_TIMEOUT_MS, idleTransaction, OpenTransaction, refuseControl } from './open-transaction.ts';
 import {
   countParameters,
@@ -16,7 +17,7 @@ import {
 } from './sqlite-statement.ts';
 import type { SqliteConnection } from './sqlite-statement.ts';
 import { kitTableStatements } from './tables.ts';
-import type { Database, DatabaseOptions, QueryResult, Sql } from './types.ts';
+import type { BeginOptions, Database, DatabaseOptions, QueryResult, Sql } from './types.ts';
 
 /** Time for which another process may lock the database before a call fails. */
 const BUSY_TIMEOUT_MS = 30_000;
@@ -94,8 +95,7 @@ class SqliteDatabase implements Database {
   readonly #statements = new Map<string, PreparedStatement>();
   /** Errors of this database that say that it was unavailable. */
   readonly #outages = new WeakSet<Error>();
-  /** Calls that wait for the connection. */
-  readonly #queue: (() => void)[] = [];
+  readonly #turns: ConnectionTurns;
   #isUsed = false;
   /** Null if no transaction is open. */
   #group: Group | null = null;
@@ -113,6 +113,7 @@ class SqliteDatabase implements Database {
       if (UNAVAILABLE.includes(resultCode(error))) this.#outages.add(error as Error);
     });
     this.#environment = environment;
+    this.#turns = new ConnectionTurns(environment);
     this.#atEndOfTurn = atEndOfTurn;
     this.#fences = withKeptStatements(this.#db);
     // To wait inside of SQLite would stop the event loop, and so the renewal of the lease.
@@ -139,14 +140,11 @@ class SqliteDatabase implements Database {
     return result as QueryResult<Row>;
   }
 
-  async transaction<T>(
-    work: (sql: Sql) => Promise<T>,
-    { shard }: { readonly shard?: Shard | undefined } = {},
-  ): Promise<T> {
+  async transaction<T>(work: (sql: Sql) => Promise<T>, { shard, isBackground }: BeginOptions = {}): Promise<T> {
     return await this.#grouped(() => {
       if (shard !== undefined) checkFence(this.#fences, shard);
       return this.#call(work);
-    });
+    }, isBackground);
   }
 
   async claim(shard: Shard): Promise<void> {
@@ -194,20 +192,20 @@ class SqliteDatabase implements Database {
     }
   }
 
-  async #grouped<T>(work: () => T | Promise<T>): Promise<T> {
+  async #grouped<T>(work: () => T | Promise<T>, isBackground = false): Promise<T> {
     try {
-      return await this.#member(work, MAX_GROUP);
+      return await this.#member(work, MAX_GROUP, isBackground);
     } catch (error) {
       if (!(error instanceof SharedCommitError)) throw error;
     }
-    return await this.#member(work, 1);
+    return await this.#member(work, 1, isBackground);
   }
 
   /**
    * Runs `work` as a savepoint in a group of up to `maxSize` transactions. Settles after the
    * commit, also with an error of `work`.
    */
-  async #member<T>(work: () => T | Promise<T>, maxSize: number): Promise<T> {
+  async #member<T>(work: () => T | Promise<T>, maxSize: number, isBackground: boolean): Promise<T> {
     const { group, outcome } = await this.#alone(async () => {
       if (maxSize === 1) await this.#commit();
       const joined = (this.#group ??= await this.#begin());
@@ -223,9 +221,9 @@ class SqliteDatabase implements Database {
         if (joined.failure !== undefined && settled.error instanceof Error) joined.failure = settled.error;
       }
       if (isFull || !this.#db.isTransaction) await this.#commit();
-      this.#isPauseDue = isFull && this.#queue.length > 0;
+      this.#isPauseDue = isFull && this.#turns.hasWaiting;
       return { group: joined, outcome: settled };
-    });
+    }, isBackground);
     // An error may come from what another transaction of the group has written.
     await group.committed.promise;
     if ('error' in outcome) throw outcome.error;
@@ -329,21 +327,19 @@ class SqliteDatabase implements Database {
     return { rows: [], rowCount: 0 };
   }
 
-  async #alone<T>(work: () => Promise<T>): Promise<T> {
+  async #alone<T>(work: () => Promise<T>, isBackground = false): Promise<T> {
     OpenTransaction.refuseNested(this);
-    return await this.#exclusively(work);
+    return await this.#exclusively(work, isBackground);
   }
 
   /** Runs `work` when no other call uses the connection. */
-  async #exclusively<T>(work: () => Promise<T>): Promise<T> {
-    if (this.#isUsed) await new Promise<void>((resolve) => this.#queue.push(resolve));
+  async #exclusively<T>(work: () => Promise<T>, isBackground = false): Promise<T> {
+    if (this.#isUsed) await this.#turns.wait(isBackground);
     this.#isUsed = true;
     try {
       return await work();
     } finally {
-      const next = this.#queue.shift();
-      if (next !== undefined) next();
-      else {
+      if (!this.#turns.pass()) {
         this.#isUsed = false;
         if (this.#group !== null) this.#commitSoon();
       }

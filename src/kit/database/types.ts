@@ -43,6 +43,11 @@ export interface IsolationOptions {
 
 export interface BeginOptions extends IsolationOptions {
   readonly shard?: Shard | undefined;
+  /**
+   * The transaction belongs to a step or handler. Such transactions get only a share of the
+   * connections, so that requests and the kit's own statements do not wait behind them.
+   */
+  readonly isBackground?: boolean | undefined;
 }
 
 /** `Db`: type of `tx.db`. */

@@ -26,6 +26,7 @@ export interface ReadyState {
 export class Readiness {
   readonly #context: KitContext;
   readonly #cells: readonly KitContext[];
+  readonly #committedAt: () => number;
   #phase: 'starting' | 'started' | 'closing' = 'starting';
   #isProducer = false;
   /** Running check of the database: a second request waits for the same answer. */
@@ -34,8 +35,14 @@ export class Readiness {
   /** Time of the last good answer that came too late for its check. */
   #lateAnswerAt = -Infinity;
 
-  /** `cells`: the contexts of all cells. */
-  constructor(context: KitContext, cells: readonly KitContext[] = [context], registry = context.metrics.registry) {
+  /** `cells`: the contexts of all cells. `committedAt`: see `Transactions`. */
+  constructor(
+    context: KitContext,
+    cells: readonly KitContext[] = [context],
+    registry = context.metrics.registry,
+    committedAt = (): number => -Infinity,
+  ) {
+    this.#committedAt = committedAt;
     this.#context = context;
     this.#cells = cells;
     const metrics = new LiveMetrics(registry);
@@ -106,12 +113,16 @@ export class Readiness {
 
   /** Returns why the database cannot be used. Null if it can, and for a service without one. */
   async databaseProblem(): Promise<string | null> {
-    let problem: string | null = `the database has not answered within ${DATABASE_TIMEOUT_MS} ms`;
+    const { environment } = this.#context;
+    const askedAt = environment.now();
+    let problem: string | null | undefined;
     const answer = this.databaseAnswer().then((found) => {
       problem = found;
     });
-    await within(this.#context.environment, DATABASE_TIMEOUT_MS, answer);
-    return problem;
+    await within(environment, DATABASE_TIMEOUT_MS, answer);
+    if (problem !== undefined) return problem;
+    // The query waits behind transactions that succeed. All instances are busy at the same time.
+    return this.#committedAt() > askedAt ? null : `the database has not answered within ${DATABASE_TIMEOUT_MS} ms`;
   }
 
   /** Like `databaseProblem`, but waits for the answer of a slow database. Never rejects. */

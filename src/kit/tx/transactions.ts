@@ -4,6 +4,7 @@ import { sleep } from '../../client/environment.ts';
 import { KvorumError } from '../../errors.ts';
 import { currentContext } from '../calls/call-context.ts';
 import type { Trace } from '../calls/call-context.ts';
+import { currentStep } from '../calls/open-requests.ts';
 import { checkIsolation } from '../database/open-transaction.ts';
 import type { BeginOptions, Database, IsolationOptions } from '../database/types.ts';
 import { jsonText } from '../json.ts';
@@ -39,6 +40,8 @@ const OPTIONS: OptionNames<TransactionOptions> = { once: true, isolation: true }
 const OUTCOME_TIMEOUT_MS = 10_000;
 
 export class Transactions {
+  /** Time of the last commit, by `environment.now()`. */
+  committedAt = -Infinity;
   readonly #context: KitContext;
   readonly #onOutgoing: OnOutgoing;
   readonly #isClockSet: () => boolean;
@@ -67,14 +70,16 @@ export class Transactions {
     checkOptions('tx', options, OPTIONS);
     checkIsolation(options);
     const { once, isolation } = options;
+    const begin = { isolation, isBackground: currentStep() !== null };
     // Later events must not overtake the events of this transaction.
     this.#batches?.close();
-    if (once === undefined) return await this.#attempt(work, { isolation }, null);
-    return await this.#once(work, { isolation }, doneKey(this.#context.service, 'tx', checkKey(once)));
+    if (once === undefined) return await this.#attempt(work, begin, null);
+    return await this.#once(work, begin, doneKey(this.#context.service, 'tx', checkKey(once)));
   }
 
   /** Implements `RunTransaction`. */
-  async run<T>(work: (tx: Transaction) => T | Promise<T>, { key, ...begin }: RunTransactionOptions): Promise<T> {
+  async run<T>(work: (tx: Transaction) => T | Promise<T>, { key, ...options }: RunTransactionOptions): Promise<T> {
+    const begin = { ...options, isBackground: true };
     if (key === undefined) return await this.#attempt(work, begin, null);
     return await this.#once(work, begin, doneKey(this.#context.service, 'run', key));
   }
@@ -130,6 +135,7 @@ export class Transactions {
       if (sent.length > 0 && dialect === 'sqlite') this.#onOutgoing(sent);
       return value;
     }, begin);
+    this.committedAt = environment.now();
     (outgoing as OutgoingTransaction | null)?.committed();
     if (sent.length > 0 && dialect !== 'sqlite') this.#onOutgoing(sent);
     return result;

@@ -94,6 +94,25 @@ test('an instance whose database fails or does not answer is not ready', async (
   await run(orders.close());
 });
 
+test('an instance whose check waits behind transactions that succeed is ready', async () => {
+  const database = watchedDatabase(cluster);
+  const orders = simService(cluster, 'orders', { db: database.db });
+  await run(orders.start({ healthPort: 0 }));
+  const { promise, resolve } = Promise.withResolvers<void>();
+  database.answer = () => promise;
+  let answer: string | undefined;
+  void get(orders, '/readyz').then((text) => (answer = text));
+  await expect
+    .poll(async () => {
+      await cluster.advance(1000);
+      await run(orders.tx(() => null));
+      return answer;
+    })
+    .toBe('200 ok');
+  resolve();
+  await run(orders.close());
+});
+
 test('the metrics contain those of the kit and of the user', async () => {
   const orders = simService(cluster, 'orders');
   await run(orders.start({ healthPort: 0, healthHost: 'localhost' }));
