@@ -103,3 +103,11 @@ export async function checkFlowName(cells: KitCells, service: string, flow: stri
   const home = await cells.home(service).catch(nullIfUnavailable);
   if (home !== null) await checkFlow(home, service, flow);
 }
+
+/** Warns if the service has no instance in this cluster. The caller has unfinished runs. */
+export async function warnIfNoInstance(client: Client, service: string, waiting: string): Promise<void> {
+  const { instancesOf, unlessForbidden } = await import('../src/kit/names/known-names.ts');
+  // A service that has never started has no shard space.
+  const count = await unlessForbidden(instancesOf(client, service).then((instances) => instances?.length ?? 0));
+  if (count === 0) console.error(`kvorum: warning: no instance of the service is running, so ${waiting}`);
+}

@@ -2,7 +2,7 @@
 import { KvorumError } from '../../src/errors.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT } from '../exit.ts';
-import { checkFlowName, KIT_OPTIONS, withKit } from '../kit-client.ts';
+import { checkFlowName, KIT_OPTIONS, warnIfNoInstance, withKit } from '../kit-client.ts';
 import { printAnswer } from '../output/output.ts';
 import { showRun } from '../output/run-output.ts';
 
@@ -26,7 +26,8 @@ export const lookUpRun: CommandDeclaration<typeof KIT_OPTIONS> = {
   run: async ({ args: [service = '', flow = '', id = ''], values, given }) => {
     const { readRun } = await import('../../src/kit/flow/record/read-run.ts');
     return await withKit({ values, given }, { service }, async (cells) => {
-      const run = await readRun(await cells.of(service, id), { service, flow, id });
+      const client = await cells.of(service, id);
+      const run = await readRun(client, { service, flow, id });
       if (run === null) {
         await checkFlowName(cells, service, flow);
         const message =
@@ -34,6 +35,7 @@ export const lookUpRun: CommandDeclaration<typeof KIT_OPTIONS> = {
           "for up to a day: look for older ones in the table kit_runs of the service's database";
         throw new KvorumError('ERR_NOT_FOUND', message);
       }
+      if (run.endedAt === null) await warnIfNoInstance(client, service, 'the run waits');
       await printAnswer(values, run, showRun(run));
       return EXIT.ok;
     });

@@ -1,7 +1,7 @@
 /** `kvorum kit runs | continue | export` */
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT, UsageError } from '../exit.ts';
-import { checkFlowName, KIT_OPTIONS, printList, withKit } from '../kit-client.ts';
+import { checkFlowName, KIT_OPTIONS, printList, warnIfNoInstance, withKit } from '../kit-client.ts';
 import { option, type Option, type Options } from '../options.ts';
 import { showEndedRuns, showRuns, showVersions } from '../output/kit-output.ts';
 import { printAnswer, write } from '../output/output.ts';
@@ -77,11 +77,13 @@ export const runs: CommandDeclaration<typeof RUNS_OPTIONS> = {
       const { flow, state, limit } = values;
       // The clock of this machine may be wrong, and a filter must not miss a run because of it.
       const options = { flow, state, limit, now: state === undefined ? now : Infinity };
-      const lists = await cells.list((client) => listRuns(client, service, options));
+      const lists = await cells.list(async (client) => ({ client, ...(await listRuns(client, service, options)) }));
       const all = mostUrgentFirst(lists.flatMap((list) => list.runs));
       const found = { runs: all.slice(0, limit), hasMore: all.length > limit || lists.some((list) => list.hasMore) };
       if (found.runs.length === 0) await checkFlowName(cells, service, flow);
       const table = isFinal(state) ? showEndedRuns(found.runs) : showRuns(found.runs, now);
+      const open = isFinal(state) ? undefined : lists.find((list) => list.runs.length > 0);
+      if (open !== undefined) await warnIfNoInstance(open.client, service, 'its runs wait');
       const code = await printList({ values, given }, cells, found, table);
       if (found.hasMore && values.output === 'text') {
         console.error(`there are more than ${values.limit} runs: see --limit, --flow and --state`);

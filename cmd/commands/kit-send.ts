@@ -3,7 +3,7 @@ import type { Client } from '../../src/client/index.ts';
 import type { RequestContext } from '../../src/kit/types.ts';
 import type { CommandDeclaration } from '../command.ts';
 import { EXIT } from '../exit.ts';
-import { checkFlowName, KIT_OPTIONS, withKit, type KitInvocation } from '../kit-client.ts';
+import { checkFlowName, KIT_OPTIONS, warnIfNoInstance, withKit, type KitInvocation } from '../kit-client.ts';
 import { option, type Options } from '../options.ts';
 import { printAnswer } from '../output/output.ts';
 import { json, text } from '../parse.ts';
@@ -98,10 +98,7 @@ async function withRun<T>(
   return await withKit(invocation, { service }, async (cells) => {
     const context = await contextOf(await cells.of(service, id), service, cells.all.length > 1);
     if ((await findRun(context, { flow, id })) === null) await checkFlowName(cells, service, flow);
-    const { instancesOf, unlessForbidden } = await import('../../src/kit/names/known-names.ts');
-    if ((await unlessForbidden(instancesOf(context.client, service)))?.length === 0) {
-      console.error('kvorum: warning: no instance of the service is running, so the run waits');
-    }
+    await warnIfNoInstance(context.client, service, 'the run waits');
     return await use(context, { flow, id });
   });
 }

@@ -6,6 +6,7 @@ import { SHARDS } from '../../src/kit/keys.ts';
 import type { ShardMap } from '../state/types.ts';
 import { Name, Time } from './basics.tsx';
 import { useLoad } from './use-load.ts';
+import { useNow } from './use-now.ts';
 
 export const STATES = {
   held: 'Held',
@@ -92,4 +93,17 @@ export function useOwners(service: string, at: number): (shard: number) => strin
   const owners = data?.owners ?? [];
   // The space of a cell has every C-th shard of the service, numbered from 0.
   return (shard) => names.get(owners[Math.floor((shard * owners.length) / SHARDS)]?.lease ?? '') ?? null;
+}
+
+/** Says that the unfinished runs of a service wait for an instance. `at`: see `useOwners`. */
+export function NoInstance({ service, at }: { readonly service: string; readonly at: number }): JSX.Element | null {
+  // Once more after the last change, which may be the end of the last instance.
+  const stamp = Math.floor(Math.min(useNow(), at + OWNERS_MS) / OWNERS_MS);
+  const { data, error } = useLoad<ShardMap>(`/v1/shards/${encodeURIComponent(service)}`, { stamp });
+  if (data?.instances.length !== 0 && error?.code !== 'ERR_NOT_FOUND') return null;
+  return (
+    <p class="problem run-state" role="status">
+      No instance of <Name text={service} /> is running, so its runs wait.
+    </p>
+  );
 }

@@ -11,7 +11,7 @@ import { clusterNow } from '../live.ts';
 import { staleList } from '../net/kit-client.ts';
 import { Age, isCurrent, Loading, Name, Problem, Time } from '../parts/basics.tsx';
 import { HeldTable } from '../parts/held-table.tsx';
-import { RunState, STATES, useOwners } from '../parts/run-state.tsx';
+import { NoInstance, RunState, STATES, useOwners } from '../parts/run-state.tsx';
 import { useLoad } from '../parts/use-load.ts';
 import { addressOfParts } from '../state/address.ts';
 import { count, counted } from '../state/format.ts';
@@ -75,6 +75,7 @@ export function RunTable({ service }: { readonly service: string }): JSX.Element
             <Counts service={service} state={state} filter={filter} found={data} />
           </header>
           <Age {...loaded} />
+          {!hasEnded && total > 0 && <NoInstance service={service} at={loaded.at} />}
           {data.runs.length > 0 && (
             <HeldTable<RunInfo>
               label="Runs"

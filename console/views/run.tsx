@@ -12,7 +12,7 @@ import { CellLink, cellList } from '../parts/cells.tsx';
 import { CommandLine } from '../parts/change-button.tsx';
 import { ErrorText } from '../parts/error-text.tsx';
 import { Fact, Facts, ItemHeading } from '../parts/facts.tsx';
-import { RunState, useOwners } from '../parts/run-state.tsx';
+import { NoInstance, RunState, useOwners } from '../parts/run-state.tsx';
 import { useLoad } from '../parts/use-load.ts';
 import { addressOfParts } from '../state/address.ts';
 import { kitCommand } from '../state/repair-form.ts';
@@ -44,6 +44,7 @@ export function RunPage({ service, flow, id }: FoundRun): JSX.Element {
       {run !== null && (
         <section class="card run">
           <Age {...loaded} />
+          {isOpen && <NoInstance service={service} at={loaded.at} />}
           <Facts>
             <Fact name="Service">
               <a class="link" href={addressOfParts('flows', [service])}>

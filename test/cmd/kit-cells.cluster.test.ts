@@ -92,7 +92,10 @@ describe('with all cells', () => {
 
   test('a service that is older than the set is found in its only cell, also by --endpoints', async () => {
     expect(await answer(`kit run old job ${IDS[0]}`)).toMatchObject({ state: 'waiting' });
-    expect(await kvorum(`kit run old job ${IDS[0]} --endpoints ${urls[1]}`)).toMatchObject({ code: 0, stderr: '' });
+    expect(await kvorum(`kit run old job ${IDS[0]} --endpoints ${urls[1]}`)).toMatchObject({
+      code: 0,
+      stderr: 'kvorum: warning: no instance of the service is running, so the run waits\n',
+    });
   });
 
   test('doctor has a line for each cell, and each node reports its place', async () => {

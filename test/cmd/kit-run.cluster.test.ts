@@ -100,3 +100,20 @@ test('kit start and kit send drive a run, and may be repeated', async () => {
   expect(await kit('start', 'orders', 'chekout', '1')).toMatchObject({ code: 3 });
   expect(await kit('send', 'order', 'checkout', '1', 'paid')).toMatchObject({ code: 3 });
 });
+
+test('kit runs and kit run say that runs wait while their service has no instance', async () => {
+  const kit = (...args: string[]): Promise<Ended> => inProcess(['kit', ...args], { KVORUM_ENDPOINTS: node.url! });
+  const warnings = async (): Promise<string[]> => [
+    (await kit('runs', 'billing')).stderr,
+    (await kit('run', 'billing', 'invoice', '1')).stderr,
+  ];
+  const billing = service('billing', { cluster: node.client() });
+  const invoice = billing.flow('invoice', (run) => run.waitFor('paid'));
+  await billing.start();
+  await billing.startRun(invoice, '1');
+  expect(await warnings()).toEqual(['', '']);
+  await billing.close();
+  const warning = 'kvorum: warning: no instance of the service is running, so';
+  expect(await warnings()).toEqual([`${warning} its runs wait\n`, `${warning} the run waits\n`]);
+  expect((await kit('runs', 'billing', '--state', 'failed')).stderr).toBe('');
+});

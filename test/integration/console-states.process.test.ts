@@ -244,6 +244,7 @@ test('a run has its steps on one time axis, and an owner', async () => {
   await page.locator('dl').getByText('shop-1').waitFor();
   const rows = page.locator('.timeline li');
   await rows.getByText('Undone').waitFor();
+  expect(await page.getByText('No instance of').count()).toBe(0);
   expect(await rows.first().innerText()).toContain('30 s');
   expect(await rows.getByText('declined').count()).toBe(1);
   const widths = await rows
@@ -274,6 +275,7 @@ test('held and stuck runs show on the overview, and Flows opens on their service
   await page.getByRole('heading', { name: '2 runs need help' }).waitFor();
   expect(await page.getByTitle('1 held run, 1 stuck run').innerText()).toBe('2');
   await page.getByRole('link', { name: 'Show flows' }).click();
+  await page.getByText('No instance of orders is running, so its runs wait.').waitFor();
   await page.getByRole('row', { name: 'checkout 1 Held the step is renamed' }).getByRole('link').click();
   await page.getByText('kvorum kit continue orders checkout 1').waitFor();
 });
