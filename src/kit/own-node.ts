@@ -1,11 +1,43 @@
-/** Starts the node of a service that has no option `cluster`. */
+/** Decides whether a service has a node of its own, and starts that node. */
+import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
+
+import { readVariable } from '../base/outside-text.ts';
 import { KvorumError } from '../errors.ts';
 import type { EmbeddedNode } from '../index.ts';
+import type { ServiceOptions } from './service-options.ts';
+
+/** Variables that name the cluster of a service without the option `cluster`. The first wins. */
+const VARIABLES = ['KVORUM_ENDPOINTS', 'KVORUM_CELLS'];
+
+/**
+ * Returns the option `cluster`, or else the endpoints of the environment. A service that has data
+ * in a cluster of its own stays there: its open runs would never end otherwise.
+ */
+export function clusterOf(service: string, { cluster }: ServiceOptions): ServiceOptions['cluster'] {
+  if (cluster !== undefined) return cluster;
+  const variable = clusterVariable();
+  if (variable === undefined || existsSync(resolve(dataDirOf(service)))) return undefined;
+  return readVariable(process.env, variable);
+}
+
+/** Warns unless the service is probably meant to be alone: others would do its work again. */
+export function warnOfOwnCluster(service: string, options: ServiceOptions): void {
+  const variable = clusterVariable();
+  if (variable === undefined && !('cluster' in options) && process.env['NODE_ENV'] !== 'production') return;
+  const message =
+    variable === undefined
+      ? `service ${service} has no endpoints in its option \`cluster\`, so it starts a cluster of its own, and shares ` +
+        'no work with other processes. Is KVORUM_ENDPOINTS set?'
+      : `service ${service} has data in ${dataDirOf(service)}, so it keeps that cluster of its own, and ignores ` +
+        `${variable}. To change the cluster, let its runs end, stop it, and remove that directory`;
+  process.emitWarning(message, { type: 'KvorumWarning', code: 'KVORUM_OWN_CLUSTER' });
+}
 
 /** Rejects with ERR_DATA_DIR_IN_USE if another instance of the service runs in this directory. */
 export async function startOwnNode(service: string): Promise<EmbeddedNode> {
   const { startNode } = await import('../index.ts');
-  const dataDir = `.kvorum/${encodeURIComponent(service)}`;
+  const dataDir = dataDirOf(service);
   try {
     return await startNode({ dataDir });
   } catch (error) {
@@ -19,4 +51,12 @@ export async function startOwnNode(service: string): Promise<EmbeddedNode> {
       { cause: error, details: error.details },
     );
   }
+}
+
+function clusterVariable(): string | undefined {
+  return VARIABLES.find((name) => readVariable(process.env, name) !== undefined);
+}
+
+function dataDirOf(service: string): string {
+  return `.kvorum/${encodeURIComponent(service)}`;
 }

@@ -6,15 +6,18 @@ import { within } from '../client/environment.ts';
 import { KvorumError } from '../errors.ts';
 import { checkDatabaseLayout } from './cells/database-layout.ts';
 import { isOnCluster } from './cells/service-space.ts';
-import type { ServiceOptions, StartOptions } from './service-options.ts';
+import type { ServiceConnection } from './service-connection.ts';
+import type { StartOptions } from './service-options.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 /** Time for which the start waits for a cell. The other cells can take work without it. */
 const CELL_MS = 1000;
 
 /** Throws ERR_INVALID_ARGUMENT if the service is set up for more than a producer does. */
-export function checkProducer({ home }: ServiceParts, { cluster }: ServiceOptions, options: StartOptions): void {
-  if (cluster === undefined) throw invalid('cluster', 'needs the endpoints of its service in the option `cluster`');
+export function checkProducer({ home }: ServiceParts, { hasOwnNode }: ServiceConnection, options: StartOptions): void {
+  if (hasOwnNode) {
+    throw invalid('cluster', 'needs the endpoints of its service in the option `cluster`');
+  }
   if (home.hasWork()) throw workOfProducer();
   for (const option of ['address', 'weight'] as const) {
     if (options[option] !== undefined) throw invalid(option, `is not registered, so it has no option ${option}`);

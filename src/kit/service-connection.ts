@@ -6,7 +6,7 @@ import { isCells } from '../client/cells/cells.ts';
 import { fromEnvironment } from '../client/from-environment.ts';
 import { KvorumError } from '../errors.ts';
 import { CELL_COUNTS } from './cells/cell-place.ts';
-import { startOwnNode } from './own-node.ts';
+import { clusterOf, startOwnNode } from './own-node.ts';
 import type { ServiceOptions } from './service-options.ts';
 
 /** Clients, and the function that ends them. */
@@ -22,16 +22,20 @@ export class ServiceConnection {
   isClosing = false;
   readonly #service: string;
   readonly #options: ServiceOptions;
+  /** See `clusterOf`. */
+  readonly #cluster: ServiceOptions['cluster'];
   /** Endpoints of each cell. Null if the option `cluster` is something else. */
   readonly #cells: CellEndpoints | null;
   #open: OpenClients | null = null;
 
   /** Throws ERR_CONFIG for a number of cells that a service cannot use. */
   constructor(service: string, options: ServiceOptions) {
-    const { cluster, previousCluster } = options;
+    const { previousCluster } = options;
+    const cluster = clusterOf(service, options);
     const cells = endpointsOfCells(cluster);
     this.#service = service;
     this.#options = options;
+    this.#cluster = cluster;
     this.#cells = cells;
     this.count = isCells(cluster) ? cluster.all.length : (cells?.length ?? 1);
     if (!CELL_COUNTS.includes(this.count)) {
@@ -44,6 +48,10 @@ export class ServiceConnection {
       const message = 'previousCluster is only for a move to cells, but the option `cluster` names one cluster';
       throw new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'previousCluster' } });
     }
+  }
+
+  get hasOwnNode(): boolean {
+    return this.#cluster === undefined;
   }
 
   /** Returns the client of a cell. Throws ERR_CLOSED before `open` and after `close`. */
@@ -81,7 +89,7 @@ export class ServiceConnection {
   }
 
   async #connect(): Promise<OpenClients> {
-    const { cluster } = this.#options;
+    const cluster = this.#cluster;
     if (isCells(cluster)) return borrowed(cluster.all);
     if (this.#cells !== null) {
       const cells = await connectCells(

@@ -3,6 +3,7 @@ import type { CellEndpoints, Cells, Client, ConnectOptions, Duration } from '../
 import { invalidOption } from '../errors.ts';
 import type { ActiveTracer } from '../base/tracing.ts';
 import type { Database } from './database/types.ts';
+import type { FlowOptions } from './flow/types.ts';
 import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';
 import type { AnyTopic } from './topic/catalogue.ts';
@@ -12,8 +13,11 @@ import type { KitEnvironment, KitErrorContext } from './types.ts';
 export interface ServiceOptions<Db = unknown> {
   /**
    * Endpoints of the cluster, or a client of it, which the service does not close. Default: the
-   * service starts a node in this process, with its data in `.kvorum/NAME`. It warns if the option
-   * is given but undefined, and in production.
+   * variable KVORUM_ENDPOINTS, or else KVORUM_CELLS.
+   *
+   * Without them, the service starts a node in this process, with its data in `.kvorum/NAME`. It
+   * warns if the option is given but undefined, and in production. If that directory exists, the
+   * service ignores the variables, and warns.
    *
    * For 2, 4, 8 or 16 cells: the result of `connectCells`, a list of endpoints for each cell, or
    * the text of KVORUM_CELLS.
@@ -66,6 +70,8 @@ export interface ServiceOptions<Db = unknown> {
    * restore of the cluster.
    */
   readonly keepRuns?: Duration | undefined;
+  /** Default of the option `onBug` of all flows. */
+  readonly onBug?: FlowOptions['onBug'];
   /** Called with each error that no caller waits for. Default: a process warning. */
   readonly onError?: ((error: unknown, context: KitErrorContext) => void) | undefined;
   /**
@@ -109,6 +115,7 @@ const SERVICE_OPTIONS: OptionNames<ServiceOptions> = {
   outboxRetention: true,
   maxRuns: true,
   keepRuns: true,
+  onBug: true,
   onError: true,
   tracer: true,
   environment: true,
@@ -141,21 +148,12 @@ export const START_OPTIONS: OptionNames<StartOptions> = {
   producer: true,
 };
 
-/** Warns if the endpoints are probably missing: other processes would do the same work again. */
-export function warnOfOwnCluster(name: string, options: ServiceOptions): void {
-  if (options.cluster !== undefined || !('cluster' in options || process.env['NODE_ENV'] === 'production')) return;
-  process.emitWarning(
-    `service ${name} has no endpoints in its option \`cluster\`, so it starts a cluster of its own, and shares no ` +
-      'work with other processes. Is KVORUM_ENDPOINTS set?',
-    { type: 'KvorumWarning', code: 'KVORUM_OWN_CLUSTER' },
-  );
-}
-
 /** Throws ERR_INVALID_ARGUMENT for unknown options, and for values that would fail later. */
 export function checkServiceOptions(options: ServiceOptions): void {
   checkOptions('service', options, SERVICE_OPTIONS);
   checkOptions('service', options.connect ?? {}, CONNECT_OPTIONS, 'connect');
-  const { db, publishes, tracer } = options;
+  const { db, onBug = 'fail', publishes, tracer } = options;
+  if (onBug !== 'fail' && onBug !== 'hold') throw invalidOption('onBug', "must be 'fail' or 'hold'");
   if (tracer !== undefined && typeof (tracer as Partial<ActiveTracer> | null)?.startActiveSpan !== 'function') {
     throw invalidOption('tracer', "must be a Tracer of OpenTelemetry, such as trace.getTracer('orders')");
   }

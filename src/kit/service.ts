@@ -20,10 +20,11 @@ import type { CloseOptions } from './health/request-drain.ts';
 import { checkPart } from './keys.ts';
 import { checkOptions } from './options.ts';
 import type { OptionNames } from './options.ts';
+import { warnOfOwnCluster } from './own-node.ts';
 import { checkProducer, workOfProducer } from './producer-start.ts';
 import { ServiceConnection } from './service-connection.ts';
 import { ServiceLifecycle } from './service-lifecycle.ts';
-import { checkServiceOptions, START_OPTIONS, warnOfOwnCluster } from './service-options.ts';
+import { checkServiceOptions, START_OPTIONS } from './service-options.ts';
 import type { ServiceOptions, StartOptions } from './service-options.ts';
 import { ServiceParts } from './service-parts.ts';
 import type { Setting } from './setting/setting.ts';
@@ -49,7 +50,7 @@ const HANDLER_OPTIONS: OptionNames<HandlerOptions> = { attempts: true, maxPause:
  * Creates a service. `start` connects it; everything that it does is declared before.
  *
  * @example
- * const orders = service('orders', { cluster: process.env.KVORUM_ENDPOINTS?.split(',') });
+ * const orders = service('orders'); // finds its cluster by KVORUM_ENDPOINTS
  * await orders.start({ address: '10.0.0.7:8080' });
  * process.once('SIGTERM', () => orders.close({ server }));
  */
@@ -61,6 +62,7 @@ export function service<Db = unknown>(name: string, options: ServiceOptions<Db> 
 export class Service<Db = unknown> implements AsyncDisposable {
   readonly name: string;
   readonly #options: ServiceOptions;
+  readonly #connection: ServiceConnection;
   readonly #parts: ServiceParts;
   readonly #lifecycle: ServiceLifecycle;
   #isProducer = false;
@@ -70,9 +72,9 @@ export class Service<Db = unknown> implements AsyncDisposable {
     this.name = checkPart('name', name);
     checkServiceOptions(options);
     this.#options = options;
-    const connection = new ServiceConnection(name, options);
-    this.#parts = new ServiceParts(name, options, connection);
-    this.#lifecycle = new ServiceLifecycle(this.#parts, connection);
+    this.#connection = new ServiceConnection(name, options);
+    this.#parts = new ServiceParts(name, options, this.#connection);
+    this.#lifecycle = new ServiceLifecycle(this.#parts, this.#connection);
   }
 
   /**
@@ -162,8 +164,9 @@ export class Service<Db = unknown> implements AsyncDisposable {
     checkOptions('flow', options, FLOW_OPTIONS);
     if (this.#isProducer) throw workOfProducer();
     const name = typeof contract === 'object' && contract !== null ? nameOfFlow(contract, this.name) : contract;
+    const { onBug = this.#options.onBug } = options;
     const [flow] = this.#parts.cells.map(({ flows }) =>
-      flows.declare(name, work as FlowFunction<Input, Output>, options as FlowOptions),
+      flows.declare(name, work as FlowFunction<Input, Output>, { ...(options as FlowOptions), onBug }),
     );
     this.#parts.settings.declareFlow(name);
     for (const { shards } of this.#parts.cells) shards.workAdded();
@@ -286,9 +289,9 @@ export class Service<Db = unknown> implements AsyncDisposable {
         details: { option: 'producer' },
       });
     }
-    if (producer) checkProducer(this.#parts, this.#options, options);
+    if (producer) checkProducer(this.#parts, this.#connection, options);
     this.#isProducer = producer;
-    warnOfOwnCluster(this.name, this.#options);
+    if (this.#connection.hasOwnNode) warnOfOwnCluster(this.name, this.#options);
     return this.#lifecycle.start(options);
   }
 

@@ -150,3 +150,19 @@ test('a start goes on after an outage, whatever it was doing', async () => {
   await cluster.run(Promise.all(started));
   await cluster.run(Promise.all(instances.map((instance) => instance.close())));
 });
+
+test('onBug of a service holds for each flow that has no such option', async () => {
+  cluster = await simCluster({ seed: 11, nodes: 1 });
+  const shop = simService(cluster, 'shop', { onBug: 'hold', onError: () => undefined });
+  const bug = (): never => {
+    throw new TypeError('total is not a function');
+  };
+  const flows = [shop.flow('plain', bug), shop.flow('own', bug, { onBug: 'fail' })];
+  await cluster.run(shop.start());
+  await cluster.run(Promise.all(flows.map((flow) => shop.startRun(flow, '1'))));
+  await cluster.advance(5000);
+  const runs = await cluster.run(Promise.all(flows.map((flow) => shop.run(flow, '1'))));
+  expect(runs.map((run) => run?.state)).toEqual(['held', 'failed']);
+  expect(() => service('shop', { onBug: 'wait' as never })).toThrow("onBug must be 'fail' or 'hold'");
+  await cluster.run(shop.close());
+});
