@@ -2,6 +2,7 @@
 import { CellsFailure, CellsSimulation } from './cells/cells-simulation.ts';
 import { ClusterSimulation, SimulationFailure, type SimulationReport } from './cluster-simulation.ts';
 import { drawDamagePlan, drawPlan, drawShardPlan, type Plan } from './plan.ts';
+import { ReactionsFailure, simulateReactions } from './reactions/reactions-simulation.ts';
 import { Simulation, SimulationFailure as CoreFailure, type SimulationReport as CoreReport } from './simulation.ts';
 
 /**
@@ -9,10 +10,11 @@ import { Simulation, SimulationFailure as CoreFailure, type SimulationReport as 
  * - `shards`: small clusters whose only clients are instances of a service that share shards.
  * - `damage`: short runs with few calls, in each of which stored states are damaged.
  * - `cells`: services of the kit on two cells.
+ * - `reactions`: a fleet of clients in trouble, with and without Kvorum's reactions to it.
  * - `core`: Raft cores alone, on a network that also duplicates and reorders, with learners and
  *   joint configurations.
  */
-export type Layer = 'cluster' | 'shards' | 'damage' | 'cells' | 'core';
+export type Layer = 'cluster' | 'shards' | 'damage' | 'cells' | 'reactions' | 'core';
 /** Layers whose seeds have a plan, which can be shrunk. */
 export type PlannedLayer = 'cluster' | 'shards' | 'damage';
 
@@ -76,13 +78,22 @@ export async function runSeed(layer: Layer, seed: number): Promise<Totals | Fail
     totals.wallMs = performance.now() - began;
     return totals;
   } catch (error) {
-    if (!(error instanceof SimulationFailure || error instanceof CoreFailure || error instanceof CellsFailure))
-      throw error;
+    if (!isFinding(error)) throw error;
     return { layer, seed, message: error.message };
   }
 }
 
+/** True for a fault of the simulated system. Any other error is one of the simulator. */
+export function isFinding(error: unknown): error is Error {
+  return [SimulationFailure, CoreFailure, CellsFailure, ReactionsFailure].some((kind) => error instanceof kind);
+}
+
+export function isPlanned(layer: Layer): layer is PlannedLayer {
+  return layer === 'cluster' || layer === 'shards' || layer === 'damage';
+}
+
 async function totalsOf(layer: Layer, seed: number): Promise<Totals> {
+  if (layer === 'reactions') return { ...noTotals(), seeds: 1, ...(await simulateReactions(seed)) };
   if (layer === 'cells') return { ...noTotals(), seeds: 1, ...(await new CellsSimulation(seed).run()) };
   return layer === 'core' ? ofCore(new Simulation(seed).run()) : ofCluster(await runCluster(seed, layer));
 }

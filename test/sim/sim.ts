@@ -2,7 +2,7 @@
  *   npm run sim
  *       runs as many seeds as a minute allows
  *   npm run sim -- --seeds 1000 [--from S] [--minutes M] [--jobs J]
- *       [--layer cluster|core|shards|damage|cells|both]
+ *       [--layer cluster|core|shards|damage|cells|reactions|both]
  *   npm run sim -- --churn 72h [--from S]
  *       simulates so many hours of steady use, and checks that nothing grows
  *   npm run sim -- --seed N [--grid]
@@ -18,16 +18,17 @@ import { execFileSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
 import { Worker } from 'node:worker_threads';
-import { addTotals, noTotals, planOf, type Failure, type Layer, type Totals } from './batch.ts';
-import { CellsFailure, CellsSimulation } from './cells/cells-simulation.ts';
+import { addTotals, isFinding, isPlanned, noTotals, planOf, type Failure, type Layer, type Totals } from './batch.ts';
+import { CellsSimulation } from './cells/cells-simulation.ts';
 import { Churn } from './churn.ts';
 import { ClusterSimulation, SimulationFailure } from './cluster-simulation.ts';
 import { cutPlan, type Cut } from './plan.ts';
+import { simulateReactions } from './reactions/reactions-simulation.ts';
 import { SCENARIOS } from './scenarios/index.ts';
 import { Story } from './scenarios/story.ts';
 import { cutArguments, shrink } from './shrink.ts';
 import type { Answer, Task } from './sim-worker.ts';
-import { Simulation, SimulationFailure as CoreFailure } from './simulation.ts';
+import { Simulation } from './simulation.ts';
 
 const USAGE = `Usage: npm run sim -- [options]
 
@@ -37,7 +38,8 @@ const USAGE = `Usage: npm run sim -- [options]
   --layer L        cluster: whole nodes; core: Raft cores alone; both (default);
                    shards: small clusters whose only clients share the shards of a service;
                    damage: short runs, each with damaged states;
-                   cells: services of the kit on two cells
+                   cells: services of the kit on two cells;
+                   reactions: a fleet of clients in trouble, with and without hedging, withdrawals and handovers
   --jobs J         workers (default: one a processor)
   --keep-going     go on after a failure
   --churn 72h      run so many simulated hours of steady use, and tell what was stored and remembered
@@ -53,6 +55,7 @@ const LAYERS: Readonly<Record<Layer, string>> = {
   shards: 'clusters with shards',
   damage: 'clusters with damaged states',
   cells: 'services on cells',
+  reactions: 'fleets in trouble',
   core: 'Raft cores',
 };
 
@@ -154,11 +157,11 @@ async function one(seed: number): Promise<number> {
     const layer = values.layer === 'both' ? 'cluster' : layerOf(values.layer);
     if (layer === 'core') console.log(new Simulation(seed, write).run());
     else if (layer === 'cells') console.log(await new CellsSimulation(seed, write).run());
+    else if (layer === 'reactions') console.log(await simulateReactions(seed, write));
     else console.log(await new ClusterSimulation(cutPlan(planOf(layer, seed), givenCut()), write).run());
     return 0;
   } catch (error) {
-    if (!(error instanceof SimulationFailure || error instanceof CoreFailure || error instanceof CellsFailure))
-      throw error;
+    if (!isFinding(error)) throw error;
     console.error(error.message);
     return 2;
   }
@@ -192,6 +195,7 @@ async function many(): Promise<number> {
     shards: noTotals(),
     damage: noTotals(),
     cells: noTotals(),
+    reactions: noTotals(),
     core: noTotals(),
   };
   const failures: Failure[] = [];
@@ -221,14 +225,14 @@ async function many(): Promise<number> {
   console.log(
     `\n${failures.length === 0 ? 'nothing found' : `${failures.length} failures`} in ${(wallMs / 60_000).toFixed(1)} min`,
   );
-  const first = failures.find(({ layer }) => layer !== 'core' && layer !== 'cells');
+  const first = failures.find(({ layer }) => isPlanned(layer));
   if (first !== undefined) await tellSmallest(first);
   return failures.length === 0 ? 0 : 2;
 }
 
 function layerOf(text: string): Layer {
   if (Object.hasOwn(LAYERS, text)) return text as Layer;
-  return usage(`--layer is cluster, core, shards, damage, cells or both, not ${text}`);
+  return usage(`--layer is cluster, core, shards, damage, cells, reactions or both, not ${text}`);
 }
 
 /** Keeps one worker busy until no task is left. */
@@ -266,12 +270,12 @@ function report(layer: Layer, totals: Totals, jobs: number): void {
       .map(([what, times]) => `${what} ${whole(times)}`)
       .join(', ') || 'none';
   console.log(`  faults: ${list(faults)}`);
-  if (layer !== 'core') console.log(`  whole again after ${whole(quietMs)} ms without faults at most`);
+  if (quietMs > 0) console.log(`  whole again after ${whole(quietMs)} ms without faults at most`);
   console.log(`  reached: ${list(marks)}`);
 }
 
 async function tellSmallest({ layer, seed }: Failure): Promise<void> {
-  if (layer === 'core' || layer === 'cells') return;
+  if (!isPlanned(layer)) return;
   const plan = planOf(layer, seed);
   const deadline = performance.now() + SHRINK_MS;
   console.log(`\nshrinking seed ${seed}, at most ${SHRINK_MS / 60_000} min`);
