@@ -40,6 +40,8 @@ async function build(): Promise<void> {
     tsconfig: join(root, 'console', 'tsconfig.json'),
     // The script of the flows then imports the shared modules from the main script.
     preserveEntrySignatures: false,
+    // The client loads its reader of events on first use. The console needs it from the start.
+    checks: { ineffectiveDynamicImport: false },
   });
   const { output } = await bundle.generate({
     format: 'esm',

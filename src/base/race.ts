@@ -1,10 +1,11 @@
 /**
- * Race sends a late call to another node too, and takes the first answer ("hedged requests": Dean
- * and Barroso, "The Tail at Scale", 2013). Clients race their endpoints, and agents their members.
+ * Race sends a late call to a second node, and takes the first answer ("hedged requests": Dean and
+ * Barroso, "The Tail at Scale", 2013). Clients race their endpoints, and agents their members.
  *
- * No attempt is cancelled, because the whole cluster may be slow. For the same reason, only one
- * late call of a node at a time, its scout, tries another node. The other late calls follow if the
- * scout has overtaken the node, and the node stays silent. All of them pay from one budget.
+ * A call is late if its node is silent: an answer that is arriving is never late. The whole cluster
+ * may be slow, and then each further attempt makes it slower. So a call has at most two attempts at
+ * a time, and only one late call of a node, its scout, tries another node. The other late calls
+ * follow if the scout has overtaken the node, and the node stays silent. All pay from one budget.
  */
 import { KvorumError, type ErrorCode } from '../errors.ts';
 
@@ -24,6 +25,23 @@ export interface Rival {
   hasScout: boolean;
 }
 
+/** Progress of an answer that arrives in parts. */
+export interface Inflow {
+  /** Time at which the latest part has arrived. */
+  arrivedAt: number;
+}
+
+/** One attempt of a race. */
+export interface Entrant<R> {
+  readonly rival: R;
+  /** Sets the time limit of the attempt. */
+  readonly after: After;
+  /** Set by the sender, if it can tell that the answer is arriving. */
+  progress: { readonly inflow?: Inflow | undefined } | null;
+  /** Set by the sender of a read: stops an attempt that has lost. */
+  cancel: (() => void) | null;
+}
+
 /** A call is late after this multiple of the usual time. */
 const LATE_FACTOR = 3;
 /** Shortest wait. A pause for garbage collection, or one lost packet, takes less. */
@@ -37,10 +55,6 @@ const EARNED = 0.04;
 const MAX_BUDGET = 5;
 /** Silence after which an overtaken node is left. After a stall of the cluster, all answer soon. */
 const SILENCE_MS = 50;
-/** First delay before a failed attempt is replaced. It doubles with each failure. */
-const REPLACE_MS = 25;
-/** Part of its time after which a failed attempt is not replaced: the cluster may be overloaded. */
-const REPLACE_WITHIN = 2 / 3;
 
 /**
  * Errors that settle the outcome of a write, however often it was sent. Some are answers of the
@@ -59,8 +73,8 @@ export const DEFINITE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'ERR_TOO_LARGE',
 ]);
 
-/** Errors after which an attempt is replaced, as a retry would. A refusal for load is not. */
-const REPLACED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+/** Errors of a node that cannot serve a call, while another may. A refusal for load is none. */
+const NODE_FAULTS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'ERR_UNAVAILABLE',
   'ERR_CLOSED',
   'ERR_TIMEOUT',
@@ -72,6 +86,8 @@ export class Pace {
   readonly clock: RaceClock;
   /** Number of second attempts that may be sent. Calls that follow a scout can make it negative. */
   budget = MAX_BUDGET;
+  /** The latest answer was late, whichever node gave it: the whole cluster may be slow. */
+  isSlow = false;
   /** Shortest time of the recent answers. */
   #usualMs = FIRST_LATE_MS / LATE_FACTOR;
   #answeredAt: number;
@@ -84,6 +100,11 @@ export class Pace {
   /** Time after which an attempt is late. Whole numbers let Node.js share its lists of timers. */
   get lateMs(): number {
     return Math.max(MIN_LATE_MS, Math.round(this.#usualMs * LATE_FACTOR));
+  }
+
+  /** A slow cluster gets a scout only from a full budget, so that savings do not add to a stall. */
+  get mayScout(): boolean {
+    return this.budget >= (this.isSlow ? MAX_BUDGET : 1);
   }
 
   answered(sentAt: number): void {
@@ -103,8 +124,8 @@ export interface RaceTiming {
   /** Time that the call takes beyond the usual time, for example for a large body. */
   readonly extraMs?: number | undefined;
   /**
-   * For a renewal: the time after which it is sent again whatever the budget is, if need be to the
-   * same node. It halves with each further attempt.
+   * For a renewal: the time after which it gets its second attempt whatever the budget is, if need
+   * be at the same node.
    */
   readonly overdueMs?: number | undefined;
 }
@@ -112,18 +133,26 @@ export interface RaceTiming {
 export interface RacedCall<R extends Rival, T> extends RaceTiming {
   /** False: the call has one attempt only, because a second could have another effect. */
   readonly isRepeatable: boolean;
-  /** The effect of one attempt makes the others fail, so no error decides the race. */
+  /** The effect of one attempt makes the other fail, so no error decides the race. */
   readonly isSelfDefeating?: boolean | undefined;
-  /** Sends an attempt, which must end by itself. It sets its time limit with `after`. */
-  send(rival: R, after: After): Promise<T>;
-  /** Returns a node for a further attempt, except the `busy` ones; null for none. */
-  choose(busy: readonly R[]): R | null;
-  /** Called when an attempt has ended, also after the race. `error` is null for an answer. */
+  /** Sends an attempt, which must end by itself. */
+  send(entrant: Entrant<R>): Promise<T>;
+  /** Returns a node for the second attempt, except the `tried` ones; null for none. */
+  choose(tried: readonly R[]): R | null;
+  /**
+   * Called when an attempt has ended, also after the race, unless it was cancelled. `error` is null
+   * for an answer.
+   */
   ended(rival: R, error: Error | null): void;
-  /** Called for each node whose attempt was sent before the winner, and is still pending. */
+  /** Called for a node whose attempt is late when the other attempt ends the race. */
   overtaken(rival: R, winner: R): void;
-  /** Takes each answer after the first. */
+  /** Takes an answer that comes after the end of the race. */
   readonly discard?: ((answer: T) => void) | undefined;
+}
+
+interface Run<R> extends Entrant<R> {
+  readonly sentAt: number;
+  state: 'pending' | 'cancelled' | 'ended';
 }
 
 export class Race<R extends Rival, T> {
@@ -132,43 +161,40 @@ export class Race<R extends Rival, T> {
   isOver = false;
   readonly #pace: Pace;
   readonly #call: RacedCall<R, T>;
-  /** Nodes with a pending attempt, in the order of the attempts. */
-  readonly #busy: R[] = [];
+  #first!: Run<R>;
+  #second: Run<R> | null = null;
+  /** Nodes that have got an attempt. */
+  readonly #tried: R[] = [];
   #resolve!: (answer: T) => void;
   #reject!: (error: Error) => void;
   /** First error of an attempt that may have taken effect. */
   #doubt: Error | null = null;
-  #scouted: R | null = null;
-  /** Time since the newest attempt, and the times at which that attempt is late and overdue. */
-  #waitedMs = 0;
-  #lateMs: number;
-  #overdueMs: number;
-  /** Time limit of the first attempt. */
-  #limitMs = 0;
-  #failures = 0;
-  #mayReplace = false;
+  readonly #lateMs: number;
+  /** Time for which the first node has been silent. Counted in checks: this process may stall. */
+  #silentMs = 0;
+  #untilOverdueMs: number;
+  #isScout = false;
   #hasPaid = false;
-  #hasAnswer = false;
-  #hasFirstFailed = false;
   #cancelCheck: (() => void) | null = null;
 
   constructor(pace: Pace, call: RacedCall<R, T>, first: R) {
     this.#pace = pace;
     this.#call = call;
     this.last = first;
-    this.#overdueMs = call.overdueMs ?? Infinity;
-    this.#lateMs = Math.round(Math.min(this.#overdueMs, pace.lateMs + (call.extraMs ?? 0)));
+    this.#untilOverdueMs = call.overdueMs ?? Infinity;
+    this.#lateMs = Math.round(Math.min(this.#untilOverdueMs, pace.lateMs + (call.extraMs ?? 0)));
   }
 
   /**
-   * Settles with the first answer or definite error. If all attempts fail, rejects with the first
-   * error that leaves the outcome unknown, or else with the last error.
+   * Settles with the first answer or definite error. Rejects as soon as the first node cannot serve
+   * the call, so that a retry comes no later than without a race. The outcome of the error covers
+   * all attempts.
    */
   run(): Promise<T> {
     return new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
-      this.#start(this.last, true, (delayMs, task) => this.#afterLate(delayMs, task));
+      this.#first = this.#start(this.last, (delayMs, task) => this.#afterLate(delayMs, task));
     });
   }
 
@@ -177,75 +203,86 @@ export class Race<R extends Rival, T> {
     const { clock } = this.#pace;
     const lateMs = this.#lateMs;
     if (!this.#call.isRepeatable || delayMs <= lateMs) return clock.after(delayMs, task);
-    this.#limitMs = delayMs;
     const endsAt = clock.now() + delayMs;
     let cancel = clock.after(lateMs, () => {
       cancel = clock.after(Math.max(0, endsAt - clock.now()), task);
       // After a stall of this process, the answer may wait unread behind the timers.
-      this.#waitedMs = lateMs;
+      this.#silentMs = lateMs;
+      this.#untilOverdueMs -= lateMs;
       this.#checkAfter(1);
     });
     return () => cancel();
   }
 
-  #start(rival: R, isFirst: boolean, after: After): void {
+  #start(rival: R, after: After): Run<R> {
     const sentAt = this.#pace.clock.now();
-    this.#busy.push(rival);
-    this.#call.send(rival, after).then(
+    const run: Run<R> = { rival, after, progress: null, cancel: null, sentAt, state: 'pending' };
+    this.#tried.push(rival);
+    this.#call.send(run).then(
       (answer) => {
         if (this.isOver) this.#call.discard?.(answer);
-        this.#answered(rival, sentAt);
-        this.#call.ended(rival, null);
+        const wasCancelled = run.state === 'cancelled';
+        this.#answered(run);
+        if (!wasCancelled) this.#call.ended(rival, null);
         this.#resolve(answer);
       },
-      (error: Error) => this.#failed(rival, isFirst, sentAt, error),
+      (error: Error) => this.#failed(run, error),
     );
+    return run;
   }
 
-  #answered(rival: R, sentAt: number): void {
+  #answered(run: Run<R>): void {
     const pace = this.#pace;
-    rival.overtakenAt = Infinity;
+    const first = this.#first;
+    run.state = 'ended';
+    run.rival.overtakenAt = Infinity;
     if (this.isOver) return;
-    this.#hasAnswer = true;
-    this.#refund();
-    pace.answered(sentAt);
-    for (const earlier of this.#busy) {
-      if (earlier === rival) break;
+    pace.answered(run.sentAt);
+    if (this.#call.isRepeatable) pace.isSlow = pace.clock.now() - run.sentAt >= this.#lateMs;
+    if (first.state !== 'ended' && first.rival !== run.rival) {
       // A debt lets no more calls follow, so it never exceeds the calls that were pending.
-      if (pace.budget >= 0) earlier.overtakenAt = Math.min(earlier.overtakenAt, pace.clock.now());
-      this.#call.overtaken(earlier, rival);
+      if (pace.budget >= 0) first.rival.overtakenAt = Math.min(first.rival.overtakenAt, pace.clock.now());
+      this.#call.overtaken(first.rival, run.rival);
     }
-    this.#end(rival);
+    this.#end(run.rival);
   }
 
-  #failed(rival: R, isFirst: boolean, sentAt: number, error: Error): void {
+  #failed(run: Run<R>, error: Error): void {
+    if (run.state === 'cancelled') return;
     const known = KvorumError.is(error) ? error : null;
     const isAnswer = known !== null && DEFINITE.has(known.code) && this.#call.isSelfDefeating !== true;
     // A numbered write that has lost its race gets this answer, if later writes were made since.
     const isForgotten = known?.code === 'ERR_SESSION_EXPIRED';
-    const isRetried = known !== null && REPLACED.has(known.code);
-    if (isAnswer) this.#answered(rival, sentAt);
-    else if (isForgotten) rival.overtakenAt = Infinity;
-    this.#call.ended(rival, error);
+    const isNodeFault = known !== null && NODE_FAULTS.has(known.code);
+    const isFirst = run === this.#first;
+    run.state = 'ended';
+    if (isAnswer) this.#answered(run);
+    else if (isForgotten) run.rival.overtakenAt = Infinity;
+    this.#call.ended(run.rival, error);
     if (isAnswer) return this.#reject(error);
-    this.#hasFirstFailed ||= isFirst && isRetried;
-    if (this.isOver) return this.#refund();
+    if (this.isOver) {
+      // A second attempt that has won costs nothing if it has saved a retry.
+      if (isFirst && isNodeFault && this.#hasPaid) this.#pace.earn(1);
+      return;
+    }
     if (known?.outcome !== 'none' && !isForgotten) this.#doubt ??= error;
-    this.#busy.splice(this.#busy.indexOf(rival), 1);
-    if (this.#busy.length === 0) {
-      this.#end(rival);
-      this.#reject(this.#doubt ?? error);
-    } else if (isRetried && this.#pace.clock.now() - sentAt < this.#limitMs * REPLACE_WITHIN) {
-      this.#mayReplace = true;
-      this.#checkAfter(REPLACE_MS * 2 ** this.#failures++);
-    } else this.#endScouting();
-  }
-
-  /** A second attempt costs nothing if it has saved a retry. */
-  #refund(): void {
-    if (!this.#hasPaid || !this.#hasAnswer || !this.#hasFirstFailed) return;
-    this.#hasPaid = false;
-    this.#pace.earn(1);
+    const other = isFirst ? this.#second : this.#first;
+    if (other?.state === 'pending' && !(isFirst && isNodeFault)) {
+      // A node that is down, or has lost its leader, passes the second attempt on.
+      if (isNodeFault) this.#second = null;
+      else this.#endScouting();
+      return;
+    }
+    // The retry must not go to a second node that is silent too.
+    if (other?.state === 'pending' && this.#pace.clock.now() - other.sentAt >= this.#lateMs) {
+      this.#call.overtaken(other.rival, run.rival);
+    }
+    if (other !== null && other.state !== 'ended' && known !== null) {
+      const { code, message, details } = known;
+      this.#doubt ??= new KvorumError(code, message, { outcome: 'unknown', cause: known, details });
+    }
+    this.#end(run.rival);
+    this.#reject(this.#doubt ?? error);
   }
 
   #end(last: R): void {
@@ -253,47 +290,64 @@ export class Race<R extends Rival, T> {
     this.last = last;
     this.#cancelCheck?.();
     this.#endScouting();
+    if (this.#second === null) return;
+    cancelRun(this.#first);
+    cancelRun(this.#second);
   }
 
   #endScouting(): void {
-    if (this.#scouted !== null) this.#scouted.hasScout = false;
-    this.#scouted = null;
+    if (this.#isScout) this.#first.rival.hasScout = false;
+    this.#isScout = false;
   }
 
   #checkAfter(mostMs: number): void {
     const { clock, lateMs } = this.#pace;
     const delayMs = Math.min(mostMs, lateMs / 2);
-    this.#cancelCheck?.();
-    this.#cancelCheck = clock.after(delayMs, () => this.#check(delayMs));
+    this.#cancelCheck = clock.after(delayMs, () => {
+      this.#check(delayMs);
+      this.#checkAfter(this.#untilOverdueMs > 0 ? this.#untilOverdueMs : Infinity);
+    });
   }
 
-  /** Sends a further attempt if one is due and permitted. */
   #check(passedMs: number): void {
-    const pace = this.#pace;
-    const busy = this.#busy;
-    const first = busy[0]!;
-    this.#waitedMs += passedMs;
-    const isOverdue = this.#waitedMs >= this.#overdueMs;
-    const isFree = isOverdue || this.#mayReplace;
-    const silentSince = pace.clock.now() - SILENCE_MS;
-    const follows = !this.#hasPaid && busy.every(({ overtakenAt }) => overtakenAt <= silentSince);
-    const mayScout = this.#waitedMs >= this.#lateMs && pace.budget >= 1 && (this.#scouted !== null || !first.hasScout);
-    const isDue = isFree || follows || mayScout;
-    const next = isDue ? (this.#call.choose(busy) ?? (isOverdue ? this.#call.choose([]) : null)) : null;
-    if (next !== null) {
-      if (isOverdue) this.#overdueMs = Math.max(MIN_LATE_MS, this.#overdueMs / 2);
-      else this.#overdueMs = Math.max(MIN_LATE_MS, this.#overdueMs - this.#waitedMs);
-      if (!isFree) {
-        pace.budget--;
-        this.#hasPaid = true;
-        if (!follows) (this.#scouted ??= first).hasScout = true;
-        // If two nodes are late, the cause is more likely the cluster.
-        this.#lateMs *= LATE_FACTOR;
-      }
-      this.#waitedMs = 0;
-      this.#mayReplace = false;
-      this.#start(next, false, (delayMs, task) => pace.clock.after(delayMs, task));
-    }
-    this.#checkAfter(this.#overdueMs > this.#waitedMs ? this.#overdueMs - this.#waitedMs : Infinity);
+    const first = this.#first;
+    const second = this.#second;
+    this.#silentMs = Math.min(this.#silentMs + passedMs, this.#sinceArrivalMs(first));
+    this.#untilOverdueMs -= passedMs;
+    if (second === null) return this.#hedge();
+    if (first.state !== 'pending' || second.state !== 'pending') return;
+    // Two copies of a large answer would share the link of this process.
+    if (this.#sinceArrivalMs(first) <= passedMs) cancelRun(second);
+    else if (this.#sinceArrivalMs(second) <= passedMs) cancelRun(first);
   }
+
+  #sinceArrivalMs({ progress }: Run<R>): number {
+    return this.#pace.clock.now() - (progress?.inflow?.arrivedAt ?? -Infinity);
+  }
+
+  /** Sends the second attempt if it is due and permitted. */
+  #hedge(): void {
+    const pace = this.#pace;
+    const { rival } = this.#first;
+    const isOverdue = this.#untilOverdueMs <= 0;
+    const isFree = isOverdue || this.#hasPaid;
+    const follows = rival.overtakenAt <= pace.clock.now() - SILENCE_MS;
+    const mayScout = pace.mayScout && !rival.hasScout;
+    if (!isOverdue && (this.#silentMs < this.#lateMs || !(isFree || follows || mayScout))) return;
+    const next = this.#call.choose(this.#tried) ?? (isOverdue ? this.#call.choose([]) : null);
+    if (next === null) return this.#endScouting();
+    if (isOverdue) this.#untilOverdueMs = Infinity;
+    if (!isFree) {
+      pace.budget--;
+      this.#hasPaid = true;
+      if (!follows) this.#isScout = rival.hasScout = true;
+    }
+    this.#second = this.#start(next, (delayMs, task) => pace.clock.after(delayMs, task));
+  }
+}
+
+function cancelRun<R>(run: Run<R>): void {
+  if (run.state !== 'pending' || run.cancel === null) return;
+  run.state = 'cancelled';
+  run.cancel();
 }

@@ -82,7 +82,7 @@ export function openEndpoints(
   }
   const streams = [...new Set(list.filter(isStreamEndpoint))];
   const urls = [...new Set(list.filter((endpoint) => !isStreamEndpoint(endpoint)).map(baseUrlOf))];
-  const peers = streams.length === 0 ? null : new StreamEndpoints({ ...options, token });
+  const peers = streams.length === 0 ? null : new StreamEndpoints({ ...options, token, now: () => environment.now() });
   const open = (endpoint: string, send = options.fetch ?? fetchOf(endpoint, ca)): ClientTransport =>
     peers !== null && isStreamEndpoint(endpoint)
       ? peers.open(endpoint)

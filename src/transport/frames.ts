@@ -22,6 +22,11 @@ export class FrameReader {
     this.#emit = emit;
   }
 
+  /** True while a frame has begun and is not complete. */
+  get isInFrame(): boolean {
+    return this.#headerBytes > 0;
+  }
+
   /**
    * Reads the next bytes of the stream. Throws ERR_TOO_LARGE if a length is over the limit; the
    * reader must not be used after that.

@@ -200,6 +200,8 @@ export interface TransportHandlers {
    * owns the bytes. Must not throw: an error closes the connection and counts as malformed.
    */
   frame(from: NodeId, channel: Channel, frame: Uint8Array, credential: PeerCredential): void;
+  /** Reports that a part of a frame of the channel `client` has arrived, and more must follow. */
+  arriving?(from: NodeId): void;
   peer(event: PeerEvent): void;
   /** Reports each refusal of a peer that has dialled this node, also repeated ones. */
   refused?(refusal: PeerRefusal): void;

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/testing/random.ts';
 import { TEST_SEED } from '../support/seed.ts';
 import { failure, type FakeTime } from './fake-time.ts';
-import { fails, FakeStream, gives, never, scene, type Answer, type Scene } from './fake-transport.ts';
+import { fails, FakeStream, gives, never, scene, type Answer, type Method, type Scene } from './fake-transport.ts';
 
 const PUT = { revision: 7, created: true };
 
@@ -132,6 +132,142 @@ describe('a late call', () => {
     void watch.next();
     await time.pass(500);
     expect([slow.closed, fast.closed]).toEqual([true, false]);
+    await watch.close();
+  });
+});
+
+describe('the second attempt', () => {
+  const count = ({ nodes }: Scene, method: Method): number[] => nodes.map((node) => node.of(method).length);
+
+  test('is the last one while all nodes are silent, also of a renewal', async () => {
+    const made = await warm(5);
+    const { client, node, nodes, time } = made;
+    node.always('leaseGrant', gives({ id: '5', ttlMs: 5000 }));
+    await time.until(client.lease({ ttl: '5s' }));
+    for (const each of nodes) for (const method of ['put', 'leaseRenew'] as const) each.always(method, never);
+    await time.pass(1700);
+    void client.put('a', '2').catch(() => undefined);
+    await time.pass(3200);
+    expect(count(made, 'put')).toEqual([1, 1, 0, 0, 0]);
+    expect(count(made, 'leaseRenew')).toEqual([1, 1, 0, 0, 0]);
+  });
+
+  test('is not made from savings after a late answer, until an answer comes in time', async () => {
+    const made = await warm(2);
+    const { client, nodes, time } = made;
+    const attempts = async (delayMs: number): Promise<number> => {
+      for (const node of nodes) {
+        node.asked.length = 0;
+        node.always(
+          'put',
+          delayed(time, () => delayMs),
+        );
+      }
+      await time.until(client.put('a', '2'));
+      return nodes.flatMap((node) => node.of('put')).length;
+    };
+    const counts: number[] = [];
+    for (const delayMs of [2000, 1000, 1000, 1, 1000]) counts.push(await attempts(delayMs));
+    expect(counts).toEqual([2, 1, 1, 1, 2]);
+  });
+
+  test.each(['ERR_UNAVAILABLE', 'ERR_NO_LEADER'] as const)('passes each node with %s once', async (code) => {
+    const made = await warm(4);
+    made.node.always(
+      'put',
+      delayed(made.time, () => 3000),
+    );
+    for (const node of made.nodes.slice(1)) node.always('put', fails(code));
+    expect(await made.time.until(made.client.put('a', '2'))).toMatchObject(PUT);
+    expect(puts(made)).toEqual([1, 1, 1, 1]);
+  });
+
+  test('is not passed on by an overloaded node', async () => {
+    const made = await warm();
+    made.node.always(
+      'put',
+      delayed(made.time, () => 3000),
+    );
+    made.nodes[1]!.always('put', fails('ERR_OVERLOADED'));
+    await made.time.until(made.client.put('a', '2'));
+    expect(puts(made)).toEqual([1, 1, 0]);
+  });
+
+  test('delays no retry of the first attempt, and leaves the outcome unknown', async () => {
+    const { client, node, nodes, time } = await warm();
+    node.always(
+      'put',
+      delayed(time, () => 600, fails('ERR_NO_LEADER')),
+    );
+    nodes[1]!.always('put', never);
+    nodes[2]!.always('put', fails('ERR_FORBIDDEN'));
+    const error = await failure(time.until(client.put('a', '2'), 1000));
+    expect(error).toMatchObject({ code: 'ERR_FORBIDDEN', outcome: 'unknown' });
+  });
+});
+
+describe('a read', () => {
+  const PAGE = { revision: 7, entries: [], count: 0, nextCursor: null };
+
+  /** A page whose parts arrive from `fromMs` to `toMs` after the request. */
+  function arriving(time: FakeTime, fromMs: number, toMs: number, end: Answer = gives(PAGE)): Answer {
+    return (asked) => {
+      for (let ms = fromMs; ms < toMs; ms += 100) {
+        time.after(ms, () => (asked.attempt.inflow = { arrivedAt: time.now() }));
+      }
+      return delayed(time, () => toMs, end)(asked);
+    };
+  }
+
+  test('is neither late nor timed out while its answer is arriving', async () => {
+    const { client, node, nodes, time } = await warm();
+    node.always('list', arriving(time, 10, 8000));
+    await time.until(client.list());
+    expect(nodes.map((each) => each.of('list').length)).toEqual([1, 0, 0]);
+  });
+
+  test('ends at its deadline while its answer is arriving', async () => {
+    const { client, node, time } = await warm();
+    node.always('list', arriving(time, 10, 8000));
+    expect(await failure(time.until(client.list({ timeout: '5s' }), 5001))).toMatchObject({ code: 'ERR_TIMEOUT' });
+  });
+
+  test('is late if its answer stops halfway', async () => {
+    const { client, node, nodes, time } = await warm();
+    node.always('list', arriving(time, 10, 1000, never));
+    nodes[1]!.always('list', gives(PAGE));
+    await time.until(client.list(), 1400);
+    expect(node.of('list')[0]!.attempt.signal.aborted).toBe(true);
+  });
+
+  test.each([
+    [400, 400, [false, true]],
+    [1500, 10, [true, false]],
+  ])('keeps only the answer that begins first: after %i and %i ms', async (firstMs, secondMs, aborted) => {
+    const { client, node, nodes, time } = await warm(2);
+    node.always('list', arriving(time, firstMs, 2000));
+    nodes[1]!.always('list', arriving(time, secondMs, 2000));
+    const page = client.list();
+    await time.pass(600);
+    expect(nodes.map((each) => each.of('list')[0]!.attempt.signal.aborted)).toEqual(aborted);
+    await time.until(page);
+  });
+
+  test.each([true, false])('that has lost moves the watches only of a silent node: %s', async (isSilent) => {
+    const { client, node, nodes, time } = await warm(2);
+    const stream = new FakeStream();
+    node.always('watch', gives(stream));
+    nodes[1]!.always('watch', gives(new FakeStream()));
+    const watch = client.watch({ prefix: 'a' });
+    void watch.next();
+    await time.pass(1);
+    node.always('list', never);
+    node.always('cluster', isSilent ? never : delayed(time, () => 1000, gives({})));
+    nodes[1]!.always('list', gives(PAGE));
+    await time.until(Promise.all([client.list(), client.list()]));
+    await time.pass(4000);
+    expect(node.of('cluster')).toHaveLength(1);
+    expect(stream.closed).toBe(isSilent);
     await watch.close();
   });
 });

@@ -261,6 +261,25 @@ describe('from stream to stream', () => {
     await watch.close();
   });
 
+  test('streams that end after their first message keep the back-off, and a lasting one resets it', async () => {
+    const { client, node, time } = scene();
+    node.always('watch', () => new FakeStream<RawBatch>().push(progress(4), BROKEN));
+    const watch = client.watch();
+    void watch.next();
+    await time.pass(60_000);
+    expect(node.of('watch').length).toBeLessThan(100);
+
+    const lasting = new FakeStream<RawBatch>().push(progress(4));
+    node.always('watch', gives(new FakeStream<RawBatch>()));
+    streams(node, lasting);
+    await time.pass(15_000);
+    const opened = node.of('watch').length;
+    lasting.push(BROKEN);
+    await time.pass(50);
+    expect(node.of('watch')).toHaveLength(opened + 1);
+    await watch.close();
+  });
+
   test('streams that end as soon as they begin are not opened in a circle', async () => {
     const made = scene();
     made.node.always('watch', () => new FakeStream<RawBatch>().push(null));

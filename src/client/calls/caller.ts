@@ -4,7 +4,7 @@
  */
 import { KvorumError, messageOf } from '../../errors.ts';
 import type { Outcome } from '../../errors.ts';
-import { Pace, Race, type After, type RaceTiming } from '../../base/race.ts';
+import { Pace, Race, type After, type Inflow, type RaceTiming } from '../../base/race.ts';
 import type { Attempt, ClientTransport, ClusterInfo, Once } from '../transport/api.ts';
 import { Backoff } from './backoff.ts';
 import type { BackoffOptions } from './backoff.ts';
@@ -87,6 +87,9 @@ class PendingAttempt implements Attempt {
   readonly internal: boolean;
   /** Null for a wait that is no request. */
   readonly race: { readonly isOver: boolean } | null;
+  inflow: Inflow | undefined = undefined;
+  /** Time up to which an answer that is arriving extends the limit of the attempt. */
+  deadline = 0;
   fail!: (error: Error) => void;
   /** Position among the pending attempts. */
   at = 0;
@@ -203,21 +206,31 @@ export class Caller {
             extraMs: options.extraMs,
             overdueMs: options.overdueMs,
             discard: options.discard,
-            send: (to, after) => {
+            send: (entrant) => {
               attempts++;
+              const to = entrant.rival;
               const budgetMs = Math.min(attemptMs + GRACE_MS + waitMs, deadline - this.environment.now());
+              const attempt = new PendingAttempt(
+                attemptMs,
+                key ?? numbered?.once() ?? null,
+                options.internal === true,
+                race,
+              );
+              attempt.deadline = deadline;
+              entrant.progress = attempt;
+              if (kind === 'read') entrant.cancel = () => attempt.abort(new Error('another node has answered'));
               return this.#within(
-                new PendingAttempt(attemptMs, key ?? numbered?.once() ?? null, options.internal === true, race),
+                attempt,
                 budgetMs,
                 options.signal,
                 () => noAnswer(to, budgetMs),
-                (attempt) => send(to.transport, attempt),
-                after,
+                () => send(to.transport, attempt),
+                entrant.after,
               );
             },
-            choose: (busy) => this.#chooseOther(busy, deadline, options),
+            choose: (tried) => this.#chooseOther(tried, deadline, options),
             ended: (at, error) => this.#attemptEnded(at, error, options, race.isOver),
-            overtaken: (slow) => this.endpoints.failed(slow, this.environment.now(), 0),
+            overtaken: (slow) => this.#overtaken(slow, kind),
           },
           endpoint,
         );
@@ -267,12 +280,25 @@ export class Caller {
     }
   }
 
-  /** Returns an endpoint for a further attempt of a late call, or null. */
-  #chooseOther(busy: readonly Endpoint[], deadline: number, { isFreeing = false }: RunOptions): Endpoint | null {
+  /** Returns an endpoint for the second attempt of a late call, or null. */
+  #chooseOther(tried: readonly Endpoint[], deadline: number, { isFreeing = false }: RunOptions): Endpoint | null {
     const now = this.environment.now();
     if (now >= deadline) return null;
     if (this.endpoints.size === 1) this.endpoints.lookUp(now);
-    return this.endpoints.best(now, (each) => !busy.includes(each) && (isFreeing || each.restUntil <= now));
+    return this.endpoints.best(now, (each) => !tried.includes(each) && (isFreeing || each.restUntil <= now));
+  }
+
+  /**
+   * Leaves an endpoint that has lost a race. Its streams move only if it stays silent for a whole
+   * attempt. A read that has lost is cancelled, so a small request finds that out in its place.
+   */
+  #overtaken(endpoint: Endpoint, kind: CallKind): void {
+    this.endpoints.failed(endpoint, this.environment.now(), 0);
+    if (kind !== 'read' || endpoint.streams.size === 0 || endpoint.isProbed) return;
+    endpoint.isProbed = true;
+    void this.#clusterOf(endpoint)
+      .catch((error: Error) => this.#attemptEnded(endpoint, error, {}, true))
+      .finally(() => (endpoint.isProbed = false));
   }
 
   /** Records what an attempt says about its endpoint. `isDecided`: the call has its answer. */
@@ -463,12 +489,17 @@ export class Caller {
         // If an acquisition is aborted, a node of 0.3.0 releases the lock that the winner returned.
         if (attempt.race?.isOver !== true) attempt.fail(reasonOf(signal!));
       };
+      const failUnlessArriving = (): void => {
+        const now = this.environment.now();
+        const leftMs = Math.min(attempt.deadline, (attempt.inflow?.arrivedAt ?? -Infinity) + GRACE_MS) - now;
+        if (leftMs > 0) cancel = this.environment.after(leftMs, failUnlessArriving);
+        else attempt.fail(onTimeout!());
+      };
       const onTime = (): void => {
-        const fail = (): void => attempt.fail(onTimeout!());
         // For the same reason, the deadline of a call that has its answer aborts nothing.
         const leftMs = attempt.race?.isOver === true ? this.options.attemptTimeoutMs + GRACE_MS - budgetMs : 0;
-        if (leftMs > 0) cancel = this.environment.after(leftMs, fail);
-        else fail();
+        if (leftMs > 0) cancel = this.environment.after(leftMs, failUnlessArriving);
+        else failUnlessArriving();
       };
       let cancel = onTimeout === null || budgetMs === Infinity ? null : after(Math.max(0, budgetMs), onTime);
       signal?.addEventListener('abort', onAbort, { once: true });

@@ -11,6 +11,9 @@ import { isTransient } from './retry.ts';
 /** Longest silence of a connection. Nodes send something every 10 s. */
 export const DEFAULT_IDLE_MS = 25_000;
 
+/** Time after which a stream without news counts as a success, which resets the back-off. */
+const STABLE_MS = 10_000;
+
 /** Options of the calls that follow a state, such as `election.observe`. */
 export interface ObserveOptions {
   /** Ends the iteration. */
@@ -61,6 +64,8 @@ export async function* follow<M, T>(
       transport = endpoint.transport;
       streams = endpoint.streams.add(move);
     };
+    let messages = 0;
+    let openedAt = Infinity;
     const discard = (unused: Stream<M>): void => unused.close();
     try {
       const timeoutMs = began ? Infinity : caller.options.timeoutMs;
@@ -69,11 +74,12 @@ export async function* follow<M, T>(
         return follower.open(through, attempt);
       });
       began = true;
+      openedAt = context.now();
       ended.addEventListener('abort', close, { once: true });
       for (;;) {
         const message = await stream.next();
         if (message === null || ended.aborted) break;
-        backoff.reset();
+        messages++;
         const given = await follower.take(message);
         if (given !== null) yield given;
       }
@@ -97,6 +103,8 @@ export async function* follow<M, T>(
       close();
     }
     if (over()) break;
+    // A member without a leader opens a stream too, sends its first message, and ends it soon.
+    if (messages > 1 || context.now() - openedAt >= STABLE_MS) backoff.reset();
     if (transport !== null) caller.reportBroken(transport);
     try {
       await caller.pause(backoff.next(), ended);

@@ -22,6 +22,8 @@ export interface StreamOptions {
   readonly name?: string | undefined;
   /** Default: no spans. */
   readonly tracer?: Tracer | undefined;
+  /** Clock of the client. */
+  readonly now: () => number;
 }
 
 /** Opens transports to addresses (HOST:PORT). They share a key, and a connection for each node. */
@@ -114,6 +116,7 @@ class StreamTransport extends NodeTransport<RemoteNode> {
   }
 
   protected override on<T>(attempt: Attempt, action: (node: RemoteNode) => Promise<T>): Promise<T> {
+    attempt.inflow = this.#dialer.inflowOf(this.#address);
     const traceparent = this.#traceparent;
     if (traceparent === null) return super.on(attempt, action);
     return super.on(attempt, (node) => node.inTrace(traceparent, () => action(node)));

@@ -32,6 +32,7 @@ import type {
 import type { ClusterInfo, DeleteAnswer, ListAnswer, ListOptions, PutAnswer } from '../../api/kvorum-node.ts';
 import type { MemberInfo, UpgradeAnswer } from '../../api/members.ts';
 import type { ShardMap, ShardSpaceInfo, ShardSyncAnswer, ShardUpdate } from '../../api/shards.ts';
+import type { Inflow } from '../../base/race.ts';
 import type { ByteKey, CompareOperator, Condition, KeyEntry, KvEntry } from '../../kv/types.ts';
 import type { Once } from '../../machine/types.ts';
 import type {
@@ -61,6 +62,8 @@ export interface Attempt {
   readonly signal: AbortSignal;
   /** Null: a read, or a write that takes effect each time it is sent. */
   readonly once: Once | null;
+  /** Set by a transport that can tell that the answer, or one before it, is arriving in parts. */
+  inflow?: Inflow | undefined;
 }
 
 export interface PutRequest {

@@ -21,6 +21,8 @@ export interface Endpoint extends Rival {
   isProved: boolean;
   /** A call timed out or found no leader here, and the endpoint has not answered since. */
   isSilent: boolean;
+  /** A request is pending that finds out whether the endpoint is silent. */
+  isProbed: boolean;
   /** Functions that move the open streams of the endpoint to another endpoint. */
   readonly streams: Set<() => void>;
 }
@@ -258,6 +260,7 @@ function fresh(transport: ClientTransport, isProved: boolean, rank = 0): Endpoin
     rank,
     isProved,
     isSilent: false,
+    isProbed: false,
     streams: new Set(),
     overtakenAt: Infinity,
     hasScout: false,

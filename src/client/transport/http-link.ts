@@ -3,7 +3,6 @@ import { KvorumError } from '../../errors.ts';
 import type { Attempt, Stream } from './api.ts';
 import { currentOf } from '../credential-file.ts';
 import type { ClientEnvironment } from '../environment.ts';
-import { EventStream } from './event-stream.ts';
 import { networkError, problemOfResponse } from './problem.ts';
 import type { ServerSentEvent } from './sse.ts';
 import { malformed, object } from './wire-json.ts';
@@ -29,6 +28,9 @@ export interface HttpRequest {
   /** Bytes to send. */
   readonly body?: Uint8Array | string;
 }
+
+/** A body of up to this size arrives at once: it fits the first window of TCP. */
+const SMALL_BODY_BYTES = 14_000;
 
 export class HttpLink {
   /** Without a trailing slash. */
@@ -84,7 +86,7 @@ export class HttpLink {
     const response = await this.send(request, attempt);
     let text: string;
     try {
-      text = await response.text();
+      text = await this.#textOf(response, attempt);
     } catch (error) {
       throw networkError(error, this.base, true);
     }
@@ -98,6 +100,21 @@ export class HttpLink {
     return object(value, 'the answer');
   }
 
+  /** Reads a body, and reports its progress to the attempt. */
+  async #textOf(response: Response, attempt: Attempt): Promise<string> {
+    const isSmall = Number(response.headers.get('content-length') ?? Infinity) <= SMALL_BODY_BYTES;
+    // The `fetch` of a user may have no web streams.
+    const reader = isSmall ? undefined : response.body?.getReader?.();
+    if (reader === undefined) return response.text();
+    const decoder = new TextDecoder();
+    for (let text = ''; ;) {
+      attempt.inflow = { arrivedAt: this.environment.now() };
+      const { done, value } = (await reader.read()) as { readonly done: boolean; readonly value?: Uint8Array };
+      text += decoder.decode(value, { stream: !done });
+      if (done) return text;
+    }
+  }
+
   /** Opens a stream of server-sent events. `after`: id of the last event that was read. */
   async stream<T>(
     path: string,
@@ -106,6 +123,7 @@ export class HttpLink {
     attempt: Attempt,
     parse: (event: ServerSentEvent) => T,
   ): Promise<Stream<T>> {
+    const { EventStream } = await import('./event-stream.ts');
     // The request lives as long as the stream. The attempt ends when the stream is open.
     const request = new AbortController();
     const abort = (): void => request.abort();

@@ -144,7 +144,9 @@ export abstract class NodeTransport<N extends NodeCalls = NodeCalls> implements 
   }
 
   list(request: ListRequest, attempt: Attempt): Promise<ListAnswer> {
-    return this.on(attempt, (node) => node.list({ ...request, timeoutMs: attempt.timeoutMs }));
+    // With the signal, a node does not send a large page that nobody waits for.
+    const { timeoutMs, signal } = attempt;
+    return this.on(attempt, (node) => node.list({ ...request, timeoutMs, signal }));
   }
 
   txn(request: TxnRequest, attempt: Attempt): Promise<TxnAnswer> {

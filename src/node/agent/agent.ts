@@ -219,6 +219,7 @@ export class Agent extends MemberCalls implements KvorumNode {
         hello: () => this.#hello(),
         admit: (hello, credential) => judgePeer(this.#standing, hello, credential),
         frame: (from, channel, frame, credential) => this.#frame(from, channel, frame, credential),
+        arriving: (from) => this.#upstream.arriving(from),
         peer: (event) => this.#peer(event),
         dialled: (address, id, failure) => this.#joining?.dialled(address, id, failure),
         // Agents come and go, like this one.

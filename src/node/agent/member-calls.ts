@@ -31,6 +31,7 @@ import type {
   WriteOptions,
 } from '../../api/kvorum-node.ts';
 import {
+  CANCELLABLE,
   isPlainGrant,
   REPEATABLE,
   repetitionOf,
@@ -38,7 +39,7 @@ import {
   type ForwardedOptions,
   type Repetition,
 } from './repetition.ts';
-import type { Forwarding } from './upstream.ts';
+import type { Forwarding, MemberAction } from './upstream.ts';
 
 // oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- added by the constructor
 export interface MemberCalls extends Omit<TableCalls, 'members' | 'dht'> {}
@@ -59,7 +60,7 @@ export abstract class MemberCalls {
    * Runs `action` on the member that serves this agent. Rejects at most a moment after the time
    * limit, even if no member answers; never throws.
    */
-  protected abstract askMember<T>(action: (node: RemoteNode) => Promise<T>, forwarding: Forwarding<T>): Promise<T>;
+  protected abstract askMember<T>(action: MemberAction<T>, forwarding: Forwarding<T>): Promise<T>;
 
   put(key: Key, value: Value, options?: PutOptions): Promise<PutAnswer> {
     return this.#timed(
@@ -70,7 +71,7 @@ export abstract class MemberCalls {
   }
 
   get(key: Key, options?: ReadOptions): Promise<GetAnswer> {
-    return this.#read(options, (node) => node.get(key, options), answerBytesOf);
+    return this.#read(options, REPEATABLE, (node) => node.get(key, options), answerBytesOf);
   }
 
   delete(key: Key, options?: WriteOptions): Promise<DeleteAnswer> {
@@ -78,7 +79,12 @@ export abstract class MemberCalls {
   }
 
   list(options?: ListOptions): Promise<ListAnswer> {
-    return this.#read(options, (node) => node.list(options), answerBytesOf);
+    const action: MemberAction<ListAnswer> = (node, lost) =>
+      node.list({
+        ...options,
+        signal: options?.signal === undefined ? lost : AbortSignal.any([options.signal, lost!]),
+      });
+    return this.#read(options, CANCELLABLE, action, answerBytesOf);
   }
 
   txn(request: TxnRequest, options?: MutationOptions): Promise<TxnAnswer> {
@@ -92,7 +98,7 @@ export abstract class MemberCalls {
   nestedTxn(txn: NestedTxn, options?: MutationOptions & StateOptions): Promise<NestedTxnAnswer> {
     const action = (node: RemoteNode): Promise<NestedTxnAnswer> => node.nestedTxn(txn, options);
     return isReadOnly(txn)
-      ? this.#read(options, action, answerBytesOf)
+      ? this.#read(options, REPEATABLE, action, answerBytesOf)
       : this.#timed(options, repetitionOfWrite(options), action);
   }
 
@@ -111,11 +117,12 @@ export abstract class MemberCalls {
    */
   async #read<T>(
     options: CallOptions | undefined,
-    action: (node: RemoteNode) => Promise<T>,
+    repetition: Repetition,
+    action: MemberAction<T>,
     bytesOf: (answer: T) => number,
   ): Promise<T> {
     const { budget } = this;
-    const first = await this.#timed(options, REPEATABLE, action).then((answer) => {
+    const first = await this.#timed(options, repetition, action).then((answer) => {
       const bytes = bytesOf(answer);
       return bytes <= SMALL_ANSWER_BYTES || budget.hasRoom ? { answer } : { bytes };
     });
@@ -123,7 +130,7 @@ export abstract class MemberCalls {
     await budget.room(first.bytes, { timeoutMs: checkTimeout(options?.timeoutMs), signal: options?.signal });
     const hold = budget.hold(first.bytes);
     try {
-      return await this.#timed(options, REPEATABLE, action);
+      return await this.#timed(options, repetition, action);
     } finally {
       hold.release();
     }
@@ -159,7 +166,7 @@ export abstract class MemberCalls {
   async #timed<T>(
     options: ForwardedOptions | undefined,
     repetition: Repetition | null,
-    action: (node: RemoteNode) => Promise<T>,
+    action: MemberAction<T>,
     discard?: (result: T) => void,
   ): Promise<T> {
     return await this.askMember(action, { timeoutMs: patienceMs(options), repetition, discard });

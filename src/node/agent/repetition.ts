@@ -17,9 +17,12 @@ export interface Repetition extends RaceTiming {
    * have come second, so its answer counts only if all attempts agree.
    */
   readonly hasReleased?: (answer: unknown) => boolean;
+  /** For a read with a large answer: the attempt that has lost is cancelled. */
+  readonly isCancellable?: boolean;
 }
 
 export const REPEATABLE: Repetition = {};
+export const CANCELLABLE: Repetition = { isCancellable: true };
 
 /** Reads that any member answers alike. `inspect` has others, which describe the asked member. */
 const READS: ReadonlySet<string> = new Set(['get', 'list']);

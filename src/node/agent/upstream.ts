@@ -4,12 +4,15 @@
  * lost member reject with outcome unknown; the caller decides whether to repeat them.
  */
 import { KvorumError } from '../../errors.ts';
-import { Pace, Race, type After, type Rival } from '../../base/race.ts';
+import { Pace, Race, type After, type Inflow, type Rival } from '../../base/race.ts';
 import type { NodeId } from '../../raft/types.ts';
 import type { Peer } from '../../transport/types.ts';
 import { RemoteNode } from '../remote/remote-node.ts';
 import { Requester } from '../remote/requester.ts';
 import type { Repetition } from './repetition.ts';
+
+/** Makes one attempt. `lost` aborts if another attempt wins; see `Repetition.isCancellable`. */
+export type MemberAction<T> = (node: RemoteNode, lost?: AbortSignal) => Promise<T>;
 
 export interface Forwarding<T> {
   /** Time limit that the member gets. */
@@ -58,6 +61,8 @@ interface Member extends Rival {
   readonly name: string;
   readonly requester: Requester;
   readonly node: RemoteNode;
+  /** Progress of the large frames of the member. All its answers wait behind them. */
+  readonly inflow: Inflow;
   passedOverUntilMs: number;
   answeredAtMs: number;
 }
@@ -122,14 +127,11 @@ export class Upstream {
    * If a member knows no leader, or does not even report a timeout, the next call goes to another
    * one.
    */
-  async ask<T>(
-    action: (node: RemoteNode) => Promise<T>,
-    { timeoutMs, repetition, discard }: Forwarding<T>,
-  ): Promise<T> {
+  async ask<T>(action: MemberAction<T>, { timeoutMs, repetition, discard }: Forwarding<T>): Promise<T> {
     const options = this.#options;
     const deadline = options.now() + timeoutMs;
     const hasReleased = repetition?.hasReleased;
-    const attempt =
+    const attempt: MemberAction<T> =
       hasReleased === undefined
         ? action
         : async (node: RemoteNode): Promise<T> => {
@@ -145,9 +147,14 @@ export class Upstream {
         extraMs: repetition?.extraMs,
         overdueMs: repetition?.overdueMs,
         discard,
-        send: ({ node }, after) =>
-          this.#within(node, Math.round(deadline - options.now()) + ANSWER_GRACE_MS, after, attempt, discard),
-        choose: (busy) => (options.now() < deadline ? this.#choose(busy) : null),
+        send: (entrant) => {
+          const { node } = (entrant.progress = entrant.rival);
+          const lost = repetition?.isCancellable === true ? new AbortController() : undefined;
+          if (lost !== undefined) entrant.cancel = () => lost.abort();
+          const limitMs = Math.round(deadline - options.now()) + ANSWER_GRACE_MS;
+          return this.#within(node, limitMs, entrant.after, () => attempt(node, lost?.signal), discard);
+        },
+        choose: (tried) => (options.now() < deadline ? this.#choose(tried) : null),
         ended: (member, error) => {
           if (error === null) member.answeredAtMs = options.now();
           else if (KvorumError.is(error, 'ERR_NO_LEADER')) this.#passOver(member.node);
@@ -172,11 +179,11 @@ export class Upstream {
     node: RemoteNode,
     limitMs: number,
     after: After,
-    attempt: (node: RemoteNode) => Promise<T>,
+    attempt: () => Promise<T>,
     discard: Forwarding<T>['discard'],
   ): Promise<T> {
     return new Promise((resolve, reject) => {
-      const result = attempt(node);
+      const result = attempt();
       let isOver = false;
       const cancel = after(limitMs, () => {
         isOver = true;
@@ -221,6 +228,7 @@ export class Upstream {
       name,
       requester,
       node,
+      inflow: { arrivedAt: -Infinity },
       passedOverUntilMs: -Infinity,
       answeredAtMs: -Infinity,
       overtakenAt: Infinity,
@@ -244,6 +252,12 @@ export class Upstream {
     this.#members.get(from)?.requester.frame(bytes);
   }
 
+  /** A part of a large frame has arrived. */
+  arriving(from: NodeId): void {
+    const member = this.#members.get(from);
+    if (member !== undefined) member.inflow.arrivedAt = this.#options.now();
+  }
+
   close(error: KvorumError): void {
     this.#closed = error;
     for (const { requester } of this.#members.values()) requester.close(error);
@@ -264,9 +278,9 @@ export class Upstream {
     return member;
   }
 
-  /** Returns any of the best members, except the `busy` ones. */
-  #choose(busy: readonly Member[]): Member | null {
-    const free = [...this.#members.values()].filter((member) => !busy.includes(member));
+  /** Returns any of the best members, except the `tried` ones. */
+  #choose(tried: readonly Member[]): Member | null {
+    const free = [...this.#members.values()].filter((member) => !tried.includes(member));
     // An apparently unhealthy member is better than none: gossip may be wrong, and a member that
     // knew no leader may know one now.
     const ranks = [free.filter(({ id }) => this.#isGood(id)), free.filter(({ id }) => this.#options.isWell(id))];

@@ -3,7 +3,7 @@
  * than an election takes. The member may be cut off from a majority that goes on. Its streams would
  * be silent, and a client cannot tell that from keys that do not change.
  *
- * The member still opens new watches, and ends them after at most one more election time-out. So a
+ * The member still opens new watches, and ends them each time that as long has passed again. So a
  * watch can begin, and read the history, while the whole cluster has no leader.
  */
 import type { Logger } from '../../api/kvorum-node.ts';
@@ -41,7 +41,7 @@ export class LeaderlessMonitor {
     }
     this.#leftMs = this.#leftMs === null ? LEADERLESS_ELECTIONS * electionTimeoutMs : this.#leftMs - tickMs;
     if (this.#leftMs > 0) return;
-    this.#leftMs = electionTimeoutMs;
+    this.#leftMs = LEADERLESS_ELECTIONS * electionTimeoutMs;
     const message = `the member ${name} has known no leader for ${LEADERLESS_ELECTIONS} election time-outs`;
     if (replica.leaderlessError === null) logger.info({ node: name }, `${message}; it ends the streams of clients`);
     replica.leaderlessError = new KvorumError(

@@ -6,6 +6,7 @@
 import { generateKeyPair } from '@libp2p/crypto/keys';
 import { peerIdFromPrivateKey } from '@libp2p/peer-id';
 import { ERRORS, KvorumError, type ErrorCode } from '../../errors.ts';
+import type { Inflow } from '../../base/race.ts';
 import { FEATURE_LEVEL } from '../../machine/feature-level.ts';
 import { createLibp2pTransport } from '../../transport/libp2p/libp2p-transport.ts';
 import { PROTOCOL_VERSION } from '../../transport/limits.ts';
@@ -25,6 +26,8 @@ export interface DialerOptions {
   readonly token?: string | null | (() => string | null) | undefined;
   /** Name of this client in the logs of nodes. Default `client`. */
   readonly name?: string | undefined;
+  /** Clock for `Dialer.inflowOf`. Default: `performance.now`. */
+  readonly now?: (() => number) | undefined;
 }
 
 /** A node, by its address. */
@@ -52,7 +55,8 @@ const MAX_WAITING = 10_000;
 const READ_TOKEN_EVERY_MS = 250;
 
 /** Rejects with ERR_CONFIG for an invalid secret, token or name. */
-export async function createDialer({ secret, token, name = 'client' }: DialerOptions): Promise<Dialer> {
+export async function createDialer(options: DialerOptions): Promise<Dialer> {
+  const { secret, token, name = 'client', now = () => performance.now() } = options;
   const readToken = typeof token === 'function' ? token : () => token ?? null;
   const renewed = secret === undefined ? new RenewedToken(readToken) : null;
   const credential = (): Credential =>
@@ -81,6 +85,7 @@ export async function createDialer({ secret, token, name = 'client' }: DialerOpt
       hello: () => hello,
       admit: (theirs): AdmissionResult => checkProtocol(theirs) ?? { ok: true },
       frame: (from, channel, frame) => dialer.frame(from, channel, frame),
+      arriving: (from) => dialer.arriving(from, now()),
       peer: (event) => dialer.peer(event),
       dialled: (address, id) => dialer.dialled(address, id),
     },
@@ -96,6 +101,8 @@ export class Dialer {
   /** Requesters of the linked nodes, by node id. */
   readonly #requesters = new Map<string, Requester>();
   readonly #bearsToken: boolean;
+  /** By address. */
+  readonly #inflows = new Map<string, Inflow>();
   #closed = false;
   #timer: NodeJS.Timeout | undefined;
 
@@ -136,6 +143,13 @@ export class Dialer {
     return id === null ? null : (this.transport.peer(id)?.name ?? null);
   }
 
+  /** Progress of the large frames from this address. All answers of a link wait behind them. */
+  inflowOf(address: string): Inflow {
+    let inflow = this.#inflows.get(address);
+    if (inflow === undefined) this.#inflows.set(address, (inflow = { arrivedAt: -Infinity }));
+    return inflow;
+  }
+
   /**
    * Dials the address if nobody has, and keeps the link from then on. Rejects with ERR_UNAVAILABLE
    * (outcome none) at once while dialling fails, or with the code of a refusal.
@@ -163,6 +177,7 @@ export class Dialer {
 
   /** Gives up the link to this address. */
   forget(address: string): void {
+    this.#inflows.delete(address);
     const endpoint = this.#endpoints.get(address);
     if (endpoint === undefined) return;
     this.#endpoints.delete(address);
@@ -190,6 +205,10 @@ export class Dialer {
   frame(from: string, channel: Channel, frame: Uint8Array): void {
     if (channel !== 'client') throw malformed(`channel ${channel}`);
     this.#requesters.get(from)?.frame(frame);
+  }
+
+  arriving(from: string, now: number): void {
+    for (const { address, id } of this.#endpoints.values()) if (id === from) this.inflowOf(address).arrivedAt = now;
   }
 
   dialled(address: string, id: string | null): void {

@@ -252,6 +252,10 @@ class Libp2pTransport extends BaseTransport<Link> implements LinkOwner {
     this.#links.delete(link.connection);
   }
 
+  arriving(link: Link): void {
+    this.handlers.arriving?.(link.id);
+  }
+
   frame(link: Link, channel: Channel, frame: Uint8Array): void {
     this.onFrame(link, channel, frame);
   }

@@ -31,6 +31,8 @@ export interface LinkOwner {
   /** Admission failed. Called once, before `closed`. */
   failed(link: Link, failure: Failure): void;
   frame(link: Link, channel: Channel, frame: Uint8Array): void;
+  /** A part of a frame of the channel `client` has arrived. */
+  arriving(link: Link): void;
   malformed(link: Link, reason: unknown): void;
   /** The peer closed the admitted connection and sent a reason. */
   dismissed(link: Link, code: string, message: string): void;
@@ -207,14 +209,16 @@ export class Link implements BaseLink {
   }
 
   #attach(channel: Channel, stream: Stream): void {
-    this.#read(stream, this.#owner.limits.maxFrameBytes[channel], (frame) => {
+    const emit = (frame: Uint8Array): void => {
       // A chunk may hold several frames, and the handler of an earlier one may have closed the
       // connection.
       if (this.phase === 'up') this.#owner.frame(this, channel, frame);
-    });
+    };
+    const onPart = channel === 'client' ? () => this.#owner.arriving(this) : undefined;
+    this.#read(stream, this.#owner.limits.maxFrameBytes[channel], emit, onPart);
   }
 
-  #read(stream: Stream, maxFrameBytes: number, emit: (frame: Uint8Array) => void): void {
+  #read(stream: Stream, maxFrameBytes: number, emit: (frame: Uint8Array) => void, onPart?: () => void): void {
     const reader = new FrameReader(maxFrameBytes, emit);
     const window = isMuxed(stream) ? lazyWindow(stream) : null;
     const deliver = (data: Uint8Array): void => {
@@ -223,6 +227,7 @@ export class Link implements BaseLink {
       window?.received(data.byteLength);
       try {
         reader.push(data);
+        if (reader.isInFrame) onPart?.();
       } catch (error) {
         this.#owner.malformed(this, error);
       }
