@@ -74,6 +74,8 @@ export const SERVICE_KINDS = {
   requests: ['q/', 'byShard', IN_SHARD],
   /** Rows of kit_runs that wait for the database. */
   deferredRows: ['rows/', 'byNameFromAnyCell', /^[^/]+\/([^/]+)\/\d+$/u],
+  /** Numbers of the last ends of each shard. See shard-ends.ts. */
+  ends: ['copies/ends/', 'byShard', IN_SHARD],
   schedules: ['c/', 'byName', NAME],
   /** Outbox of a service without a database. */
   outbox: ['i/', 'byEvent', NAME],
@@ -100,6 +102,8 @@ export const SERVICE_KINDS = {
   publishedWithoutDatabase: ['without-database', 'none'],
   /** Rows of the outbox that this cluster has published. */
   publishedRows: ['published/', 'none'],
+  /** Number that the database must have reached. See database-losses.ts. */
+  pulse: ['copies/pulse', 'none'],
   /** Exists if this cluster takes no work from processes that use it as their only cluster. */
   movedToCells: ['moved-to-cells', 'none'],
   /** Copies of the settings that the service reads, in each cell except the home cell. */
@@ -204,6 +208,11 @@ export class ServiceKeys extends withKinds(SERVICE_KINDS) {
   /** Leased marks of the shards whose runs were compared with their copies. See restores.ts. */
   get marks(): string {
     return `${this.leased}compared/`;
+  }
+
+  /** Prefix of `ends` and `pulse`. */
+  get copies(): string {
+    return `${this.prefix}copies/`;
   }
 
   /** Time up to which the runs of a scheduled flow were started. */

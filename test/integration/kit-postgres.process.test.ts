@@ -6,7 +6,14 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import type { Client } from '../../src/client/index.ts';
 import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
 import { describeFinishedRun } from '../../src/kit/flow/record/describe-run.ts';
-import { deleteRuns, insertRuns, refusalOf, selectRows, selectRun } from '../../src/kit/flow/record/runs-table.ts';
+import {
+  deleteRuns,
+  insertRuns,
+  refusalOf,
+  selectOldRows,
+  selectRows,
+  selectRun,
+} from '../../src/kit/flow/record/runs-table.ts';
 import type { RunRow } from '../../src/kit/flow/record/runs-table.ts';
 import { KitMetrics } from '../../src/kit/health/metrics.ts';
 import { kitTableStatements, postgres } from '../../src/kit/index.ts';
@@ -202,7 +209,11 @@ describe('PostgreSQL', needs('postgres'), () => {
       expect(await selectRun(database, 'shop', newest)).toEqual(describeFinishedRun(newest, newest.record));
       expect(await selectRows(database, 'shop', newest, 10)).toMatchObject([{ revision: 2 ** 50 }]);
     }
-    expect(await deleteRuns(database, 'shop', 1_700_000_000_006, 10)).toHaveLength(1);
+    const old = await selectOldRows(database, 'shop', 1_700_000_000_006, 10);
+    await deleteRuns(database, 'shop', old, old);
+    const tombstone = { revision: 2 ** 50, description: { state: 'finished', input: null, result: null, steps: [] } };
+    expect(await selectRows(database, 'shop', row('a\0b', 5), 10)).toMatchObject([tombstone]);
+    expect(await selectRun(database, 'shop', row('a\0b', 5))).toBeNull();
     expect((await database.query(`select id from kit_runs where service = 'shop'`)).rows).toEqual([{ id: '1' }]);
   });
 

@@ -125,6 +125,8 @@ test.each([false, true])('a run of 20 steps takes 22 commits of small puts (data
   const [start, timer, begin, ...others] = puts.filter((each) => !stamps.includes(each));
   expect(begin!.bytes).toBeLessThan(200);
   puts = [start!, timer!, ...others];
+  // The number of the last end is part of the last commit.
+  if (hasDatabase) expect(puts.pop()!.key).toMatch(/\/copies\/ends\/\d+\/0$/u);
   // The run and its timer, all steps except the last, and the record.
   expect(puts.map(({ key }) => key.split('/')[3]).join('')).toBe(`fw${'f'.repeat(19)}d`);
   expect(puts.at(-1)!.bytes).toBeLessThan(500);

@@ -108,7 +108,7 @@ export class Flows implements ServicePart {
     this.#stalls = new StallWatch(context.environment);
     this.#kept = new KeptAttempts(context.environment);
     this.#overruns = new Overruns(context.environment);
-    registerRunGauges(context, this.#flows, () => this.#shards.values(), history?.copies);
+    registerRunGauges(context, this.#flows, () => this.#shards.values(), history ?? undefined);
   }
 
   declare<Input, Output>(

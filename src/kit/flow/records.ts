@@ -221,6 +221,17 @@ export interface FinishedRun extends StoredValue {
    * end that is stored before the last commit: another owner reports all other messages.
    */
   readonly messageIds?: readonly string[];
+  /** Only in the cluster, and only if the service has stored a row of kit_runs for this end. */
+  readonly row?: RowFacts;
+}
+
+/** Lets a database that has lost the end of a run get it again: see copy-again.ts. */
+export interface RowFacts {
+  readonly revision: number;
+  /** Absent if it equals `FinishedRun.run`. */
+  readonly origin?: string;
+  /** Ids of the last messages of the run. */
+  readonly taken?: readonly string[];
 }
 
 /**

@@ -8,6 +8,7 @@ import { SHARDS, sortable } from '../keys.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import type { Restores } from './copies/restores.ts';
+import { ShardEnds } from './copies/shard-ends.ts';
 import { FutureTimers } from './future-timers.ts';
 import type { JournalMemory } from './journal-memory.ts';
 import type { Deliveries } from './run/waits/deliveries.ts';
@@ -99,6 +100,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   readonly kept: KeptAttempts;
   readonly overruns: Overruns;
   readonly repairs: RepairInbox;
+  readonly ends: ShardEnds;
   deliveredUntil = -Infinity;
   scans = 0;
   readonly #options: ShardRunsOptions;
@@ -145,6 +147,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     this.shard = options.shard;
     this.transaction = options.transaction;
     this.history = options.history;
+    this.ends = new ShardEnds(this.context, this.shard.number);
     this.version = options.version;
     this.failingSteps = options.failingSteps;
     this.stalls = options.stalls;

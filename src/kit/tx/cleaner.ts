@@ -11,7 +11,7 @@ import { deletePublished, noteDeletion } from './outbox.ts';
 const DAY_MS = 86_400_000;
 /** Default of `ServiceOptions.outboxRetention`. */
 export const OUTBOX_RETENTION_MS = 2 * DAY_MS;
-/** Time within which a repeated transaction gets the stored result. */
+/** Time within which a repeated transaction gets the stored result, and a repeated run its end. */
 export const DONE_RETENTION_MS = 30 * DAY_MS;
 /** Interval at which old rows are deleted. */
 export const CLEANING_MS = 60_000;

@@ -5,7 +5,7 @@ import { put } from '../../../src/client/index.ts';
 import type { Entry } from '../../../src/client/index.ts';
 import { repairRun } from '../../../src/kit/flow/repair/repair-calls.ts';
 import { service } from '../../../src/kit/index.ts';
-import type { Database, Flow, RunDescription, Service, StepAttempt } from '../../../src/kit/index.ts';
+import type { Database, Flow, RunDescription, Service, ServiceOptions, StepAttempt } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster, SimProcess } from '../../../src/testing/index.ts';
 import { kitEnvironment } from '../sim.ts';
@@ -29,6 +29,7 @@ export class LedgerWorld {
   readonly #ledger = new Map<string, string>();
   readonly #db: ReturnType<SimCluster['database']>;
   #app: SimProcess<Parts> | null = null;
+  #link = { delayMs: 0 };
 
   private constructor(cluster: SimCluster) {
     this.cluster = cluster;
@@ -59,11 +60,12 @@ export class LedgerWorld {
     return new Promise((resolve) => void this.cluster.time.schedule(ms, resolve));
   }
 
-  async up(code: Code): Promise<void> {
+  async up(code: Code, options: Pick<ServiceOptions, 'keepRuns'> = {}): Promise<void> {
+    const link = (this.#link = { delayMs: 0 });
     this.#app = await this.cluster.startProcess(
       async (given) => {
         const onError = (error: unknown): void => void this.reports.push(String(error));
-        const orders = service('orders', { ...given, db: this.#intercepted(given.db!), onError });
+        const orders = service('orders', { ...given, ...options, db: this.#intercepted(given.db!, link), onError });
         const flow = code(orders);
         await orders.start();
         return { orders, flow };
@@ -81,6 +83,25 @@ export class LedgerWorld {
 
   crash(): void {
     this.#app!.crash();
+  }
+
+  /** The newest instance loses the cluster, and its statements take this time from now on. */
+  cutOff(delayMs: number): void {
+    this.#app!.disconnect();
+    this.#link.delayMs = delayMs;
+  }
+
+  rows(table: string): readonly Record<string, unknown>[] {
+    return this.#db.prepare(`select * from ${table}`).all();
+  }
+
+  /** Returns the function that takes the tables back to their present rows. */
+  backUp(tables: readonly string[] = ['kit_journals', 'kit_runs', 'kit_done']): () => void {
+    for (const table of tables) this.#db.exec(`create temp table old_${table} as select * from ${table}`);
+    return () => {
+      for (const table of tables)
+        this.#db.exec(`delete from ${table}; insert into ${table} select * from old_${table}`);
+    };
   }
 
   call<T>(work: (parts: Parts) => Promise<T>): Promise<T> {
@@ -128,14 +149,17 @@ export class LedgerWorld {
     }
   }
 
-  #intercepted(real: Database): Database {
+  #intercepted(real: Database, link: { readonly delayMs: number }): Database {
     return new Proxy(real, {
       get: (_, name) => {
         const value: unknown = Reflect.get(real, name);
         if (name === 'isUnavailable') return (error: unknown) => error === this.outage || real.isUnavailable(error);
         if (typeof value !== 'function') return value;
         const isCall = name === 'query' || name === 'transaction' || name === 'claim';
-        return (...args: unknown[]): unknown => (isCall && this.intercept(args[0], args[1])) || value.apply(real, args);
+        const call = (...args: unknown[]): unknown =>
+          (isCall && this.intercept(args[0], args[1])) || value.apply(real, args);
+        return (...args: unknown[]): unknown =>
+          isCall && link.delayMs > 0 ? this.delay(link.delayMs).then(() => call(...args)) : call(...args);
       },
     });
   }

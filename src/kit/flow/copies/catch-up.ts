@@ -26,10 +26,13 @@ export async function catchUp(
   if (copies.length > 0 && isAhead(copies[0]!, stamp, entries.size) && (await putBack(owner, history, copies)))
     return false;
   const own = copies.find(({ copy }) => copy === stamp?.copy);
-  const isCurrent = !needsNewCopy && own?.number === stamp!.number && own.entries === entries.size;
+  // The last owner may still add the result of a step to its copy: see
+  // `JournalWrite.mayCopyBeside`.
+  const isCurrent =
+    !needsNewCopy && !journal.hasNamedStep && own?.number === stamp!.number && own.entries === entries.size;
   if (!isCurrent) {
     // A new copy, since a late statement of the last owner must not get into it.
-    const stamping = journal.restamp(owner.context.environment.wallNow(), journal.record);
+    const stamping = journal.restamp(owner.ends.now(), journal.record);
     await write(owner, [stamping]);
   }
   const known = new Set([...copies, ...(stamp === null ? [] : [stamp])].map(({ copy }) => copy));

@@ -1,20 +1,22 @@
 /**
  * Table kit_journals: the copies of the journals of open runs, a row for each key. A row has the
  * number of the stamp under which it was written, so late and repeated statements change nothing.
+ *
+ * A commit is added only to a copy that has the commit before it. So a database that loses its last
+ * commits has an older state of a journal, and never one with a hole.
  */
 import type { Database, Sql } from '../../database/types.ts';
 import { shardOf } from '../../keys.ts';
 import { takenKey } from '../../tx/done.ts';
 import type { RunName } from '../record/describe-run.ts';
-import type { Stamp } from './stamp.ts';
-
-/** Key below that of the run → value. */
-export type Parts = ReadonlyMap<string, string>;
+import { executeForRows } from '../record/row-statements.ts';
+import type { Row, RowStatement } from '../record/row-statements.ts';
+import type { CopiedCommit, Parts, Stamp } from './stamp.ts';
 
 /** Changes to the copies of one id. */
 export interface CopyChange extends RunName {
   /** Null if the change writes no row. */
-  readonly written: { readonly stamp: Stamp; readonly parts: Parts } | null;
+  readonly written: CopiedCommit | null;
   /** Copies to delete. */
   readonly dropped: readonly string[];
   /** Ids of messages that no later round or run may get again. */
@@ -26,32 +28,25 @@ export interface StoredCopy extends RunName, Stamp {
   readonly entries: number;
 }
 
-type Row = readonly (string | number)[];
-
-/** One of the changes of a commit. `columns`: types of PostgreSQL. */
-interface Statement {
-  readonly columns: readonly string[];
-  /** `rows` is a query with the columns c1, c2 and so on. `$1` is the service. */
-  readonly text: (rows: string) => string;
-}
-
-const WRITE: Statement = {
-  columns: ['int', 'text', 'text', 'text', 'text', 'bigint', 'text'],
+const WRITE: RowStatement = {
+  columns: ['int', 'text', 'text', 'text', 'text', 'bigint', 'text', 'text', 'bigint'],
   text: (rows) => `insert into kit_journals (service, shard, flow, id, copy, part, number, value)
-  select $1, c1, c2, c3, c4, c5, c6, c7 from ${rows} where true on conflict (service, shard, flow, id, copy, part)
-  do update set number = excluded.number, value = excluded.value where kit_journals.number < excluded.number`,
+  select $1, c1, c2, c3, c4, c5, c6, c7 from ${rows} where c9 = 0 or c9 <= (select number from kit_journals
+    where service = $1 and shard = c1 and flow = c2 and id = c3 and copy = c4 and part = c8)
+  on conflict (service, shard, flow, id, copy, part)
+  do update set number = excluded.number, value = excluded.value where kit_journals.number <= excluded.number`,
 };
-const DROP: Statement = {
+const DROP: RowStatement = {
   columns: ['int', 'text', 'text', 'text'],
   text: (rows) =>
     `delete from kit_journals where service = $1 and (shard, flow, id, copy) in (select c1, c2, c3, c4 from ${rows})`,
 };
-const MARK: Statement = {
+const MARK: RowStatement = {
   columns: ['text', 'bigint'],
   text: (rows) =>
     `insert into kit_done (service, key, at) select $1, c1, c2 from ${rows} where true on conflict do nothing`,
 };
-const DROP_ENDED: Statement = {
+const DROP_ENDED: RowStatement = {
   columns: ['int', 'text', 'text', 'bigint'],
   text: (rows) => `delete from kit_journals where service = $1 and (shard, flow, id, copy) in (
   select shard, flow, id, copy from ${rows} cross join kit_journals
@@ -59,62 +54,42 @@ const DROP_ENDED: Statement = {
   group by shard, flow, id, copy having max(number) <= max(c4))`,
 };
 
-/** Makes the changes in one commit. `at`: time of the marks of taken messages. */
+/**
+ * Makes the changes in one commit, which waits for the disk. `at`: time of the marks of taken
+ * messages. Resolves with false if a row was left out.
+ */
 export async function changeCopies(
   database: Database,
   sql: Sql,
   service: string,
   changes: readonly CopyChange[],
   at: number,
-): Promise<void> {
+): Promise<boolean> {
   const [writes, drops, marks]: [Row[], Row[], Row[]] = [[], [], []];
   for (const change of changes) {
     const { written, dropped, taken } = change;
     const key = keyOf(change);
+    const after = [written?.after?.part ?? '', written?.after?.number ?? 0];
     for (const [part, value] of written?.parts ?? [])
-      writes.push([...key, written!.stamp.copy, part, written!.stamp.number, value]);
+      writes.push([...key, written!.stamp.copy, part, written!.stamp.number, value, ...after]);
     for (const copy of dropped) drops.push([...key, copy]);
     for (const id of taken) marks.push([takenKey(service, change, id).key, at]);
   }
-  await execute(database, sql, service, [
+  const count = await executeForRows(database, sql, service, [
     [WRITE, writes],
     [DROP, drops],
     [MARK, marks],
   ]);
+  return count === writes.length;
 }
 
-/** Deletes the copies that these runs have left, for example at an instance of an older version. */
+/** Deletes the copies that these runs have left. `number`: at least that of their last stamps. */
 export async function dropEnded(
   database: Database,
   service: string,
-  runs: readonly (RunName & { readonly endedAt: number })[],
+  runs: readonly (RunName & { readonly number: number })[],
 ): Promise<void> {
-  await execute(database, database, service, [[DROP_ENDED, runs.map((run) => [...keyOf(run), run.endedAt])]]);
-}
-
-async function execute(
-  database: Database,
-  sql: Sql,
-  service: string,
-  all: readonly (readonly [Statement, readonly Row[]])[],
-): Promise<void> {
-  const statements = all.filter(([, rows]) => rows.length > 0);
-  if (statements.length === 0) return;
-  if (database.dialect === 'sqlite') {
-    return await database.transaction(async (tx) => {
-      for (const [{ columns, text }, rows] of statements) {
-        const one = text(`(select ${columns.map((_, i) => `$${i + 2} as c${i + 1}`).join(', ')})`);
-        for (const row of rows) await tx.query(one, [service, ...row]);
-      }
-    });
-  }
-  const values: unknown[] = [service];
-  const texts = statements.map(([{ columns, text }, rows], index) => {
-    const arrays = columns.map((type, i) => `$${values.push(rows.map((row) => row[i]))}::${type}[]`);
-    return `s${index} as (${text(`unnest(${arrays.join(', ')}) as r (${columns.map((_, i) => `c${i + 1}`).join(', ')})`)})`;
-  });
-  // A copy must outlast the cluster, not a crash of the database in the same second.
-  await sql.query(`with ${texts.join(', ')} select set_config('synchronous_commit', 'off', true)`, values);
+  await executeForRows(database, database, service, [[DROP_ENDED, runs.map((run) => [...keyOf(run), run.number])]]);
 }
 
 export async function hasCopies(sql: Sql, service: string): Promise<boolean> {

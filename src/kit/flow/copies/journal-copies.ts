@@ -1,6 +1,7 @@
 /**
- * JournalCopies keeps a copy of each begun journal in the database. An owner commits to the
- * cluster, copies, and only then acts. So the copies know each decision that has had an effect.
+ * JournalCopies keeps a copy of each begun journal in the database. An owner acts only
+ * when the cluster and the database have its commit. So the copies know each decision that has had
+ * an effect.
  *
  * Invariant: a copy is a state that its journal has had. One statement is under way at a time, and
  * if it fails, its runs are copied whole from the cluster. No run waits for a copy meanwhile.
@@ -15,19 +16,18 @@ import { joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';
 import { refusalOf, withLockTimeout } from '../record/runs-table.ts';
-import { readAll } from '../run/journal.ts';
 import { storedMessage } from '../stored-error.ts';
 import { changeCopies } from './copies-table.ts';
-import type { CopyChange, Parts } from './copies-table.ts';
-import { isCopied, parseStamp, STAMP_PART } from './stamp.ts';
-import type { Stamp } from './stamp.ts';
+import type { CopyChange } from './copies-table.ts';
+import type { CopiedCommit, Parts, Stamp } from './stamp.ts';
+import { readWhole } from './whole-copy.ts';
 
 export interface CopyRequest {
   /**
    * The commit to copy. Without `parts`, the whole journal is read from the cluster, and nothing
    * changes if a restore has taken the commit meanwhile.
    */
-  readonly commit?: { readonly stamp: Stamp; readonly parts?: Parts };
+  readonly commit?: CopiedCommit | { readonly stamp: Stamp; readonly parts?: undefined };
   /** See `CopyChange`. */
   readonly dropped?: readonly string[];
   readonly taken?: readonly string[];
@@ -36,11 +36,15 @@ export interface CopyRequest {
 /** Changes to the copies of one id that the database does not have yet. */
 interface Lack extends RunName {
   /** Null if there is nothing to write. `parts` is null for the whole journal. */
-  commit: { readonly stamp: Stamp; readonly parts: Parts | null } | null;
+  commit: (Omit<CopiedCommit, 'parts'> & { readonly parts: Parts | null }) | null;
   readonly dropped: Set<string>;
   readonly taken: Set<string>;
-  readonly copied: PromiseWithResolvers<void>;
+  /** See `change`. */
+  readonly copied: PromiseWithResolvers<boolean>;
 }
+
+/** `gap`: a copy lacks the commit before the new one, so the database has lost it. */
+type Outcome = 'written' | 'gap' | 'refused row';
 
 /** Runs of one statement, and the size of its values in characters. One run may exceed that. */
 const MAX_RUNS = 500;
@@ -64,6 +68,7 @@ export class JournalCopies {
   readonly #database: Database;
   readonly #stop: AbortSignal;
   readonly #report: (kind: string, error: unknown, key?: string) => void;
+  readonly #onCopied: () => void;
   /** By flow and id, the oldest first. */
   readonly #lacks = new Map<string, Lack>();
   /** Lacks of the statement that is under way. */
@@ -81,7 +86,9 @@ export class JournalCopies {
     database: Database,
     stop: AbortSignal,
     report: (kind: string, error: unknown, key?: string) => void,
+    onCopied: () => void,
   ) {
+    this.#onCopied = onCopied;
     this.#context = context;
     this.#database = database;
     this.#stop = stop;
@@ -97,21 +104,25 @@ export class JournalCopies {
   }
 
   /** Resolves when no run waits for one of the present changes. Null if none does. */
-  get pending(): Promise<void> | null {
+  get pending(): Promise<unknown> | null {
     if (this.#isBehind) return null;
     return ([...this.#lacks.values()].at(-1) ?? this.#sent[0])?.copied.promise ?? null;
   }
 
-  /** Resolves when the database has the change, or is too late for it. Never rejects. */
-  change(name: RunName, { commit, dropped = [], taken = [] }: CopyRequest): Promise<void> {
+  /**
+   * Resolves when the database has the change, or is too late for it: with true if it has got the
+   * given parts, and not the journal as the cluster had it. Never rejects.
+   */
+  change(name: RunName, { commit, dropped = [], taken = [] }: CopyRequest): Promise<boolean> {
     const key = keyOf(name);
     const lack = this.#lacks.get(key) ?? newLack(name);
     const before = lack.commit;
     if (commit !== undefined) {
-      const { stamp, parts = null } = commit;
-      const earlier = before?.stamp.copy === stamp.copy ? before.parts : undefined;
-      const isWhole = this.#refused.delete(key) || this.#isBehind || earlier === null || parts === null;
-      lack.commit = { stamp, parts: isWhole ? null : earlier === undefined ? parts : new Map([...earlier, ...parts]) };
+      const { stamp, parts } = commit;
+      const earlier = before?.stamp.copy === stamp.copy ? before : null;
+      const isWhole = this.#refused.delete(key) || this.#isBehind || earlier?.parts === null;
+      if (isWhole || parts === undefined) lack.commit = { stamp, parts: null };
+      else lack.commit = earlier ? { ...earlier, stamp, parts: new Map([...earlier.parts, ...parts]) } : commit;
     } else if (dropped.length > 0) {
       this.#refused.delete(key);
       if (before !== null && dropped.includes(before.stamp.copy)) lack.commit = null;
@@ -122,10 +133,10 @@ export class JournalCopies {
     if (hasRoom) for (const id of taken) lack.taken.add(id);
     if (lack.commit === null && lack.dropped.size + lack.taken.size === 0) {
       this.#lacks.delete(key);
-      lack.copied.resolve();
+      lack.copied.resolve(false);
     } else this.#lacks.set(key, lack);
     if (!this.#isWriting) void this.#writeUntilDone();
-    return this.#isBehind ? Promise.resolve() : lack.copied.promise;
+    return this.#isBehind ? Promise.resolve(false) : lack.copied.promise;
   }
 
   /** Reports that the service cannot use the table. */
@@ -144,26 +155,41 @@ export class JournalCopies {
     await new Promise<void>((resolve) => process.nextTick(resolve));
     while (this.#lacks.size > 0 && !this.#stop.aborted) {
       const sent = (this.#sent = this.#take());
-      let isWritten = false;
+      let outcome = null as Outcome | null;
       const cancel = environment.after(WAIT_MS, () => this.#fallBehind());
       const writing = this.#write(sent).then(
-        () => (isWritten = true),
+        (each) => (outcome = each),
         (error: unknown) => this.#failed(error),
       );
       await within(environment, TIMEOUT_MS, writing);
       cancel();
       this.#sent = [];
-      for (const { copied } of sent) copied.resolve();
-      if (isWritten) {
+      if (outcome !== null) {
         this.#isBehind = this.#isTableRefused = false;
+        for (const lack of sent) this.#settle(lack, outcome);
+        this.#onCopied();
         backoff.reset();
         continue;
       }
+      for (const { copied } of sent) copied.resolve(false);
       this.#keep(sent);
       await pause(environment, this.#isTableRefused ? REFUSED_MS : backoff.next(), this.#stop);
     }
     if (this.#stop.aborted) this.#fallBehind();
     this.#isWriting = false;
+  }
+
+  #settle(lack: Lack, outcome: Outcome): void {
+    const { commit, copied } = lack;
+    const hasParts = commit !== null && commit.parts !== null;
+    if (outcome === 'written' || !hasParts) return copied.resolve(hasParts);
+    if (outcome === 'refused row') return copied.resolve(false);
+    // A later change of the run may have replaced or deleted the copy.
+    const next = this.#lacks.get(keyOf(lack));
+    if (next?.dropped.has(commit.stamp.copy) === true) return copied.resolve(false);
+    void this.change(lack, { commit: { stamp: next?.commit?.stamp ?? commit.stamp } }).then(() =>
+      copied.resolve(false),
+    );
   }
 
   #take(): readonly Lack[] {
@@ -179,7 +205,7 @@ export class JournalCopies {
     return taken;
   }
 
-  async #write(lacks: readonly Lack[]): Promise<void> {
+  async #write(lacks: readonly Lack[]): Promise<Outcome> {
     const wholes = lacks.filter(({ commit }) => commit?.parts === null);
     const read = wholes.length === 0 ? [] : await inParallel(wholes, (lack) => this.#read(lack));
     const changes = lacks.flatMap((lack): CopyChange | [] => {
@@ -190,7 +216,7 @@ export class JournalCopies {
       if (written !== null && dropped.has(written.stamp.copy)) return { flow, id, written, dropped: [], taken: [] };
       return { flow, id, written, dropped: [...dropped], taken: [...taken] };
     });
-    await this.#store(changes);
+    return await this.#store(changes);
   }
 
   /**
@@ -199,34 +225,32 @@ export class JournalCopies {
    */
   async #read({ flow, id, commit }: Lack): Promise<CopyChange['written'] | 'lost'> {
     const { client, keys } = this.#context;
-    const prefix = keys.run(flow, id);
-    const { entries } = await readAll(client, { prefix });
-    const all = entries.map(({ key, value }) => [key.slice(prefix.length), value] as const);
-    const text = all.find(([part]) => part === STAMP_PART)?.[1];
+    const whole = await readWhole(this.#context, { flow, id });
     // A restore deletes all results.
-    if (text === undefined) return (await client.get(keys.finished(flow, id))) === null ? 'lost' : null;
-    const stamp = parseStamp(text);
-    if (stamp.number < commit!.stamp.number) return 'lost';
-    return { stamp, parts: new Map(all.filter(([part]) => isCopied(part))) };
+    if (whole === null) return (await client.get(keys.finished(flow, id))) === null ? 'lost' : null;
+    return whole.stamp.number < commit!.stamp.number ? 'lost' : whole;
   }
 
-  async #store(changes: readonly CopyChange[]): Promise<void> {
+  async #store(changes: readonly CopyChange[]): Promise<Outcome> {
     const { environment, service } = this.#context;
-    const store = (sql: Sql): Promise<void> =>
+    const store = (sql: Sql): Promise<boolean> =>
       changeCopies(this.#database, sql, service, changes, Math.floor(environment.wallNow()));
     try {
-      await withLockTimeout(this.#database, this.#isBehind ? LOCK_TIMEOUT_MS : undefined, store);
+      const isWhole = await withLockTimeout(this.#database, this.#isBehind ? LOCK_TIMEOUT_MS : undefined, store);
+      return isWhole ? 'written' : 'gap';
     } catch (error) {
       if (refusalOf(error) !== 'row') throw error;
       if (changes.length > 1) {
-        for (const change of changes) await this.#store([change]);
-        return;
+        const outcomes: Outcome[] = [];
+        for (const change of changes) outcomes.push(await this.#store([change]));
+        return outcomes.includes('gap') ? 'gap' : 'refused row';
       }
       const key = keyOf(changes[0]!);
       const next = this.#lacks.get(key);
       if (next === undefined) this.#refused.add(key);
       else next.commit &&= { ...next.commit, parts: null };
       this.#report('row', error, changes[0]!.id);
+      return 'refused row';
     }
   }
 
@@ -256,10 +280,10 @@ export class JournalCopies {
   /** Lets all runs go on, and forgets their values. */
   #fallBehind(): void {
     this.#isBehind = true;
-    for (const { copied } of this.#sent) copied.resolve();
+    for (const { copied } of this.#sent) copied.resolve(false);
     for (const lack of this.#lacks.values()) {
       lack.commit &&= { ...lack.commit, parts: null };
-      lack.copied.resolve();
+      lack.copied.resolve(false);
     }
   }
 }

@@ -1,6 +1,7 @@
 /**
  * Puts the copies that are ahead of the cluster back into it. A run then continues as after a
- * crash. A copy may be stale, since older versions copy nothing, and an end may miss the database.
+ * crash. A run that the cluster lacks comes back only if the cluster cannot know it: see
+ * shard-ends.ts. Its end in the database keeps it out.
  */
 import { del, delPrefix, put } from '../../../client/index.ts';
 import type { Entry, Operation } from '../../../client/index.ts';
@@ -16,10 +17,12 @@ import { decisionsKey, Journal, readAll } from '../run/journal.ts';
 import type { RunOwner } from '../run/run-types.ts';
 import { messageKey } from '../run/waits/early-messages.ts';
 import { selectCopies, selectParts } from './copies-table.ts';
-import type { Parts, StoredCopy } from './copies-table.ts';
+import type { StoredCopy } from './copies-table.ts';
+import { copiesByRun, listRuns } from './shard-list.ts';
 import { isAhead, parseStamp, STAMP_PART, stampText } from './stamp.ts';
+import type { Parts } from './stamp.ts';
 
-export type CopyOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'write' | 'distrust'>;
+export type CopyOwner = Pick<RunOwner, 'context' | 'shard' | 'stopping' | 'write' | 'distrust' | 'ends'>;
 
 /** Operations of one commit, and the size of its values in characters. */
 const MAX_OPERATIONS = 100;
@@ -30,12 +33,8 @@ export async function putBackShard(owner: CopyOwner, history: RunHistory): Promi
   const { context, shard, stopping } = owner;
   const { client, keys, service } = context;
   const all = await history.read((sql) => selectCopies(sql, service, shard.number), stopping);
-  const byRun = new Map<string, StoredCopy[]>();
-  for (const stored of all) {
-    const key = keys.run(stored.flow, stored.id);
-    byRun.set(key, [...(byRun.get(key) ?? []), stored]);
-  }
-  const { stamped, entries } = await listRuns(owner);
+  const byRun = copiesByRun(keys, all);
+  const { stamped, entries } = await listRuns(context, shard.number, stopping);
   const errors = await inParallel([...byRun], async ([key, copies]) => {
     try {
       const stamp = stamped.has(key) ? await client.get(key + STAMP_PART, { signal: stopping }) : null;
@@ -56,63 +55,33 @@ export async function putBackShard(owner: CopyOwner, history: RunHistory): Promi
   );
 }
 
-/** Returns the runs of the shard that have had a copy, and the numbers of entries, by key. */
-async function listRuns({
-  context,
-  shard,
-  stopping,
-}: CopyOwner): Promise<{ stamped: ReadonlyMap<string, RunName>; entries: ReadonlyMap<string, number> }> {
-  const { client, keys } = context;
-  const prefix = `${keys.allRuns}${shard.number}/`;
-  const stamped = new Map<string, RunName>();
-  const entries = new Map<string, number>();
-  let cursor: string | null = null;
-  do {
-    const page = await client.keys({ prefix, limit: 1000, signal: stopping, ...(cursor !== null && { cursor }) });
-    for (const { key } of page.entries) {
-      const [flow = '', id = '', part] = key.slice(prefix.length).split('/');
-      const run = `${prefix}${flow}/${id}/`;
-      if (part === 's') entries.set(run, (entries.get(run) ?? 0) + 1);
-      if (part === STAMP_PART) stamped.set(run, { flow: decodeURIComponent(flow), id: decodeURIComponent(id) });
-    }
-    cursor = page.nextCursor;
-  } while (cursor !== null);
-  return { stamped, entries };
-}
-
 /**
  * `copies`: those of one id, the newest first. Resolves with true if one was put back. The run must
  * not be in the memory.
  */
 export async function putBack(owner: CopyOwner, history: RunHistory, copies: readonly StoredCopy[]): Promise<boolean> {
   const { context, stopping } = owner;
-  const { client, environment, keys, service } = context;
+  const { client, keys, service } = context;
   stopping.throwIfAborted();
   const { flow, id } = copies[0]!;
   const key = keys.run(flow, id);
   const { journal: present } = await Journal.read(client, key);
-  // A restore deletes all results, so this one is newer than each copy.
-  const hasResult = present === null && (await client.get(keys.finished(flow, id))) !== null;
   for (const stored of copies) {
     if (present !== null && !isAhead(stored, present.stamp, present.entries.size)) return false;
-    const parts = hasResult ? null : await history.read((sql) => selectParts(sql, service, stored), stopping);
+    const parts = await history.read((sql) => selectParts(sql, service, stored), stopping);
     // A late statement may have written a part of a copy that was deleted.
-    const copy = parts?.has('') === true ? Journal.ofCopy(key, parts) : null;
+    const copy = parts.has('') ? Journal.ofCopy(key, parts) : null;
     if (present !== null && hasGoneOn(present, stored, copy)) return false;
-    if (copy === null || (await history.hasEnded(stored, copy, stopping))) {
+    const isOpen = present !== null && copy !== null && originOf(present.record) === originOf(copy.record);
+    const isKnown = !isOpen && stored.number <= owner.ends.last;
+    if (copy === null || isKnown || (await history.hasEnded(stored, copy, stopping))) {
       await history.copies.change(stored, { dropped: [stored.copy] });
       // The cluster may have the run as open.
       if (present !== null) await write(owner, [wakeUp(owner, stored)]);
       continue;
     }
-    const isOpen = present !== null && originOf(present.record) === originOf(copy.record);
-    if (!isOpen && stored.number < environment.wallNow() - history.keepMs) {
-      const text = 'the cluster lacks the run, and its copy is older than keepRuns. It may have ended, so it stays out';
-      context.report(new KvorumError('ERR_NOT_FOUND', text), { part: `flow ${flow}`, key: id });
-      return false;
-    }
     owner.distrust(key);
-    const operations = await operationsOf(owner, history, { stored, parts: parts!, copy }, present);
+    const operations = await operationsOf(owner, history, { stored, parts, copy }, present);
     // No transaction may both delete and put a key.
     const puts = operations.filter(({ type }) => type === 'put');
     const deletions = operations.filter(({ type }) => type !== 'put');

@@ -41,6 +41,7 @@ export class Restores {
   readonly #recovered = new Map<CopyOwner, number>();
   #cancelRenewal: (() => void) | null = null;
   readonly #readMarks = shared(() => readMarks(this.#context));
+  readonly #readEnds = shared(() => readAll(this.#context.client, { prefix: this.#context.keys.copies }));
   /** Spares a new service the look at each shard. */
   readonly #isEmpty = shared(async () => {
     const { client, keys, service } = this.#context;
@@ -69,7 +70,8 @@ export class Restores {
         (isTransient(error) || error.code === 'ERR_SHARD_LOST') &&
         error.code !== 'ERR_TIMEOUT');
     const recovering = keepTrying(context, { part: 'copies of journals', signal: stopping, isExpected }, async () => {
-      const { marks, revision } = await this.#readMarks();
+      const [{ marks, revision }, ends] = await Promise.all([this.#readMarks(), this.#readEnds()]);
+      owner.ends.load(ends.entries);
       const [mark] = marks.filter(({ shards }) => shard.number in shards).toSorted((a, b) => b.at - a.at);
       trustedAfter = mark?.shards[shard.number] ?? ((await this.#putBack(owner)) ? 0 : revision);
       if (stopping.aborted) return true;

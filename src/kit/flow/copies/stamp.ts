@@ -14,6 +14,17 @@ export interface Stamp {
   readonly number: number;
 }
 
+/** Key below that of the run → value. */
+export type Parts = ReadonlyMap<string, string>;
+
+/** Commit of a journal, as its copy gets it. */
+export interface CopiedCommit {
+  readonly stamp: Stamp;
+  readonly parts: Parts;
+  /** A part of the commit before, and the number of its stamp. Absent if `parts` are all parts. */
+  readonly after?: { readonly part: string; readonly number: number } | undefined;
+}
+
 /** Age from which a stamp is not kept. Others take its number for the time of the last commit. */
 export const KEPT_STAMP_MS = 1000;
 
@@ -37,7 +48,16 @@ export function isAhead(copy: Stamp & { readonly entries: number }, stamp: Stamp
 /** Returns the stamp of the next commit. `first`: the record, if the commit begins a new copy. */
 export function nextStamp(last: Stamp | null, time: number, first: RunRecord | null): Stamp {
   const number = Math.max((last?.number ?? 0) + 1, Math.floor(time));
-  return { copy: first === null ? last!.copy : `${number.toString(36)}-${first.run.slice(-6)}`, number };
+  return { copy: first === null ? last!.copy : `${number.toString(36)}${suffixOf(first.run)}`, number };
+}
+
+/** `run`: see `RunRecord.run`. */
+export function isCopyOfRound(copy: string, run: string): boolean {
+  return copy.endsWith(suffixOf(run));
+}
+
+function suffixOf(run: string): string {
+  return `-${run.slice(-6)}`;
 }
 
 export function stampText({ number, copy }: Stamp): string {

@@ -41,6 +41,9 @@ function isEndOf(row: EndedRow, run: StoredRun): boolean {
 /** A paused owner may store its row when the next owner has long taken the run further. */
 function isOvertaken({ description, record: stored }: EndedRow, { record, entries }: StoredRun): boolean {
   if (record.failure !== undefined && description.error === null) return true;
+  if (stored?.results !== undefined && stored.run === record.run) {
+    return [...entries.values()].filter(({ order }) => order !== undefined).length > stored.results;
+  }
   if (description.omittedSteps > 0 || (stored !== undefined && stored.run !== record.run)) return false;
   const ended = new Set(description.steps.flatMap(({ name, state }) => (state === 'abandoned' ? [] : name)));
   return (
@@ -53,7 +56,7 @@ function finishedRunOf({ description: run, record: stored }: EndedRow, record: R
   const { result, error, input, startedAt, version, trace, repairs } = run;
   const at = run.endedAt!;
   return {
-    run: stored?.run ?? record.run,
+    run: stored?.run || record.run,
     at,
     steps: run.steps.map((step) => recordedStep(step, startedAt ?? at)),
     ...((result !== null || stored?.isResultNull === true) && { result }),

@@ -14,20 +14,22 @@ import { firstShardOf } from '../../cells/cell-place.ts';
 import { Bulkhead } from '../../calls/bulkhead.ts';
 import type { Database, Sql } from '../../database/types.ts';
 import { joined, sortable } from '../../keys.ts';
-import { CLEANING_MS, inBatches } from '../../tx/cleaner.ts';
+import { CLEANING_MS } from '../../tx/cleaner.ts';
 import type { KitContext, ServicePart, ShardWork } from '../../types.ts';
-import { dropEnded } from '../copies/copies-table.ts';
 import type { StoredCopy } from '../copies/copies-table.ts';
+import { copyAgain } from '../copies/copy-again.ts';
+import { DatabaseLosses } from '../copies/database-losses.ts';
 import { JournalCopies } from '../copies/journal-copies.ts';
 import type { FinishedRun } from '../records.ts';
 import { originOf } from '../run-id.ts';
 import { storedMessage } from '../stored-error.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import type { RunName } from './describe-run.ts';
+import { deleteOldRuns } from './old-runs.ts';
 import { recordedEnd } from './recorded-end.ts';
 import type { StoredRun } from './recorded-end.ts';
 import type { RunDescription } from './run-description.ts';
-import { deleteRuns, insertRuns, refusalOf, selectRows, selectRun, withLockTimeout } from './runs-table.ts';
+import { insertRuns, refusalOf, selectRows, selectRun, withLockTimeout } from './runs-table.ts';
 import type { EndedRow, RunRow } from './runs-table.ts';
 
 interface WaitingRow {
@@ -60,7 +62,8 @@ const REPORT_MS = 600_000;
 
 export class RunHistory implements ServicePart {
   readonly copies: JournalCopies;
-  readonly keepMs: number;
+  readonly #keepMs: number;
+  readonly #losses: DatabaseLosses;
   readonly #context: KitContext;
   readonly #database: Database;
   readonly #end = new AbortController();
@@ -86,10 +89,20 @@ export class RunHistory implements ServicePart {
   constructor(context: KitContext, database: Database, keepMs: number) {
     this.#context = context;
     this.#database = database;
-    this.keepMs = keepMs;
-    this.copies = new JournalCopies(context, database, this.#end.signal, (kind, error, key) =>
-      this.#report(`copies: ${kind}`, error, key, 'kit_journals'),
-    );
+    this.#keepMs = keepMs;
+    const report = (kind: string, error: unknown, key?: string): void =>
+      this.#report(`copies: ${kind}`, error, key, 'kit_journals');
+    this.#losses = new DatabaseLosses(context, database, {
+      stop: this.#end.signal,
+      copyAgain: (stop) => copyAgain(context, this, stop),
+      report: (error) => report('losses', error),
+    });
+    this.copies = new JournalCopies(context, database, this.#end.signal, report, () => this.#losses.copied());
+  }
+
+  /** See `JournalCopies.uncopied`. Above 0 until a loss of the database is made up for. */
+  get uncopied(): number {
+    return Math.max(this.copies.uncopied, Number(this.#losses.isCopyingAgain));
   }
 
   /**
@@ -106,6 +119,11 @@ export class RunHistory implements ServicePart {
     }
     this.#deferredLength += value.length;
     return [put(this.#deferredPrefix(row) + sortable(row.revision), value)];
+  }
+
+  /** Stores rows that the database may have lost. Rejects while it does not answer. */
+  storeAgain(rows: readonly RunRow[], stop: AbortSignal): Promise<void> {
+    return this.#limited(() => this.#insert(rows, LOCK_TIMEOUT_MS), stop);
   }
 
   /** Reports that a deferred row is lost. */
@@ -170,11 +188,17 @@ export class RunHistory implements ServicePart {
   }
 
   /** Makes a look-up for which a run waits. Few of them use a connection at the same time. */
-  async read<T>(select: (sql: Sql) => Promise<T>, stop: AbortSignal): Promise<T> {
+  read<T>(select: (sql: Sql) => Promise<T>, stop: AbortSignal): Promise<T> {
+    const call = (): Promise<T> =>
+      withLockTimeout(this.#database, this.#mayBeLocked ? LOCK_TIMEOUT_MS : undefined, select);
+    return this.#limited(call, stop);
+  }
+
+  async #limited<T>(call: () => Promise<T>, stop: AbortSignal): Promise<T> {
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     const onStop = (): void => reject(reasonOf(stop));
     stop.addEventListener('abort', onStop);
-    this.#lookUps.run(stop, () => this.#select(select)).then(resolve, reject);
+    this.#lookUps.run(stop, () => this.#select(call)).then(resolve, reject);
     try {
       return await promise;
     } finally {
@@ -182,9 +206,9 @@ export class RunHistory implements ServicePart {
     }
   }
 
-  async #select<T>(select: (sql: Sql) => Promise<T>): Promise<T> {
+  async #select<T>(call: () => Promise<T>): Promise<T> {
     const { environment } = this.#context;
-    const rows = withLockTimeout(this.#database, this.#mayBeLocked ? LOCK_TIMEOUT_MS : undefined, select);
+    const rows = call();
     let hasAnswered = false;
     const mark = (): boolean => (hasAnswered = true);
     await within(environment, LOOK_UP_TIMEOUT_MS, rows.then(mark, mark));
@@ -200,11 +224,15 @@ export class RunHistory implements ServicePart {
     return answer;
   }
 
-  /** The owner of the first shard deletes old rows, and moves deferred rows of other instances. */
+  /**
+   * The owner of the first shard deletes old rows, moves deferred rows of other instances, and
+   * stores again what the database has lost.
+   */
   acquire(shard: Shard): Promise<ShardWork> {
     if (shard.number !== firstShardOf(this.#context.cell)) return Promise.resolve({ stop: () => Promise.resolve() });
     const end = new AbortController();
     void this.#clean(end.signal);
+    void this.#losses.watch(end.signal);
     // A deletion may wait for a lock, and does no harm beside the next owner.
     return Promise.resolve({ stop: () => Promise.resolve(end.abort()) });
   }
@@ -300,20 +328,13 @@ export class RunHistory implements ServicePart {
   }
 
   async #clean(signal: AbortSignal): Promise<void> {
-    const { environment, service } = this.#context;
+    const { environment } = this.#context;
     while (!signal.aborted) {
       // An instance may have ended before it could move its rows.
       this.moveDeferred();
       await pause(environment, CLEANING_MS, signal);
-      const before = Math.floor(environment.wallNow()) - this.keepMs;
       try {
-        await inBatches(environment, signal, async (limit) => {
-          const runs = await deleteRuns(this.#database, service, before, limit);
-          await dropEnded(this.#database, service, runs).catch((error: unknown) => {
-            if (refusalOf(error) !== 'table') throw error;
-          });
-          return runs.length;
-        });
+        await deleteOldRuns(this.#context, this.#database, this.#keepMs, signal);
       } catch (error) {
         // The next insert reports a missing table. Old rows do no harm until the next attempt.
         if (refusalOf(error) !== 'table' && !this.#database.isUnavailable(error)) this.#report('deletion', error);

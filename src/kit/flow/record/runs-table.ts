@@ -1,8 +1,14 @@
-/** Table kit_runs: one row for each finished run of a service with a database. */
+/** Table kit_runs: one row for each finished run of a service, and later its tombstone. */
+import { createHash } from 'node:crypto';
+
 import type { Database, Sql } from '../../database/types.ts';
+import { sortable } from '../../keys.ts';
+import { doneKey } from '../../tx/done.ts';
 import type { FinishedRun } from '../records.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import type { RunName } from './describe-run.ts';
+import { executeForRows } from './row-statements.ts';
+import type { RowStatement } from './row-statements.ts';
 import type { RunDescription, RunState, StepDescription } from './run-description.ts';
 
 export interface RunRow extends RunName {
@@ -13,6 +19,8 @@ export interface RunRow extends RunName {
   readonly record: FinishedRun;
   /** See `originOf`. Absent in the deferred rows of older versions. */
   readonly origin?: string | undefined;
+  /** Number of the last stamp of the run. */
+  readonly stamp?: number | undefined;
 }
 
 /** Fields of a run's record that its description lacks. */
@@ -20,6 +28,11 @@ interface RecordDetails extends Pick<FinishedRun, 'run' | 'lost' | 'messageIds'>
   readonly origin?: string | undefined;
   /** The result is null, and not undefined. */
   readonly isResultNull?: true;
+  readonly stamp?: number | undefined;
+  /** See `ParentLink.run`. */
+  readonly parentRun?: string | undefined;
+  /** Only in a tombstone: the highest number of results that the last round may have had. */
+  readonly results?: number;
 }
 
 export interface EndedRow {
@@ -74,6 +87,20 @@ const ON_CONFLICT = `on conflict (${KEY.join(', ')})
   do update set ${VALUES.map((column) => `${column} = excluded.${column}`).join(', ')}
   where (kit_runs.token, kit_runs.ended_at) <= (excluded.token, excluded.ended_at)`;
 const INSERT_ONE = insertText(1);
+const SELECT = `select revision, ${VALUES.join(', ')} from kit_runs where service = $1 and flow = $2 and id = $3`;
+const NEWEST = 'order by ended_at desc, revision desc';
+const DELETE: RowStatement = {
+  columns: ['text', 'text', 'bigint'],
+  text: (rows) =>
+    `delete from kit_runs where service = $1 and (flow, id, revision) in (select c1, c2, c3 from ${rows})`,
+};
+const BURY: RowStatement = {
+  columns: ['text', 'text', 'bigint'],
+  text: (rows) =>
+    `insert into kit_done (service, key, result, at) select $1, c1, c2, c3 from ${rows} where true on conflict do nothing`,
+};
+/** Takes the place of the error in a tombstone. */
+const DELETED_ERROR = { name: 'Error', message: 'the run has failed, and its error was deleted after keepRuns' };
 
 /** Values of the fields that a row leaves out. */
 const EMPTY_STEP = {
@@ -117,24 +144,30 @@ export async function insertRuns(
   });
 }
 
-/** Returns the run of this id that has ended last. Null if there is none. */
-export async function selectRun(sql: Sql, service: string, name: RunName): Promise<RunDescription | null> {
-  return (await selectRows(sql, service, name, 1))[0]?.description ?? null;
+/** Returns the run of this id that has ended last. Null if it has no row. */
+export async function selectRun(sql: Sql, service: string, { flow, id }: RunName): Promise<RunDescription | null> {
+  const { rows } = await sql.query<StoredRow>(`${SELECT} ${NEWEST} limit 1`, [service, flow, id].map(withoutNul));
+  return rows.length === 0 ? null : endedRow({ flow, id }, rows[0]!).description;
 }
 
-/** Returns the rows of an id, the run that has ended last first. */
+/** Returns the rows and tombstones of an id, the run that has ended last first. */
 export async function selectRows(
   sql: Sql,
   service: string,
   { flow, id }: RunName,
   limit: number,
 ): Promise<readonly EndedRow[]> {
+  const range = [0, Number.MAX_SAFE_INTEGER].map((revision) => tombstoneKey(service, { flow, id }, revision));
+  // One statement, since a row may become a tombstone meanwhile.
   const { rows } = await sql.query<StoredRow>(
-    `select revision, ${VALUES.join(', ')} from kit_runs where service = $1 and flow = $2 and id = $3
-  order by ended_at desc, revision desc limit ${limit}`,
-    [service, flow, id].map(withoutNul),
+    `${SELECT}
+  union all select 0, 0, '', null, at, null, null, null, '', null, null, result from kit_done
+  where service = $1 and key between $4 and $5 ${NEWEST} limit ${limit}`,
+    [...[service, flow, id].map(withoutNul), ...range],
   );
-  return rows.map((row) => endedRow({ flow, id }, row));
+  return rows.map((row) =>
+    endedRow({ flow, id }, row.steps === '' ? { ...row, ...(JSON.parse(row.details) as Partial<StoredRow>) } : row),
+  );
 }
 
 function endedRow({ flow, id }: RunName, row: StoredRow): EndedRow {
@@ -157,20 +190,59 @@ function endedRow({ flow, id }: RunName, row: StoredRow): EndedRow {
   return { revision: Number(row.revision), description, record };
 }
 
-/** Deletes up to `limit` rows of runs that have ended before a time. */
-export async function deleteRuns(
+/** Returns up to `limit` rows of runs that have ended before a time, the oldest first. */
+export async function selectOldRows(
   sql: Sql,
   service: string,
   before: number,
   limit: number,
-): Promise<readonly (RunName & { readonly endedAt: number })[]> {
-  const { rows } = await sql.query<RunName & Pick<StoredRow, 'ended_at'>>(
-    `delete from kit_runs where (${KEY.join(', ')}) in (
-  select ${KEY.join(', ')} from kit_runs where service = $1 and ended_at < $2 order by ended_at limit $3)
-  returning flow, id, ended_at`,
-    [withoutNul(service), before, limit],
+  offset = 0,
+): Promise<readonly EndedRow[]> {
+  const { rows } = await sql.query<RunName & StoredRow>(
+    `select flow, id, revision, state, started_at, ended_at, steps, details from kit_runs
+  where service = $1 and ended_at < $2 order by ended_at limit $3 offset $4`,
+    [withoutNul(service), before, limit, offset],
   );
-  return rows.map(({ flow, id, ended_at: endedAt }) => ({ flow, id, endedAt: Number(endedAt) }));
+  return rows.map((row) => endedRow(row, row));
+}
+
+/** Deletes rows, and stores the tombstones of some of them in the same commit. */
+export async function deleteRuns(
+  database: Database,
+  service: string,
+  rows: readonly EndedRow[],
+  buried: readonly EndedRow[],
+): Promise<void> {
+  const tombstones = buried.map((row) => [
+    tombstoneKey(service, row.description, row.revision),
+    JSON.stringify(tombstoneOf(row)),
+    row.description.endedAt!,
+  ]);
+  await executeForRows(database, database, withoutNul(service), [
+    [DELETE, rows.map(({ description: { flow, id }, revision }) => [flow, id, revision])],
+    [BURY, tombstones],
+  ]);
+}
+
+/**
+ * Has a hash, since an id may be personal data. Letters and digits sort alike in all collations.
+ */
+function tombstoneKey(service: string, { flow, id }: RunName, revision: number): string {
+  const hash = createHash('sha256').update(JSON.stringify([flow, id].map(withoutNul)));
+  return doneKey(service, 'ended', `${hash.digest('hex').slice(0, 32)}x${sortable(revision)}`).key;
+}
+
+/** Keeps what recorded-end.ts needs to know the run again. */
+function tombstoneOf({ revision, description, record }: EndedRow): Partial<StoredRow> {
+  const { state, startedAt, steps, omittedSteps } = description;
+  const results = steps.filter((step) => step.state !== 'abandoned').length + omittedSteps;
+  const details: RowDetails = {
+    isInputShortened: true,
+    omittedSteps: steps.length + omittedSteps,
+    record: { run: record?.run ?? '', origin: record?.origin, results },
+  };
+  const error = state === 'finished' ? null : JSON.stringify(DELETED_ERROR);
+  return { revision, state, started_at: startedAt, error, steps: '[]', details: JSON.stringify(details) };
 }
 
 /**
@@ -200,6 +272,8 @@ function valuesOf(service: string, row: RunRow): readonly unknown[] {
   const record: RecordDetails = {
     run: row.record.run,
     origin: row.origin,
+    stamp: row.stamp,
+    parentRun: row.record.parent?.run,
     ...(lost && { lost }),
     ...(messageIds && { messageIds }),
     ...(result === null && { isResultNull: true }),

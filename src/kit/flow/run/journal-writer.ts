@@ -54,17 +54,20 @@ export class JournalWriter {
 
   async #write(before: Promise<boolean>, operations: readonly Operation[]): Promise<boolean> {
     if (!(await before)) return false;
-    const { context, history } = this.#owner;
+    const { ends, history, shard } = this.#owner;
     for (;;) {
-      const batch = this.#journal.write(history && context.environment.wallNow());
+      const batch = this.#journal.write(history && ends.now());
       const isLast = batch.isComplete && batch.operations.length + operations.length <= MAX_OPERATIONS;
       const all = isLast ? [...batch.operations, ...operations] : batch.operations;
+      const copy = (): Promise<boolean> => history!.copies.change(this.#name, { commit: batch.copied! });
+      // A step whose signal has aborted may have returned without its work.
+      const isCopied = batch.mayCopyBeside && !shard.signal.aborted && copy();
       if (all.length > 0 && !(await this.#owner.write(all, this.#isEnding))) {
         this.#onLoss();
         return false;
       }
       batch.written();
-      if (batch.copied !== null) await history?.copies.change(this.#name, { commit: batch.copied });
+      if (batch.copied !== null && !(await isCopied)) await copy();
       if (isLast) return true;
     }
   }

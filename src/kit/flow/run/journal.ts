@@ -17,7 +17,7 @@ import {
 } from '../children/child-keys.ts';
 import { readOutcomes } from '../children/child-requests.ts';
 import { isCopied, KEPT_STAMP_MS, nextStamp, parseStamp, STAMP_PART, stampText } from '../copies/stamp.ts';
-import type { Stamp } from '../copies/stamp.ts';
+import type { CopiedCommit, Stamp } from '../copies/stamp.ts';
 import type { RunRepair } from '../record/run-description.ts';
 import { bytesOf, haltOf, HELD, MAX_RUN_BYTES, parseEntry, textWithNext } from '../records.ts';
 import type {
@@ -44,7 +44,13 @@ export interface JournalWrite {
   /** False if another commit has to follow. */
   readonly isComplete: boolean;
   /** Parts of the commit that go into the copy of the journal. Null for none. */
-  readonly copied: { readonly stamp: Stamp; readonly parts: ReadonlyMap<string, string> } | null;
+  readonly copied: CopiedCommit | null;
+  /**
+   * The copy need not wait for the commit, which only adds results of steps. If the commit fails,
+   * the copy has true results on which nobody has acted. The journal is newer than its stamp
+   * already, so the next owner puts these results back, or begins another copy.
+   */
+  readonly mayCopyBeside: boolean;
   written(): void;
 }
 
@@ -85,6 +91,10 @@ export class Journal {
   needsNewCopy = false;
   /** This owner has written the stamp, so that its rows replace late ones of an earlier owner. */
   #isOwnStamp = false;
+  /** A commit has kept the present stamp. */
+  #hasKeptStamp = false;
+  /** A part that the copy has got with the last commit. */
+  #lastCopied = '';
   /** Keys below `key` of the entries that no commit has had yet. */
   readonly #added = new Set<string>();
   /** Key → value that the cluster has from others, and that the copy needs with the next commit. */
@@ -149,6 +159,7 @@ export class Journal {
     const copied = entries.filter((entry) => isCopied(entry.key.slice(key.length)));
     journal.needsNewCopy =
       stamp === undefined ? copied.length > 1 : copied.some(({ modRevision }) => modRevision > stamp.modRevision);
+    journal.#lastCopied = copied.find((entry) => entry.modRevision === stamp?.modRevision)?.key.slice(key.length) ?? '';
     return { journal, revision };
   }
 
@@ -294,6 +305,7 @@ export class Journal {
   /** Returns the operation that stamps the next commit. `first`: see `nextStamp`. */
   restamp(now: number, first: RunRecord | null): Operation {
     this.#isOwnStamp = true;
+    this.#hasKeptStamp = false;
     this.stamp = nextStamp(this.stamp, Math.max(now, this.progressAt ?? 0), first);
     return put(this.key + STAMP_PART, stampText(this.stamp));
   }
@@ -327,6 +339,11 @@ export class Journal {
       .filter(([, { error }]) => messages.has(error!.message))
       .toSorted(([, a], [, b]) => (b.order ?? 0) - (a.order ?? 0));
     return last === undefined ? null : decodeURIComponent(last[0]);
+  }
+
+  /** A result names a step that has no entry yet. */
+  get hasNamedStep(): boolean {
+    return [...this.entries.values()].some(({ next = [] }) => next.some((step) => !this.entries.has(step)));
   }
 
   /** Order of the newest result; 0 without a result. */
@@ -476,12 +493,19 @@ export class Journal {
     const deleted = puts.length === this.#unwritten.size ? [...this.#consumed].slice(0, MAX_ENTRIES) : [];
     const parts = now === null ? null : this.#copiedParts(puts);
     if (now === null) this.#uncopied.clear();
-    const isStamped = parts !== null && !this.#keepsStamp([...parts.keys()], now!);
+    const names = [...(parts?.keys() ?? [])];
+    const isStamped = parts !== null && !this.#keepsStamp(names, now!);
+    const after = this.stamp === null ? undefined : { part: this.#lastCopied, number: this.stamp.number };
+    const mayCopyBeside =
+      parts !== null && !isStamped && this.#hasKeptStamp && names.every((part) => this.#isResult(part));
+    this.#hasKeptStamp ||= parts !== null;
+    this.#lastCopied = names.at(-1) ?? this.#lastCopied;
     const stamp = isStamped ? [this.restamp(now!, this.stamp === null ? this.#record : null)] : [];
     for (const [key] of puts) this.#added.delete(key.slice(this.key.length));
     return {
       operations: [...puts.map(([key, value]) => put(key, value)), ...deleted.map((key) => del(key)), ...stamp],
-      copied: parts && { stamp: this.stamp!, parts },
+      copied: parts && { stamp: this.stamp!, parts, after },
+      mayCopyBeside,
       isComplete: puts.length === this.#unwritten.size && deleted.length === this.#consumed.size,
       written: () => {
         for (const [key, value] of puts) if (this.#unwritten.get(key) === value) this.#unwritten.delete(key);
@@ -497,6 +521,12 @@ export class Journal {
   #keepsStamp(parts: readonly string[], now: number): boolean {
     if (!this.#isOwnStamp || now - this.stamp!.number >= KEPT_STAMP_MS) return false;
     return parts.every((part) => this.#added.has(part) && this.entries.get(part.slice(2))!.next !== undefined);
+  }
+
+  /** Whether the part is a step that has succeeded. */
+  #isResult(part: string): boolean {
+    const { type, error } = this.entries.get(part.slice(2))!;
+    return (type === 'step' || type === 'tx') && error === undefined;
   }
 
   #copiedParts(puts: readonly (readonly [key: string, value: string])[]): Map<string, string> | null {

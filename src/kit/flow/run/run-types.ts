@@ -6,6 +6,7 @@ import type { Overruns } from './attempt-timeout.ts';
 import type { AttemptLimits, AttemptOptions, StepOutcome } from './attempts.ts';
 import type { Journal, Message } from './journal.ts';
 import type { ChildCall } from '../children/child-call.ts';
+import type { ShardEnds } from '../copies/shard-ends.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import type { FinishedRun, JournalEntry, WholeInput } from '../records.ts';
 import type { RepairInbox } from '../repair/repair-inbox.ts';
@@ -41,6 +42,7 @@ export interface RunOwner {
   readonly transaction: RunTransaction | null;
   /** Null without a database, or if the service keeps no runs in it. */
   readonly history: RunHistory | null;
+  readonly ends: ShardEnds;
   /** Option of `Service.start`. */
   readonly version: string | undefined;
   readonly failingSteps: FailingSteps;

@@ -1,5 +1,6 @@
 /** The last commit of a run: its result, or the record with which it continues as new. */
 import { del, put } from '../../../../client/index.ts';
+import type { Operation } from '../../../../client/index.ts';
 import { traceOf } from '../../../calls/call-context.ts';
 import { checkChildBytes } from '../../children/child-call.ts';
 import { tellParent } from '../../children/child-end.ts';
@@ -7,7 +8,7 @@ import type { EndingChild } from '../../children/child-end.ts';
 import { END_PART } from '../../children/child-keys.ts';
 import { finishedRecord } from '../../record/finished-record.ts';
 import { RUN_FORMAT, storedValue } from '../../records.ts';
-import type { FinishedRun, RunRecord, StoredValue } from '../../records.ts';
+import type { FinishedRun, RowFacts, RunRecord, StoredValue } from '../../records.ts';
 import { nextRunId, originOf, runIdAfter } from '../../run-id.ts';
 import { restoredError, storedError } from '../../stored-error.ts';
 import type { JournalWriter } from '../journal-writer.ts';
@@ -30,6 +31,8 @@ export interface EndingRun extends EndingChild {
 
 /** Number of unused steps that the record of a run names. */
 const MAX_UNUSED = 10;
+/** Number of messages that the record of a run names for the database. */
+const MAX_TAKEN = 20;
 
 /** Returns the result of the function as the record stores it, or the reason why it cannot. */
 export function outcomeOfRun(result: unknown, { parent }: RunRecord): RunOutcome {
@@ -61,7 +64,7 @@ export class RunEnd {
   }
 
   async finish(outcome: RunOutcome, recorded?: FinishedRun): Promise<void> {
-    const { context, history, shard, version } = this.#owner;
+    const { context, ends, history, shard, version } = this.#owner;
     const run = this.#run;
     const { record, key } = run.journal;
     const name = { flow: run.flow.name, id: run.id };
@@ -90,7 +93,7 @@ export class RunEnd {
         version,
       }),
     };
-    const { messageIds: _, ...finished } = decided;
+    const { messageIds = [], ...finished } = decided;
     this.#reportUnread(outcome, recorded);
     if (parent !== undefined && journal.end === null) {
       const end = [put(key + END_PART, JSON.stringify(decided)), ...this.#waits.keepDue()];
@@ -102,6 +105,7 @@ export class RunEnd {
       token: shard.token,
       record: decided,
       origin: originOf(record),
+      stamp: journal.stamp?.number,
     };
     const hasRow = recorded !== undefined && recorded !== journal.end;
     const deferredRow = history === null || hasRow ? [] : await history.store(row);
@@ -112,7 +116,15 @@ export class RunEnd {
     const deletion = await deletionOfRun(this.#owner, journal);
     if (deletion === null) return run.leave();
     const operations = [...deletion, ...this.#waits.takeLastTimers().map((timer) => del(timer))];
-    if (await this.#owner.finish(run, finished, operations, { wholeInput, deferredRow })) {
+    const facts: RowFacts = {
+      revision: row.revision,
+      ...(row.origin !== finished.run && { origin: row.origin }),
+      ...(messageIds.length > 0 && { taken: messageIds.slice(-MAX_TAKEN) }),
+    };
+    const stored = history === null || hasRow ? finished : { ...finished, row: facts };
+    const commit = (mark: readonly Operation[]): Promise<boolean> =>
+      this.#owner.finish(run, stored, [...operations, ...mark], { wholeInput, deferredRow });
+    if (await ends.end(journal.stamp, commit)) {
       this.#dropCopy(deferredRow.length > 0);
       const result = finished.isCancelled === true ? 'cancelled' : 'error' in outcome ? 'failed' : 'completed';
       context.metrics.runs.inc({ flow: name.flow, result });
@@ -144,7 +156,7 @@ export class RunEnd {
     };
     const { history } = this.#owner;
     const dropped = journal.stamp === null ? [] : [journal.stamp.copy];
-    const stamp = history === null ? [] : [journal.restamp(record.at, record)];
+    const stamp = history === null ? [] : [journal.restamp(this.#owner.ends.now(), record)];
     const operations = [...journal.restart(record), ...stamp, ...this.#waits.keepDue()];
     // Deletes the results of the steps, so it makes room like an end.
     const isWritten = await this.#owner.write(operations, () => true);

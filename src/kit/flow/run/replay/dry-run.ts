@@ -9,6 +9,7 @@ import { KitMetrics } from '../../../health/metrics.ts';
 import { ServiceKeys } from '../../../keys.ts';
 import type { KitContext, KitEnvironment } from '../../../types.ts';
 import type { ExportedRun } from '../../records.ts';
+import { ShardEnds } from '../../copies/shard-ends.ts';
 import { RepairInbox } from '../../repair/repair-inbox.ts';
 import { ResultLease } from '../../result-lease.ts';
 import type { ChildOptions, Flow, FlowFunction, Run, StepChanges } from '../../types.ts';
@@ -50,6 +51,7 @@ export class DryRuns {
       shard: { ...shard, space: service, number: 0, token: 0 } satisfies Shard,
       transaction: (work) => Promise.resolve(work(undefined as never)),
       history: null,
+      ends: new ShardEnds(context, 0),
       version: undefined,
       failingSteps: new FailingSteps(context, new Map()),
       stalls: new StallWatch(environment),

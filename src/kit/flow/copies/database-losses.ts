@@ -1,0 +1,161 @@
+/**
+ * DatabaseLosses finds out when the database has lost commits, as in a failover to an asynchronous
+ * replica. A waiting run would otherwise lack its copy for weeks.
+ *
+ * A row of kit_done has two facts. Its result names the server process that had all copies, so each
+ * failover shows, however little it has lost. Its time is a pulse: a number that an instance raises
+ * after its copies, first in the database and then in the cluster. So a backup that is restored
+ * into the same server shows too, and so does an older file of SQLite.
+ */
+import { isTransient } from '../../../client/calls/retry.ts';
+import { pause } from '../../../client/environment.ts';
+import { KvorumError } from '../../../errors.ts';
+import type { Database } from '../../database/types.ts';
+import { doneKey } from '../../tx/done.ts';
+import type { KitContext } from '../../types.ts';
+import { refusalOf } from '../record/runs-table.ts';
+import { hasCopies } from './copies-table.ts';
+
+export interface LossOptions {
+  readonly stop: AbortSignal;
+  /** Stores again what the cluster has and the database lacks. */
+  readonly copyAgain: (stop: AbortSignal) => Promise<void>;
+  readonly report: (error: unknown) => void;
+}
+
+/** Time from a copy to the next pulse. Nobody restores a backup that quickly. */
+const PULSE_MS = 1000;
+/** Time after which a statement is given up. Its connection may be dead. */
+const TIMEOUT_MS = 30_000;
+const CHECK_MS = 5000;
+/** Pause after the database has refused a table. */
+const REFUSED_MS = 60_000;
+const SERVER = { postgres: 'extract(epoch from pg_postmaster_start_time())::text', sqlite: `'sqlite'` } as const;
+
+export class DatabaseLosses {
+  /** This instance has found a loss, and has not copied everything again yet. */
+  isCopyingAgain = false;
+  readonly #context: KitContext;
+  readonly #database: Database;
+  readonly #options: LossOptions;
+  #isPulseDue = false;
+  #isPulsing = false;
+
+  constructor(context: KitContext, database: Database, options: LossOptions) {
+    this.#context = context;
+    this.#database = database;
+    this.#options = options;
+  }
+
+  /** This instance has changed copies. */
+  copied(): void {
+    this.#isPulseDue = true;
+    if (this.#isPulsing) return;
+    this.#isPulsing = true;
+    const { environment } = this.#context;
+    const pulse = async (): Promise<void> => {
+      if (this.#options.stop.aborted) return;
+      this.#isPulseDue = false;
+      await this.#pulse().catch((error: unknown) => {
+        this.#isPulseDue = true;
+        this.#failed(error, this.#options.stop);
+      });
+      this.#isPulsing = false;
+      if (this.#isPulseDue) this.copied();
+    };
+    environment.after(PULSE_MS, () => void pulse(), true);
+  }
+
+  /** Looks for losses until `stop` aborts. One instance of a cell does that. Never rejects. */
+  async watch(stop: AbortSignal): Promise<void> {
+    while (!stop.aborted) {
+      let isRefused = false;
+      try {
+        await this.#check(stop);
+      } catch (error) {
+        isRefused = refusalOf(error) === 'table';
+        this.#failed(error, stop);
+      }
+      await pause(this.#context.environment, isRefused ? REFUSED_MS : CHECK_MS, stop);
+    }
+    this.isCopyingAgain = false;
+  }
+
+  /** `$1` and `$2` are the key of the row. */
+  async #query<Row>(text: string, ...values: unknown[]): Promise<readonly Row[]> {
+    const { cell, service } = this.#context;
+    const { key } = doneKey(service, 'pulse', String(cell?.index ?? 0));
+    return (await this.#limited(this.#database.query<Row>(text, [service, key, ...values]))).rows;
+  }
+
+  async #limited<T>(answer: Promise<T>): Promise<T> {
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    const onTimeout = (): void => reject(new KvorumError('ERR_TIMEOUT', 'the database has not answered'));
+    const cancel = this.#context.environment.after(TIMEOUT_MS, onTimeout, true);
+    answer.then(resolve, reject);
+    return await promise.finally(cancel);
+  }
+
+  /** Leaves the pulse of a database that has gone back as it is, so that the check finds it. */
+  async #pulse(): Promise<void> {
+    const last = await this.#lastPulse(this.#options.stop);
+    if (last === null) return;
+    const rows = await this.#query<{ readonly at: number | string }>(
+      `update kit_done set at = case when at < $4 then $4 else at + 1 end
+  where service = $1 and key = $2 and at >= $3 returning at`,
+      last,
+      Math.floor(this.#context.environment.wallNow()),
+    );
+    if (rows.length > 0) await this.#putPulse(Number(rows[0]!.at), this.#options.stop);
+  }
+
+  async #check(stop: AbortSignal): Promise<void> {
+    const { environment, service } = this.#context;
+    // Before the row, which is never behind it.
+    const last = await this.#lastPulse(stop);
+    const [found] = await this.#query<{ server: string; result: string | null; at: number | string | null }>(
+      `select ${SERVER[this.#database.dialect]} as server, result, at
+  from (select 1) as one left join kit_done on service = $1 and key = $2`,
+    );
+    const { server, result, at } = found!;
+    const isBehind = last === null || at === null || Number(at) < last;
+    if (!isBehind && result === server) return;
+    // Rejects if the table is refused.
+    const isNew = !(await this.#limited(hasCopies(this.#database, service))) && last === null;
+    this.isCopyingAgain = !isNew;
+    if (isBehind) {
+      // Without a server in the row, the next owner copies again if this one ends before.
+      const next = Math.max(Number(at) + 1, (last ?? 0) + 1, Math.floor(environment.wallNow()));
+      await this.#query(
+        `insert into kit_done (service, key, result, at) values ($1, $2, $3, $4)
+  on conflict (service, key) do update set result = excluded.result, at = excluded.at`,
+        isNew ? server : null,
+        next,
+      );
+      await this.#putPulse(next, stop);
+    }
+    if (isNew) return;
+    await this.#options.copyAgain(stop);
+    await this.#query('update kit_done set result = $3 where service = $1 and key = $2', server);
+    this.isCopyingAgain = false;
+    this.copied();
+  }
+
+  async #lastPulse(signal: AbortSignal): Promise<number | null> {
+    const { client, keys } = this.#context;
+    const entry = await client.get(keys.pulse, { signal });
+    return entry === null ? null : Number(entry.value);
+  }
+
+  async #putPulse(pulse: number, signal: AbortSignal): Promise<void> {
+    const { client, keys } = this.#context;
+    await client.put(keys.pulse, String(pulse), { signal });
+  }
+
+  /** Other parts of the service report an outage, a full store and a missing table. */
+  #failed(error: unknown, stop: AbortSignal): void {
+    if (refusalOf(error) === 'table') this.isCopyingAgain = false;
+    else if (stop.aborted || this.#database.isUnavailable(error)) return;
+    else if (!KvorumError.is(error) || !(isTransient(error) || error.code === 'ERR_QUOTA')) this.#options.report(error);
+  }
+}

@@ -1,0 +1,60 @@
+/**
+ * Deletes the rows of kit_runs that are older than `keepRuns`, and the copies that their runs have
+ * left. A restore may repeat a run for as long as kit_done has its transactions. So a younger row
+ * leaves a tombstone there: how and when the run has ended, without its data.
+ */
+import type { Database } from '../../database/types.ts';
+import { DONE_RETENTION_MS, inBatches } from '../../tx/cleaner.ts';
+import type { KitContext } from '../../types.ts';
+import { dropEnded, selectCopies } from '../copies/copies-table.ts';
+import { isCopyOfRound } from '../copies/stamp.ts';
+import { deleteRuns, refusalOf, selectOldRows } from './runs-table.ts';
+import type { EndedRow } from './runs-table.ts';
+
+export async function deleteOldRuns(
+  { environment, service }: Pick<KitContext, 'environment' | 'service'>,
+  database: Database,
+  keepMs: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const now = Math.floor(environment.wallNow());
+  const mayRepeat = ({ description }: EndedRow): boolean => description.endedAt! >= now - DONE_RETENTION_MS;
+  /** Flow and id of a parent → names of its copies. */
+  const copiesOfParents = new Map<string, readonly string[]>();
+  /** After a restore, a parent gets the outcomes of its children from their rows. */
+  const hasOpenParent = async ({ description: { parent }, record }: EndedRow): Promise<boolean> => {
+    if (parent === undefined) return false;
+    const key = JSON.stringify([parent.flow, parent.id]);
+    if (!copiesOfParents.has(key)) {
+      const copies = await selectCopies(database, service, parent).catch(withoutTable);
+      copiesOfParents.set(
+        key,
+        copies.map(({ copy }) => copy),
+      );
+    }
+    const round = record?.parentRun;
+    return copiesOfParents.get(key)!.some((copy) => round === undefined || isCopyOfRound(copy, round));
+  };
+  let kept = 0;
+  await inBatches(environment, signal, async (limit) => {
+    const rows = await selectOldRows(database, service, now - keepMs, limit, kept);
+    const old: EndedRow[] = [];
+    for (const row of rows) if (!mayRepeat(row) || !(await hasOpenParent(row))) old.push(row);
+    kept += rows.length - old.length;
+    // First, since nothing finds these copies without their rows.
+    const ends = old.map(({ description: { flow, id, endedAt }, record }) => ({
+      flow,
+      id,
+      number: Math.max(endedAt!, record?.stamp ?? 0),
+    }));
+    await dropEnded(database, service, ends).catch(withoutTable);
+    await deleteRuns(database, service, old, old.filter(mayRepeat));
+    return rows.length;
+  });
+}
+
+/** The owners of runs report a missing kit_journals. */
+function withoutTable(error: unknown): readonly never[] {
+  if (refusalOf(error) !== 'table') throw error;
+  return [];
+}

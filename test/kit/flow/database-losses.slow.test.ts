@@ -1,0 +1,163 @@
+/** A missing row proves nothing: the database may go back, and `keepRuns` may be short. */
+import { expect, test } from 'vitest';
+
+import { ID, LedgerWorld } from './ledger-world.ts';
+import type { Code } from './ledger-world.ts';
+
+/** Pays at a bank that differs each time it is chosen, and refunds an order that is not packed. */
+function checkout(world: LedgerWorld): Code {
+  let banks = 0;
+  return (orders) =>
+    orders.flow('checkout', async (run) => {
+      await run.waitFor('ordered');
+      const bank = await run.step('choose', () => `secret ${++banks}`);
+      await run.step(`pay at ${bank}`, world.effect('paid'), { undo: world.effect('refunded') });
+      await run.waitFor('picked');
+      await run.step('pack', () => null);
+      if ((await run.waitFor('packed', { timeout: '2d' })) === null) throw new Error('not packed');
+      await run.step('ship', world.effect('shipped'));
+      return bank;
+    });
+}
+
+async function send(world: LedgerWorld, ...messages: string[]): Promise<void> {
+  for (const message of messages) {
+    await world.call(({ orders }) => orders.tx((tx) => tx.send({ name: 'checkout' }, ID, message)));
+    await world.cluster.advance('100ms');
+  }
+}
+
+async function started(keepRuns?: string) {
+  const world = await LedgerWorld.create();
+  const code = checkout(world);
+  await world.up(code, { keepRuns });
+  await world.start();
+  return { world, code, snapshot: await world.snapshot() };
+}
+
+test.each(['goes back', 'is switched off'])('an ended run stays ended if the database %s', async (fault) => {
+  const { world, code } = await started();
+  await send(world, 'ordered', 'picked');
+  const goBack = world.backUp();
+  if (fault === 'is switched off') await world.down().then(() => world.up(code, { keepRuns: 0 }));
+  await send(world, 'packed');
+  // Days without an instance end all leases, and with them the result.
+  await world.restore(await world.snapshot());
+  if (fault === 'goes back') goBack();
+  await world.cluster.skip('3d');
+  await world.up(code);
+  await world.cluster.advance('2s');
+  expect([world.effects, world.rows('kit_journals')]).toEqual([['paid', 'shipped'], []]);
+});
+
+test.each([
+  ['a waiting run', ['ordered'], false],
+  ['a waiting run whose owner has ended', ['ordered'], true],
+  ['an ended run', ['ordered', 'picked', 'packed'], false],
+])('a database that has gone back gets %s again', async (_, messages, hasEnded) => {
+  const { world, code, snapshot } = await started();
+  const goBack = world.backUp();
+  await send(world, ...messages);
+  await world.cluster.advance('1100ms');
+  const effects = world.effects;
+  if (hasEnded) await world.down();
+  goBack();
+  if (hasEnded) await world.up(code);
+  await world.cluster.advance('8s');
+  await world.restore(snapshot);
+  await world.up(code);
+  expect([world.effects, world.reports]).toEqual([effects, []]);
+  expect(effects).toContain('paid');
+});
+
+test('a run whose copy lacks a commit is copied whole before its next step', async () => {
+  const { world, code, snapshot } = await started();
+  const goBack = world.backUp();
+  await send(world, 'ordered');
+  goBack();
+  await send(world, 'picked');
+  await world.restore(snapshot);
+  await world.up(code);
+  await send(world, 'packed');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['paid', 'shipped']]);
+});
+
+test('after keepRuns, the database has the end of a run without its data, for 30 days', async () => {
+  const { world, code, snapshot } = await started('1m');
+  await send(world, 'ordered', 'picked');
+  const putCopyBack = world.backUp(['kit_journals']);
+  await send(world, 'packed');
+  // As after a crash between the end and the deletion of the copy.
+  putCopyBack();
+  await world.cluster.skip('10h');
+  await world.cluster.advance('2s');
+  expect([world.rows('kit_runs'), world.rows('kit_journals')]).toEqual([[], []]);
+  const tombstones = (): string[] =>
+    world.rows('kit_done').flatMap(({ key, result }) => (String(key).startsWith('ended:') ? String(result) : []));
+  expect(tombstones()).toEqual([expect.not.stringContaining('secret')]);
+  await world.restore(snapshot);
+  await world.up(code, { keepRuns: '1m' });
+  expect([await world.order(), world.effects]).toMatchObject([{ state: 'finished' }, ['paid', 'shipped']]);
+  await world.cluster.skip('30d');
+  await world.cluster.advance('2s');
+  expect(tombstones()).toEqual([]);
+});
+
+test('the row of a child outlasts keepRuns while its parent is open', async () => {
+  const world = await LedgerWorld.create();
+  const code: Code = (orders) => {
+    const payout = orders.flow('payout', async (run, isSlow: boolean) => {
+      await run.waitFor(isSlow ? 'approved' : 'ordered');
+      await run.step('pay', world.effect(run.id));
+      return `receipt ${run.id}`;
+    });
+    const list = [false, true].map((input, i) => ({ id: `wage ${i}`, input }));
+    return orders.flow('checkout', (run) => run.children('pay', payout, list));
+  };
+  const sendTo = (id: string, message: string): Promise<void> =>
+    world.call(({ orders }) => orders.send({ name: 'payout' }, id, message)).then(() => world.cluster.advance('1s'));
+  await world.up(code, { keepRuns: '1m' });
+  await world.start();
+  const snapshot = await world.snapshot();
+  await sendTo('wage 0', 'ordered');
+  await world.cluster.skip('10h');
+  await world.cluster.advance('2s');
+  await world.restore(snapshot);
+  await world.up(code, { keepRuns: '1m' });
+  await sendTo('wage 1', 'approved');
+  expect((await world.order()).result).toMatchObject([{ value: 'receipt wage 0' }, { value: 'receipt wage 1' }]);
+  await world.cluster.skip('1h');
+  await world.cluster.advance('2s');
+  expect(world.rows('kit_runs')).toEqual([]);
+});
+
+test.each([
+  ['before', 0],
+  ['after', 20_000],
+])('the copy of a failed commit that arrives %s the next owner pays nothing twice', async (_, delayMs) => {
+  const world = await LedgerWorld.create();
+  let banks = 0;
+  const code: Code = (orders) =>
+    orders.flow('checkout', async (run) => {
+      for (let i = 0; i < 4; i++) {
+        const choose = (): number => {
+          if (++banks === 3) world.cutOff(delayMs);
+          return banks;
+        };
+        await run.step(`pay at ${await run.step(`choose ${i}`, choose)}`, world.effect(`wage ${i}`));
+      }
+      await run.waitFor('end');
+    });
+  await world.up(code);
+  const snapshot = await world.snapshot();
+  await world.start();
+  expect(world.effects).toHaveLength(2);
+  await world.up(code);
+  await world.cluster.advance('25s');
+  // The next owner has chosen again only if it has not found the choice.
+  expect(banks).toBe(delayMs === 0 ? 4 : 5);
+  await world.restore(snapshot);
+  await world.up(code);
+  await send(world, 'end');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', [0, 1, 2, 3].map((i) => `wage ${i}`)]);
+});
