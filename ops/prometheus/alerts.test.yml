@@ -673,3 +673,21 @@ tests:
               summary: 'The database of books has lost commits: repaired'
               description: The log of the service names each unrepaired event. Other data may be lost too.
       - { eval_time: 135m, alertname: KvorumCommitsLost, exp_alerts: [] }
+
+  - name: runs act without copies for minutes, and not only after a failover of the database
+    interval: 1m
+    input_series:
+      - { series: 'kvorum_kit_uncopied_runs{job="shop", instance="s1"}', values: '0 3x9 0x9' }
+      - { series: 'kvorum_kit_uncopied_runs{job="stock", instance="s1"}', values: '0 1 1 0x17' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: KvorumRunsUncopied, exp_alerts: [] }
+      - eval_time: 7m
+        alertname: KvorumRunsUncopied
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop }
+            exp_annotations:
+              summary: 'shop: runs act without copies of their journals'
+              description: >-
+                After a restore of the cluster, they may pay twice. Check the database of the service, and its log
+                for errors of the table kit_journals.
+      - { eval_time: 12m, alertname: KvorumRunsUncopied, exp_alerts: [] }

@@ -342,6 +342,17 @@ groups:
           summary: '{{ $labels.job }}: most runs of the flow {{ $labels.flow }} fail'
           description: The log of the service has the errors of runs that no caller waits for.
 
+      - alert: KvorumRunsUncopied
+        # The copies catch up within seconds after a restart or failover of the database.
+        expr: sum by (job) (kvorum_kit_uncopied_runs) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }}: runs act without copies of their journals'
+          description: >-
+            After a restore of the cluster, they may pay twice. Check the database of the service, and its log for
+            errors of the table kit_journals.
+
       - alert: KvorumOutboxWaits
         expr: max by (job) (kvorum_kit_outbox_lag_seconds) > 300
         for: 2m
