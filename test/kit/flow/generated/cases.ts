@@ -31,6 +31,14 @@ export type WorldEvent =
   | 'restore';
 
 /**
+ * Happens to the database, beside the event of an hour. `goes back`: to the middle of the work of
+ * the hour before. `late copies`: the owner loses the cluster in the middle of its work, and its
+ * statements may arrive after those of the next owner. `switched off`: by `keepRuns: 0`, until the
+ * next hour.
+ */
+export type DatabaseEvent = 'away' | 'crash' | 'goes back' | 'late copies' | 'switched off';
+
+/**
  * - `tx`, `producer`: a transaction of a worker, or of a producer.
  * - `call`: `startRun` or `send` of a producer. `event`: a handler of the service.
  */
@@ -70,12 +78,22 @@ export interface WorldPlan {
   readonly failingCell: number | null;
   /** By hour. */
   readonly events: readonly WorldEvent[];
+  /** By hour. */
+  readonly databaseEvents: readonly (DatabaseEvent | null)[];
+  /** Undefined for the released versions that lack the option. */
+  readonly keepRuns: string | undefined;
+  /** After the last start and message, the service has no instance for two days. */
+  readonly hasDaysOff: boolean;
   readonly cases: readonly FlowCase[];
 }
 
 const FAULTS = ['crash', 'crash', 'handoff', 'outage', 'failover', 'nothing'] as const;
 /** Faults that the released versions survive. */
 const PLAIN_FAULTS = ['crash', 'handoff', 'nothing'] as const;
+
+const DATABASE_FAULTS = ['away', 'crash', 'goes back', 'goes back', 'late copies', 'switched off', null] as const;
+const KEEP_RUNS = ['30d', '30d', '1m', '2h', '400d'] as const;
+const SOUND_DATABASE = { databaseEvents: [], keepRuns: undefined, hasDaysOff: false } as const;
 
 const CELLS = [[2], [1, 2], [2, 1]] as const;
 
@@ -89,7 +107,7 @@ export function planWorld(seed: number, count: number, isPlain: boolean): WorldP
   const failingCell = cells.includes(2) && random.chance(0.6) ? random.between(0, 1) : null;
   const limits = { isPlain, hasDeadlines: !isPlain && failingCell === null };
   const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, limits));
-  return { seed, cells, failingCell, events, cases };
+  return { seed, cells, failingCell, events, cases, ...(isPlain ? SOUND_DATABASE : planDatabase(random, events)) };
 }
 
 /** Returns a world of one cluster with the given events. */
@@ -97,7 +115,27 @@ export function planHours(seed: number, count: number, events: readonly WorldEve
   const random = new Random(seed);
   const limits = { isPlain: false, hasDeadlines: true };
   const cases = Array.from({ length: count }, (_, i) => planCase(random.fork(), `case ${i}`, events, limits));
-  return { seed, cells: [1], failingCell: null, events, cases };
+  return { seed, cells: [1], failingCell: null, events, cases, ...SOUND_DATABASE };
+}
+
+function planDatabase(random: Random, events: readonly WorldEvent[]): Pick<WorldPlan, keyof typeof SOUND_DATABASE> {
+  const databaseEvents: (DatabaseEvent | null)[] = [];
+  for (const [hour, event] of events.entries()) {
+    const fault = random.pick(DATABASE_FAULTS);
+    // If an instance ends while the database is away, a restore loses what it has not copied.
+    const mayLackCopies = hour > events.indexOf('restore') || /nothing|snapshot|failover/u.test(event);
+    const isPossible = {
+      away: mayLackCopies,
+      crash: mayLackCopies,
+      'goes back': hour > 0 && events[hour - 1] !== 'outage' && events[hour - 1] !== 'restore',
+      'late copies': event === 'nothing' || event === 'snapshot',
+      // A restore loses what runs have done without copies.
+      'switched off': hour > events.indexOf('restore') + 1,
+    };
+    const isUp = event !== 'outage' && event !== 'restore' && event !== 'move';
+    databaseEvents.push(fault !== null && isUp && isPossible[fault] ? fault : null);
+  }
+  return { databaseEvents, keepRuns: random.pick(KEEP_RUNS), hasDaysOff: random.chance(0.6) };
 }
 
 /** The seed decides the kind of world, so that any twelve seeds in a row have all kinds. */

@@ -165,7 +165,8 @@ class ProgramWriter {
       const trouble = random.pick(['down', 'slow undo', 'slow undo', 'refused undo'] as const);
       return [this.#step({ form: 'call', hasUndo: trouble !== 'down', trouble })];
     }
-    if (kind > 0.94) return [{ type: 'coin', id: this.#id() }];
+    // The results of a row of quick steps are copied beside their commits.
+    if (kind > 0.94) return Array.from({ length: random.pick([1, 4]) }, () => ({ type: 'coin', id: this.#id() }));
     return [this.#step()];
   }
 

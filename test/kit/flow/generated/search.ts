@@ -45,7 +45,11 @@ try {
     // An unchanged flow of a release must not even be held for a while.
     const wrong = plan.cases.filter(({ id }) => faults.has(id) || (oldKit !== undefined && held.has(id)));
     const cells = `cells: ${plan.cells.join(' → ')}${plan.failingCell === null ? '' : `, cell ${plan.failingCell} fails`}`;
-    console.log(`seed ${seed}: ${wrong.length} of ${plan.cases.length} wrong (${cells}; ${plan.events.join(', ')})`);
+    const hours = plan.events.map((event, hour) =>
+      [event, plan.databaseEvents[hour] ?? []].flat().join(' + database '),
+    );
+    const world = `${cells}; keepRuns: ${plan.keepRuns ?? 'default'}; ${hours.join(', ')}${plan.hasDaysOff ? ', days off' : ''}`;
+    console.log(`seed ${seed}: ${wrong.length} of ${plan.cases.length} wrong (${world})`);
     for (const { id, edit } of wrong.slice(0, SHOWN_FAULTS)) {
       console.log(
         `  ${id}, edit: ${edit.name}${edit.isDeclared ? '' : ', undeclared'}: ${faults.get(id)?.join('; ') ?? 'held'}`,

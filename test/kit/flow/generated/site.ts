@@ -1,9 +1,10 @@
 /** Site has the simulated clusters of a world, and knows the set of cells that the service uses. */
 import { Cells } from '../../../../src/client/cells/cells.ts';
 import { initCells } from '../../../../src/client/cells/init-cells.ts';
-import { put } from '../../../../src/client/index.ts';
+import { del, put } from '../../../../src/client/index.ts';
 import type { Client, Entry } from '../../../../src/client/index.ts';
 import { cellOfKey } from '../../../../src/kit/cells/cell-place.ts';
+import { readAll } from '../../../../src/kit/flow/run/journal.ts';
 import type { Database, ServiceOptions } from '../../../../src/kit/index.ts';
 import { moveSet } from '../../../../src/kit/move/set-move.ts';
 import { SimCluster } from '../../../../src/testing/index.ts';
@@ -117,6 +118,16 @@ export class Site {
       return entries.toSorted((a, b) => a.createRevision - b.createRevision);
     };
     this.#snapshots = await this.cluster.run(Promise.all(this.#clients.map(read)));
+  }
+
+  /** No lease of a service lasts longer than a day, but `skip` ends none. */
+  async skipDays(days: number): Promise<void> {
+    await this.skip(days * 24 * HOUR_MS);
+    for (const client of this.#clients) {
+      const entries = (await this.cluster.run(readAll(client, { prefix: 'kit/' }))).entries;
+      const leased = entries.filter(({ lease }) => lease !== null).map(({ key }) => del(key));
+      while (leased.length > 0) await this.cluster.run(client.txn({ then: leased.splice(0, 100) }));
+    }
   }
 
   /** `cell`: null for all. */

@@ -19,16 +19,18 @@ import type { SimCluster, SimProcess } from '../../../../src/testing/index.ts';
 import { kitEnvironment } from '../../sim.ts';
 import { Accounts } from './accounts.ts';
 import { Books, HOUR_MS } from './books.ts';
-import type { FlowCase, Way, WorldEvent, WorldPlan } from './cases.ts';
+import type { DatabaseEvent, FlowCase, Way, WorldEvent, WorldPlan } from './cases.ts';
 import { Costs } from './costs.ts';
 import { EDIT_MARK } from './edits.ts';
-import { BOOKS_TABLE, CHILD, childFlow, flowOf, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
+import { CHILD, childFlow, flowOf, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
 import type { Order, Surroundings } from './flow-code.ts';
 import { faultsOf } from './model.ts';
 import type { Observed } from './model.ts';
 import { nodesOf } from './programs.ts';
 import type { Program } from './programs.ts';
 import { Site } from './site.ts';
+import { WorldDatabase } from './world-database.ts';
+import type { DatabaseLink } from './world-database.ts';
 
 type Code = 'old' | 'new';
 type App = SimProcess<{
@@ -86,7 +88,12 @@ class World {
   readonly #plan: WorldPlan;
   readonly #options: WorldOptions;
   readonly #random: Random;
+  readonly #database: WorldDatabase;
   readonly #db: DatabaseSync;
+  /** Of the newest process. */
+  #link: DatabaseLink = { delayMs: 0 };
+  /** Time since which the processes have `keepRuns: 0`. */
+  #switchedOffAt: number | null = null;
   readonly #costs = new Costs();
   readonly #accounts = new Accounts();
   readonly #books = new Map<string, Books>();
@@ -112,8 +119,8 @@ class World {
     this.#plan = plan;
     this.#options = options;
     this.#random = new Random(plan.seed);
-    this.#db = site.cluster.database();
-    this.#db.exec(BOOKS_TABLE);
+    this.#database = new WorldDatabase(site.cluster);
+    this.#db = this.#database.file;
   }
 
   async play(): Promise<WorldResult> {
@@ -130,6 +137,7 @@ class World {
       ]),
     );
     for (let hour = 0; hour <= last; hour++) await this.#hour(hour);
+    if (this.#plan.hasDaysOff) await this.#takeDaysOff();
     const open = await this.#finish(last);
     for (const { id, edit } of cases) {
       const reason = open.get(id);
@@ -169,9 +177,12 @@ class World {
   // Processes
 
   async #start(code: Code): Promise<void> {
+    await this.#database.recover();
     const { service, topic } = (code === 'old' && this.#options.oldKit) || kit;
     const events = topic('warehouse', { noted: NOTE }, { key: 'order' });
     const maxIdleBytes = this.#random.chance(0.5) ? SMALL_IDLE_BYTES : undefined;
+    const keepRuns = this.#switchedOffAt === null ? this.#plan.keepRuns : 0;
+    const link = (this.#link = { delayMs: 0 });
     const app: App = await this.#cluster.startProcess(
       async (options) => {
         const own = options.environment!;
@@ -186,6 +197,8 @@ class World {
           ...options,
           cluster: this.#site.clusterOf(options),
           environment,
+          db: this.#database.linked(options.db!, link, own),
+          ...(keepRuns !== undefined && { keepRuns }),
           publishes: [events],
           onError: (error, { key = '' }) => this.#report(key, error),
         });
@@ -287,8 +300,7 @@ class World {
   }
 
   async #move(): Promise<void> {
-    for (const app of this.#apps) await app.run(({ orders }) => orders.close());
-    this.#crash();
+    await this.#stopAll();
     await this.#site.move({ db: this.#db }, (text) => this.#report(/the run (.+?) of /u.exec(text)?.[1] ?? '', text));
     await this.#start(this.#code);
     await this.#startProducer();
@@ -302,6 +314,19 @@ class World {
     for (const app of older) app.crash();
   }
 
+  async #takeDaysOff(): Promise<void> {
+    await this.#stopAll();
+    await this.#noteResults();
+    await this.#site.skipDays(2);
+    await this.#start(this.#code);
+    await this.#startProducer();
+  }
+
+  async #stopAll(): Promise<void> {
+    for (const app of this.#apps) await app.run(({ orders }) => orders.close());
+    this.#crash();
+  }
+
   #crash(): void {
     for (const app of this.#apps.splice(0)) app.crash();
   }
@@ -312,17 +337,21 @@ class World {
     const cluster = this.#cluster;
     const { events } = this.#plan;
     const event = events[hour] ?? 'nothing';
-    this.#options.log?.(`hour ${hour}: ${event}`);
+    const databaseEvent = this.#plan.databaseEvents[hour] ?? null;
+    this.#options.log?.(`hour ${hour}: ${event}, database: ${databaseEvent ?? 'sound'}`);
     const isDown = event === 'outage' || event === 'restore';
     const isSudden = event === 'restore' && this.#random.chance(0.7);
     const ends = this.#ends();
     for (const { id, repeatHour } of this.#plan.cases)
       if (repeatHour === hour && ends.has(`${id} 1`)) this.#accounts.startedLate(id);
+    await this.#switchDatabase(databaseEvent === 'switched off');
     await this.#closeOlder();
     if (isDown && !isSudden) this.#site.crash(this.#plan.failingCell);
     if (hour > 0) await this.#skipHour();
     if (events[hour - 1] === 'outage' || events[hour - 1] === 'restore') await this.#site.start();
     if (events[hour - 1] === 'restore') await this.#restore();
+    const goesBackEarly = databaseEvent === 'goes back' && this.#random.chance(0.5);
+    if (goesBackEarly) await this.#database.goBack();
     const began = this.#now;
     await this.#commit(hour);
     if (isSudden) {
@@ -335,14 +364,50 @@ class World {
     // A move refuses to begin while a repair waits.
     if (event === 'move') await this.#move();
     const cancels = this.#cancel(hour);
+    if (!goesBackEarly) await this.#failDatabase(databaseEvent);
+    if (this.#plan.databaseEvents[hour + 1] === 'goes back') await this.#database.backUp();
     await this.#happen(event);
     await cluster.run(cancels);
     await cluster.advance(QUIET_MS);
+    await this.#database.recover();
+    await this.#noteResults();
     await this.#operate();
     if (event === 'failover') await this.#failOver(began);
     if (event === 'snapshot') await this.#site.takeSnapshot();
     const changesCode = (each: WorldEvent): boolean => /deploy|side|rollback/u.test(each);
     this.#noteProgress(!events.slice(0, hour + 1).some(changesCode), !events.slice(hour).some(changesCode));
+  }
+
+  async #failDatabase(event: DatabaseEvent | null): Promise<void> {
+    const random = this.#random;
+    if (event === 'away') this.#database.leave(random.between(2000, 20_000));
+    else if (event === 'crash') this.#database.crash(random.between(100, 3000));
+    else if (event === 'goes back') await this.#database.goBack();
+    else if (event === 'late copies') {
+      await this.#cluster.advance(random.between(0, 100));
+      const [app, link] = [this.#apps.pop()!, this.#link];
+      app.disconnect();
+      await this.#cluster.advance(random.between(0, 10));
+      link.delayMs = random.between(0, 20_000);
+      await this.#start(this.#code);
+      await this.#cluster.advance('25s');
+      app.crash();
+    }
+  }
+
+  /** Deploys the same code with or without `keepRuns: 0`. */
+  async #switchDatabase(isOff: boolean): Promise<void> {
+    if (isOff === (this.#switchedOffAt !== null)) return;
+    await this.#stopAll();
+    await this.#noteResults();
+    this.#switchedOffAt = isOff ? this.#now : null;
+    await this.#start(this.#code);
+    await this.#cluster.advance('3s');
+  }
+
+  async #noteResults(): Promise<void> {
+    if (this.#switchedOffAt === null) return;
+    for (const client of this.#site.clients) await this.#database.noteResults(client, this.#switchedOffAt);
   }
 
   async #skipHour(): Promise<void> {
@@ -491,19 +556,8 @@ class World {
       const books = this.#booksOf(String(id), Number(life));
       if (ends.has(`${String(id)} ${Number(life)}`) || books.hasThrown || this.#cancelledAt.has(String(id))) continue;
       books.bookings.set(`lost ${String(key)}`, { effect: String(effect), at: Number(at), isLost: true });
-      await this.#write('delete from books where key = ?', String(key));
-      await this.#write('delete from kit_done where key = ?', `run:${String(key)}`);
-    }
-  }
-
-  async #write(statement: string, value: string): Promise<void> {
-    for (;;) {
-      try {
-        return void this.#db.prepare(statement).run(value);
-      } catch (error) {
-        if (!String(error).includes('locked')) throw error;
-        await this.#cluster.advance(1);
-      }
+      await this.#database.write('delete from books where key = ?', String(key));
+      await this.#database.write('delete from kit_done where key = ?', `run:${String(key)}`);
     }
   }
 
@@ -530,9 +584,9 @@ class World {
 
   // Verdicts
 
-  /** `ID LIFE` → state, from the table kit_runs. */
+  /** `ID LIFE` → state, from the rows that kit_runs has had. */
   #ends(): Map<string, string> {
-    const rows = this.#db.prepare(`select id, ${LIFE} as life, state from kit_runs order by ended_at`).all();
+    const rows = this.#db.prepare(`select id, ${LIFE} as life, state from ends order by ended_at`).all();
     return new Map(rows.map(({ id, life, state }) => [`${String(id)} ${Number(life)}`, String(state)]));
   }
 
@@ -584,7 +638,7 @@ class World {
   }
 
   async #judgeAccounts(): Promise<void> {
-    const unread = `select value->>'data' as data from kit_runs, json_each(details, '$.unreadMessages.oldest')`;
+    const unread = `select value->>'data' as data from ends, json_each(details, '$.unreadMessages.oldest')`;
     for (const { data } of this.#db.prepare(unread).all()) this.#accounts.shown(data);
     // No run is open, so these messages wait for a start, as those for a child of a cancelled run.
     const readEarly = async (client: Client): Promise<void> => {
@@ -610,7 +664,7 @@ class World {
   }
 
   #statesOf(flow: string, id: string, life: number): readonly End[] {
-    const select = `select distinct state, coalesce(input->>'round', 0) as round from kit_runs
+    const select = `select distinct state, coalesce(input->>'round', 0) as round from ends
       where service = 'orders' and flow = ? and id = ? and ${LIFE} = ?`;
     return this.#db
       .prepare(select)
