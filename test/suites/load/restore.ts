@@ -1,12 +1,11 @@
 /**
- * Shows that a restore of the cluster makes no payment a second time: `node
- * test/suites/load/restore.ts`. PostgreSQL, three nodes and two workers are real processes. A
- * worker writes each request to the provider into a file, and this process keeps the ledger from
- * that file.
+ * Shows that no restore of the cluster and no fault of the database makes a payment a second time:
+ * `node test/suites/load/restore.ts [DRILL…]`. PostgreSQL, three nodes and two workers are real
+ * processes. A worker writes each request to the provider into a file, and this process keeps the
+ * ledger from that file.
  *
- * Subscriptions and a payroll go on after a snapshot, and decide by chance which bank pays. All
- * nodes and one worker are killed, and the disks of the nodes are deleted. With the argument
- * `without-copies`, the service has `keepRuns: 0`, and the drill must fail.
+ * Subscriptions and a payroll go on after a snapshot, and decide by chance which bank pays. Then
+ * one worker is killed. `DRILLS` has the other faults.
  */
 import { execFile, spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
@@ -29,6 +28,27 @@ const CUSTOMERS = Array.from({ length: 1000 }, (_, i) => `customer-${i}`);
 const EMPLOYEES = Array.from({ length: 500 }, (_, i) => `june/${i}`);
 const MONTHS = 3;
 const PHASE_MS = 180_000;
+
+interface Drill {
+  /**
+   * `crash`: PostgreSQL is killed during the first month, and again with the worker. `failover`:
+   * after the first month, it goes back to the beginning of that month.
+   */
+  readonly database?: 'crash' | 'failover';
+  /** All nodes are killed with the worker, and their disks are deleted. */
+  readonly restores?: true;
+  readonly keepRuns?: string;
+}
+
+const DRILLS: Readonly<Record<string, Drill>> = {
+  restore: { restores: true },
+  crash: { database: 'crash' },
+  'crash-restore': { database: 'crash', restores: true },
+  failover: { database: 'failover' },
+  'failover-restore': { database: 'failover', restores: true },
+  /** Runs only if it is named, and must fail. */
+  'without-copies': { restores: true, keepRuns: '0s' },
+};
 
 async function work(cluster: string, connectionString: string, file: string, keepRuns: string): Promise<void> {
   const db = postgres(new pg.Pool({ connectionString }));
@@ -63,10 +83,11 @@ async function work(cluster: string, connectionString: string, file: string, kee
     await run.step('report', ({ key }) => appendFileSync(file, `report/${paid} ${key}\n`));
   });
   await billing.start();
+  process.on('message', () => void billing.registry.metrics().then((text) => process.send!(text)));
   process.stdin.on('end', () => process.exit()).resume();
 }
 
-async function prove(keepRuns: string): Promise<boolean> {
+async function prove({ database, restores, keepRuns = '30d' }: Drill): Promise<boolean> {
   const { Cluster, STABLE } = await import('../../integration/cluster.ts');
   const { PostgresServer } = await import('../../integration/postgres.ts');
   const { joinArguments } = await import('../../support/processes/node-process.ts');
@@ -82,7 +103,7 @@ async function prove(keepRuns: string): Promise<boolean> {
   };
   const startWorker = (): ChildProcess => {
     const args = [import.meta.filename, 'work', urls.join(','), server.url, file, keepRuns];
-    const worker = spawn(process.execPath, args, { stdio: ['pipe', 'inherit', 'inherit'] });
+    const worker = spawn(process.execPath, args, { stdio: ['pipe', 'inherit', 'inherit', 'ipc'] });
     const exited = once(worker, 'exit');
     stack.defer(async () => {
       worker.kill('SIGKILL');
@@ -100,12 +121,30 @@ async function prove(keepRuns: string): Promise<boolean> {
 
   writeFileSync(file, '');
   await cluster.startAll();
-  const [killed] = [startWorker(), startWorker()];
+  const workers = [startWorker(), startWorker()] as const;
   const pool = stack.adopt(new pg.Pool({ connectionString: server.url }), (each) => each.end());
   const billing = stack.use(service('billing', { cluster: urls, db: postgres(pool), onError: () => undefined }));
   await billing.start({ producer: true });
   const send = (name: string, ids: readonly string[], message: string): Promise<void> =>
     billing.tx((tx) => ids.forEach((id) => tx.send({ name }, id, message)));
+  const startOfServer = (): Promise<string | null> =>
+    pool.query<{ at: string }>('select extract(epoch from pg_postmaster_start_time())::text as at').then(
+      ({ rows }) => rows[0]!.at,
+      () => null,
+    );
+  /** Resolves when another server answers. */
+  const replaceServer = async (fault: () => void): Promise<void> => {
+    const before = await startOfServer();
+    fault();
+    const isReplaced = async (): Promise<boolean> => ![before, null].includes(await startOfServer());
+    await until(isReplaced, { what: 'PostgreSQL answers again', pollMs: 200, timeoutMs: PHASE_MS });
+  };
+  const isCopied = async (): Promise<boolean> => {
+    const checked = `select 1 from kit_done where key = 'pulse:0' and result = $1`;
+    if ((await pool.query(checked, [await startOfServer()])).rows.length === 0) return false;
+    const metrics = workers.map((worker) => (worker.send('metrics'), once(worker, 'message')));
+    return (await Promise.all(metrics)).every(([text]) => /^kvorum_kit_uncopied_runs\S* 0$/mu.test(String(text)));
+  };
   const isResting = async (hasRuns: boolean): Promise<boolean> => {
     await using client = connect(urls);
     const keys = await client.count({ prefix: 'kit/s/billing/f/' });
@@ -121,30 +160,49 @@ async function prove(keepRuns: string): Promise<boolean> {
 
   await send(PAYROLL.name, ['june'], 'approved');
   await send(SUBSCRIPTION.name, CUSTOMERS, 'bill 1');
+  if (database === 'failover') await server.copyToReplica();
+  await reach('month-1', CUSTOMERS.length / 4);
+  if (database === 'crash') await replaceServer(() => server.kill());
   await reach('month-1', CUSTOMERS.length);
   await reach('wage', 0.8 * EMPLOYEES.length);
+  if (database === 'failover') await replaceServer(() => server.failOver());
+  // Until then, a restore would take commits that the database lacks too.
+  if (database !== undefined) await until(isCopied, { what: 'the copies', pollMs: 500, timeoutMs: PHASE_MS });
   // These come after the timeout of the first month.
   await send(SUBSCRIPTION.name, CUSTOMERS, 'change');
   await send(SUBSCRIPTION.name, CUSTOMERS, 'bill 2');
   await reach('month-2', CUSTOMERS.length / 4);
-  killed.kill('SIGKILL');
-  await cluster.killAll();
-  console.log(`the cluster is lost after ${booked('month').length} charges and ${booked('wage').length} wages`);
+  workers[0].kill('SIGKILL');
+  if (restores) await cluster.killAll();
+  if (database === 'crash') await replaceServer(() => server.kill());
+  console.log(`the last fault comes after ${booked('month').length} charges and ${booked('wage').length} wages`);
 
-  for (const { dataDir } of cluster.nodes) rmSync(dataDir, { recursive: true });
   const peer = `127.0.0.1:${first!.peerPort}`;
-  await kvorum('snapshot', 'restore', snapshot, '--name', first!.name, '--data-dir', first!.dataDir, '--listen', peer);
-  first!.start();
-  await first!.ready();
-  const restoredAt = performance.now();
+  if (restores) {
+    for (const { dataDir } of cluster.nodes) rmSync(dataDir, { recursive: true });
+    await kvorum(
+      'snapshot',
+      'restore',
+      snapshot,
+      '--name',
+      first!.name,
+      '--data-dir',
+      first!.dataDir,
+      '--listen',
+      peer,
+    );
+    first!.start();
+    await first!.ready();
+  }
+  const failedAt = performance.now();
   startWorker();
-  for (const node of others) {
+  for (const node of restores ? others : []) {
     node.args = joinArguments(node.args, [peer], null);
     node.start();
     await node.ready();
   }
   await reach('month-2', CUSTOMERS.length);
-  console.log(`the second month is charged ${Math.round((performance.now() - restoredAt) / 1000)} s after the restore`);
+  console.log(`the second month is charged ${Math.round((performance.now() - failedAt) / 1000)} s later`);
   await send(SUBSCRIPTION.name, CUSTOMERS, 'bill 3');
   await send(
     'payout',
@@ -171,7 +229,13 @@ async function prove(keepRuns: string): Promise<boolean> {
   return paid === expected && payments.length === expected && isReported && left === 0;
 }
 
-const [mode, ...rest] = process.argv.slice(2);
-if (mode === 'work') await work(...(rest as [string, string, string, string]));
-else if (mode !== undefined && mode !== 'without-copies') throw new Error('the only argument is without-copies');
-else process.exitCode = (await prove(mode === undefined ? '30d' : '0s')) ? 0 : 1;
+const names = process.argv.slice(2);
+if (names[0] === 'work') await work(...(names.slice(1) as [string, string, string, string]));
+else if (!names.every((name) => Object.hasOwn(DRILLS, name))) {
+  throw new Error(`the drills are ${Object.keys(DRILLS).join(', ')}`);
+} else {
+  for (const name of names.length > 0 ? names : Object.keys(DRILLS).filter((each) => each !== 'without-copies')) {
+    console.log(`drill ${name}`);
+    if (!(await prove(DRILLS[name]!))) process.exitCode = 1;
+  }
+}
