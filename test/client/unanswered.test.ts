@@ -227,10 +227,10 @@ describe('a long wait outlasts an outage', () => {
     expect(made.time.now() - started).toBeLessThanOrEqual(10_000);
   });
 
-  test('the outcome of a barrier is unknown: that is reported', async () => {
+  test("the outcome of a barrier with the caller's lease is unknown: that is reported", async () => {
     const made = queueing();
     made.node.always('barrierEnter', fails('ERR_UNAVAILABLE', 'unknown'));
-    const entered = made.client.barrier('start', 3).enter();
+    const entered = made.client.barrier('start', 3).enter({ lease: '77' });
     expect(await failure(made.time.until(entered))).toMatchObject({ code: 'ERR_UNAVAILABLE', outcome: 'unknown' });
   });
 });

@@ -1,5 +1,6 @@
 /** Locks, semaphores, elections and barriers of whole nodes on virtual time. */
 import { afterEach, describe, expect, it } from 'vitest';
+import { KvorumError } from '../../src/errors.ts';
 import type { KvorumNode, LockAnswer } from '../../src/index.ts';
 import { simCluster, type SimCluster, type SimNode } from '../../src/testing/index.ts';
 import { failure } from './outcomes.ts';
@@ -265,6 +266,54 @@ describe('a barrier', () => {
     expect(await on(follower(), (node) => node.leases.list())).toEqual([]);
     const alone = await failure(on(follower(), (node) => node.barriers.enter('b', { parties: 3, waitMs: 100 })));
     expect(alone).toMatchObject({ code: 'ERR_LOCK_HELD' });
+  });
+
+  const CUT = new KvorumError('ERR_UNAVAILABLE', 'the connection broke');
+  const PARTY = { parties: 2, waitMs: 30_000, once: { key: 'party' } };
+  const open = () => on(cluster.leader!, (node) => node.barriers.enter('b', { parties: 2 }));
+
+  it('counts a party once whose connection has broken, and whose next node has crashed', async () => {
+    cluster = await simCluster({ seed: 16 });
+    const cut = new AbortController();
+    const first = failure(follower().call((node) => node.barriers.enter('b', { ...PARTY, signal: cut.signal })));
+    await cluster.advance(100);
+    cut.abort(CUT);
+    await cluster.advance(100);
+    const second = failure(follower().call((node) => node.barriers.enter('b', PARTY)));
+    await cluster.advance(100);
+    follower().crash();
+    const third = follower().call((node) => node.barriers.enter('b', PARTY));
+    await cluster.advance(100);
+    const { token } = await open();
+    expect(await cluster.run(Promise.all([first, second, third]))).toMatchObject([{}, {}, { token }]);
+  });
+
+  it('lets a retry pass although the first request ends later, and also a retry after that', async () => {
+    cluster = await simCluster({ seed: 17 });
+    const { id: lease } = await on(follower(), (node) => node.leases.grant());
+    const enter = (signal?: AbortSignal) =>
+      follower().call((node) => node.barriers.enter('b', { ...PARTY, lease, keepPlace: true, signal }));
+    const cut = new AbortController();
+    const [first, second] = [failure(enter(cut.signal)), enter()];
+    await cluster.advance(100);
+    cut.abort(CUT);
+    await cluster.run(first);
+    const { token } = await open();
+    expect(await cluster.run(second, 1000)).toMatchObject({ token });
+    expect(await cluster.run(enter(), 1000)).toMatchObject({ token });
+  });
+
+  it('does not let a party enter again that has passed before the start of the node', async () => {
+    cluster = await simCluster({ seed: 18 });
+    const restarted = follower();
+    const { id: lease } = await on(restarted, (node) => node.leases.grant());
+    const enter = () => restarted.call((node) => node.barriers.enter('b', { ...PARTY, lease, keepPlace: true }));
+    const first = enter();
+    await cluster.advance(100);
+    await open();
+    await cluster.run(first.then(() => restarted.close()));
+    await cluster.start();
+    expect(await cluster.run(failure(enter()))).toMatchObject({ code: 'ERR_LEASE_NOT_FOUND', outcome: 'unknown' });
   });
 });
 

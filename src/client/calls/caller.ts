@@ -37,7 +37,7 @@ export interface CallerOptions {
 /** Options of one call. */
 export interface RunOptions extends RaceTiming {
   readonly timeoutMs?: number | undefined;
-  /** Additional time for the node, because the call waits in a queue there. */
+  /** Additional time from the start of the call, because it waits in a queue of the node. */
   readonly waitMs?: number;
   readonly signal?: AbortSignal | undefined;
   /**
@@ -209,7 +209,8 @@ export class Caller {
             send: (entrant) => {
               attempts++;
               const to = entrant.rival;
-              const budgetMs = Math.min(attemptMs + GRACE_MS + waitMs, deadline - this.environment.now());
+              const waitLeftMs = waitMs === 0 ? 0 : Math.max(0, started + waitMs - this.environment.now());
+              const budgetMs = Math.min(attemptMs + GRACE_MS + waitLeftMs, deadline - this.environment.now());
               const attempt = new PendingAttempt(
                 attemptMs,
                 key ?? numbered?.once() ?? null,

@@ -162,6 +162,10 @@ interface WaitResult {
   readonly ownLease: LeaseHandle | null;
 }
 
+/**
+ * Waits until one deadline. Each request asks only for the time that is left, also a retry, so the
+ * node ends the wait before the client gives up. A long wait takes several turns of a minute.
+ */
 async function waitForGrant(
   context: ClientContext,
   options: AcquireOptions,
@@ -176,6 +180,7 @@ async function waitForGrant(
   const until = context.now() + waitMs;
   const given = typeof options.lease === 'object' ? options.lease.id : options.lease;
   const isLong = waitMs > MAX_WAIT_MS;
+  const isBarrier = calls.release === undefined;
   const backoff = new Backoff(caller.environment, caller.options.backoff);
   let ownLease: LeaseHandle | null = null;
   /** The cluster has answered once. Only then does a long wait survive an outage. */
@@ -187,6 +192,9 @@ async function waitForGrant(
     for (let turn = 1; ; turn++) {
       const began = context.now();
       const turnMs = Math.round(Math.max(0, Math.min(MAX_WAIT_MS, until - began)));
+      const isLast = until - began <= MAX_WAIT_MS;
+      // Never 0 for a wait: a retry must be the same command.
+      const leftMs = (): number => (waitMs === 0 ? 0 : Math.max(1, turnMs - Math.floor(context.now() - began)));
       try {
         if (isLong && given === undefined) {
           const once = onceOf(options, turn === 1 ? 'lease' : `lease${turn}`);
@@ -196,18 +204,23 @@ async function waitForGrant(
         const lease = given ?? ownLease?.id;
         const request: GrantRequest = {
           ...(lease === undefined ? { ttlMs } : { lease }),
-          ...(turnMs > 0 && { waitMs: turnMs }),
-          ...(ownLease !== null && { keepPlace: true }),
+          ...(waitMs > 0 && { waitMs: leftMs() }),
+          // A party that has run out of time must not count until its lease is revoked.
+          ...(ownLease !== null && !(isBarrier && isLast) && { keepPlace: true }),
           owner,
         };
-        const run = { ...runOptions({ ...options, ...onceOf(options, turn) }), waitMs: turnMs };
+        // A barrier keeps no holders, and may open between two turns. With one key for all turns,
+        // the next turn learns that, instead of entering again.
+        const once =
+          isBarrier && ownLease !== null ? { once: { key: `kvorum-barrier-${ownLease.id}` } } : onceOf(options, turn);
+        const run = { ...runOptions({ ...options, ...once }), waitMs: leftMs() };
         let sentAt = Infinity;
         const undoing = lease === undefined ? releaseUnanswered(context, addCleanup, request, ttlMs, calls) : {};
         const grant = await caller.run('write', { ...run, ...undoing }, (transport, attempt) => {
           // An earlier attempt may have been granted the lock, so the TTL counts from the first
           // one.
           sentAt = Math.min(sentAt, context.leaseNow());
-          return calls.acquire(transport, request, attempt);
+          return calls.acquire(transport, waitMs > 0 ? { ...request, waitMs: leftMs() } : request, attempt);
         });
         return { grant, sentAt, ownLease };
       } catch (error) {
@@ -219,27 +232,28 @@ async function waitForGrant(
           await caller.pause(Math.min(backoff.next(), until - context.now()), signal);
           continue;
         }
-        if (!KvorumError.is(error) || signal?.aborted === true || context.now() >= until) throw error;
+        if (!KvorumError.is(error) || signal?.aborted === true || began >= until) throw error;
         if (error.code === 'ERR_LEASE_NOT_FOUND' && mayBeCancelled) {
           mayBeCancelled = false;
           continue;
         }
         if (error.code === 'ERR_LOCK_HELD') {
           // Waits once more, unless the time is over or the node answered without waiting.
-          if (turnMs < MAX_WAIT_MS || context.now() - began < turnMs / 2) throw error;
+          if (isLast || context.now() - began < turnMs / 2) throw error;
           continue;
         }
         const isLeaseLost = error.code === 'ERR_LEASE_NOT_FOUND' && given === undefined;
-        const isOutage = isLong && hasAnswered && (isTransient(error) || error.code === 'ERR_SESSION_EXPIRED');
-        // A repeated request with the same lease gets the same position or token. A barrier has no
-        // such record: a party may have passed it already.
-        const isRepeatable = calls.release !== undefined || error.outcome === 'none';
+        const isFailure = isTransient(error) || error.code === 'ERR_SESSION_EXPIRED';
+        const isOutage = isLong && hasAnswered && isFailure && context.now() < until;
+        // A repeated request with the same lease gets the same position or token. A party may have
+        // passed its barrier already, which only a request with the same key finds out.
+        const isRepeatable = !isBarrier || error.outcome === 'none' || (isOutage && given === undefined);
         if (!isRepeatable || !(isLeaseLost || isOutage)) throw error;
-        if (ownLease !== null && (isLeaseLost || ownLease.signal.aborted)) {
+        if (ownLease !== null && (isLeaseLost || (ownLease.signal.aborted && !isBarrier))) {
           addCleanup(ownLease.close());
           ownLease = null;
         }
-        await caller.pause(backoff.next(), signal);
+        await caller.pause(Math.min(backoff.next(), Math.max(0, until - context.now())), signal);
       }
     }
   } catch (error) {

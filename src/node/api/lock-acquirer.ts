@@ -5,10 +5,11 @@
  * and one more command cancels the wait. So the state machine alone decides who holds a lock,
  * whatever happens to this node.
  */
+import { hash } from 'node:crypto';
 import { MAX_WAIT_MS } from '../../api/limits.ts';
 import { invalid, KvorumError } from '../../errors.ts';
 import type { LockKind, LockMode } from '../../lock/types.ts';
-import type { Operation } from '../../machine/types.ts';
+import type { Once, Operation } from '../../machine/types.ts';
 import { runAs } from '../platform/caller.ts';
 import {
   checkLeaseId,
@@ -36,8 +37,11 @@ export interface LockRequest {
 
 type LockResult = Extract<Done, { readonly type: 'lock' }>;
 
-/** Limit on repeated requests: the lease may lose its position in the queue while no call waits. */
-const MAX_ATTEMPTS = 3;
+/**
+ * Limit on the commands of one request that a retry replays, one for each broken connection. A
+ * further command has no key, so no retry finds it.
+ */
+const MAX_REPLAYS = 32;
 
 /** Says whose a grant is if the caller leaves. */
 interface Claim {
@@ -69,7 +73,8 @@ export class LockAcquirer {
     const waitMs = checkMs('waitMs', options.waitMs, 0, MAX_WAIT_MS, 0);
     const timeoutMs = checkTimeout(options.timeoutMs);
     const { env } = this.#calls;
-    const deadline = env.now() + timeoutMs + waitMs;
+    const waitsUntil = env.now() + waitMs;
+    const deadline = waitsUntil + timeoutMs;
     const operation = {
       type: 'lockAcquire',
       name,
@@ -83,13 +88,11 @@ export class LockAcquirer {
     const own = options.lease === undefined;
     const { keepPlace = false } = options;
     if (keepPlace && own) throw invalid('keepPlace needs a lease, which keeps the place');
-    for (let attempt = 1; ; attempt++) {
-      const once = attempt === 1 && options.once !== undefined ? { once: options.once } : {};
-      const claim = { own, isRepeatable: !own || 'once' in once };
-      const proposed = this.#calls.propose(operation, {
-        timeoutMs: Math.min(timeoutMs, deadline - env.now()),
-        ...once,
-      });
+    let { once } = options;
+    for (let replays = 1; ; replays++) {
+      const claim = { own, isRepeatable: !own || once !== undefined };
+      const leftMs = Math.max(0, deadline - env.now());
+      const proposed = this.#calls.propose(operation, { timeoutMs: Math.min(timeoutMs, leftMs), once });
       const result = typed(
         await this.#unlessAborted(proposed, signal, (done) =>
           keepPlace ? Promise.resolve() : this.#undo(name, wanted, claim, done),
@@ -98,8 +101,10 @@ export class LockAcquirer {
       );
       if (result.token !== null) return answer(name, result, result.token);
       const left = keepPlace ? null : wanted.kind;
-      const decision = await this.#wait(name, left, result, Math.min(waitMs, deadline - env.now()), claim, signal);
+      const decision = await this.#wait(name, left, result, waitsUntil - env.now(), claim, signal);
       if (decision.type === 'granted') {
+        // The answer may get lost, and the state has no trace of a barrier that has opened.
+        if (wanted.kind === 'barrier') this.#waits.remember(name, result.waitId, decision);
         await this.#checkCaller(operation, decision.token);
         return answer(name, result, decision.token);
       }
@@ -112,13 +117,20 @@ export class LockAcquirer {
         throw new KvorumError(code, message, { outcome: 'unknown' });
       }
       if (decision.type === 'waited') throw this.#held(name, wanted.kind, keepPlace);
-      // A retry may find that its first wait was cancelled when the connection broke.
-      if (result.replayed === true && attempt < MAX_ATTEMPTS && env.now() < deadline) continue;
-      throw new KvorumError('ERR_LEASE_NOT_FOUND', `lease ${result.lease} ended while it waited for ${name}`, {
-        // A barrier keeps no holders. So a caller that passed it long ago looks like one that never
-        // did.
-        outcome: wanted.kind === 'barrier' ? 'unknown' : 'none',
-      });
+      const mayHavePassed = wanted.kind === 'barrier' && !decision.isDropped;
+      if (mayHavePassed && keepPlace && this.#calls.machine.coordinator.leases.has(result.lease)) {
+        const message = `lease ${result.lease} no longer waits at ${name}, which has probably opened`;
+        throw new KvorumError('ERR_LEASE_NOT_FOUND', `${message}: this node does not know the token`, {
+          outcome: 'unknown',
+        });
+      }
+      if (once === undefined || result.replayed !== true) {
+        throw new KvorumError('ERR_LEASE_NOT_FOUND', `lease ${result.lease} ended while it waited for ${name}`, {
+          outcome: mayHavePassed ? 'unknown' : 'none',
+        });
+      }
+      // A retry has found that its wait was cancelled when the connection broke.
+      once = replays < MAX_REPLAYS ? nextOnce(once, result) : undefined;
     }
   }
 
@@ -280,6 +292,16 @@ export class LockAcquirer {
       details: { holder: shown, ...entered },
     });
   }
+}
+
+/**
+ * Returns the key under which a request queues again after its wait was cancelled. Every node
+ * derives the same key, so the next retry finds the new wait. Without that, the caller would be in
+ * the queue twice: a barrier would open too early, and a lock would go to nobody for a TTL.
+ */
+function nextOnce(once: Once, { lease, waitId }: LockResult): Once {
+  const request = 'key' in once ? once.key : [once.session, once.sequence];
+  return { key: `kvorum-wait-${hash('sha256', JSON.stringify([request, lease, waitId]), 'base64url')}` };
 }
 
 function answer(name: string, { revision, lease, ttlMs, replayed }: LockResult, token: number): LockAnswer {

@@ -8,7 +8,11 @@ import type { LockEffect } from '../../lock/types.ts';
 
 export type WaitResult =
   | { readonly type: 'granted'; readonly token: number }
-  | { readonly type: 'gone' }
+  /**
+   * The waiter is no longer in the queue. `isDropped`: this node has seen it leave without a grant.
+   * Otherwise it may also have passed a barrier, which keeps no holders.
+   */
+  | { readonly type: 'gone'; readonly isDropped: boolean }
   /** The node closes, or is stalled. The lease keeps the position in the queue. */
   | { readonly type: 'closed' };
 
@@ -18,8 +22,15 @@ export type WaitResult =
  */
 const MAX_UNCLAIMED = 10_000;
 
+interface Wait {
+  readonly name: string;
+  readonly waitId: number;
+  /** Several, if a retry arrives before this node has noticed that the first connection broke. */
+  readonly calls: Set<(decision: WaitResult) => void>;
+}
+
 export class LockWaits {
-  readonly #waits = new Map<string, { name: string; waitId: number; settle: (decision: WaitResult) => void }>();
+  readonly #waits = new Map<string, Wait>();
   #closed = false;
   readonly #unclaimed = new Map<string, WaitResult>();
   readonly #observers = new Map<string, Set<() => void>>();
@@ -38,8 +49,13 @@ export class LockWaits {
    */
   wait(name: string, waitId: number, settle: (decision: WaitResult) => void): () => void {
     const id = idOf(name, waitId);
-    this.#waits.set(id, { name, waitId, settle });
-    return () => void this.#waits.delete(id);
+    const wait = this.#waits.get(id) ?? { name, waitId, calls: new Set() };
+    this.#waits.set(id, wait);
+    wait.calls.add(settle);
+    return () => {
+      wait.calls.delete(settle);
+      if (wait.calls.size === 0 && this.#waits.get(id) === wait) this.#waits.delete(id);
+    };
   }
 
   /**
@@ -62,7 +78,7 @@ export class LockWaits {
         this.#settle(effect.name, effect.waitId, { type: 'granted', token: effect.token });
         return;
       case 'dropped':
-        this.#settle(effect.name, effect.waitId, { type: 'gone' });
+        this.#settle(effect.name, effect.waitId, { type: 'gone', isDropped: true });
         return;
       case 'changed':
         for (const changed of this.#observers.get(effect.name) ?? []) changed();
@@ -74,13 +90,15 @@ export class LockWaits {
   #settle(name: string, waitId: number, decision: WaitResult): void {
     const id = idOf(name, waitId);
     const wait = this.#waits.get(id);
-    if (wait === undefined) {
-      this.#unclaimed.set(id, decision);
-      if (this.#unclaimed.size > MAX_UNCLAIMED) this.#unclaimed.delete(this.#unclaimed.keys().next().value as string);
-      return;
-    }
+    if (wait === undefined) return this.remember(name, waitId, decision);
     this.#waits.delete(id);
-    wait.settle(decision);
+    for (const settle of wait.calls) settle(decision);
+  }
+
+  /** Keeps a decision for a call that comes later. */
+  remember(name: string, waitId: number, decision: WaitResult): void {
+    this.#unclaimed.set(idOf(name, waitId), decision);
+    if (this.#unclaimed.size > MAX_UNCLAIMED) this.#unclaimed.delete(this.#unclaimed.keys().next().value as string);
   }
 
   /** Grant that was applied here while no call waited for it; null for none. */
@@ -111,7 +129,7 @@ export class LockWaits {
   interrupt(): void {
     const waits = [...this.#waits.values()];
     this.#waits.clear();
-    for (const { settle } of waits) settle({ type: 'closed' });
+    for (const { calls } of waits) for (const settle of calls) settle({ type: 'closed' });
   }
 
   /** Decides the waits again after a snapshot has replaced the state. */
@@ -132,7 +150,7 @@ export class LockWaits {
 function decisionOf(locks: LockTable, name: string, waitId: number): WaitResult | null {
   const holder = locks.get(name)?.holders.find((one) => one.waitId === waitId);
   if (holder !== undefined) return { type: 'granted', token: holder.token };
-  return locks.queue(name).some((waiter) => waiter.waitId === waitId) ? null : { type: 'gone' };
+  return locks.queue(name).some((waiter) => waiter.waitId === waitId) ? null : { type: 'gone', isDropped: false };
 }
 
 function idOf(name: string, waitId: number): string {

@@ -20,6 +20,7 @@ import { replication } from './replication.ts';
 import { shards } from './shards.ts';
 import { storage } from './storage.ts';
 import { transport } from './transport.ts';
+import { waits } from './waits.ts';
 
 export const DEFECTS: readonly Defect[] = [
   ...elections,
@@ -30,6 +31,7 @@ export const DEFECTS: readonly Defect[] = [
   ...nested,
   ...storage,
   ...replica,
+  ...waits,
   ...transport,
   ...gossip,
   ...members,

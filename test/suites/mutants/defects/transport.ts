@@ -5,10 +5,32 @@ const HANDSHAKE = 'src/transport/handshake/handshake.ts';
 const PROOF = 'src/transport/handshake/proof.ts';
 const TOKENS = 'src/transport/handshake/join-token.ts';
 const LINKS = 'src/transport/base-transport.ts';
+const NAMES = 'src/base/name-resolver.ts';
 const MEMBERS = 'src/node/membership/admission-rules.ts';
 const BOOTSTRAP = 'src/node/membership/bootstrap-decision.ts';
 
 export const transport = inArea('transport', [
+  {
+    name: 'silent-names-take-both-threads',
+    file: NAMES,
+    about: 'A lookup overtakes only if the name server answers for its name.',
+    find: 'does && start()',
+    replace: 'start()',
+  },
+  {
+    name: 'healthy-name-waits-for-silent',
+    file: NAMES,
+    about: 'A healthy name does not wait for the lookup of a silent one.',
+    find: 'if (!wasSilent && this.#queue.has(start))',
+    replace: 'if (wasSilent && this.#queue.has(start))',
+  },
+  {
+    name: 'connection-lists-all-others',
+    file: 'src/transport/libp2p/libp2p-host.ts',
+    about: 'A new connection costs the same beside any number of others.',
+    find: 'emptyPeerStore, uncountedConnections }',
+    replace: 'emptyPeerStore }',
+  },
   {
     name: 'wrong-cluster-admitted',
     file: MEMBERS,

@@ -1,0 +1,43 @@
+/** Defects in waits for locks and barriers across restarts and broken connections. */
+import { inArea } from '../types.ts';
+
+const CLIENT = 'src/client/locks/acquire.ts';
+const ACQUIRER = 'src/node/api/lock-acquirer.ts';
+
+export const waits = inArea('replica', [
+  {
+    name: 'retry-waits-anew',
+    file: CLIENT,
+    about: 'A retry asks only for the time that is left.',
+    find: 'waitMs > 0 ? { ...request, waitMs: leftMs() } : request',
+    replace: 'request',
+  },
+  {
+    name: 'barrier-opens-between-turns',
+    file: CLIENT,
+    about: 'All turns of a party have one key, so it does not enter a barrier that it has passed.',
+    find: '`kvorum-barrier-${ownLease.id}`',
+    replace: '`kvorum-barrier-${ownLease.id}-${turn}`',
+  },
+  {
+    name: 'cut-wait-queues-twice',
+    file: ACQUIRER,
+    about: 'A request that queues again after a cut is found by the next retry.',
+    find: 'replays < MAX_REPLAYS ?',
+    replace: 'replays < 0 ?',
+  },
+  {
+    name: 'barrier-token-forgotten',
+    file: ACQUIRER,
+    about: 'A node keeps the token of a barrier for a party whose answer was lost.',
+    find: "if (wanted.kind === 'barrier') this.#waits.remember(",
+    replace: "if (name === '') this.#waits.remember(",
+  },
+  {
+    name: 'cut-request-ends-its-retry',
+    file: 'src/node/api/lock-waits.ts',
+    about: 'A retry is told of its grant although the first request has ended after its arrival.',
+    find: 'wait.calls.size === 0 && ',
+    replace: '',
+  },
+]);
