@@ -25,7 +25,7 @@ export interface FailingInstance extends Failure {
   readonly name: string;
   /** Lease that the instance had in the space when it failed. */
   readonly lease: string;
-  /** `failing`: the instance keeps its shards, because no other instance is known to be healthy. */
+  /** `failing`: the instance keeps its shards, because too few are known to be healthy. */
   readonly state: 'failing' | 'withdrawn';
 }
 

@@ -47,7 +47,11 @@ test.each(['refuses', 'hangs'])('an instance whose database %s withdraws, unless
   back.resolve();
   await cluster.advance('25s');
   expect(await state()).toEqual({ shards: [128, 128], passing: ['10.0.0.0:80', '10.0.0.1:80'] });
-  expect(errors).toEqual([expect.stringContaining('leaves its shards to the others: the database does not answer')]);
+  expect(errors).toEqual([
+    expect.stringContaining('keeps its shards, since only 0 of 2 instances are healthy: the database does not answer'),
+    expect.stringContaining('keeps its shards, since only 0 of 2 instances are healthy: the database does not answer'),
+    expect.stringContaining('leaves its shards to the others: the database does not answer'),
+  ]);
   await cluster.run(Promise.all(services.map((each) => each.close())));
 });
 

@@ -82,7 +82,8 @@ export class InstanceHealth {
     checkNames('join', check, { run: 1, http: 1, tcp: 1, interval: 1, timeout: 1 }, 'check.');
     const { interval = '5s', timeout = '2s' } = check;
     const noticeMs = 1.1 * durationMs('check.interval', interval) + durationMs('check.timeout', timeout);
-    this.#patienceMs = Math.max(MIN_PATIENCE_MS, noticeMs + RECORD_MS);
+    // Three checks in a row. By then, a peer has also stored a failure that both have.
+    this.#patienceMs = Math.max(MIN_PATIENCE_MS, 2 * noticeMs);
     const probe = { ...check, interval, timeout, failures: 1 };
     this.#check = startCheck(this.#environment, probe, address, FETCH_CHECKER, ({ note }) => {
       // The first call comes before the first probe.

@@ -2,13 +2,14 @@
  * Withdrawal gives the work of an instance that cannot work to its peers, and brings it back:
  *
  * 1. failing: the instance stores a failure record, and keeps its shards.
- * 2. withdrawn: a peer has had no record for a while, and the instance has failed since. It leaves
- *    the space, and its registrations are critical.
- * 3. on trial: after a back-off it joins for a few shards. If they fail, it is withdrawn again.
+ * 2. withdrawn: most instances have had no record for a while, and this one has failed all the
+ *    time. It leaves the space, and its registrations are critical.
+ * 3. on trial, unless its check has found the failure and so can find its end: after a back-off it
+ *    joins for a few shards. If they fail, it is withdrawn again.
  * 4. returned: it joins for its share.
  *
- * Invariant: an instance stores its own record before it reads those of its peers. So two instances
- * never withdraw in favour of each other, and in a failure of all no instance withdraws.
+ * Invariant: an instance stores its own record before it reads those of its peers, and keeps it
+ * while it is withdrawn. So at most half of the instances withdraw, and in a failure of all none.
  */
 import type { FailingInstance, Failure } from '../../api/shard-failures.ts';
 import { KvorumError } from '../../errors.ts';
@@ -22,6 +23,8 @@ import type { InstanceHealth } from './instance-health.ts';
 import type { ShardMap, ShardsJoinRequest } from './messages.ts';
 import type { Shard } from './shard.ts';
 import { isOnTrial } from './trial-shards.ts';
+import { WithdrawalTime } from './withdrawal-time.ts';
+import type { Census } from './withdrawal-time.ts';
 
 /** The instance, as its withdrawal needs it. No function rejects. */
 export interface Member {
@@ -48,6 +51,8 @@ export interface Member {
 const LOOK_MS = 1000;
 /** Longer interval in a large space, in which each failing instance reads all records. */
 const LOOK_MS_PER_INSTANCE = 10;
+/** Time without a failure after which an instance has recovered. One good check may be luck. */
+const RECOVERED_MS = 10_000;
 /** Time before the first trial. It doubles with each failure. */
 const FIRST_BACKOFF_MS = 10_000;
 /** Longer than the minute for which a trial may delay balancing. Also ends a row of failures. */
@@ -66,6 +71,7 @@ export class Withdrawal {
   readonly #member: Member;
   readonly #record: FailureRecord;
   readonly #withdrawals: Withdrawals;
+  readonly #time = new WithdrawalTime();
   #reason: string | null = null;
   #backoffMs = FIRST_BACKOFF_MS;
   #returnedAt = -Infinity;
@@ -94,7 +100,7 @@ export class Withdrawal {
   async #run(): Promise<void> {
     const member = this.#member;
     do {
-      const failing = await this.#awaitHealthyPeer();
+      const failing = await this.#awaitHealthyPeers();
       member.health.isRecorded = false;
       if (failing !== null) await this.#stayOut(failing);
       await this.#attempt(() => this.#record.remove());
@@ -103,36 +109,58 @@ export class Withdrawal {
   }
 
   /** Returns null if the instance has recovered before, or was closed. */
-  async #awaitHealthyPeer(): Promise<FailingInstance | null> {
+  async #awaitHealthyPeers(): Promise<FailingInstance | null> {
     const member = this.#member;
     const { health, request } = member;
-    /** By lease: time since which each read has found the peer without a record. */
-    let healthySince = new Map<string, number>();
     let first: Failure | null = null;
+    let failedAt = -Infinity;
+    /** Null during a break of the failure. */
+    let failingSince: number | null = null;
+    let hasWarned = false;
     for (;;) {
       await this.#pause();
+      if (this.#isClosed) return null;
       const failure = health.failure(member.held());
-      if (failure === null || this.#isClosed) return null;
+      if (failure === null) {
+        // The record outlasts the failure, so that luck does not make this instance look healthy.
+        if (this.#environment.now() - failedAt >= RECOVERED_MS) return null;
+        failingSince = null;
+        continue;
+      }
+      failedAt = this.#environment.now();
+      if (failingSince === null) this.#time.beginFailure((failingSince = failedAt));
       // Messages may differ each time, and each change would be a write.
       if (first === null || first.cause !== failure.cause) first = failure;
       const lease = member.lease();
       const record = { ...first, name: request.name, lease: lease ?? '', state: 'failing' } as const;
-      const peers = lease === null ? null : await this.#attempt(() => this.#store(record));
-      health.isRecorded = peers !== null;
+      const census = lease === null ? null : await this.#attempt(() => this.#store(record));
+      health.isRecorded = census !== null;
       const now = this.#environment.now();
-      const before = healthySince;
-      healthySince = new Map(peers?.map((peer) => [peer, before.get(peer) ?? now]));
-      const dueAt = Math.min(...healthySince.values()) + health.patienceMs(member.held());
-      const lasting = now >= dueAt && member.lease() === lease ? health.failure(member.held(), dueAt) : null;
-      if (lasting !== null && !this.#isClosed) return { ...record, ...lasting, state: 'withdrawn' };
+      const patienceMs = health.patienceMs(member.held());
+      const dueAt = this.#time.after(census, now, patienceMs);
+      if (census === null || this.#isClosed || member.lease() !== lease) continue;
+      const lasting = now >= dueAt ? health.failure(member.held(), dueAt) : null;
+      if (lasting !== null) return { ...record, ...lasting, state: 'withdrawn' };
+      if (hasWarned || dueAt < Infinity || census.count === 1 || now < failingSince + patienceMs) continue;
+      hasWarned = true;
+      this.#warn(
+        record,
+        `keeps its shards, since only ${census.healthy.length} of ${census.count} instances are healthy`,
+      );
     }
   }
 
-  /** Stores the record of this instance. Returns the leases of the peers without a record. */
-  async #store(record: FailingInstance): Promise<readonly string[]> {
+  /** Stores the record of this instance, and then reads those of its peers. */
+  async #store(record: FailingInstance): Promise<Census> {
     await this.#record.set(record);
     const failing = await this.#record.failingLeases();
-    return this.#peers(record.lease).filter((lease) => !failing.has(lease));
+    const healthy = this.#peers(record.lease).filter((lease) => !failing.has(lease));
+    return { healthy, count: new Set([record.lease, ...healthy, ...failing]).size };
+  }
+
+  #warn({ name, reason }: FailingInstance, consequence: string): void {
+    const message = `instance ${JSON.stringify(name)} cannot work, and ${consequence}: ${reason}`;
+    this.#member.warn(new KvorumError('ERR_UNAVAILABLE', message));
   }
 
   #peers(ownLease: string): readonly string[] {
@@ -144,13 +172,16 @@ export class Withdrawal {
   async #stayOut(failing: FailingInstance): Promise<void> {
     const member = this.#member;
     if (this.#environment.now() - this.#returnedAt >= MAX_BACKOFF_MS) this.#backoffMs = FIRST_BACKOFF_MS;
+    this.#time.reset();
     let record = failing;
     for (;;) {
       this.#setReason(record.reason);
-      const { name, reason } = record;
-      const message = `instance ${JSON.stringify(name)} cannot work, and leaves its shards to the others: ${reason}`;
-      member.warn(new KvorumError('ERR_UNAVAILABLE', message));
+      this.#warn(record, 'leaves its shards to the others');
       await Promise.all([this.#publish(record), member.leave()]);
+      if (record.cause === 'check') {
+        await this.#awaitPassingCheck(record);
+        break;
+      }
       if (!(await this.#awaitTrial(record))) break;
       const failure = await this.#trial();
       if (this.#isClosed) break;
@@ -171,7 +202,19 @@ export class Withdrawal {
     return this.#attempt(() => this.#record.set(record));
   }
 
-  /** Returns false if the instance was closed, or must return at once: the space has no other. */
+  /** Resolves when the check has passed for a while, or the instance cannot stay out. */
+  async #awaitPassingCheck(record: FailingInstance): Promise<void> {
+    let failedAt = this.#environment.now();
+    while (this.#environment.now() - failedAt < RECOVERED_MS) {
+      await this.#pause();
+      if (!this.#canStayOut(record)) return;
+      // Writes only if the record is missing. Without it, the peers would not count this instance.
+      await this.#publish(record);
+      if (this.#member.health.failure([]) !== null) failedAt = this.#environment.now();
+    }
+  }
+
+  /** Returns false if the instance cannot stay out. */
   async #awaitTrial(record: FailingInstance): Promise<boolean> {
     const environment = this.#environment;
     // The random part separates instances that have failed together.
@@ -180,14 +223,19 @@ export class Withdrawal {
     let readAt = environment.now() + NEEDED_BACKOFF_MS;
     for (;;) {
       await this.#pause();
-      if (this.#isClosed || this.#peers(record.lease).length === 0) return false;
+      if (!this.#canStayOut(record)) return false;
       let isNeeded = false;
       if (environment.now() >= readAt) {
-        isNeeded = (await this.#attempt(() => this.#store(record)))?.length === 0;
+        isNeeded = (await this.#attempt(() => this.#store(record)))?.healthy.length === 0;
         readAt = environment.now() + NEEDED_BACKOFF_MS;
       }
       if (this.#member.health.failure([]) === null && (isNeeded || environment.now() >= dueAt)) return true;
     }
+  }
+
+  /** False if the instance was closed, or must return at once: the space has no other. */
+  #canStayOut({ lease }: FailingInstance): boolean {
+    return !this.#isClosed && this.#peers(lease).length > 0;
   }
 
   /** Returns null if the instance has passed. */

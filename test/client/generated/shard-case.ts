@@ -3,7 +3,7 @@
  * at any moment. The oracle watches their work:
  *
  * - Two functions never work on one shard.
- * - While one instance is healthy, all shards are served within a bounded time.
+ * - While most instances are healthy, or one of two, all shards are served within a bounded time.
  * - While all instances fail, and when they recover, no shard moves.
  * - An instance that fails only briefly, or only on a few shards, never leaves the space.
  * - An instance that has recovered gets its share.
@@ -68,7 +68,7 @@ class ShardCase {
         await cluster.advance(random.between(0, random.pick([50, 5000, 25_000])));
       }
       for (const program of this.#programs) program.isCut = false;
-      if ([...this.#programs].every(({ isBroken }) => isBroken)) random.pick([...this.#programs]).isBroken = false;
+      this.#repairMost();
       await this.#expect(SERVED_WITHIN_MS, () => this.#unserved());
     }
     for (const program of this.#programs) program.isBroken = false;
@@ -115,6 +115,16 @@ class ShardCase {
       this.#blameless.delete(program);
       if (event === 'cut') program.isCut = true;
       else program.isBroken = true;
+    }
+  }
+
+  /** Repairs programs until the broken ones may withdraw. */
+  #repairMost(): void {
+    const { size } = this.#programs;
+    for (;;) {
+      const broken = [...this.#programs].filter(({ isBroken }) => isBroken);
+      if (broken.length <= (size === 2 ? 1 : (size - 1) / 2)) return;
+      this.#random.pick(broken).isBroken = false;
     }
   }
 

@@ -3,9 +3,10 @@ import { afterEach, describe, expect, test } from 'vitest';
 
 import { failingInstances, TRIAL_VERSION } from '../../../src/api/shard-failures.ts';
 import type { FailingInstance } from '../../../src/api/shard-failures.ts';
-import type { Shard, ShardCheck, ShardMap } from '../../../src/client/index.ts';
+import type { Shard, ShardCheck, ShardInstance, ShardMap } from '../../../src/client/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
+import { Random } from '../../../src/testing/random.ts';
 import { playShards } from '../generated/shard-case.ts';
 import { ShardProgram, ShardWorld, SPACE } from '../generated/shard-program.ts';
 import type { ProgramStyle } from '../generated/shard-program.ts';
@@ -188,12 +189,100 @@ test('an instance that fails only on new shards withdraws', async () => {
   await cluster.until(isServed, 'the other serves all shards', 5000);
 });
 
-test('a recovered instance relieves peers that all fail, without its long back-off', async () => {
+test('a recovered instance relieves its only peer, without its long back-off', async () => {
   const [a, b, c] = await three({ hasWorker: true }, 16);
+  await cluster.run(c.client.close());
   a.isBroken = true;
   await cluster.advance('6m');
-  [a.isBroken, b.isBroken, c.isBroken] = [false, true, true];
+  [a.isBroken, b.isBroken] = [false, true];
   await cluster.until(isServed, 'it serves all shards', 90_000);
+});
+
+/** Starts instances whose check is `run`, and returns them with the messages of their errors. */
+async function checked(
+  count: number,
+  run: (instance: number) => Promise<unknown>,
+): Promise<{ readonly instances: readonly ShardInstance[]; readonly errors: readonly string[] }> {
+  cluster = await simCluster({ nodes: 1 });
+  const errors: string[] = [];
+  const join = (_: unknown, at: number): Promise<ShardInstance> =>
+    cluster
+      .client()
+      .shards(SPACE)
+      .join({
+        shards: 16,
+        ttl: '30s',
+        check: { run: () => run(at) },
+        onAcquire: () => undefined,
+        onError: (error) => void errors.push(String(error)),
+      });
+  const instances = await cluster.run(Promise.all(Array.from({ length: count }, join)));
+  await cluster.advance('15s');
+  return { instances, errors };
+}
+
+const query = (isBroken: boolean): Promise<void> =>
+  isBroken ? Promise.reject(new Error('no database')) : Promise.resolve();
+
+test.each([
+  [2, 1],
+  [3, 1],
+  [4, 1],
+  [5, 2],
+])(
+  'of %i instances that break one after the other, %i withdraw, and the others say why they stay',
+  async (count, out) => {
+    let broken = 0;
+    const { instances, errors } = await checked(count, (at) => query(at < broken));
+    for (broken = 1; broken <= count; broken++) await cluster.advance('30s');
+    expect(instances.map(({ withdrawal }) => withdrawal !== null)).toEqual(instances.map((_, at) => at < out));
+    expect(errors.slice(out)).toEqual(
+      instances
+        .slice(out)
+        .map((_, at) => expect.stringContaining(`keeps its shards, since only ${count - out - at - 1} of ${count}`)),
+    );
+  },
+);
+
+test.each([0.1, 0.3, 0.5, 0.8])(
+  'no shard moves if the checks of all instances time out with chance %d',
+  async (chance) => {
+    const random = new Random(1);
+    let isSlow = false;
+    await checked(4, () => (isSlow && random.chance(chance) ? new Promise(() => undefined) : Promise.resolve()));
+    const before = await tokens();
+    isSlow = true;
+    await cluster.advance('5m');
+    isSlow = false;
+    await cluster.advance('30s');
+    expect([await tokens(), await records()]).toEqual([before, []]);
+  },
+);
+
+test('after failures that came and went, only a failure of a minute drives an instance out', async () => {
+  let broken = 0;
+  const { instances } = await checked(2, (at) => query(at < broken));
+  for (broken of [1, 0, 1, 0]) await cluster.advance('8s');
+  broken = 1;
+  await cluster.advance('55s');
+  expect(instances[0]!.withdrawal).toBeNull();
+  await cluster.advance('15s');
+  expect(instances[0]!.withdrawal).toBe('no database');
+});
+
+test('an instance returns without a trial when its check has passed for 10 s, however often it was out', async () => {
+  let isBroken = false;
+  const [a] = (await checked(3, (at) => query(at === 0 && isBroken))).instances as [ShardInstance];
+  for (let round = 0; round < 4; round++) {
+    isBroken = true;
+    await cluster.until(() => a.withdrawal !== null, 'it withdraws', 25_000);
+    for (isBroken of [false, true, false]) {
+      await cluster.advance('6s');
+      expect(a.isAlive).toBe(false);
+    }
+    await cluster.until(() => a.isAlive, 'it returns', 11_000);
+    expect((await map()).instances.map(({ appVersion }) => appVersion)).toEqual([null, null, null]);
+  }
 });
 
 test('an instance that is closed while it is withdrawn leaves nothing, also in the registry', async () => {
