@@ -97,6 +97,8 @@ class SqliteDatabase implements Database {
   readonly #outages = new WeakSet<Error>();
   readonly #turns: ConnectionTurns;
   #isUsed = false;
+  /** Commits wait for the disk. */
+  #isDurable = false;
   /** Null if no transaction is open. */
   #group: Group | null = null;
   /** `#commitSoon` was called in this turn. */
@@ -117,7 +119,18 @@ class SqliteDatabase implements Database {
     this.#atEndOfTurn = atEndOfTurn;
     this.#fences = withKeptStatements(this.#db);
     // To wait inside of SQLite would stop the event loop, and so the renewal of the lease.
-    db.exec('pragma busy_timeout = 0; pragma synchronous = full');
+    db.exec('pragma busy_timeout = 0');
+    try {
+      this.#makeDurable();
+    } catch (error) {
+      // The pragma reads the schema, which another process has locked. The first call repeats it.
+      if (!BUSY.includes(resultCode(error))) throw error;
+    }
+  }
+
+  #makeDurable(): void {
+    if (!this.#isDurable) this.#db.exec('pragma synchronous = full');
+    this.#isDurable = true;
   }
 
   async createTables(): Promise<void> {
@@ -352,6 +365,7 @@ class SqliteDatabase implements Database {
     const backoff = new Backoff(this.#environment, BUSY_PAUSE);
     for (;;) {
       try {
+        this.#makeDurable();
         return work();
       } catch (error) {
         const isBusy = BUSY.includes(resultCode(error));

@@ -236,6 +236,16 @@ test('a database that stays locked fails after 30 s, as unavailable', async () =
   expect(time.now).toBeGreaterThan(30_000);
 });
 
+test('a file that another process has locked opens, and its commits wait for the disk', async () => {
+  const time = new VirtualTime();
+  const file = temporaryFile();
+  const [own, other] = [connect(file), connect(file)];
+  other.exec('begin exclusive');
+  const db = sqlite(own, { environment: virtualEnvironment(time) });
+  time.schedule(100, () => other.exec('commit'));
+  expect((await time.settle(db.query('pragma synchronous'))).rows).toEqual([{ synchronous: 2 }]);
+});
+
 test('a transaction whose function never ends is rolled back after 5 s', async () => {
   const time = new VirtualTime();
   const db = sqlite(connect(), { environment: virtualEnvironment(time) });
