@@ -91,6 +91,8 @@ export const FOLDERS: Readonly<Record<string, readonly (string | readonly string
     'database',
     // The context of all parts, the types of its fields, and the loops that take it.
     ['types.ts', 'cells/cell-place.ts', 'health/metrics.ts', 'keep-trying.ts', 'follow-prefix.ts'],
+    // Work that all shards do at the same moment.
+    ['joint-reader.ts', 'shard-report.ts'],
     'health',
     // Readers of what services have declared, which need only a client.
     ['setting/declarations.ts', 'topic/topic-list.ts', 'names'],

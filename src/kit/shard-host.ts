@@ -15,6 +15,7 @@ import { cellShard } from './cells/cell-shard.ts';
 import { SHARDS, STANDBY_NAME, STANDBY_SPACE } from './keys.ts';
 import { instancesOf } from './names/known-names.ts';
 import type { ServiceClock } from './service-clock.ts';
+import { ofShard } from './shard-report.ts';
 import type { KitContext, KitInstance, ServicePart, ShardWork } from './types.ts';
 
 /** Time after which the shards of a killed instance get new owners. */
@@ -143,8 +144,10 @@ export class ShardHost {
         this.#hooks?.set(reading);
         for (const listener of this.#onRenewal) listener();
       },
-      onError: (error, { step, shard }) =>
-        this.#context.report(error, { part: shard === null ? step : `shard ${inService(shard).number}: ${step}` }),
+      onError: (error, { step, shard }) => {
+        if (shard === null) this.#context.report(error, { part: step });
+        else ofShard(this.#context).report(error, { part: `shard ${inService(shard).number}: ${step}` });
+      },
     });
     this.#membership = { instance, isStandby };
   }

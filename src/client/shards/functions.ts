@@ -5,6 +5,7 @@ import type { InstanceHealth } from './instance-health.ts';
 import { invalid } from './options.ts';
 import type { ShardJoinOptions } from './options.ts';
 import { checkFunction } from './runtime-options.ts';
+import { ShardErrors } from './shard-errors.ts';
 import type { ReportError, ShardFunctions } from './shard.ts';
 import { acquireWith } from './worker.ts';
 
@@ -15,7 +16,7 @@ export function functionsOf(
   health: InstanceHealth,
 ): ShardFunctions {
   const { onAcquire, worker } = options;
-  const onError = reporting(options.onError);
+  const onError = reporting(options.onError, environment);
   if ((onAcquire === undefined) === (worker === undefined)) {
     throw invalid('onAcquire', 'given if and only if worker is absent');
   }
@@ -40,7 +41,11 @@ export function functionsOf(
 }
 
 /** Returns an error handler that never throws: an error in `onError` becomes a process warning. */
-function reporting(onError: ReportError | undefined): ReportError {
+function reporting(onError: ReportError | undefined, environment: ClientEnvironment): ReportError {
+  const errors = new ShardErrors(environment);
+  const warnOf: ReportError = (error, context) => {
+    if (context.shard === null || errors.isNew(context.step, error)) printWarning(error, context);
+  };
   if (onError === undefined) return warnOf;
   checkFunction('onError', onError);
   return (error, context) => {
@@ -53,7 +58,7 @@ function reporting(onError: ReportError | undefined): ReportError {
   };
 }
 
-const warnOf: ReportError = (error, { space, step, shard }) => {
+const printWarning: ReportError = (error, { space, step, shard }) => {
   const message = error instanceof Error ? (error.stack ?? error.message) : String(error);
   warn(`${shard === null ? 'shard space' : `shard ${shard.number} of`} ${space}: ${step} failed: ${message}`);
 };

@@ -11,6 +11,7 @@ import type { ClientContext } from '../client-context.ts';
 import { pause, within } from '../environment.ts';
 import { releaseOrExpire, undoUnanswered } from '../locks/lease.ts';
 import { isTransient } from '../calls/retry.ts';
+import { AcquireGate } from './acquire-gate.ts';
 import type { InstanceHealth } from './instance-health.ts';
 import { InstanceLease } from './instance-lease.ts';
 import { shardOfKey } from './key-hash.ts';
@@ -27,8 +28,8 @@ import { Withdrawal } from './withdrawal.ts';
 
 /**
  * An instance that has joined a shard space. If its lease is lost, the instance joins again under a
- * new lease and starts without shards. If it cannot work while another instance can, it withdraws:
- * it leaves the space, and returns with back-off.
+ * new lease and starts without shards. If it cannot work while most instances can, it withdraws:
+ * it leaves the space, and returns when it has recovered.
  */
 export interface ShardInstance extends AsyncDisposable {
   readonly name: string;
@@ -100,6 +101,7 @@ export class InstanceHandle implements ShardInstance {
   readonly #feed: MapFeed;
   readonly #shards = new OwnedShards();
   readonly #meter: RateMeter;
+  readonly #gate: AcquireGate;
   readonly #closed = new AbortController();
   readonly #unsubscribe: () => void;
   readonly #withdrawal: Withdrawal;
@@ -120,6 +122,7 @@ export class InstanceHandle implements ShardInstance {
     this.#context = context;
     this.#options = options;
     this.#meter = new RateMeter(context.caller.environment);
+    this.#gate = new AcquireGate(context.caller.environment);
     const { request, health, check } = options;
     this.#feed = MapFeed.of(context, request.space);
     if (check !== undefined) health.startCheck(check, request.address);
@@ -235,6 +238,7 @@ export class InstanceHandle implements ShardInstance {
       scope: this.#context.scope,
       drainTimeoutMs: answer.drainTimeoutMs,
       meter: this.#meter,
+      gate: this.#gate,
       isLeaseAlive: () => lease.isAlive,
       release: (ownership) => lease.release(ownership),
       giveUp: (shard) => health.giveUp(shard),

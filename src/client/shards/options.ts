@@ -10,9 +10,10 @@ import type { EndOfShard, ReportError, Shard } from './shard.ts';
 /**
  * Health check of an instance in a shard space. `run`, `http` and `tcp` are as in `HealthCheck`.
  *
- * A failing instance withdraws when another instance has been healthy for 10 s. A longer `interval`
- * lengthens this time, so that the others can notice the same failure. While all others fail, the
- * back-off of a withdrawn instance is at most 30 s.
+ * A failing instance withdraws when more than half of all instances, or the other one of two, have
+ * been healthy while it has failed without a break: for twice the sum of `interval` and `timeout`,
+ * and at least 10 s. From its third failure within five minutes on, it waits for a minute. It
+ * returns when its check has passed for 10 s.
  *
  * With or without a check, an instance also fails if `onAcquire` or `worker` throws for more than
  * half of its shards and for at least two, or for more than eight shards in a row. To find that
@@ -23,8 +24,8 @@ import type { EndOfShard, ReportError, Shard } from './shard.ts';
  * healthy until most of its workers have thrown. If they throw one after the other, their instance
  * waits that much longer for the other instances, up to a minute. But if they poll in step, the
  * first instance to notice a common outage takes the sleeping instances for healthy, and withdraws.
- * Without a check, only a trial shows that an instance has recovered, so the three shards of the
- * trial move even while all instances fail.
+ * After errors of these functions, only a trial shows that an instance has recovered, so the three
+ * shards of the trial move even while all instances fail. Its back-off is then at most 30 s.
  */
 export type ShardCheck = (
   | { readonly run: (signal: AbortSignal) => Promise<unknown> }
@@ -55,13 +56,14 @@ interface JoinSettings extends Omit<CallOptions, 'once'> {
   /** Number of shards of a new space: a power of two from 16 to 16,384. Default 256. */
   readonly shards?: number | undefined;
   /**
-   * Checks what the work needs, such as its database. If the check keeps failing while another
-   * instance is healthy, this instance withdraws. Default: only errors of your functions count.
+   * Checks what the work needs, such as its database. If the check keeps failing while most
+   * instances are healthy, this instance withdraws. Default: only errors of your functions count.
    */
   readonly check?: ShardCheck | undefined;
   /**
-   * Called when a function of yours fails, when the instance withdraws, and when a join after a
-   * loss fails. Default: a process warning.
+   * Called when a function of yours fails, when the instance withdraws or cannot, and when a join
+   * after a loss fails. Default: a process warning, and only one a minute for an error that
+   * repeats or that many shards have.
    */
   readonly onError?: ReportError | undefined;
   /** @internal Gets the times of the cluster: before the first shard, and at each renewal. */
@@ -73,6 +75,9 @@ interface AcquireShards {
    * Starts the work on a shard, after this instance has become its only owner. Returns the function
    * that ends the work. If it throws, it is called again, with back-off. After a minute of errors
    * the shard is released. If most shards fail, the instance withdraws.
+   *
+   * It is called for up to 32 shards at a time. A call that takes longer than a second no longer
+   * holds back the next shard.
    */
   readonly onAcquire: (shard: Shard) => EndOfShard | void | Promise<EndOfShard | void>;
   readonly worker?: undefined;

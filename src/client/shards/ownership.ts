@@ -15,6 +15,7 @@ import type { RateMeter } from '../calls/rate-meter.ts';
 import { leaseNow, pause, runAt } from '../environment.ts';
 import type { ClientEnvironment } from '../environment.ts';
 import { safePart } from '../locks/keep-alive.ts';
+import type { AcquireGate } from './acquire-gate.ts';
 import type { ShardOwnership } from './messages.ts';
 import { afterEffect } from './not-owner.ts';
 import { invalid } from './options.ts';
@@ -30,6 +31,8 @@ export interface OwnershipOptions extends ShardFunctions {
   readonly drainTimeoutMs: number;
   /** Reads the clock itself. When the lease has ended, the instance calls `lose`. */
   isLeaseAlive(): boolean;
+  /** Shared by all ownerships of the instance. */
+  readonly gate: AcquireGate;
   /** Measures the load of the shards. */
   readonly meter: RateMeter;
   /** Reports to the cluster that the work on the shard has stopped. Called at most once. */
@@ -202,17 +205,19 @@ export class Ownership implements Shard {
 
   /** Returns the function that ends the work, or null if the drain began before. */
   async #acquire(): Promise<EndOfShard | null> {
-    const { environment, onAcquire } = this.#options;
+    const { environment, gate, onAcquire } = this.#options;
     const backoff = new Backoff(environment, BACKOFF);
     let failingSince: number | null = null;
     for (;;) {
-      // The wait may have been longer than the lease.
-      this.#checkDeadline();
-      if (this.#draining.signal.aborted) return null;
+      const leave = await gate.enter(this.#draining.signal);
       try {
-        return await onAcquire(this);
+        // The wait may have been longer than the lease.
+        this.#checkDeadline();
+        return this.#draining.signal.aborted ? null : await onAcquire(this);
       } catch (error) {
         this.#report(error, 'onAcquire');
+      } finally {
+        leave();
       }
       failingSince ??= environment.now();
       if (environment.now() - failingSince >= MAX_FAILING_MS) this.#options.giveUp(this);

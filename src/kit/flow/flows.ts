@@ -272,6 +272,7 @@ export class Flows implements ServicePart {
       loads: this.#loads,
       memory: this.#memory,
       queue: this.#queue,
+      timerReader: this.#timers.reader,
       stalls: this.#stalls,
       kept: this.#kept,
       overruns: this.#overruns,

@@ -4,7 +4,9 @@ import type { Guard, Operation, Shard } from '../../client/index.ts';
 import { KvorumError } from '../../errors.ts';
 import type { Bulkhead } from '../calls/bulkhead.ts';
 import { ownedShard } from '../cells/cell-shard.ts';
+import type { JointReader } from '../joint-reader.ts';
 import { SHARDS, sortable } from '../keys.ts';
+import { ofShard } from '../shard-report.ts';
 import type { RunTransaction } from '../tx/types.ts';
 import type { KitContext, ShardWork } from '../types.ts';
 import type { Restores } from './copies/restores.ts';
@@ -44,6 +46,8 @@ export interface ShardRunsOptions {
   readonly writes: WriteBatcher;
   readonly deliveries: Deliveries;
   readonly queue: RunQueue;
+  /** Reads the timers of the shards of this instance. */
+  readonly timerReader: JointReader;
   /** Limits the runs that this instance reads at the same time. */
   readonly loads: Bulkhead;
   /** Limits the journals of this instance. */
@@ -65,6 +69,11 @@ interface RunTicket extends Ticket {
   readonly since: number;
   /** Timers of a run that is not in memory. A run in memory gets its timers at once. */
   timers: string | Set<string>;
+}
+
+interface TimerPage {
+  readonly entries: readonly { readonly key: string; readonly modRevision: number }[];
+  readonly revision: number;
 }
 
 /** Cause in the key of a local timer that ends the back-off of a run that has left the memory. */
@@ -599,14 +608,24 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     void this.recover();
     const start = keys.timers(this.shard.number);
     const end = `${start}${sortable(Math.ceil(environment.wallNow() + HORIZON_MS))}`;
-    let cursor: string | null = null;
-    do {
-      const page = await client.keys({ start, end, limit: PAGE, ...(cursor !== null && { cursor }) });
-      this.#firstRevision = Math.min(this.#firstRevision, page.revision);
+    const take = ({ entries, revision }: TimerPage): void => {
+      this.#firstRevision = Math.min(this.#firstRevision, revision);
       this.scans++;
-      for (const { key, modRevision } of page.entries) this.timer(key, modRevision);
-      cursor = page.nextCursor;
-    } while (cursor !== null);
+      for (const { key, modRevision } of entries) if (key < end) this.timer(key, modRevision);
+    };
+    const readAlone = async (): Promise<void> => {
+      let cursor: string | null = null;
+      while (!this.stopping.aborted) {
+        const page = await client.keys({ start, end, limit: PAGE, ...(cursor !== null && { cursor }) });
+        take(page);
+        cursor = page.nextCursor;
+        if (cursor === null) return;
+      }
+    };
+    const { timerReader } = this.#options;
+    const all = await timerReader.read(this.shard.number);
+    if (all === null) await timerReader.alone(readAlone);
+    else take(all);
     if (this.stopping.aborted) return;
     this.#cancelScan = environment.after(SCAN_MS, () => void this.scan(), true);
   }
@@ -619,7 +638,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     try {
       await this.#scan();
     } catch (error) {
-      this.context.report(error, { part: `shard ${this.shard.number}: timers` });
+      ofShard(this.context).report(error, { part: `shard ${this.shard.number}: timers` });
       if (!this.stopping.aborted) this.#cancelScan = this.context.environment.after(1000, () => void this.scan(), true);
     }
   }

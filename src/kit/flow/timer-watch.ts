@@ -4,6 +4,7 @@
  */
 import { followPrefix } from '../follow-prefix.ts';
 import type { IsMissing, PrefixWatch } from '../follow-prefix.ts';
+import { JointReader } from '../joint-reader.ts';
 import { endOf } from '../keys.ts';
 import type { KitContext } from '../types.ts';
 import type { ShardRuns } from './shard-runs.ts';
@@ -17,6 +18,8 @@ const PAGE = 1000;
 export class TimerWatch {
   /** The watch has delivered a timer, or has had a gap. */
   mayHaveTimers = false;
+  /** Reads the timers from before the watch. */
+  readonly reader: JointReader;
   readonly #context: KitContext;
   readonly #shards: ReadonlyMap<number, ShardRuns>;
   readonly #watch: PrefixWatch;
@@ -27,6 +30,7 @@ export class TimerWatch {
   constructor(context: KitContext, shards: ReadonlyMap<number, ShardRuns>) {
     this.#context = context;
     this.#shards = shards;
+    this.reader = new JointReader(context, context.keys.allTimers);
     this.#watch = followPrefix(context, {
       prefix: context.keys.allTimers,
       part: 'watch of timers',

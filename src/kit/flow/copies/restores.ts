@@ -9,6 +9,7 @@ import { KvorumError } from '../../../errors.ts';
 import { Bulkhead } from '../../calls/bulkhead.ts';
 import { ownedShard } from '../../cells/cell-shard.ts';
 import { keepTrying } from '../../keep-trying.ts';
+import { ofShard } from '../../shard-report.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunHistory } from '../record/run-history.ts';
 import { refusalOf } from '../record/runs-table.ts';
@@ -69,7 +70,8 @@ export class Restores {
       (KvorumError.is(error) &&
         (isTransient(error) || error.code === 'ERR_SHARD_LOST') &&
         error.code !== 'ERR_TIMEOUT');
-    const recovering = keepTrying(context, { part: 'copies of journals', signal: stopping, isExpected }, async () => {
+    const options = { part: 'copies of journals', signal: stopping, isExpected };
+    const recovering = keepTrying(ofShard(context), options, async () => {
       const [{ marks, revision }, ends] = await Promise.all([this.#readMarks(), this.#readEnds()]);
       owner.ends.load(ends.entries);
       const [mark] = marks.filter(({ shards }) => shard.number in shards).toSorted((a, b) => b.at - a.at);

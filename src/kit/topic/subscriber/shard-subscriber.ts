@@ -5,6 +5,7 @@
 import { Backoff } from '../../../client/calls/backoff.ts';
 import { pause } from '../../../client/environment.ts';
 import { KvorumError } from '../../../errors.ts';
+import { ofShard } from '../../shard-report.ts';
 import type { Transaction } from '../../tx/types.ts';
 import type { ShardWork } from '../../types.ts';
 import type { ShardRows } from './database-check.ts';
@@ -154,7 +155,7 @@ export class ShardSubscriber implements ShardWork {
         }
         // One report for each outage: the work continues by itself.
         const isExpected = KvorumError.is(error, 'ERR_CAS_FAILED') || this.#isOver;
-        if (!isExpected && !isReported) context.report(error, { part: `topic ${topic}` });
+        if (!isExpected && !isReported) ofShard(context).report(error, { part: `topic ${topic}` });
         isReported ||= !isExpected;
         await pause(context.environment, backoff.next(), this.#end.signal);
       }

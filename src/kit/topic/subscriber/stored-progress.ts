@@ -2,10 +2,10 @@
 import { bytes } from '../../../client/index.ts';
 import type { Entry } from '../../../client/index.ts';
 import { firstShardOf } from '../../cells/cell-place.ts';
+import { JointReader } from '../../joint-reader.ts';
+import type { ShardEntries } from '../../joint-reader.ts';
 import { joined, TopicKeys } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
-import { JointReader } from './joint-reader.ts';
-import type { ShardEntries } from './joint-reader.ts';
 
 /** Value of the key of a position. */
 export interface StoredPosition {
@@ -61,14 +61,14 @@ export class StoredProgress {
       this.#positions.set(topic, reader);
     }
     // There is one entry for each shard, so they always fit a page.
-    const [entry] = (await reader.read(shard)) ?? [];
+    const [entry] = (await reader.read(shard))?.entries ?? [];
     return entry === undefined ? null : (JSON.parse(decoder.decode(entry.value)) as StoredPosition);
   }
 
   /** Returns the parked events of a shard, or their copies: JSON by key. */
   async parked(topic: string, shard: number): Promise<Map<string, string>> {
     const prefix = `${this.#context.keys.parked(shard)}${joined(topic)}/`;
-    const entries = (await this.#parked.read(shard)) ?? (await this.#list(prefix));
+    const entries = (await this.#parked.read(shard))?.entries ?? (await this.#parked.alone(() => this.#list(prefix)));
     return new Map(
       entries.filter(({ key }) => key.startsWith(prefix)).map(({ key, value }) => [key, decoder.decode(value)]),
     );

@@ -6,11 +6,11 @@ import { bytes } from '../../../client/index.ts';
 import type { Entry } from '../../../client/index.ts';
 import { followPrefix } from '../../follow-prefix.ts';
 import type { IsMissing, PrefixWatch } from '../../follow-prefix.ts';
+import { JointReader } from '../../joint-reader.ts';
 import { endOf, TopicKeys } from '../../keys.ts';
 import { eventsOf, placeOf } from '../event-entry.ts';
 import type { RawEvent } from '../event-entry.ts';
 import type { KitContext } from '../../types.ts';
-import { JointReader } from './joint-reader.ts';
 import { ShardQueue } from './shard-queue.ts';
 import type { EventPage } from './shard-queue.ts';
 
@@ -64,13 +64,12 @@ export class TopicFeed {
     const eventsIn = ({ key, value }: Entry<Uint8Array>): RawEvent[] =>
       eventsOf(placeOf(key.slice(allEvents.length)), value);
     const all = await this.#reader.read(shard);
-    if (all !== null) return { events: all.flatMap(eventsIn), hasMore: false };
-    const { entries, nextCursor } = await this.#context.client.with(bytes).list({
-      start: this.#keys.event(shard, after + 1),
-      end: endOf(this.#keys.events(shard)),
-      limit: PAGE,
-      signal: this.#end.signal,
-    });
+    if (all !== null) return { events: all.entries.flatMap(eventsIn), hasMore: false };
+    const { signal } = this.#end;
+    const range = { start: this.#keys.event(shard, after + 1), end: endOf(this.#keys.events(shard)) };
+    const { entries, nextCursor } = await this.#reader.alone(() =>
+      this.#context.client.with(bytes).list({ ...range, limit: PAGE, signal }),
+    );
     return { events: entries.flatMap(eventsIn), hasMore: nextCursor !== null };
   }
 

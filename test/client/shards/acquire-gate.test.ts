@@ -1,0 +1,66 @@
+/** Tests an instance that gets all shards at once, on a simulated cluster. */
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+
+import type { Shard, ShardInstance } from '../../../src/client/index.ts';
+import { simCluster } from '../../../src/testing/index.ts';
+import type { SimCluster } from '../../../src/testing/index.ts';
+
+let cluster: SimCluster;
+
+beforeEach(async () => {
+  cluster = await simCluster({ nodes: 1 });
+});
+
+afterEach(() => {
+  vi.restoreAllMocks();
+  cluster.close();
+});
+
+const sleep = (ms: number): Promise<void> => new Promise((resolve) => void cluster.time.schedule(ms, resolve));
+
+function join(onAcquire: (shard: Shard) => Promise<void>): Promise<ShardInstance> {
+  return cluster.run(cluster.client().shards('orders').join({ onAcquire }));
+}
+
+test('onAcquire runs for 32 shards at a time, without a pause between them', async () => {
+  const begins: number[] = [];
+  const instance = await join(async () => {
+    begins.push(cluster.now);
+    await sleep(20);
+  });
+  await cluster.until(() => instance.owned.length === 256, 'all shards are open');
+  expect(begins.map((at) => Math.round(at - begins[0]!))).toEqual(begins.map((_, at) => 20 * Math.floor(at / 32)));
+});
+
+test('calls of onAcquire that hang hold back the other shards for a second', async () => {
+  let calls = 0;
+  const instance = await join(() => (++calls <= 40 ? new Promise(() => undefined) : Promise.resolve()));
+  await cluster.until(() => calls > 0, 'the first call');
+  await cluster.advance(1001);
+  expect([calls, instance.owned.length]).toEqual([256, 216]);
+});
+
+test('shards that wait for their turn are released without a call of onAcquire', async () => {
+  let calls = 0;
+  const instance = await join(() => (calls++, sleep(500)));
+  await cluster.until(() => calls > 0, 'the first call');
+  await cluster.run(instance.close(), 1000);
+  expect(calls).toBe(32);
+});
+
+test('an error of all shards is one warning a minute, and another error is another warning', async () => {
+  const warnings = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+  await join(({ number }) => {
+    const error = new Error(number === 200 ? 'a bad row' : `no database for shard ${number}`);
+    // The stack would name this test only.
+    error.stack = error.message;
+    return Promise.reject(error);
+  });
+  await cluster.advance('30s');
+  expect(warnings.mock.calls.map(([text]) => text)).toEqual([
+    'shard 0 of orders: onAcquire failed: no database for shard 0',
+    'shard 200 of orders: onAcquire failed: a bad row',
+  ]);
+  await cluster.advance('50s');
+  expect(warnings).toHaveBeenCalledTimes(4);
+});
