@@ -103,6 +103,7 @@ async function main(options: Options): Promise<void> {
     postgres,
     patroni,
     canCutOff,
+    hasSmallPods: options.scenario?.hasSmallPods,
     patienceMs,
   });
   let page: ShopPage | null = null;

@@ -97,6 +97,7 @@ function scenarioOf(
   if (scenario === undefined) {
     throw new Error(`there is no scenario ${JSON.stringify(name)}: --scenario list names them`);
   }
+  if (scenario.hasSmallPods === true && process.platform !== 'linux') throw new Error(`${name} runs only on Linux`);
   if (kill !== undefined && scenario.kills === undefined) throw new Error(`--kill does not apply to ${name}`);
   if (seconds !== undefined && scenario.outageSeconds === undefined) {
     throw new Error(`--time does not apply to ${name}, which has no outage of a given length`);

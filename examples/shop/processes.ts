@@ -19,12 +19,20 @@ export interface ProcessOptions {
   readonly address?: string;
   /** Connections to the cluster. Empty: the process cannot be cut off. */
   readonly links?: readonly Link[];
+  /** The process gets a tenth of a core. Only on Linux. */
+  readonly isThrottled?: boolean;
 }
 
 /** Pause before a killed process starts again, as a supervisor would. */
 const RESTART_MS = 500;
 /** Long, because nine processes start at the same time, and the machine may be busy. */
 const START_TIMEOUT_MS = 180_000;
+
+/** A throttled process gets this share of a core, and can save it up for one period. */
+const CPU_SHARE = 0.1;
+const PERIOD_MS = 100;
+/** Unit in which Linux reports CPU time. */
+const TICK_MS = 10;
 
 const HAS_SIGNALS = process.platform !== 'win32';
 const NODE_FLAGS = HAS_SIGNALS ? [] : ['--import', new URL('signal-messages.ts', import.meta.url).href];
@@ -75,6 +83,7 @@ export class ShopProcess {
     closeSync(output);
     this.#child = child;
     children.add(child);
+    if (this.#options.isThrottled === true) throttle(child);
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     const timer = setTimeout(() => reject(new Error(`${this.name} has not started: see ${log}`)), START_TIMEOUT_MS);
     // Also after the timeout: on a busy machine, a process may need longer.
@@ -133,6 +142,11 @@ export class ShopProcess {
     return `${this.name} (${readFileSync(this.#options.log, 'utf8').trimEnd().slice(-500)})`;
   }
 
+  /** Lines of the log, of all its starts. */
+  get output(): readonly string[] {
+    return readFileSync(this.#options.log, 'utf8').split('\n');
+  }
+
   /** Null while no process runs. */
   get pid(): number | null {
     return this.#child?.pid ?? null;
@@ -176,6 +190,27 @@ export class ShopProcess {
       console.error((error as Error).message);
     }
   }
+}
+
+/** Stops a process whenever it has used up its share of the CPU, as a limit of Linux does. */
+function throttle(child: ChildProcess): void {
+  /** Time from which the process may run again. */
+  let freeAt = performance.now();
+  let usedMs = 0;
+  const timer = setInterval(() => {
+    const [now, beforeMs] = [performance.now(), usedMs];
+    usedMs = cpuMsOf(child.pid!);
+    freeAt = Math.max(freeAt, now - PERIOD_MS) + (usedMs - beforeMs) / CPU_SHARE;
+    child.kill(freeAt > now ? 'SIGSTOP' : 'SIGCONT');
+  }, TICK_MS);
+  child.once('exit', () => clearInterval(timer));
+}
+
+/** CPU time of all threads of a process: the fields `utime` and `stime` of proc_pid_stat(5). */
+function cpuMsOf(pid: number): number {
+  const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+  return (Number(fields[11]) + Number(fields[12])) * TICK_MS;
 }
 
 function sendSignal(child: ChildProcess, signal: 'SIGTERM' | 'SIGUSR2' | 'SIGKILL'): void {

@@ -22,6 +22,7 @@ import {
 import { primaryKilled } from './primary-killed.ts';
 import { cancelledOrders, lateCharge, refusedRefund, renamedStep } from './repairs.ts';
 import { slowConsumer } from './slow-consumer.ts';
+import { smallPods } from './small-pods.ts';
 import type { Stage } from './stage.ts';
 
 export interface Scenario {
@@ -35,6 +36,8 @@ export interface Scenario {
   readonly killsDatabase?: boolean;
   readonly needsPatroni?: boolean;
   readonly needsCells?: boolean;
+  /** See `ShopOptions.hasSmallPods`. */
+  readonly hasSmallPods?: boolean;
   /** A person takes part, and the shop stays open after the check. */
   readonly isExercise?: boolean;
   /** Resolves with the problems that only this scenario can see. */
@@ -279,6 +282,11 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   'nodes-first': { about: 'all nodes are killed, then all instances, while orders arrive', play: nodesFirst },
   poison: { about: 'one event throws, and one ends its process; all others continue', play: poison },
   'rolling-deploy': { about: 'steps are added, removed and reordered while orders are open', play: rollingDeploy },
+  'small-pods': {
+    about: 'each instance has a tenth of a core and uses HTTPS, also during a deploy',
+    hasSmallPods: true,
+    play: smallPods,
+  },
   'renamed-step': { about: 'the step that charges is renamed while 200 orders are open', play: renamedStep },
   'faulty-deploy': { about: 'a deploy with a bug is rolled back while 200 orders are open', play: faultyDeploy },
   restore: {

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 
 import { formatCells } from '../../src/client/cells/cell-list.ts';
 import type { PatroniCluster } from '../../test/etcd/patroni/patroni-cluster.ts';
+import { Authority } from '../../test/suites/operations/authority.ts';
 import { Bank } from './bank.ts';
 import { checkShop } from './check.ts';
 import type { CheckResult } from './check.ts';
@@ -42,6 +43,8 @@ export interface ShopOptions {
    * proxies take CPU time for each order.
    */
   readonly canCutOff: boolean;
+  /** Instances have a tenth of a core each, and reach the nodes over HTTPS. */
+  readonly hasSmallPods?: boolean | undefined;
   /** Time without progress after which customers and the final check give up. Null: default. */
   readonly patienceMs: number | null;
 }
@@ -51,7 +54,7 @@ export interface NodeSet {
   /** Begins the names of the nodes. */
   readonly prefix: string;
   readonly nodes: ShopProcess[];
-  /** HTTP addresses and peer addresses of each cell. */
+  /** HTTP addresses of each cell, and the addresses that instances use: of peers, or of HTTPS. */
   readonly urls: string[][];
   readonly peers: (readonly string[])[];
 }
@@ -74,7 +77,9 @@ export class Shop {
   readonly #unanswered = new Map<string, string>();
   readonly #options: ShopOptions;
   readonly #proxies: Proxy[] = [];
-  /** Peer addresses of the nodes of each cell. */
+  /** Issues the certificates of the nodes. Null without HTTPS. */
+  readonly #authority: Authority | null;
+  /** Addresses at which instances reach the nodes of each cell. */
   readonly #peers: (readonly string[])[] = [];
   #bankUrl = '';
   /** Number of sets that `startSet` has started. */
@@ -83,6 +88,7 @@ export class Shop {
   constructor(options: ShopOptions) {
     this.#options = options;
     this.patroni = options.patroni;
+    this.#authority = options.hasSmallPods === true ? new Authority(this.folder) : null;
     this.bank = new Bank(options.random);
     this.databases = new ShopDatabases(this.folder, options.postgres);
   }
@@ -135,6 +141,7 @@ export class Shop {
   async addInstance(service: string, number: number): Promise<ShopProcess> {
     const links: Proxy[] = [];
     const endpointOf = async (peer: string): Promise<string> => {
+      if (this.#authority !== null) return `https://${peer}`;
       if (!this.#options.canCutOff) return `kvorum://${peer}`;
       const link = this.#proxy(peer);
       links.push(link);
@@ -148,6 +155,7 @@ export class Shop {
       KVORUM_ENDPOINTS: this.hasCells ? '' : endpoints,
       KVORUM_CELLS: this.hasCells ? endpoints : '',
       KVORUM_SECRET: this.secret,
+      ...(this.#authority !== null && { KVORUM_CA_FILE: this.#authority.certFile }),
       // Halves the CPU time of a restart.
       NODE_COMPILE_CACHE: join(this.folder, 'compile-cache'),
       SHOP_BANK: this.#bankUrl,
@@ -156,7 +164,9 @@ export class Shop {
     };
     const name = `${service}-${number}`;
     const file = join(import.meta.dirname, `${service}.ts`);
-    const instance = new ShopProcess({ name, address, file, env, links, log: join(this.folder, `${name}.log`) });
+    const log = join(this.folder, `${name}.log`);
+    const isThrottled = this.#options.hasSmallPods === true;
+    const instance = new ShopProcess({ name, address, file, env, links, log, isThrottled });
     this.instances.push(instance);
     return instance;
   }
@@ -287,9 +297,11 @@ export class Shop {
     const canCutOff = this.#options.canCutOff && process.platform === 'linux';
     const proxies = canCutOff ? listened.map((address) => this.#proxy(address)) : [];
     const peers = canCutOff ? await Promise.all(proxies.map((proxy) => proxy.listen())) : listened;
+    const secure = this.#authority === null ? null : await freeAddresses(NODES);
     const members = peers.map((peer, at) => `${nameOf(at)}=${peer}`).join(',');
     for (const [at, url] of set.urls[cell]!.entries()) {
       const name = nameOf(at);
+      const tls = this.#authority?.issue(name);
       const args = [
         'start',
         '--name',
@@ -303,6 +315,7 @@ export class Shop {
         ...(hasCells ? ['--cells', formatCells(set.urls)] : []),
         '--http',
         new URL(url).host,
+        ...(tls === undefined ? [] : ['--https', secure![at]!, '--tls-cert', tls.certFile, '--tls-key', tls.keyFile]),
         '--secret-file',
         secretFile,
         '--output',
@@ -314,7 +327,7 @@ export class Shop {
       const node = new ShopProcess({ name, file, args, links, log: join(this.folder, `${name}.log`) });
       set.nodes.push(node);
     }
-    set.peers.push(peers);
+    set.peers.push(secure ?? peers);
   }
 
   #proxy(target: string): Proxy {
