@@ -16,6 +16,7 @@ import { finalOutcome, isEndpointFault, isTransient, mayRepeat, retryAfterMs, wi
 import type { CallKind } from './retry.ts';
 import { SessionPool } from './session-pool.ts';
 import type { SessionCalls, SequenceSlot } from './session-pool.ts';
+import { needsTurns, Turns } from './turns.ts';
 
 export interface CallerOptions {
   /** Time limit of a call, including all retries. */
@@ -49,6 +50,10 @@ export interface RunOptions extends RaceTiming {
   readonly internal?: boolean;
   /** A renewal or release. Nodes take these under any load, so it ignores their `Retry-After`. */
   readonly isFreeing?: boolean;
+  /** A renewal waits for no turn: its lease could expire meanwhile. */
+  readonly isRenewal?: boolean;
+  /** The call opens a stream. */
+  readonly isStream?: boolean;
   /** Takes the answer of an attempt that has lost its race, if that holds a resource. */
   discard?(this: void, answer: unknown): void;
   /** Called for each failed attempt that may be repeated. */
@@ -122,6 +127,8 @@ export class Caller {
   readonly endpoints: Endpoints;
   readonly options: CallerOptions;
   readonly #pace: Pace;
+  /** Each class of calls has its own turns, so that it never waits behind another class. */
+  readonly #turns: Readonly<Record<'short' | 'stream' | 'release', Turns>>;
   readonly #quick: SessionPool;
   readonly #waiting: SessionPool;
   /** In any order. A Set would keep ended attempts alive: see src/base/transient-map.ts. */
@@ -138,6 +145,8 @@ export class Caller {
     this.endpoints = endpoints;
     this.options = options;
     this.#pace = new Pace(environment);
+    const turns = (): Turns => new Turns(endpoints, this.#pace);
+    this.#turns = { short: turns(), stream: turns(), release: turns() };
     const pool = (maxSessions: number): SessionPool =>
       new SessionPool(environment, this.#sessionCalls(), {
         ttlMs: options.sessionTtlMs,
@@ -175,6 +184,8 @@ export class Caller {
     let backoff: Backoff | null = null;
     let last: KvorumError | null = null;
     let failed: Endpoint | null = null;
+    /** Returns the turn that the call holds for its next attempt. */
+    let leave: (() => void) | null = null;
     const giveUp = (error: KvorumError): KvorumError =>
       withOutcome(
         error,
@@ -187,7 +198,22 @@ export class Caller {
           const pool = waitMs > 0 ? this.#waiting : this.#quick;
           slot = pool.take() ?? (await this.#waitForSlot(pool, deadline, options));
         }
-        const endpoint = this.endpoints.pick(this.environment.now(), failed);
+        let endpoint = this.endpoints.pick(this.environment.now(), failed);
+        const turns = needsTurns(endpoint) ? this.#turnsOf(options) : null;
+        if (turns?.isFree(endpoint) === true) {
+          const taken = endpoint;
+          turns.take(taken);
+          leave = () => turns.end(taken, false);
+        } else if (turns !== null) {
+          const waiter = turns.wait(failed, deadline);
+          leave = waiter.leave;
+          const leftMs = deadline - this.environment.now();
+          const attempt = new PendingAttempt(leftMs, null, options.internal === true);
+          const late = (): KvorumError => last ?? tooLate(timeoutMs + waitMs);
+          endpoint = await this.#within(attempt, leftMs, options.signal, late, () => waiter.turn);
+          throwIfAborted(options.signal);
+          this.#throwIfClosed(options);
+        }
         const restMs = endpoint.restUntil - this.environment.now();
         if (restMs > 0 && options.isFreeing !== true) {
           if (this.environment.now() + restMs >= deadline) {
@@ -209,6 +235,8 @@ export class Caller {
             send: (entrant) => {
               attempts++;
               const to = entrant.rival;
+              if (leave === null) turns?.take(to);
+              leave = null;
               const waitLeftMs = waitMs === 0 ? 0 : Math.max(0, started + waitMs - this.environment.now());
               const budgetMs = Math.min(attemptMs + GRACE_MS + waitLeftMs, deadline - this.environment.now());
               const attempt = new PendingAttempt(
@@ -219,7 +247,12 @@ export class Caller {
               );
               attempt.deadline = deadline;
               entrant.progress = attempt;
-              if (kind === 'read') entrant.cancel = () => attempt.abort(new Error('another node has answered'));
+              if (kind === 'read') {
+                entrant.cancel = () => {
+                  attempt.abort(new Error('another node has answered'));
+                  turns?.end(to, false);
+                };
+              }
               return this.#within(
                 attempt,
                 budgetMs,
@@ -230,7 +263,10 @@ export class Caller {
               );
             },
             choose: (tried) => this.#chooseOther(tried, deadline, options),
-            ended: (at, error) => this.#attemptEnded(at, error, options, race.isOver),
+            ended: (at, error) => {
+              this.#attemptEnded(at, error, options, race.isOver);
+              turns?.end(at, error === null || (KvorumError.is(error) && !isTransient(error)));
+            },
             overtaken: (slow) => this.#overtaken(slow, kind),
           },
           endpoint,
@@ -273,12 +309,23 @@ export class Caller {
           if (delayMs > 0) await this.#pause(delayMs, options);
         }
       }
+    } catch (error) {
+      // The call may have ended in a wait, after an attempt with an unknown outcome.
+      const isInWait = uncertain && KvorumError.is(error) && isTransient(error) && error !== options.signal?.reason;
+      throw isInWait ? withOutcome(error, finalOutcome(error, kind, uncertain)) : error;
     } finally {
+      leave?.();
       const given = slot;
       if (isOpen && given !== null && options.unanswered !== undefined) {
         void options.unanswered(given).finally(() => given.end());
       } else if (options.slot === undefined) given?.end();
     }
+  }
+
+  /** Returns null for a call that waits for no turn. A wait for a lock would keep it for long. */
+  #turnsOf({ waitMs = 0, isRenewal, isStream, isFreeing }: RunOptions): Turns | null {
+    if (waitMs > 0 || isRenewal === true) return null;
+    return this.#turns[isStream === true ? 'stream' : isFreeing === true ? 'release' : 'short'];
   }
 
   /** Returns an endpoint for the second attempt of a late call, or null. */
@@ -407,7 +454,12 @@ export class Caller {
       renew: (id, deadline) =>
         this.run(
           'idempotent',
-          { internal: true, isFreeing: true, timeoutMs: Math.max(1, deadline - this.environment.now()) },
+          {
+            internal: true,
+            isFreeing: true,
+            isRenewal: true,
+            timeoutMs: Math.max(1, deadline - this.environment.now()),
+          },
           async (transport, attempt) => {
             const sentAt = this.environment.now();
             return { ...(await transport.call('leases', 'renew', [id], attempt)), sentAt };

@@ -69,7 +69,8 @@ export async function* follow<M, T>(
     const discard = (unused: Stream<M>): void => unused.close();
     try {
       const timeoutMs = began ? Infinity : caller.options.timeoutMs;
-      stream = await caller.run('read', { signal: ended, timeoutMs, onAnswer, discard }, (through, attempt) => {
+      const run = { signal: ended, timeoutMs, isStream: true, onAnswer, discard };
+      stream = await caller.run('read', run, (through, attempt) => {
         transport = through;
         return follower.open(through, attempt);
       });

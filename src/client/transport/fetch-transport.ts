@@ -7,7 +7,7 @@ import {
   type RegularMethod,
   regularSpec,
 } from '../../api/regular-calls.ts';
-import { answerOf, type Query, queryOf, requestOf, segment } from './http-call.ts';
+import { answerOf, type Query, queryOf, requestOf } from './http-call.ts';
 import type {
   Attempt,
   ClientTransport,
@@ -15,38 +15,29 @@ import type {
   Condition,
   DeleteAnswer,
   DeleteRequest,
-  ElectionInfo,
   GetAnswer,
   GetRequest,
   Key,
   KeySpan,
-  LeaseInfo,
   ListAnswer,
   ListRequest,
-  LockInfo,
-  MemberInfo,
   PutAnswer,
   PutRequest,
-  RawBatch,
-  Stream,
   TxnAnswer,
   TxnRequest,
-  UpgradeAnswer,
-  WatchRequest,
 } from './api.ts';
-import { base64url, byteKeyOf, byteKeyOfText, bytesOfBase64, checkedKey, tidyKey } from '../bytes.ts';
+import { base64url, checkedKey, tidyKey } from '../bytes.ts';
 import { HttpLink } from './http-link.ts';
 import type { HttpLinkOptions, HttpRequest } from './http-link.ts';
+import type { OccasionalRequests } from './occasional-requests.ts';
 import { KvorumError } from '../../errors.ts';
 import type { ShardRequests } from '../shards/shard-requests.ts';
 import {
   array,
-  batchOfJson,
   boolean,
+  boundsJson,
   bytesOf,
   entryOfJson,
-  jsonOf,
-  keyJson,
   listed,
   malformed,
   number,
@@ -64,6 +55,15 @@ const ENTRY_TYPE = 'application/vnd.kvorum.entry+json';
 
 export class FetchTransport implements ClientTransport {
   readonly #link: HttpLink;
+  readonly compact = this.#occasional('compact');
+  readonly watch = this.#occasional('watch');
+  readonly leaseGet = this.#occasional('leaseGet');
+  readonly leaseList = this.#occasional('leaseList');
+  readonly lockList = this.#occasional('lockList');
+  readonly electionObserve = this.#occasional('electionObserve');
+  readonly members = this.#occasional('members');
+  readonly upgrade = this.#occasional('upgrade');
+  readonly membersWatch = this.#occasional('membersWatch');
   readonly shardsCreate = this.#shards('shardsCreate');
   readonly shardsConfigure = this.#shards('shardsConfigure');
   readonly shardsDelete = this.#shards('shardsDelete');
@@ -172,70 +172,11 @@ export class FetchTransport implements ClientTransport {
     };
   }
 
-  async compact(revision: number, attempt: Attempt): Promise<{ readonly compactedRevision: number }> {
-    const answer = await this.#post('/v1/compact', { revision }, attempt);
-    return { compactedRevision: number(answer, 'compactedRevision') };
-  }
-
-  watch(request: WatchRequest, attempt: Attempt): Promise<Stream<RawBatch>> {
-    const { span, from, after, prev, filter, idleMs } = request;
-    const keys =
-      'key' in span ? keyJson('key', span.key) : 'prefix' in span ? spanJson(span) : boundsJson(span.start, span.end);
-    const query = { ...keys, from, prev: prev || undefined, filter };
-    return this.#link.stream(`/v1/watch${queryOf(query)}`, after, idleMs, attempt, ({ event, data, id }) => {
-      const json = jsonOf(data);
-      const position = id === '' ? null : id;
-      return event === 'progress'
-        ? { revision: number(json, 'revision'), events: [], position }
-        : batchOfJson(json, position);
-    });
-  }
-
-  async leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo> {
-    return leaseInfo(await this.#get(leasePath(id), attempt));
-  }
-
-  async leaseList(after: string | null, attempt: Attempt): Promise<readonly LeaseInfo[]> {
-    const answer = await this.#get(`/v1/leases${queryOf({ after })}`, attempt);
-    return array(answer, 'leases').map((lease) => leaseInfo(object(lease, 'a lease')));
-  }
-
-  async lockList(
-    { prefix, after }: { readonly prefix: string; readonly after: string | null },
-    attempt: Attempt,
-  ): Promise<readonly LockInfo[]> {
-    const query = queryOf({ prefix: prefix || undefined, after });
-    const answer = await this.#get(`/v1/locks${query}`, attempt);
-    return array(answer, 'locks').map((lock) => lockInfo(object(lock, 'a lock')));
-  }
-
-  electionObserve(
-    { name, idleMs }: { readonly name: string; readonly idleMs: number },
-    attempt: Attempt,
-  ): Promise<Stream<ElectionInfo>> {
-    return this.#link.stream(`${electionPath(name)}/observe`, null, idleMs, attempt, ({ data }) =>
-      electionInfo(jsonOf(data)),
-    );
-  }
-
   async cluster(attempt: Attempt): Promise<ClusterInfo> {
     const answer = await this.#get('/v1/cluster', attempt);
     array(answer, 'members');
     string(answer, 'clusterId');
     return answer as unknown as ClusterInfo;
-  }
-
-  async members(attempt: Attempt): Promise<readonly MemberInfo[]> {
-    return memberList(await this.#get('/v1/cluster/members', attempt));
-  }
-
-  async upgrade(attempt: Attempt): Promise<UpgradeAnswer> {
-    const answer = await this.#post('/v1/cluster/upgrade', {}, attempt);
-    return { featureLevel: number(answer, 'featureLevel'), changed: boolean(answer, 'changed') };
-  }
-
-  membersWatch({ idleMs }: { readonly idleMs: number }, attempt: Attempt): Promise<Stream<readonly MemberInfo[]>> {
-    return this.#link.stream('/v1/cluster/watch', null, idleMs, attempt, ({ data }) => memberList(jsonOf(data)));
   }
 
   /** `fetch` owns the connections. */
@@ -247,6 +188,13 @@ export class FetchTransport implements ClientTransport {
       const { ShardRequests } = await import('../shards/shard-requests.ts');
       return (new ShardRequests(this.#link)[name] as (...given: readonly unknown[]) => unknown)(...args);
     }) as ShardRequests[N];
+  }
+
+  #occasional<N extends keyof OccasionalRequests>(name: N): OccasionalRequests[N] {
+    return (async (...args: readonly unknown[]) => {
+      const { OccasionalRequests } = await import('./occasional-requests.ts');
+      return (new OccasionalRequests(this.#link)[name] as (...given: readonly unknown[]) => unknown)(...args);
+    }) as OccasionalRequests[N];
   }
 
   #get(path: string, attempt: Attempt): Promise<Json> {
@@ -277,14 +225,6 @@ function keyPath(key: Key, query: Query): string {
   return `/v1/kv/${base64url(bytesOf(tidy))}${queryOf({ keyEncoding: 'base64url', ...query })}`;
 }
 
-function boundsJson(start: Key | undefined, end: Key | null | undefined): Query {
-  if (start === undefined && (end === undefined || end === null)) return {};
-  return spanJson({ start: start ?? '', end: end ?? null });
-}
-
-const leasePath = (id: string): string => `/v1/leases/${segment(id)}`;
-const electionPath = (name: string): string => `/v1/elections/${segment(name)}`;
-
 function conditionHeaders(condition: Condition | undefined): Readonly<Record<string, string>> {
   if (condition === undefined) return {};
   if (condition.type === 'absent') return { 'if-none-match': '*' };
@@ -295,35 +235,4 @@ function conditionHeaders(condition: Condition | undefined): Readonly<Record<str
 
 function deleteAnswer(answer: Json): DeleteAnswer {
   return { revision: number(answer, 'revision'), deleted: number(answer, 'deleted'), ...prevOf(answer) };
-}
-
-function leaseInfo(json: Json): LeaseInfo {
-  return {
-    id: string(json, 'id'),
-    ttlMs: number(json, 'ttlMs'),
-    remainingMs: number(json, 'remainingMs'),
-    owner: json['owner'] ?? null,
-    ...(json['principal'] !== undefined && { principal: string(json, 'principal') }),
-    keys: array(json, 'keys').map((key) =>
-      typeof key === 'string' ? byteKeyOfText(key) : byteKeyOf(bytesOfBase64(string(object(key, 'a key'), 'key'))),
-    ),
-    locks: array(json, 'locks') as readonly string[],
-  };
-}
-
-function lockInfo(json: Json): LockInfo {
-  return answerOf(regularSpec('locks', 'get').returns, json) as LockInfo;
-}
-
-function memberList(json: Json): readonly MemberInfo[] {
-  return array(json, 'members').map((member) => {
-    const fields = object(member, 'a member');
-    for (const name of ['id', 'name', 'role', 'health']) string(fields, name);
-    array(fields, 'addresses');
-    return fields as unknown as MemberInfo;
-  });
-}
-
-function electionInfo(json: Json): ElectionInfo {
-  return answerOf(regularSpec('elections', 'get').returns, json) as ElectionInfo;
 }

@@ -4,9 +4,7 @@ import type {
   TxnCompare,
   Key,
   KeySpan,
-  RawBatch,
   RawEntry,
-  WatchEvent,
   RawKeyEntry,
   TxnAnswerStep,
   TxnRequest,
@@ -123,19 +121,6 @@ export function txnAnswerStep(value: unknown): TxnAnswerStep {
   return { range: { entries: array(body, 'entries').map(listed), count: number(body, 'count') } };
 }
 
-export function batchOfJson(json: Json, position: string | null): RawBatch {
-  return { revision: number(json, 'revision'), events: array(json, 'events').map(eventOfJson), position };
-}
-
-function eventOfJson(value: unknown): WatchEvent {
-  const json = object(value, 'an event');
-  const type = json['type'];
-  if (type !== 'put' && type !== 'delete') throw malformed('an event is neither put nor delete');
-  if (type === 'put') return { type, entry: entryOfJson(json), ...prevOf(json) };
-  // A deletion has a key and a revision. The other fields are those of an absent key.
-  return { type, entry: entryOfJson({ ...json, value: '', createRevision: 0, version: 0 }), ...prevOf(json) };
-}
-
 // --- what nodes are told -----------------------------------------------------------------
 
 export function keyJson(name: string, key: Key): Readonly<Record<string, string>> {
@@ -156,6 +141,11 @@ export function spanJson(span: KeySpan): Readonly<Record<string, string>> {
     ...(end !== null && { end: base64url(bytesOf(end)) }),
     keyEncoding: 'base64url',
   };
+}
+
+export function boundsJson(start: Key | undefined, end: Key | null | undefined): Readonly<Record<string, string>> {
+  if (start === undefined && (end === undefined || end === null)) return {};
+  return spanJson({ start: start ?? '', end: end ?? null });
 }
 
 export function bytesOf(key: Key): Uint8Array {

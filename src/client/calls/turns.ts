@@ -1,0 +1,173 @@
+/**
+ * Turns bounds the pending attempts of one class of calls, by endpoint. Over HTTP each attempt
+ * has a connection, and a process with little CPU that dials hundreds at once finishes no handshake
+ * in time. So connections grow with answers, not with demand, as in the slow start of TCP.
+ *
+ * A waiting call belongs to no endpoint: it goes where a new call would go when its turn comes.
+ */
+import { KvorumError } from '../../errors.ts';
+import type { Pace } from '../../base/race.ts';
+import type { Endpoint, Endpoints } from '../transport/endpoints.ts';
+
+/** Turns of an endpoint without connections. A tenth of a core dials as many within a second. */
+const FIRST_TURNS = 16;
+/** Most turns of an endpoint. At a round trip of 40 ms, they carry more calls than a core makes. */
+const MAX_TURNS = 256;
+/** Time after which `fetch` closes an idle connection. */
+const IDLE_MS = 4000;
+const MAX_WAITING = 65_536;
+
+interface Window {
+  /** Number of pending attempts. */
+  busy: number;
+  limit: number;
+  /** Last time at which half of the turns were in use. */
+  usedAt: number;
+  answeredAt: number;
+  /** Time of the last answer, or at which the endpoint has become busy since. */
+  silentSince: number;
+}
+
+/** Place of a call in the queue. */
+export interface Waiter {
+  /** Resolves with the endpoint at which the call has taken a turn. */
+  readonly turn: Promise<Endpoint>;
+  /** Leaves the queue, or returns the unused turn. */
+  readonly leave: () => void;
+}
+
+interface Place {
+  /** Endpoint at which the last attempt has failed. */
+  readonly failed: Endpoint | null;
+  /** Time at which the call has waited for half of the time that it had left. */
+  readonly halfAt: number;
+  readonly grant: (endpoint: Endpoint) => void;
+  hasLeft: boolean;
+}
+
+/** False for `kvorum://`, whose calls share one connection, and for a node in this process. */
+export function needsTurns({ transport: { endpoint } }: Endpoint): boolean {
+  return !endpoint.startsWith('kvorum:') && !endpoint.startsWith('embedded:');
+}
+
+export class Turns {
+  readonly #endpoints: Endpoints;
+  readonly #pace: Pace;
+  readonly #windows = new WeakMap<Endpoint, Window>();
+  readonly #queue: Place[] = [];
+  #cancelCheck: (() => void) | null = null;
+
+  constructor(endpoints: Endpoints, pace: Pace) {
+    this.#endpoints = endpoints;
+    this.#pace = pace;
+  }
+
+  /** True if a new call may take a turn at once. */
+  isFree(endpoint: Endpoint): boolean {
+    return this.#queue.length === 0 && this.#hasRoom(endpoint);
+  }
+
+  /** Takes a turn, also beyond the limit: the second attempt of a late call does not wait. */
+  take(endpoint: Endpoint): void {
+    const window = this.#windowOf(endpoint);
+    const now = this.#pace.clock.now();
+    if (window.busy++ === 0) window.silentSince = now;
+    if (2 * window.busy >= window.limit) window.usedAt = now;
+  }
+
+  /** Returns a turn. An attempt without an answer has probably cost its connection. */
+  end(endpoint: Endpoint, isAnswered: boolean): void {
+    const window = this.#windowOf(endpoint);
+    window.busy--;
+    if (isAnswered) {
+      window.silentSince = window.answeredAt = this.#pace.clock.now();
+      // Each round of answers doubles the turns. If it is late, it adds only as many as at first.
+      const growth = this.#pace.isSlow ? FIRST_TURNS / window.limit : 1;
+      if (this.#queue.length > 0) window.limit = Math.min(MAX_TURNS, window.limit + growth);
+    } else window.limit = Math.max(FIRST_TURNS, window.limit - 1);
+    this.#serve();
+  }
+
+  /** Throws ERR_OVERLOADED if too many calls wait. */
+  wait(failed: Endpoint | null, deadline: number): Waiter {
+    if (this.#queue.length >= MAX_WAITING) {
+      throw new KvorumError(
+        'ERR_OVERLOADED',
+        `${MAX_WAITING} calls of this client are already waiting for a connection`,
+      );
+    }
+    const { promise: turn, resolve } = Promise.withResolvers<Endpoint>();
+    let granted: Endpoint | null = null;
+    const grant = (endpoint: Endpoint): void => resolve((granted = endpoint));
+    const place = { failed, halfAt: (this.#pace.clock.now() + deadline) / 2, grant, hasLeft: false };
+    this.#queue.push(place);
+    this.#serve();
+    const leave = (): void => {
+      place.hasLeft = true;
+      if (granted === null) this.#serve();
+      else this.end(granted, false);
+    };
+    return { turn, leave };
+  }
+
+  #serve(): void {
+    const queue = this.#queue;
+    const { clock, lateMs } = this.#pace;
+    while (queue.length > 0) {
+      const now = clock.now();
+      // If the oldest call came first under overload too, each would be sent just before its
+      // deadline, and none would get its answer.
+      const isOldest = queue[0]!.hasLeft || now < queue[0]!.halfAt;
+      const place = queue.at(isOldest ? 0 : -1)!;
+      if (!place.hasLeft) {
+        const endpoint = this.#choose(now, place.failed);
+        if (endpoint === null) {
+          // No event tells that an endpoint has become silent.
+          this.#cancelCheck ??= clock.after(lateMs / 2, () => {
+            this.#cancelCheck = null;
+            this.#serve();
+          });
+          return;
+        }
+        this.take(endpoint);
+        place.grant(endpoint);
+      }
+      if (isOldest) queue.shift();
+      else queue.pop();
+    }
+    this.#cancelCheck?.();
+    this.#cancelCheck = null;
+  }
+
+  /**
+   * Returns the usual endpoint if it has room. If it is full and silent, returns another one. That
+   * one gets a single call until it answers: this process, or the whole cluster, may be the cause.
+   */
+  #choose(now: number, failed: Endpoint | null): Endpoint | null {
+    const usual = this.#endpoints.pick(now, failed);
+    if (this.#hasRoom(usual)) return usual;
+    const { silentSince } = this.#windowOf(usual);
+    if (now - silentSince < this.#pace.lateMs) return null;
+    return this.#endpoints.best(now, (other) => {
+      const { busy, answeredAt } = this.#windowOf(other);
+      return other.restUntil <= now && this.#hasRoom(other) && (busy === 0 || answeredAt > silentSince);
+    });
+  }
+
+  #hasRoom(endpoint: Endpoint): boolean {
+    const window = this.#windowOf(endpoint);
+    if (this.#pace.clock.now() - window.usedAt > IDLE_MS) {
+      window.limit = Math.max(FIRST_TURNS, Math.min(window.limit, 2 * window.busy));
+    }
+    return window.busy + 1 <= window.limit || !needsTurns(endpoint);
+  }
+
+  #windowOf(endpoint: Endpoint): Window {
+    let window = this.#windows.get(endpoint);
+    if (window === undefined) {
+      window = { busy: 0, limit: FIRST_TURNS, usedAt: -Infinity, answeredAt: -Infinity, silentSince: 0 };
+      this.#windows.set(endpoint, window);
+    }
+    return window;
+  }
+}

@@ -1,0 +1,153 @@
+/**
+ * Calls of the HTTP API that open a stream or inspect the cluster. Many clients make none of them,
+ * so they are loaded with the first such call.
+ */
+import { regularSpec } from '../../api/regular-calls.ts';
+import { byteKeyOf, byteKeyOfText, bytesOfBase64 } from '../bytes.ts';
+import type {
+  Attempt,
+  ElectionInfo,
+  LeaseInfo,
+  LockInfo,
+  MemberInfo,
+  RawBatch,
+  Stream,
+  UpgradeAnswer,
+  WatchEvent,
+  WatchRequest,
+} from './api.ts';
+import { answerOf, queryOf, segment } from './http-call.ts';
+import type { HttpLink } from './http-link.ts';
+import {
+  array,
+  boolean,
+  boundsJson,
+  entryOfJson,
+  jsonOf,
+  keyJson,
+  malformed,
+  number,
+  object,
+  prevOf,
+  spanJson,
+  string,
+  type Json,
+} from './wire-json.ts';
+
+export class OccasionalRequests {
+  readonly #link: HttpLink;
+
+  constructor(link: HttpLink) {
+    this.#link = link;
+  }
+
+  async compact(revision: number, attempt: Attempt): Promise<{ readonly compactedRevision: number }> {
+    const answer = await this.#link.call({ method: 'POST', path: '/v1/compact', json: { revision } }, attempt);
+    return { compactedRevision: number(answer, 'compactedRevision') };
+  }
+
+  watch(request: WatchRequest, attempt: Attempt): Promise<Stream<RawBatch>> {
+    const { span, from, after, prev, filter, idleMs } = request;
+    const keys =
+      'key' in span ? keyJson('key', span.key) : 'prefix' in span ? spanJson(span) : boundsJson(span.start, span.end);
+    const query = { ...keys, from, prev: prev || undefined, filter };
+    return this.#link.stream(`/v1/watch${queryOf(query)}`, after, idleMs, attempt, ({ event, data, id }) => {
+      const json = jsonOf(data);
+      const position = id === '' ? null : id;
+      return event === 'progress'
+        ? { revision: number(json, 'revision'), events: [], position }
+        : batchOfJson(json, position);
+    });
+  }
+
+  async leaseGet(id: string, attempt: Attempt): Promise<LeaseInfo> {
+    return leaseInfo(await this.#get(leasePath(id), attempt));
+  }
+
+  async leaseList(after: string | null, attempt: Attempt): Promise<readonly LeaseInfo[]> {
+    const answer = await this.#get(`/v1/leases${queryOf({ after })}`, attempt);
+    return array(answer, 'leases').map((lease) => leaseInfo(object(lease, 'a lease')));
+  }
+
+  async lockList(
+    { prefix, after }: { readonly prefix: string; readonly after: string | null },
+    attempt: Attempt,
+  ): Promise<readonly LockInfo[]> {
+    const query = queryOf({ prefix: prefix || undefined, after });
+    const answer = await this.#get(`/v1/locks${query}`, attempt);
+    return array(answer, 'locks').map((lock) => lockInfo(object(lock, 'a lock')));
+  }
+
+  electionObserve(
+    { name, idleMs }: { readonly name: string; readonly idleMs: number },
+    attempt: Attempt,
+  ): Promise<Stream<ElectionInfo>> {
+    return this.#link.stream(`${electionPath(name)}/observe`, null, idleMs, attempt, ({ data }) =>
+      electionInfo(jsonOf(data)),
+    );
+  }
+
+  async members(attempt: Attempt): Promise<readonly MemberInfo[]> {
+    return memberList(await this.#get('/v1/cluster/members', attempt));
+  }
+
+  async upgrade(attempt: Attempt): Promise<UpgradeAnswer> {
+    const answer = await this.#link.call({ method: 'POST', path: '/v1/cluster/upgrade', json: {} }, attempt);
+    return { featureLevel: number(answer, 'featureLevel'), changed: boolean(answer, 'changed') };
+  }
+
+  membersWatch({ idleMs }: { readonly idleMs: number }, attempt: Attempt): Promise<Stream<readonly MemberInfo[]>> {
+    return this.#link.stream('/v1/cluster/watch', null, idleMs, attempt, ({ data }) => memberList(jsonOf(data)));
+  }
+
+  #get(path: string, attempt: Attempt): Promise<Json> {
+    return this.#link.call({ method: 'GET', path }, attempt);
+  }
+}
+
+const leasePath = (id: string): string => `/v1/leases/${segment(id)}`;
+const electionPath = (name: string): string => `/v1/elections/${segment(name)}`;
+
+function batchOfJson(json: Json, position: string | null): RawBatch {
+  return { revision: number(json, 'revision'), events: array(json, 'events').map(eventOfJson), position };
+}
+
+function eventOfJson(value: unknown): WatchEvent {
+  const json = object(value, 'an event');
+  const type = json['type'];
+  if (type !== 'put' && type !== 'delete') throw malformed('an event is neither put nor delete');
+  if (type === 'put') return { type, entry: entryOfJson(json), ...prevOf(json) };
+  // A deletion has a key and a revision. The other fields are those of an absent key.
+  return { type, entry: entryOfJson({ ...json, value: '', createRevision: 0, version: 0 }), ...prevOf(json) };
+}
+
+function leaseInfo(json: Json): LeaseInfo {
+  return {
+    id: string(json, 'id'),
+    ttlMs: number(json, 'ttlMs'),
+    remainingMs: number(json, 'remainingMs'),
+    owner: json['owner'] ?? null,
+    ...(json['principal'] !== undefined && { principal: string(json, 'principal') }),
+    keys: array(json, 'keys').map((key) =>
+      typeof key === 'string' ? byteKeyOfText(key) : byteKeyOf(bytesOfBase64(string(object(key, 'a key'), 'key'))),
+    ),
+    locks: array(json, 'locks') as readonly string[],
+  };
+}
+
+function lockInfo(json: Json): LockInfo {
+  return answerOf(regularSpec('locks', 'get').returns, json) as LockInfo;
+}
+
+function memberList(json: Json): readonly MemberInfo[] {
+  return array(json, 'members').map((member) => {
+    const fields = object(member, 'a member');
+    for (const name of ['id', 'name', 'role', 'health']) string(fields, name);
+    array(fields, 'addresses');
+    return fields as unknown as MemberInfo;
+  });
+}
+
+function electionInfo(json: Json): ElectionInfo {
+  return answerOf(regularSpec('elections', 'get').returns, json) as ElectionInfo;
+}
