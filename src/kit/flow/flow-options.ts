@@ -1,6 +1,7 @@
 /** Validates the declaration of a flow. */
 import { KvorumError } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
+import { loopFunctions } from './loops/loop-messages.ts';
 import type { DeclaredFlow } from './run/run-types.ts';
 import type { FlowFunction, FlowOptions } from './types.ts';
 
@@ -34,6 +35,7 @@ export function checkFlow(name: string, work: unknown, options: FlowOptions): De
     version,
     earlier: new Map(functions.map(([key, each]) => [key, each as DeclaredFlow['work']])),
     holdsBugs: onBug === 'hold',
+    isLoop: loopFunctions.has(work),
     concurrency,
     reportedSleeps: new Set(),
   };

@@ -2,14 +2,21 @@
 import { KvorumError, messageOf } from '../../errors.ts';
 import { checkPart } from '../keys.ts';
 import type { Transaction } from '../tx/types.ts';
+import { loopFunctions, NEXT_MESSAGE, RESTARTED } from './loops/loop-messages.ts';
 import { asJson } from './records.ts';
 import { CancelledError } from './repair/cancelled-error.ts';
 import { reportInFlow } from './run/flow-context.ts';
-import type { Flow, FlowFunction, SendOptions } from './types.ts';
+import type { Flow, FlowFunction, Run, SendOptions } from './types.ts';
 
 /** Number of ids that the loop of a key remembers. Its record has them, so they must be few. */
 const REMEMBERED_IDS = 100;
-const MESSAGE = 'next';
+
+/** Data of `NEXT_MESSAGE`. */
+interface NextRun {
+  readonly id: string;
+  readonly input: unknown;
+  readonly restarted?: string;
+}
 
 /** Contract and function of the looping flow that `oneAtATime` returns. */
 export interface OneAtATime<Input> extends Flow<readonly string[], never> {
@@ -38,7 +45,8 @@ export interface OneAtATime<Input> extends Flow<readonly string[], never> {
 /**
  * Returns a flow that executes the runs of `flow` one at a time for each key, in the order in which
  * they were added. Unlike a lock, this holds over deploys, crashes and sleeps. `onError` gets the
- * error of a failed run, and the next run follows. An id among the last 100 of its key is ignored.
+ * error of a failed run, and the next run follows. A restarted run takes its turn behind the
+ * waiting runs. An id is ignored as long as the service knows its run: see `service.run`.
  *
  * @example
  * const payouts = oneAtATime('payouts', payout);
@@ -51,23 +59,27 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
     const message = `oneAtATime needs a name of its own, and the flow whose runs ${name} executes`;
     throw new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { option: 'flow' } });
   }
+  const execute = (run: Run, id: string, input: unknown): Promise<unknown> =>
+    run.child(flow as Flow<unknown, unknown>, id, input).catch((error: unknown) => {
+      if (!CancelledError.is(error))
+        throw new Error(`the run ${id} of ${flow.name} has failed: ${messageOf(error)}`, { cause: error });
+    });
   // One round for each run, so that no number of runs fills the journal.
   const loop: OneAtATime<Input>['loop'] = async (run, given) => {
     let recent = given ?? [];
     try {
-      const { id, input } = Object((await run.waitFor(MESSAGE))!.data) as { id: string; input: Input };
-      if (!recent.includes(checkPart('id', id))) {
+      const { id, input, restarted } = Object((await run.waitFor(NEXT_MESSAGE))!.data) as NextRun;
+      if (restarted !== undefined) await execute(run, restarted, RESTARTED);
+      else if (!recent.includes(checkPart('id', id))) {
         recent = [...recent, id].slice(-REMEMBERED_IDS);
-        await run.child(flow as Flow<unknown, unknown>, id, input).catch((error: unknown) => {
-          if (!CancelledError.is(error))
-            throw new Error(`the run ${id} of ${flow.name} has failed: ${messageOf(error)}`, { cause: error });
-        });
+        await execute(run, id, input);
       }
     } catch (error) {
       reportInFlow(error);
     }
     return run.continueAsNew(recent);
   };
+  loopFunctions.add(loop);
   const add = (via: Parameters<OneAtATime<Input>['add']>[0] | Transaction, key: string, id: string, input: Input) => {
     if (typeof via !== 'object' || via === null || !('send' in via)) {
       throw new KvorumError(
@@ -77,9 +89,9 @@ export function oneAtATime<Input>(name: string, flow: Flow<Input, unknown>): One
     }
     const data = { id: checkPart('id', id), input: asJson('input', input) };
     if ('startRun' in via)
-      return via.startRun(self, key, []).then(() => via.send(self, key, MESSAGE, data, { once: id }));
+      return via.startRun(self, key, []).then(() => via.send(self, key, NEXT_MESSAGE, data, { once: id }));
     via.start(self, key, []);
-    return via.send(self, key, MESSAGE, data);
+    return via.send(self, key, NEXT_MESSAGE, data);
   };
   const self = { name, loop, add } as OneAtATime<Input>;
   return self;

@@ -38,6 +38,8 @@ export interface RunRecord {
   readonly traceState?: string;
   /** Present for a child run. */
   readonly parent?: ParentLink;
+  /** Present for a restarted child run, until it continues as new. See restarted-run.ts. */
+  readonly formerParent?: Pick<ParentLink, 'flow' | 'id'>;
   /** Messages that the previous run of `continueAsNew` has taken. A repetition has no effect. */
   readonly taken?: readonly string[];
   /** The run has failed, and its steps are being undone. */
@@ -215,6 +217,7 @@ export interface FinishedRun extends StoredValue {
   readonly trace?: string;
   readonly repairs?: readonly RunRepair[];
   readonly parent?: ParentLink;
+  readonly formerParent?: Pick<ParentLink, 'flow' | 'id'>;
   readonly unread?: UnreadMessages;
   /**
    * Messages that the run has taken or recorded, the last ones if they are many. Only present in an

@@ -13,8 +13,9 @@ import type { Restores } from './copies/restores.ts';
 import { ShardEnds } from './copies/shard-ends.ts';
 import { FutureTimers } from './future-timers.ts';
 import type { JournalMemory } from './journal-memory.ts';
+import { restingKeys } from './loops/idle-loops.ts';
 import type { Deliveries } from './run/waits/deliveries.ts';
-import { MESSAGE_CAUSE, removeTimers } from './run/waits/early-messages.ts';
+import { EXPIRY_CAUSE, MESSAGE_CAUSE, removeTimers } from './run/waits/early-messages.ts';
 import type { Overruns } from './run/attempt-timeout.ts';
 import type { FailingSteps } from './run/failing-steps.ts';
 import type { KeptAttempts } from './run/kept-attempts.ts';
@@ -59,6 +60,9 @@ export interface ShardRunsOptions {
   /** Whether a caller in this process waits for the result with this key. */
   readonly isAwaited: (key: string) => boolean;
 }
+
+/** `refusals`: number of attempts that a full store has refused. */
+type MakeWrite = (refusals: number) => readonly Operation[] | Promise<readonly Operation[]>;
 
 /** Has few fields, since an instance may have 500,000 tickets. */
 interface RunTicket extends Ticket {
@@ -205,7 +209,9 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
       .map(decodeURIComponent);
     if (due === NEVER) return this.#request(flow, id, key);
     const messageRevision = cause.startsWith(MESSAGE_CAUSE) ? revision : 0;
-    const delayMs = Number(due) - this.context.environment.wallNow();
+    // A message to a loop does not wait for a start.
+    const delayMs =
+      cause.startsWith(EXPIRY_CAUSE) && this.isLoop(flow) ? 0 : Number(due) - this.context.environment.wallNow();
     if (delayMs > HORIZON_MS) return;
     if (delayMs > 0) return this.#timers.add(key);
     this.#timers.delete(key);
@@ -247,6 +253,10 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     const key = this.context.keys.run(flow.name, id);
     const isNew = journal.createRevision > this.#firstRevision || this.#restarted.has(key);
     return isNew && !this.#interrupted.has(key);
+  }
+
+  isLoop(flow: string): boolean {
+    return this.#options.flows.get(flow)?.isLoop === true;
   }
 
   distrust(key: string): void {
@@ -301,15 +311,24 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
       const input = inputKey === null ? [] : [put(inputKey, JSON.stringify(wholeInput), { lease })];
       return [put(key, value, { lease }), ...operations, ...deleted, ...(hasExtras ? [...input, ...deferredRow] : [])];
     };
-    // A repeated or late commit must not delete the run that a restart has stored meanwhile.
-    const once = createRevision(run.journal.key).is(run.journal.createRevision);
-    const isWritten = await this.#write(make, () => true, once);
+    const isWritten = await this.#writeLast(run, make, operations);
     if (deferredRow.length > 0) {
       if (hasExtras) this.history?.moveDeferred();
       else this.history?.dropped('the database does not answer, and the store of the cluster is full');
     }
-    this.#restarted.delete(run.journal.key);
-    this.#interrupted.delete(run.journal.key);
+    return isWritten;
+  }
+
+  delete(run: OwnedRun, operations: readonly Operation[]): Promise<boolean> {
+    return this.#writeLast(run, () => operations, operations);
+  }
+
+  /** `operations`: those of `make` that delete the run and its timers. */
+  async #writeLast({ journal }: OwnedRun, make: MakeWrite, operations: readonly Operation[]): Promise<boolean> {
+    // A repeated or late commit must not delete the run that a restart has stored meanwhile.
+    const isWritten = await this.#write(make, () => true, createRevision(journal.key).is(journal.createRevision));
+    this.#restarted.delete(journal.key);
+    this.#interrupted.delete(journal.key);
     this.#cancelTimers(operations);
     return isWritten;
   }
@@ -329,11 +348,7 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
    * repetition makes room: first with the reserve, then with the oldest results, one more each
    * time.
    */
-  async #write(
-    make: (refusals: number) => readonly Operation[] | Promise<readonly Operation[]>,
-    isEnding: () => boolean,
-    once?: Guard,
-  ): Promise<boolean> {
+  async #write(make: MakeWrite, isEnding: () => boolean, once?: Guard): Promise<boolean> {
     const { resultLease, writes } = this.#options;
     let isRefused = false;
     let refusals = 0;
@@ -626,8 +641,16 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
     const all = await timerReader.read(this.shard.number);
     if (all === null) await timerReader.alone(readAlone);
     else take(all);
+    for (const { name, isLoop } of this.#options.flows.values()) {
+      if (isLoop) await timerReader.alone(() => this.#wakeRestingLoops(name));
+    }
     if (this.stopping.aborted) return;
     this.#cancelScan = environment.after(SCAN_MS, () => void this.scan(), true);
+  }
+
+  async #wakeRestingLoops(flow: string): Promise<void> {
+    if (this.stopping.aborted) return;
+    for (const id of await restingKeys(this.context, this.shard.number, flow)) this.#wake(flow, id, null, 0);
   }
 
   /** Reads the timers again. Never rejects. */

@@ -7,7 +7,7 @@ import type { Flow } from '../../../src/kit/index.ts';
 import { simCluster } from '../../../src/testing/index.ts';
 import type { SimCluster } from '../../../src/testing/index.ts';
 
-const payout: Flow<{ seller: string; isRefused?: boolean }, void> = { name: 'payout' };
+const payout: Flow<{ seller: string; isRefused?: boolean; ms?: number }, void> = { name: 'payout' };
 const payouts = oneAtATime('payouts', payout);
 
 let cluster: SimCluster;
@@ -26,7 +26,7 @@ function startWorker(db = cluster.database()) {
   return cluster.startProcess(
     async (options) => {
       const shop = service('shop', options);
-      shop.flow(payout, async (run, { seller, isRefused = false }) => {
+      shop.flow(payout, async (run, { seller, isRefused = false, ms = 300 }) => {
         const effect =
           (name: string) =>
           ({ key }: { key: string }) => {
@@ -34,7 +34,7 @@ function startWorker(db = cluster.database()) {
             keys.add(key);
           };
         await run.step('begin', effect('begin'), { undo: effect('undo') });
-        await run.sleep(300);
+        await run.sleep(ms);
         if (isRefused) throw new NonRetryableError('the account is closed');
         await run.step('end', effect('end'));
       });
@@ -110,4 +110,75 @@ test('a lock between steps is reported once, and a lock inside of a step or outs
   expect(app.errors).toEqual([]);
   for (const id of ['1', '2']) await app.run(({ shop }) => shop.execute({ name: 'around' }, id));
   expect(app.errors.map(String)).toEqual([expect.stringContaining('takes the lock "seller" outside of a step')]);
+});
+
+/** Keys of the loops in the cluster. */
+async function loopKeys(): Promise<string[]> {
+  const { entries } = await cluster.run(cluster.client().keys({ prefix: 'kit/s/shop/' }));
+  return entries.map(({ key }) => key).filter((key) => key.includes('/payouts/'));
+}
+
+test('a restarted run takes its turn, also after it was cancelled while it waited', async () => {
+  const app = await startWorker();
+  await app.run((shop) => payouts.add(shop, 'a', '1', { seller: 'a', isRefused: true }));
+  await cluster.advance('10s');
+  await app.run((shop) => payouts.add(shop, 'a', '2', { seller: 'a', ms: 30_000 }));
+  await app.run((shop) => shop.restart(payout, '1'));
+  await app.run((shop) => shop.cancel(payout, '1'));
+  await cluster.advance('1s');
+  await app.run((shop) => shop.restart(payout, '1', { input: { seller: 'a' } }));
+  await app.run((shop) => payouts.add(shop, 'a', '3', { seller: 'a' }));
+  await cluster.advance('1s');
+  expect(await app.run((shop) => shop.run(payout, '1'))).toMatchObject({ state: 'waiting' });
+  await cluster.advance('50s');
+  expect(effects['a']).toEqual(['begin 1', 'undo 1', ...whole('2', '1', '3')]);
+  expect(await app.run((shop) => shop.run(payout, '1'))).toMatchObject({
+    state: 'finished',
+    parent: { flow: 'payouts', id: 'a' },
+    repairs: [{ action: 'restart' }],
+  });
+  expect(app.errors.map(String)).toEqual([expect.stringContaining('the run 1 of payout has failed')]);
+  expect(await loopKeys()).toEqual([]);
+});
+
+test('a key without work has no keys, and its ids are still ignored after their results have expired', async () => {
+  const app = await startWorker();
+  const add = (id: string): Promise<void> => app.run((shop) => payouts.add(shop, 'a', id, { seller: 'a' }));
+  await add('1');
+  await cluster.advance('5s');
+  expect(await loopKeys()).toEqual([]);
+  const first = await app.run((shop) => shop.run(payout, '1'));
+  for (const id of ['2', '3']) {
+    await add('1');
+    await add(id);
+    await cluster.advance('5s');
+    expect(await app.run((shop) => shop.run(payout, '1'))).toEqual(first);
+    await cluster.skip('2d');
+    await cluster.advance('5s');
+  }
+  expect(effects['a']).toEqual(whole('1', '2', '3'));
+  expect([await loopKeys(), app.errors]).toEqual([[], []]);
+});
+
+test('a message that finds no loop starts one, also if it comes while no instance runs', async () => {
+  const app = await startWorker();
+  const producer = await cluster.startProcess(async (options) => {
+    const shop = service('shop', options);
+    await shop.start({ producer: true });
+    return shop;
+  });
+  // The second commit of `add`.
+  const send = (id: string): Promise<void> =>
+    producer.run((shop) => shop.send(payouts, 'a', 'next', { id, input: { seller: 'a' } }));
+  await cluster.advance('3s');
+  await send('1');
+  await cluster.advance('5s');
+  expect(effects['a']).toEqual(whole('1'));
+  await app.run((shop) => shop.close());
+  app.crash();
+  await send('2');
+  await cluster.run(app.start());
+  await cluster.advance('10s');
+  expect(effects['a']).toEqual(whole('1', '2'));
+  expect([await loopKeys(), app.errors]).toEqual([[], []]);
 });

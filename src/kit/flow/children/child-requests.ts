@@ -5,13 +5,15 @@
 import { createRevision, del, exists, get, missing, modRevision } from '../../../client/index.ts';
 import type { Client, Entry, Operation, Shard } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
+import { joined } from '../../keys.ts';
 import type { KitContext } from '../../types.ts';
+import { isSameRun, NO_CALL, TURN_MESSAGE } from '../loops/loop-messages.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
 import { bytesOf, RUN_FORMAT, startFields } from '../records.ts';
 import type { ChildOutcome, FinishedRun, ParentLink, RunRecord } from '../records.ts';
 import { putJson } from '../repair/repair-calls.ts';
 import { requestsKey } from '../repair/repair-request.ts';
-import { NOW } from '../requests.ts';
+import { flowItemWrite, NOW } from '../requests.ts';
 import { childRunId } from '../run-id.ts';
 import { putText } from '../run/waits/early-messages.ts';
 import { storedError } from '../stored-error.ts';
@@ -28,6 +30,10 @@ export interface ChildStart extends ChildSlot {
   readonly mayRepeat: boolean;
   /** The parent has failed or is cancelled. */
   readonly isCancelled: boolean;
+  /** The parent is a loop of `oneAtATime`, which executes each id once. */
+  readonly isOfLoop: boolean;
+  /** The loop has executed this id before, so it waits only for a run that exists. */
+  readonly hasRun?: boolean;
 }
 
 /** Longest message of an error that is too large for an outcome, in characters. */
@@ -95,12 +101,13 @@ function cancelChild(own: KitContext, { signal }: Shard, child: ChildStart, open
  * Makes sure that the slot of a child gets its outcome: starts the child unless it exists, and
  * passes a cancel on. A cancelled parent starts its child too, together with the cancel: a late
  * start of an earlier owner then finds the id in use. Resolves with false if the child of an
- * earlier run of the parent is just ending, so that the call has to be repeated. `shard`: that of
- * the parent.
+ * earlier run of the parent is just ending, or a restarted run has not taken its turn, so that the
+ * call has to be repeated. `shard`: that of the parent.
  */
 export async function ensureChild(own: KitContext, shard: Shard, child: ChildStart): Promise<boolean> {
-  const { flow, id, parent } = child;
-  const { client, keys } = contextOf(own, id);
+  const { flow, id, parent, isOfLoop, hasRun = false } = child;
+  const cell = contextOf(own, id);
+  const { client, keys } = cell;
   const [key, finishedKey] = [keys.run(flow, id), keys.finished(flow, id)];
   const { signal } = shard;
   /** Revision of the result that the child of an earlier run of the parent has left. */
@@ -113,17 +120,18 @@ export async function ensureChild(own: KitContext, shard: Shard, child: ChildSta
     const { succeeded, responses } = await client.txn(
       {
         if: [missing(key), guard],
-        then: [...old, ...startOperations(own, child)],
+        then: hasRun ? [] : [...old, ...startOperations(own, child)],
         else: [get(key), get(finishedKey), get(key + END_PART)],
       },
       { signal },
     );
+    if (succeeded && hasRun) await deliverOutcome(own, parent, id, {}, signal);
     if (succeeded) return true;
     const [{ entry: open }, { entry: finished }, { entry: decided }] = responses;
     const found = JSON.parse((open ?? finished)?.value ?? 'null') as RunRecord | FinishedRun | null;
     const isOwn = found?.parent?.call === parent.call;
     const link = found?.parent;
-    const isEarlier = link?.flow === parent.flow && link.id === parent.id && link.run !== parent.run;
+    const isEarlier = isSameRun(link, parent) && link!.run !== parent.run;
     const stored = JSON.parse(decided?.value ?? 'null') as FinishedRun | null;
     // A late commit of an earlier run of this id may have left the key.
     const end = stored?.parent?.call === link?.call ? stored : null;
@@ -131,19 +139,24 @@ export async function ensureChild(own: KitContext, shard: Shard, child: ChildSta
       if (needsCancel(child, found)) await cancelChild(own, shard, child, open);
       return true;
     }
+    const isRestarted = isOfLoop && (link?.call ?? NO_CALL) === NO_CALL && isSameRun(found?.formerParent, parent);
+    if (isRestarted && open !== null) {
+      const { then } = flowItemWrite(
+        cell,
+        { type: 'message', flow, id, message: TURN_MESSAGE, data: parent },
+        parent.call,
+      );
+      await client.txn({ if: [createRevision(key).is(open.createRevision)], then }, { signal });
+      return false;
+    }
     if (isEarlier && open !== null) {
       // No run ends before its children, so this child is ending, or a restore has brought it back.
       if (end === null) await client.txn({ then: [wakeUp(own, child)] }, { signal });
       return false;
     }
-    if (found !== null && (open !== null || !isEarlier)) {
-      await deliverOutcome(
-        own,
-        parent,
-        id,
-        isOwn ? (end ?? (found as FinishedRun)) : { error: idInUse(child) },
-        signal,
-      );
+    if (found !== null && (open !== null || !isEarlier || isOfLoop)) {
+      const other = isEarlier || isRestarted ? {} : { error: idInUse(child) };
+      await deliverOutcome(own, parent, id, isOwn ? (end ?? (found as FinishedRun)) : other, signal);
       return true;
     }
     replaced = finished?.modRevision ?? 0;
@@ -207,7 +220,8 @@ function startOperations(context: KitContext, child: ChildStart): readonly Opera
   const { flow, id, input, parent, trace, mayRepeat, isCancelled } = child;
   const key = keys.run(flow, id);
   const record: RunRecord = {
-    run: childRunId(parent.call, id),
+    // After a restore, another run of the loop may start the child, with the same idempotency keys.
+    run: childRunId(child.isOfLoop ? joined(parent.flow, parent.id) : parent.call, id),
     format: RUN_FORMAT,
     ...startFields(),
     input,

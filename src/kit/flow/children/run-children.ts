@@ -13,6 +13,7 @@ import { invalid, KvorumError } from '../../../errors.ts';
 import { traceOf } from '../../calls/call-context.ts';
 import { inParallel } from '../../in-parallel.ts';
 import type { KitContext } from '../../types.ts';
+import { ensureChildOfLoop } from '../loops/loop-children.ts';
 import type { ChildOutcome, ChildrenState, JournalEntry } from '../records.ts';
 import { digestOfIds } from '../run-id.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
@@ -301,7 +302,7 @@ export class RunChildren {
     const span = { start: call.keys.slot(call.cursor), end: call.keys.slot(slotted), limit: BATCH };
     const { entries, nextCursor } = await context.client.list({ ...span, signal: shard.signal });
     const mayRepeat = run.mayBeRestored || call.isCheck;
-    const common = { flow, isCancelled, mayRepeat, trace: traceOf(run.journal.record) };
+    const common = { flow, isCancelled, mayRepeat, isOfLoop: run.flow.isLoop, trace: traceOf(run.journal.record) };
     const link = { flow: run.flow.name, id: run.id, run: run.journal.record.run, call: id };
     const children = entries.map(({ key, value }): ChildStart => {
       const parent = isSingle === true ? link : { ...link, index: indexOfKey(key) };
@@ -331,7 +332,10 @@ export class RunChildren {
     const areDone = await inParallel(left, (child) =>
       this.#request(cell, async () => {
         const isOpen = isCheck && (await checkChild(context, shard, child, (run) => this.#mayHaveEnded(child, run)));
-        return isOpen || (await ensureChild(context, shard, child));
+        if (isOpen) return true;
+        return await (child.isOfLoop
+          ? ensureChildOfLoop(this.#owner, child, isCheck)
+          : ensureChild(context, shard, child));
       }),
     );
     return areDone.every((isDone) => isDone === true);

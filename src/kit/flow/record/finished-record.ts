@@ -55,7 +55,7 @@ export function finishedRecord(run: EndedRun): FinishedRun {
   const { record, entries, outcome, at, unused, messages = [], version } = run;
   const errorBytes = 'error' in outcome ? jsonBytes(outcome.error) : 0;
   const room = Math.max(MIN_ROOM, MAX_RECORD_BYTES - OUTCOME_BYTES - errorBytes);
-  const { at: started, trace, parent, repairs = [] } = record;
+  const { at: started, trace, parent, formerParent, repairs = [] } = record;
   const head: Details = {
     run: record.run,
     at,
@@ -64,6 +64,7 @@ export function finishedRecord(run: EndedRun): FinishedRun {
     ...(version !== undefined && { version: cut(version, MAX_LABEL) }),
     ...(trace !== undefined && { trace: cut(trace, MAX_LABEL) }),
     ...(parent !== undefined && { parent }),
+    ...(formerParent !== undefined && { formerParent }),
     ...(unused.length > 0 && { unused: fitting(unused, room / 4) }),
     ...(repairs.length > 0 && { repairs: newestRepairs(repairs, room / 4) }),
   };

@@ -74,6 +74,7 @@ function finishedRunOf({ description: run, record: stored }: EndedRow, record: R
     ...(trace !== null && { trace }),
     ...(repairs.length > 0 && { repairs }),
     ...(record.parent !== undefined && { parent: record.parent }),
+    ...(record.formerParent !== undefined && { formerParent: record.formerParent }),
   };
 }
 

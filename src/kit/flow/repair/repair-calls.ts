@@ -193,6 +193,7 @@ async function restartCommit(
   const found = given.input ?? (await readWholeInput(client, run, finished));
   if (found === null) throw refusalError(run, 'restart', conflict('its input is not stored. Give an input'));
   const { input } = found;
+  const parent = finished.parent ?? finished.formerParent;
   const record: RunRecord = {
     run: restartedRunId(finished.run, input),
     format: RUN_FORMAT,
@@ -201,6 +202,7 @@ async function restartCommit(
     at: Math.floor(given.at),
     mayRepeat: true,
     ...(finished.trace !== undefined && { trace: finished.trace }),
+    ...(parent !== undefined && { formerParent: { flow: parent.flow, id: parent.id } }),
   };
   return {
     if: [modRevision(keys.finished(flow, id)).is(entry.modRevision), missing(keys.run(flow, id))],

@@ -25,6 +25,7 @@ import type {
   ExportedRun,
   FinishedRun,
   JournalEntry,
+  ParentLink,
   RunDecisions,
   RunHalt,
   RunRecord,
@@ -234,6 +235,12 @@ export class Journal {
 
   startClock(clockAt: number): void {
     this.#change({ clockAt });
+  }
+
+  /** The run becomes a child. */
+  setParent(parent: ParentLink): void {
+    this.#change({ parent });
+    this.barOlderVersions();
   }
 
   setRepairs(repairs: readonly RunRepair[]): void {

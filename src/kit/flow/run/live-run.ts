@@ -14,6 +14,8 @@ import { runInContext } from '../../calls/call-context.ts';
 import { ownCopy } from '../../own-copy.ts';
 import type { KitContext } from '../../types.ts';
 import { RunChildren } from '../children/run-children.ts';
+import { idleEndOf } from '../loops/idle-loops.ts';
+import { waitForTurn } from '../loops/restarted-run.ts';
 import { RunRepairs } from '../repair/run-repairs.ts';
 import { storedMessage, restoredError, storedError } from '../stored-error.ts';
 import type { StepOutcome } from './attempts.ts';
@@ -221,7 +223,8 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
   /** Calls the function of the flow, or ends the run as it is recorded. */
   begin({ recorded }: LoadedRun): void {
     const { journal } = this;
-    const { version, work } = this.#code;
+    const standIn = waitForTurn(this.#owner, this);
+    const { version, work } = standIn === null ? this.#code : { version: 1, work: standIn };
     if (recorded !== null) {
       this.machine.loadedAsEnded();
       return this.#contain(() => this.#end.finishAsRecorded(recorded));
@@ -479,7 +482,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
     if (await this.#waits.advance(this.hasOpenStep)) return this.check();
     if (this.hasOpenStep || this.#waits.isEmpty) return void (await this.save());
     this.journal.survived();
-    if (await this.#waits.save()) this.check();
+    const idleEnd = this.flow.isLoop && !this.isStopping && !this.repairs.hasRequests ? idleEndOf(this.journal) : null;
+    if (idleEnd !== null && idleEnd <= this.now()) return await this.#end.delete();
+    if (await this.#waits.save(idleEnd)) this.check();
   }
 
   async #advanceAdded(): Promise<void> {

@@ -5,6 +5,7 @@ import type { Client } from '../../../client/index.ts';
 import { KvorumError } from '../../../errors.ts';
 import { wakeChildren } from '../children/run-children.ts';
 import { catchUp } from '../copies/catch-up.ts';
+import { startForMessages } from '../loops/idle-loops.ts';
 import type { FinishedRun } from '../records.ts';
 import { Journal } from './journal.ts';
 import { isUnbegun } from './replay/flow-code.ts';
@@ -46,6 +47,7 @@ export async function loadRun(owner: RunOwner, run: Shell): Promise<LoadedRun | 
         if (found === null) continue;
         return { journal, revision, messagesRead, deliveredUntil, ...found };
       }
+      if (flow.isLoop && (await startForMessages(context, { flow: flow.name, id }))) continue;
       // Otherwise a run of this id has started meanwhile.
       if ((await owner.removeTimers(run)) && count === wakeUps.count) return null;
     } catch (error) {

@@ -29,6 +29,8 @@ export interface DeclaredFlow {
   readonly earlier: ReadonlyMap<number, FlowFunction<unknown, unknown>>;
   /** See `FlowOptions.onBug`. */
   readonly holdsBugs: boolean;
+  /** The flow comes from `oneAtATime`. */
+  readonly isLoop: boolean;
   readonly concurrency: number | undefined;
   /** Changes of durations that were reported. */
   readonly reportedSleeps: Set<string>;
@@ -72,6 +74,10 @@ export interface RunOwner {
   withRoom(write: () => Promise<void>): Promise<unknown>;
   /** Writes the record of a run together with `operations`. */
   finish(run: OwnedRun, result: FinishedRun, operations: readonly Operation[], extras: EndExtras): Promise<boolean>;
+  /** Like `finish`, for an idle loop, which leaves no record. */
+  delete(run: OwnedRun, operations: readonly Operation[]): Promise<boolean>;
+  /** See `DeclaredFlow`. */
+  isLoop(flow: string): boolean;
   /** Removes the timers of a run that does not exist. Resolves with false if it exists now. */
   removeTimers(run: Shell): Promise<boolean>;
   /** Begins a run that has continued as new. */

@@ -11,6 +11,7 @@ import { parseArgs } from 'node:util';
 
 import { releasedVersion } from '../../../support/processes/released-version.ts';
 import { planWorld } from './cases.ts';
+import { playLoops } from './loop-world.ts';
 import { releasedKit } from './released-kit.ts';
 import { playWorld } from './world.ts';
 
@@ -56,6 +57,11 @@ try {
       );
     }
     if (shown !== null) console.log(JSON.stringify(plan.cases.find(({ flow }) => flow === shown)));
+    if (shown === null && (oldKit === undefined || 'oneAtATime' in oldKit)) {
+      const loops = await playLoops(seed, { oldKit });
+      for (const fault of loops.faults.slice(0, SHOWN_FAULTS)) console.log(`  oneAtATime: ${fault}`);
+      sums.wrong += loops.faults.length;
+    }
     sums.cases += plan.cases.length;
     sums.wrong += wrong.length;
     sums.held += held.size;

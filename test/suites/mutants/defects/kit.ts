@@ -151,6 +151,34 @@ export const kit = inArea('kit', [
     find: 'this.#write(make, () => true, once)',
     replace: 'this.#write(make, () => true)',
   },
+  {
+    name: 'restart-passes-its-loop',
+    file: 'src/kit/flow/loops/restarted-run.ts',
+    about: 'A restarted run of oneAtATime waits for its turn.',
+    find: 'if (!needsTurn) return null;',
+    replace: 'if (!needsTurn || isUnbegun(journal)) return null;',
+  },
+  {
+    name: 'loop-forgets-its-ids',
+    file: 'src/kit/flow/loops/loop-children.ts',
+    about: 'A loop does not start an id that kit_runs has.',
+    find: '{ ...child, hasRun }',
+    replace: '{ ...child, hasRun: child.input === RESTARTED }',
+  },
+  {
+    name: 'message-starts-no-loop',
+    file: 'src/kit/flow/loops/idle-loops.ts',
+    about: 'A message that finds no loop starts one.',
+    find: 'if (entries.length === 0) return false;',
+    replace: 'if (entries.length >= 0) return false;',
+  },
+  {
+    name: 'steps-take-whole-pool',
+    file: 'src/kit/database/postgres.ts',
+    about: 'Steps and handlers leave connections to requests.',
+    find: 'const BACKGROUND_SHARE = 0.8;',
+    replace: 'const BACKGROUND_SHARE = 1;',
+  },
 ]);
 
 /**

@@ -6,6 +6,7 @@ import { checkChildBytes } from '../../children/child-call.ts';
 import { tellParent } from '../../children/child-end.ts';
 import type { EndingChild } from '../../children/child-end.ts';
 import { END_PART } from '../../children/child-keys.ts';
+import { startForMessages } from '../../loops/idle-loops.ts';
 import { finishedRecord } from '../../record/finished-record.ts';
 import { RUN_FORMAT, storedValue } from '../../records.ts';
 import type { FinishedRun, RowFacts, RunRecord, StoredValue } from '../../records.ts';
@@ -132,6 +133,23 @@ export class RunEnd {
     }
     if ([...this.#waits.timers].some((timer) => messageIdOf(timer) !== null)) this.#owner.reload(run);
     else run.leave();
+  }
+
+  /** Deletes an idle loop. A message that comes meanwhile starts the loop again. */
+  async delete(): Promise<void> {
+    const run = this.#run;
+    this.#owner.busy(run);
+    await this.#writer.close();
+    if (run.hasLeft) return;
+    const deletion = await deletionOfRun(this.#owner, run.journal);
+    if (deletion === null) return run.leave();
+    const operations = [...deletion, ...this.#waits.takeLastTimers().map((timer) => del(timer))];
+    const commit = (mark: readonly Operation[]): Promise<boolean> => this.#owner.delete(run, [...operations, ...mark]);
+    if (!(await this.#owner.ends.end(run.journal.stamp, commit))) return run.leave();
+    this.#dropCopy(false);
+    // Before a handoff: an owner of an earlier release would drop a message without a run.
+    const starting = startForMessages(this.#owner.context, { flow: run.flow.name, id: run.id });
+    await starting.finally(() => this.#owner.reload(run));
   }
 
   async continueAsNew(state: unknown): Promise<void> {

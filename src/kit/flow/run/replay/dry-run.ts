@@ -68,6 +68,8 @@ export class DryRuns {
       write: done,
       withRoom: done,
       finish: done,
+      delete: done,
+      isLoop: () => false,
       removeTimers: done,
       restart: nothing,
       takeBacklog: () => null,

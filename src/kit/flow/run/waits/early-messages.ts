@@ -21,7 +21,7 @@ const EXPIRY_MS = 24 * 3_600_000;
 /** Delay after which a timer is late. Its message then waits as long again. */
 const LATE_MS = 600_000;
 /** Begins the cause of the timer. The id of the message follows. */
-const EXPIRY_CAUSE = 'e-';
+export const EXPIRY_CAUSE = 'e-';
 
 /** Begins the cause of the timer with which a message wakes its run. Its id follows. */
 export const MESSAGE_CAUSE = 'm-';

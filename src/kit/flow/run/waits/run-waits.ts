@@ -200,11 +200,11 @@ export class RunWaits {
 
   /**
    * Writes the timer of a run that only waits, and deletes the timers that were due. Returns
-   * whether there may be more to do.
+   * whether there may be more to do. `wakeAt`: time for a run whose waits have none.
    */
-  save(): Promise<boolean> {
+  save(wakeAt: number | null = null): Promise<boolean> {
     this.store();
-    return this.restUntil(this.#nextDue());
+    return this.restUntil(this.#nextDue() ?? wakeAt);
   }
 
   /** Like `save`, for a run whose waits do not end any more. */

@@ -1,0 +1,24 @@
+/**
+ * Messages between the loop of a key and the runs that it executes one at a time. See ADR 0060.
+ * The loop is a run of the flow that `oneAtATime` returns, and its id is the key.
+ */
+import type { RunName } from '../record/describe-run.ts';
+
+/** Functions of the flows that `oneAtATime` has returned. */
+export const loopFunctions = new WeakSet<object>();
+
+/** Message to a loop. Its data is `{ id, input }` for a new run, or `{ restarted: ID }`. */
+export const NEXT_MESSAGE = 'next';
+
+/** Message to a restarted run. Its data is the `ParentLink` to the loop. */
+export const TURN_MESSAGE = 'oneAtATime/turn';
+
+/** Input of a child that the loop does not start, since a restart has done so. */
+export const RESTARTED = 'oneAtATime/restarted';
+
+/** `run` and `call` in the link of a restarted run that waits for its turn. */
+export const NO_CALL = '';
+
+export function isSameRun(one: RunName | undefined, other: RunName): boolean {
+  return one?.flow === other.flow && one.id === other.id;
+}

@@ -1,0 +1,54 @@
+/**
+ * A restarted run of a loop takes its turn. Until then, the kit's function stands in for that of
+ * the flow: it asks the loop, waits for the answer, and continues as a child of the loop.
+ *
+ * Earlier releases hold such a run, since its journal does not fit the function of the flow.
+ */
+import { contextOf } from '../children/child-requests.ts';
+import type { Journal } from '../run/journal.ts';
+import { isUnbegun } from '../run/replay/flow-code.ts';
+import type { RunOwner } from '../run/run-types.ts';
+import { joined } from '../../keys.ts';
+import type { ParentLink } from '../records.ts';
+import { idOfMessage, sendMessage } from '../requests.ts';
+import type { FlowFunction } from '../types.ts';
+import { NEXT_MESSAGE, NO_CALL, TURN_MESSAGE } from './loop-messages.ts';
+
+interface RestartedRun {
+  readonly journal: Journal;
+  save(): Promise<boolean>;
+}
+
+/**
+ * Time after which the run asks again. It doubles each time. A restore may lose the request, and
+ * the loop of an earlier release drops it.
+ */
+const ASK_AGAIN_MS = 60_000;
+
+function stepName(count: number): string {
+  return `oneAtATime/ask/${count}`;
+}
+
+/** Links a run to its loop, and returns the function that waits. Null if it needs no turn. */
+export function waitForTurn(owner: RunOwner, restarted: RestartedRun): FlowFunction<unknown, never> | null {
+  const { journal } = restarted;
+  const loop = journal.record.formerParent;
+  if (loop === undefined) return null;
+  const needsTurn = isUnbegun(journal) ? owner.isLoop(loop.flow) : journal.entries.has(joined(stepName(1)));
+  if (!needsTurn) return null;
+  // An earlier release that cancels the run keeps only this link for the next restart.
+  if (journal.record.parent === undefined) journal.setParent({ ...loop, run: NO_CALL, call: NO_CALL });
+  return async (run, input) => {
+    const request = { ...loop, message: NEXT_MESSAGE, data: { restarted: run.id } };
+    for (let count = 1; ; count++) {
+      await run.step(stepName(count), ({ key }) =>
+        sendMessage(contextOf(owner.context, loop.id), request, idOfMessage(NEXT_MESSAGE, key)),
+      );
+      const turn = await run.waitFor(TURN_MESSAGE, { timeout: ASK_AGAIN_MS * 2 ** (count - 1) });
+      if (turn === null) continue;
+      journal.setParent(turn.data as ParentLink);
+      await restarted.save();
+      return run.continueAsNew(input);
+    }
+  };
+}
