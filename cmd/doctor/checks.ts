@@ -14,6 +14,7 @@ import {
   judgementsOf,
   membersOf,
   names,
+  unreachedOf,
   warn,
   type Problem,
   type Verdict,
@@ -46,7 +47,7 @@ export function examine(
   clearText: readonly string[] = [],
 ): readonly Finding[] {
   const cluster = newestView(nodes);
-  const named = nodes.map((node) => ({ ...node, name: node.cluster.name }));
+  const named = nodes.map((node) => ({ ...node, name: node.cluster.name, unreached: unreachedOf(node.cluster) }));
   return [
     ...judgementsOf('cluster', checkIds(nodes)),
     ...judge({ cluster, nodes: named, nowMs, manual }),

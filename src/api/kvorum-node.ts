@@ -466,7 +466,7 @@ export interface KvorumNode extends Coordination, AsyncDisposable {
   head(): AnswerHead;
   readiness(): Readiness;
   /**
-   * Transfers leadership to the named member, by default to the most up-to-date one. Rejects
+   * Transfers leadership to the named member, by default to the nearest fit voter. Rejects
    * ERR_NO_LEADER if this node does not lead and cannot reach the leader.
    */
   transferLeadership(to?: string, options?: CallOptions): Promise<{ leader: string | null }>;

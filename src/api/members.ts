@@ -92,7 +92,8 @@ export interface NewMember {
   /**
    * Id or name of the member that the node replaces. One joint change does so once the node has
    * caught up, so the quorum never has a gap. If both have the same name, the old member is removed
-   * at once, because two members never share a name.
+   * at once, because two members never share a name. With the role `learner`, a node replaces a
+   * voter only when it is promoted, and cannot have its name.
    */
   readonly replaces?: string | undefined;
 }
@@ -134,8 +135,8 @@ export interface JoinToken {
  *
  * All calls reject with ERR_NO_LEADER, ERR_MEMBERSHIP_BUSY (another change did not end in time;
  * outcome none), ERR_TIMEOUT (outcome unknown), ERR_CLOSED. A change of the voters rejects with
- * ERR_VOTERS_UNREACHABLE (outcome none) unless a majority of the new voters answers the leader;
- * `details.unreachable` has the names of those that do not.
+ * ERR_VOTERS_UNREACHABLE (outcome none) if too few of the new voters answer the leader and are fit;
+ * `details.unreachable` has the names of the others.
  */
 export interface Members {
   /**

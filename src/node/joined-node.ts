@@ -26,6 +26,7 @@ import { Repairer } from './replica/repair/repairer.ts';
 import { describeDifference, ReplicaComparison } from './replica/replica-comparison.ts';
 import type { Replica } from './replica/replica.ts';
 import { Transfer } from './replica/transfer.ts';
+import { VoterView } from './replica/voter-view.ts';
 
 /** The parts that a node has once it belongs to a cluster. */
 export interface JoinedNode {
@@ -122,7 +123,15 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     },
     send: (to: NodeId, parts: readonly Uint8Array[]): void => void send(to, 'client', parts),
   };
-  const repairer = new Repairer({ ...peers, name, logger, replica, now: () => env.now(), fail: options.lost });
+  const voters: VoterView = new VoterView({
+    status: () => replica.core.status(),
+    standingOf: (id) => repairer.standingOf(id),
+    isSick: (id) => hosts.sicknessOf(id) !== null,
+    distanceMs: (id) => hosts.meter.distanceMs(id),
+    askForLinks: () => void inspector.exchange.read(),
+    areLinked: (id, other, index) => inspector.exchange.areLinked(id, other, index),
+  });
+  const repairer = new Repairer({ ...peers, name, logger, replica, voters, now: () => env.now(), fail: options.lost });
   const hosts = new HostMonitor({
     ...peers,
     name,
@@ -131,7 +140,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     store: runtime.store,
     replica,
     keepsLead: runtime.options.keepLead,
-    isTrusted: (id) => repairer.standingOf(id) === 'trusted',
+    voters,
     changed: () => joined.discovery.changed(),
   });
   const joined: JoinedNode = {
@@ -193,14 +202,14 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
       store: runtime.store,
       group: runtime.store.group(group),
     }),
-    transfer: new Transfer({ env, replica, bootEpoch, repairer, hosts, send }),
+    transfer: new Transfer({ env, replica, bootEpoch, voters, hosts, send }),
     members: new MemberManager({
       ...context,
       map,
       replica,
       electionTimeoutMs: timing.electionTimeoutMs,
       limits,
-      standingOf: (id) => repairer.standingOf(id),
+      voters,
       supportedLevel: runtime.supportedLevel,
       secret: () => runtime.credentials.secret,
       audit: runtime.audit,

@@ -115,9 +115,7 @@ function isOutrun(state: RaftState, leadership: Leadership): boolean {
     return false;
   }
   if (leadership.diskProbeIndex <= log.persisted) {
-    leadership.diskProbeIndex = log.lastIndex + 1;
-    leadership.appendsDue = true;
-    state.append([{ index: leadership.diskProbeIndex, term: state.term, kind: 'noop', data: NO_DATA }]);
+    leadership.diskProbeIndex = appendNoop(state, leadership);
   }
   const mayWrite = (id: NodeId): number => {
     const progress = leadership.progress.get(id);
@@ -288,6 +286,14 @@ export function onHeartbeatResponse(state: RaftState, leadership: Leadership, re
 
 // -------------------------------------------------------------------------------------------------
 // Proposals
+
+/** Appends an empty entry, which shows whose disks work. Returns its index. */
+export function appendNoop(state: RaftState, leadership: Leadership): number {
+  const index = state.log.lastIndex + 1;
+  leadership.appendsDue = true;
+  state.append([{ index, term: state.term, kind: 'noop', data: NO_DATA }]);
+  return index;
+}
 
 export function propose(state: RaftState, data: readonly Uint8Array[]): ProposeResult {
   const { leadership, log, term } = state;

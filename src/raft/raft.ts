@@ -30,7 +30,7 @@ import { invariant, KvorumError } from '../errors.ts';
 import { countOwnVote, onPeerLost, onPeersLinked, onTimeoutNow, onVoteRequest, onVoteResponse } from './election.ts';
 import { refuseVote, tickElection } from './election.ts';
 import { onAppend, onHeartbeat, onInstallSnapshot, onReadIndexResponse, restore, tickReads } from './follower.ts';
-import { announceCommit, onHeartbeatResponse, onReadIndexRequest } from './leader.ts';
+import { announceCommit, appendNoop, onHeartbeatResponse, onReadIndexRequest } from './leader.ts';
 import { propose, readIndex, tickLeader, transferLeadership } from './leader.ts';
 import { ticksUntilDue } from './quiet-ticks.ts';
 import { ReadyBuilder } from './ready.ts';
@@ -145,6 +145,11 @@ class Raft implements RaftCore {
 
   propose(data: readonly Uint8Array[]): ProposeResult {
     return propose(this.#state, data);
+  }
+
+  proposeNoop(): number | null {
+    const { leadership } = this.#state;
+    return leadership === null || leadership.transferTo !== null ? null : appendNoop(this.#state, leadership);
   }
 
   proposeConfig(change: ConfigurationChange): ProposeConfigResult {

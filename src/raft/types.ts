@@ -526,6 +526,8 @@ export interface RaftCore {
    * replica without a configuration does not vote, and the next election may need its vote.
    */
   proposeConfig(change: ConfigurationChange): ProposeConfigResult;
+  /** Appends an empty entry, and returns its index. Null on a follower, and during a transfer. */
+  proposeNoop(): number | null;
   /**
    * Confirms leadership for a read. The result is a ReadState with this token. Tokens grow, and
    * each is used once.

@@ -17,8 +17,8 @@ import type { WriteQueue } from './write-queue.ts';
 export interface SpareFiles {
   /** Opens an empty database beside the one in use. */
   create(generation: number): Promise<Engine>;
-  /** Rejects if further records would take the space that the log needs. */
-  checkRoom?(): Promise<void>;
+  /** Rejects if the next records, or a whole copy, would take the space that the log needs. */
+  checkRoom?(need: 'records' | 'copy'): Promise<void>;
   /** Deletes the spare database, which is closed. */
   remove(): Promise<void>;
   /** Replaces the database in use by the spare one, and opens that. Both are closed. */
@@ -65,14 +65,14 @@ export class StateDatabase {
   openSpare(generation: number): Promise<StorePart> {
     return this.#inTurn(async () => {
       await this.#removeSpare();
-      await this.checkRoom();
+      await this.#files.checkRoom?.('copy');
       return (this.#spare = makePart(await this.#files.create(generation), null, true));
     });
   }
 
   /** See `SpareFiles.checkRoom`. */
   async checkRoom(): Promise<void> {
-    await this.#files.checkRoom?.();
+    await this.#files.checkRoom?.('records');
   }
 
   dropSpare(spare: StorePart): void {

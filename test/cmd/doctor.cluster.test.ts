@@ -51,6 +51,15 @@ test('a healthy cluster has no problem', () => {
   expect(examine(healthy, NOW).filter(({ level }) => level !== 'ok')).toEqual([]);
 });
 
+test('voters that reach only the leader are no reserve', () => {
+  const without = (missing: string) => three.map((one) => (one.name === missing ? { ...one, health: 'suspect' } : one));
+  const nodes = [node('n1'), node('n2', { members: without('n3') }), node('n3', { members: without('n2') })];
+  const voters = (answers: NodeReport[]) => examine(answers, NOW).filter(({ check }) => check === 'voters');
+  expect(voters(nodes)).toMatchObject([{ level: 'warn', message: expect.stringMatching(/^n2, n3: not linked/u) }]);
+  // A voter that has died a moment ago is no fault of n2.
+  expect(voters(nodes.slice(0, 2))).toMatchObject([{ level: 'ok' }]);
+});
+
 test('the term of a stalled member does not hide the leader of the others', () => {
   const hung = node('n3', { leader: null, metrics: { 'replica_stalled{reason="disk"}': 1 } });
   const nodes = [...healthy.slice(0, 2), { ...hung, cluster: { ...hung.cluster, term: 4 } }];

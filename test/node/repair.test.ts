@@ -192,6 +192,24 @@ describe('a member with a healthy donor', () => {
     await healed(n2, 20_000);
   });
 
+  test.each([1500, 3000, 8000])('goes on with its repair after its links have stalled for %i ms', async (stallMs) => {
+    let [stalledUntil, copiedBytes] = [0, 0];
+    const delayMs = (from: string, to: string, traffic: string, bytes: number): number => {
+      if (traffic === 'snapshot') copiedBytes += bytes;
+      const isStalled = [from, to].some((address) => address.startsWith('n3:')) && stalledUntil > 0;
+      return Math.max(traffic === 'snapshot' ? 20 : 1, isStalled ? stalledUntil - cluster.now : 0);
+    };
+    const [n1, , n3] = await begin({ network: { delayMs } });
+    for (let i = 0; i < 20; i++) await cluster.run(n1.node.put(`file${i}`, new Uint8Array(260_000)));
+    flip(n3, await store(n1, 'config'));
+    await expect(get(n3, 'config')).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
+    await cluster.until(() => copiedBytes > 3e6, 'most of the copy');
+    stalledUntil = cluster.now + stallMs;
+    while (cluster.now < stalledUntil) await store(n1, 'meanwhile');
+    await healed(n3);
+    expect(copiedBytes).toBeLessThan(7e6);
+  });
+
   test('takes writes again after a repair during which it was the only voter, and led', async () => {
     const [n1] = await begin({ nodes: 1 });
     await cluster.run(cluster.add('n2', { role: 'learner' }).start());
@@ -280,6 +298,35 @@ describe('a member without a donor', () => {
     await cluster.run(node.node.compact(revision));
     await healed(node, 70_000);
     expect([await get(node, 'config'), trustOf(node).repairs]).toEqual(['next', 0]);
+  });
+
+  test('goes on leading beside a trusted learner, and is repaired once that has a vote', async () => {
+    const [n1] = await begin({ nodes: 1 });
+    await cluster.run(cluster.add('n2', { role: 'learner' }).start());
+    flip(n1, await store(n1, 'config'));
+    await expect(get(n1, 'config')).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
+    for (let i = 0; i < 5; i++) {
+      expect(trustOf(n1).standing).toBe('degraded');
+      await store(n1, 'other');
+    }
+    await cluster.run(n1.node.members.promote('n2'));
+    await healed(n1);
+    expect(await get(n1, 'config')).toBe('value');
+  });
+
+  test('goes on leading if the disk of the only trusted voter hangs', async () => {
+    const [n1, n2, n3] = await begin();
+    const record = await store(n1, 'config');
+    n3.disk.hold();
+    await store(n1, 'other');
+    vi.spyOn(replicas.get('n3')!, 'donate').mockReturnValue();
+    for (const node of [n2, n1]) {
+      flip(node, record);
+      await expect(get(node, 'config')).rejects.toMatchObject({ code: 'ERR_CORRUPT' });
+    }
+    await cluster.advance(1000);
+    await store(n1, 'other', 'next');
+    expect(await get(n1, 'other')).toBe('next');
   });
 
   test('refuses exactly the writes that may read the damaged value', async () => {

@@ -371,6 +371,7 @@ export class ObservedNode implements NodeView {
       listensTo: (from) => core.listensTo(from),
       propose: (data) => input(() => this.#propose(core, data)),
       proposeConfig: (change) => input(() => core.proposeConfig(change)),
+      proposeNoop: () => input(() => core.proposeNoop()),
       readIndex: (token) => {
         this.#observer.observe({ type: 'readAsked', node: this, token });
         input(() => core.readIndex(token));

@@ -8,8 +8,8 @@ import { openLevelStore } from '../../src/storage/leveldb/level-store.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { applyTo, bytes, commit, entries, text } from './harness.ts';
 
-/** Called before each change of a directory. */
-const hook = vi.hoisted(() => ({ beforeStep: null as ((path: string) => Promise<void>) | null }));
+/** `beforeStep` is called before each change of a directory. */
+const hook = vi.hoisted(() => ({ beforeStep: null as ((path: string) => Promise<void>) | null, freeBytes: 2 ** 40 }));
 
 vi.mock('node:fs/promises', async (original) => {
   const actual = await original<typeof fs>();
@@ -19,7 +19,8 @@ vi.mock('node:fs/promises', async (original) => {
       await hook.beforeStep?.(path);
       await step(path, ...rest);
     };
-  return { ...actual, rename: observed(actual.rename), rm: observed(actual.rm), rmdir: observed(actual.rmdir) };
+  const statfs = () => Promise.resolve({ bavail: hook.freeBytes, blocks: 2 ** 40, bsize: 1 });
+  return { ...actual, statfs, rename: observed(actual.rename), rm: observed(actual.rm), rmdir: observed(actual.rmdir) };
 });
 
 /** The large value is in a value file. */
@@ -79,3 +80,20 @@ test('a crash before any step of the exchange leaves the new state, the log and 
     expect([crash, await contentOf(crash), await contentOf(crash)]).toEqual([crash, whole, whole]);
   }
 }, 60_000);
+
+test('a repair begins only if the disk has room for a whole copy, beside the reserve of the log', async () => {
+  const directory = join(testDirectory(), 'n1');
+  const store = await openLevelStore({ directory });
+  onTestFinished(() => store.close());
+  const group = store.group(1);
+  group.log.append(entries(1, 1, 1));
+  for (let at = 0; at < 4; at++) group.state.put(bytes(`file ${at}`), new Uint8Array(2 ** 20));
+  applyTo(group, 1, 1);
+  await commit(store);
+  const id = { source: '2:1', index: 7, term: 1 };
+  hook.freeBytes = (48 + 3) * 2 ** 20;
+  await expect(group.state.receiveRepair(id)).rejects.toThrow('make room for a second copy');
+  expect((await readdir(join(directory, 'db'))).join()).not.toContain('repair-');
+  hook.freeBytes = 2 ** 40;
+  expect((await group.state.receiveRepair(id)).after).toBeNull();
+});

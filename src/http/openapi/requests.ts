@@ -41,7 +41,7 @@ const MAX_PEER_ID_BYTES = 128;
 const MAX_PEER_ADDRESS_BYTES = 261;
 
 export const TRANSFER = {
-  to: textField('Name of the new leader; default: the most up-to-date voter', { minBytes: 1 }),
+  to: textField('Name of the new leader; default: the nearest fit voter', { minBytes: 1 }),
 };
 
 const memberName = (description: string) =>

@@ -63,7 +63,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
     tag: 'cluster',
     summary: 'Transfer leadership',
     description:
-      'To the named member, or to the most up-to-date one. Writes continue as soon as the new leader is elected.',
+      'To the named member, or to the nearest fit voter. Writes continue as soon as the new leader is elected.',
     query: QUERY,
     body: { type: 'application/json', schema: 'TransferRequest', description: 'May be {}' },
     answers: { 200: { description: 'Done', content: [{ type: 'application/json', schema: 'TransferAnswer' }] } },

@@ -13,7 +13,16 @@ import { FRAME } from '../peers/frame-kinds.ts';
 import type { Environment } from '../platform/env.ts';
 import { judge } from './judge.ts';
 import { Metrics } from './metrics-text.ts';
-import { findingOf, judgementsOf, membersOf, names, warn, type ClusterView, type Judgement } from './problems.ts';
+import {
+  findingOf,
+  judgementsOf,
+  membersOf,
+  names,
+  unreachedOf,
+  warn,
+  type ClusterView,
+  type Judgement,
+} from './problems.ts';
 import { decodeVitals, encodeVitals, VITALS_PROTOCOL, type VitalsMessage } from './vitals-frames.ts';
 import { readVitals, type MemberVitals, type Vital } from './vitals.ts';
 
@@ -96,8 +105,9 @@ export class HealthMonitor {
       const report = id === ownId ? undefined : this.#reports.get(id);
       return report === undefined || env.now() - report.atMs > FRESH_MS ? [] : [{ ...report, name }];
     });
-    const nodes = [{ ...own, name: this.#options.name }, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1));
     const cluster = this.#options.cluster();
+    const self = { ...own, name: this.#options.name, unreached: unreachedOf(cluster) };
+    const nodes = [self, ...others].toSorted((a, b) => (a.name < b.name ? -1 : 1));
     // The check `voters` names the voters that are down.
     const silent = membersOf(cluster).filter(
       ({ name, role, health }) =>
@@ -140,9 +150,9 @@ export class HealthMonitor {
   }
 
   async #report(to: readonly NodeId[], sentMs: number | null): Promise<void> {
-    const { env, registry } = this.#options;
+    const { cluster, env, registry } = this.#options;
     const text = await readVitals(registry);
-    this.#send(to, { type: 'report', sentMs, wallMs: env.wallTime(), text });
+    this.#send(to, { type: 'report', sentMs, wallMs: env.wallTime(), text, unreached: unreachedOf(cluster()) });
   }
 
   #send(to: Iterable<NodeId>, message: VitalsMessage): void {
@@ -167,13 +177,13 @@ export class HealthMonitor {
     return true;
   }
 
-  #take(from: NodeId, { sentMs, wallMs, text }: Extract<VitalsMessage, { type: 'report' }>): void {
+  #take(from: NodeId, { sentMs, wallMs, text, unreached }: Extract<VitalsMessage, { type: 'report' }>): void {
     const { env, lastBackup } = this.#options;
     const metrics = new Metrics<Vital>(text);
     const atMs = env.now();
     const tripMs = sentMs === null ? Infinity : atMs - sentMs;
     const clockOffset = tripMs > MAX_ROUND_TRIP_MS ? null : (wallMs - env.wallTime() + tripMs / 2) / 1000;
-    this.#reports.set(from, { metrics, clockOffset, atMs });
+    this.#reports.set(from, { metrics, clockOffset, unreached, atMs });
     lastBackup.learn((metrics.max('kvorum_last_backup_seconds') ?? 0) * 1000, wallMs);
     if (sentMs === this.#round?.sentMs) this.#answered(from);
   }

@@ -1,7 +1,18 @@
 /** Checks of the members: whether they lead, vote, follow and agree. */
 import { SICKNESSES, type Sickness } from '../../api/members.ts';
 import { STALL_REASONS, type StallReason } from '../../api/replica-status.ts';
-import { each, fail, membersOf, names, warn, type Check, type ClusterView, type Problem } from './problems.ts';
+import { judgeVoters, type Flaw } from '../replica/voter-fitness.ts';
+import {
+  each,
+  fail,
+  membersOf,
+  names,
+  warn,
+  type Check,
+  type ClusterView,
+  type MemberView,
+  type Problem,
+} from './problems.ts';
 import type { MemberVitals } from './vitals.ts';
 
 const MAX_LAG = 10_000;
@@ -24,12 +35,9 @@ export const checkVoters: Check = ({ cluster, nodes, manual }) => {
   const voters = cluster.members.filter(({ role }) => role === 'voter');
   // A node without a state knows no members.
   if (voters.length === 0) return null;
-  const down = voters.filter(({ health }) => health === 'unreachable');
+  const [down, stalled, unlinked] = unfitVoters(voters, nodes);
   const survives = Math.ceil(voters.length / 2) - 1;
   const problems: Problem[] = [];
-  // A voter that awaits its repair still votes, and stores entries.
-  const mute = nodes.filter((node) => stallOf(node) !== null && !awaitsRepair(node));
-  const stalled = voters.filter((voter) => !down.includes(voter) && mute.some(({ name }) => name === voter.name));
   const left = survives - down.length - stalled.length;
   const problem = left < 0 ? fail : warn;
   const effect = left < 0 ? 'there is no majority' : `${left} more may fail`;
@@ -41,12 +49,41 @@ export const checkVoters: Check = ({ cluster, nodes, manual }) => {
   // The check `progress` has the alert.
   if (stalled.length > 0)
     problems.push(problem(`${names(stalled)}: stalled; ${effect}`, manual('Stalled member', 'troubleshooting.md')));
+  if (unlinked.length > 0) {
+    const message = `${names(unlinked)}: not linked to enough other voters; the next failure may cost the majority`;
+    problems.push(warn(message, 'each voter must be able to dial the others: check `--advertise` and the firewalls'));
+  }
   if (voters.length > 1 && voters.length % 2 === 0) {
     const message = `${voters.length} voters survive no more failures than ${voters.length - 1}`;
     problems.push(warn(message, 'add a voter, or make one a learner: `kvorum member demote NAME`'));
   }
   return problems.length > 0 ? problems : `${voters.length} of ${voters.length} reachable, ${survives} may fail`;
 };
+
+/**
+ * Returns the voters that are down, stalled, and without enough links. A sick or damaged voter
+ * still votes and stores entries, and has a check of its own.
+ */
+function unfitVoters(
+  voters: readonly MemberView[],
+  nodes: readonly MemberVitals[],
+): [down: MemberView[], stalled: MemberView[], unlinked: MemberView[]] {
+  const nodeOf = (name: string): MemberVitals | undefined => nodes.find((node) => node.name === name);
+  // A voter that has not answered may have just died, which is no fault of the other voter.
+  const misses = (name: string, other: string): boolean =>
+    nodeOf(other) !== undefined && nodeOf(name)?.unreached?.includes(other) === true;
+  const judged = judgeVoters(
+    voters.map(({ name }) => name),
+    {
+      isSilent: (name) => voters.some((voter) => voter.name === name && voter.health === 'unreachable'),
+      isBehind: (name) => nodes.some((node) => node.name === name && stallOf(node) !== null && !awaitsRepair(node)),
+      areLinked: (name, other) => !misses(name, other) && !misses(other, name),
+    },
+  );
+  const having = (flaw: Flaw): MemberView[] =>
+    voters.filter(({ name }) => judged.some(({ id, flaws }) => id === name && flaws.includes(flaw)));
+  return [having('silent'), having('behind'), having('unlinked')];
+}
 
 export const checkProgress: Check = ({ nodes, manual }) => {
   // A node that receives nothing commits nothing, and has applied all that it knows.

@@ -84,6 +84,11 @@ export function membersOf<T extends MemberView>({ members }: { readonly members:
   return members.filter(({ role }) => role !== 'agent');
 }
 
+/** Returns the names of the members that the node with this view does not see alive. */
+export function unreachedOf(view: Pick<ClusterView, 'members'>): string[] {
+  return membersOf(view).flatMap(({ name, health }) => (health === 'alive' ? [] : [name]));
+}
+
 export function names(members: readonly { readonly name: string }[]): string {
   return members.map(({ name }) => name).join(', ');
 }

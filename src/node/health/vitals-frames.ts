@@ -15,22 +15,29 @@ export type VitalsMessage =
       readonly wallMs: number;
       /** Samples in the text format of Prometheus. */
       readonly text: string;
+      /** See `MemberVitals`. Earlier releases neither send nor read it. */
+      readonly unreached: readonly string[];
     };
 
 const [ASK, REPORT] = [0, 1];
 
 export function encodeVitals(message: VitalsMessage): Uint8Array[] {
   if (message.type === 'ask') return packFrame(FRAME.vitals, [ASK, message.sentMs]);
-  return packFrame(FRAME.vitals, [REPORT, message.sentMs, message.wallMs, message.text]);
+  return packFrame(FRAME.vitals, [REPORT, message.sentMs, message.wallMs, message.text, message.unreached]);
 }
 
 /** Throws ERR_INVALID_ARGUMENT for a malformed message. */
 export function decodeVitals(bytes: Uint8Array): VitalsMessage {
-  const [kind, sentMs, wallMs, text] = unpackBody(bytes, 'vitals');
+  const [kind, sentMs, wallMs, text, unreached = []] = unpackBody(bytes, 'vitals');
   if (kind === ASK && isTime(sentMs)) return { type: 'ask', sentMs };
-  if (kind === REPORT && (sentMs === null || isTime(sentMs)) && isTime(wallMs) && typeof text === 'string')
-    return { type: 'report', sentMs, wallMs, text };
+  const isReport = kind === REPORT && isNames(unreached);
+  if (isReport && (sentMs === null || isTime(sentMs)) && isTime(wallMs) && typeof text === 'string')
+    return { type: 'report', sentMs, wallMs, text, unreached };
   throw malformedFrame('vitals');
+}
+
+function isNames(value: unknown): value is string[] {
+  return Array.isArray(value) && value.every((name) => typeof name === 'string');
 }
 
 function isTime(value: unknown): value is number {

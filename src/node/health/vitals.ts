@@ -42,6 +42,8 @@ export interface MemberVitals {
   readonly metrics: Metrics<Vital> | null;
   /** Lead of the member's clock over that of the judge, in seconds; null if unknown. */
   readonly clockOffset: number | null;
+  /** Names of the members that this member does not see alive. Absent if it does not tell. */
+  readonly unreached?: readonly string[] | undefined;
 }
 
 /** Returns the samples of the vitals that this node has, in the text format of Prometheus. */

@@ -129,6 +129,20 @@ export class StatsExchange {
     return { ...known, isFresh: this.#options.env.now() - known.atMs < FRESH_MS };
   }
 
+  /**
+   * Returns whether two other members are linked; null until one of them reports with the members
+   * of log index `index`. Members of an earlier release may not tell, and then count as linked.
+   */
+  areLinked(a: NodeId, b: NodeId, index: number): boolean | null {
+    const tellers = [a, b].filter((id) => this.#speaks(id) && this.of(id)?.status !== null);
+    const verdicts = tellers.flatMap((id) => {
+      const report = this.of(id);
+      if (report === null || !report.isFresh || report.appliedIndex < index) return [];
+      return [!report.status!.unhealthy.has(id === a ? b : a)];
+    });
+    return tellers.length === 0 || (verdicts.length === 0 ? null : verdicts.includes(true));
+  }
+
   /** Returns false for a frame of another kind. Throws for a malformed one. */
   frame(from: NodeId, bytes: Uint8Array): boolean {
     if (bytes[0] !== FRAME.stats) return false;

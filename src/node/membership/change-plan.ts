@@ -90,6 +90,12 @@ export function planAdd(membership: MembershipState, newcomer: Newcomer): Plan {
     ...(replaced !== undefined && named === undefined ? { replaces: replaced.id } : {}),
   };
   assertVotersLeft(configuration, goes);
+  if (role === 'learner' && named !== undefined && roleOf(configuration, named.id) === 'voter') {
+    throw new KvorumError(
+      'ERR_INVALID_ARGUMENT',
+      `a learner cannot replace the voter ${name}, because the cluster would lose a vote: join as a voter, or demote ${name} first`,
+    );
+  }
   return {
     type: 'change',
     member: record,
@@ -223,27 +229,24 @@ export function planKept(
   for (const record of map.members) {
     if (record.wants === undefined && record.replaces === undefined) continue;
     if (roleOf(configuration, record.id) === 'learner' && !caughtUp(record.id)) continue;
+    if (awaitsPromotion(membership, record)) continue;
     const replaced = map.members.find(({ id }) => id === record.replaces) ?? null;
     const plan =
-      record.wants === 'voter' ? promotion(membership, record, replaced) : succession(membership, record, replaced);
+      record.wants === 'voter' ? promotion(membership, record, replaced) : exchange(map, record, replaced, []);
     if (plan.type === 'change' && keepsMajority(plan.change)) return plan.change;
   }
   return null;
 }
 
+/** True for a learner that is to replace a voter, and has not asked for a vote. Both stay. */
+export function awaitsPromotion({ configuration }: MembershipState, { id, wants, replaces }: MemberRecord): boolean {
+  if (replaces === undefined || wants !== undefined) return false;
+  return roleOf(configuration, id) === 'learner' && roleOf(configuration, replaces) === 'voter';
+}
+
 /** Makes a member a voter, and removes the member that it replaces in the same change. */
 function promotion({ map }: MembershipState, record: MemberRecord, replaced: MemberRecord | null): Plan {
   return exchange(map, record, replaced, [{ id: record.id, to: 'voter' }]);
-}
-
-/** Removes the replaced member while `record` keeps its role, if a voter remains. */
-function succession(
-  { map, configuration }: MembershipState,
-  record: MemberRecord,
-  replaced: MemberRecord | null,
-): Plan {
-  const votes = configuration.voters.filter((id) => id !== replaced?.id).length > 0;
-  return exchange(map, record, votes ? replaced : null, []);
 }
 
 function exchange(

@@ -16,8 +16,8 @@ import { decodeMemberCall, decodeMemberResult, encodeMemberCall, encodeMemberRes
 import type { MemberChanged, MemberOperation } from './member-frames.ts';
 import type { MembershipState, Plan } from './change-plan.ts';
 import { planAdd, planDemote, planPromote, planRemove, planReplace, roleOf } from './change-plan.ts';
-import type { Standing } from '../replica/repair/state-trust.ts';
 import type { Replica } from '../replica/replica.ts';
+import type { VoterView } from '../replica/voter-view.ts';
 import { RollCall } from './roll-call.ts';
 import { planUpgrade, type MemberSupport } from './upgrade-plan.ts';
 
@@ -41,7 +41,7 @@ export interface MemberChangeHandlerOptions {
   readonly replica: Replica;
   readonly bootEpoch: number;
   readonly electionTimeoutMs: number;
-  readonly standingOf: (id: NodeId) => Standing;
+  readonly voters: VoterView;
   readonly send: (to: NodeId, channel: Channel, parts: readonly Uint8Array[]) => boolean;
   readonly calls: Pick<RequestHandler, 'propose'>;
   /** Highest feature level that a member supports; null while it is not connected. */
@@ -87,8 +87,14 @@ export class MemberChangeHandler {
 
   /** Returns a roll call for a new request. Every change of the voters must pass one. */
   rollCall(): RollCall {
-    const { electionTimeoutMs, env, replica, standingOf } = this.#options;
-    return new RollCall({ status: () => replica.core.status(), now: () => env.now(), electionTimeoutMs, standingOf });
+    const { electionTimeoutMs, env, replica, voters } = this.#options;
+    return new RollCall({
+      status: () => replica.core.status(),
+      now: () => env.now(),
+      electionTimeoutMs,
+      voters,
+      appendNoop: () => replica.proposeNoop(),
+    });
   }
 
   /** Carries out a change. Rejects as documented for `Members`. */

@@ -16,8 +16,8 @@ import { wasRemoved } from './change-plan.ts';
 import type { MemberChanged, MemberOperation } from './member-frames.ts';
 import { MemberReconciler } from './member-reconciler.ts';
 import { MemberChangeHandler } from './member-change-handler.ts';
-import type { Standing } from '../replica/repair/state-trust.ts';
 import type { Replica } from '../replica/replica.ts';
+import type { VoterView } from '../replica/voter-view.ts';
 import { MemberConnections } from './member-connections.ts';
 import type { AuditTrail } from '../../api/audit.ts';
 import type { Limits } from '../../api/kvorum-node.ts';
@@ -28,7 +28,7 @@ export interface MemberManagerOptions extends NodeContext {
   readonly replica: Replica;
   readonly electionTimeoutMs: number;
   readonly limits: Limits;
-  readonly standingOf: (id: NodeId) => Standing;
+  readonly voters: VoterView;
   /** Highest feature level that this node supports. */
   readonly supportedLevel: number;
   secret(): string | null;
@@ -66,7 +66,7 @@ export class MemberManager {
       env,
       replica,
       bootEpoch,
-      standingOf: options.standingOf,
+      voters: options.voters,
       electionTimeoutMs: options.electionTimeoutMs,
       send: (to, channel, parts) => transport.send(to, channel, parts),
       calls: new RequestHandler(replica, env, options.limits),

@@ -3,11 +3,11 @@
  * role, and records a member's new address. A change is proposed until it is made. Raft permits one
  * change at a time.
  */
-import type { KvorumError } from '../../errors.ts';
+import { KvorumError } from '../../errors.ts';
 import type { ConfigurationChange, NodeId } from '../../raft/types.ts';
-import { planAddress, planKept } from './change-plan.ts';
+import { awaitsPromotion, planAddress, planKept } from './change-plan.ts';
 import type { MemberChangeHandler } from './member-change-handler.ts';
-import type { RollCall } from './roll-call.ts';
+import type { RollCall, Shortfall } from './roll-call.ts';
 
 export interface MemberReconcilerOptions {
   readonly membership: MemberChangeHandler;
@@ -17,7 +17,7 @@ export interface MemberReconcilerOptions {
   /** Address that a connected peer advertises; null while it is not connected. */
   readonly addressOf: (id: NodeId) => string | null;
   readonly now: () => number;
-  /** Called once for each reason why a change waits for unreachable voters. */
+  /** Called once for each reason why a change waits. */
   readonly postponed: (error: KvorumError) => void;
 }
 
@@ -26,6 +26,8 @@ export interface MemberReconcilerOptions {
  * not fill the log.
  */
 const ADDRESS_EVERY_MS = 10_000;
+/** Wait of a change that is worth a warning. Healthy members report their links once a second. */
+const REPORT_AFTER_MS = 5000;
 
 export class MemberReconciler {
   readonly #options: MemberReconcilerOptions;
@@ -48,27 +50,32 @@ export class MemberReconciler {
     const { membership } = this.#options;
     const { state } = membership;
     if (state.configuration.votersOutgoing.length > 0 || state.map.clusterId === null) return;
-    const refusals: KvorumError[] = [];
+    const shortfalls: Shortfall[] = [];
     const change = planKept(
       state,
       (id) => membership.caughtUp(id),
-      (planned) => this.#keepsMajority(planned, refusals),
+      (planned) => this.#isSafe(planned, shortfalls),
     );
     // Answers to a roll call that has failed are too old for the next attempt.
-    if (refusals.length > 0) this.#rollCall = membership.rollCall();
-    for (const error of refusals) {
-      if (!this.#reported.has(error.message)) this.#options.postponed(error);
-      this.#reported.add(error.message);
+    if (shortfalls.some(({ isFinal }) => isFinal)) this.#rollCall = membership.rollCall();
+    for (const { error, isFinal, waitedMs } of shortfalls) {
+      if (isFinal || waitedMs >= REPORT_AFTER_MS) this.#report(error);
     }
+    for (const record of state.map.members) if (awaitsPromotion(state, record)) this.#report(notPromoted(record.name));
     if (change === null) this.#addresses(state);
     else if (membership.propose(change)) this.#reported.clear();
   }
 
-  /** Adds the error to `refusals` if the roll call has failed. */
-  #keepsMajority(change: ConfigurationChange, refusals: KvorumError[]): boolean {
+  /** Adds the reason to `shortfalls` if the roll call has not passed. */
+  #isSafe(change: ConfigurationChange, shortfalls: Shortfall[]): boolean {
     const shortfall = this.#rollCall.check(change);
-    if (shortfall?.isFinal === true) refusals.push(shortfall.error);
+    if (shortfall !== null) shortfalls.push(shortfall);
     return shortfall === null;
+  }
+
+  #report(error: KvorumError): void {
+    if (!this.#reported.has(error.message)) this.#options.postponed(error);
+    this.#reported.add(error.message);
   }
 
   #addresses(state: MemberChangeHandler['state']): void {
@@ -83,4 +90,9 @@ export class MemberReconciler {
       return;
     }
   }
+}
+
+function notPromoted(name: string): KvorumError {
+  const message = `the learner ${name} replaces a voter only when it gets a vote: run \`kvorum member promote ${name}\``;
+  return new KvorumError('ERR_INVALID_ARGUMENT', message);
 }

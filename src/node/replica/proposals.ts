@@ -291,9 +291,9 @@ export class Proposals {
   }
 
   /**
-   * Ends the repeatable proposals that were forwarded to another node than `leader`. The others wait
-   * for their answer: a leader that was only paused still knows their outcome, and no other node
-   * does. The log does not say which of two equal commands is that of this node.
+   * Ends the repeatable proposals that were forwarded to another node than `leader`. The others
+   * wait for their answer: a leader that was only paused still knows their outcome, and no other
+   * node does. The log does not say which of two equal commands is that of this node.
    */
   endRepeatable(leader: NodeId | null): void {
     const why = 'the leader changed after the write was forwarded';

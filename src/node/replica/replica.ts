@@ -356,6 +356,15 @@ export class Replica {
     return result;
   }
 
+  /** Appends an empty entry, and returns its index; null if this node cannot do so now. */
+  proposeNoop(): number | null {
+    if (this.#closed) return null;
+    this.#options.beforeInput();
+    const index = this.#core.proposeNoop();
+    this.#options.wake();
+    return index;
+  }
+
   /** Term of the entry at `index` in this node's log. Undefined if the log does not have it. */
   termAt(index: number): number | undefined {
     return this.#store.log.term(index);
@@ -373,6 +382,11 @@ export class Replica {
   /** A repair is arriving, or is being verified or loaded. */
   get isRepairing(): boolean {
     return this.#snapshots.isReceivingRepair || this.#installer.isRepairing;
+  }
+
+  /** The donor of a repair that has stalled a moment ago, and could resume it. */
+  get stalledDonor(): NodeId | null {
+    return this.#snapshots.stalledDonor;
   }
 
   /** Number of repairs that have begun to replace the files of the state, in this process. */
@@ -496,8 +510,8 @@ export class Replica {
   }
 
   /**
-   * No entry of the current term is known to be committed. A leader that has handed over answers its
-   * last writes meanwhile. A member that gives up a silent leader keeps its term (pre-vote).
+   * No entry of the current term is known to be committed. A leader that has handed over answers
+   * its last writes meanwhile. A member that gives up a silent leader keeps its term (pre-vote).
    */
   get #isElecting(): boolean {
     return this.#store.log.term(this.#core.status().commit) !== this.#term;

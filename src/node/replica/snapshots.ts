@@ -37,7 +37,7 @@ const FRAME = { begin: 1, resume: 2, chunk: 3, ack: 4 } as const;
 const CHUNK_BYTES = 256 * 1024;
 /** Most bytes of chunks in flight, as for Appends. Half the queue of a link. */
 const ROOM_BYTES = 4 * 1024 * 1024;
-/** A repair that is silent for this long begins anew, at the same donor or at another one. */
+/** A repair that is silent for this long is asked for again. Its donor then resumes it. */
 const REPAIR_SILENT_MS = 2000;
 
 export interface SnapshotHost {
@@ -211,6 +211,13 @@ export class Snapshots {
     const incoming = this.#incoming;
     if (incoming === null || !incoming.isRepair) return false;
     return incoming.busy || this.#host.now() - incoming.heardAt < REPAIR_SILENT_MS;
+  }
+
+  /** The sender of a repair that is silent, but has not failed yet; otherwise null. */
+  get stalledDonor(): NodeId | null {
+    const incoming = this.#incoming;
+    if (incoming === null || !incoming.isRepair || this.isReceivingRepair) return null;
+    return this.#host.now() - incoming.heardAt <= this.#times.stalledAfterMs ? incoming.from : null;
   }
 
   /** A member asks for a repair by a state that has reached `index`. It repeats the request. */

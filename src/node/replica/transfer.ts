@@ -9,8 +9,8 @@ import type { Environment } from '../platform/env.ts';
 import { decodeTransfer, decodeTransferResult, encodeTransfer, encodeTransferResult } from './forwarding.ts';
 import { FRAME } from '../peers/frame-kinds.ts';
 import type { HostMonitor } from './hosts/host-monitor.ts';
-import type { Repairer } from './repair/repairer.ts';
 import type { Replica } from './replica.ts';
+import type { VoterView } from './voter-view.ts';
 
 /** Interval of checks for a new leader: too short to notice, too long to cost anything. */
 const LOOK_EVERY_MS = 5;
@@ -19,7 +19,7 @@ export interface TransferOptions {
   readonly env: Environment;
   readonly replica: Replica;
   readonly bootEpoch: number;
-  readonly repairer: Pick<Repairer, 'standingOf' | 'successor'>;
+  readonly voters: Pick<VoterView, 'standingOf' | 'successor'>;
   readonly hosts: Pick<HostMonitor, 'chosen'>;
   send(to: NodeId, channel: Channel, parts: readonly Uint8Array[]): boolean;
 }
@@ -35,7 +35,7 @@ export class Transfer {
 
   /**
    * Transfers leadership for an operator: to a member, by its id or name. Rejects ERR_NOT_FOUND for
-   * any other.
+   * any other. Only a named member is the operator's choice, and keeps the lead for that reason.
    */
   async transferTo(to: string | undefined, timeoutMs: number): Promise<{ leader: string | null }> {
     const { members } = this.#options.replica.machine;
@@ -44,7 +44,7 @@ export class Transfer {
       throw new KvorumError('ERR_NOT_FOUND', `there is no member ${JSON.stringify(to)}`);
     }
     const leader = await this.transfer(member?.id ?? null, timeoutMs);
-    this.#options.hosts.chosen(leader, this.#options.replica.core.status().term);
+    if (member !== undefined) this.#options.hosts.chosen(leader, this.#options.replica.core.status().term);
     return { leader: members.find(({ id }) => id === leader)?.name ?? null };
   }
 
@@ -65,9 +65,9 @@ export class Transfer {
   }
 
   #begin(to: NodeId | null): void {
-    const { repairer, replica } = this.#options;
-    const successor = to ?? repairer.successor();
-    if (to !== null && repairer.standingOf(to) === 'withdrawn') {
+    const { replica, voters } = this.#options;
+    const successor = to ?? voters.successor();
+    if (to !== null && voters.standingOf(to) === 'withdrawn') {
       throw new KvorumError('ERR_UNAVAILABLE', `member ${to} cannot lead before its state is repaired; retry later`);
     }
     if (replica.transferLeadership(successor)) return;

@@ -9,7 +9,7 @@
  * Invariant: `db/CURRENT` exists only if `db/` has a whole database, old or new. Each step can be
  * repeated after a crash.
  */
-import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm, rmdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PRIVATE, syncDirectory } from './directory-marker.ts';
 
@@ -25,6 +25,21 @@ export async function createSpare(databasePath: string, generation: number): Pro
   await mkdir(path, { mode: PRIVATE, recursive: true });
   await syncDirectory(databasePath);
   return path;
+}
+
+/** Returns the bytes of the database in use. A spare one takes about as many. */
+export async function databaseBytes(databasePath: string): Promise<number> {
+  let bytes = 0;
+  for (const name of await readdir(databasePath)) {
+    if (!OF_DATABASE.test(name)) continue;
+    try {
+      bytes += (await stat(join(databasePath, name))).size;
+    } catch (error) {
+      // A compaction may have deleted the file meanwhile.
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+    }
+  }
+  return bytes;
 }
 
 export async function removeSpares(databasePath: string): Promise<void> {

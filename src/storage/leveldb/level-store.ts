@@ -11,7 +11,13 @@ import type { ChainLink } from '../chain.ts';
 import { DataDirectory } from '../directory/data-directory.ts';
 import { DATA_FORMAT, FIRST_DATA_FORMAT, LOG_FILES_FORMAT, usable } from '../directory/directory-marker.ts';
 import { permittedFormat } from '../directory/format-permit.ts';
-import { createSpare, isPromotionDue, promoteSpare, removeSpares } from '../directory/spare-directory.ts';
+import {
+  createSpare,
+  databaseBytes,
+  isPromotionDue,
+  promoteSpare,
+  removeSpares,
+} from '../directory/spare-directory.ts';
 import type { Engine } from '../engine.ts';
 import { checkFiles } from '../file-check/file-check.ts';
 import { DiskLogFiles } from '../log-files/disk-log-files.ts';
@@ -133,7 +139,7 @@ async function open(options: OpenOptions): Promise<Store> {
         const path = await createSpare(databasePath, generation);
         return await withValues(await reopen(path, guard), path);
       },
-      checkRoom: () => checkRoom(databasePath),
+      checkRoom: async (need) => checkRoom(databasePath, need === 'copy' ? await databaseBytes(databasePath) : 0),
       remove: () => removeSpares(databasePath),
       promote: async (generation) => {
         values = null;
@@ -185,11 +191,12 @@ async function diskSpaceOf(path: string): Promise<DiskSpace> {
   return { freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
 }
 
-async function checkRoom(path: string): Promise<void> {
+async function checkRoom(path: string, copyBytes: number): Promise<void> {
   const { freeBytes } = await diskSpaceOf(path);
-  if (freeBytes >= LOG_RESERVE_BYTES) return;
+  const neededBytes = copyBytes + LOG_RESERVE_BYTES;
+  if (freeBytes >= neededBytes) return;
   throw new Error(
-    `the disk has only ${freeBytes} free bytes, which are kept for the log: make room for a second copy of the state`,
+    `the disk has only ${freeBytes} free bytes, and needs ${neededBytes}: make room for a second copy of the state, and for the log`,
   );
 }
 

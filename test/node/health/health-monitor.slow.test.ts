@@ -160,6 +160,18 @@ test('a member that does not answer is named, and does not keep the findings bac
   expect(findings.at(-1)).toMatchObject({ check: 'answers', message: `${paused.name}: not checked` });
 });
 
+test('the leader names the voters that have no link to each other', async () => {
+  const cluster = await start(1, 3);
+  const leader = cluster.leader!;
+  const [one, other] = cluster.nodes.filter((member) => member !== leader) as [SimNode, SimNode];
+  cluster.network.cut(one.address, other.address);
+  await cluster.advance('40s');
+  const findings = await findingsAt(cluster, leader);
+  expect(findings.filter(({ check }) => check === 'voters')).toMatchObject([
+    { level: 'warn', message: expect.stringContaining('not linked to enough other voters') },
+  ]);
+});
+
 test('repairs count as recent for a day, also after a restart', async () => {
   let nowMs = 0;
   const { node: records } = await openMemoryStore();

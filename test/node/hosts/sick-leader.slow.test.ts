@@ -204,6 +204,26 @@ describe("an operator's choice", () => {
     expect(warnings.join()).not.toContain('handing');
   });
 
+  test.each(['n1', 'n3'])('without a name goes to the near voter, and not to the distant %s', async (far) => {
+    const { cluster, write } = await hostCluster({ delayMs: (...ends) => (ends.includes(far) ? 60 : 1) });
+    await cluster.run(cluster.node('n2').node.transferLeadership('n2'));
+    await write(() => cluster.node('n2'), 3000, 1000);
+    const { leader } = await cluster.run(cluster.node('n2').node.transferLeadership());
+    expect(leader).not.toBeOneOf([far, 'n2']);
+  });
+
+  test('without a name does not pin the only voter that could take over', async () => {
+    const { cluster, write } = await hostCluster({ delayMs: (...ends) => (ends.includes('n3') ? 60 : 1) });
+    const near = cluster.node('n2');
+    await cluster.run(near.node.transferLeadership('n2'));
+    cluster.node('n1').crash();
+    await write(() => near, 3000, 1000);
+    expect(await cluster.run(near.node.transferLeadership())).toEqual({ leader: 'n3' });
+    await cluster.start();
+    await write(() => near, 20_000, 500);
+    expect(cluster.leader?.name).not.toBe('n3');
+  });
+
   test.each([0, 1, 2])('of a distant member stands until it gets worse (asked at member %i)', async (asked) => {
     const { cluster, infect, write } = await hostCluster({ delayMs: (...ends) => (ends.includes('n3') ? 40 : 1) });
     const far = cluster.node('n3');

@@ -122,6 +122,13 @@ describe('replacing', () => {
     expect(after(four, planKept(four, always, always)!).configuration.voters).toEqual(['1', '3', '4']);
   });
 
+  test('a learner does not take the name of a voter, whose vote would be lost', () => {
+    const twin = newcomer('4', { name: 'n2', replaces: 'n2', role: 'learner' });
+    expect(() => planAdd(membership(['1', '2', '3']), twin)).toThrowError(
+      expect.objectContaining({ code: 'ERR_INVALID_ARGUMENT' }) as Error,
+    );
+  });
+
   test('a sole voter is not removed before another member votes', () => {
     const one = membership(['1']);
     expect(() => planAdd(one, newcomer('4', { name: 'n1', replaces: 'n1' }))).toThrowError(

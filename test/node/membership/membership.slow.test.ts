@@ -245,15 +245,20 @@ describe('removing', () => {
   });
 
   test('an uncommitted change is not acknowledged', async () => {
-    const slow = new Set<string>();
-    await start({ writeMs: (name) => (slow.has(name) ? 2000 : 0.3) });
+    let isSlow = (_name: string): boolean => false;
+    await start({ writeMs: (name) => (isSlow(name) ? 2000 : 0.3) });
     const old = leader();
-    const [one, two] = cluster.nodes.filter((node) => node !== old) as [SimNode, SimNode];
-    // The followers answer heartbeats, but do not store the change in time.
-    slow.add(one.name).add(two.name);
+    const one = cluster.nodes.find((node) => node !== old)!;
+    // The followers store the entry of the roll call, but not the change after it.
+    const storedAt = (name: string): number =>
+      old.node.cluster().members.find((member) => member.name === name)!.matchIndex!;
+    await cluster.advance('2s');
+    const before = storedAt(old.name);
+    isSlow = (name) => name !== old.name && storedAt(name) > before;
     // The first request appends the change, and the second finds it in force. Neither may report
     // success.
     const first = cluster.run(old.node.members.remove(one.name, { timeoutMs: 300 }));
+    await cluster.advance(50);
     const second = cluster.run(old.node.members.remove(one.name, { timeoutMs: 300 }));
     await expect(first).rejects.toMatchObject({ code: 'ERR_TIMEOUT', outcome: 'unknown' });
     await expect(second).rejects.toMatchObject({ code: 'ERR_MEMBERSHIP_BUSY', outcome: 'none' });

@@ -161,19 +161,55 @@ test('the only voter does not promote a learner by itself that has died after it
   await cluster.until(() => votersAt(cluster.node('n1')).length === 2, 'n2 votes');
 });
 
-test('a learner takes the place of a live voter only when the others have a majority', async () => {
+test.each(Array.from({ length: 20 }, (_, at) => TEST_SEED * 1000 + at))(
+  'a removal is refused exactly if too many disks of its voters hang, at rest or not, seed %i',
+  async (seed) => {
+    const random = new Random(seed);
+    cluster = await simCluster({ seed, nodes: random.pick([3, 3, 5]) });
+    const leader = cluster.leader!;
+    await cluster.advance(2000);
+    const hung = cluster.nodes.filter((node) => node !== leader).slice(0, cluster.nodes.length >> 1);
+    for (const { disk } of hung) disk.hold();
+    if (random.chance(0.5)) await writes();
+    await cluster.advance(random.pick([0, 500, 8000]));
+    const removed = random.pick(cluster.nodes);
+    const outcome = await cluster.run(leader.node.members.remove(removed.name)).catch((error: unknown) => error);
+    const unreachable = expect.arrayContaining(hung.map(({ name }) => name)) as string[];
+    expect(outcome).toMatchObject(
+      hung.includes(removed) ? { removed: true } : { ...REFUSED, details: { unreachable } },
+    );
+    expect(await writes()).toBe(true);
+  },
+);
+
+test('a learner gets its vote only when it is linked to the other voters', async () => {
   const warnings: string[] = [];
   const [leader, live, dead] = await startWithDeadVoter(warnings);
-  await join('n4', { role: 'learner', replaces: live.name });
+  await cluster.run(leader.node.members.remove(dead.name));
+  const { address } = cluster.add('n4');
+  cluster.network.cut(live.address, address);
+  void cluster.node('n4').start();
+  await cluster.advance(20_000);
+  expect(votersAt(leader)).not.toContain('n4');
+  expect(warnings).toContainEqual(expect.stringMatching(/postponed: .*n4 lacks links to other voters/u));
+  cluster.heal();
+  await cluster.until(() => votersAt(leader).includes('n4'), 'n4 votes');
+});
+
+test('a learner takes the place of a voter only with a vote of its own', async () => {
+  const warnings: string[] = [];
+  const [leader, live, dead] = await startWithDeadVoter(warnings);
+  await join('n4', { role: 'learner', replaces: dead.name });
   await cluster.advance(10_000);
   expect(votersAt(leader)).toEqual(['n1', 'n2', 'n3']);
   expect(warnings.filter((line) => line.includes('postponed'))).toEqual([
-    expect.stringContaining(`cannot reach ${dead.name}`),
+    expect.stringContaining('kvorum member promote n4'),
   ]);
-  // The waiting change does not block this promotion, which makes it safe.
+  // The waiting change does not block another one.
   await join('n5', {});
-  const expected = [leader.name, dead.name, 'n5'].toSorted().join();
-  await cluster.until(() => votersAt(leader).join() === expected, 'the live voter is replaced');
+  await cluster.until(() => votersAt(leader).includes('n5'), 'n5 votes');
+  await cluster.run(leader.node.members.promote('n4'));
+  expect(votersAt(leader)).toEqual([leader.name, live.name, 'n4', 'n5'].toSorted());
   expect(await writes()).toBe(true);
 });
 

@@ -12,6 +12,8 @@ import type { Store } from '../../../storage/types.ts';
 import { FRAME } from '../../peers/frame-kinds.ts';
 import type { Environment } from '../../platform/env.ts';
 import type { Replica } from '../replica.ts';
+import { isFit } from '../voter-fitness.ts';
+import type { VoterView } from '../voter-view.ts';
 import { HandoverBrake, type OwnService } from './handover-brake.ts';
 import { decodeHostMessage, encodeHostMessage, HOSTS_PROTOCOL, type HostMessage } from './host-frames.ts';
 import { HostMeter } from './host-meter.ts';
@@ -51,7 +53,7 @@ export interface HostMonitorOptions {
   readonly replica: Replica;
   /** This member only names a sickness, and does not hand over. */
   readonly keepsLead: boolean;
-  readonly isTrusted: (id: NodeId) => boolean;
+  readonly voters: Pick<VoterView, 'rivals'>;
   /** Version of the protocol with a peer; null if it is not linked. */
   readonly protocolOf: (id: NodeId) => number | null;
   readonly send: (to: NodeId, parts: readonly Uint8Array[]) => void;
@@ -183,13 +185,10 @@ export class HostMonitor {
     this.#handOver(status.term, to, 'processor', `${SICKNESSES.processor}; ${evidence}`);
   }
 
-  #ableRivals({ isTransferring, progress }: RaftStatus): NodeId[] {
+  #ableRivals({ isTransferring }: RaftStatus): NodeId[] {
     // A second transfer would replace the first, which may be the choice of an operator.
     if (isTransferring) return [];
-    return progress
-      .filter(({ active, state, match }) => active && state === 'replicate' && match >= this.#leading.commit)
-      .map(({ id }) => id)
-      .filter((id) => this.#options.isTrusted(id));
+    return this.#options.voters.rivals(this.#leading.commit).flatMap((rival) => (isFit(rival) ? [rival.id] : []));
   }
 
   #handOver(term: number, to: NodeId, cause: Sickness, reason: string): void {

@@ -1,6 +1,7 @@
 /**
  * Repairer gets a marked member healthy again. It hands over the lead, finds a donor among the
- * other members, and asks it for its state. Without a donor, the member serves what it can verify.
+ * other members, and asks it for its state. Unless a trusted voter can lead meanwhile, the member
+ * serves what it can verify instead.
  *
  * ```
  * marked member                                         other member
@@ -15,6 +16,8 @@ import { members } from '../../../raft/configuration.ts';
 import type { NodeId } from '../../../raft/types.ts';
 import { FRAME, malformedFrame, packFrame, unpackBody } from '../../peers/frame-kinds.ts';
 import type { Replica } from '../replica.ts';
+import { isStoring } from '../voter-fitness.ts';
+import type { VoterView } from '../voter-view.ts';
 import { STANDINGS, type Standing } from './state-trust.ts';
 
 /** First version of the protocol between peers with this frame, and with sums in digests. */
@@ -22,7 +25,7 @@ export const REPAIR_PROTOCOL = 4;
 
 /** Age from which the standing of a member is unknown. Marked members repeat theirs each tick. */
 const STANDING_KEPT_MS = 2000;
-/** Time without a sign of a healthy member, after which this one serves what it can verify. */
+/** Time without a sign of a healthy voter, after which this one serves what it can verify. */
 const DONOR_WAIT_MS = 5000;
 /** Time for a donor to flush its state and to begin. Then the next donor is asked. */
 const DONOR_TURN_MS = 3000;
@@ -39,6 +42,7 @@ export interface RepairerOptions {
   readonly name: string;
   readonly logger: Logger;
   readonly replica: Replica;
+  readonly voters: Pick<VoterView, 'rivals' | 'successor'>;
   readonly now: () => number;
   /** Version of the protocol with a peer; null if it is not linked. */
   readonly protocolOf: (id: NodeId) => number | null;
@@ -65,21 +69,10 @@ export class Repairer {
     this.#options = options;
   }
 
-  /** Returns the standing of a member. A member that says nothing counts as trusted. */
+  /** Returns the standing of a member. It is also `trusted` for a silent one: see `judgeVoters`. */
   standingOf(id: NodeId): Standing {
     if (id === this.#options.id) return this.#options.replica.trust.standing;
     return this.#known(id)?.standing ?? 'trusted';
-  }
-
-  /** Returns the voter that should lead after this one; null if no other voter can. */
-  successor(): NodeId | null {
-    const { configuration, progress } = this.#options.replica.core.status();
-    const rank = (id: NodeId): number => (this.standingOf(id) === 'trusted' ? 1 : 0);
-    const able = progress.filter(
-      ({ id, active, state }) =>
-        active && state !== 'snapshot' && configuration.voters.includes(id) && this.standingOf(id) !== 'withdrawn',
-    );
-    return able.toSorted((a, b) => rank(b.id) - rank(a.id) || b.match - a.match)[0]?.id ?? null;
   }
 
   /** Called periodically, and soon after the trust has changed. */
@@ -93,19 +86,25 @@ export class Repairer {
     if (isAlone(replica) && !trust.isUsable && !replica.isRepairing)
       return this.#options.fail(lostAlone(trust.mark.reason));
     const healthy = others.filter((id) => this.#isHealthy(id));
-    const hasDonor = healthy.length > 0 || replica.isRepairing;
+    const stalledDonor = this.#stalledDonor();
+    const isUnderWay = replica.isRepairing || stalledDonor !== null;
+    const hasDonor = isUnderWay || this.#possibleLeaders().some((id) => healthy.includes(id));
     if (hasDonor) marked.donorSeenMs = now;
-    const haveAllAnswered = others.length > 0 ? others.every((id) => this.#known(id) !== undefined) : isAlone(replica);
-    const lacksDonor = !hasDonor && (haveAllAnswered || now - marked.donorSeenMs >= DONOR_WAIT_MS);
+    const { voters } = replica.core.status().configuration;
+    // A member that joins knows no voters until the leader sends them.
+    const isAwaited = voters.length === 0 || this.#otherVoters().some((id) => this.#known(id) === undefined);
+    const lacksDonor = !hasDonor && (!isAwaited || now - marked.donorSeenMs >= DONOR_WAIT_MS);
     trust.setLacksDonor(lacksDonor);
-    const donors = healthy.filter((id) => this.#known(id) !== undefined);
-    const hasWaited = lacksDonor || now - marked.sinceMs >= DONOR_WAIT_MS;
-    if (donors.length === 0 && hasWaited && !replica.isRepairing && now - marked.remindedMs >= REMINDER_MS) {
+    // A repair stops the member for its duration, so a member that must serve begins none.
+    const donors = trust.standing === 'withdrawn' ? healthy.filter((id) => this.#known(id) !== undefined) : [];
+    const haveAllAnswered = others.length > 0 ? others.every((id) => this.#known(id) !== undefined) : isAlone(replica);
+    const hasWaited = (lacksDonor && haveAllAnswered) || now - marked.sinceMs >= DONOR_WAIT_MS;
+    if (donors.length === 0 && hasWaited && !isUnderWay && now - marked.remindedMs >= REMINDER_MS) {
       marked.remindedMs = now;
-      this.#logLack(healthy.length > 0);
+      this.#logLack(healthy);
     }
     const isHandingOver = trust.standing === 'withdrawn' && this.#handOver() && now - marked.sinceMs < HANDOVER_MS;
-    const donor = isHandingOver ? null : this.#chooseDonor(donors, now);
+    const donor = isHandingOver ? null : (stalledDonor ?? this.#chooseDonor(donors, now));
     replica.awaitRepair(donor !== null || replica.isRepairing);
     for (const id of others) this.#sendStanding(id, id === donor ? replica.repairIndex : null);
   }
@@ -116,8 +115,8 @@ export class Repairer {
   }
 
   #trusted(): void {
-    // The only member of a cluster never withdraws, not even until the next tick.
-    this.#options.replica.trust.setLacksDonor(this.#others().length === 0);
+    // The only voter of a cluster never withdraws, not even until the next tick.
+    this.#options.replica.trust.setLacksDonor(this.#otherVoters().length === 0);
     if (this.#marked === null) return;
     this.#marked = this.#asked = null;
     this.#pause = { untilMs: 0, nextMs: FIRST_PAUSE_MS };
@@ -157,6 +156,11 @@ export class Repairer {
     return [...others];
   }
 
+  #otherVoters(): readonly NodeId[] {
+    const { id: ownId, replica } = this.#options;
+    return replica.core.status().configuration.voters.filter((id) => id !== ownId);
+  }
+
   #known(id: NodeId): PeerStanding | undefined {
     const peer = this.#peers.get(id);
     return peer !== undefined && this.#options.now() - peer.atMs < STANDING_KEPT_MS ? peer : undefined;
@@ -174,10 +178,25 @@ export class Repairer {
     return peer?.standing === 'trusted' && peer.appliedIndex >= replica.core.status().firstIndex - 1;
   }
 
+  /** Returns the other voters; on the leader, only those that have stored what is committed. */
+  #possibleLeaders(): readonly NodeId[] {
+    const { replica, voters } = this.#options;
+    const { role, commit } = replica.core.status();
+    if (role !== 'leader') return this.#otherVoters();
+    return voters.rivals(commit).flatMap((rival) => (isStoring(rival) ? [rival.id] : []));
+  }
+
+  /** Returns the donor whose link has stalled. Another donor would begin the copy anew. */
+  #stalledDonor(): NodeId | null {
+    const { protocolOf, replica } = this.#options;
+    const id = replica.stalledDonor;
+    return id !== null && protocolOf(id) !== null && this.standingOf(id) === 'trusted' ? id : null;
+  }
+
   /** Returns true if this member leads, and has asked another one to take over. */
   #handOver(): boolean {
-    const { replica } = this.#options;
-    const successor = replica.softState.role === 'leader' ? this.successor() : null;
+    const { replica, voters } = this.#options;
+    const successor = replica.softState.role === 'leader' ? voters.successor() : null;
     return successor !== null && replica.transferLeadership(successor);
   }
 
@@ -200,13 +219,19 @@ export class Repairer {
     send(to, packFrame(FRAME.standing, [STANDINGS.indexOf(replica.trust.standing), replica.repairIndex, wanted]));
   }
 
-  #logLack(hasOlderMembers: boolean): void {
+  #logLack(healthy: readonly NodeId[]): void {
     const { logger, name, replica } = this.#options;
-    const next = hasOlderMembers
-      ? 'the healthy members run an earlier release: upgrade one of them, or replace this member'
-      : replica.trust.isUsable
-        ? 'this member serves the records that it can verify'
-        : 'this member serves nothing until one returns';
+    const { isUsable, standing } = replica.trust;
+    if (standing === 'degraded' && healthy.length > 0) {
+      const next = 'this member serves the records that it can verify; start a voter, or promote a healthy learner';
+      return logger.error({ node: name }, `no healthy voter can lead during a repair: ${next}; see docs/repair.md`);
+    }
+    const next =
+      healthy.length > 0
+        ? 'the healthy members run an earlier release: upgrade one of them, or replace this member'
+        : isUsable
+          ? 'this member serves the records that it can verify'
+          : 'this member serves nothing until one returns';
     logger.error({ node: name }, `no member was found to repair the state from: ${next}; see docs/repair.md`);
   }
 }

@@ -6,7 +6,7 @@
  * |-------------|--------|---------------------------------------------------------------------|
  * | `trusted`   | no     | does everything                                                     |
  * | `withdrawn` | yes    | votes and appends, but its state answers nothing; it seeks a repair |
- * | `degraded`  | yes    | has found no donor, and serves the records that it can verify       |
+ * | `degraded`  | yes    | has no trusted voter to lead, and serves the records it can verify  |
  */
 import type { Logger } from '../../../api/kvorum-node.ts';
 import { KvorumError } from '../../../errors.ts';
