@@ -52,18 +52,21 @@ const REACHED = [
   'a snapshot with locks is installed',
   'a state is repaired',
   'a repair keeps later entries',
-  'a repair is damaged on its way',
   'a leader is marked',
   'an upgrade is refused',
   'an upgrade is finished in the fault phase',
   'a node is upgraded in the quiet phase',
 ];
 
-async function runAll(seeds: readonly number[]): Promise<ReturnType<typeof noTotals>> {
+async function runAll(
+  seeds: readonly number[],
+  layer: 'cluster' | 'damage' = 'cluster',
+): Promise<ReturnType<typeof noTotals>> {
   const totals = noTotals();
   for (const seed of seeds) {
-    const outcome = await runSeed('cluster', seed);
-    if ('message' in outcome) throw new Error(`${outcome.message}\nreplay: npm run sim -- --seed ${seed} --grid`);
+    const outcome = await runSeed(layer, seed);
+    if ('message' in outcome)
+      throw new Error(`${outcome.message}\nreplay: npm run sim -- --layer ${layer} --seed ${seed} --grid`);
     addTotals(totals, outcome);
   }
   return totals;
@@ -86,6 +89,14 @@ describe('whole clusters under faults', () => {
     for (const what of REACHED) expect(totals.marks[what] ?? 0, what).toBeGreaterThan(0);
     const interrupted = Object.keys(totals.marks).filter((what) => what.includes('while a snapshot is'));
     expect(interrupted).not.toEqual([]);
+  });
+
+  // The seeds above have few repairs, so any change of timing would move this mark.
+  test('seeds with damage, until a repair is damaged on its way', { timeout: 600_000 }, async () => {
+    let hits = 0;
+    for (let seed = 1; seed <= 100 && hits === 0; seed++)
+      hits = (await runAll([seed], 'damage')).marks['a repair is damaged on its way'] ?? 0;
+    expect(hits).toBeGreaterThan(0);
   });
 
   test(`${MORE_SEEDS} more seeds from ${base}`, { timeout: 600_000 }, async () => {
