@@ -53,7 +53,9 @@ const MAX_LENGTH = 4 * 1024 * 1024;
 const MAX_LATE_RUNS = 64;
 /** Ended runs that are remembered while the copies are behind. The cleaner finds the others. */
 const MAX_LACKS = 100_000;
-/** Time for which runs wait for a statement. */
+/** Like `MAX_LATE_RUNS`, for the backlog in a statement for which runs wait. */
+const MAX_ADDED_RUNS = 8;
+/** Time for which a run waits for its change. */
 const WAIT_MS = 1000;
 /** Time after which a statement is given up. Its connection may be dead. */
 const TIMEOUT_MS = 30_000;
@@ -71,6 +73,8 @@ export class JournalCopies {
   readonly #onCopied: () => void;
   /** By flow and id, the oldest first. */
   readonly #lacks = new Map<string, Lack>();
+  /** Keys of the lacks for which runs may wait → time of their arrival. The others are backlog. */
+  readonly #arrivals = new Map<string, number>();
   /** Lacks of the statement that is under way. */
   #sent: readonly Lack[] = [];
   /** Ids whose last change the database has refused. Their next change is the whole journal. */
@@ -115,7 +119,9 @@ export class JournalCopies {
    */
   change(name: RunName, { commit, dropped = [], taken = [] }: CopyRequest): Promise<boolean> {
     const key = keyOf(name);
-    const lack = this.#lacks.get(key) ?? newLack(name);
+    const found = this.#lacks.get(key) ?? newLack(name);
+    // The backlog has let its runs go on.
+    const lack = this.#arrivals.has(key) ? found : { ...found, copied: Promise.withResolvers<boolean>() };
     const before = lack.commit;
     if (commit !== undefined) {
       const { stamp, parts } = commit;
@@ -133,8 +139,12 @@ export class JournalCopies {
     if (hasRoom) for (const id of taken) lack.taken.add(id);
     if (lack.commit === null && lack.dropped.size + lack.taken.size === 0) {
       this.#lacks.delete(key);
+      this.#arrivals.delete(key);
       lack.copied.resolve(false);
-    } else this.#lacks.set(key, lack);
+    } else {
+      this.#lacks.set(key, lack);
+      if (!this.#isBehind && !this.#arrivals.has(key)) this.#arrivals.set(key, this.#context.environment.now());
+    }
     if (!this.#isWriting) void this.#writeUntilDone();
     return this.#isBehind ? Promise.resolve(false) : lack.copied.promise;
   }
@@ -154,9 +164,10 @@ export class JournalCopies {
     // The other runs of the same commit come in this turn.
     await new Promise<void>((resolve) => process.nextTick(resolve));
     while (this.#lacks.size > 0 && !this.#stop.aborted) {
+      const [since = environment.now()] = this.#arrivals.values();
       const sent = (this.#sent = this.#take());
       let outcome = null as Outcome | null;
-      const cancel = environment.after(WAIT_MS, () => this.#fallBehind());
+      const cancel = environment.after(Math.max(0, since + WAIT_MS - environment.now()), () => this.#fallBehind());
       const writing = this.#write(sent).then(
         (each) => (outcome = each),
         (error: unknown) => this.#failed(error),
@@ -192,16 +203,23 @@ export class JournalCopies {
     );
   }
 
+  /** Takes the new changes first, and then a part of the backlog. */
   #take(): readonly Lack[] {
     const taken: Lack[] = [];
     let [length, wholes] = [0, 0];
-    for (const [key, lack] of this.#lacks) {
-      this.#lacks.delete(key);
-      taken.push(lack);
-      if (lack.commit?.parts === null) wholes++;
-      for (const value of lack.commit?.parts?.values() ?? []) length += value.length;
-      if (taken.length === MAX_RUNS || length > MAX_LENGTH || wholes === (this.#isBehind ? 1 : MAX_LATE_RUNS)) break;
-    }
+    const takeFrom = (keys: Iterable<string>, maxWholes: number): void => {
+      for (const key of keys) {
+        if (taken.length === MAX_RUNS || length > MAX_LENGTH || wholes >= maxWholes) return;
+        const lack = this.#lacks.get(key)!;
+        this.#lacks.delete(key);
+        this.#arrivals.delete(key);
+        taken.push(lack);
+        if (lack.commit?.parts === null) wholes++;
+        for (const value of lack.commit?.parts?.values() ?? []) length += value.length;
+      }
+    };
+    takeFrom(this.#arrivals.keys(), MAX_LATE_RUNS);
+    takeFrom(this.#lacks.keys(), this.#isBehind ? 1 : taken.length > 0 ? MAX_ADDED_RUNS : MAX_LATE_RUNS);
     return taken;
   }
 
@@ -280,6 +298,7 @@ export class JournalCopies {
   /** Lets all runs go on, and forgets their values. */
   #fallBehind(): void {
     this.#isBehind = true;
+    this.#arrivals.clear();
     for (const { copied } of this.#sent) copied.resolve(false);
     for (const lack of this.#lacks.values()) {
       lack.commit &&= { ...lack.commit, parts: null };
