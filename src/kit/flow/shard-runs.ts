@@ -326,7 +326,8 @@ export class ShardRuns implements RunOwner, ShardWork, TicketOwner {
   /** `operations`: those of `make` that delete the run and its timers. */
   async #writeLast({ journal }: OwnedRun, make: MakeWrite, operations: readonly Operation[]): Promise<boolean> {
     // A repeated or late commit must not delete the run that a restart has stored meanwhile.
-    const isWritten = await this.#write(make, () => true, createRevision(journal.key).is(journal.createRevision));
+    const once = createRevision(journal.key).is(journal.createRevision);
+    const isWritten = await this.#write(make, () => true, once);
     this.#restarted.delete(journal.key);
     this.#interrupted.delete(journal.key);
     this.#cancelTimers(operations);
