@@ -79,6 +79,7 @@ export class JournalCopies {
   #sent: readonly Lack[] = [];
   /** Ids whose last change the database has refused. Their next change is the whole journal. */
   readonly #refused = new Set<string>();
+  #lastAwaited: Promise<boolean> | null = null;
   #isWriting = false;
   /** The last statement has failed, or is late. */
   #isBehind = false;
@@ -107,10 +108,14 @@ export class JournalCopies {
     return new Set([...late.map(keyOf), ...this.#refused]).size;
   }
 
-  /** Resolves when no run waits for one of the present changes. Null if none does. */
+  /** Resolves when the last run that has its commit also has its copy. Null if none has to wait. */
   get pending(): Promise<unknown> | null {
-    if (this.#isBehind) return null;
-    return ([...this.#lacks.values()].at(-1) ?? this.#sent[0])?.copied.promise ?? null;
+    return this.#isBehind ? null : this.#lastAwaited;
+  }
+
+  /** A run has its commit, and waits only for this result of `change`. */
+  awaited(copied: Promise<boolean>): Promise<boolean> {
+    return (this.#lastAwaited = copied);
   }
 
   /**

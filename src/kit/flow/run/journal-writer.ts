@@ -61,13 +61,14 @@ export class JournalWriter {
       const all = isLast ? [...batch.operations, ...operations] : batch.operations;
       const copy = (): Promise<boolean> => history!.copies.change(this.#name, { commit: batch.copied! });
       // A step whose signal has aborted may have returned without its work.
-      const isCopied = batch.mayCopyBeside && !shard.signal.aborted && copy();
+      const beside = batch.mayCopyBeside && !shard.signal.aborted ? copy() : null;
       if (all.length > 0 && !(await this.#owner.write(all, this.#isEnding))) {
         this.#onLoss();
         return false;
       }
       batch.written();
-      if (batch.copied !== null && !(await isCopied)) await copy();
+      const isCopied = batch.copied === null || (beside !== null && (await history!.copies.awaited(beside)));
+      if (!isCopied) await history!.copies.awaited(copy());
       if (isLast) return true;
     }
   }
