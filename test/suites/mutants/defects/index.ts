@@ -5,6 +5,7 @@
 import type { Defect } from '../types.ts';
 import { cells } from './cells.ts';
 import { clocks } from './clocks.ts';
+import { copies } from './copies.ts';
 import { elections } from './elections.ts';
 import { events } from './events.ts';
 import { flows } from './flows.ts';
@@ -38,6 +39,7 @@ export const DEFECTS: readonly Defect[] = [
   ...shards,
   ...kit,
   ...flows,
+  ...copies,
   ...clocks,
   ...events,
   ...cells,
