@@ -102,7 +102,7 @@ export const SERVICE_KINDS = {
   publishedWithoutDatabase: ['without-database', 'none'],
   /** Rows of the outbox that this cluster has published. */
   publishedRows: ['published/', 'none'],
-  /** Number that the database must have reached. See database-losses.ts. */
+  /** Number that the database must have reached. One read covers it and `ends`. */
   pulse: ['copies/pulse', 'none'],
   /** Exists if this cluster takes no work from processes that use it as their only cluster. */
   movedToCells: ['moved-to-cells', 'none'],
@@ -208,11 +208,6 @@ export class ServiceKeys extends withKinds(SERVICE_KINDS) {
   /** Leased marks of the shards whose runs were compared with their copies. See restores.ts. */
   get marks(): string {
     return `${this.leased}compared/`;
-  }
-
-  /** Prefix of `ends` and `pulse`. */
-  get copies(): string {
-    return `${this.prefix}copies/`;
   }
 
   /** Time up to which the runs of a scheduled flow were started. */

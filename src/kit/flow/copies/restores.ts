@@ -42,7 +42,10 @@ export class Restores {
   readonly #recovered = new Map<CopyOwner, number>();
   #cancelRenewal: (() => void) | null = null;
   readonly #readMarks = shared(() => readMarks(this.#context));
-  readonly #readEnds = shared(() => readAll(this.#context.client, { prefix: this.#context.keys.copies }));
+  readonly #readEnds = shared(() => {
+    const { client, keys } = this.#context;
+    return readAll(client, { start: keys.ends, end: `${keys.pulse}\0` });
+  });
   /** Spares a new service the look at each shard. */
   readonly #isEmpty = shared(async () => {
     const { client, keys, service } = this.#context;

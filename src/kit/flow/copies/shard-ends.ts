@@ -29,7 +29,7 @@ export class ShardEnds {
     return this.#last;
   }
 
-  /** `entries`: the keys below `ServiceKeys.copies`. A service that never had copies has none. */
+  /** `entries`: the ends, and perhaps the pulse. A service that never had copies has none. */
   load(entries: readonly Entry[]): void {
     const prefix = `${this.#context.keys.ends}${this.#shard}/`;
     this.#isKept = entries.length > 0;
