@@ -145,7 +145,7 @@ export interface RacedCall<R extends Rival, T> extends RaceTiming {
    */
   ended(rival: R, error: Error | null): void;
   /** Called for a node whose attempt is late when the other attempt ends the race. */
-  overtaken(rival: R, winner: R): void;
+  overtaken(rival: R, winner: R, sentAt: number): void;
   /** Takes an answer that comes after the end of the race. */
   readonly discard?: ((answer: T) => void) | undefined;
 }
@@ -242,7 +242,7 @@ export class Race<R extends Rival, T> {
     if (first.state !== 'ended' && first.rival !== run.rival) {
       // A debt lets no more calls follow, so it never exceeds the calls that were pending.
       if (pace.budget >= 0) first.rival.overtakenAt = Math.min(first.rival.overtakenAt, pace.clock.now());
-      this.#call.overtaken(first.rival, run.rival);
+      this.#call.overtaken(first.rival, run.rival, first.sentAt);
     }
     this.#end(run.rival);
   }
@@ -275,7 +275,7 @@ export class Race<R extends Rival, T> {
     }
     // The retry must not go to a second node that is silent too.
     if (other?.state === 'pending' && this.#pace.clock.now() - other.sentAt >= this.#lateMs) {
-      this.#call.overtaken(other.rival, run.rival);
+      this.#call.overtaken(other.rival, run.rival, other.sentAt);
     }
     if (other !== null && other.state !== 'ended' && known !== null) {
       const { code, message, details } = known;

@@ -265,7 +265,8 @@ describe('a read', () => {
     node.always('cluster', isSilent ? never : delayed(time, () => 1000, gives({})));
     nodes[1]!.always('list', gives(PAGE));
     await time.until(Promise.all([client.list(), client.list()]));
-    await time.pass(4000);
+    // The time counts from the first read.
+    await time.pass(3501 - (time.now() - node.of('list')[0]!.at));
     expect(node.of('cluster')).toHaveLength(1);
     expect(stream.closed).toBe(isSilent);
     await watch.close();

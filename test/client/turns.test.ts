@@ -144,6 +144,15 @@ test('renewals, releases and watches do not wait behind short calls', async () =
   await time.until(lease.close(), 1);
 });
 
+test('the renewals of many leases do not wait for each other', async () => {
+  const { client, node, time } = scene();
+  node.always('leaseGrant', gives({ id: '5', ttlMs: 3000 }));
+  node.always('leaseRenew', delayed(time, 900, gives({ id: '5', ttlMs: 3000 })));
+  const leases = await time.until(Promise.all(times(100, () => client.lease({ ttl: '3s' }))));
+  await time.pass(4000);
+  expect(leases.filter(({ signal }) => signal.aborted)).toHaveLength(0);
+});
+
 test('short calls do not wait behind watches that open, or waits for locks', async () => {
   const { client, node, time } = scene();
   node.always('watch', never);

@@ -267,7 +267,7 @@ export class Caller {
               this.#attemptEnded(at, error, options, race.isOver);
               turns?.end(at, error === null || (KvorumError.is(error) && !isTransient(error)));
             },
-            overtaken: (slow) => this.#overtaken(slow, kind),
+            overtaken: (slow, _, sentAt) => this.#overtaken(slow, kind, sentAt),
           },
           endpoint,
         );
@@ -340,11 +340,12 @@ export class Caller {
    * Leaves an endpoint that has lost a race. Its streams move only if it stays silent for a whole
    * attempt. A read that has lost is cancelled, so a small request finds that out in its place.
    */
-  #overtaken(endpoint: Endpoint, kind: CallKind): void {
-    this.endpoints.failed(endpoint, this.environment.now(), 0);
+  #overtaken(endpoint: Endpoint, kind: CallKind, sentAt: number): void {
+    const now = this.environment.now();
+    this.endpoints.failed(endpoint, now, 0);
     if (kind !== 'read' || endpoint.streams.size === 0 || endpoint.isProbed) return;
     endpoint.isProbed = true;
-    void this.#clusterOf(endpoint)
+    void this.#clusterOf(endpoint, Math.max(0, sentAt + this.options.attemptTimeoutMs - now) + GRACE_MS)
       .catch((error: Error) => this.#attemptEnded(endpoint, error, {}, true))
       .finally(() => (endpoint.isProbed = false));
   }
@@ -585,9 +586,8 @@ export class Caller {
     );
   }
 
-  #clusterOf(endpoint: Endpoint): Promise<ClusterInfo> {
-    const timeoutMs = this.options.attemptTimeoutMs;
-    const attempt = new PendingAttempt(timeoutMs, null, false);
+  #clusterOf(endpoint: Endpoint, timeoutMs = this.options.attemptTimeoutMs): Promise<ClusterInfo> {
+    const attempt = new PendingAttempt(this.options.attemptTimeoutMs, null, false);
     return this.#within(
       attempt,
       timeoutMs,

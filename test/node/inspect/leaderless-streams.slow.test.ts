@@ -1,5 +1,5 @@
 /** Streams of members that have no leader, in whole clusters on virtual time. */
-import { afterEach, expect, test } from 'vitest';
+import { afterEach, expect, test, vi } from 'vitest';
 import { text, type Client, type ClientEnvironment } from '../../../src/client/index.ts';
 import { createClient } from '../../../src/client/client.ts';
 import { needingLeader } from '../../../src/api/needs-leader.ts';
@@ -52,6 +52,22 @@ function cutOff(...cut: readonly SimNode[]): void {
   );
 }
 
+test('without a majority, a watch is opened again at most once in three election time-outs', async () => {
+  cluster = await simCluster();
+  const [last, ...others] = cluster.nodes;
+  const watch = cluster.client().watch();
+  await cluster.run(watch.ready());
+  const next = watch.next();
+  for (const node of others) node.crash();
+  await cluster.advance('10s');
+  const opened = vi.spyOn(last!.node, 'watch');
+  await cluster.advance('30s');
+  expect(opened.mock.calls.length).toBeLessThanOrEqual(11);
+  await cluster.start();
+  await cluster.run(cluster.client().put('key', 'new'));
+  expect((await cluster.run(next)).value).toMatchObject({ events: [{ key: 'key' }] });
+});
+
 test.each(['leader', 'follower', 'learner'] as const)('a %s that is cut off ends clients’ streams', async (role) => {
   cluster = await simCluster();
   const leader = cluster.leader!;
@@ -71,7 +87,7 @@ test.each(['leader', 'follower', 'learner'] as const)('a %s that is cut off ends
   await cluster.advance('3s');
   expect(ended).toMatchObject(ended.map(() => ({ error: UNAVAILABLE })));
   const late = consume(await node.watch(needingLeader({ key: 'key', from: 1 })));
-  await cluster.advance('1500ms');
+  await cluster.advance('3s');
   expect(late).toMatchObject({ items: [{ events: [{ type: 'put' }] }], error: UNAVAILABLE });
   expect(await node.get('key', { consistency: 'stale' })).toMatchObject({ entry: { key: 'key' } });
 

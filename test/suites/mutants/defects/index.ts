@@ -3,6 +3,7 @@
  * defects.test.ts checks that.
  */
 import type { Defect } from '../types.ts';
+import { calls } from './calls.ts';
 import { cells } from './cells.ts';
 import { clocks } from './clocks.ts';
 import { copies } from './copies.ts';
@@ -33,6 +34,7 @@ export const DEFECTS: readonly Defect[] = [
   ...storage,
   ...replica,
   ...waits,
+  ...calls,
   ...transport,
   ...gossip,
   ...members,

@@ -1,0 +1,58 @@
+/** Defects in the second attempts of late calls, and in the turns that bound connections. */
+import { inArea } from '../types.ts';
+
+const RACE = 'src/base/race.ts';
+const TURNS = 'src/client/calls/turns.ts';
+const CALLER = 'src/client/calls/caller.ts';
+
+export const calls = inArea('replica', [
+  {
+    name: 'arriving-answer-is-late',
+    file: RACE,
+    about: 'A node whose answer is arriving is not silent.',
+    find: 'Math.min(this.#silentMs + passedMs, this.#sinceArrivalMs(first))',
+    replace: 'this.#silentMs + passedMs',
+  },
+  {
+    name: 'savings-spent-in-a-stall',
+    file: RACE,
+    about: 'After a late answer, only a full budget pays for a scout.',
+    find: '(this.isSlow ? MAX_BUDGET : 1)',
+    replace: '1',
+  },
+  {
+    name: 'lost-read-goes-on',
+    file: RACE,
+    about: 'A read that has lost is cancelled.',
+    find: '    cancelRun(this.#first);\n',
+    replace: '',
+  },
+  {
+    name: 'turns-grow-without-bound',
+    file: TURNS,
+    about: 'The connections to an endpoint have a fixed bound.',
+    find: 'Math.min(MAX_TURNS, window.limit + growth)',
+    replace: 'window.limit + growth',
+  },
+  {
+    name: 'oldest-call-always-first',
+    file: TURNS,
+    about: 'An overloaded client sends calls that still have time for their answer.',
+    find: 'now < queue[0]!.halfAt',
+    replace: 'now < Infinity',
+  },
+  {
+    name: 'silent-endpoint-holds-all-turns',
+    file: TURNS,
+    about: 'Calls leave an endpoint that is full and silent.',
+    find: 'now - silentSince < this.#pace.lateMs',
+    replace: 'silentSince <= now',
+  },
+  {
+    name: 'renewal-waits-for-a-turn',
+    file: CALLER,
+    about: 'A renewal waits behind no other call.',
+    find: 'waitMs > 0 || isRenewal === true',
+    replace: 'waitMs > 0',
+  },
+]);
