@@ -50,6 +50,12 @@ export async function takenAmong<Message extends RunId & { readonly message: str
   messages: readonly Message[],
 ): Promise<readonly Message[]> {
   const keys = messages.map((each) => takenKey(service, each, each.message).key);
+  const found = await storedAmong(sql, service, keys);
+  return messages.filter((_, i) => found.has(keys[i]!));
+}
+
+/** Returns the keys that have a row. */
+export async function storedAmong(sql: Sql, service: string, keys: readonly string[]): Promise<ReadonlySet<string>> {
   const found = new Set<string>();
   for (let first = 0; first < keys.length; first += MAX_KEYS) {
     const page = keys.slice(first, first + MAX_KEYS);
@@ -59,7 +65,7 @@ export async function takenAmong<Message extends RunId & { readonly message: str
     );
     for (const { key } of rows) found.add(key);
   }
-  return messages.filter((_, i) => found.has(keys[i]!));
+  return found;
 }
 
 /**

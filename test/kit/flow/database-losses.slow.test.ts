@@ -1,6 +1,8 @@
 /** A missing row proves nothing: the database may go back, and `keepRuns` may be short. */
 import { expect, test } from 'vitest';
 
+import { ServiceKeys, shardOf, SHARDS } from '../../../src/kit/keys.ts';
+import { CLEANING_MS } from '../../../src/kit/tx/cleaner.ts';
 import { ID, LedgerWorld } from './ledger-world.ts';
 import type { Code } from './ledger-world.ts';
 
@@ -160,4 +162,108 @@ test.each([
   await world.up(code);
   await send(world, 'end');
   expect([(await world.order()).state, world.effects]).toEqual(['finished', [0, 1, 2, 3].map((i) => `wage ${i}`)]);
+});
+
+test('a database that goes back between two restores gets the end of a restored run again', async () => {
+  const { world, code, snapshot } = await started();
+  const goBack = world.backUp();
+  await send(world, 'ordered', 'picked', 'packed');
+  await world.restore(snapshot);
+  await world.up(code);
+  await world.cluster.advance('1100ms');
+  const revisions = world.rows('kit_runs').map(({ revision }) => revision);
+  goBack();
+  await world.cluster.advance('8s');
+  expect(world.rows('kit_runs').map(({ revision }) => revision)).toEqual(revisions);
+  await world.restore(snapshot);
+  await world.up(code);
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['paid', 'shipped']]);
+});
+
+test('a database that goes back after a restore is noticed, also if no run has moved since', async () => {
+  const { world, code } = await started();
+  await world.cluster.advance('2s');
+  const snapshot = await world.snapshot();
+  const goBack = world.backUp();
+  await send(world, 'ordered');
+  await world.cluster.advance('1100ms');
+  await world.restore(snapshot);
+  await world.up(code);
+  await world.cluster.advance('6s');
+  goBack();
+  await world.cluster.advance('8s');
+  await world.restore(snapshot);
+  await world.up(code);
+  await send(world, 'ordered');
+  expect(world.effects).toEqual(['paid']);
+});
+
+/** To the service, the database looks like another server that has all commits. */
+function restartDatabase(world: LedgerWorld): Promise<unknown> {
+  const text = `update kit_done set result = 'other' where key like 'pulse:%'`;
+  return world.call(({ orders }) => orders.tx((tx) => tx.query(text)));
+}
+
+test('a restart of the database brings back no data that keepRuns has deleted', async () => {
+  const { world } = await started('1m');
+  await send(world, 'ordered', 'picked', 'packed');
+  await world.cluster.skip('10m');
+  await world.cluster.advance('2s');
+  expect(world.rows('kit_runs')).toEqual([]);
+  await restartDatabase(world);
+  await world.cluster.advance('8s');
+  expect(world.rows('kit_runs')).toEqual([]);
+});
+
+test('no run counts as uncopied after a comparison whose last answer was lost', async () => {
+  const { world } = await started();
+  const gauge = async (): Promise<string | undefined> =>
+    /^kvorum_kit_uncopied_runs\S* (\d+)/mu.exec(await world.call(({ orders }) => orders.registry.metrics()))?.[1];
+  await restartDatabase(world);
+  world.intercept = (statement) =>
+    String(statement).startsWith('update kit_done set result') ? Promise.reject(world.outage) : null;
+  await world.cluster.advance('6s');
+  expect(await gauge()).toBe('1');
+  await world.call(({ orders }) =>
+    orders.tx((tx) => tx.query(`update kit_done set result = 'sqlite' where key like 'pulse:%'`)),
+  );
+  await world.cluster.advance('6s');
+  expect(await gauge()).toBe('0');
+});
+
+test('a copy that an ended run has left without a row does not outlast keepRuns', async () => {
+  const { world } = await started('1h');
+  const shard = shardOf(ID);
+  const open = Array.from({ length: 4096 }, (_, i) => `open ${i}`).find((id) => shardOf(id) === shard)!;
+  await world.start([open]);
+  await send(world, 'ordered', 'picked');
+  const putBack = world.backUp(['kit_journals', 'kit_runs']);
+  await send(world, 'packed');
+  // As after a crash between the end and the deletion of the copy, if the end has no row.
+  putBack();
+  // To the minute of the shard.
+  const roundMs = SHARDS * CLEANING_MS;
+  await world.cluster.skip(2 * roundMs - (world.now % roundMs) + (shard + 0.5) * CLEANING_MS);
+  await world.cluster.advance('2s');
+  expect([...new Set(world.rows('kit_journals').map(({ id }) => id))]).toEqual([open]);
+});
+
+test('the stale copy of a run that an earlier release has ended does not come back', async () => {
+  const { world, code } = await started();
+  await send(world, 'ordered', 'picked');
+  const goBack = world.backUp();
+  await send(world, 'packed');
+  await world.down();
+  goBack();
+  const client = world.cluster.client();
+  const keys = new ServiceKeys('orders');
+  for (const prefix of [keys.ends, keys.pulse, keys.allResults])
+    await world.cluster.run(client.deleteRange({ prefix }));
+  await world.up(code);
+  await world.cluster.advance('3s');
+  await world.restore(await world.snapshot());
+  await world.cluster.skip('3d');
+  await world.up(code);
+  await world.cluster.advance('2s');
+  expect([world.effects, world.rows('kit_journals')]).toEqual([['paid', 'shipped'], []]);
 });

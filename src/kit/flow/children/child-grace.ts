@@ -9,7 +9,7 @@ import { nameInCell } from '../../cells/cell-place.ts';
 import { shardOf } from '../../keys.ts';
 import { unpublishedMessages } from '../../tx/outbox.ts';
 import type { KitContext } from '../../types.ts';
-import { recoveredShards } from '../copies/restores.ts';
+import { recoveredShards } from '../copies/marks.ts';
 import { NOW } from '../requests.ts';
 import { Journal } from '../run/journal.ts';
 import type { OwnedRun } from '../run/run-types.ts';

@@ -7,15 +7,17 @@ import { shardsOf } from '../../cells/cell-place.ts';
 import type { Sql } from '../../database/types.ts';
 import { inParallel } from '../../in-parallel.ts';
 import { endOf } from '../../keys.ts';
+import { CLEANING_MS } from '../../tx/cleaner.ts';
 import type { KitContext } from '../../types.ts';
 import type { RunName } from '../record/describe-run.ts';
 import type { StoredRun } from '../record/recorded-end.ts';
-import { refusalOf } from '../record/runs-table.ts';
+import { refusalOf, withoutBuried } from '../record/runs-table.ts';
 import type { RunRow } from '../record/runs-table.ts';
 import type { FinishedRun } from '../records.ts';
 import { Journal, readAll } from '../run/journal.ts';
 import { changeCopies, selectCopies } from './copies-table.ts';
 import type { CopyChange, StoredCopy } from './copies-table.ts';
+import { comparedShards } from './marks.ts';
 import { ShardEnds } from './shard-ends.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
 import { isAhead, parseStamp, STAMP_PART } from './stamp.ts';
@@ -34,15 +36,32 @@ const MAX_ROWS = 50;
 export async function copyAgain(context: KitContext, tables: Tables, stop: AbortSignal): Promise<void> {
   // First: a restore deletes the results, while the open runs are in each snapshot.
   await storeResults(context, tables, stop);
+  const compared = await comparedShards(context);
   for (const shard of shardsOf(context.cell)) {
     const comparison = new ShardComparison(context, tables, shard, stop);
     // An owner may have deleted a copy just before it was written here.
-    if (await comparison.compare(true)) await comparison.compare(false);
+    if (await comparison.compare(true, compared.has(shard))) await comparison.compare(false, compared.has(shard));
   }
 }
 
+/**
+ * Deletes copies older than `keepMs` whose runs have ended. No row of kit_runs leads to them if the
+ * end has stored none. Each cleaning takes another shard.
+ */
+export async function dropOldCopies(
+  context: KitContext,
+  tables: Tables,
+  keepMs: number,
+  stop: AbortSignal,
+): Promise<void> {
+  const now = context.environment.wallNow();
+  const shards = shardsOf(context.cell);
+  const shard = shards[Math.floor(now / CLEANING_MS) % shards.length]!;
+  await new ShardComparison(context, tables, shard, stop).dropOlder(now - keepMs);
+}
+
 async function storeResults(context: KitContext, tables: Tables, signal: AbortSignal): Promise<void> {
-  const { client, keys } = context;
+  const { client, keys, service } = context;
   let start = keys.allResults;
   for (;;) {
     // No cursor: its revision could be compacted meanwhile.
@@ -58,7 +77,8 @@ async function storeResults(context: KitContext, tables: Tables, signal: AbortSi
       rows.push({ flow, id, revision, origin, token: 0, record });
       if (taken !== undefined) marks.push({ flow, id, written: null, dropped: [], taken });
     }
-    if (rows.length > 0) await tables.storeAgain(rows, signal);
+    const unburied = await tables.read((sql) => withoutBuried(sql, service, rows), signal);
+    if (unburied.length > 0) await tables.storeAgain(unburied, signal);
     await store(context, tables, marks, signal);
     start = `${entries.at(-1)!.key}\0`;
   }
@@ -92,18 +112,15 @@ class ShardComparison {
     this.#stop = stop;
   }
 
-  /** Deletes stale copies. Resolves with true if it has written a copy. */
-  async compare(mayWrite: boolean): Promise<boolean> {
-    const { client, keys, service } = this.#context;
-    const [shard, signal] = [this.#shard, this.#stop];
-    const byRun = copiesByRun(keys, await this.#tables.read((sql) => selectCopies(sql, service, shard), signal));
-    // Before the runs: after a restore, an owner puts its runs back before the next one ends.
-    const ends = new ShardEnds(this.#context, shard);
-    if (byRun.size > 0) ends.load((await readAll(client, { prefix: `${keys.ends}${shard}/` })).entries);
-    const { stamped, entries } = await listRuns(this.#context, shard, signal);
-    for (const [key, copies] of byRun) {
-      if (!entries.has(key)) await this.#drop(copies.filter(({ number }) => number <= ends.last));
-    }
+  /**
+   * Deletes stale copies. Resolves with true if it has written a copy. `isCompared`: see
+   * `comparedShards`.
+   */
+  async compare(mayWrite: boolean, isCompared: boolean): Promise<boolean> {
+    const { client, keys } = this.#context;
+    const signal = this.#stop;
+    const byRun = copiesByRun(keys, await this.#copies());
+    const { stamped, entries } = await this.#dropEnded(byRun, isCompared);
     const runs = [...stamped];
     const stamps = await inParallel(runs, ([key]) => client.get(key + STAMP_PART, { signal }));
     let hasWritten = false;
@@ -118,6 +135,30 @@ class ShardComparison {
       } else if (mayWrite && (await this.#write(name))) hasWritten = true;
     }
     return hasWritten;
+  }
+
+  async dropOlder(time: number): Promise<void> {
+    const old = (await this.#copies()).filter(({ number }) => number < time);
+    if (old.length > 0) await this.#dropEnded(copiesByRun(this.#context.keys, old), false);
+  }
+
+  #copies(): Promise<readonly StoredCopy[]> {
+    return this.#tables.read((sql) => selectCopies(sql, this.#context.service, this.#shard), this.#stop);
+  }
+
+  /** Deletes those of the copies whose runs have ended. Resolves with the runs of the shard. */
+  async #dropEnded(byRun: ReturnType<typeof copiesByRun>, isCompared: boolean): ReturnType<typeof listRuns> {
+    const { client, keys } = this.#context;
+    // Before the runs: after a restore, an owner puts its runs back before the next one ends.
+    const ends = new ShardEnds(this.#context, this.#shard);
+    if (byRun.size > 0) ends.load((await readAll(client, { prefix: `${keys.ends}${this.#shard}/` })).entries);
+    // Earlier releases, and the cluster that a service has left, have stored no number here.
+    const known = ends.last === 0 && isCompared ? Infinity : ends.last;
+    const runs = await listRuns(this.#context, this.#shard, this.#stop);
+    for (const [key, copies] of byRun) {
+      if (!runs.entries.has(key)) await this.#drop(copies.filter(({ number }) => number <= known));
+    }
+    return runs;
   }
 
   async #write(name: RunName): Promise<boolean> {

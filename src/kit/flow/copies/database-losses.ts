@@ -119,7 +119,13 @@ export class DatabaseLosses {
     );
     const { server, result, at } = found!;
     const isBehind = last === null || at === null || Number(at) < last;
-    if (!isBehind && result === server) return;
+    if (!isBehind && result === server) {
+      // An earlier check may have lost its last answer.
+      this.isCopyingAgain = false;
+      // A restore takes the pulse of the cluster back, which would hide the loss of later ones.
+      if (Number(at) > last) await this.#putPulse(Number(at), stop);
+      return;
+    }
     // Rejects if the table is refused.
     const isNew = !(await this.#limited(hasCopies(this.#database, service))) && last === null;
     this.isCopyingAgain = !isNew;

@@ -16,16 +16,10 @@ import { refusalOf } from '../record/runs-table.ts';
 import type { ResultLease } from '../result-lease.ts';
 import { readAll } from '../run/journal.ts';
 import { hasCopies } from './copies-table.ts';
+import { readMarks } from './marks.ts';
+import type { Mark } from './marks.ts';
 import { putBackShard } from './put-back.ts';
 import type { CopyOwner } from './put-back.ts';
-
-/** Value of a mark. */
-interface Mark {
-  /** In milliseconds since 1970. */
-  readonly at: number;
-  /** Shard → see `Restores.recover`. */
-  readonly shards: Readonly<Record<number, number>>;
-}
 
 /** Age at which a mark is written again. Its lease lasts for at least 20 hours. */
 const RENEW_MS = 6 * 3_600_000;
@@ -143,16 +137,6 @@ export class Restores {
       this.#lease.failed(error);
     }
   }
-}
-
-/** Returns the shards of a cell that have all their runs back, or were never restored. */
-export async function recoveredShards(context: KitContext): Promise<ReadonlySet<number>> {
-  return new Set((await readMarks(context)).marks.flatMap(({ shards }) => Object.keys(shards).map(Number)));
-}
-
-async function readMarks({ client, keys }: KitContext): Promise<{ revision: number; marks: readonly Mark[] }> {
-  const { entries, revision } = await readAll(client, { prefix: keys.marks });
-  return { revision, marks: entries.map(({ value }) => JSON.parse(value) as Mark) };
 }
 
 /** Returns a function whose callers share one call of `work` that begins after they have asked. */

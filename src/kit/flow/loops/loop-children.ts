@@ -4,7 +4,7 @@
  */
 import type { ChildStart } from '../children/child-requests.ts';
 import { contextOf, ensureChild } from '../children/child-requests.ts';
-import { recoveredShards } from '../copies/restores.ts';
+import { recoveredShards } from '../copies/marks.ts';
 import { refusalOf, selectRows } from '../record/runs-table.ts';
 import type { RunOwner } from '../run/run-types.ts';
 import { shardOf } from '../../keys.ts';

@@ -52,12 +52,13 @@ function isOvertaken({ description, record: stored }: EndedRow, { record, entrie
   );
 }
 
-function finishedRunOf({ description: run, record: stored }: EndedRow, record: RunRecord): FinishedRun {
+function finishedRunOf({ revision, description: run, record: stored }: EndedRow, record: RunRecord): FinishedRun {
   const { result, error, input, startedAt, version, trace, repairs } = run;
   const at = run.endedAt!;
   return {
     run: stored?.run || record.run,
     at,
+    row: { revision, ...(stored?.origin !== undefined && { origin: stored.origin }) },
     steps: run.steps.map((step) => recordedStep(step, startedAt ?? at)),
     ...((result !== null || stored?.isResultNull === true) && { result }),
     ...(stored?.lost !== undefined && { lost: stored.lost }),

@@ -17,7 +17,7 @@ import { joined, sortable } from '../../keys.ts';
 import { CLEANING_MS } from '../../tx/cleaner.ts';
 import type { KitContext, ServicePart, ShardWork } from '../../types.ts';
 import type { StoredCopy } from '../copies/copies-table.ts';
-import { copyAgain } from '../copies/copy-again.ts';
+import { copyAgain, dropOldCopies } from '../copies/copy-again.ts';
 import { DatabaseLosses } from '../copies/database-losses.ts';
 import { JournalCopies } from '../copies/journal-copies.ts';
 import type { FinishedRun } from '../records.ts';
@@ -335,7 +335,9 @@ export class RunHistory implements ServicePart {
       await pause(environment, CLEANING_MS, signal);
       try {
         await deleteOldRuns(this.#context, this.#database, this.#keepMs, signal);
+        await dropOldCopies(this.#context, this, this.#keepMs, signal);
       } catch (error) {
+        if (signal.aborted || (KvorumError.is(error) && isTransient(error))) continue;
         // The next insert reports a missing table. Old rows do no harm until the next attempt.
         if (refusalOf(error) !== 'table' && !this.#database.isUnavailable(error)) this.#report('deletion', error);
       }

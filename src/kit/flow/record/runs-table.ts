@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 
 import type { Database, Sql } from '../../database/types.ts';
 import { sortable } from '../../keys.ts';
-import { doneKey } from '../../tx/done.ts';
+import { doneKey, storedAmong } from '../../tx/done.ts';
 import type { FinishedRun } from '../records.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import type { RunName } from './describe-run.ts';
@@ -204,6 +204,13 @@ export async function selectOldRows(
     [withoutNul(service), before, limit, offset],
   );
   return rows.map((row) => endedRow(row, row));
+}
+
+/** Returns the rows that have no tombstone. */
+export async function withoutBuried(sql: Sql, service: string, rows: readonly RunRow[]): Promise<readonly RunRow[]> {
+  const keys = rows.map((row) => tombstoneKey(service, row, row.revision));
+  const buried = await storedAmong(sql, withoutNul(service), keys);
+  return rows.filter((_, i) => !buried.has(keys[i]!));
 }
 
 /** Deletes rows, and stores the tombstones of some of them in the same commit. */
