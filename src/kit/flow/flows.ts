@@ -169,7 +169,7 @@ export class Flows implements ServicePart {
     const start = async (): Promise<FoundRun> => {
       await step?.beforeChild();
       isSent = true;
-      const found = await this.#start({ ...run, input, isAwaited: true });
+      const found = await this.#start({ ...run, input, isAwaited: true, caller: step?.caller });
       if (!found.isNew && found.result === null) await storeCaller(this.#context, run, true);
       if (found.result === null) child?.started();
       return found;

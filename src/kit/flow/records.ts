@@ -33,6 +33,8 @@ export interface RunRecord {
   readonly clockAt?: number;
   /** Name of the instance that has started the run with `execute`, whose caller gets its error. */
   readonly awaited?: string;
+  /** Run whose step has started this one with `execute`. */
+  readonly caller?: CallingRun;
   /** W3C trace context of the caller that started the run. */
   readonly trace?: string;
   readonly traceState?: string;
@@ -51,6 +53,9 @@ export interface RunRecord {
   /** Actions of operators that have taken effect, the oldest first. */
   readonly repairs?: readonly RunRepair[];
 }
+
+/** Round of a run that needs the outcome of another run. */
+export type CallingRun = Pick<ParentLink, 'flow' | 'id' | 'run'>;
 
 /** Place at which the parent of a child run expects its outcome. */
 export interface ParentLink {
@@ -233,6 +238,7 @@ export interface RowFacts {
   readonly revision: number;
   /** Absent if it equals `FinishedRun.run`. */
   readonly origin?: string;
+  readonly caller?: CallingRun;
   /** Ids of the last messages of the run. */
   readonly taken?: readonly string[];
 }

@@ -11,7 +11,7 @@ import { checkPart } from '../keys.ts';
 import type { FlowItem, FlowItemWrite } from '../tx/types.ts';
 import type { RequestContext } from '../types.ts';
 import { asJson, RUN_FORMAT, startFields } from './records.ts';
-import type { FinishedRun, RunRecord, StoredMessage } from './records.ts';
+import type { CallingRun, FinishedRun, RunRecord, StoredMessage } from './records.ts';
 import { MESSAGE_CAUSE, messageKey, putText, storeEarly } from './run/waits/early-messages.ts';
 import { newRunId } from './run-id.ts';
 
@@ -21,6 +21,8 @@ export interface RunStart {
   readonly input: unknown;
   /** The caller waits for the result. */
   readonly isAwaited?: boolean | undefined;
+  /** See `RunRecord`. */
+  readonly caller?: CallingRun | undefined;
   /** W3C trace context. Default: that of the caller. */
   readonly trace?: string | undefined;
   readonly traceState?: string | undefined;
@@ -59,7 +61,7 @@ export const NOW = 0;
 
 /** Starts a run if its id does not exist. */
 function startWrite({ keys, environment, instance }: RequestContext, start: RunStart, given?: string): FlowItemWrite {
-  const { flow, id, input, isAwaited = false, firstSentAt, startVersion } = start;
+  const { flow, id, input, isAwaited = false, caller, firstSentAt, startVersion } = start;
   const { mayRepeat = currentContext().idempotencyKey !== undefined && currentStep()?.mayBeRestored !== false } = start;
   const key = keys.run(checkPart('flow', flow), checkPart('id', id));
   const run = given ?? newRunId(environment, key);
@@ -70,6 +72,7 @@ function startWrite({ keys, environment, instance }: RequestContext, start: RunS
     input: asJson('input', input),
     at,
     ...(isAwaited && { awaited: instance?.name ?? '' }),
+    ...(caller !== undefined && { caller }),
     ...traceOf(start.trace === undefined ? currentContext() : start),
     ...(mayRepeat && { mayRepeat }),
     ...(firstSentAt !== undefined && { firstSentAt }),

@@ -133,6 +133,34 @@ test('the row of a child outlasts keepRuns while its parent is open', async () =
   expect(world.rows('kit_runs')).toEqual([]);
 });
 
+test('a step that waits for another run gets its result after days without an instance', async () => {
+  const world = await LedgerWorld.create();
+  const code: Code = (orders) => {
+    const payout = orders.flow('payout', (run) => run.step('pay', (attempt) => (world.effect('paid')(attempt), 'R-1')));
+    return orders.flow('checkout', (run) =>
+      run.step('pay', async () => {
+        const receipt = await orders.execute(payout, 'wage', null);
+        if (world.now < crashesAt) await world.delay(10_000);
+        return receipt;
+      }),
+    );
+  };
+  const crashesAt = world.now + 10_000;
+  await world.up(code, { keepRuns: '1m' });
+  await world.start();
+  world.crash();
+  await world.replaceKeys(await world.snapshot());
+  await world.cluster.skip('2d');
+  const without: Code = (orders) => orders.flow('other', () => null);
+  await world.up(without, { keepRuns: '1m' });
+  await world.cluster.advance('15s');
+  await world.cluster.skip('2m');
+  await world.cluster.advance('1s');
+  await world.down();
+  await world.up(code, { keepRuns: '1m' });
+  expect([(await world.order()).result, world.effects]).toEqual(['R-1', ['paid']]);
+});
+
 test.each([
   ['before', 0],
   ['after', 20_000],

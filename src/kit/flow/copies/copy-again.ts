@@ -71,10 +71,10 @@ async function storeResults(context: KitContext, tables: Tables, signal: AbortSi
     for (const { key, value } of entries) {
       const { row, ...record } = JSON.parse(value) as FinishedRun;
       if (row === undefined) continue;
-      const { revision, origin = record.run, taken } = row;
+      const { revision, origin = record.run, caller, taken } = row;
       const [flow = '', id = ''] = key.split('/').slice(-2).map(decodeURIComponent);
       // The lowest token replaces no row.
-      rows.push({ flow, id, revision, origin, token: 0, record });
+      rows.push({ flow, id, revision, origin, caller, token: 0, record });
       if (taken !== undefined) marks.push({ flow, id, written: null, dropped: [], taken });
     }
     const unburied = await tables.read((sql) => withoutBuried(sql, service, rows), signal);

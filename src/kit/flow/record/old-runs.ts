@@ -21,8 +21,10 @@ export async function deleteOldRuns(
   const mayRepeat = ({ description }: EndedRow): boolean => description.endedAt! >= now - DONE_RETENTION_MS;
   /** Flow and id of a parent → names of its copies. */
   const copiesOfParents = new Map<string, readonly string[]>();
-  /** After a restore, a parent gets the outcomes of its children from their rows. */
-  const hasOpenParent = async ({ description: { parent }, record }: EndedRow): Promise<boolean> => {
+  /** If the result of a child is gone, after a restore or a day, its parent needs the row. */
+  const hasOpenParent = async ({ description, record }: EndedRow): Promise<boolean> => {
+    // Older versions store no round.
+    const parent = record?.caller ?? description.parent;
     if (parent === undefined) return false;
     const key = JSON.stringify([parent.flow, parent.id]);
     if (!copiesOfParents.has(key)) {
@@ -32,7 +34,7 @@ export async function deleteOldRuns(
         copies.map(({ copy }) => copy),
       );
     }
-    const round = record?.parentRun;
+    const round = record?.caller?.run;
     return copiesOfParents.get(key)!.some((copy) => round === undefined || isCopyOfRound(copy, round));
   };
   let kept = 0;

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import type { Database, Sql } from '../../database/types.ts';
 import { sortable } from '../../keys.ts';
 import { doneKey, storedAmong } from '../../tx/done.ts';
-import type { FinishedRun } from '../records.ts';
+import type { CallingRun, FinishedRun } from '../records.ts';
 import { describeFinishedRun } from './describe-run.ts';
 import type { RunName } from './describe-run.ts';
 import { executeForRows } from './row-statements.ts';
@@ -19,6 +19,8 @@ export interface RunRow extends RunName {
   readonly record: FinishedRun;
   /** See `originOf`. Absent in the deferred rows of older versions. */
   readonly origin?: string | undefined;
+  /** See `RunRecord`. */
+  readonly caller?: CallingRun | undefined;
   /** Number of the last stamp of the run. */
   readonly stamp?: number | undefined;
 }
@@ -29,8 +31,8 @@ interface RecordDetails extends Pick<FinishedRun, 'run' | 'lost' | 'messageIds'>
   /** The result is null, and not undefined. */
   readonly isResultNull?: true;
   readonly stamp?: number | undefined;
-  /** See `ParentLink.run`. */
-  readonly parentRun?: string | undefined;
+  /** Parent of the run, or else `RunRecord.caller`. */
+  readonly caller?: CallingRun | undefined;
   /** Only in a tombstone: the highest number of results that the last round may have had. */
   readonly results?: number;
 }
@@ -275,12 +277,12 @@ function insertText(count: number): string {
 function valuesOf(service: string, row: RunRow): readonly unknown[] {
   const run = describeFinishedRun(row, row.record);
   const { isInputShortened, omittedSteps, undoneSteps, unusedSteps, repairs } = run;
-  const { lost, result, messageIds } = row.record;
+  const { lost, result, messageIds, parent } = row.record;
   const record: RecordDetails = {
     run: row.record.run,
     origin: row.origin,
     stamp: row.stamp,
-    parentRun: row.record.parent?.run,
+    caller: parent === undefined ? row.caller : { flow: parent.flow, id: parent.id, run: parent.run },
     ...(lost && { lost }),
     ...(messageIds && { messageIds }),
     ...(result === null && { isResultNull: true }),

@@ -6,7 +6,7 @@ import type { Shard } from '../../../client/index.ts';
 import type { StepScope } from '../../calls/step-scope.ts';
 import type { KitEnvironment } from '../../types.ts';
 import type { AttemptResult, OpenBackOff } from '../run/attempts.ts';
-import type { RunAttemptOptions } from '../run/run-types.ts';
+import type { OwnedRun, RunAttemptOptions } from '../run/run-types.ts';
 import type { ReceivedRequest } from './repair-inbox.ts';
 
 /**
@@ -18,7 +18,7 @@ const PATIENCE_MS = 30_000;
 /** Time after which an attempt counts as long. A retry cannot hasten it. */
 const LONG_ATTEMPT_MS = 2000;
 
-export interface ControlledRun {
+export interface ControlledRun extends Pick<OwnedRun, 'flow' | 'id' | 'journal'> {
   readonly mayBeRestored: boolean;
   readonly shard: Pick<Shard, 'signal'>;
   /** Stores that an open step waits for another run. */
@@ -93,6 +93,11 @@ export class AttemptControl implements StepScope {
   }
 
   /** The step may now wait for days, and a deploy, crash or cancel may come meanwhile. */
+  get caller(): StepScope['caller'] {
+    const { flow, id, journal } = this.#run;
+    return { flow: flow.name, id, run: journal.record.run };
+  }
+
   beforeChild(): Promise<unknown> {
     return this.#run.traceStep(this.name);
   }

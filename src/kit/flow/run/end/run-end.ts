@@ -107,6 +107,7 @@ export class RunEnd {
       record: decided,
       origin: originOf(record),
       stamp: journal.stamp?.number,
+      caller: record.caller,
     };
     const hasRow = recorded !== undefined && recorded !== journal.end;
     const deferredRow = history === null || hasRow ? [] : await history.store(row);
@@ -120,6 +121,7 @@ export class RunEnd {
     const facts: RowFacts = {
       revision: row.revision,
       ...(row.origin !== finished.run && { origin: row.origin }),
+      ...(record.caller !== undefined && { caller: record.caller }),
       ...(messageIds.length > 0 && { taken: messageIds.slice(-MAX_TAKEN) }),
     };
     const stored = history === null || hasRow ? finished : { ...finished, row: facts };
@@ -157,7 +159,7 @@ export class RunEnd {
     await this.#writer.close();
     if (run.hasLeft) return;
     const { journal } = run;
-    const { awaited, repairs, parent } = journal.record;
+    const { awaited, caller, repairs, parent } = journal.record;
     const record = {
       run: nextRunId(runIdAfter(journal.record.run, journal.messageIds), state),
       origin: originOf(journal.record),
@@ -168,6 +170,7 @@ export class RunEnd {
       flowVersion: run.flow.version,
       ...(run.mayBeRestored && { mayRepeat: true as const }),
       ...(awaited !== undefined && { awaited }),
+      ...(caller !== undefined && { caller }),
       ...traceOf(journal.record),
       ...(repairs !== undefined && { repairs }),
       ...(parent !== undefined && { parent }),
