@@ -290,8 +290,9 @@ export interface Run<Input = unknown, Db = unknown> {
   waitFor(message: string, options?: WaitOptions): Promise<{ readonly data: unknown } | null>;
   /**
    * Waits for a time that may be months. The run needs no process meanwhile. A negative duration is
-   * 0. A run keeps the deadline that it has stored, also if the duration changes. Despite its type,
-   * the promise resolves with null.
+   * 0. A number counts from `now()` if the flow has called that since its last `await`. A sleep
+   * with a name keeps its stored deadline, also if the duration changes. Despite its type, the
+   * promise resolves with null.
    */
   sleep(duration: Duration, options?: SleepOptions): Promise<void>;
   /**

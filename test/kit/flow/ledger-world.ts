@@ -114,6 +114,11 @@ export class LedgerWorld {
     await this.cluster.advance('1s');
   }
 
+  /** Sends the order a message, so that its owner replays it. */
+  async wake(): Promise<void> {
+    await this.call(({ orders, flow }) => orders.send(flow, ID, 'wake'));
+  }
+
   async cancel(): Promise<void> {
     const settings = { author: 'ada', waitMs: 0, environment: kitEnvironment(this.cluster) };
     const run = { service: 'orders', flow: 'checkout', id: ID };

@@ -104,7 +104,11 @@ export function stateOf({ record, entries }: OpenRun): Exclude<RunState, 'finish
   const halt = haltOf(record);
   if (halt !== null) return halt.state;
   if (record.failure !== undefined) return 'undoing';
-  return entries.some(([, entry]) => isOpenWait(entry)) ? 'waiting' : 'running';
+  if (entries.some(([, entry]) => hasOpenChildren(entry))) return 'waiting';
+  const open = [...entries, ...announcedSteps(entries)].filter(([, { order }]) => order === undefined);
+  // A deadline beside an open step does not make the run wait.
+  const hasOpenStep = open.some(([, { type }]) => type === 'step' || type === 'tx');
+  return !hasOpenStep && open.some(([, entry]) => isOpenWait(entry)) ? 'waiting' : 'running';
 }
 
 export function reasonOf({ record, entries, losses }: OpenRun): string | null {

@@ -366,8 +366,9 @@ export class LiveRun implements OwnedRun, FailedRun, RunFacts {
       return false;
     }
     if (replay.isStill || this.machine.isDecided || (replay.isFree && this.failure === null)) return true;
-    this.#scheduler.whenStill(() => {
-      replay.stoodStill();
+    const ms = replay.patienceMs;
+    this.#scheduler.whenStill(ms, () => {
+      replay.stoodStill(ms);
       this.check();
     });
     return true;

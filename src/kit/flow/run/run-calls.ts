@@ -1,5 +1,4 @@
 /** RunCalls answers the steps and waits of a flow's function, from the journal or with new work. */
-import { durationMs } from '../../../client/duration.ts';
 import { KvorumError } from '../../../errors.ts';
 import { currentContext } from '../../calls/call-context.ts';
 import { otherChildren, settledOf } from '../children/child-call.ts';
@@ -20,6 +19,7 @@ import type { Journal } from './journal.ts';
 import { MessageCounts } from './message-counts.ts';
 import type { Permission, IdentifiedCall, Replay } from './replay/replay.ts';
 import type { ResultOrder } from './replay/result-order.ts';
+import type { SleepMatch } from './replay/stored-sleeps.ts';
 import { RunClock } from './run-clock.ts';
 import type { RunMachine } from './run-machine.ts';
 import type { CalledRun, DeclaredStep, FailedRun, OwnedRun, RunOwner, WaitCall, WaitRequest } from './run-types.ts';
@@ -54,8 +54,6 @@ interface CallingRun extends OwnedRun, Pick<FailedRun, 'journal' | 'now' | 'atte
 
 /** Number of changed durations that a flow reports. A setting may have many values. */
 const MAX_REPORTS = 100;
-/** Difference between random durations that is not reported. */
-const JITTER_MS = 600_000;
 
 export class RunCalls implements CalledRun {
   readonly service: string;
@@ -450,7 +448,10 @@ export class RunCalls implements CalledRun {
     if (machine.hasOutcome && inStep === undefined) return forever();
     const { request } = call;
     const isInner = this.#isInStep;
-    let identified = this.#replay.identifyWait(request, inStep, this.#run.now());
+    const now = this.#run.now();
+    const reading = this.#readingFor(request, inStep);
+    let guessedFrom: number | null = null;
+    let identified = this.#replay.identifyWait(request, { inStep, isInner, from: reading ?? now }, now);
     call.name = identified.name;
     this.#beginCall(call.name);
     this.#waits.races.begin(call.name, request.message);
@@ -461,15 +462,16 @@ export class RunCalls implements CalledRun {
         ? 'begin'
         : (this.#replay.permit(identified, this.#isAborting, this.#run.now()) ?? (await this.#defer(identified)));
       if (typeof permission === 'object') {
-        identified = this.#rename(call, permission.storedAs);
+        identified = this.#rename(call, permission);
+        ({ guessedFrom } = permission);
         continue;
       }
-      const stored = this.#journal.entries.get(call.name);
+      const stored = prolonged(this.#journal.entries.get(call.name), request, guessedFrom);
       const fields = this.#waitFields(request, stored, isOptional, inStep);
       if (permission === 'skip') return this.#skip(call.name, { ...fields, isSkipped: true });
       if (this.#hasFailed || this.#run.hasLeft || (machine.hasOutcome && inStep === undefined)) return forever();
       // An owner that stops stores the wait, and does not end it.
-      const ended = this.#waits.add(call.name, request, stored, fields);
+      const ended = this.#waits.add(call.name, request, { stored, from: reading }, fields);
       this.#run.check();
       try {
         return await ended;
@@ -483,6 +485,14 @@ export class RunCalls implements CalledRun {
     this.#waits.races.ended(name);
     if (stored.message !== undefined) this.#messages.replayed(name);
     return stored.isSkipped === true ? undefined : (valueOf(name, stored) ?? null);
+  }
+
+  /**
+   * Returns the time of `run.now()` if the function may have computed a time limit from it. That
+   * clock stands still during a crash or a hold, so `sleep(date - run.now())` has to count on it.
+   */
+  #readingFor({ duration, isTimeoutNumber }: WaitRequest, inStep: string | undefined): number | null {
+    return inStep === undefined && (isTimeoutNumber || typeof duration === 'number') ? this.clock.reading : null;
   }
 
   /** A wait that an older version has stored stays in the form of that version. */
@@ -505,27 +515,27 @@ export class RunCalls implements CalledRun {
     };
   }
 
-  /**
-   * A sleep has taken a stored sleep with another duration. An added sleep looks the same.
-   */
-  #rename(call: WaitCall, name: string): IdentifiedCall {
+  /** A sleep has got a sleep of the journal. */
+  #rename(call: WaitCall, { storedAs: name, guessedFrom }: SleepMatch): IdentifiedCall {
     this.#waits.races.rename(call.name, name);
     this.#names.delete(call.name);
     this.#names.add(name);
     call.name = name;
-    const [stored, asked] = [this.#journal.entries.get(name)!.duration, call.request.duration];
-    const { reportedSleeps } = this.#run.flow;
-    // A number may come from the clock, or be random. Only a much longer sleep is reported.
-    const change = typeof asked === 'string' ? `${stored} ${asked}` : 'longer';
-    const isNotable = typeof asked === 'string' || asked! > 2 * durationMs('duration', stored!) + JITTER_MS;
-    if (isNotable && !reportedSleeps.has(change) && reportedSleeps.size < MAX_REPORTS) {
-      reportedSleeps.add(change);
-      const message =
-        `the run has begun ${name} with the duration ${stored}, and the code now sleeps for ${asked} there: the stored ` +
-        'deadline stays. If this is another sleep, give it the options name and added. Further runs are not reported';
-      this.#run.report(new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { sleep: name } }));
-    }
+    if (guessedFrom !== null) this.#reportGuess(call);
     return { name, added: undefined, isDecided: false };
+  }
+
+  #reportGuess({ name, request: { duration: asked } }: WaitCall): void {
+    const stored = this.#journal.entries.get(name)!.duration;
+    const { reportedSleeps } = this.#run.flow;
+    // A number may come from the clock, or be random.
+    const change = typeof asked === 'string' ? `${stored} ${asked}` : 'number';
+    if (reportedSleeps.has(change) || reportedSleeps.size >= MAX_REPORTS) return;
+    reportedSleeps.add(change);
+    const message =
+      `the run has begun ${name} with the duration ${stored}, and the code now sleeps for ${asked} there. That may be ` +
+      'another sleep, so the later deadline holds. Give the sleep the option name. Further runs are not reported';
+    this.#run.report(new KvorumError('ERR_INVALID_ARGUMENT', message, { details: { sleep: name } }));
   }
 
   /** Notes that an open step waits for another run. Returns false if the step has ended. */
@@ -655,4 +665,15 @@ export class RunCalls implements CalledRun {
     const context = currentContext();
     return context.idempotencyKey !== undefined || (this.hasOpenStep && context !== this.#context);
   }
+}
+
+/** Returns an open sleep with the time of a call that may be another sleep, if that ends later. */
+function prolonged(
+  stored: JournalEntry | undefined,
+  { duration, timeoutMs }: WaitRequest,
+  guessedFrom: number | null,
+): JournalEntry | undefined {
+  if (guessedFrom === null) return stored;
+  const due = Math.ceil(guessedFrom + timeoutMs!);
+  return due > stored!.due! ? { ...stored!, duration: duration!, at: Math.floor(guessedFrom), due } : stored;
 }

@@ -23,11 +23,20 @@ export class RunClock {
    * the positions that follow it, and their times must stay.
    */
   #addedMs = 0;
+  #reading: number | null = null;
 
   constructor(journal: Journal, order: ResultOrder) {
     this.#journal = journal;
     this.#order = order;
     order.isStrict = journal.record.clockAt !== undefined;
+  }
+
+  /**
+   * Time that the function has just read, or null. It may have computed a duration from it. The
+   * next `await` ends the reading, since other branches may compute theirs from `Date.now()`.
+   */
+  get reading(): number | null {
+    return this.#reading;
   }
 
   ignore(name: string): void {
@@ -50,7 +59,9 @@ export class RunClock {
       if (entry?.order !== undefined) this.#advance(entry);
       return entry?.order === undefined;
     });
-    return Math.max(clockAt, this.#positionsMs, this.#addedMs);
+    if (this.#reading === null) void Promise.resolve().then(() => (this.#reading = null));
+    this.#reading = Math.max(clockAt, this.#positionsMs, this.#addedMs);
+    return this.#reading;
   }
 
   /** Entries of older versions have no times. */

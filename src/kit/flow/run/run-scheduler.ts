@@ -3,7 +3,6 @@
  * in the next turn of the event loop, when the function has reacted to its last result.
  */
 import type { KitEnvironment } from '../../types.ts';
-import { REPLAY_MS } from './replay/replay.ts';
 
 interface ScheduledRun {
   /** Returns whether the function is quiet, so that `work` may follow. */
@@ -63,9 +62,12 @@ export class RunScheduler {
     this.#cancelCheck = null;
   }
 
-  /** Calls `task` if the function does not move for `REPLAY_MS`. */
-  whenStill(task: () => void): void {
-    this.#cancelStill ??= this.#environment.after(REPLAY_MS, task);
+  /** Calls `task` if the function does not move for `ms`. */
+  whenStill(ms: number, task: () => void): void {
+    this.#cancelStill ??= this.#environment.after(ms, () => {
+      this.#cancelStill = null;
+      task();
+    });
   }
 
   moved(): void {

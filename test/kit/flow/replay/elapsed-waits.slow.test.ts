@@ -87,7 +87,7 @@ test('a replay does not pass a wait whose message has come', async () => {
   expect([(await world.order()).state, world.effects]).toEqual(['held', []]);
 });
 
-test('a much longer sleep that takes the deadline of an elapsed sleep is reported', async () => {
+test('a much longer sleep after an elapsed sleep does not end with it, and is reported', async () => {
   const world = await LedgerWorld.create();
   await replayLater(world, (orders) =>
     orders.flow('checkout', async (run) => {
@@ -97,7 +97,9 @@ test('a much longer sleep that takes the deadline of an elapsed sleep is reporte
     }),
   );
   await world.cluster.advance('11s');
-  expect(world.reports).toEqual([expect.stringContaining('the stored deadline stays')]);
+  expect(world.reports).toEqual([expect.stringContaining('Give the sleep the option name')]);
+  const { state, steps } = await world.order();
+  expect([state, Math.round((steps.at(-1)!.due! - world.now) / 3_600_000)]).toEqual(['waiting', 14 * 24]);
 });
 
 test('a round that begins at another owner stays with the newest version', async () => {

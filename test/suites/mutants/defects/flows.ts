@@ -49,6 +49,20 @@ export const flows = inArea('flows', [
     replace: 'true;',
   },
   {
+    name: 'deadline-waits-for-open-step',
+    file: 'src/kit/flow/run/waits/run-waits.ts',
+    about: 'A deadline beside an open step outlasts a crash.',
+    find: 'if (due !== null) this.#store(name, wait);',
+    replace: '',
+  },
+  {
+    name: 'date-counts-from-present',
+    file: CALLS,
+    about: '`sleep(date - run.now())` ends at the date, also after a hold.',
+    find: '{ stored, from: reading }',
+    replace: '{ stored, from: null }',
+  },
+  {
     name: 'negative-sleep-throws',
     file: 'src/kit/flow/run/run-handle.ts',
     about: '`sleep(due - Date.now())` works in a replay after that time.',

@@ -10,15 +10,17 @@
  *
  * Replay is pure: LiveRun tells it the time, and when the function stands still.
  */
-import type { Duration } from '../../../../client/index.ts';
 import { isOpenWait } from '../../record/describe-run.ts';
 import type { JournalEntry, RunDecisions, StoredMessage } from '../../records.ts';
 import type { ReplayFacts } from '../run-machine.ts';
 import { doubtReason, mismatchReason } from './mismatch-reason.ts';
 import type { Mismatch } from './mismatch-reason.ts';
 import { ResultOrder } from './result-order.ts';
+import { askedTime } from './sleep-times.ts';
 import type { StepChanges } from './step-changes.ts';
-import { encodedWait, isElapsed, isNumberedSleep, isWaitName, kindOf, WaitNames } from './wait-names.ts';
+import { StoredSleeps } from './stored-sleeps.ts';
+import type { SleepCall, SleepMatch } from './stored-sleeps.ts';
+import { encodedWait, isElapsed, isWaitName, kindOf, WaitNames } from './wait-names.ts';
 import type { WaitIdentity } from './wait-names.ts';
 
 export interface ReplayedJournal {
@@ -34,21 +36,32 @@ export interface IdentifiedCall {
   readonly added: StepChanges['added'];
   /** An operator has chosen `added` for this run. */
   readonly isDecided: boolean;
-  /** Duration of a sleep that no stored sleep has matched. It may be one with another duration. */
-  readonly unmatched?: Duration | undefined;
+  /** Present for a sleep without a name, which may still get a sleep of the journal. */
+  readonly sleep?: SleepCall | undefined;
 }
 
-/** `skip`: the run is past the call. `storedAs`: the call is this sleep of the journal. */
-export type Permission = 'begin' | 'skip' | { readonly storedAs: string };
+export interface WaitOrigin {
+  /** Step whose function makes the call. A replay does not call that again. */
+  readonly inStep: string | undefined;
+  /** The function of a step may make the call, which then does not wait for the replay. */
+  readonly isInner: boolean;
+  /** Time from which the duration counts. */
+  readonly from: number;
+}
+
+/** `skip`: the run is past the call. A match: the call is this sleep of the journal. */
+export type Permission = 'begin' | 'skip' | SleepMatch;
 
 interface DeferredCall extends IdentifiedCall {
-  /** `Replay.#reached` when the function asked. */
-  readonly reached: number;
   readonly permit: (permission: Permission) => void;
 }
 
 /** Time after which a replay that does not move has ended. Covers a cold cache after a deploy. */
 export const REPLAY_MS = 10_000;
+/** Time for which a replay that has stood still before waits for the calls of further sleeps. */
+const PAUSE_MS = 1000;
+/** Number of such pauses in a replay. A loop may have hundreds of sleeps. */
+const MAX_PAUSES = 15;
 
 export class Replay implements ReplayFacts {
   readonly order: ResultOrder;
@@ -68,6 +81,7 @@ export class Replay implements ReplayFacts {
   readonly #decisions: RunDecisions;
   readonly #messages: readonly StoredMessage[];
   readonly #waitNames: WaitNames;
+  readonly #sleeps: StoredSleeps;
   /** Steps and waits that earlier owners have begun. */
   readonly #begun = new Set<string>();
   /** Positions that the function has not asked for. */
@@ -91,6 +105,11 @@ export class Replay implements ReplayFacts {
   #conflict: string | null = null;
   #outcome: Mismatch['outcome'] = null;
   #hasStoodStill = false;
+  #pauses = 0;
+  /** The function has not moved for `PAUSE_MS` or longer. */
+  #isPaused = false;
+  /** The event loop has not been quiet since the last result, or since the start. */
+  #isReacting = true;
 
   /** `declaredRemoved`: steps and waits that the code no longer has. */
   constructor({ entries, decisions, messages }: ReplayedJournal, declaredRemoved: readonly string[]) {
@@ -121,6 +140,9 @@ export class Replay implements ReplayFacts {
       all.map(([name, entry]) => [name, isRemoved(name) ? { ...entry, isOptional: true } : entry]),
     );
     this.#waitNames = new WaitNames(entries, isRemoved);
+    const kept = this.#waitNames.countsSleeps ? [] : all.filter(([name]) => !isRemoved(name));
+    this.#sleeps = new StoredSleeps(kept, (name) => this.#unasked.has(name));
+    this.#stopAtSleeps();
   }
 
   /** `lastEnd`: time of the newest result. */
@@ -181,9 +203,10 @@ export class Replay implements ReplayFacts {
     return { name, added: decided?.added ?? added, isDecided: decided?.added !== undefined };
   }
 
-  /** `inStep`: the step whose function makes the call. A replay does not call that again. */
-  identifyWait(call: WaitIdentity & StepChanges, inStep: string | undefined, now: number): IdentifiedCall {
-    const own = this.#waitNames.find(call, inStep, { reached: this.#reached, isComplete: this.isComplete, now });
+  identifyWait(call: WaitIdentity & StepChanges, { inStep, isInner, from }: WaitOrigin, now: number): IdentifiedCall {
+    const sleep = inStep === undefined ? this.#unnamedSleep(call, from) : undefined;
+    const stored = sleep && this.#sleeps.find(sleep, now, isInner || this.isComplete);
+    const own = stored ?? this.#waitNames.find(call, inStep, this.#reached);
     const decided = this.#decisions.steps?.find(({ name }) => name === decodeURIComponent(own));
     const before = decided?.was ?? call.was;
     const earlier = before === undefined ? own : encodedWait(before);
@@ -193,9 +216,16 @@ export class Replay implements ReplayFacts {
     this.#waitNames.take(name);
     if (decided !== undefined) this.#waitNames.take(own);
     const added = decided?.added ?? call.added;
-    const isPlain = call.name === undefined && before === undefined && added === undefined;
-    const unmatched = isPlain && !this.#begun.has(name) ? call.duration : undefined;
-    return { name, added, isDecided: decided?.added !== undefined, unmatched };
+    const isUnmatched = decided === undefined && !this.#begun.has(name);
+    return { name, added, isDecided: decided?.added !== undefined, sleep: isUnmatched ? sleep : undefined };
+  }
+
+  #unnamedSleep(
+    { name, was, duration, overdueMs = 0 }: WaitIdentity & StepChanges,
+    from: number,
+  ): SleepCall | undefined {
+    if (duration === undefined || name !== undefined || was !== undefined) return undefined;
+    return { ...askedTime(duration, from, overdueMs), reached: this.#reached, isPrompt: this.#isReacting };
   }
 
   /** Returns false, and holds the run, if another step of the code has this name in the journal. */
@@ -227,6 +257,8 @@ export class Replay implements ReplayFacts {
     this.#olderUnasked.delete(name);
     this.#olderWaits.delete(name);
     this.#removed.delete(name);
+    this.#sleeps.take(name);
+    this.#stopAtSleeps();
     if (this.assumedAhead.has(name)) {
       // The other waits of an older version are no positions.
       for (const each of this.#olderWaits) this.#unasked.delete(each);
@@ -238,6 +270,7 @@ export class Replay implements ReplayFacts {
   /** The function gets the result of a step or wait, from the journal or a new one. */
   given(name: string, now: number): void {
     this.#moved();
+    this.#isReacting = true;
     const { order, isOptional } = this.#entries.get(name) ?? {};
     if (order === undefined || isOptional === true) return;
     this.#reached = Math.max(this.#reached, order);
@@ -247,6 +280,7 @@ export class Replay implements ReplayFacts {
       if (earlierOrder > order) break;
       if (this.#isPassable(earlier, now)) this.#pass(earlier);
     }
+    this.#stopAtSleeps();
     this.#release();
   }
 
@@ -301,12 +335,25 @@ export class Replay implements ReplayFacts {
 
   /** Calls `permit` when the call may go on, which may be never. */
   defer(call: IdentifiedCall, permit: (permission: Permission) => void): void {
-    this.#deferred.set(call.name, { ...call, reached: this.#reached, permit });
+    this.#deferred.set(call.name, { ...call, permit });
+    if (call.sleep !== undefined) this.#sleeps.add(call.sleep);
   }
 
-  /** The function has not moved for `REPLAY_MS`. */
-  stoodStill(): void {
-    this.isStill = true;
+  /** Time without a move of the function after which the replay can decide more. */
+  get patienceMs(): number {
+    return this.#hasStoodStill && !this.#hasAllCalls && this.#sleeps.isUndecided ? PAUSE_MS : REPLAY_MS;
+  }
+
+  /** No further call is expected for the sleeps to which the replay has come. */
+  get #hasAllCalls(): boolean {
+    return this.#isPaused || this.#pauses >= MAX_PAUSES;
+  }
+
+  /** The function has not moved for `ms`, which `patienceMs` has given. */
+  stoodStill(ms: number): void {
+    this.isStill = ms >= REPLAY_MS;
+    this.#isPaused = true;
+    if (this.#hasStoodStill) this.#pauses++;
     this.#hasStoodStill = true;
   }
 
@@ -316,15 +363,16 @@ export class Replay implements ReplayFacts {
    * the function may ask for more after it.
    */
   quiet(now: number, isBusy: boolean): boolean {
+    this.#isReacting = false;
     // Before any result leaves its turn: the sleep may have won a race.
-    if (this.#hasStoodStill && this.#bindSleep(now)) return true;
+    if (this.#bind(this.#matchSleeps(now))) return true;
     if (this.isStill) this.order.isChanged = true;
     if (this.order.quiet()) return true;
     if (this.isComplete || !this.isStill || isBusy || this.#conflict !== null) return false;
     if (this.#skipAdded(now)) return true;
     this.isMisled = this.assumedAhead.size > 0 && this.#hasGoneOn;
     if (this.isMisled) return false;
-    if (this.#passElapsed(now) || this.#bindNeededSleep()) return true;
+    if (this.#passElapsed(now) || this.#bind(this.#sleeps.matchRest(now))) return true;
     const [missing = ''] = [...this.#unasked, ...this.#owed.keys()];
     const added = [...this.#deferred.keys()].find((name) => !this.#begun.has(name));
     this.mismatch = mismatchReason({ missing, added, outcome: this.#outcome });
@@ -333,6 +381,7 @@ export class Replay implements ReplayFacts {
 
   #moved(): void {
     this.isStill = false;
+    this.#isPaused = false;
     this.isMisled = false;
     this.mismatch = this.#conflict;
   }
@@ -346,7 +395,8 @@ export class Replay implements ReplayFacts {
     }
   }
 
-  #permit({ name, permit }: DeferredCall, permission: Permission): void {
+  #permit({ name, sleep, permit }: DeferredCall, permission: Permission): void {
+    if (sleep !== undefined) this.#sleeps.delete(sleep);
     this.#deferred.delete(name);
     permit(permission);
   }
@@ -363,46 +413,43 @@ export class Replay implements ReplayFacts {
     return true;
   }
 
-  /**
-   * A duration may come from a setting or from a random number. So a sleep with another duration
-   * takes a stored sleep that no other call wants, if the replay has come as far as that sleep.
-   */
-  #bindSleep(now: number): boolean {
+  /** The function gets no result that came after a sleep had begun, until it asks for the sleep. */
+  #stopAtSleeps(): void {
     const [nextOrder = Infinity] = this.#owed.values();
-    for (const call of this.#deferred.values()) {
-      if (call.unmatched === undefined) continue;
-      for (const [name, entry] of this.#waitNames.freeSleeps) {
-        if (entry.after! >= nextOrder || !(this.#unasked.has(name) || entry.isOptional === true)) continue;
-        // The function may have passed an elapsed sleep. Its deadline must not end a later sleep.
-        const isSamePlace = typeof call.unmatched === 'number' && call.reached <= entry.after!;
-        if ((isElapsed(entry, now) || entry.isOptional === true) && !isSamePlace) continue;
-        this.#bind(call, name);
-        return true;
-      }
-    }
-    return false;
+    this.#sleeps.arrive(nextOrder);
+    this.order.limit = this.#sleeps.limit;
   }
 
-  /** Gives a slow branch the stored sleep without which the run would be held. */
-  #bindNeededSleep(): boolean {
-    for (const call of this.#deferred.values()) {
-      // The call may have taken a later sleep that is as long.
-      const later = isNumberedSleep(call.name) && call.added === undefined ? this.#entries.get(call.name) : undefined;
-      const duration = call.unmatched ?? later?.duration;
-      const name =
-        duration === undefined ? undefined : this.#waitNames.needed(duration, (step) => this.#unasked.has(step));
-      if (name === undefined) continue;
-      if (later?.isOptional === false) this.#unasked.add(call.name);
-      this.#bind(call, name);
-      return true;
+  /** A sleep waits for a call with its own time until the replay stands still. */
+  #matchSleeps(now: number): readonly SleepMatch[] {
+    const hasAllCalls = this.#hasAllCalls;
+    const likeness = hasAllCalls ? 'any' : this.#hasStoodStill ? 'position' : 'same';
+    for (;;) {
+      const matches = this.#sleeps.match(now, likeness);
+      if (matches.length > 0) return matches;
+      this.#sleeps.goOn(now, hasAllCalls);
+      this.#stopAtSleeps();
+      // The function may have left out the waits and sleeps before the next sleep.
+      if (!hasAllCalls || !this.#sleeps.arrive(this.#firstNeededOrder(now))) return [];
     }
-    return false;
   }
 
-  #bind(call: DeferredCall, name: string): void {
-    this.#waitNames.exchange(call.name, name);
-    this.#permit(call, { storedAs: name });
-    this.#found(name);
+  #firstNeededOrder(now: number): number {
+    for (const [name, order] of this.#owed) if (!this.#isPassable(name, now)) return order;
+    return Infinity;
+  }
+
+  /** Returns whether a call has got a sleep. */
+  #bind(matches: readonly SleepMatch[]): boolean {
+    if (matches.length === 0) return false;
+    const calls = new Map([...this.#deferred.values()].map((call) => [call.sleep, call]));
+    for (const match of matches) {
+      const call = calls.get(match.call)!;
+      this.#waitNames.exchange(call.name, match.storedAs);
+      this.#permit(call, match);
+    }
+    for (const { storedAs } of matches) this.#found(storedAs);
+    return true;
   }
 
   /** The function has asked for something new, or has returned. A throw is no way past a wait. */
@@ -434,7 +481,8 @@ export class Replay implements ReplayFacts {
   #pass(name: string): void {
     if (!this.#owed.delete(name)) this.passedWaits.add(name);
     this.#unasked.delete(name);
-    this.#waitNames.pass(name);
+    this.#waitNames.take(name);
+    this.#sleeps.pass(name);
     this.order.pass(name);
   }
 }

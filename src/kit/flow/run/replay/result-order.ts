@@ -9,6 +9,7 @@ import type { JournalEntry } from '../../records.ts';
 
 interface StoredResult {
   readonly name: string;
+  readonly order: number;
   readonly begun: number;
   /** The function may ask for the result at another time, or not at all. */
   readonly isOptional: boolean;
@@ -31,11 +32,18 @@ export class ResultOrder {
    * microtask can still read the time of the last one.
    */
   isStrict = false;
+  /** Order of the last position whose result the function may get so far. See StoredSleeps. */
+  limit = Infinity;
 
   /** `entries`: in the order of their results. */
   constructor(entries: readonly (readonly [name: string, entry: JournalEntry])[]) {
     const results = entries.filter(([, { order }]) => order !== undefined);
-    this.#stored = results.map(([name, { begun = 0, isOptional = false }]) => ({ name, begun, isOptional }));
+    this.#stored = results.map(([name, { order = 0, begun = 0, isOptional = false }]) => ({
+      name,
+      order,
+      begun,
+      isOptional,
+    }));
     // Older versions do not mark the results that a replay never asks for.
     this.isChanged = results.some(([, { isOptional }]) => isOptional === undefined);
   }
@@ -52,7 +60,7 @@ export class ResultOrder {
 
   /** The result of `name` is new, and may come before the results of the journal. */
   insert(name: string): void {
-    if (!this.isComplete) this.#stored.unshift({ name, begun: 0, isOptional: true });
+    if (!this.isComplete) this.#stored.unshift({ name, order: 0, begun: 0, isOptional: true });
   }
 
   /** Number of steps and waits that the function has begun. */
@@ -106,6 +114,7 @@ export class ResultOrder {
     if (!this.#isQuiet && (this.isStrict || !(hasReacted && isExpected))) return null;
     if (!isNext && !this.isChanged) return null;
     if (stored === undefined) return this.#available.keys().next().value ?? null;
+    if (!stored.isOptional && stored.order > this.limit) return null;
     this.#stored.splice(index, 1);
     return stored.name;
   }

@@ -23,6 +23,13 @@ import { WaitRaces } from './wait-races.ts';
 /** Fields of a wait's entry that tell a replay which call it belongs to. */
 export type WaitFields = Pick<JournalEntry, 'type' | 'isOptional' | 'after' | 'duration' | 'inStep'>;
 
+interface WaitStart {
+  /** Entry with the deadline that the wait has had before. */
+  readonly stored: JournalEntry | undefined;
+  /** Time from which a new time limit counts. Null for the present. */
+  readonly from: number | null;
+}
+
 interface Wait extends WaitRequest {
   readonly fields: WaitFields;
   /** Start of the wait. Undefined if an older version has stored the wait. */
@@ -114,22 +121,26 @@ export class RunWaits {
     return this.#waits.size > 0 || this.#run.children.isAwaited;
   }
 
-  add(name: string, request: WaitRequest, stored: JournalEntry | undefined, fields: WaitFields): Promise<unknown> {
-    const { environment } = this.#owner.context;
+  /** A deadline is part of the next commit, also beside an open step: no crash may postpone it. */
+  add(name: string, request: WaitRequest, { stored, from }: WaitStart, fields: WaitFields): Promise<unknown> {
     if (request.message !== null && this.#unnoticed.delete(request.message)) this.#reportUnnoticed(request.message);
-    const now = environment.wallNow();
-    const due = stored?.due ?? (request.timeoutMs === null ? null : Math.ceil(now + request.timeoutMs));
+    const now = this.#owner.context.environment.wallNow();
+    const { timeoutMs } = request;
+    // Not in the past: the messages that were committed until now come first.
+    const due = stored?.due ?? (timeoutMs === null ? null : Math.ceil(Math.max(now, (from ?? now) + timeoutMs)));
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
-    this.#waits.set(name, {
+    const wait: Wait = {
       ...request,
       at: stored === undefined ? Math.floor(now) : stored.at,
       due,
       fields,
       callerKey: currentContext().idempotencyKey,
-      isStored: stored !== undefined && (stored.due ?? null) === due,
+      isStored: stored !== undefined && (this.#run.journal.entries.get(name)!.due ?? null) === due,
       resolve,
       reject,
-    });
+    };
+    this.#waits.set(name, wait);
+    if (due !== null) this.#store(name, wait);
     return promise;
   }
 
@@ -255,13 +266,15 @@ export class RunWaits {
 
   /** Puts the open waits into the journal. They are positions from then on. */
   store(): void {
-    for (const [name, wait] of this.#waits) {
-      if (wait.isStored) continue;
-      // Operators see a wait without a time, too.
-      const { fields, at, due } = wait;
-      this.#run.journal.set(name, { ...fields, ...(at !== undefined && { at }), ...(due !== null && { due }) });
-      wait.isStored = true;
-    }
+    for (const [name, wait] of this.#waits) this.#store(name, wait);
+  }
+
+  #store(name: string, wait: Wait): void {
+    if (wait.isStored) return;
+    // Operators see a wait without a time, too.
+    const { fields, at, due } = wait;
+    this.#run.journal.set(name, { ...fields, ...(at !== undefined && { at }), ...(due !== null && { due }) });
+    wait.isStored = true;
   }
 
   /** Timers that the next commit can delete, except the given one. */

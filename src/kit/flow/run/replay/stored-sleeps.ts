@@ -1,0 +1,313 @@
+/**
+ * StoredSleeps gives the sleeps without names in a journal to the calls of a replay.
+ *
+ * Numbers do not tell these sleeps apart, since parallel branches may ask in another order than
+ * before. Durations do not either: they may be random, or computed from the clock. With
+ * `if (ms > 0) await run.sleep(ms)`, a replay even leaves a sleep out. So a sleep is known by its
+ * place, which is the newest result when it began. The replay stops there, and gives the sleep to
+ * the first waiting call that resembles it most:
+ *
+ * 1. A call with the same duration or deadline.
+ * 2. If the result has led straight to as many calls as there are sleeps, the call in its position.
+ * 3. A call with a similar duration, or else any call.
+ *
+ * No rule is exact for code that is not deterministic. So where a match is a guess, the sleep also
+ * lasts as long as the call asks for: a payout may come late, but never early.
+ */
+import type { JournalEntry } from '../../records.ts';
+import { groupsOf, isSame, isSimilar, sharesDeadline, SleepIndex, storedTime } from './sleep-times.ts';
+import type { SleepTime } from './sleep-times.ts';
+import { isElapsed, isNumberedSleep, isWaitName } from './wait-names.ts';
+
+export interface SleepCall extends SleepTime {
+  /** Order of the last result that the function had got when it asked. */
+  readonly reached: number;
+  /** The function has awaited no promise of its own since that result, or since its start. */
+  readonly isPrompt: boolean;
+}
+
+export interface SleepMatch {
+  readonly call: SleepCall;
+  readonly storedAs: string;
+  /** Null unless the match is a guess. Then the call's duration counts from this time. */
+  readonly guessedFrom: number | null;
+}
+
+/** Last rule of the list above that may be used. Further calls may still come before `any`. */
+export type Likeness = 'same' | 'position' | 'any';
+
+interface StoredSleep extends SleepTime {
+  readonly name: string;
+  readonly entry: JournalEntry;
+  readonly place: number;
+  /** Steps and waits that began when the sleep had ended. */
+  readonly followers: readonly string[];
+}
+
+/** Largest time between two sleeps that began without an `await` between them. */
+const ROW_GAP_MS = 2;
+
+export class StoredSleeps {
+  /** Sleeps that no call has got. Each is also in one of the next four sets, ordered by place. */
+  readonly #free = new Map<string, StoredSleep>();
+  readonly #ahead = new Set<StoredSleep>();
+  /** The replay has come to these sleeps, and stops for them. */
+  readonly #here = new Set<StoredSleep>();
+  /** The replay has gone on without these sleeps. A slow branch may still ask for them. */
+  readonly #behind = new Set<StoredSleep>();
+  /** No positions: an earlier replay has passed them, or a step may have called them. */
+  readonly #optional = new Set<StoredSleep>();
+  readonly #index = new SleepIndex<StoredSleep>();
+  readonly #waiting = new Set<SleepCall>();
+  readonly #isUnasked: (name: string) => boolean;
+
+  /** `isUnasked`: the name is that of a position for which the function has not asked. */
+  constructor(
+    entries: readonly (readonly [name: string, entry: JournalEntry])[],
+    isUnasked: (name: string) => boolean,
+  ) {
+    this.#isUnasked = isUnasked;
+    const waits = groupBy(
+      entries.filter(([name]) => isWaitName(name) && !isNumberedSleep(name) && isUnasked(name)),
+      ([, { after }]) => after ?? -1,
+    );
+    const sleeps = entries.flatMap(([name, entry]): StoredSleep[] => {
+      if (!isNumberedSleep(name) || entry.inStep !== undefined) return [];
+      const later = (entry.order === undefined ? undefined : waits.get(entry.order)) ?? [];
+      const followers = [...(entry.next ?? []), ...later.map(([wait]) => wait)];
+      return [{ ...storedTime(entry), name, entry, place: entry.after!, followers }];
+    });
+    const numberOf = ({ name }: StoredSleep): number => Number(name.slice(name.indexOf('/') + 1));
+    for (const sleep of sleeps.toSorted((a, b) => a.place - b.place || numberOf(a) - numberOf(b))) {
+      this.#free.set(sleep.name, sleep);
+      this.#index.add(sleep);
+      (isUnasked(sleep.name) ? this.#ahead : this.#optional).add(sleep);
+    }
+  }
+
+  /** Order of the last result that the function may get before it asks for another sleep. */
+  get limit(): number {
+    return (first(this.#here) ?? first(this.#ahead))?.place ?? Infinity;
+  }
+
+  /** A sleep to which the replay has come may still get a call. */
+  get isUndecided(): boolean {
+    return this.#here.size > 0 || (this.#waiting.size > 0 && this.#behind.size > 0);
+  }
+
+  /** The function has all results before `nextOrder`. Returns whether a sleep lies there. */
+  arrive(nextOrder: number): boolean {
+    const before = this.#here.size;
+    for (const sleep of this.#ahead) {
+      if (sleep.place >= nextOrder) break;
+      this.#ahead.delete(sleep);
+      this.#here.add(sleep);
+    }
+    return this.#here.size > before;
+  }
+
+  /** Stops no longer for the sleeps that the function has left out, or with `all` for any. */
+  goOn(now: number, all: boolean): void {
+    for (const sleep of this.#here) {
+      if (!all && !this.#isLeftOut(sleep, now)) continue;
+      this.#here.delete(sleep);
+      this.#behind.add(sleep);
+    }
+  }
+
+  /**
+   * Returns the sleep that a new call gets without waiting, or null. `beginsAtOnce`: the call does
+   * not wait for the replay, and would otherwise be a new sleep.
+   */
+  find(call: SleepCall, now: number, beginsAtOnce: boolean): string | null {
+    const next = this.#waiting.size === 0 ? first(this.#here) : undefined;
+    if (next !== undefined && isSame(call, next)) return next.name;
+    // `sleep(Math.max(0, due - Date.now()))` after `due`.
+    const isOver = call.ms === 0 && call.isPrompt && this.#here.size === 1;
+    if (next?.place === call.reached && isOver && isElapsed(next.entry, now) && !this.#isLeftOut(next, now))
+      return next.name;
+    if (!beginsAtOnce && this.#optional.size === 0) return null;
+    const fits = (sleep: StoredSleep): boolean => {
+      if (!this.#optional.has(sleep)) return beginsAtOnce && this.#isUnasked(sleep.name);
+      return sleep.entry.order === undefined || (beginsAtOnce && call.reached <= sleep.place);
+    };
+    return this.#index.find(call, fits)?.name ?? null;
+  }
+
+  /** The call waits until it gets a stored sleep, or the replay is complete. */
+  add(call: SleepCall): void {
+    this.#waiting.add(call);
+  }
+
+  delete(call: SleepCall): void {
+    this.#waiting.delete(call);
+  }
+
+  /** A call has got the name. */
+  take(name: string): void {
+    const sleep = this.#free.get(name);
+    if (sleep === undefined) return;
+    this.#free.delete(name);
+    this.#index.delete(sleep);
+    for (const sleeps of [this.#ahead, this.#here, this.#behind, this.#optional]) sleeps.delete(sleep);
+  }
+
+  /** The function has passed the wait or sleep. */
+  pass(name: string): void {
+    const sleep = this.#free.get(name);
+    if (sleep !== undefined && (this.#ahead.delete(sleep) || this.#here.delete(sleep))) this.#behind.add(sleep);
+  }
+
+  /** Matches waiting calls with the sleeps to which the replay has come. `take` follows. */
+  match(now: number, likeness: Likeness): SleepMatch[] {
+    if (this.#waiting.size === 0 || this.#here.size + this.#behind.size === 0) return [];
+    const same = this.#matchSame(now);
+    const byPosition = this.#matchPositions(now);
+    // Among many random durations, a few are the same by chance.
+    if (byPosition.length > same.length) return likeness === 'same' ? [] : byPosition;
+    return same.length > 0 || likeness !== 'any' ? same : this.#matchSimilar(now);
+  }
+
+  /** The run would be held, so calls also get the sleeps that the function seemed to leave out. */
+  matchRest(now: number): SleepMatch[] {
+    const sleeps = [...this.#behind, ...this.#optional];
+    const fits = (call: SleepCall, sleep: StoredSleep): boolean => {
+      if (this.#isNeeded(sleep)) return true;
+      if (isSame(call, sleep)) return sleep.followers.length === 0 || call.reached <= sleep.place;
+      if (call.reached > sleep.place || this.#isLeftOut(sleep, now) || this.#hasSleepAhead(call)) return false;
+      return call.deadline !== null || sleep.deadline === null;
+    };
+    const calls = new Set(this.#waiting);
+    const ordered = sleeps.toSorted((a, b) => Number(this.#isNeeded(b)) - Number(this.#isNeeded(a)));
+    return inOrder(ordered, calls, fits).map(([call, sleep]) => this.#matchOf(call, sleep, now, false));
+  }
+
+  #matchSame(now: number): SleepMatch[] {
+    const arrived = new SleepIndex<StoredSleep>();
+    for (const sleep of [...this.#behind, ...this.#here]) arrived.add(sleep);
+    return [...this.#waiting].flatMap((call) => {
+      const sleep = arrived.find(call, (each) => !this.#isPast(call, each, now));
+      if (sleep === undefined) return [];
+      arrived.delete(sleep);
+      return { call, storedAs: sleep.name, guessedFrom: null };
+    });
+  }
+
+  /** Without promises of its own, the function repeats the order of its calls. */
+  #matchPositions(now: number): SleepMatch[] {
+    const sleeps = [...this.#here];
+    const calls = [...this.#waiting].filter(({ isPrompt, reached }) => isPrompt && reached === sleeps[0]?.place);
+    if (calls.length !== sleeps.length) return [];
+    const fits = (sleep: StoredSleep, i: number): boolean => {
+      const [call, before] = [calls[i]!, sleeps[i - 1] ?? sleep];
+      if (sleep.place !== call.reached || Math.abs(sleep.from - before.from) > ROW_GAP_MS) return false;
+      if (sleeps.length === 1) return this.#mayGuess(call, sleep, now, false);
+      return (call.deadline === null) === (sleep.deadline === null) && !this.#isLeftOut(sleep, now);
+    };
+    return sleeps.every(fits) ? sleeps.map((sleep, i) => this.#matchOf(calls[i]!, sleep, now, false)) : [];
+  }
+
+  #matchSimilar(now: number): SleepMatch[] {
+    const nextPlace = first(this.#ahead)?.place ?? Infinity;
+    // If the function has left a sleep out, a call may belong to a later sleep of another branch.
+    const isBesideLater = ({ entry }: StoredSleep): boolean => nextPlace < (entry.order ?? Infinity);
+    const arrived = [...this.#behind, ...this.#here].filter((sleep) => !this.#isLeftOut(sleep, now));
+    const sleeps = new Set(arrived.filter((sleep) => !(this.#mayBeLeftOut(sleep, now) && isBesideLater(sleep))));
+    const calls = new Set(this.#waiting);
+    const hasRival = calls.size > 1 || sleeps.size > 1 || arrived.some(isBesideLater);
+    const matches: SleepMatch[] = [];
+    const pair = (someSleeps: readonly StoredSleep[], someCalls: readonly SleepCall[]): void => {
+      // If calls are too few, the function has left sleeps out.
+      let surplus = someSleeps.length - someCalls.length;
+      const wanted = someSleeps.filter((sleep) => !(this.#mayBeLeftOut(sleep, now) && surplus-- > 0));
+      const fits = (call: SleepCall, sleep: StoredSleep): boolean => this.#mayGuess(call, sleep, now, hasRival);
+      for (const [call, sleep] of inOrder(wanted, new Set(someCalls), fits)) {
+        calls.delete(call);
+        sleeps.delete(sleep);
+        matches.push(this.#matchOf(call, sleep, now, hasRival));
+      }
+    };
+    const unclaimed = [...calls].filter((call) => !this.#hasSleepAhead(call));
+    const groups = groupsOf([...sleeps, ...unclaimed]);
+    const callsByGroup = groupBy(unclaimed, (call) => groups.get(call));
+    for (const [group, similar] of groupBy([...sleeps], (sleep) => groups.get(sleep)))
+      pair(similar, callsByGroup.get(group) ?? []);
+    pair(
+      [...sleeps],
+      unclaimed.filter((call) => calls.has(call)),
+    );
+    pair([...sleeps], [...calls]);
+    return matches;
+  }
+
+  /** Whether a call may get a sleep that has another duration and another deadline. */
+  #mayGuess(call: SleepCall, sleep: StoredSleep, now: number, hasRival: boolean): boolean {
+    // A wrong call would not ask for the followers, so the replay would go no further.
+    if (this.#isNeeded(sleep)) return true;
+    if (this.#isPast(call, sleep, now) || this.#isLeftOut(sleep, now) || this.#hasSleepAhead(call)) return false;
+    if (call.deadline === null && isElapsed(sleep.entry, now)) return false;
+    // A sleep that has ended cannot last longer.
+    const { guessedFrom } = this.#matchOf(call, sleep, now, hasRival);
+    return sleep.entry.order === undefined || guessedFrom === null || guessedFrom + call.ms <= now;
+  }
+
+  #matchOf(call: SleepCall, sleep: StoredSleep, now: number, hasRival: boolean): SleepMatch {
+    const match = { call, storedAs: sleep.name };
+    const isOver = isElapsed(sleep.entry, now);
+    const isFar = !isSimilar(call, sleep) && !(isOver && call.ms === 0);
+    const isDoubtful = call.deadline === null || ((isFar || hasRival) && !this.#isNeeded(sleep));
+    if (!isDoubtful || isSame(call, sleep)) return { ...match, guessedFrom: null };
+    // The function may have left the stored sleep out, and the call may be the sleep after it.
+    return { ...match, guessedFrom: (isFar && isOver) || sharesDeadline(call, sleep) ? call.from : sleep.from };
+  }
+
+  /** The function has not asked for something that followed the sleep, and so waits for its end. */
+  #isNeeded({ followers }: StoredSleep): boolean {
+    return followers.some(this.#isUnasked);
+  }
+
+  #mayBeLeftOut(sleep: StoredSleep, now: number): boolean {
+    return isElapsed(sleep.entry, now) && !this.#isNeeded(sleep);
+  }
+
+  /** The function has asked for all that followed the sleep. */
+  #isLeftOut(sleep: StoredSleep, now: number): boolean {
+    return sleep.followers.length > 0 && this.#mayBeLeftOut(sleep, now);
+  }
+
+  /** A sleep that the function has left out must not end a later sleep. */
+  #isPast(call: SleepCall, sleep: StoredSleep, now: number): boolean {
+    return call.reached > sleep.place && this.#mayBeLeftOut(sleep, now);
+  }
+
+  /** The call has come before its place, since a promise of its branch was faster than before. */
+  #hasSleepAhead(call: SleepCall): boolean {
+    return this.#index.find(call, (sleep) => this.#ahead.has(sleep)) !== undefined;
+  }
+}
+
+function first<T>(set: ReadonlySet<T>): T | undefined {
+  return set.values().next().value;
+}
+
+/** Gives each sleep the first call that fits, and deletes that from `calls`. */
+function inOrder(
+  sleeps: readonly StoredSleep[],
+  calls: Set<SleepCall>,
+  fits: (call: SleepCall, sleep: StoredSleep) => boolean,
+): (readonly [SleepCall, StoredSleep])[] {
+  return sleeps.flatMap((sleep) => {
+    for (const call of calls) if (fits(call, sleep) && calls.delete(call)) return [[call, sleep] as const];
+    return [];
+  });
+}
+
+function groupBy<T, Key>(items: readonly T[], keyOf: (item: T) => Key): Map<Key, T[]> {
+  const groups = new Map<Key, T[]>();
+  for (const item of items) {
+    const group = groups.get(keyOf(item)) ?? [];
+    groups.set(keyOf(item), group);
+    group.push(item);
+  }
+  return groups;
+}
