@@ -1,6 +1,7 @@
 /**
  * Books of one run: what the providers and the database have done, once for each idempotency key.
  */
+import { Deadlines } from './deadlines.ts';
 
 export const HOUR_MS = 3_600_000;
 
@@ -31,6 +32,9 @@ export class Books {
   readonly passed = new Set<string>();
   /** Those that the run had passed when all was quiet, so that its journal shows it. */
   stored = new Set<string>();
+  readonly deadlines = new Deadlines();
+  /** Effect of a busy step → time of its first attempt. */
+  readonly busySince = new Map<string, number>();
   /** Caches that have failed. */
   readonly failedCaches = new Set<string>();
   /** Step or undo that an operator has to settle, with the work to do by hand. */

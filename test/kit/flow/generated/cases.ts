@@ -130,7 +130,7 @@ function planDatabase(random: Random, events: readonly WorldEvent[]): Pick<World
       'goes back': hour > 0 && events[hour - 1] !== 'outage' && events[hour - 1] !== 'restore',
       'late copies': event === 'nothing' || event === 'snapshot',
       // A restore loses what runs have done without copies.
-      'switched off': hour > events.indexOf('restore') + 1,
+      'switched off': hour > events.indexOf('restore') + 1 && events[hour - 1] !== 'outage',
     };
     const isUp = event !== 'outage' && event !== 'restore' && event !== 'move';
     databaseEvents.push(fault !== null && isUp && isPossible[fault] ? fault : null);

@@ -21,6 +21,11 @@ export function unchanged(program: Program): Edit {
   return { name: 'none', isDeclared: true, before: program, after: program };
 }
 
+/** Whether a wait that the function has begun can end: the edit holds a run only before that. */
+export function keepsDeadlines({ name }: Edit): boolean {
+  return /^(?:none|version|bug with onBug)$/u.test(name);
+}
+
 /** `goesBack`: the old code runs again after the new code, in a rollback or side by side. */
 export function randomEdit(random: Random, program: Program, goesBack: boolean): Edit {
   const at = random.between(0, program.length - 1);
@@ -36,8 +41,7 @@ export function randomEdit(random: Random, program: Program, goesBack: boolean):
     ...more,
   });
   // No journal shows a step that waits for its child, and an elapsed numeric sleep may be passed.
-  const isEvidence =
-    node.type === 'step' ? node.form !== 'child' : node.type !== 'sleep' || !['number', 'jitter'].includes(node.form);
+  const isEvidence = node.type === 'step' ? node.form !== 'child' : !beginsWithNumber(node);
   const follows = isEvidence ? 'passed' : undefined;
   const added = isDeclared ? random.pick(['run', 'skip'] as const) : undefined;
   const extra: StepNode = { type: 'step', name: 'new', effect: 'new', form: 'call', hasUndo: false, isEdited: true };
@@ -107,6 +111,12 @@ export function randomEdit(random: Random, program: Program, goesBack: boolean):
     edits.push(edit, edit, edit);
   }
   return random.pick(edits);
+}
+
+/** Whether the first calls of the node are waits or sleeps whose duration is a number. */
+function beginsWithNumber(node: ProgramNode): boolean {
+  if (node.type === 'parallel') return node.branches.every(([first]) => beginsWithNumber(first!));
+  return (node.type === 'sleep' || node.type === 'wait') && /^(?:number|date|jitter|spread)$/u.test(node.form);
 }
 
 /** A new version shares no name with the old one, except the id of a child that gets a message. */

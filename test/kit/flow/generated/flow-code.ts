@@ -11,7 +11,8 @@ import type {
 } from '../../../../src/kit/index.ts';
 import { HOUR_MS, receiptOf } from './books.ts';
 import type { Books } from './books.ts';
-import { CHILD_HOURS, isCounted } from './programs.ts';
+import type { Watch } from './deadlines.ts';
+import { BUSY_HOURS, CHILD_HOURS, isCounted } from './programs.ts';
 import type { ChildKind, Program, ProgramNode, SleepNode, StepNode, WaitNode } from './programs.ts';
 
 /** Input of a run. A restart begins its second life. */
@@ -54,6 +55,7 @@ const RIVAL_HOURS = 2;
 /** Behind the longer step, the run of the case is still queued when the fault comes. */
 const RIVAL_STEP_MS = [30, 3000];
 const TIMEOUT_MS = 1000;
+const JITTER_MS = 20_000;
 const RETURNED = Symbol('returned');
 const CONTINUED = Symbol('continued');
 /** Attempts of a step whose answers are lost. */
@@ -79,6 +81,7 @@ export function flowOf(
       if (error === RETURNED) return;
       if (error === CONTINUED) run.continueAsNew({ life, round: round + 1 });
       books.hasThrown = true;
+      books.deadlines.renew(surroundings.environment);
       execution.thrownAt = surroundings.environment.wallNow();
       throw error;
     }
@@ -128,6 +131,7 @@ class Execution {
   readonly #books: Books;
   readonly #surroundings: Surroundings;
   readonly #isReplay: boolean;
+  readonly #watch: Watch;
   /** A variable of the flow that its undos read, like the amount that is left to refund. */
   #results = 0;
 
@@ -137,6 +141,7 @@ class Execution {
     this.#books = books;
     this.#surroundings = surroundings;
     this.#isReplay = books.calls++ > 0;
+    this.#watch = books.deadlines.renew(surroundings.environment);
   }
 
   async all(nodes: Program): Promise<void> {
@@ -246,6 +251,11 @@ class Execution {
     // With an undo, the step is repeated until its outcome is known.
     if (trouble === 'throttled' && this.#now() < this.thrownAt + GIVE_UP_MS && !(hasUndo && calls > FEW_ATTEMPTS))
       throw new Error('too many requests');
+    if (trouble === 'busy') {
+      const since = this.#books.busySince.get(effect) ?? this.#now();
+      this.#books.busySince.set(effect, since);
+      if (this.#now() < since + BUSY_HOURS * HOUR_MS) throw new Error('the provider is busy');
+    }
     if (form === 'sleeps') await this.#run.sleep('1s');
     if (node.hangs === true && calls <= FEW_ATTEMPTS) return await this.#delay(5 * TIMEOUT_MS).then(book);
     const receipt = book();
@@ -297,29 +307,43 @@ class Execution {
   async #sleep({ id, hours, form, isNamed, added }: SleepNode): Promise<void> {
     const options = isNamed ? { name: id, added } : undefined;
     const ms = hours * HOUR_MS;
+    const run = this.#run;
     if (form === 'until' || form === 'if') {
-      const leftMs = (await this.#run.step(`due ${id}`, () => this.#now() + ms)) - this.#now();
-      if (form === 'until' || leftMs > 0) await this.#run.sleep(leftMs, options);
-      return;
+      const date = await run.step(`due ${id}`, () => this.#now() + ms);
+      const leftMs = date - this.#now();
+      return await this.#watch(id, { date }, form === 'until' || leftMs > 0 ? run.sleep(leftMs, options) : undefined);
     }
+    if (form === 'date') {
+      const date = run.now() + ms;
+      return await this.#watch(id, { date }, run.sleep(date - run.now(), options));
+    }
+    const random = this.#surroundings.environment.random();
+    const seconds = hours * 3600 + 2 * Number(id.slice(1));
     const durations = {
-      text: `${hours}h`,
-      number: ms,
-      jitter: ms + 1 + Math.floor(20_000 * this.#surroundings.environment.random()),
-      setting: `${hours * 3600 + (this.#books.calls % 2) + 2 * Number(id.slice(1))}s`,
-    };
-    await this.#run.sleep(durations[form], options);
+      text: [`${hours}h`, ms],
+      number: [ms, ms],
+      jitter: [ms + 1 + Math.floor(JITTER_MS * random), ms + JITTER_MS],
+      spread: [ms + Math.floor(ms * random), 2 * ms],
+      setting: [`${seconds + (this.#books.calls % 2)}s`, 1000 * (seconds + 1)],
+    } as const;
+    const [duration, longestMs] = durations[form];
+    await this.#watch(id, { ms: longestMs }, run.sleep(duration, options));
   }
 
   async #wait({ message, hours, form, isNeeded, added }: WaitNode): Promise<void> {
     const run = this.#run;
     const timeout = `${hours}h`;
+    const ms = hours * HOUR_MS;
     let got: { readonly data: unknown } | null | undefined;
-    if (form === 'timeout') got = await run.waitFor(message, { timeout, ...(added && { added }) });
-    else {
+    if (form === 'timeout') {
+      got = await this.#watch(message, { ms }, run.waitFor(message, { timeout, ...(added && { added }) }));
+    } else if (form === 'date') {
+      const date = run.now() + ms;
+      got = await this.#watch(message, { date }, run.waitFor(message, { timeout: date - run.now() }));
+    } else {
       const rivals =
         form === 'race' ? [run.waitFor(message), run.sleep(timeout)] : [run.sleep(timeout), run.waitFor(message)];
-      got = (await Promise.race<unknown>(rivals)) as typeof got;
+      got = (await this.#watch(message, { ms }, Promise.race<unknown>(rivals))) as typeof got;
     }
     if (got) this.#surroundings.got(got.data, this.#order.life);
     // A skipped wait resolves with undefined.

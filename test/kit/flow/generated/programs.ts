@@ -9,8 +9,17 @@ import type { Random } from '../../../../src/testing/index.ts';
  * - `slow undo`: the undo fails until the next hour. `refused undo`: until an operator settles it.
  * - `throttled`: the step backs off while another branch throws.
  * - `undelivered`: a child waits for a message that is never sent.
+ * - `busy`: the step fails for `BUSY_HOURS`, beside a wait or sleep.
  */
-export type Trouble = 'declined' | 'unanswered' | 'down' | 'slow undo' | 'refused undo' | 'throttled' | 'undelivered';
+export type Trouble =
+  | 'declined'
+  | 'unanswered'
+  | 'down'
+  | 'slow undo'
+  | 'refused undo'
+  | 'throttled'
+  | 'undelivered'
+  | 'busy';
 
 /**
  * A child books after a sleep, after a message (`waits`), through a grandchild that sleeps
@@ -43,8 +52,11 @@ export interface SleepNode extends StepChanges {
   readonly type: 'sleep';
   readonly id: string;
   readonly hours: number;
-  /** `until`: `sleep(due - now)`. `if`: the same, unless the time is over. */
-  readonly form: 'text' | 'number' | 'until' | 'if' | 'jitter' | 'setting';
+  /**
+   * `until`: `sleep(due - Date.now())`. `if`: the same, unless the time is over. `date`:
+   * `sleep(due - run.now())`. `jitter` adds random seconds, and `spread` up to the same time.
+   */
+  readonly form: 'text' | 'number' | 'until' | 'if' | 'date' | 'jitter' | 'spread' | 'setting';
   readonly isNamed: boolean;
 }
 
@@ -52,8 +64,8 @@ export interface WaitNode extends StepChanges {
   readonly type: 'wait';
   readonly message: string;
   readonly hours: number;
-  /** `race`: the wait races a sleep, in place of its option `timeout`. */
-  readonly form: 'timeout' | 'race' | 'race, sleep first';
+  /** `date`: `timeout: due - run.now()`. `race`: the wait races a sleep, in place of a timeout. */
+  readonly form: 'timeout' | 'date' | 'race' | 'race, sleep first';
   /** The message is committed in time. */
   readonly isSent: boolean;
   /** The message is committed after the timeout, unless a fault has delayed the run. */
@@ -86,6 +98,7 @@ export interface ProgramLimits {
 }
 
 export const CHILD_HOURS = 2;
+export const BUSY_HOURS = 1.5;
 const MAX_HOURS = 5;
 export const CHILD_CALLS = ['run.child', 'run.children'] as const;
 
@@ -151,8 +164,10 @@ class ProgramWriter {
       this.#hoursLeft -= CHILD_HOURS;
       return [this.#limits.hasDeadlines && random.chance(0.4) ? this.#racingChild() : this.#child()];
     }
-    if (kind < 0.22) return this.#sleep(this.#hours(), true);
-    if (kind < 0.42) return [this.#wait(this.#hours(), random.chance(0.5))];
+    if (kind < 0.2) return this.#sleep(this.#hours());
+    if (kind < 0.37) return [this.#wait(this.#hours(), random.chance(0.5))];
+    if (kind < 0.4 && !isPlain) return [this.#besideBusyStep()];
+    if (kind < 0.42 && !isPlain) return [this.#fanOut()];
     if (kind < 0.51) return [this.#parallel()];
     if (kind < 0.56) return this.#loop();
     if (kind < 0.6 && !isPlain) {
@@ -181,7 +196,7 @@ class ProgramWriter {
   }
 
   #throwDuringBackOff(): ProgramNode {
-    const before = this.#random.chance(0.3) ? this.#sleep(1, false) : [this.#step()];
+    const before = this.#random.chance(0.3) ? this.#sleep(1) : [this.#step()];
     const throttled = this.#step({ form: 'call', trouble: 'throttled' });
     return { type: 'parallel', branches: [[throttled], [...before, { type: 'throw' }]] };
   }
@@ -211,9 +226,9 @@ class ProgramWriter {
   }
 
   /** A step follows each sleep, and shows when it has ended. */
-  #sleep(hours: number, mayVary: boolean): ProgramNode[] {
+  #sleep(hours: number): ProgramNode[] {
     const { isPlain } = this.#limits;
-    const computed = isPlain ? [] : (['until', 'if', ...(mayVary ? (['jitter', 'setting'] as const) : [])] as const);
+    const computed = isPlain ? [] : (['until', 'if', 'date', 'jitter', 'jitter', 'setting'] as const);
     const form = this.#random.pick(['text', 'text', 'number', ...computed] as const);
     return [
       { type: 'sleep', id: this.#id(), hours, form, isNamed: !isPlain && this.#random.chance(0.25) },
@@ -224,7 +239,7 @@ class ProgramWriter {
   #wait(
     hours: number,
     isNeeded: boolean,
-    form = this.#random.pick(['timeout', 'timeout', 'race', 'race, sleep first'] as const),
+    form = this.#random.pick(['timeout', 'timeout', 'date', 'race', 'race, sleep first'] as const),
   ): WaitNode {
     const isSent = this.#random.chance(0.75);
     return {
@@ -250,15 +265,33 @@ class ProgramWriter {
       ...(random.chance(0.3)
         ? [this.#wait(count - i, false, 'timeout')]
         : random.chance(0.7) && (!isPlain || i === 0)
-          ? this.#sleep(count - i, false)
+          ? this.#sleep(count - i)
           : [!isPlain && random.chance(0.3) ? this.#child() : this.#step()]),
+    ]);
+    return { type: 'parallel', branches };
+  }
+
+  #besideBusyStep(): ProgramNode {
+    const random = this.#random;
+    this.#hoursLeft -= 2;
+    const busy = this.#step({ form: 'call', hasUndo: false, trouble: 'busy' });
+    const waiting = random.chance(0.5) ? this.#sleep(2) : [this.#wait(2, false, 'timeout')];
+    return { type: 'parallel', branches: random.chance(0.5) ? [[busy], waiting] : [waiting, [busy]] };
+  }
+
+  /** Only their order tells these sleeps apart, and some of them end an hour before the others. */
+  #fanOut(): ProgramNode {
+    this.#hoursLeft -= 2;
+    const branches = Array.from({ length: this.#random.between(2, 4) }, (): ProgramNode[] => [
+      { type: 'sleep', id: this.#id(), hours: 0.75, form: 'spread', isNamed: false },
+      this.#step(),
     ]);
     return { type: 'parallel', branches };
   }
 
   /** Each round has the same sleep. */
   #loop(): ProgramNode[] {
-    const [sleep] = this.#sleep(1, true) as [SleepNode];
+    const [sleep] = this.#sleep(1) as [SleepNode];
     const rounds = Math.max(2, this.#hours());
     return Array.from({ length: rounds }, () => [{ ...sleep, id: this.#id() }, this.#step()]).flat();
   }

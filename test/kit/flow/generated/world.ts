@@ -21,7 +21,7 @@ import { Accounts } from './accounts.ts';
 import { Books, HOUR_MS } from './books.ts';
 import type { DatabaseEvent, FlowCase, Way, WorldEvent, WorldPlan } from './cases.ts';
 import { Costs } from './costs.ts';
-import { EDIT_MARK } from './edits.ts';
+import { EDIT_MARK, keepsDeadlines } from './edits.ts';
 import { CHILD, childFlow, flowOf, RIVAL, VERSIONED_CHILD } from './flow-code.ts';
 import type { Order, Surroundings } from './flow-code.ts';
 import { faultsOf } from './model.ts';
@@ -369,6 +369,8 @@ class World {
     await this.#happen(event);
     await cluster.run(cancels);
     await cluster.advance(QUIET_MS);
+    // Timeouts wait for a database that does not answer.
+    if (databaseEvent === null) this.#judgeDeadlines(began);
     await this.#database.recover();
     await this.#noteResults();
     await this.#operate();
@@ -634,6 +636,13 @@ class World {
       const wasQueued = this.#booksOf(id, life).calledAt > (cancelledAt ?? Infinity) + 500;
       if (wasQueued && run.bookings.length > 0)
         this.#fault(id, 'the run has booked, although it was cancelled before it began');
+    }
+  }
+
+  #judgeDeadlines(since: number): void {
+    for (const { id, edit } of this.#plan.cases) {
+      if (!keepsDeadlines(edit) || this.#cancelledAt.has(id)) continue;
+      for (const wait of this.#booksOf(id, 1).deadlines.overdue(since)) this.#fault(id, `${wait} ends too late`);
     }
   }
 
