@@ -104,11 +104,13 @@ export function stateOf({ record, entries }: OpenRun): Exclude<RunState, 'finish
   const halt = haltOf(record);
   if (halt !== null) return halt.state;
   if (record.failure !== undefined) return 'undoing';
-  if (entries.some(([, entry]) => hasOpenChildren(entry))) return 'waiting';
-  const open = [...entries, ...announcedSteps(entries)].filter(([, { order }]) => order === undefined);
-  // A deadline beside an open step does not make the run wait.
-  const hasOpenStep = open.some(([, { type }]) => type === 'step' || type === 'tx');
-  return !hasOpenStep && open.some(([, entry]) => isOpenWait(entry)) ? 'waiting' : 'running';
+  const waits = entries.filter(([, entry]) => isOpenWait(entry));
+  if (waits.length === 0) return 'running';
+  // Only a wait with a deadline is stored at once, also beside an open step.
+  if (waits.some(([, { due }]) => due === undefined)) return 'waiting';
+  const isOpenStep = ([, { type, order }]: NamedEntry): boolean =>
+    order === undefined && (type === 'step' || type === 'tx');
+  return [...entries, ...announcedSteps(entries)].some(isOpenStep) ? 'running' : 'waiting';
 }
 
 export function reasonOf({ record, entries, losses }: OpenRun): string | null {
