@@ -58,7 +58,11 @@ function finishedRunOf({ revision, description: run, record: stored }: EndedRow,
   return {
     run: stored?.run || record.run,
     at,
-    row: { revision, ...(stored?.origin !== undefined && { origin: stored.origin }) },
+    row: {
+      revision,
+      ...(stored?.origin !== undefined && { origin: stored.origin }),
+      ...(record.caller !== undefined && { caller: record.caller }),
+    },
     steps: run.steps.map((step) => recordedStep(step, startedAt ?? at)),
     ...((result !== null || stored?.isResultNull === true) && { result }),
     ...(stored?.lost !== undefined && { lost: stored.lost }),
