@@ -21,7 +21,7 @@ export interface Measurements {
   readonly after: Tally;
   /** Counts from the beginning of the trouble to the end of the recovery. */
   readonly trouble: Tally;
-  /** Most requests in any window that begins while the trouble lasts. */
+  /** Most requests in a window of the trouble. A shorter trouble begins its only window. */
   readonly mostRequests: number;
   /** Most connections of one client. */
   readonly mostConnections: number;
@@ -103,7 +103,8 @@ export class TroubleRun {
     await cluster.advance('2s');
 
     const recoveredAt = WINDOW_S + troubleS + RECOVERY_S;
-    const windows = Array.from({ length: troubleS }, (_, at) => this.#between(WINDOW_S + at, 2 * WINDOW_S + at));
+    const length = Math.max(1, troubleS - WINDOW_S + 1);
+    const windows = Array.from({ length }, (_, at) => this.#between(WINDOW_S + at, 2 * WINDOW_S + at));
     return {
       virtualMs: cluster.now,
       before: this.#between(0, WINDOW_S),

@@ -1,0 +1,16 @@
+/** One seed for each trouble that a reaction has made worse. `npm run sim` plays any number. */
+import { expect, test } from 'vitest';
+
+import { simulateReactions } from './reactions/reactions-simulation.ts';
+
+test.each([
+  ['all members are starved of CPU beside two large clients', 1],
+  ['an instance starts with little CPU, and gets 256 shards', 6],
+  ['the checks of all instances fail now and then', 12],
+  ['the majority is down beside many watches', 186],
+  ['most members pause beside writes without numbers', 21],
+  ['all members pause for 2 s beside 200 clients', 406],
+])('if %s, no reaction makes it worse (seed %i)', { timeout: 180_000 }, async (_, seed) => {
+  const { ok } = await simulateReactions(seed);
+  expect(ok).toBeGreaterThan(0);
+});
