@@ -11,12 +11,13 @@
  */
 import { randomUUID } from 'node:crypto';
 import http from 'node:http';
+import { isIP } from 'node:net';
 
 import { finalOutcome, mayRepeat, withOutcome } from '../src/client/calls/retry.ts';
 import { showDuration } from '../src/base/duration-text.ts';
 import { ERRORS, KvorumError, type ErrorCode } from '../src/errors.ts';
 import { alternativeAddresses } from '../src/base/name-addresses.ts';
-import { NAMES } from '../src/base/name-resolver.ts';
+import type { NameResolver } from '../src/base/name-resolver.ts';
 import { noNode } from './unreachable.ts';
 
 export interface Connection {
@@ -83,13 +84,18 @@ export async function call(connection: Connection, request: Request): Promise<An
   throw outcome(answered);
 }
 
+/** Most commands call an IP address, and start faster without the resolver. */
+async function loadResolver(): Promise<NameResolver> {
+  return (await import('../src/base/name-resolver.ts')).NAMES;
+}
+
 /** Yields the endpoints, and then each address of those whose name stands for several nodes. */
 async function* targetsOf(endpoints: readonly URL[]): AsyncGenerator<{ endpoint: URL; address?: string }> {
   for (const endpoint of endpoints) yield { endpoint };
   for (const endpoint of endpoints) {
-    if (endpoint.hostname.startsWith('[')) continue;
+    if (endpoint.hostname.startsWith('[') || isIP(endpoint.hostname) !== 0) continue;
     // The attempt at the name has reported that it cannot be resolved.
-    const found = await NAMES.addressesOf(endpoint.hostname).catch(() => []);
+    const found = await (await loadResolver()).addressesOf(endpoint.hostname).catch(() => []);
     for (const { address } of alternativeAddresses(found)) yield { endpoint, address };
   }
 }
@@ -142,7 +148,7 @@ export async function attempt(
       protocol: endpoint.protocol,
       hostname: address ?? endpoint.hostname.replace(/^\[|\]$/g, ''),
       port: endpoint.port,
-      lookup: NAMES.lookup,
+      lookup: (...query) => void loadResolver().then(({ lookup }) => lookup(...query)),
       method: request.method,
       path: `${endpoint.pathname.replace(/\/$/, '')}${request.path}${search}`,
       headers,
