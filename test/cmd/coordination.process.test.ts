@@ -174,7 +174,7 @@ test('a command ends when it is done, however long its timeout is', async () => 
   await node.kv.put('kit/s/orders/f/3/checkout/42/', '{"run":"r","at":0}');
   await node.kv.put('kit/s/orders/f/3/checkout/42/s/wait/packed/1', '{"type":"message","due":86400000}');
   const { code, stdout, stderr } = await kvorum(['kit', 'runs', 'orders', '--timeout', '60s', '--endpoints', node.url]);
-  expect([code, stderr]).toEqual([0, '']);
+  expect([code, stderr]).toEqual([0, 'kvorum: warning: no instance of the service is running, so its runs wait\n']);
   expect(stdout).toMatch(/^checkout +42 +waiting +wait for packed +- +\d+d +1970-01-02T00:00:00.000Z +-$/mu);
 });
 
