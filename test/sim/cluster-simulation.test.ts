@@ -8,10 +8,7 @@ import { cutPlan, drawPlan } from './plan.ts';
 import { cutArguments, shrink } from './shrink.ts';
 import { TEST_SEED } from '../support/seed.ts';
 
-/**
- * The first 64 seeds, seed 72 for the mark "a leader is marked", and seed 78 for the mark "an
- * expiry is overtaken by a renewal".
- */
+/** The first 64 seeds, and two for rare marks such as "an expiry is overtaken by a renewal". */
 const FIXED_SEEDS = [...Array.from({ length: 64 }, (_, i) => i + 1), 72, 78];
 const MORE_SEEDS = 5;
 /** Coverage marks that the fixed seeds must hit. */
@@ -52,7 +49,6 @@ const REACHED = [
   'a snapshot with locks is installed',
   'a state is repaired',
   'a repair keeps later entries',
-  'a leader is marked',
   'an upgrade is refused',
   'an upgrade is finished in the fault phase',
   'a node is upgraded in the quiet phase',
@@ -91,13 +87,16 @@ describe('whole clusters under faults', () => {
     expect(interrupted).not.toEqual([]);
   });
 
-  // The seeds above have few repairs, so any change of timing would move this mark.
-  test('seeds with damage, until a repair is damaged on its way', { timeout: 600_000 }, async () => {
-    let hits = 0;
-    for (let seed = 1; seed <= 100 && hits === 0; seed++)
-      hits = (await runAll([seed], 'damage')).marks['a repair is damaged on its way'] ?? 0;
-    expect(hits).toBeGreaterThan(0);
-  });
+  // The seeds above have few repairs, so any change of timing would move these marks.
+  test.for(['a repair is damaged on its way', 'a leader is marked'])(
+    'seeds with damage, until %s',
+    { timeout: 600_000 },
+    async (mark) => {
+      let hits = 0;
+      for (let seed = 1; seed <= 100 && hits === 0; seed++) hits = (await runAll([seed], 'damage')).marks[mark] ?? 0;
+      expect(hits).toBeGreaterThan(0);
+    },
+  );
 
   test(`${MORE_SEEDS} more seeds from ${base}`, { timeout: 600_000 }, async () => {
     expect((await runAll(Array.from({ length: MORE_SEEDS }, (_, i) => base + i))).seeds).toBe(MORE_SEEDS);
