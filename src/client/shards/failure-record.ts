@@ -35,10 +35,10 @@ export class FailureRecord {
     await this.#stored!.registration.report(state === 'withdrawn' ? 'critical' : 'warning', clipNote(reason));
   }
 
-  /** Reads the leases of all instances of the space that fail. */
-  async failingLeases(): Promise<ReadonlySet<string>> {
+  /** Reads the records of all instances of the space that fail. */
+  async readAll(): Promise<readonly FailingInstance[]> {
     const { instances } = await this.#services.list(this.#name, { signal: this.#signal });
-    return new Set(failingInstances(instances).map(({ lease }) => lease));
+    return failingInstances(instances);
   }
 
   async remove(): Promise<void> {

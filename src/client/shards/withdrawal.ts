@@ -153,9 +153,12 @@ export class Withdrawal {
   /** Stores the record of this instance, and then reads those of its peers. */
   async #store(record: FailingInstance): Promise<Census> {
     await this.#record.set(record);
-    const failing = await this.#record.failingLeases();
+    const records = await this.#record.readAll();
+    const failing = new Set(records.map(({ lease }) => lease));
     const healthy = this.#peers(record.lease).filter((lease) => !failing.has(lease));
-    return { healthy, count: new Set([record.lease, ...healthy, ...failing]).size };
+    // By name: during a trial, `kvorum shards run` also keeps the record of its last worker.
+    const names = new Set([record, ...records].map(({ name }) => name));
+    return { healthy, count: healthy.length + names.size };
   }
 
   #warn({ name, reason }: FailingInstance, consequence: string): void {
