@@ -190,6 +190,7 @@ export class Flows implements ServicePart {
     const {
       error,
       result,
+      isResultDeleted,
       lost: [part] = [],
     } = await wait.catch((reason: unknown) => {
       // The run may continue, and its record names this instance as the caller.
@@ -198,6 +199,10 @@ export class Flows implements ServicePart {
       throw reason;
     });
     if (error !== undefined) throw restoredError(error);
+    if (isResultDeleted === true) {
+      const message = `the run ${id} of ${flow} has completed, but its result was deleted after keepRuns`;
+      throw new KvorumError('ERR_NOT_FOUND', message, { outcome: 'unknown' });
+    }
     if (part === undefined) return result;
     const message = `the run has completed, but its result cannot be stored as JSON: ${lossText(part)}`;
     throw new KvorumError('ERR_INVALID_ARGUMENT', message, { outcome: 'unknown' });

@@ -207,6 +207,8 @@ export interface FinishedRun extends StoredValue {
   readonly unused?: readonly string[];
   readonly error?: StoredError;
   readonly isCancelled?: true;
+  /** The run had a result, but has ended again from its tombstone, which lacks it. */
+  readonly isResultDeleted?: true;
   /** Time of the end, in milliseconds since 1970. */
   readonly at: number;
   /** Time of the start. */

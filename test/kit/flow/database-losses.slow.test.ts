@@ -100,6 +100,8 @@ test('after keepRuns, the database has the end of a run without its data, for 30
   await world.restore(snapshot);
   await world.up(code, { keepRuns: '1m' });
   expect([await world.order(), world.effects]).toMatchObject([{ state: 'finished' }, ['paid', 'shipped']]);
+  const repeated = world.call(({ orders }) => orders.execute({ name: 'checkout' }, ID, null));
+  await expect(repeated).rejects.toMatchObject({ code: 'ERR_NOT_FOUND', message: expect.stringContaining('keepRuns') });
   await world.cluster.skip('30d');
   await world.cluster.advance('2s');
   expect(tombstones()).toEqual([]);

@@ -26,7 +26,7 @@ export interface RunRow extends RunName {
 }
 
 /** Fields of a run's record that its description lacks. */
-interface RecordDetails extends Pick<FinishedRun, 'run' | 'lost' | 'messageIds'> {
+interface RecordDetails extends Pick<FinishedRun, 'run' | 'lost' | 'messageIds' | 'isResultDeleted'> {
   readonly origin?: string | undefined;
   /** The result is null, and not undefined. */
   readonly isResultNull?: true;
@@ -192,7 +192,10 @@ function endedRow({ flow, id }: RunName, row: StoredRow): EndedRow {
   return { revision: Number(row.revision), description, record };
 }
 
-/** Returns up to `limit` rows of runs that have ended before a time, the oldest first. */
+/**
+ * Returns up to `limit` rows of runs that have ended before a time, the oldest first. They have no
+ * input or error, and `true` in place of a result.
+ */
 export async function selectOldRows(
   sql: Sql,
   service: string,
@@ -201,7 +204,8 @@ export async function selectOldRows(
   offset = 0,
 ): Promise<readonly EndedRow[]> {
   const { rows } = await sql.query<RunName & StoredRow>(
-    `select flow, id, revision, state, started_at, ended_at, steps, details from kit_runs
+    `select flow, id, revision, state, started_at, ended_at, steps, details,
+    case when result is not null then 'true' end as result from kit_runs
   where service = $1 and ended_at < $2 order by ended_at limit $3 offset $4`,
     [withoutNul(service), before, limit, offset],
   );
@@ -245,10 +249,11 @@ function tombstoneKey(service: string, { flow, id }: RunName, revision: number):
 function tombstoneOf({ revision, description, record }: EndedRow): Partial<StoredRow> {
   const { state, startedAt, steps, omittedSteps } = description;
   const results = steps.filter((step) => step.state !== 'abandoned').length + omittedSteps;
+  const hadResult = description.result !== null || record?.isResultNull === true || record?.lost !== undefined;
   const details: RowDetails = {
     isInputShortened: true,
     omittedSteps: steps.length + omittedSteps,
-    record: { run: record?.run ?? '', origin: record?.origin, results },
+    record: { run: record?.run ?? '', origin: record?.origin, results, ...(hadResult && { isResultDeleted: true }) },
   };
   const error = state === 'finished' ? null : JSON.stringify(DELETED_ERROR);
   return { revision, state, started_at: startedAt, error, steps: '[]', details: JSON.stringify(details) };

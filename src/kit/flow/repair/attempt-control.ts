@@ -92,12 +92,12 @@ export class AttemptControl implements StepScope {
     this.isTransaction = fields.type === 'tx';
   }
 
-  /** The step may now wait for days, and a deploy, crash or cancel may come meanwhile. */
   get caller(): StepScope['caller'] {
     const { flow, id, journal } = this.#run;
     return { flow: flow.name, id, run: journal.record.run };
   }
 
+  /** The step may now wait for days, and a deploy, crash or cancel may come meanwhile. */
   beforeChild(): Promise<unknown> {
     return this.#run.traceStep(this.name);
   }
