@@ -394,3 +394,9 @@ const encoder = new TextEncoder();
 export function bytesOf(text: string): number {
   return /[\u0080-\u{10FFFF}]/u.test(text) ? encoder.encode(text).length : text.length;
 }
+
+/** Returns the first id of a chain of restarts, and the number of restarts since. */
+export function restartsOf(run: string): { readonly first: string; readonly count: number } {
+  const [, first = run, count = '0'] = /^(.*)~(\d+)~\w+$/su.exec(run) ?? [];
+  return { first, count: Number(count) };
+}

@@ -1,8 +1,10 @@
 /** A missing row proves nothing: the database may go back, and `keepRuns` may be short. */
 import { expect, test } from 'vitest';
 
+import { repairRun } from '../../../src/kit/flow/repair/repair-calls.ts';
 import { ServiceKeys, shardOf, SHARDS } from '../../../src/kit/keys.ts';
 import { CLEANING_MS } from '../../../src/kit/tx/cleaner.ts';
+import { kitEnvironment } from '../sim.ts';
 import { ID, LedgerWorld } from './ledger-world.ts';
 import type { Code } from './ledger-world.ts';
 
@@ -296,4 +298,152 @@ test('the stale copy of a run that an earlier release has ended does not come ba
   await world.up(code);
   await world.cluster.advance('2s');
   expect([world.effects, world.rows('kit_journals')]).toEqual([['paid', 'shipped'], []]);
+});
+
+/** Deletes what an earlier release does not store. */
+async function withoutNumbers(world: LedgerWorld): Promise<void> {
+  const keys = new ServiceKeys('orders');
+  const client = world.cluster.client();
+  for (const prefix of [keys.ends, keys.pulse]) await world.cluster.run(client.deleteRange({ prefix }));
+  for (const { key, value } of (await world.cluster.run(client.list({ prefix: keys.allResults }))).entries)
+    await world.cluster.run(client.put(key, JSON.stringify({ ...(JSON.parse(value) as object), row: undefined })));
+}
+
+test('a database that gets its final state after the start is reported, and keeps its lost runs', async () => {
+  const world = await LedgerWorld.create();
+  const code = checkout(world);
+  const [neighbour, other] = [true, false].map((isSame) =>
+    Array.from({ length: 4096 }, (_, i) => `o${i}`).find((id) => (shardOf(id) === shardOf(ID)) === isSame)!,
+  ) as [string, string];
+  const withQuick: Code = (orders) => (orders.flow('quick', (run) => run.step('work', () => null)), code(orders));
+  await world.up(withQuick);
+  const snapshot = await world.snapshot();
+  const tables = ['kit_journals', 'kit_runs', 'kit_done', 'kit_outbox'];
+  const goBack = world.backUp(tables);
+  await world.start([ID, other]);
+  await send(world, 'ordered');
+  await world.cluster.advance('2s');
+  const rollForward = world.backUp(tables);
+  await world.restore(snapshot);
+  goBack();
+  await world.up(withQuick);
+  // From now on, the shard takes the lost run for an ended one.
+  await world.call(({ orders }) => orders.execute({ name: 'quick' }, neighbour, null));
+  await world.cluster.advance('2s');
+  rollForward();
+  await world.cluster.advance('8s');
+  expect(world.reports).toEqual([expect.stringContaining('restore the snapshot again')]);
+  expect(new Set(world.rows('kit_journals').map(({ id }) => id))).toEqual(new Set([ID, other]));
+  await world.restore(snapshot);
+  await world.up(withQuick);
+  await send(world, 'picked', 'packed');
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['paid', 'shipped']]);
+});
+
+test('a backup is noticed also if the instance has crashed right after its last copy', async () => {
+  const { world, code, snapshot } = await started();
+  await world.cluster.advance('10s');
+  const goBack = world.backUp();
+  await send(world, 'ordered');
+  world.crash();
+  goBack();
+  await world.cluster.advance('15s');
+  await world.up(code);
+  await world.cluster.advance('8s');
+  await world.restore(snapshot);
+  await world.up(code);
+  expect(world.effects).toEqual(['paid']);
+});
+
+test('the end of a restart proves the end of the run before it', async () => {
+  const world = await LedgerWorld.create();
+  let attempts = 0;
+  const code: Code = (orders) =>
+    orders.flow('checkout', async (run) => {
+      await run.sleep('5s');
+      if (await run.step('is refused', () => ++attempts === 1)) throw new Error('refused');
+      await run.step('pay', world.effect('paid'));
+    });
+  await world.up(code);
+  await world.start();
+  const [snapshot, goBack] = [await world.snapshot(), world.backUp()];
+  await world.cluster.advance('6s');
+  const settings = { author: 'ada', waitMs: 0, environment: kitEnvironment(world.cluster) };
+  const run = { service: 'orders', flow: 'checkout', id: ID };
+  await world.cluster.run(repairRun(world.cluster.client(), run, { action: 'restart' }, settings));
+  await world.cluster.advance('8s');
+  goBack();
+  await world.cluster.advance('8s');
+  await world.restore(snapshot);
+  await world.up(code);
+  expect([(await world.order()).state, world.effects]).toEqual(['finished', ['paid']]);
+});
+
+test('a result keeps out the stale copy of an earlier release, also when its marks have ended', async () => {
+  const { world, code } = await started();
+  await send(world, 'ordered', 'picked');
+  const goBack = world.backUp();
+  await send(world, 'packed');
+  await world.down();
+  goBack();
+  await withoutNumbers(world);
+  await world.cluster.run(world.cluster.client().deleteRange({ prefix: new ServiceKeys('orders').marks }));
+  await world.up(code);
+  await world.cluster.skip('3d');
+  await world.cluster.advance('2s');
+  expect([world.effects, world.rows('kit_journals')]).toEqual([['paid', 'shipped'], []]);
+});
+
+test('the first comparison fills a hole that an earlier release has left in a copy', async () => {
+  const { world, code, snapshot } = await started();
+  await send(world, 'ordered');
+  // Another value under the same stamp, as if the database had lost a change of the entry.
+  const hole = `update kit_journals set value = replace(value, 'secret 1', 'secret 0') where part = 's/choose'`;
+  await world.call(({ orders }) => orders.tx((tx) => tx.query(hole)));
+  const values = (): string => JSON.stringify(world.rows('kit_journals'));
+  expect(values()).toContain('secret 0');
+  await world.down();
+  await withoutNumbers(world);
+  await world.up(code);
+  await world.cluster.advance('3s');
+  expect(values()).not.toContain('secret 0');
+  await world.restore(snapshot);
+  await world.up(code);
+  await send(world, 'picked', 'packed');
+  expect([(await world.order()).result, world.effects]).toEqual(['secret 1', ['paid', 'shipped']]);
+});
+
+test('an end in the future proves nothing about a run of another snapshot', async () => {
+  const world = await LedgerWorld.create();
+  const code = checkout(world);
+  await world.up(code);
+  const older = await world.snapshot();
+  // As after an end while the clock of the cluster was days ahead.
+  const key = `${new ServiceKeys('orders').ends}${shardOf(ID)}/0`;
+  await world.cluster.run(world.cluster.client().put(key, String(Math.floor(world.now) + 3 * 86_400_000)));
+  const newer = await world.snapshot();
+  await world.restore(older);
+  await world.up(code);
+  await world.start();
+  await send(world, 'ordered');
+  await world.restore(newer);
+  await world.up(code);
+  await send(world, 'ordered', 'picked', 'packed');
+  expect([(await world.order()).result, world.effects]).toEqual(['secret 1', ['paid', 'shipped']]);
+});
+
+test('a copy that may be stale or lost stays out and is reported, if the last end is in the future', async () => {
+  const { world, code } = await started();
+  await send(world, 'ordered', 'picked');
+  const goBack = world.backUp();
+  await send(world, 'packed');
+  const key = `${new ServiceKeys('orders').ends}${shardOf(ID)}/0`;
+  await world.cluster.run(world.cluster.client().put(key, String(Math.floor(world.now) + 9 * 86_400_000)));
+  await world.restore(await world.snapshot());
+  goBack();
+  await world.cluster.skip('3d');
+  await world.up(code);
+  await world.cluster.advance('2s');
+  expect([world.effects, world.reports]).toEqual([['paid', 'shipped'], [expect.stringContaining('stays out')]]);
+  expect(world.rows('kit_journals')).not.toEqual([]);
 });

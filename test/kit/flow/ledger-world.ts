@@ -30,6 +30,7 @@ export class LedgerWorld {
   readonly #db: ReturnType<SimCluster['database']>;
   #app: SimProcess<Parts> | null = null;
   #link = { delayMs: 0 };
+  #backups = 0;
 
   private constructor(cluster: SimCluster) {
     this.cluster = cluster;
@@ -97,10 +98,11 @@ export class LedgerWorld {
 
   /** Returns the function that takes the tables back to their present rows. */
   backUp(tables: readonly string[] = ['kit_journals', 'kit_runs', 'kit_done']): () => void {
-    for (const table of tables) this.#db.exec(`create temp table old_${table} as select * from ${table}`);
+    const old = `old${++this.#backups}`;
+    for (const table of tables) this.#db.exec(`create temp table ${old}_${table} as select * from ${table}`);
     return () => {
       for (const table of tables)
-        this.#db.exec(`delete from ${table}; insert into ${table} select * from old_${table}`);
+        this.#db.exec(`delete from ${table}; insert into ${table} select * from ${old}_${table}`);
     };
   }
 

@@ -7,7 +7,7 @@ import { selectCopies } from './copies-table.ts';
 import type { StoredCopy } from './copies-table.ts';
 import { putBack, write } from './put-back.ts';
 import type { CopyOwner } from './put-back.ts';
-import { isAhead } from './stamp.ts';
+import { isAhead, isCopyOfRound } from './stamp.ts';
 
 /**
  * Resolves with false if the journal has to be read again. `hadOtherOwner`: that owner may have
@@ -20,7 +20,12 @@ export async function catchUp(
   journal: Journal,
   hadOtherOwner: boolean,
 ): Promise<boolean> {
-  const { stamp, needsNewCopy, entries } = journal;
+  const { stamp, needsNewCopy, entries, record } = journal;
+  if (!needsNewCopy && stamp === null && record.firstSentAt !== undefined) {
+    // The relay repeats a start. If the copy of its run has stayed out, the run goes on from it.
+    const own = (await copiesOf(owner, history, name)).filter(({ copy }) => isCopyOfRound(copy, record.run));
+    return own.length === 0 || !(await putBack(owner, history, own));
+  }
   if (!needsNewCopy && (stamp === null || !hadOtherOwner)) return true;
   const copies = hadOtherOwner ? await copiesOf(owner, history, name) : [];
   if (copies.length > 0 && isAhead(copies[0]!, stamp, entries.size) && (await putBack(owner, history, copies)))

@@ -3,6 +3,7 @@
  * whose results the cluster still has. It works beside the owners of the shards, with one statement
  * at a time. That is safe, since a row of a copy is never replaced by an older one.
  */
+import { KvorumError } from '../../../errors.ts';
 import { shardsOf } from '../../cells/cell-place.ts';
 import type { Sql } from '../../database/types.ts';
 import { inParallel } from '../../in-parallel.ts';
@@ -15,33 +16,58 @@ import { refusalOf, withoutBuried } from '../record/runs-table.ts';
 import type { RunRow } from '../record/runs-table.ts';
 import type { FinishedRun } from '../records.ts';
 import { Journal, readAll } from '../run/journal.ts';
-import { changeCopies, selectCopies } from './copies-table.ts';
+import { changeCopies, selectCopies, selectParts } from './copies-table.ts';
 import type { CopyChange, StoredCopy } from './copies-table.ts';
 import { comparedShards } from './marks.ts';
 import { ShardEnds } from './shard-ends.ts';
 import { copiesByRun, listRuns } from './shard-list.ts';
 import { isAhead, parseStamp, STAMP_PART } from './stamp.ts';
+import type { Parts } from './stamp.ts';
 import { readWhole } from './whole-copy.ts';
 
 /** See `RunHistory`. */
 export interface Tables {
   read<T>(call: (sql: Sql) => Promise<T>, stop: AbortSignal): Promise<T>;
   endOf(name: RunName, run: StoredRun, stop: AbortSignal): Promise<FinishedRun | null>;
+  hasEnded(stored: StoredCopy, run: StoredRun, stop: AbortSignal): Promise<boolean>;
   storeAgain(rows: readonly RunRow[], stop: AbortSignal): Promise<void>;
 }
 
 /** Results of one read, and rows of one commit. */
 const MAX_ROWS = 50;
 
-export async function copyAgain(context: KitContext, tables: Tables, stop: AbortSignal): Promise<void> {
+/**
+ * `isFirst`: the two stores have not been compared before. So the copies may be those of an earlier
+ * release, which stores no numbers of ends and may leave holes.
+ */
+export async function copyAgain(
+  context: KitContext,
+  tables: Tables,
+  isFirst: boolean,
+  stop: AbortSignal,
+): Promise<void> {
   // First: a restore deletes the results, while the open runs are in each snapshot.
   await storeResults(context, tables, stop);
   const compared = await comparedShards(context);
-  for (const shard of shardsOf(context.cell)) {
-    const comparison = new ShardComparison(context, tables, shard, stop);
+  const comparisons = shardsOf(context.cell).map((shard) => new ShardComparison(context, tables, shard, stop));
+  for (const comparison of comparisons) {
+    const options = { isFirst, isCompared: compared.has(comparison.shard) };
     // An owner may have deleted a copy just before it was written here.
-    if (await comparison.compare(true, compared.has(shard))) await comparison.compare(false, compared.has(shard));
+    if (await comparison.compare(true, options)) await comparison.compare(false, options);
   }
+  const ahead = comparisons.filter((comparison) => comparison.ahead.length > 0);
+  // After a restore during the comparison, the next owners put these copies back.
+  const stillCompared = ahead.length > 0 ? await comparedShards(context) : compared;
+  const missed = ahead.flatMap((comparison) => (stillCompared.has(comparison.shard) ? comparison.ahead : []));
+  if (missed.length === 0) {
+    for (const comparison of comparisons) await comparison.dropEnded();
+    return;
+  }
+  // The owners have compared with another database, so their numbers of ends prove nothing.
+  const message =
+    `the database has got newer copies of ${missed.length} or more runs after the service had started on a ` +
+    'restored cluster. These runs may decide again. Stop the service, and restore the snapshot again';
+  context.report(new KvorumError('ERR_CONFIG', message), { part: 'table kit_journals', key: missed[0]!.id });
 }
 
 /**
@@ -99,28 +125,38 @@ async function store(
   }
 }
 
+interface CompareOptions {
+  /** See `copyAgain`. */
+  readonly isFirst?: boolean;
+  /** See `comparedShards`. */
+  readonly isCompared?: boolean;
+  /** The copies are older than `keepRuns`, so no doubt keeps them. */
+  readonly isExpired?: boolean;
+}
+
 class ShardComparison {
+  readonly shard: number;
+  /** Runs whose copies the owner would have put back, if it had seen them. */
+  ahead: RunName[] = [];
   readonly #context: KitContext;
   readonly #tables: Tables;
-  readonly #shard: number;
   readonly #stop: AbortSignal;
+  /** Copies of ended runs. */
+  #ended: StoredCopy[] = [];
 
   constructor(context: KitContext, tables: Tables, shard: number, stop: AbortSignal) {
     this.#context = context;
     this.#tables = tables;
-    this.#shard = shard;
+    this.shard = shard;
     this.#stop = stop;
   }
 
-  /**
-   * Deletes stale copies. Resolves with true if it has written a copy. `isCompared`: see
-   * `comparedShards`.
-   */
-  async compare(mayWrite: boolean, isCompared: boolean): Promise<boolean> {
+  /** Resolves with true if it has written a copy. */
+  async compare(mayWrite: boolean, options: CompareOptions): Promise<boolean> {
     const { client, keys } = this.#context;
     const signal = this.#stop;
     const byRun = copiesByRun(keys, await this.#copies());
-    const { stamped, entries } = await this.#dropEnded(byRun, isCompared);
+    const { stamped, entries } = await this.#findEnded(byRun, options);
     const runs = [...stamped];
     const stamps = await inParallel(runs, ([key]) => client.get(key + STAMP_PART, { signal }));
     let hasWritten = false;
@@ -128,9 +164,12 @@ class ShardComparison {
       const [text, copies] = [stamps[i]?.value, byRun.get(key) ?? []];
       if (text === undefined) continue;
       const [stamp, count] = [parseStamp(text), entries.get(key) ?? 0];
+      // A stamp is in the cluster before it is in a copy.
+      if (options.isCompared && copies.some(({ number }) => number > stamp.number)) this.ahead.push(name);
       if (copies.some((copy) => isAhead(copy, stamp, count))) continue;
       const own = copies.find(({ copy }) => copy === stamp.copy);
-      if (own?.number === stamp.number && own.entries === count) {
+      const isCurrent = own?.number === stamp.number && own.entries === count;
+      if (isCurrent && !(mayWrite && options.isFirst && (await this.#hasHole(own)))) {
         await this.#drop(copies.filter((copy) => copy !== own));
       } else if (mayWrite && (await this.#write(name))) hasWritten = true;
     }
@@ -139,26 +178,67 @@ class ShardComparison {
 
   async dropOlder(time: number): Promise<void> {
     const old = (await this.#copies()).filter(({ number }) => number < time);
-    if (old.length > 0) await this.#dropEnded(copiesByRun(this.#context.keys, old), false);
+    if (old.length === 0) return;
+    await this.#findEnded(copiesByRun(this.#context.keys, old), { isExpired: true });
+    await this.dropEnded();
+  }
+
+  /** Deletes the copies of the ended runs that the last comparison has found. */
+  async dropEnded(): Promise<void> {
+    for (const copies of copiesByRun(this.#context.keys, this.#ended).values()) await this.#drop(copies);
   }
 
   #copies(): Promise<readonly StoredCopy[]> {
-    return this.#tables.read((sql) => selectCopies(sql, this.#context.service, this.#shard), this.#stop);
+    return this.#tables.read((sql) => selectCopies(sql, this.#context.service, this.shard), this.#stop);
   }
 
-  /** Deletes those of the copies whose runs have ended. Resolves with the runs of the shard. */
-  async #dropEnded(byRun: ReturnType<typeof copiesByRun>, isCompared: boolean): ReturnType<typeof listRuns> {
-    const { client, keys } = this.#context;
+  /** Sorts the copies of the runs that the cluster lacks. Resolves with the runs of the shard. */
+  async #findEnded(
+    byRun: ReturnType<typeof copiesByRun>,
+    { isFirst, isCompared, isExpired }: CompareOptions,
+  ): ReturnType<typeof listRuns> {
+    [this.ahead, this.#ended] = [[], []];
     // Before the runs: after a restore, an owner puts its runs back before the next one ends.
-    const ends = new ShardEnds(this.#context, this.#shard);
-    if (byRun.size > 0) ends.load((await readAll(client, { prefix: `${keys.ends}${this.#shard}/` })).entries);
+    const ends = byRun.size > 0 ? await this.#ends() : null;
+    const runs = await listRuns(this.#context, this.shard, this.#stop);
+    if (ends === null) return runs;
+    const proven = ends.isInDoubt && !isExpired ? 0 : ends.last;
     // Earlier releases, and the cluster that a service has left, have stored no number here.
-    const known = ends.last === 0 && isCompared ? Infinity : ends.last;
-    const runs = await listRuns(this.#context, this.#shard, this.#stop);
-    for (const [key, copies] of byRun) {
-      if (!runs.entries.has(key)) await this.#drop(copies.filter(({ number }) => number <= known));
+    const known = ends.last === 0 && isFirst && isCompared ? Infinity : proven;
+    for (const stored of [...byRun].flatMap(([key, copies]) => (runs.entries.has(key) ? [] : copies))) {
+      if (stored.number <= known || (isCompared && (await this.#hasEnded(stored)))) this.#ended.push(stored);
+      // The run may have ended since the first read.
+      else if (isCompared && stored.number > (await this.#ends()).last) this.ahead.push(stored);
     }
     return runs;
+  }
+
+  async #ends(): Promise<ShardEnds> {
+    const { client, keys } = this.#context;
+    const ends = new ShardEnds(this.#context, this.shard);
+    ends.load((await readAll(client, { prefix: `${keys.ends}${this.shard}/` })).entries);
+    return ends;
+  }
+
+  /** For a run that the cluster lacks. An earlier release may have ended it without a number. */
+  async #hasEnded(stored: StoredCopy): Promise<boolean> {
+    const { client, keys } = this.#context;
+    const { flow, id } = stored;
+    if ((await client.get(keys.finished(flow, id), { signal: this.#stop })) !== null) return true;
+    const parts = await this.#parts(stored);
+    // A late statement may have written a part of a copy that was deleted.
+    if (!parts.has('')) return true;
+    return await this.#tables.hasEnded(stored, Journal.ofCopy(keys.run(flow, id), parts), this.#stop);
+  }
+
+  /** A lost change of an entry shows neither in the stamp nor in the number of entries. */
+  async #hasHole(stored: StoredCopy): Promise<boolean> {
+    const [parts, whole] = await Promise.all([this.#parts(stored), readWhole(this.#context, stored)]);
+    return [...(whole?.parts ?? [])].some(([part, value]) => parts.get(part) !== value);
+  }
+
+  #parts(stored: StoredCopy): Promise<Parts> {
+    return this.#tables.read((sql) => selectParts(sql, this.#context.service, stored), this.#stop);
   }
 
   async #write(name: RunName): Promise<boolean> {

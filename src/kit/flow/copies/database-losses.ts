@@ -18,12 +18,12 @@ import { hasCopies } from './copies-table.ts';
 
 export interface LossOptions {
   readonly stop: AbortSignal;
-  /** Stores again what the cluster has and the database lacks. */
-  readonly copyAgain: (stop: AbortSignal) => Promise<void>;
+  /** Stores again what the cluster has and the database lacks. `isFirst`: see `copyAgain`. */
+  readonly copyAgain: (isFirst: boolean, stop: AbortSignal) => Promise<void>;
   readonly report: (error: unknown) => void;
 }
 
-/** Time from a copy to the next pulse. Nobody restores a backup that quickly. */
+/** Time between two pulses. Nobody restores a backup that quickly. */
 const PULSE_MS = 1000;
 /** Time after which a statement is given up. Its connection may be dead. */
 const TIMEOUT_MS = 30_000;
@@ -47,12 +47,18 @@ export class DatabaseLosses {
     this.#options = options;
   }
 
-  /** This instance has changed copies. */
+  /**
+   * This instance has changed copies. After a quiet time the pulse follows at once: the instance
+   * may end, and the last pulse may be as old as a backup.
+   */
   copied(): void {
     this.#isPulseDue = true;
     if (this.#isPulsing) return;
     this.#isPulsing = true;
-    const { environment } = this.#context;
+    const next = (): void => {
+      this.#isPulsing = false;
+      if (this.#isPulseDue) this.copied();
+    };
     const pulse = async (): Promise<void> => {
       if (this.#options.stop.aborted) return;
       this.#isPulseDue = false;
@@ -60,10 +66,9 @@ export class DatabaseLosses {
         this.#isPulseDue = true;
         this.#failed(error, this.#options.stop);
       });
-      this.#isPulsing = false;
-      if (this.#isPulseDue) this.copied();
+      this.#context.environment.after(PULSE_MS, next, true);
     };
-    environment.after(PULSE_MS, () => void pulse(), true);
+    void pulse();
   }
 
   /** Looks for losses until `stop` aborts. One instance of a cell does that. Never rejects. */
@@ -141,7 +146,7 @@ export class DatabaseLosses {
       await this.#putPulse(next, stop);
     }
     if (isNew) return;
-    await this.#options.copyAgain(stop);
+    await this.#options.copyAgain(last === null || result === null, stop);
     await this.#query('update kit_done set result = $3 where service = $1 and key = $2', server);
     this.isCopyingAgain = false;
     this.copied();

@@ -66,6 +66,8 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
   const { flow, id } = copies[0]!;
   const key = keys.run(flow, id);
   const { journal: present } = await Journal.read(client, key);
+  // A restore deletes all results. An earlier release stores no other proof of an end.
+  const hasResult = present === null && (await client.get(keys.finished(flow, id))) !== null;
   for (const stored of copies) {
     if (present !== null && !isAhead(stored, present.stamp, present.entries.size)) return false;
     const parts = await history.read((sql) => selectParts(sql, service, stored), stopping);
@@ -74,10 +76,17 @@ export async function putBack(owner: CopyOwner, history: RunHistory, copies: rea
     if (present !== null && hasGoneOn(present, stored, copy)) return false;
     const isOpen = present !== null && copy !== null && originOf(present.record) === originOf(copy.record);
     const isKnown = !isOpen && stored.number <= owner.ends.last;
-    if (copy === null || isKnown || (await history.hasEnded(stored, copy, stopping))) {
+    const isProven = hasResult || (isKnown && !owner.ends.isInDoubt);
+    if (copy === null || isProven || (await history.hasEnded(stored, copy, stopping))) {
       await history.copies.change(stored, { dropped: [stored.copy] });
       // The cluster may have the run as open.
       if (present !== null) await write(owner, [wakeUp(owner, stored)]);
+      continue;
+    }
+    if (isKnown) {
+      const text =
+        'the cluster lacks the run, and its clock has gone back. The run may have ended, so its copy stays out';
+      context.report(new KvorumError('ERR_NOT_FOUND', text), { part: `flow ${flow}`, key: id });
       continue;
     }
     owner.distrust(key);

@@ -12,6 +12,9 @@ import type { Entry, Operation } from '../../../client/index.ts';
 import type { KitContext } from '../../types.ts';
 import type { Stamp } from './stamp.ts';
 
+/** Time by which the numbers of a busy shard may be ahead of a right clock. */
+const MAX_LEAD_MS = 1000;
+
 export class ShardEnds {
   readonly #context: Pick<KitContext, 'environment' | 'keys'>;
   readonly #shard: number;
@@ -27,6 +30,14 @@ export class ShardEnds {
 
   get last(): number {
     return this.#last;
+  }
+
+  /**
+   * The last end is in the future. Runs that were started after the restore of an older snapshot
+   * then have smaller stamps, although this cluster has never had them.
+   */
+  get isInDoubt(): boolean {
+    return this.#last > this.#context.environment.wallNow() + MAX_LEAD_MS;
   }
 
   /** `entries`: the ends, and perhaps the pulse. A service that never had copies has none. */

@@ -24,7 +24,10 @@ export async function ensureChildOfLoop(owner: RunOwner, child: ChildStart, isCh
   return await ensureChild(context, shard, { ...child, hasRun });
 }
 
-/** Whether kit_runs has an earlier run of the child. Null while the database does not answer. */
+/**
+ * Whether kit_runs has an earlier run of the child. A tombstone names no parent, so it does not
+ * count. Null while the database does not answer.
+ */
 async function hasRow({ context, history, stopping }: RunOwner, child: ChildStart): Promise<boolean | null> {
   if (history === null) return false;
   try {

@@ -3,6 +3,7 @@
  * snapshot, and repeats their starts. So does the loss of an owner between the row of a run and its
  * last commit. Such a run ends as kit_runs has recorded it, and its function is not called.
  */
+import { restartsOf } from '../records.ts';
 import type { FinishedRun, JournalEntry, RecordedStep, RecordedStepFields, RunRecord } from '../records.ts';
 import { RESULT_MS } from '../result-lease.ts';
 import { originOf } from '../run-id.ts';
@@ -17,7 +18,7 @@ export interface StoredRun {
 
 /** `rows`: of the id, the newest first. Returns null if the run has not ended. */
 export function recordedEnd(rows: readonly EndedRow[], run: StoredRun): FinishedRun | null {
-  const own = rows.find((row) => isEndOf(row, run));
+  const own = rows.find((row) => isEndOf(row, run)) ?? rows.find((row) => isRestartOf(row, run));
   if (own === undefined) return null;
   // An operator may have restarted the run after that end, so the newest row counts. A parent must
   // get the outcome that it had got before.
@@ -36,6 +37,12 @@ function isEndOf(row: EndedRow, run: StoredRun): boolean {
       ? row.revision === createRevision && (startedAt ?? 0) >= (record.at ?? 0)
       : row.record.origin === originOf(record);
   return isSame && !isOvertaken(row, run);
+}
+
+/** Only an ended run is restarted. After a loss, the database gets only the last end of an id. */
+function isRestartOf({ record: stored }: EndedRow, { record }: StoredRun): boolean {
+  const [later, own] = [restartsOf(stored?.origin ?? ''), restartsOf(record.run)];
+  return later.first === own.first && later.count > own.count;
 }
 
 /** A paused owner may store its row when the next owner has long taken the run further. */

@@ -94,7 +94,7 @@ export class RunHistory implements ServicePart {
       this.#report(`copies: ${kind}`, error, key, 'kit_journals');
     this.#losses = new DatabaseLosses(context, database, {
       stop: this.#end.signal,
-      copyAgain: (stop) => copyAgain(context, this, stop),
+      copyAgain: (isFirst, stop) => copyAgain(context, this, isFirst, stop),
       report: (error) => report('losses', error),
     });
     this.copies = new JournalCopies(context, database, this.#end.signal, report, () => this.#losses.copied());

@@ -14,7 +14,7 @@ import { KvorumError } from '../../../errors.ts';
 import { checkPart, ServiceKeys, shardOf } from '../../keys.ts';
 import { readRun, readWholeInput } from '../record/read-run.ts';
 import type { RunReader, ServiceRun } from '../record/read-run.ts';
-import { asJson, bytesOf, RUN_FORMAT, startFields } from '../records.ts';
+import { asJson, bytesOf, restartsOf, RUN_FORMAT, startFields } from '../records.ts';
 import type { FinishedRun, RunRecord } from '../records.ts';
 import { refusalKey, requestsKey } from './repair-request.ts';
 import type { Repair, RepairRefusal, RepairRequest } from './repair-request.ts';
@@ -221,8 +221,8 @@ async function restartCommit(
  * cluster has lost the restart, its repetition with the same input gets the same idempotency keys.
  */
 function restartedRunId(run: string, input: unknown): string {
-  const [, first = run, count = '0'] = /^(.*)~(\d+)~\w+$/su.exec(run) ?? [];
-  return `${first}~${Number(count) + 1}~${shardOfKey(JSON.stringify({ input }), 2 ** 30).toString(36)}`;
+  const { first, count } = restartsOf(run);
+  return `${first}~${count + 1}~${shardOfKey(JSON.stringify({ input }), 2 ** 30).toString(36)}`;
 }
 
 /** The owner deletes a request with its answer. */
