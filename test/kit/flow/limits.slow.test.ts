@@ -110,6 +110,8 @@ test('after an outage, an instance reads only some of the due runs at the same t
   let most = 0;
   const list = client.list.bind(client);
   vi.spyOn(client, 'list').mockImplementation(async (options) => {
+    // Later shards are acquired meanwhile, which reads their marks and no run.
+    if (!JSON.stringify(options).includes('/sum/')) return await list(options);
     most = Math.max(most, ++reading);
     try {
       return await list(options);
