@@ -206,6 +206,8 @@ export interface FinishedRun extends StoredValue {
   /** Steps and waits that the run had begun, and that the code no longer has. */
   readonly unused?: readonly string[];
   readonly error?: StoredError;
+  /** Error of a restored child, if the record is that of a later run of its id. */
+  readonly errorForParent?: StoredError;
   readonly isCancelled?: true;
   /** The run had a result, but has ended again from its tombstone, which lacks it. */
   readonly isResultDeleted?: true;

@@ -2,6 +2,8 @@
 import { expect, test } from 'vitest';
 
 import { repairRun } from '../../../src/kit/flow/repair/repair-calls.ts';
+import { oneAtATime } from '../../../src/kit/index.ts';
+import type { Flow } from '../../../src/kit/index.ts';
 import { ServiceKeys, shardOf, SHARDS } from '../../../src/kit/keys.ts';
 import { CLEANING_MS } from '../../../src/kit/tx/cleaner.ts';
 import { kitEnvironment } from '../sim.ts';
@@ -446,4 +448,101 @@ test('a copy that may be stale or lost stays out and is reported, if the last en
   await world.cluster.advance('2s');
   expect([world.effects, world.reports]).toEqual([['paid', 'shipped'], [expect.stringContaining('stays out')]]);
   expect(world.rows('kit_journals')).not.toEqual([]);
+});
+
+const PAYOUT: Flow<number, unknown> = { name: 'payout' };
+
+/** Declares a payout that is refused a number of times, and the flow `checkout` as its parent. */
+function withPayout(world: LedgerWorld, parent: 'child' | 'loop', refusals: number): Code {
+  let attempts = 0;
+  return (orders) => {
+    orders.flow(PAYOUT, async (run) => {
+      await run.sleep('5s');
+      if (await run.step('is refused', () => ++attempts <= refusals)) throw new Error('refused');
+      await run.step('pay', world.effect('paid'));
+    });
+    if (parent === 'child') return orders.flow('checkout', (run) => run.child(PAYOUT, 'p', 1));
+    const payouts = oneAtATime('payouts', PAYOUT);
+    orders.flow(payouts, payouts.loop);
+    return orders.flow('checkout', (run) => run.tx('add', (tx) => payouts.add(tx, 'seller', 'p', 1)));
+  };
+}
+
+async function restart(world: LedgerWorld, flow: string, id: string, input: number): Promise<void> {
+  const settings = { author: 'ada', waitMs: 0, environment: kitEnvironment(world.cluster) };
+  const run = { service: 'orders', flow, id };
+  await world.cluster.run(repairRun(world.cluster.client(), run, { action: 'restart', input }, settings));
+}
+
+async function expectPaidOnce(world: LedgerWorld): Promise<void> {
+  await world.cluster.advance('8s');
+  const answer = await restart(world, 'payout', 'p', 9).catch(String);
+  await world.cluster.advance('8s');
+  expect([world.effects, answer]).toEqual([['paid'], expect.stringContaining('it has succeeded')]);
+}
+
+test.each([
+  { parent: 'child', flow: 'payout', id: 'p' },
+  { parent: 'child', flow: 'checkout', id: ID },
+  { parent: 'loop', flow: 'payout', id: 'p' },
+] as const)(
+  'a restored payout ($parent) cannot be restarted if it has succeeded after a restart of $flow',
+  async ({ parent, flow, id }) => {
+    const world = await LedgerWorld.create();
+    const code = withPayout(world, parent, 1);
+    await world.up(code);
+    await world.start();
+    const snapshot = await world.snapshot();
+    await world.cluster.advance('6s');
+    await restart(world, flow, id, 1);
+    await world.cluster.advance('8s');
+    await world.restore(snapshot);
+    await world.up(code);
+    await expectPaidOnce(world);
+  },
+);
+
+test('a restored parent gets the failure of its child, although a restart of the child has succeeded', async () => {
+  const world = await LedgerWorld.create();
+  let attempts = 0;
+  const code: Code = (orders) => {
+    orders.flow(PAYOUT, async (run, seconds) => {
+      await run.sleep(seconds * 1000);
+      if (await run.step('is refused', () => ++attempts === 1)) throw new Error('refused');
+    });
+    // The second child keeps the call open, so the copy of the parent has no outcome.
+    const children = [5, 30].map((input) => ({ id: `p${input}`, input }));
+    return orders.flow('checkout', async (run) =>
+      (await run.children('pay', PAYOUT, children)).map(({ status }) => status),
+    );
+  };
+  await world.up(code);
+  await world.start();
+  const snapshot = await world.snapshot();
+  await world.cluster.advance('6s');
+  await restart(world, 'payout', 'p5', 1);
+  await world.cluster.advance('3s');
+  await world.restore(snapshot);
+  await world.up(code);
+  await world.cluster.advance('30s');
+  const child = await world.call(({ orders }) => orders.run(PAYOUT, 'p5'));
+  expect([(await world.order()).result, child?.state]).toEqual([['rejected', 'fulfilled'], 'finished']);
+});
+
+test('the end of a restart proves the end of a run before it that has continued as new', async () => {
+  const world = await LedgerWorld.create();
+  const code = withPayout(world, 'loop', 2);
+  await world.up(code);
+  await world.start();
+  const [snapshot, goBack] = [await world.snapshot(), world.backUp()];
+  for (const input of [2, 3]) {
+    await world.cluster.advance('8s');
+    await restart(world, 'payout', 'p', input);
+  }
+  await world.cluster.advance('8s');
+  goBack();
+  await world.cluster.advance('8s');
+  await world.restore(snapshot);
+  await world.up(code);
+  await expectPaidOnce(world);
 });

@@ -171,9 +171,10 @@ export async function deliverOutcome(
   own: KitContext,
   { flow, id, call, index }: ParentLink,
   childId: string,
-  { result, lost, error }: Pick<FinishedRun, 'result' | 'lost' | 'error'>,
+  end: Pick<FinishedRun, 'result' | 'lost' | 'error' | 'errorForParent'>,
   signal: AbortSignal,
 ): Promise<void> {
+  const { result, lost, error }: typeof end = end.errorForParent === undefined ? end : { error: end.errorForParent };
   const cell = contextOf(own, id);
   const { client, keys } = cell;
   const callKeys = new CallKeys(keys.run(flow, id), call);

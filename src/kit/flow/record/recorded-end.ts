@@ -20,9 +20,14 @@ export interface StoredRun {
 export function recordedEnd(rows: readonly EndedRow[], run: StoredRun): FinishedRun | null {
   const own = rows.find((row) => isEndOf(row, run)) ?? rows.find((row) => isRestartOf(row, run));
   if (own === undefined) return null;
-  // An operator may have restarted the run after that end, so the newest row counts. A parent must
-  // get the outcome that it had got before.
-  return finishedRunOf(run.record.parent === undefined ? rows[0]! : own, run.record);
+  // An operator may have restarted the run after that end, so the newest row counts.
+  const newest = finishedRunOf(rows[0]!, run.record);
+  if (run.record.parent === undefined || own === rows[0]) return newest;
+  // A parent must get the outcome that it had got before. But an old failure must not become the
+  // result of the id, since it could be restarted again.
+  const end = finishedRunOf(own, run.record);
+  if (end.error === undefined) return end;
+  return { ...newest, errorForParent: end.error, ...(end.messageIds && { messageIds: end.messageIds }) };
 }
 
 function isEndOf(row: EndedRow, run: StoredRun): boolean {
@@ -41,8 +46,10 @@ function isEndOf(row: EndedRow, run: StoredRun): boolean {
 
 /** Only an ended run is restarted. After a loss, the database gets only the last end of an id. */
 function isRestartOf({ record: stored }: EndedRow, { record }: StoredRun): boolean {
-  const [later, own] = [restartsOf(stored?.origin ?? ''), restartsOf(record.run)];
-  return later.first === own.first && later.count > own.count;
+  const later = restartsOf(stored?.origin ?? '');
+  // Earlier releases name a restart after the last round of the run.
+  const names = [originOf(record), record.run].map(restartsOf);
+  return names.some(({ first, count }) => later.first === first && later.count > count);
 }
 
 /** A paused owner may store its row when the next owner has long taken the run further. */

@@ -195,7 +195,7 @@ async function restartCommit(
   const { input } = found;
   const parent = finished.parent ?? finished.formerParent;
   const record: RunRecord = {
-    run: restartedRunId(finished.run, input),
+    run: restartedRunId(finished.row?.origin ?? finished.run, input),
     format: RUN_FORMAT,
     ...startFields(),
     input,
@@ -219,9 +219,10 @@ async function restartCommit(
 /**
  * Returns an id that no earlier run of this chain of restarts has. It is not random: if a restored
  * cluster has lost the restart, its repetition with the same input gets the same idempotency keys.
+ * `origin`: see `originOf`. So the row of a restart proves the end of each round before it.
  */
-function restartedRunId(run: string, input: unknown): string {
-  const { first, count } = restartsOf(run);
+function restartedRunId(origin: string, input: unknown): string {
+  const { first, count } = restartsOf(origin);
   return `${first}~${count + 1}~${shardOfKey(JSON.stringify({ input }), 2 ** 30).toString(36)}`;
 }
 

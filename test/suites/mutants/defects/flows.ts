@@ -173,6 +173,13 @@ export const flows = inArea('flows', [
     replace: 'return null;',
   },
   {
+    name: 'restored-child-keeps-old-failure',
+    file: 'src/kit/flow/record/recorded-end.ts',
+    about: 'A restored child whose restart has succeeded cannot be restarted again.',
+    find: 'if (end.error === undefined) return end;',
+    replace: 'return end;',
+  },
+  {
     name: 'child-is-no-position',
     file: REPLAY,
     about: 'A replay that does not ask for a child of the journal starts no other child.',
