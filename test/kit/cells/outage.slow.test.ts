@@ -119,7 +119,7 @@ describe.each([0, 1])('while cell %i is away', (away) => {
 
 test('an instance is ready while it has any cell, and names the others', async () => {
   const stateOf = (...alive: boolean[]): Promise<unknown> => {
-    const environment = { after: () => () => undefined };
+    const environment = { now: () => 0, after: () => () => undefined };
     const cells = alive.map((isAlive, index) => ({
       cell: { index },
       instance: { isAlive },
