@@ -369,8 +369,10 @@ class World {
     await this.#happen(event);
     await cluster.run(cancels);
     await cluster.advance(QUIET_MS);
-    // Timeouts wait for a database that does not answer.
-    if (databaseEvent === null) this.#judgeDeadlines(began);
+    // Timeouts wait for a database that does not answer. A release may be late by its own rules.
+    const isOnlyThisKit =
+      this.#options.oldKit === undefined || (this.#code === 'new' && /crash|handoff|deploy/u.test(event));
+    if (databaseEvent === null && isOnlyThisKit) this.#judgeDeadlines(began);
     await this.#database.recover();
     await this.#noteResults();
     await this.#operate();
