@@ -86,7 +86,7 @@ export class Pace {
   readonly clock: RaceClock;
   /** Number of second attempts that may be sent. Calls that follow a scout can make it negative. */
   budget = MAX_BUDGET;
-  /** The latest answer was late, whichever node gave it: the whole cluster may be slow. */
+  /** The latest answer was late, or two nodes gave none: the whole cluster may be slow. */
   isSlow = false;
   /** Shortest time of the recent answers. */
   #usualMs = FIRST_LATE_MS / LATE_FACTOR;
@@ -276,6 +276,7 @@ export class Race<R extends Rival, T> {
     // The retry must not go to a second node that is silent too.
     if (other?.state === 'pending' && this.#pace.clock.now() - other.sentAt >= this.#lateMs) {
       this.#call.overtaken(other.rival, run.rival, other.sentAt);
+      this.#pace.isSlow ||= known?.code === 'ERR_TIMEOUT';
     }
     if (other !== null && other.state !== 'ended' && known !== null) {
       const { code, message, details } = known;

@@ -12,8 +12,8 @@ export interface ConnectOptions {
   /** Time limit of a call, including all retries. Default '10s'. */
   readonly timeout?: Duration | undefined;
   /**
-   * Time limit of one attempt; after it, the client tries another node. At most '60s'. Default
-   * '3s'.
+   * Time limit of one attempt; after it, the client tries another node. While the whole cluster is
+   * slow, the client waits twice as long. At most '60s'. Default '3s'.
    */
   readonly attemptTimeout?: Duration | undefined;
   /**

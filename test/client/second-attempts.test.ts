@@ -63,6 +63,22 @@ describe('a late call', () => {
     }
   });
 
+  test('is not repeated at its usual time limit while the whole cluster is slow', async () => {
+    const made = await warm();
+    const put = async (delayMs: number): Promise<number> => {
+      for (const node of made.nodes) {
+        node.asked.length = 0;
+        node.always(
+          'put',
+          delayed(made.time, () => delayMs),
+        );
+      }
+      await made.time.until(made.client.put('a', '2'));
+      return puts(made).reduce((sum, count) => sum + count);
+    };
+    expect([await put(2000), await put(5000)]).toEqual([2, 1]);
+  });
+
   test.each([
     ['without a number', { once: false }, 'x'],
     ['with a large value', {}, 'x'.repeat(1_000_000)],

@@ -238,7 +238,9 @@ export class Caller {
               if (leave === null) turns?.take(to);
               leave = null;
               const waitLeftMs = waitMs === 0 ? 0 : Math.max(0, started + waitMs - this.environment.now());
-              const budgetMs = Math.min(attemptMs + GRACE_MS + waitLeftMs, deadline - this.environment.now());
+              // A slow cluster still works on the attempt, and a retry would only queue behind it.
+              const graceMs = this.#pace.isSlow ? attemptMs + GRACE_MS : GRACE_MS;
+              const budgetMs = Math.min(attemptMs + graceMs + waitLeftMs, deadline - this.environment.now());
               const attempt = new PendingAttempt(
                 attemptMs,
                 key ?? numbered?.once() ?? null,
