@@ -86,8 +86,8 @@ export class Pace {
   readonly clock: RaceClock;
   /** Number of second attempts that may be sent. Calls that follow a scout can make it negative. */
   budget = MAX_BUDGET;
-  /** The latest answer was late, or two nodes gave none: the whole cluster may be slow. */
-  isSlow = false;
+  /** The node whose answer was the latest, if that was late; `all` after two nodes gave none. */
+  slow: Rival | 'all' | null = null;
   /** Shortest time of the recent answers. */
   #usualMs = FIRST_LATE_MS / LATE_FACTOR;
   #answeredAt: number;
@@ -102,9 +102,17 @@ export class Pace {
     return Math.max(MIN_LATE_MS, Math.round(this.#usualMs * LATE_FACTOR));
   }
 
+  /**
+   * True if a slow cluster may explain the silence of the node. The late answer of another node
+   * does not: it may have waited for an election, because this node has led and is gone.
+   */
+  isSlow(node: Rival): boolean {
+    return this.slow === node || this.slow === 'all';
+  }
+
   /** A slow cluster gets a scout only from a full budget, so that savings do not add to a stall. */
-  get mayScout(): boolean {
-    return this.budget >= (this.isSlow ? MAX_BUDGET : 1);
+  mayScout(node: Rival): boolean {
+    return this.budget >= (this.isSlow(node) ? MAX_BUDGET : 1);
   }
 
   answered(sentAt: number): void {
@@ -173,6 +181,8 @@ export class Race<R extends Rival, T> {
   /** Time for which the first node has been silent. Counted in checks: this process may stall. */
   #silentMs = 0;
   #untilOverdueMs: number;
+  /** The first node has given no answer within the time of an attempt. */
+  #hasTimedOut = false;
   #isScout = false;
   #hasPaid = false;
   #cancelCheck: (() => void) | null = null;
@@ -205,7 +215,10 @@ export class Race<R extends Rival, T> {
     if (!this.#call.isRepeatable || delayMs <= lateMs) return clock.after(delayMs, task);
     const endsAt = clock.now() + delayMs;
     let cancel = clock.after(lateMs, () => {
-      cancel = clock.after(Math.max(0, endsAt - clock.now()), task);
+      cancel = clock.after(Math.max(0, endsAt - clock.now()), () => {
+        this.#hasTimedOut = true;
+        task();
+      });
       // After a stall of this process, the answer may wait unread behind the timers.
       this.#silentMs = lateMs;
       this.#untilOverdueMs -= lateMs;
@@ -238,7 +251,7 @@ export class Race<R extends Rival, T> {
     run.rival.overtakenAt = Infinity;
     if (this.isOver) return;
     pace.answered(run.sentAt);
-    if (this.#call.isRepeatable) pace.isSlow = pace.clock.now() - run.sentAt >= this.#lateMs;
+    if (this.#call.isRepeatable) pace.slow = pace.clock.now() - run.sentAt >= this.#lateMs ? run.rival : null;
     if (first.state !== 'ended' && first.rival !== run.rival) {
       // A debt lets no more calls follow, so it never exceeds the calls that were pending.
       if (pace.budget >= 0) first.rival.overtakenAt = Math.min(first.rival.overtakenAt, pace.clock.now());
@@ -271,12 +284,14 @@ export class Race<R extends Rival, T> {
       // A node that is down, or has lost its leader, passes the second attempt on.
       if (isNodeFault) this.#second = null;
       else this.#endScouting();
+      // A node that ends a write at a change of the leader runs, and can serve it next time.
+      if (known?.code === 'ERR_TIMEOUT') this.#tried.pop();
       return;
     }
     // The retry must not go to a second node that is silent too.
     if (other?.state === 'pending' && this.#pace.clock.now() - other.sentAt >= this.#lateMs) {
       this.#call.overtaken(other.rival, run.rival, other.sentAt);
-      this.#pace.isSlow ||= known?.code === 'ERR_TIMEOUT';
+      if (this.#hasTimedOut) this.#pace.slow = 'all';
     }
     if (other !== null && other.state !== 'ended' && known !== null) {
       const { code, message, details } = known;
@@ -333,7 +348,7 @@ export class Race<R extends Rival, T> {
     const isOverdue = this.#untilOverdueMs <= 0;
     const isFree = isOverdue || this.#hasPaid;
     const follows = rival.overtakenAt <= pace.clock.now() - SILENCE_MS;
-    const mayScout = pace.mayScout && !rival.hasScout;
+    const mayScout = pace.mayScout(rival) && !rival.hasScout;
     if (!isOverdue && (this.#silentMs < this.#lateMs || !(isFree || follows || mayScout))) return;
     const next = this.#call.choose(this.#tried) ?? (isOverdue ? this.#call.choose([]) : null);
     if (next === null) return this.#endScouting();

@@ -187,6 +187,35 @@ describe('the second attempt', () => {
     expect(counts).toEqual([2, 1, 1, 1, 2]);
   });
 
+  test('is made from savings if the late answer came from another node, as after an election', async () => {
+    const made = await warm();
+    const { client, nodes, time } = made;
+    for (const node of nodes) {
+      node.always(
+        'put',
+        delayed(time, () => 1000),
+      );
+    }
+    await time.until(client.put('a', '2'));
+    nodes[0]!.always('put', fails('ERR_TIMEOUT'));
+    nodes[1]!.always('put', never);
+    nodes[2]!.always('put', gives(PUT));
+    const startMs = time.now();
+    await time.until(client.put('a', '3'));
+    expect(time.now() - startMs).toBeLessThan(1000);
+  });
+
+  test('goes again to a node that has ended it at a change of the leader', async () => {
+    const made = await warm(2);
+    const { client, nodes, time } = made;
+    const answers = [fails('ERR_TIMEOUT'), gives(PUT)];
+    nodes[0]!.always('put', never);
+    nodes[1]!.always('put', (asked) => answers.shift()!(asked));
+    const startMs = time.now();
+    await time.until(client.put('a', '2'));
+    expect([time.now() - startMs < 1000, puts(made)]).toEqual([true, [1, 2]]);
+  });
+
   test.each(['ERR_UNAVAILABLE', 'ERR_NO_LEADER'] as const)('passes each node with %s once', async (code) => {
     const made = await warm(4);
     made.node.always(

@@ -239,7 +239,7 @@ export class Caller {
               leave = null;
               const waitLeftMs = waitMs === 0 ? 0 : Math.max(0, started + waitMs - this.environment.now());
               // A slow cluster still works on the attempt, and a retry would only queue behind it.
-              const graceMs = this.#pace.isSlow ? attemptMs + GRACE_MS : GRACE_MS;
+              const graceMs = this.#pace.isSlow(to) ? attemptMs + GRACE_MS : GRACE_MS;
               const budgetMs = Math.min(attemptMs + graceMs + waitLeftMs, deadline - this.environment.now());
               const attempt = new PendingAttempt(
                 attemptMs,

@@ -82,7 +82,7 @@ export class Turns {
     if (isAnswered) {
       window.silentSince = window.answeredAt = this.#pace.clock.now();
       // Each round of answers doubles the turns. If it is late, it adds only as many as at first.
-      const growth = this.#pace.isSlow ? FIRST_TURNS / window.limit : 1;
+      const growth = this.#pace.isSlow(endpoint) ? FIRST_TURNS / window.limit : 1;
       if (this.#queue.length > 0) window.limit = Math.min(MAX_TURNS, window.limit + growth);
     } else window.limit = Math.max(FIRST_TURNS, window.limit - 1);
     this.#serve();
