@@ -81,7 +81,8 @@ export class NameResolver {
     this.addressesOf(host).then(
       (found) => (all === true ? done(null, [...found]) : done(null, found[0]!.address, found[0]!.family)),
       // libp2p writes its address into the message, and all dials of a flight get this error.
-      ({ message, code }: NodeJS.ErrnoException) => done(Object.assign(new Error(message), { code }), ''),
+      ({ message, code }: NodeJS.ErrnoException) =>
+        done(Object.assign(new Error(message), code === undefined ? {} : { code }), ''),
     );
   };
 
