@@ -9,7 +9,7 @@ interface Components {
   readonly connectionManager: Pick<Libp2p, 'getConnections'>;
 }
 
-/** A service of libp2p that empties the list of all connections. Those of one peer stay. */
+/** A service of libp2p that empties the list of all connections. A peer keeps its list. */
 export function uncountedConnections({ connectionManager }: Components): object {
   const connectionsOf = connectionManager.getConnections.bind(connectionManager);
   connectionManager.getConnections = (peer) => (peer === undefined ? [] : connectionsOf(peer));

@@ -23,7 +23,7 @@ export interface LossOptions {
   readonly report: (error: unknown) => void;
 }
 
-/** Time between two pulses. Nobody restores a backup that quickly. */
+/** Time between two pulses. No backup is restored that quickly. */
 const PULSE_MS = 1000;
 /** Time after which a statement is given up. Its connection may be dead. */
 const TIMEOUT_MS = 30_000;
