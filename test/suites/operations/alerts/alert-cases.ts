@@ -38,7 +38,7 @@ export const FAILED_BACKUP: Incident = {
   alert: 'KvorumBackupTooOld',
   says: /no backup has been confirmed/u,
   cause: async (watched) => {
-    const script = /^### Confirmed backups\n[^]*?```bash\n([^]*?)```/mu.exec(readPage('docs/operations.md'))![1]!;
+    const script = /^### Confirmed backups\n[^]*?```bash\n([^]*?)```/mu.exec(readPage('docs/backup.md'))![1]!;
     writeFileSync(path.join(watched.site.home, 'backup.sh'), `kvorum() { "$NODE" "$ENTRY" "$@"; }\n${script}`);
     const backUp = (age: string): Promise<string> =>
       watched.site.run(`KEY=key bash -c 'age() { ${age}; }; . ./backup.sh'`);
