@@ -2,6 +2,8 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import path from 'node:path';
 
+import { cleanEnvironment } from '../../src/lab/processes/lab-process.ts';
+
 /** The long tests have a bundle: see test/support/global-setup.ts. */
 export const ENTRY = process.env['BUNDLED_KVORUM'] ?? path.join(import.meta.dirname, '../../cmd/kvorum.ts');
 
@@ -18,13 +20,7 @@ export interface RunOptions {
   readonly cwd?: string;
 }
 
-/** Environment of this process, without variables that would configure the CLI. */
-export function cleanEnvironment(extra: Readonly<Record<string, string>> = {}): Record<string, string> {
-  const entries = Object.entries(process.env).filter(
-    (entry): entry is [string, string] => entry[1] !== undefined && !entry[0].startsWith('KVORUM_'),
-  );
-  return { ...Object.fromEntries(entries), ...extra };
-}
+export { cleanEnvironment };
 
 /** Commands that a failed test has left behind are killed when this process exits. */
 const running = new Set<ChildProcess>();
