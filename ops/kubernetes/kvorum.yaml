@@ -4,14 +4,12 @@
 #     --from-literal=secret="$(openssl rand -base64 32)" --from-literal=http-token="$(openssl rand -hex 32)"
 #   kubectl apply --filename kvorum.yaml
 #
-# The first three pods form the cluster, and all others join it.
+# The first three pods form the cluster, and all others join it. docs/deployment.md has all tasks.
 #
-# - Scale: `kubectl scale statefulset kvorum --replicas=5`. Before you scale down, remove the members
-#   with the highest numbers: `kvorum member remove kvorum-4`. A stopped pod stays a member.
+# - Change: applying this file restarts no pod. Run `sh rollout.sh` after it.
+# - Scale down: `kvorum member remove kvorum-4`, lower `replicas`, `kubectl delete pvc data-kvorum-4`.
 # - Cells: cells.sh prints this manifest once for each cell.
 # - Metrics: ../prometheus/kubernetes.yml scrapes all pods.
-# - Lost volume: the pod waits, because the old member of this name may have voted. Run
-#   `kvorum member remove kvorum-1` in another pod. The waiting pod then joins as a new member.
 apiVersion: v1
 kind: Service
 metadata:
@@ -43,8 +41,12 @@ spec:
   replicas: 3
   # The cluster forms when the first three pods have met. One after the other, they would wait.
   podManagementPolicy: Parallel
+  # A rolling update would stop a pod while another one is down: see rollout.sh. `null` removes the
+  # settings of a rolling update from a StatefulSet that has them.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   selector:
     matchLabels: { app: kvorum }
+  # A restore scales to 0, which must not delete the volumes.
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   template:
     metadata:
@@ -52,6 +54,7 @@ spec:
     spec:
       # SIGTERM hands over leadership, so no preStop hook is needed.
       terminationGracePeriodSeconds: 30
+      automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -67,12 +70,20 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
                   matchLabels: { app: kvorum }
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          # A pod must run in the zone of its volume, and on machines without a zone.
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: kvorum }
       containers:
         - name: kvorum
           image: kvorum
           # Without a tag, the default is Always, which never uses an image that you have built.
           imagePullPolicy: IfNotPresent
           args: [start]
+          workingDir: /tmp
           env:
             - name: KVORUM_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -109,7 +120,10 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: secrets, mountPath: /secrets, readOnly: true }
+            - { name: tmp, mountPath: /tmp }
       volumes:
+        # For commands of `kubectl exec`, such as `kvorum undo`. A `sizeLimit` would evict the member.
+        - { name: tmp, emptyDir: {} }
         - name: secrets
           secret: { secretName: kvorum, defaultMode: 0440 }
   volumeClaimTemplates:

@@ -1,12 +1,12 @@
 # Pod with the volume of kvorum-0 at /data, for `kvorum snapshot restore` and `kvorum recover`. They
-# need a stopped node: see "Restore and recovery on Kubernetes" in docs/operations.md, also for the
-# volumes of other members.
+# need a stopped node: see "Kubernetes" in docs/deployment.md, also for the volumes of other members.
 apiVersion: v1
 kind: Pod
 metadata:
   name: kvorum-maintenance
 spec:
   terminationGracePeriodSeconds: 1
+  automountServiceAccountToken: false
   securityContext:
     runAsNonRoot: true
     runAsUser: 1000
@@ -19,6 +19,7 @@ spec:
       # Without a tag, the default is Always, which never uses an image that you have built.
       imagePullPolicy: IfNotPresent
       command: [sleep, infinity]
+      workingDir: /tmp
       env:
         # The same value as in kvorum.yaml.
         - { name: KVORUM_DATA_DIR, value: /data/node }

@@ -5,7 +5,7 @@
  *
  *     node test/etcd/kubernetes.ts BIN [--kills 5]
  *
- * BIN is a folder with kube-apiserver, kube-controller-manager and kubeadm.
+ * BIN is a folder with kube-apiserver, kube-controller-manager, kubeadm and kubectl.
  */
 import assert from 'node:assert/strict';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -26,8 +26,9 @@ import { freePorts } from '../support/processes/ports.ts';
 import { ClientProcess } from './clients/client-process.ts';
 import { ControlPlane, type StoreAccess } from './kubernetes/control-plane.ts';
 import { preflightComplaints } from './kubernetes/preflight.ts';
+import { checkRollouts } from './kubernetes/rollout.ts';
 
-const PROGRAMS = ['kube-apiserver', 'kube-controller-manager', 'kubeadm'];
+const PROGRAMS = ['kube-apiserver', 'kube-controller-manager', 'kubeadm', 'kubectl'];
 const PRINCIPAL = 'kube-apiserver-etcd-client';
 const MAPS = '/api/v1/namespaces/default/configmaps';
 const DEPLOYMENTS = '/apis/apps/v1/namespaces/default/deployments';
@@ -194,6 +195,7 @@ async function run(bin: string, directory: string, kills: number, stops: (() => 
       [],
     );
   });
+  await check('no change of ops/kubernetes/kvorum.yaml costs the majority', () => checkRollouts(plane, bin, directory));
   for (const program of plane.processes) assert.ok(program.isRunning, program.stderr.slice(-4000));
   for (const node of servers.nodes) assert.doesNotMatch(node.logs(), /"level":(?:"error"|50)/u);
 }

@@ -3,11 +3,12 @@
  * `kubernetes-models`. The compiler also finds fields that do not exist, which a server ignores.
  */
 import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 
+import { readPage } from '../docs/pages.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
@@ -40,8 +41,9 @@ function check(given: readonly object[]): string {
   symlinkSync(MODULES, path.join(directory, 'node_modules'));
   const lines = (given as readonly Resource[]).map((resource, index) => {
     const { apiVersion, kind } = resource;
+    // Null removes a field.
     const type = `import('kubernetes-models/${apiVersion}/${kind}').I${kind}`;
-    return `export const resource${index}: ${type} = ${JSON.stringify(resource)};\n`;
+    return `export const resource${index}: ${type} = ${JSON.stringify(resource, (_, value: unknown) => value ?? undefined)};\n`;
   });
   const file = path.join(directory, 'manifests.ts');
   writeFileSync(file, lines.join(''));
@@ -87,4 +89,51 @@ test.each([[[]], [['1']], [['3']], [['two']]])('cells.sh %j prints no manifest',
     stdout: '',
     stderr: expect.stringContaining('is 2, 4') as string,
   });
+});
+
+/** Volumes are files in `pvc/`. The file `pod` has the volume of the maintenance pod. */
+const FAKE_KUBECTL = `#!/bin/bash
+case "$*" in
+  'apply --filename -')
+    test ! -e pod || exit 1 # the volume of a pod cannot be changed
+    sed -n 's/.*claimName: \\([a-z0-9-]*\\).*/\\1/p' > pod ;;
+  'delete pod kvorum-maintenance'*) rm -f pod ;;
+  'wait --for=condition=Ready'*) test -e "pvc/$(cat pod)" ;;
+  'exec kvorum-maintenance -- kvorum recover --inspect') cat pod >> inspected ;;
+  'get pvc '*) test -f "pvc/$3" ;;
+  'delete pvc --selector app=kvorum --field-selector metadata.name!='*)
+    find pvc -type f ! -name "\${6#*!=}" -delete ;;
+  'scale '* | 'wait --for=delete '* | 'cp '* | 'exec --stdin --tty '*) ;;
+  *) echo "unexpected: kubectl $*" >&2; exit 1 ;;
+esac
+`;
+
+test('a recovery on Kubernetes inspects each volume, and keeps that of the recovered member', () => {
+  const [, section = ''] = readPage('docs/deployment.md').split('### Restore and recovery\n');
+  const [prepare = '', inspect = '', choose = '', , end = ''] = section.match(/(?<=```bash\n).*?(?=```)/gsu) ?? [];
+  const directory = testDirectory();
+  const fill = (): void => {
+    for (const name of ['kvorum-0', 'kvorum-1', 'kvorum-2'])
+      writeFileSync(path.join(directory, `pvc/data-${name}`), '');
+  };
+  const volumes = (): readonly string[] => readdirSync(path.join(directory, 'pvc')).toSorted();
+  mkdirSync(path.join(directory, 'pvc'));
+  writeFileSync(path.join(directory, 'kubectl'), FAKE_KUBECTL, { mode: 0o700 });
+  copyFileSync('ops/kubernetes/maintenance.yaml', path.join(directory, 'maintenance.yaml'));
+  const run = (...scripts: readonly string[]): void => {
+    const script = ['PATH="$PWD:$PATH"', ...scripts].join('\n');
+    expect(spawnSync('bash', ['-c', script], { cwd: directory, encoding: 'utf8' })).toMatchObject({
+      status: 0,
+      stderr: '',
+    });
+  };
+
+  fill();
+  run(prepare, inspect, choose, end);
+  expect(readFileSync(path.join(directory, 'inspected'), 'utf8')).toBe('data-kvorum-0\ndata-kvorum-1\ndata-kvorum-2\n');
+  expect(volumes()).toEqual(['data-kvorum-2']);
+  // A new shell has forgotten the member.
+  fill();
+  run(end);
+  expect(volumes()).toHaveLength(3);
 });

@@ -2,7 +2,6 @@
 import { spawnSync } from 'node:child_process';
 import {
   chownSync,
-  copyFileSync,
   lstatSync,
   mkdirSync,
   readdirSync,
@@ -89,45 +88,4 @@ test.each(['a directory', 'a link, as with DynamicUser= of systemd'])('the data 
   fill();
   runShell(at(remove));
   expect([readdirSync(real), lstatSync(data).isSymbolicLink()]).toEqual([[], isLink]);
-});
-
-/** Volumes are files in `pvc/`. The file `pod` has the volume of the maintenance pod. */
-const FAKE_KUBECTL = `#!/bin/bash
-case "$*" in
-  'apply --filename -')
-    test ! -e pod || exit 1 # the volume of a pod cannot be changed
-    sed -n 's/.*claimName: \\([a-z0-9-]*\\).*/\\1/p' > pod ;;
-  'delete pod kvorum-maintenance'*) rm -f pod ;;
-  'wait --for=condition=Ready'*) test -e "pvc/$(cat pod)" ;;
-  'exec kvorum-maintenance -- kvorum recover --inspect') cat pod >> inspected ;;
-  'get pvc '*) test -f "pvc/$3" ;;
-  'delete pvc --selector app=kvorum --field-selector metadata.name!='*)
-    find pvc -type f ! -name "\${6#*!=}" -delete ;;
-  'scale '* | 'wait --for=delete '* | 'cp '* | 'exec --stdin --tty '*) ;;
-  *) echo "unexpected: kubectl $*" >&2; exit 1 ;;
-esac
-`;
-
-test('a recovery on Kubernetes inspects each volume, and keeps that of the recovered member', () => {
-  const [prepare = '', inspect = '', choose = '', , end = ''] = blocks(sectionOf('Restore and recovery on Kubernetes'));
-  const directory = testDirectory();
-  const fill = (): void => {
-    for (const name of ['kvorum-0', 'kvorum-1', 'kvorum-2'])
-      writeFileSync(path.join(directory, `pvc/data-${name}`), '');
-  };
-  const volumes = (): readonly string[] => readdirSync(path.join(directory, 'pvc')).toSorted();
-  mkdirSync(path.join(directory, 'pvc'));
-  writeFileSync(path.join(directory, 'kubectl'), FAKE_KUBECTL, { mode: 0o700 });
-  copyFileSync('ops/kubernetes/maintenance.yaml', path.join(directory, 'maintenance.yaml'));
-  const run = (...scripts: readonly string[]): void =>
-    runShell([`cd ${directory}; PATH="$PWD:$PATH"`, ...scripts].join('\n'));
-
-  fill();
-  run(prepare, inspect, choose, end);
-  expect(readFileSync(path.join(directory, 'inspected'), 'utf8')).toBe('data-kvorum-0\ndata-kvorum-1\ndata-kvorum-2\n');
-  expect(volumes()).toEqual(['data-kvorum-2']);
-  // A new shell has forgotten the member.
-  fill();
-  run(end);
-  expect(volumes()).toHaveLength(3);
 });
