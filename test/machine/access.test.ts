@@ -1,10 +1,16 @@
 /** Tests the access policy, and its checks in the state machine. */
 import { describe, expect, test, vi } from 'vitest';
 import { finish } from '../../src/kv/slices.ts';
-import { prefixEnd, textToKey } from '../../src/kv/keys.ts';
+import { prefixEnd, REGISTRY_PREFIX, textToKey } from '../../src/kv/keys.ts';
 import { servicePrefix } from '../../src/client/services/instance.ts';
 import { needKey, needName, needRange, needsOf } from '../../src/machine/access/needs.ts';
-import { ACCESS_KEY, AccessRules, parsePolicy, type PrincipalRules } from '../../src/machine/access/policy.ts';
+import {
+  ACCESS_KEY,
+  AccessRules,
+  parsePolicy,
+  type Need,
+  type PrincipalRules,
+} from '../../src/machine/access/policy.ts';
 import { PrefixSet } from '../../src/machine/access/prefix-set.ts';
 import type { Operation } from '../../src/machine/types.ts';
 import * as fc from '../support/property.ts';
@@ -90,7 +96,7 @@ describe('the policy', () => {
     expect(allows('', 'orders/api')).toBe(true);
     for (const service of ['orders-2', 'stock/orders/', 'orders%2Fapi']) expect(allows('orders/', service)).toBe(false);
     const need = needKey('write', textToKey(`${servicePrefix('orders/api')}i1`));
-    expect(rulesOf({}).explain(ORDERS, need)).toMatch(/may not write orders\/api\/i1; .*"write": \["orders\/"\]/u);
+    expect(rulesOf({}).explain(ORDERS, need)).toMatch(/may not write orders\/api\/i1; .*"write": \["orders\/api\/"\]/u);
   });
 
   test('a range that ends before it starts needs a permission for its start', () => {
@@ -537,5 +543,49 @@ describe('a lease', () => {
     const d = new Driver();
     d.do({ type: 'leaseGrant', ttlMs: 5000, owner: null }, null, { principal: 'orders', authRevision: 0 });
     expect([...d.leases.all()]).toEqual([expect.not.objectContaining({ principal: expect.anything() })]);
+  });
+});
+
+describe('the advice of a refusal', () => {
+  const adviceFor = (need: Need): string => rulesOf({}).explain(ORDERS, need).split('. Add ')[1]!;
+  const below = (access: 'read' | 'write', prefix: string): Need => needRange(access, prefix, prefixEnd(prefix));
+
+  test.each([
+    [needKey('write', 'kit/s/orders/declared'), 'kit/s/orders/'],
+    [below('read', 'kit/s/orders/f/12/'), 'kit/s/orders/'],
+    [needKey('write', 'kit/t/orders/e/12/7'), 'kit/t/orders/'],
+    [needKey('write', 'kit/t/orders/c/billing/12'), 'kit/t/orders/c/billing/'],
+    [needKey('read', 'kit/t/orders/c/billing/12'), 'kit/t/orders/'],
+    [needKey('read', 'kit/move-out'), 'kit/move-out'],
+    [needKey('write', 'tenants/7/name'), 'tenants/7/'],
+    [needName('write', 'nightly'), 'nightly'],
+    [below('read', 'tenants/7'), 'tenants/7'],
+    [needRange('read', 'stock/17', 'stock0'), 'stock/'],
+    [needRange('read', '', null), ''],
+    [needKey('write', `${servicePrefix('shop/orders')}pod%2F1`), 'shop/orders/'],
+    [below('read', REGISTRY_PREFIX), REGISTRY_PREFIX],
+  ])('%j needs %j', (need, prefix) => {
+    expect(adviceFor(need)).toBe(`"${'access' in need && need.access}": ["${prefix}"]`);
+  });
+
+  test.each([needRange('read', 'a', 'c'), needRange('read', 'a', null), needKey('read', '\xff')])(
+    '%j needs a key role, and not all keys',
+    (need) => expect(adviceFor(need)).toBe('a key role for these keys'),
+  );
+
+  test('an advised prefix allows the call', () => {
+    const parts = ['kit/', 's/', 't/', 'c/', 'a', 'b', '/', '0', '%2F', '\xc3\xa4', '\xff', REGISTRY_PREFIX];
+    const keys = fc.array(fc.constantFrom(...parts), { minLength: 1, maxLength: 7 }).map((each) => each.join(''));
+    fc.assert(
+      fc.property(keys, keys, fc.constantFrom('read', 'write'), (key, other, access) => {
+        const [start, end] = [key, `${other}0`].toSorted() as [string, string];
+        for (const need of [needKey(access, key), below(access, key), needRange(access, start, end)]) {
+          const advice = adviceFor(need);
+          if (advice.startsWith('a key role')) continue;
+          expect(rulesOf(JSON.parse(`{${advice}}`) as PrincipalRules).missing(ORDERS, [need])).toBeNull();
+          expect(advice).not.toContain('[""]');
+        }
+      }),
+    );
   });
 });

@@ -10,6 +10,7 @@
 import { invalid } from '../../errors.ts';
 import { prefixEnd, REGISTRY_PREFIX, textToKey } from '../../kv/keys.ts';
 import type { ByteKey } from '../../kv/types.ts';
+import { advisedPrefix } from './advised-prefix.ts';
 import { isKeyRoles, parseKeyRoles, permissionsOf, rangeOf, type KeyPermission, type KeyRoles } from './key-roles.ts';
 import { passwordIdOf, type StoredPassword } from './password-tokens.ts';
 import { checkNoOthers, isObject, isTexts, objectOf } from './policy-fields.ts';
@@ -238,9 +239,18 @@ export class AccessRules {
     const has = [...(rules?.[access] ?? []), ...(access === 'read' ? (rules?.write ?? []) : [])];
     has.push(...(rules?.keyRoles ?? []).map((role) => `as the key role ${role} allows`));
     const may = has.length === 0 ? `it may ${access} nothing` : `it may ${access} ${has.join(', ')}`;
-    const prefix = key.slice(0, key.indexOf('/') + 1) || key;
-    return `${name} may not ${access} ${key || 'all keys'}; ${may}. Add "${access}": [${JSON.stringify(prefix)}]`;
+    return `${name} may not ${access} ${key || 'all keys'}; ${may}. ${adviceFor(need)}`;
   }
+}
+
+/** Only a key role can allow binary keys, or a range such as `a` to `c`, without all other keys. */
+function adviceFor(need: Exclude<Need, { role: Role }>): string {
+  const prefix = ruleTextOf(advisedPrefix(need.access, need.start, need.end));
+  const isTooWide = prefix === '' && (need.start > '\0' || need.end !== null);
+  if (isTooWide || prefix.length > MAX_PREFIX_LENGTH || !covers(new PrefixSet(keyPrefixes(prefix)), need)) {
+    return 'Add a key role for these keys';
+  }
+  return `Add "${need.access}": [${JSON.stringify(prefix)}]`;
 }
 
 class CompiledRules {
@@ -304,7 +314,7 @@ function escapeName(name: string): string {
 
 /** Returns what a rule must begin with to allow this key, as text. */
 function ruleTextOf(key: ByteKey): string {
-  if (!key.startsWith(REGISTRY_PREFIX)) return textOf(key);
+  if (!key.startsWith(REGISTRY_PREFIX) || key === REGISTRY_PREFIX) return textOf(key);
   return textOf(key.slice(REGISTRY_PREFIX.length)).replaceAll('%2F', '/').replaceAll('%25', '%');
 }
 
