@@ -1,6 +1,6 @@
 /** Flows of a service: declares them, starts their runs, and runs them on the owned shards. */
 import type { Shard } from '../../client/index.ts';
-import { KvorumError } from '../../errors.ts';
+import { invalidOption, KvorumError } from '../../errors.ts';
 import { Bulkhead } from '../calls/bulkhead.ts';
 import { declaredFlow } from '../flow-name.ts';
 import { lossText } from '../json.ts';
@@ -126,6 +126,11 @@ export class Flows implements ServicePart {
     }
     if (cron !== undefined) {
       const scheduled = { name, schedule: parseSchedule(cron, timeZone), text: `${cron} ${timeZone}` };
+      if (!scheduled.schedule.hasTimes) {
+        // Not thrown: services switch a schedule off in this way, and must go on starting.
+        const error = invalidOption('cron', `${JSON.stringify(cron)} never fires: correct it, or leave it out`);
+        this.#context.report(error, { part: `schedule of ${name}` });
+      }
       this.#schedules.push(scheduled);
       const runs = this.#shards.get(shardOf(name));
       if (runs !== undefined) this.#follow(scheduled, runs);

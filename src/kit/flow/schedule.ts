@@ -4,6 +4,8 @@ import { Cron } from 'croner';
 import { KvorumError, messageOf } from '../../errors.ts';
 
 export interface Schedule {
+  /** False for an expression that matches no time at all, such as the 30th of February. */
+  readonly hasTimes: boolean;
   /** Returns the first time after `time`, in milliseconds since 1970; null if there is none. */
   next(time: number): number | null;
   /** Returns the last time after `after`, up to `until`; null if there is none. */
@@ -22,9 +24,10 @@ export interface Schedule {
  */
 export function parseSchedule(cron: string, timeZone = 'UTC'): Schedule {
   let times: Cron;
+  let hasTimes: boolean;
   try {
     times = new Cron(cron.trim(), { timezone: timeZone, paused: true, fixedTimeRule: 'no-wildcard' });
-    times.nextRun(new Date(0));
+    hasTimes = times.nextRun(new Date(0)) !== null;
   } catch (error) {
     const reason = messageOf(error);
     throw new KvorumError('ERR_INVALID_ARGUMENT', `cron ${JSON.stringify(cron)} in ${timeZone}: ${reason}`, {
@@ -33,6 +36,7 @@ export function parseSchedule(cron: string, timeZone = 'UTC'): Schedule {
     });
   }
   return {
+    hasTimes,
     next: (time) => times.nextRun(new Date(time))?.getTime() ?? null,
     last: (after, until) => {
       // The times before a reference exclude the reference itself, and have whole seconds.

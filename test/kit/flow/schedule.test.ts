@@ -1,6 +1,8 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 
 import { parseSchedule } from '../../../src/kit/flow/schedule.ts';
+import { simCluster } from '../../../src/testing/index.ts';
+import { SimProcess } from '../sim-process.ts';
 
 test('the next time respects the time zone, also when its clocks change', () => {
   const schedule = parseSchedule('0 3 * * *', 'Europe/Berlin');
@@ -13,6 +15,31 @@ test('the next time respects the time zone, also when its clocks change', () => 
 
 test('a schedule without a further time has no next one', () => {
   expect(parseSchedule('0 0 30 2 *').next(Date.parse('2026-01-01T00:00:00Z'))).toBeNull();
+});
+
+test.each([
+  ['0 0 30 2 *', false],
+  ['0 0 31 4,6 *', false],
+  ['0 0 29 2 *', true],
+  ['0 0 29 2 1#5', true],
+  // A time that has passed is no mistake.
+  ['0 0 0 1 1 * 2020', true],
+])('%s matches some time: %s', (cron, hasTimes) => {
+  expect(parseSchedule(cron, 'Europe/Berlin').hasTimes).toBe(hasTimes);
+});
+
+test('an expression that never fires is reported, and its service starts all the same', async () => {
+  const cluster = await simCluster({ seed: 1, nodes: 1 });
+  onTestFinished(() => cluster.close());
+  const errors: unknown[] = [];
+  const orders = new SimProcess(cluster).service('orders', { onError: (error) => void errors.push(error) });
+  const report = orders.flow('report', () => 'made', { cron: '0 0 30 2 *' });
+  await cluster.run(orders.start());
+  expect(await cluster.run(orders.execute(report, 'by hand', undefined))).toBe('made');
+  await cluster.run(orders.close());
+  expect(errors).toMatchObject([
+    { code: 'ERR_INVALID_ARGUMENT', message: expect.stringContaining('"0 0 30 2 *" never fires') },
+  ]);
 });
 
 test('a wrong expression or time zone is refused, with its text', () => {
