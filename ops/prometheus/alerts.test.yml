@@ -556,7 +556,7 @@ tests:
           - exp_labels: { severity: warning, job: stock, topic: orders }
             exp_annotations:
               summary: stock has 3 parked events of orders
-              description: 'Their handler fails, and later events of the same keys wait: `kvorum kit parked`.'
+              description: 'Their handler fails, and later events of the same keys wait: `kvorum kit parked stock`.'
       - { eval_time: 5m, alertname: KvorumEventsWait, exp_alerts: [] }
       - eval_time: 10m
         alertname: KvorumEventsWait
@@ -572,7 +572,7 @@ tests:
           - exp_labels: { severity: warning, job: shop, flow: checkout }
             exp_annotations:
               summary: 'shop: 3 steps of the flow checkout fail'
-              description: 'Their runs wait: `kvorum kit runs` shows them with their errors. Runbook at docs/kit.md#an-order-is-stuck'
+              description: 'Their runs wait: `kvorum kit runs shop` shows them with their errors. Runbook at docs/kit-operation.md#an-order-is-stuck'
       - { eval_time: 4m, alertname: KvorumRunsFail, exp_alerts: [] }
       - eval_time: 6m
         alertname: KvorumRunsFail
@@ -596,7 +596,7 @@ tests:
           - exp_labels: { severity: warning, job: shop, flow: checkout }
             exp_annotations:
               summary: 'shop: all steps of the flow checkout fail'
-              description: '`kvorum kit runs` shows the unfinished runs with their errors. Runbook at docs/kit.md#an-order-is-stuck'
+              description: '`kvorum kit runs shop` shows the unfinished runs with their errors. Runbook at docs/kit-operation.md#an-order-is-stuck'
       - { eval_time: 10m, alertname: KvorumRunsStuck, exp_alerts: [] }
       - eval_time: 12m
         alertname: KvorumRunsStuck
@@ -604,7 +604,7 @@ tests:
           - exp_labels: { severity: warning, job: shop, flow: refund }
             exp_annotations:
               summary: shop has 3 stuck runs of refund
-              description: 'They need help: `kvorum kit runs` shows the reasons. Runbook at docs/kit.md#an-order-is-stuck'
+              description: 'They need help: `kvorum kit runs shop` shows the reasons. Runbook at docs/kit-operation.md#an-order-is-stuck'
       - { eval_time: 12m, alertname: KvorumRunsWithoutProgress, exp_alerts: [] }
       - eval_time: 20m
         alertname: KvorumRunsWithoutProgress
@@ -612,7 +612,7 @@ tests:
           - exp_labels: { severity: warning, job: shop, flow: refund }
             exp_annotations:
               summary: 'shop: a run of refund has made no progress for 40m 0s'
-              description: Its step takes too long, or no instance has a version with this flow. See `kvorum kit runs`. Runbook at docs/kit.md#an-order-is-stuck
+              description: Its step takes too long, or no instance has a version with this flow. See `kvorum kit runs shop`. Runbook at docs/kit-operation.md#an-order-is-stuck
 
   - name: a subscriber is down and its topic fills
     interval: 1m
@@ -659,7 +659,7 @@ tests:
           - exp_labels: { severity: warning, job: books, topic: orders }
             exp_annotations:
               summary: books skips events of orders whose handler was removed
-              description: The log of the service names them. Deploy the handler again, or confirm with `kvorum kit drop`.
+              description: The log of the service names them. Deploy the handler again, or confirm with `kvorum kit drop books orders --event NAME`.
       - { eval_time: 65m, alertname: KvorumCommitsLost, exp_alerts: [] }
       - eval_time: 72m
         alertname: KvorumCommitsLost

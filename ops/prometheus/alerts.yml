@@ -12,9 +12,10 @@ groups:
       - alert: KvorumNoLeader
         # Nodes that are down have no series but `up`, and pods that are gone not even that. They
         # count as gone only if they were there, so a new Prometheus is quiet until its first scrape.
+        # A cell that is gone beside others may have been given up, so it counts for a day only.
         expr: >-
           count by (job, cell) (
-            kvorum_raft_has_leader or up{job="kvorum"}
+            kvorum_raft_has_leader or up{job="kvorum"} or last_over_time(up{job="kvorum", cell!=""}[1d])
             or (last_over_time(up{job="kvorum"}[1h]) or ALERTS{alertname="KvorumNoLeader", job="kvorum"})
             and on (job) absent(up{job="kvorum"})
           )
@@ -262,7 +263,8 @@ groups:
           summary: 'The audit log of {{ $labels.instance }} lacks events'
           description: The node could not write them. Check the disk, and the owner of the file.
 
-  # Services that use kvorum/kit are scraped at GET /metrics of their `healthPort`.
+  # Services that use kvorum/kit are scraped at GET /metrics of their `healthPort`. Name the job like
+  # the service: the advised commands take it for that.
   - name: kvorum-kit
     rules:
       - alert: KvorumEventsParked
@@ -271,14 +273,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has {{ $value }} parked events of {{ $labels.topic }}'
-          description: 'Their handler fails, and later events of the same keys wait: `kvorum kit parked`.'
+          description: 'Their handler fails, and later events of the same keys wait: `kvorum kit parked {{ $labels.job }}`.'
 
       - alert: KvorumEventsSkipped
         expr: sum by (job, topic) (increase(kvorum_kit_events_total{result="skipped"}[15m])) > 0
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} skips events of {{ $labels.topic }} whose handler was removed'
-          description: The log of the service names them. Deploy the handler again, or confirm with `kvorum kit drop`.
+          description: The log of the service names them. Deploy the handler again, or confirm with `kvorum kit drop {{ $labels.job }} {{ $labels.topic }} --event NAME`.
 
       - alert: KvorumCommitsLost
         # The second part finds an instance that has counted a loss before its first scrape.
@@ -330,7 +332,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }}: {{ $value }} steps of the flow {{ $labels.flow }} fail'
-          description: 'Their runs wait: `kvorum kit runs` shows them with their errors. Runbook at docs/kit.md#an-order-is-stuck'
+          description: 'Their runs wait: `kvorum kit runs {{ $labels.job }}` shows them with their errors. Runbook at docs/kit-operation.md#an-order-is-stuck'
 
       - alert: KvorumRunsFail
         # Some runs fail as intended, for example if a card is declined.
@@ -378,7 +380,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }}: all steps of the flow {{ $labels.flow }} fail'
-          description: '`kvorum kit runs` shows the unfinished runs with their errors. Runbook at docs/kit.md#an-order-is-stuck'
+          description: '`kvorum kit runs {{ $labels.job }}` shows the unfinished runs with their errors. Runbook at docs/kit-operation.md#an-order-is-stuck'
 
       - alert: KvorumRunsStuck
         expr: sum by (job, flow) (kvorum_kit_stuck_runs) > 0
@@ -386,7 +388,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }} has {{ $value }} stuck runs of {{ $labels.flow }}'
-          description: 'They need help: `kvorum kit runs` shows the reasons. Runbook at docs/kit.md#an-order-is-stuck'
+          description: 'They need help: `kvorum kit runs {{ $labels.job }}` shows the reasons. Runbook at docs/kit-operation.md#an-order-is-stuck'
 
       - alert: KvorumRunsWithoutProgress
         expr: max by (job, flow) (kvorum_kit_run_lag_seconds) > 1800
@@ -394,4 +396,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.job }}: a run of {{ $labels.flow }} has made no progress for {{ $value | humanizeDuration }}'
-          description: Its step takes too long, or no instance has a version with this flow. See `kvorum kit runs`. Runbook at docs/kit.md#an-order-is-stuck
+          description: Its step takes too long, or no instance has a version with this flow. See `kvorum kit runs {{ $labels.job }}`. Runbook at docs/kit-operation.md#an-order-is-stuck

@@ -26,6 +26,23 @@ tests:
                 status` shows a leader, Prometheus reaches no member: check its token and certificates.
       - { eval_time: 3m, alertname: KvorumNodeWithoutLeader, exp_alerts: [] }
 
+  - name: all pods of one cell are gone, and the other cell is healthy
+    interval: 5m
+    input_series:
+      - { series: 'up{job="kvorum", cell="0", instance="a1"}', values: '1x15' }
+      - { series: 'kvorum_raft_has_leader{job="kvorum", cell="0", instance="a1", group="1"}', values: '1x15' }
+      - { series: 'up{job="kvorum", cell="1", instance="b1"}', values: '1 stale' }
+      - { series: 'kvorum_raft_has_leader{job="kvorum", cell="1", instance="b1", group="1"}', values: '1 stale' }
+      # The same node before it got its label.
+      - { series: 'up{job="kvorum", instance="a1"}', values: '1 stale' }
+    promql_expr_test:
+      - expr: count by (cell) (ALERTS{alertname="KvorumNoLeader", alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{ labels: '{cell="1"}', value: 1 }]
+      - expr: count by (cell) (ALERTS{alertname="KvorumNoLeader", alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{ labels: '{cell="1"}', value: 1 }]
+
   - name: the log of one cell is shorter than the log of the other
     interval: 1m
     input_series:

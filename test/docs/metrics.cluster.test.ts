@@ -1,7 +1,8 @@
 /** Compares docs/metrics.md with the metrics of a running node, and with those of a service. */
-import { Registry } from 'prom-client';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { Gauge, Registry } from 'prom-client';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 
+import { METHODS } from '../../src/etcd/methods.ts';
 import { startNode, type KvorumNode } from '../../src/index.ts';
 import { KitMetrics } from '../../src/kit/health/metrics.ts';
 import { Readiness } from '../../src/kit/health/readiness.ts';
@@ -86,6 +87,39 @@ test('a running node serves every metric of docs/metrics.md, with its type and l
     const names = Array.from(labels.matchAll(/(\w+)="/gu), ([, label]) => label).filter((label) => label !== 'le');
     expect(new Set(names), sample).toEqual(new Set(labelsOf.get(name)));
   }
+});
+
+test('/metrics has the figures of the process once, even if the program has registered one of them', async () => {
+  const samples = async (): Promise<string[]> =>
+    (await (await fetch(`${node.url}/metrics`)).text()).match(/^process_.*/gmu) ?? [];
+  const documented = readPage('docs/metrics.md').match(/process_\w+/gu)!;
+  expect(await samples()).toEqual(documented.map((name) => expect.stringMatching(`^${name} \\d`)));
+  const registry = node.registry as Registry;
+  const name = 'process_resident_memory_bytes';
+  new Gauge({ name, help: 'Memory.', registers: [registry] }).set(7);
+  onTestFinished(() => registry.removeSingleMetric(name));
+  expect((await samples()).filter((sample) => sample.startsWith(name))).toEqual([`${name} 7`]);
+});
+
+test("the dashboard's p99 leaves out the routes that wait or download", async () => {
+  const [, pattern] = /route!~\\"\(\?i\)(.*?)\\"/u.exec(readPage('ops/grafana/dashboard.json'))!;
+  const routes = new Set((await (await fetch(`${node.url}/metrics`)).text()).match(/(?<=route=")[^"]+/gu));
+  // The routes of etcd's API have no series before their first call.
+  for (const [name, { service, path }] of Object.entries(METHODS)) routes.add(`/${service}/${name}`).add(`/v3/${path}`);
+  const left = [...routes].filter((route) => new RegExp(`^(?:${pattern})$`, 'iu').test(route));
+  expect(left.filter((route) => !/watch|observe|feed/iu.test(route)).toSorted()).toEqual([
+    '/etcdserverpb.Maintenance/Snapshot',
+    '/v1/barriers/{name}/enter',
+    '/v1/disk-check',
+    '/v1/elections/{name}/campaign',
+    '/v1/locks/{name}/acquire',
+    '/v1/snapshot',
+    '/v3/election/campaign',
+    '/v3/lock/lock',
+    '/v3/maintenance/snapshot',
+    '/v3electionpb.Election/Campaign',
+    '/v3lockpb.Lock/Lock',
+  ]);
 });
 
 function typeOf(metric: Metric): string {

@@ -8,6 +8,7 @@ import { hasFindings } from '../../api/findings.ts';
 import { takesSnapshots } from '../../api/snapshot.ts';
 import { DOCS_STYLE } from '../openapi/docs-page.ts';
 import { NOTHING } from '../openapi/requests.ts';
+import { processMetrics } from '../process-metrics.ts';
 import { bodyParser } from '../request/body.ts';
 import { callOptions } from '../request/call.ts';
 import type { RequestContext } from '../request/request-context.ts';
@@ -84,7 +85,9 @@ function metrics(context: RequestContext): void {
   context.query({});
   context.server.checkRole('monitor');
   const { registry } = context.server;
-  context.settle(registry.metrics(), (self, body) => self.sendText(200, body, registry.contentType));
+  context.settle(registry.metrics(), (self, body) =>
+    self.sendText(200, processMetrics(registry) + body, registry.contentType),
+  );
 }
 
 function openapi(context: RequestContext): void {
