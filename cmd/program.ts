@@ -75,6 +75,13 @@ function hasOptionBelow({ commands }: Command, flag: string): boolean {
   );
 }
 
+/** Turns `help snapshot restore` into `snapshot help restore`: commander reads one name only. */
+function withHelpInGroup(args: readonly string[]): readonly string[] {
+  const [first, group, ...rest] = args;
+  const isGroup = COMMANDS.some(({ commands }) => commands.some((each) => each.name === group && 'commands' in each));
+  return first === 'help' && isGroup && rest.length > 0 ? [group!, first, ...rest] : args;
+}
+
 /** Runs a command line. Sets `process.exitCode` instead of exiting, so that pipes are flushed. */
 export async function main(args: readonly string[], saveCodeCache?: () => void): Promise<void> {
   // It is not an error if the reader ends (`kvorum ls --all | head`) or the terminal closes.
@@ -89,13 +96,14 @@ export async function main(args: readonly string[], saveCodeCache?: () => void):
     rawArguments: () => args,
     saveCodeCache,
   };
-  const program = buildProgram(context, args[0]);
+  const words = withHelpInGroup(args);
+  const program = buildProgram(context, words[0]);
   if (args.length === 0) {
     program.outputHelp();
     return;
   }
   try {
-    await program.parseAsync(args, { from: 'user' });
+    await program.parseAsync(words, { from: 'user' });
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
     process.exitCode = error.exitCode === 0 ? EXIT.ok : EXIT.usage;

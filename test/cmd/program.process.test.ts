@@ -117,6 +117,7 @@ describe('help', () => {
     expect(stdout).toMatch(/^Usage: kvorum put /);
     const below = await kvorum(['lease', 'help', 'grant']);
     expect([below.code, below.stdout]).toEqual([0, expect.stringMatching(/^Usage: kvorum lease grant /)]);
+    expect(await kvorum(['help', 'lease', 'grant'])).toMatchObject({ code: 0, stdout: below.stdout });
   });
 
   test('--version is that of the package', async () => {
