@@ -1,5 +1,5 @@
 /** Errors of commands that did not reach the HTTP API of a node. */
-import { KvorumError } from '../src/errors.ts';
+import { KvorumError, messageOf } from '../src/errors.ts';
 import { EXIT, exitCodeOf } from './exit.ts';
 
 /** `reasons`: the error of each node. */
@@ -9,6 +9,16 @@ export function noNode(reasons: readonly string[]): KvorumError {
     'ERR_UNAVAILABLE',
     `no node of --endpoints could be reached: ${reasons.join('; ')} (${hint} see \`kvorum local --help\`)`,
   );
+}
+
+/** Whether a node has answered, and has refused the caller. */
+export function isRefusal(error: unknown): error is KvorumError {
+  return KvorumError.is(error, 'ERR_UNAUTHENTICATED') || KvorumError.is(error, 'ERR_FORBIDDEN');
+}
+
+/** Returns the error of a command that no node has served. A node that refuses is not down. */
+export function errorOfAll(errors: readonly unknown[]): KvorumError {
+  return errors.find(isRefusal) ?? noNode(errors.map(messageOf));
 }
 
 /**

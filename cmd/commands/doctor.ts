@@ -1,4 +1,5 @@
 /** `kvorum doctor`: looks for problems on all nodes, and says what to do. */
+import { connectionFlags, withFlags } from '../advised-command.ts';
 import { CELLS_OPTION, chosenCells } from '../cells-option.ts';
 import type { Connection } from '../client.ts';
 import type { CommandDeclaration } from '../command.ts';
@@ -70,24 +71,32 @@ export const doctor: CommandDeclaration<typeof OPTIONS> = {
     const secretFiles = [secretFile, tlsKey, httpTokenFile].filter((file) => file !== undefined);
     const list = chosenCells(values, given);
     if (list === null) {
-      const findings = await examineCluster(
+      const found = await examineCluster(
         connectionOf(values),
         { deep, isAlone: true },
         checkModes(dataDir, secretFiles),
       );
+      const findings = addressed(found, given);
       await printAnswer(values, { findings }, shown(findings));
       return exitCodeFor(findings);
     }
     const { examineCells } = await import('../doctor/cell-checks.ts');
-    const cells = await examineCells(list, values, (connection) =>
-      examineCluster(connection, { deep, isAlone: false }, []),
-    );
+    const cells = await examineCells(list, values, async (connection) => {
+      const ofCell = new Map(given).set('endpoints', `--endpoints: "${connection.endpoints.join(',')}"`);
+      return addressed(await examineCluster(connection, { deep, isAlone: false }, []), ofCell);
+    });
     const modes = checkModes(dataDir, secretFiles);
     const findings = [...cells.summaries, ...cells.findings, ...modes];
     await printAnswer(values, { findings }, shownCells(cells.summaries, cells.findings, modes));
     return exitCodeFor(findings);
   },
 };
+
+/** Lets the advised commands call the cluster that was checked. */
+function addressed(findings: readonly Finding[], given: ReadonlyMap<string, string>): Finding[] {
+  const flags = connectionFlags(given);
+  return findings.map((finding) => ({ ...finding, help: finding.help && withFlags(finding.help, flags) }));
+}
 
 function exitCodeFor(findings: readonly Finding[]): ExitCode {
   return findings.some(({ level }) => level === 'fail') ? EXIT.failure : EXIT.ok;
@@ -101,12 +110,12 @@ async function examineCluster(
 ): Promise<Finding[]> {
   const { examine } = await import('../doctor/checks.ts');
   const { memberViews } = await import('../output/cluster-view.ts');
-  const { views, clearText } = await memberViews(connection);
+  const { views, ...gaps } = await memberViews(connection);
   const nodes = await Promise.all(views.map((view) => report(connection, view)));
   const others = isAlone ? await checkOtherCells(connection, nodes[0]!.endpoint) : [];
   const { checkShards } = await import('../doctor/shard-checks.ts');
   const shards = await checkShards(connection, nodes);
-  const findings = [...examine(nodes, Date.now(), clearText), ...shards, ...others, ...modes];
+  const findings = [...examine(nodes, Date.now(), gaps), ...shards, ...others, ...modes];
   if (!deep) return findings;
   const { checkFiles } = await import('../doctor/deep-check.ts');
   const files = await checkFiles(connection, nodes, showProgress);

@@ -9,7 +9,7 @@ import type { CommandDeclaration } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
 import { EXIT } from '../exit.ts';
 import type { Options } from '../options.ts';
-import { noNode } from '../unreachable.ts';
+import { errorOfAll, isRefusal } from '../unreachable.ts';
 
 const OPTIONS = { ...CLIENT_OPTIONS, cells: { ...CELLS_OPTION.cells, flags: '--cells [endpoints]' } } satisfies Options;
 
@@ -23,7 +23,7 @@ interface NodeStatus {
   readonly term: number | null;
   readonly revision: number | null;
   readonly appliedIndex: number | null;
-  readonly health: 'ready' | 'not ready' | 'alive' | 'suspect' | 'unreachable';
+  readonly health: 'ready' | 'not ready' | 'alive' | 'suspect' | 'unreachable' | 'refused';
   /** Why the node is not ready, is sick, or was not reached. */
   readonly error: string | null;
 }
@@ -53,7 +53,7 @@ export const status: CommandDeclaration<typeof OPTIONS> = {
     // A stalled member may have a term that it cannot tell the others.
     const following = views.flatMap(({ cluster, isStalled }) => (cluster === null || isStalled ? [] : [cluster]));
     const newest = newestOf(following) ?? newestOf(clusters);
-    if (newest === undefined) throw noNode(views.map(({ node }) => node.error ?? ''));
+    if (newest === undefined) throw errorOfAll(views.map(({ error }) => error));
     const nodes = views.map(({ node }) => (node.name === null ? named(node, newest) : node));
     for (const member of newest.members) {
       if (!nodes.some((node) => node.name === member.name)) nodes.push(notAsked(member));
@@ -91,7 +91,7 @@ export const status: CommandDeclaration<typeof OPTIONS> = {
 async function view(
   connection: Connection,
   endpoint: URL,
-): Promise<{ node: NodeStatus; cluster: Cluster | null; isStalled: boolean }> {
+): Promise<{ node: NodeStatus; cluster: Cluster | null; isStalled: boolean; error?: unknown }> {
   const { attempt } = await import('../client.ts');
   const { clusterAt } = await import('../output/cluster-view.ts');
   try {
@@ -121,10 +121,10 @@ async function view(
       term: null,
       revision: null,
       appliedIndex: null,
-      health: 'unreachable',
+      health: isRefusal(error) ? 'refused' : 'unreachable',
       error: messageOf(error),
     };
-    return { node, cluster: null, isStalled: false };
+    return { node, cluster: null, isStalled: false, error };
   }
 }
 

@@ -4,6 +4,7 @@
  */
 import type { Finding } from '../../src/api/findings.ts';
 import { isLoopbackHost } from '../../src/base/hosts.ts';
+import { messageOf } from '../../src/errors.ts';
 import { judge } from '../../src/node/health/judge.ts';
 import { stallOf } from '../../src/node/health/member-checks.ts';
 import type { Metrics } from '../../src/node/health/metrics-text.ts';
@@ -12,14 +13,15 @@ import {
   fail,
   findingOf,
   judgementsOf,
+  limitedTo,
   membersOf,
   names,
   unreachedOf,
   warn,
-  type Problem,
   type Verdict,
 } from '../../src/node/health/problems.ts';
-import { newestOf, type Cluster, type Member } from '../output/cluster-view.ts';
+import { newestOf, type Cluster, type Member, type MemberViews } from '../output/cluster-view.ts';
+import { isRefusal } from '../unreachable.ts';
 import { manual } from './manual.ts';
 
 export type { Finding, Level } from '../../src/api/findings.ts';
@@ -40,19 +42,19 @@ export interface NodeReport {
 
 const TLS = manual('TLS', 'operations.md');
 
-/** `clearText`: members that were not asked, lest the token cross the network in clear text. */
-export function examine(
-  nodes: readonly NodeReport[],
-  nowMs: number,
-  clearText: readonly string[] = [],
-): readonly Finding[] {
+/** Reasons for which members have sent no report. */
+type Gaps = Partial<Pick<MemberViews, 'clearText' | 'failures'>>;
+
+export function examine(nodes: readonly NodeReport[], nowMs: number, gaps: Gaps = {}): readonly Finding[] {
   const cluster = newestView(nodes);
   const named = nodes.map((node) => ({ ...node, name: node.cluster.name, unreached: unreachedOf(node.cluster) }));
+  // Only its metrics show all listeners of a node.
+  const measured = named.filter(({ metrics }) => metrics !== null);
   return [
     ...judgementsOf('cluster', checkIds(nodes)),
     ...judge({ cluster, nodes: named, nowMs, manual }),
-    ...judgementsOf('http', checkExposure(named)),
-    ...judgementsOf('answers', checkAnswers(nodes, membersOf(cluster), clearText)),
+    ...judgementsOf('http', limitedTo(measured, cluster, checkExposure(named))),
+    ...judgementsOf('answers', checkAnswers(nodes, membersOf(cluster), gaps)),
   ].map(findingOf);
 }
 
@@ -74,24 +76,42 @@ function checkIds(nodes: readonly NodeReport[]): Verdict {
   return [fail(`the nodes belong to different clusters: ${clusters.join(', ')}`, help)];
 }
 
-function checkAnswers(nodes: readonly NodeReport[], members: readonly Member[], clearText: readonly string[]): Verdict {
+function checkAnswers(nodes: readonly NodeReport[], members: readonly Member[], gaps: Gaps): Verdict {
   const missing = members.filter(({ name }) => nodes.every(({ cluster }) => cluster.name !== name));
   const unmeasured = nodes.flatMap(({ cluster, metrics }) => (metrics === null ? [cluster] : []));
   if (missing.length + unmeasured.length === 0) return `${nodes.length} nodes`;
-  const skipped = missing.filter(({ name }) => clearText.includes(name));
-  const silent = missing.filter((member) => !skipped.includes(member));
-  const problems: Problem[] = [];
-  if (silent.length > 0)
-    problems.push(warn(`${names(silent)}: not checked, no answer over HTTP`, 'name the HTTP address in --endpoints'));
-  if (skipped.length > 0) {
-    const message = `${names(skipped)}: not checked, the token would cross the network in clear text`;
-    problems.push(warn(message, `advertise an https:// address: ${TLS}`));
+  const problems = missing.map((member) => {
+    const [reason, help] = gapOf(member, members, gaps);
+    return warn(`${member.name}: not checked, ${reason}`, help);
+  });
+  if (unmeasured.length === 0) return problems;
+  const message = `${names(unmeasured)}: sent no metrics, so progress, disk, backup and credentials are not checked`;
+  return [...problems, warn(message, 'use a token with the role monitor, and check that `GET /metrics` answers')];
+}
+
+function gapOf(
+  member: Member,
+  members: readonly Member[],
+  { clearText = [], failures = [] }: Gaps,
+): [reason: string, help: string] {
+  if (clearText.includes(member.name)) {
+    return ['the token would cross the network in clear text', `advertise an https:// address: ${TLS}`];
   }
-  if (unmeasured.length > 0) {
-    const message = `${names(unmeasured)}: sent no metrics, so progress and disk are not checked`;
-    problems.push(warn(message, 'check that `GET /metrics` answers with this token'));
+  const isAt = ({ http, https }: Member, { origin }: URL): boolean =>
+    [http, https].some((url) => typeof url === 'string' && new URL(url).origin === origin);
+  const own = failures.filter(({ endpoint }) => isAt(member, endpoint));
+  // A member announces no address on loopback, so any other endpoint may be its own.
+  const asked = own.length > 0 ? own : failures.filter(({ endpoint }) => !members.some((each) => isAt(each, endpoint)));
+  const refusal = asked.find(({ error }) => isRefusal(error));
+  if (refusal !== undefined) {
+    return [`${refusal.endpoint.origin} refuses: ${messageOf(refusal.error)}`, 'use a token that all members accept'];
   }
-  return problems;
+  if (member.health === 'unreachable') return ['it is unreachable', 'start the node, and check its network'];
+  if (asked.length === 0) return ['it announces no HTTP address', 'name the HTTP address in --endpoints'];
+  const errors = new Set(asked.map(({ error }) => messageOf(error)));
+  const help =
+    'check that the node runs, and that this machine reaches its HTTP API; --endpoints takes other addresses';
+  return [`no answer over HTTP: ${[...errors].join('; ')}`, help];
 }
 
 function checkExposure(nodes: readonly (NodeReport & { readonly name: string })[]): Verdict {

@@ -3,9 +3,11 @@ import { KvorumError } from '../../src/errors.ts';
 import type { DiskCheckReport } from '../../src/api/disk-check.ts';
 import { adviceToReplace, isOnlyVoter } from '../../src/node/health/member-checks.ts';
 import { Metrics } from '../../src/node/health/metrics-text.ts';
+import { judgementsOf, limitedTo } from '../../src/node/health/problems.ts';
 import { attempt, type Connection } from '../client.ts';
 import { download } from '../download.ts';
 import { showMeasuredBytes } from '../parse.ts';
+import { isRefusal } from '../unreachable.ts';
 import { newestView, type Finding, type NodeReport } from './checks.ts';
 import { manual } from './manual.ts';
 
@@ -48,7 +50,8 @@ export async function checkFiles(
   const sum = (of: (report: DiskCheckReport) => number): number =>
     results.reduce((total, result) => total + ('check' in result ? 0 : of(result)), 0);
   const read = `${sum(({ records }) => records)} records, ${showMeasuredBytes(sum(({ bytes }) => bytes))}`;
-  return [{ check: CHECK, level: 'ok', message: `all are intact: ${read}`, help: null }];
+  const checked = withData.map(({ cluster }) => cluster);
+  return judgementsOf(CHECK, limitedTo(checked, newestView(nodes), `all are intact: ${read}`));
 }
 
 async function checkNode(
@@ -77,13 +80,16 @@ async function adviceFor(connection: Connection, { cluster, endpoint }: NodeRepo
   if (answer?.status !== 200) return DAMAGED;
   // An earlier release has no such metric, and repairs nothing.
   if (new Metrics(answer.body.toString('utf8')).max('kvorum_log_damaged') !== 0)
-    return adviceToReplace(cluster.name, isAlone);
+    return adviceToReplace(cluster.name, isAlone, manual);
   if (isAlone) return `without another member, it serves only the records that it can verify: ${DAMAGED}`;
   return 'the member repairs itself from another one: repeat `kvorum doctor`, and look for errors of its disk (`dmesg`)';
 }
 
 function unchecked(name: string, error: unknown): Finding {
   const { message } = error as Error;
-  const help = KvorumError.is(error, 'ERR_NOT_FOUND') ? 'upgrade the node' : 'repeat `kvorum doctor --deep`';
+  const remedy = isRefusal(error)
+    ? 'use a token with the role that the refusal names'
+    : 'repeat `kvorum doctor --deep`';
+  const help = KvorumError.is(error, 'ERR_NOT_FOUND') ? 'upgrade the node' : remedy;
   return { check: CHECK, level: 'warn', message: `${name}: not checked: ${message}`, help };
 }

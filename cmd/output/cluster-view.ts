@@ -1,8 +1,7 @@
 /** Views of the cluster, one from each endpoint. */
 import type { Sickness } from '../../src/api/members.ts';
-import { messageOf } from '../../src/errors.ts';
 import type { Connection } from '../client.ts';
-import { explainNoResource, noNode } from '../unreachable.ts';
+import { errorOfAll, explainNoResource } from '../unreachable.ts';
 
 export interface Member {
   readonly id: string;
@@ -66,22 +65,43 @@ export function bestOf(views: readonly Cluster[]): Cluster {
   return views.find(({ name, leader, term }) => name === leader && term === newest.term) ?? newest;
 }
 
+/** An endpoint that has not sent its view. */
+export interface Failure {
+  readonly endpoint: URL;
+  readonly error: unknown;
+}
+
+type Answers = Pick<MemberViews, 'views' | 'failures'>;
+
+async function askAll(connection: Connection): Promise<Answers> {
+  const answers = await Promise.all(
+    connection.endpoints.map((endpoint) =>
+      clusterAt(connection, endpoint).then(
+        (cluster): View => ({ endpoint, cluster }),
+        (error: unknown): Failure => ({ endpoint, error }),
+      ),
+    ),
+  );
+  return { views: answers.filter((each) => 'cluster' in each), failures: answers.filter((each) => 'error' in each) };
+}
+
+function viewsOf({ views, failures }: Answers): readonly View[] {
+  if (views.length > 0) return views;
+  throw errorOfAll(failures.map(({ error }) => error));
+}
+
 /**
  * Returns the views of all endpoints that answer, at least one.
- * @throws KvorumError ERR_UNAVAILABLE
+ * @throws KvorumError ERR_UNAVAILABLE, or the refusal of a node
  */
 export async function allViews(connection: Connection): Promise<readonly View[]> {
-  const answers = await Promise.allSettled(
-    connection.endpoints.map(async (endpoint) => ({ endpoint, cluster: await clusterAt(connection, endpoint) })),
-  );
-  const views = answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
-  if (views.length > 0) return views;
-  throw noNode(answers.map((answer) => (answer.status === 'rejected' ? messageOf(answer.reason) : '')));
+  return viewsOf(await askAll(connection));
 }
 
 export interface MemberViews {
   /** One for each node that has answered. */
   readonly views: readonly View[];
+  readonly failures: readonly Failure[];
   /** Members that were not asked: the token would cross the network in clear text. */
   readonly clearText: readonly string[];
 }
@@ -89,10 +109,11 @@ export interface MemberViews {
 /**
  * Asks the given endpoints, and then the members that they know. If all endpoints are https://, the
  * token is sent to no http:// address.
- * @throws KvorumError ERR_UNAVAILABLE
+ * @throws KvorumError ERR_UNAVAILABLE, or the refusal of a node
  */
 export async function memberViews(connection: Connection): Promise<MemberViews> {
-  const views = [...(await allViews(connection))];
+  const given = await askAll(connection);
+  const views = viewsOf(given);
   const { members } = newestOf(views.map(({ cluster }) => cluster))!;
   const isSecure = connection.endpoints.every(({ protocol }) => protocol === 'https:');
   const found = members.flatMap(({ name, http, https = null }) => {
@@ -101,8 +122,8 @@ export async function memberViews(connection: Connection): Promise<MemberViews> 
   });
   const skipped = found.filter(({ url }) => isSecure && connection.token !== undefined && url.protocol !== 'https:');
   const endpoints = found.filter((member) => !skipped.includes(member)).map(({ url }) => url);
-  // The caller names the members that have no view.
-  if (endpoints.length > 0) views.push(...(await allViews({ ...connection, endpoints }).catch(() => [])));
-  const byName = new Map(views.map((view) => [view.cluster.name, view]));
-  return { views: [...byName.values()], clearText: skipped.map(({ name }) => name) };
+  const more = await askAll({ ...connection, endpoints });
+  const byName = new Map([...views, ...more.views].map((view) => [view.cluster.name, view]));
+  const failures = [...given.failures, ...more.failures];
+  return { views: [...byName.values()], failures, clearText: skipped.map(({ name }) => name) };
 }

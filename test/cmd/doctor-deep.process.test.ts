@@ -55,7 +55,7 @@ test('a damaged file of a real node is reported, and intact files are not', asyn
     {
       level: 'fail',
       message: expect.stringMatching(/^n1: .*\.log is damaged at offset \d+: a checksum does not match$/),
-      help: expect.stringContaining('kvorum snapshot restore'),
+      help: expect.stringContaining('Restoring a cluster'),
     },
   ]);
 });
@@ -65,7 +65,7 @@ const report = (fields: object): string =>
 const answers: readonly (readonly [string, string, Failure])[] = [
   [
     'a node that stops meanwhile',
-    'n1: not checked: the node ended the check early → repeat `kvorum doctor --deep`',
+    'n1: not checked: the node ended the check early → repeat `kvorum doctor --deep --endpoints URL`',
     (_, response) => !!response.end(report({ done: false })),
   ],
   ['a node of an older version', 'n1: not checked: detail of ERR_NOT_FOUND → upgrade the node', () => false],
@@ -73,8 +73,8 @@ const answers: readonly (readonly [string, string, Failure])[] = [
 
 test.each([
   ['of the state', 'kvorum_log_damaged{group="1"} 0', /^the member repairs itself from another one/u],
-  ['of the log', 'kvorum_log_damaged{group="1"} 1', /replace the member: `kvorum start --name n1 --replace n1 …`$/u],
-  ['at an earlier release', '', /replace the member: `kvorum start --name n1 --replace n1 …`$/u],
+  ['of the log', 'kvorum_log_damaged{group="1"} 1', /run `kvorum member remove n1 --endpoints \S+`, and let it join/u],
+  ['at an earlier release', '', /run `kvorum member remove n1 --endpoints \S+`, and let it join/u],
 ])('the advice for damage %s in a cluster', async (_, metrics, help) => {
   const reports = report({ done: false }) + report({ damage: ['a is damaged at offset 7', 'b'] });
   const body = new Map([
@@ -90,7 +90,7 @@ test.each([
 test.each(answers)('%s', async (_, shown, failure) => {
   fake.failure = (request, response) => request.path === '/v1/disk-check' && failure(request, response);
   const { findings } = await deep(fake.url);
-  expect(findings.map(({ message, help }) => `${message} → ${help}`)).toEqual([shown]);
+  expect(findings.map(({ message, help }) => `${message} → ${help}`.replace(fake.url, 'URL'))).toEqual([shown]);
 });
 
 test('the check that removes the mark of a single member reports no damage', async () => {

@@ -10,7 +10,7 @@ import { examine } from '../../cmd/doctor/checks.ts';
 import type { Level, NodeReport } from '../../cmd/doctor/checks.ts';
 import { checkModes } from '../../cmd/doctor/file-modes.ts';
 import { Metrics } from '../../src/node/health/metrics-text.ts';
-import { startNode } from '../../src/index.ts';
+import { KvorumError, startNode } from '../../src/index.ts';
 import { ROOT } from '../docs/pages.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
@@ -70,9 +70,9 @@ test.each([
   [{ 'replica_stalled{reason="damaged"}': 1, replica_untrusted: 1 }, 'its state is damaged', /^it repairs itself/u],
   [{ 'replica_stalled{reason="diverged"}': 1, replica_untrusted: 1 }, 'its state differs', /^it repairs itself/u],
   [{ replica_untrusted: 1 }, 'its state is damaged, and no member can', /^start a healthy member/u],
-  [{ log_damaged: 1, replica_untrusted: 0 }, 'its log is damaged', /--replace n3/u],
+  [{ log_damaged: 1, replica_untrusted: 0 }, 'its log is damaged', /`kvorum member remove n3`/u],
   // An earlier release has no mark.
-  [{ 'replica_stalled{reason="diverged"}': 1 }, 'its state differs', /--replace n3/u],
+  [{ 'replica_stalled{reason="diverged"}': 1 }, 'its state differs', /`kvorum member remove n3`/u],
 ])('a member with %j is one failure, and still counts for the majority', (metrics, message, help) => {
   const findings = examine([...healthy.slice(0, 2), node('n3', { metrics })], NOW);
   expect(findings.filter(({ level }) => level !== 'ok')).toEqual([
@@ -89,8 +89,50 @@ test.each([
 test('a node without metrics does not pass for healthy', () => {
   const findings = examine([...healthy.slice(0, 2), { ...node('n3'), metrics: null }], NOW);
   expect(findings.filter(({ level }) => level !== 'ok')).toMatchObject([
-    { check: 'answers', message: 'n3: sent no metrics, so progress and disk are not checked' },
+    { check: 'answers', message: 'n3: sent no metrics, so progress, disk, backup and credentials are not checked' },
   ]);
+});
+
+test.each([
+  ['progress', 'raft_applied_index'],
+  ['replicas', 'replica_diverged'],
+  ['disk', 'disk_free_bytes'],
+  ['limits', 'max_open_files'],
+])('%s is ok only for the nodes that report %s', (name, metric) => {
+  const found = (nodes: readonly NodeReport[]) => examine(nodes, NOW).filter(({ check }) => check === name);
+  expect(found(healthy)).toEqual([]);
+  expect(found([node('n1', { metrics: { [metric]: 9000 } }), ...healthy.slice(1)])).toMatchObject([
+    { level: 'ok', message: expect.stringMatching(/ \(not checked: n2, n3\)$/u) },
+  ]);
+});
+
+test.each([
+  [null, null, 'it announces no HTTP address', /^name the HTTP address/u],
+  [null, 'ERR_UNAVAILABLE', 'no answer over HTTP: why', /^check that the node runs/u],
+  ['http://n3:7101', 'ERR_UNAVAILABLE', 'no answer over HTTP: why', /^check that the node runs/u],
+  ['http://n3:7101', 'ERR_UNAUTHENTICATED', 'http://n3:7101 refuses: why', /^use a token/u],
+] as const)('a member at %s whose endpoint fails with %s: %s', (url, code, reason, help) => {
+  const members = [...three.slice(0, 2), { ...member, name: 'n3', http: url }];
+  const failures = code === null ? [] : [{ endpoint: new URL('http://n3:7101'), error: new KvorumError(code, 'why') }];
+  expect(examine([node('n1', { members }), node('n2', { members })], NOW, { failures }).at(-1)).toMatchObject({
+    message: `n3: not checked, ${reason}`,
+    help: expect.stringMatching(help),
+  });
+});
+
+test.each([
+  [[], ['demote n4']],
+  [['n2'], ['remove n2', 'demote n2']],
+  // Without a majority, no member can be changed.
+  [['n2', 'n3'], []],
+])('with %j of four voters down, the advice is to %j', (down: readonly string[], changes) => {
+  const members = ['n1', 'n2', 'n3', 'n4'].map((name) => ({
+    ...member,
+    name,
+    ...(down.includes(name) && { health: 'unreachable' }),
+  }));
+  const advice = examine([node('n1', { members })], NOW).map(({ help }) => help);
+  expect(advice.join().match(/(?<=`kvorum member )[^`]+/gu) ?? []).toEqual(changes);
 });
 
 test('nodes of different clusters are a failure that names the clusters', () => {
@@ -122,12 +164,7 @@ const problems: readonly (readonly [check: string, level: Level, message: string
     { members: three.map((each, i) => (i === 0 ? each : { ...each, health: 'unreachable' })) },
   ],
   ['voters', 'warn', '4 voters survive no more failures than 3', { members: [...three, { ...member, name: 'n4' }] }],
-  [
-    'answers',
-    'warn',
-    'n4, n5: not checked',
-    { members: [...three, { ...member, name: 'n4' }, { ...member, name: 'n5' }] },
-  ],
+  ['answers', 'warn', 'n5: not checked', { members: [...three, { ...member, name: 'n4' }, { ...member, name: 'n5' }] }],
   [
     'progress',
     'warn',
@@ -202,7 +239,7 @@ test('the slow syncs of a starved process do not blame its disk', () => {
 });
 
 test('advice names a section of a page that is in the package', () => {
-  const findings = examine([node('n1', { endpoint: remote })], NOW, ['n2']);
+  const findings = examine([node('n1', { endpoint: remote })], NOW, { clearText: ['n2'] });
   const { files } = JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')) as { files: string[] };
   expect(files).toContain('docs');
   const sections = findings.flatMap(({ help }) => [...(help ?? '').matchAll(/see "([^"]+)" in (\S+\.md)/gu)]);
@@ -222,7 +259,7 @@ test.each([
   const listeners = ['http', 'https'].map(
     (each) => `kvorum_http_beyond_loopback{protocol="${each}"} ${each === protocol ? 1 : 0}\n`,
   );
-  const report = { ...node('n1', { isOpen }), metrics: new Metrics(listeners.join('')) };
+  const report = { ...node('n1', { isOpen, members: three.slice(0, 1) }), metrics: new Metrics(listeners.join('')) };
   const found = examine([report], NOW).filter(({ check }) => check === 'http');
   expect(found).toEqual([expect.objectContaining({ level, message })]);
 });
@@ -486,6 +523,6 @@ describe('kvorum doctor', () => {
   test('shows one line for each finding, and what to do', async () => {
     const { stdout } = await inProcess(['doctor', '--endpoints', nodes[0]!.url]);
     expect(stdout).toContain('ok    leader');
-    expect(stdout).toMatch(/^fail {2}voters .*unreachable; .*\n {2,}→ start the node/m);
+    expect(stdout).toMatch(/^fail {2}voters .*unreachable; .*\n {2,}→ start them/m);
   });
 });

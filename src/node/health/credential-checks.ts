@@ -10,7 +10,7 @@ const CERTIFICATE_DAYS = 21;
 const KINDS: Readonly<Record<string, readonly [what: string, remedy: string, section: string]>> = {
   authority: ['the authority', 'replace it, and the certificates that it has signed', 'A new authority'],
   client_certificate: ['a client certificate of', 'give its holder a new one', 'Renewals'],
-  token: ['a token of', 'write a new one from `kvorum access token` into its file', 'A new token'],
+  token: ['a token of', 'write a new one into its file', 'A new token'],
 } satisfies Record<Exclude<CredentialEnd['kind'], 'certificate'>, readonly [string, string, string]>;
 
 export const checkCertificates: Check = (facts) =>
@@ -43,7 +43,8 @@ export const checkCredentials: Check = (facts) => {
       if (now < end.warnAfterMs / 1000 || isReplaced(end, elsewhere)) return [];
       const [what, remedy, section] = KINDS[end.kind]!;
       const left = end.notAfterMs / 1000 - now;
-      const help = `${remedy}: ${facts.manual(section, 'production.md')}`;
+      const command = end.kind === 'token' ? `, from \`kvorum access token ${end.name}\`` : '';
+      const help = `${remedy}${command}: ${facts.manual(section, 'production.md')}`;
       const problem = (left <= 0 ? fail : warn)(`${what} ${end.name} ${endOf(left)}`, help, 'KvorumCredentialExpires');
       return [{ ...problem, subjects: [key] }];
     }),

@@ -4,23 +4,32 @@
  */
 import { checkAnonymous, checkCertificates, checkCredentials, checkSecret } from './credential-checks.ts';
 import { checkHosts, checkLeader, checkProgress, checkReplicas, checkVersions, checkVoters } from './member-checks.ts';
-import { judgementsOf, type Check, type Facts, type Judgement } from './problems.ts';
+import { judgementsOf, limitedTo, type Check, type Facts, type Judgement } from './problems.ts';
 import { checkBackup, checkClocks, checkDisks, checkLimits, checkQuota } from './resource-checks.ts';
+import type { Vital } from './vitals.ts';
+
+/** Marks a check of each node, which is made only for the nodes that report `vital`. */
+function ofEachNode(check: Check, vital: Vital): Check {
+  return (facts) => {
+    const checked = facts.nodes.filter(({ metrics }) => (metrics?.max(vital) ?? null) !== null);
+    return limitedTo(checked, facts.cluster, check(facts));
+  };
+}
 
 const CHECKS: Readonly<Record<string, Check>> = {
   leader: checkLeader,
   voters: checkVoters,
-  progress: checkProgress,
+  progress: ofEachNode(checkProgress, 'kvorum_raft_applied_index'),
   hosts: checkHosts,
-  replicas: checkReplicas,
+  replicas: ofEachNode(checkReplicas, 'kvorum_replica_diverged'),
   versions: checkVersions,
-  disk: checkDisks,
+  disk: ofEachNode(checkDisks, 'kvorum_disk_free_bytes'),
   quota: checkQuota,
-  clocks: checkClocks,
+  clocks: ofEachNode(checkClocks, 'kvorum_clock_seconds'),
   backup: checkBackup,
-  limits: checkLimits,
-  certificates: checkCertificates,
-  credentials: checkCredentials,
+  limits: ofEachNode(checkLimits, 'kvorum_max_open_files'),
+  certificates: ofEachNode(checkCertificates, 'kvorum_clock_seconds'),
+  credentials: ofEachNode(checkCredentials, 'kvorum_clock_seconds'),
   access: checkAnonymous,
   secret: checkSecret,
 };

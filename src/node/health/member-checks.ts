@@ -10,6 +10,7 @@ import {
   warn,
   type Check,
   type ClusterView,
+  type Facts,
   type MemberView,
   type Problem,
 } from './problems.ts';
@@ -42,7 +43,10 @@ export const checkVoters: Check = ({ cluster, nodes, manual }) => {
   const problem = left < 0 ? fail : warn;
   const effect = left < 0 ? 'there is no majority' : `${left} more may fail`;
   if (down.length > 0) {
-    const help = 'start the node, or replace it: `kvorum start --replace NAME`';
+    const help =
+      left < 0
+        ? `start them; if their data is lost, ${manual('Loss of the majority', 'backup.md')}`
+        : `start the node; if its data is lost, ${adviceToReplace(down[0]!.name, false, manual)}`;
     const subjects = down.map(({ name }) => name);
     problems.push({ ...problem(`${names(down)}: unreachable; ${effect}`, help, 'KvorumVoterUnreachable'), subjects });
   }
@@ -55,7 +59,11 @@ export const checkVoters: Check = ({ cluster, nodes, manual }) => {
   }
   if (voters.length > 1 && voters.length % 2 === 0) {
     const message = `${voters.length} voters survive no more failures than ${voters.length - 1}`;
-    problems.push(warn(message, 'add a voter, or make one a learner: `kvorum member demote NAME`'));
+    // The demotion of a fit voter is refused if the others are no majority without it.
+    const { name } =
+      [...down, ...stalled, ...unlinked][0] ?? voters.findLast((voter) => voter.name !== cluster.leader)!;
+    // No member can be changed without a majority.
+    if (left >= 0) problems.push(warn(message, `add a voter, or make one a learner: \`kvorum member demote ${name}\``));
   }
   return problems.length > 0 ? problems : `${voters.length} of ${voters.length} reachable, ${survives} may fail`;
 };
@@ -129,7 +137,7 @@ export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
   const isRepairing = nodes.some(({ metrics }) => metrics?.max('kvorum_replica_untrusted') === 1);
   const log = ({ name, metrics }: MemberVitals): Problem | null =>
     metrics?.max('kvorum_log_damaged') === 1
-      ? fail('its log is damaged', adviceToReplace(name, isOnlyVoter(cluster)), 'KvorumLogDamaged')
+      ? fail('its log is damaged', adviceToReplace(name, isOnlyVoter(cluster), manual), 'KvorumLogDamaged')
       : null;
   const state = (node: MemberVitals): Problem | null => {
     // A member of an earlier release has no mark, and does not repair itself.
@@ -137,7 +145,7 @@ export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
     const stall = stallOf(node);
     if (stall !== null && awaitsRepair(node)) {
       const help = `it repairs itself while a healthy member runs; if this lasts, ${damaged}`;
-      const advice = untrusted === null ? adviceToReplace(node.name, false) : help;
+      const advice = untrusted === null ? adviceToReplace(node.name, false, manual) : help;
       return fail(STALL_REASONS[stall], advice, 'KvorumRepairOverdue');
     }
     if (untrusted === 1) {
@@ -174,10 +182,10 @@ export const checkVersions: Check = ({ cluster }) => {
 };
 
 /** Returns the advice for damage that a member cannot repair, such as that of its log. */
-export function adviceToReplace(name: string, isAlone: boolean): string {
+export function adviceToReplace(name: string, isAlone: boolean, manual: Facts['manual']): string {
   return isAlone
-    ? 'save what can be read: `kvorum snapshot save FILE`; then restore that, or the last backup: `kvorum snapshot restore`'
-    : `move the content of its data directory aside, and replace the member: \`kvorum start --name ${name} --replace ${name} …\``;
+    ? `save what can be read: \`kvorum snapshot save rescued.kvorum\`; then restore that, or the last backup: ${manual('Restoring a cluster', 'backup.md')}`
+    : `run \`kvorum member remove ${name}\`, and let it join with an empty data directory: ${manual('Replacing a member', 'operations.md')}`;
 }
 
 export function isOnlyVoter({ members }: ClusterView): boolean {

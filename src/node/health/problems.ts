@@ -70,6 +70,21 @@ export function each<T extends Pick<MemberVitals, 'name'>>(
   return problems.length > 0 ? problems : ok;
 }
 
+/**
+ * Limits an `ok` to the nodes that were `checked`: it names the other members, and without any node
+ * there is no verdict. The check `answers` says why a member is missing.
+ */
+export function limitedTo(
+  checked: readonly { readonly name: string }[],
+  cluster: ClusterView,
+  verdict: Verdict,
+): Verdict {
+  if (typeof verdict !== 'string') return verdict;
+  if (checked.length === 0) return null;
+  const others = membersOf(cluster).filter((member) => checked.every(({ name }) => name !== member.name));
+  return others.length === 0 ? verdict : `${verdict} (not checked: ${names(others)})`;
+}
+
 /** Without `alert`, the problem is advice: it may be intended, or last as long as a change does. */
 export function warn(message: string, help: string, alert?: string): Problem {
   return { level: 'warn', message, help, ...(alert !== undefined && { alert }) };
