@@ -16,7 +16,9 @@ const QUICK = new Set([
   'test/sim/few-seeds.test.ts',
 ]);
 
-/** Sizes of the long runs, by `--mode`. A script of package.json cannot set variables on Windows. */
+/**
+ * Sizes of the long runs, by `--mode`. A script of package.json cannot set variables on Windows.
+ */
 const SIZES: Readonly<Record<string, Record<string, string>>> = {
   durability: { KVORUM_TEST_ROUNDS: '50', KVORUM_TEST_RETRY_SECONDS: '60' },
   million: { KVORUM_TEST_ROUNDS: '10', KVORUM_TEST_WRITES: '1000000' },
@@ -52,7 +54,7 @@ function isSelected(file: string, mode: string): boolean {
 
 /**
  * Five projects. `--mode quick` selects the files of `npm test` from all of them, `--mode rest` the
- * others, and `--mode wine` those of `npm run test:windows`.
+ * others, and `--mode wine` those of `.ci/release windows`.
  * - unit: one module, or a few nodes in this process. A worker loads each module once for all its
  *   files, with the loader of Node.js, so a test must restore every global that it changes.
  * - isolated: unit tests that observe the heap or the warnings. Each file gets its own worker.
@@ -79,8 +81,8 @@ export default defineConfig(({ mode }) => {
       restoreMocks: true,
       unstubEnvs: true,
       unstubGlobals: true,
-      // The default leaves one core unused.
-      maxWorkers: availableParallelism(),
+      // The default leaves one core unused. Tests with processes wait for much of their time.
+      maxWorkers: availableParallelism() + (mode === 'rest' ? 1 : 0),
       experimental: { viteModuleRunner: false, nodeLoader: false },
       // The default of a second is too short for a busy machine.
       expect: { poll: { timeout: 10_000 } },

@@ -1,5 +1,5 @@
 /**
- * `npm run check-history`: tells whether a recorded history is linearizable. docs/checker.md
+ * `node test/checker/check.ts`: tells whether a recorded history is linearizable. docs/checker.md
  * describes how to record one.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -15,8 +15,8 @@ import {
   type ModelName,
 } from '../../src/checker/index.ts';
 
-const HELP = `Usage: npm run check-history -- [options] FILE…
-       npm run check-history -- [options] --expect expected.json
+const HELP = `Usage: node test/checker/check.ts [options] FILE…
+       node test/checker/check.ts [options] --expect expected.json
 
 Checks histories, JSON lines, one operation a line:
   {"client":1,"op":"put","key":"a","input":5,"output":null,"call":10,"return":20}

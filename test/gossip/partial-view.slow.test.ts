@@ -3,7 +3,7 @@ import { Directory } from '../../src/gossip/directory.ts';
 import { areNeighbours, PartialView } from '../../src/gossip/partial-view.ts';
 import { MemberTable } from '../../src/gossip/table.ts';
 import { Random } from '../../src/testing/random.ts';
-import { GossipSimulation } from '../suites/lab/gossip/simulation.ts';
+import { GossipSimulation } from '../suites/papers/gossip/simulation.ts';
 import { alive, dead, idOf, Solo } from './solo.ts';
 
 const WANTED = 20;

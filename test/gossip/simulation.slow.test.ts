@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import type { MemberEffect } from '../../src/gossip/types.ts';
-import { GossipSimulation, type SimulationOptions } from '../suites/lab/gossip/simulation.ts';
+import { GossipSimulation, type SimulationOptions } from '../suites/papers/gossip/simulation.ts';
 
 interface Told {
   readonly node: number;

@@ -20,7 +20,7 @@ import type {
   MemberUpdate,
 } from '../../src/gossip/types.ts';
 import { Random } from '../../src/testing/random.ts';
-import { signatureOf, verifySignature } from '../suites/lab/gossip/signatures.ts';
+import { signatureOf, verifySignature } from '../suites/papers/gossip/signatures.ts';
 
 export const CLUSTER = 'test';
 

@@ -1,9 +1,9 @@
 /**
  * Kills all nodes of the built program at once with SIGKILL under load, repeatedly: every
- * acknowledged write must survive. `test:all` runs a few rounds, and `npm run test:durability`
+ * acknowledged write must survive. `test:all` runs a few rounds, and `.ci/nightly durability`
  * fifty (`KVORUM_TEST_ROUNDS`). The seed is printed, and can be set with `KVORUM_TEST_SEED`.
  *
- * `npm run test:million` acknowledges a million writes (`KVORUM_TEST_WRITES`) in ten rounds. In
+ * `.ci/release million` acknowledges a million writes (`KVORUM_TEST_WRITES`) in ten rounds. In
  * each, single nodes are killed as well, until all three are.
  */
 import { setTimeout as sleep } from 'node:timers/promises';

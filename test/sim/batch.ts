@@ -1,6 +1,7 @@
 /** Runs many seeds one after the other, for the workers of the command and for the tests. */
 import { CellsFailure, CellsSimulation } from './cells/cells-simulation.ts';
 import { ClusterSimulation, SimulationFailure, type SimulationReport } from './cluster-simulation.ts';
+import { GeneratorFailure, isGenerator, playGenerator, type GeneratorName } from './generators.ts';
 import { drawDamagePlan, drawPlan, drawShardPlan, type Plan } from './plan.ts';
 import { ReactionsFailure, simulateReactions } from './reactions/reactions-simulation.ts';
 import { Simulation, SimulationFailure as CoreFailure, type SimulationReport as CoreReport } from './simulation.ts';
@@ -13,8 +14,9 @@ import { Simulation, SimulationFailure as CoreFailure, type SimulationReport as 
  * - `reactions`: a fleet of clients in trouble, with and without Kvorum's reactions to it.
  * - `core`: Raft cores alone, on a network that also duplicates and reorders, with learners and
  *   joint configurations.
+ * - The others are in generators.ts.
  */
-export type Layer = 'cluster' | 'shards' | 'damage' | 'cells' | 'reactions' | 'core';
+export type Layer = 'cluster' | 'shards' | 'damage' | 'cells' | 'reactions' | 'core' | GeneratorName;
 /** Layers whose seeds have a plan, which can be shrunk. */
 export type PlannedLayer = 'cluster' | 'shards' | 'damage';
 
@@ -85,7 +87,9 @@ export async function runSeed(layer: Layer, seed: number): Promise<Totals | Fail
 
 /** True for a fault of the simulated system. Any other error is one of the simulator. */
 export function isFinding(error: unknown): error is Error {
-  return [SimulationFailure, CoreFailure, CellsFailure, ReactionsFailure].some((kind) => error instanceof kind);
+  return [SimulationFailure, CoreFailure, CellsFailure, ReactionsFailure, GeneratorFailure].some(
+    (kind) => error instanceof kind,
+  );
 }
 
 export function isPlanned(layer: Layer): layer is PlannedLayer {
@@ -93,6 +97,7 @@ export function isPlanned(layer: Layer): layer is PlannedLayer {
 }
 
 async function totalsOf(layer: Layer, seed: number): Promise<Totals> {
+  if (isGenerator(layer)) return await playGenerator(layer, seed).then(() => ({ ...noTotals(), seeds: 1 }));
   if (layer === 'reactions') return { ...noTotals(), seeds: 1, ...(await simulateReactions(seed)) };
   if (layer === 'cells') return { ...noTotals(), seeds: 1, ...(await new CellsSimulation(seed).run()) };
   return layer === 'core' ? ofCore(new Simulation(seed).run()) : ofCluster(await runCluster(seed, layer));

@@ -2,7 +2,7 @@
  *   npm run sim
  *       runs as many seeds as a minute allows
  *   npm run sim -- --seeds 1000 [--from S] [--minutes M] [--jobs J]
- *       [--layer cluster|core|shards|damage|cells|reactions|both]
+ *       [--layer LAYER,LAYER|all]
  *   npm run sim -- --churn 72h [--from S]
  *       simulates so many hours of steady use, and checks that nothing grows
  *   npm run sim -- --seed N [--grid]
@@ -22,6 +22,8 @@ import { addTotals, isFinding, isPlanned, noTotals, planOf, type Failure, type L
 import { CellsSimulation } from './cells/cells-simulation.ts';
 import { Churn } from './churn.ts';
 import { ClusterSimulation, SimulationFailure } from './cluster-simulation.ts';
+import { FAILED_SEEDS } from './failed-seeds.ts';
+import { isGenerator, playGenerator } from './generators.ts';
 import { cutPlan, type Cut } from './plan.ts';
 import { simulateReactions } from './reactions/reactions-simulation.ts';
 import { SCENARIOS } from './scenarios/index.ts';
@@ -35,11 +37,16 @@ const USAGE = `Usage: npm run sim -- [options]
   --seeds N        seeds to run (default: until --minutes are over)
   --from S         the first of them (default: a random one, which is printed)
   --minutes M      stop after so many minutes (default: 1 without --seeds, else no limit)
-  --layer L        cluster: whole nodes; core: Raft cores alone; both (default);
+  --layer L,L      the layers share the time (default: cluster,core; all begins with seeds that have failed)
+                   cluster: whole nodes; core: Raft cores alone;
                    shards: small clusters whose only clients share the shards of a service;
                    damage: short runs, each with damaged states;
                    cells: services of the kit on two cells;
-                   reactions: a fleet of clients in trouble, with and without hedging, withdrawals and handovers
+                   reactions: a fleet of clients in trouble, with and without hedging, withdrawals and handovers;
+                   hosts: slow disks, links and processors, and hedged calls;
+                   flows: generated flows, edits and faults against a model;
+                   owners: generated programs with locks and shards;
+                   fuzz: damaged frames and handshakes
   --jobs J         workers (default: one a processor)
   --keep-going     go on after a failure
   --churn 72h      run so many simulated hours of steady use, and tell what was stored and remembered
@@ -57,6 +64,10 @@ const LAYERS: Readonly<Record<Layer, string>> = {
   cells: 'services on cells',
   reactions: 'fleets in trouble',
   core: 'Raft cores',
+  hosts: 'sick hosts',
+  flows: 'worlds of flows',
+  owners: 'owners of locks and shards',
+  fuzz: 'damaged frames',
 };
 
 function usage(message: string): never {
@@ -71,7 +82,7 @@ const { values } = (() => {
         seeds: { type: 'string' },
         from: { type: 'string' },
         minutes: { type: 'string' },
-        layer: { type: 'string', default: 'both' },
+        layer: { type: 'string', default: 'cluster,core' },
         jobs: { type: 'string' },
         'keep-going': { type: 'boolean', default: false },
         churn: { type: 'string' },
@@ -154,8 +165,10 @@ async function churn(text: string): Promise<number> {
 async function one(seed: number): Promise<number> {
   const write = values.grid ? (line: string) => console.log(line) : null;
   try {
-    const layer = values.layer === 'both' ? 'cluster' : layerOf(values.layer);
-    if (layer === 'core') console.log(new Simulation(seed, write).run());
+    const layer = layersOf(values.layer)[0]!;
+    if (isGenerator(layer))
+      await playGenerator(layer, seed, write ?? undefined).then(() => console.log('nothing found'));
+    else if (layer === 'core') console.log(new Simulation(seed, write).run());
     else if (layer === 'cells') console.log(await new CellsSimulation(seed, write).run());
     else if (layer === 'reactions') console.log(await simulateReactions(seed, write));
     else console.log(await new ClusterSimulation(cutPlan(planOf(layer, seed), givenCut()), write).run());
@@ -187,41 +200,37 @@ async function many(): Promise<number> {
   // The only source of chance: the number is printed, and a failure prints its own seed.
   const from = number('from', values.from) ?? 1_000_000 + Math.floor(Math.random() * 1_000_000_000);
   const jobs = number('jobs', values.jobs, 1) ?? availableParallelism();
-  const layers: Layer[] = values.layer === 'both' ? ['cluster', 'core'] : [layerOf(values.layer)];
+  const layers = layersOf(values.layer);
   const began = performance.now();
-  const deadline = began + minutes * 60_000;
-  const totals: Record<Layer, Totals> = {
-    cluster: noTotals(),
-    shards: noTotals(),
-    damage: noTotals(),
-    cells: noTotals(),
-    reactions: noTotals(),
-    core: noTotals(),
-  };
   const failures: Failure[] = [];
-  let next = 0;
   console.log(
     `seeds from ${from}, ${count === Infinity ? `for ${minutes} min` : `${count} of them`}, ${jobs} workers, commit ${commit()}`,
   );
-
-  const nextTask = (): Task | null => {
-    const index = Math.floor(next / layers.length);
-    if (index >= count || performance.now() > deadline) return null;
-    if (failures.length > 0 && !values['keep-going']) return null;
-    const layer = layers[next % layers.length] as Layer;
-    next++;
-    return { layer, seed: from + index };
-  };
-  await Promise.all(Array.from({ length: Math.min(jobs, count * layers.length) }, () => work(nextTask, done)));
-  function done({ layer, seed, outcome }: Answer): void {
-    if ('message' in outcome) {
+  for (const [position, layer] of layers.entries()) {
+    const totals = noTotals();
+    const first = values.layer === 'all' ? [...(FAILED_SEEDS[layer] ?? [])] : [];
+    // The layers that are left share the time that is left.
+    const leftMs = began + minutes * 60_000 - performance.now();
+    const deadline = performance.now() + leftMs / (layers.length - position);
+    let next = 0;
+    const nextTask = (): Task | null => {
+      if (failures.length > 0 && !values['keep-going']) return null;
+      if (first.length > 0) return { layer, seed: first.shift()! };
+      // However short its time is, each layer gets a new seed.
+      if (next >= count || (next > 0 && performance.now() > deadline)) return null;
+      return { layer, seed: from + next++ };
+    };
+    const done = ({ seed, outcome }: Answer): void => {
+      if (!('message' in outcome)) return addTotals(totals, outcome);
       failures.push(outcome);
       console.error(`\n${layer}: ${outcome.message}\nreplay: npm run sim -- --layer ${layer} --seed ${seed} --grid`);
-    } else addTotals(totals[layer], outcome);
+    };
+    await Promise.all(Array.from({ length: Math.min(jobs, count) }, () => work(nextTask, done)));
+    report(layer, totals, jobs);
+    if (failures.length > 0 && !values['keep-going']) break;
   }
 
   const wallMs = performance.now() - began;
-  for (const layer of layers) report(layer, totals[layer], jobs);
   console.log(
     `\n${failures.length === 0 ? 'nothing found' : `${failures.length} failures`} in ${(wallMs / 60_000).toFixed(1)} min`,
   );
@@ -230,17 +239,21 @@ async function many(): Promise<number> {
   return failures.length === 0 ? 0 : 2;
 }
 
-function layerOf(text: string): Layer {
-  if (Object.hasOwn(LAYERS, text)) return text as Layer;
-  return usage(`--layer is cluster, core, shards, damage, cells, reactions or both, not ${text}`);
+function layersOf(text: string): readonly Layer[] {
+  const all = Object.keys(LAYERS);
+  const names = text === 'all' ? all : text.split(',');
+  const unknown = names.find((name) => !all.includes(name));
+  if (unknown !== undefined) usage(`there is no layer ${unknown}: choose all, or some of ${all.join(',')}`);
+  return names as Layer[];
 }
 
 /** Keeps one worker busy until no task is left. */
 function work(nextTask: () => Task | null, done: (answer: Answer) => void): Promise<void> {
   return new Promise((resolve, reject) => {
     const worker = new Worker(new URL('./sim-worker.ts', import.meta.url));
+    let task: Task | null = null;
     const give = (): void => {
-      const task = nextTask();
+      task = nextTask();
       if (task === null) void worker.terminate();
       else worker.postMessage(task);
     };
@@ -249,7 +262,8 @@ function work(nextTask: () => Task | null, done: (answer: Answer) => void): Prom
       give();
     });
     worker.on('error', reject);
-    worker.on('exit', () => resolve());
+    // A seed that waits for nothing ends its worker too.
+    worker.on('exit', () => (task === null ? resolve() : reject(new Error(`${task.layer}: seed ${task.seed} hangs`))));
     give();
   });
 }
@@ -260,6 +274,7 @@ function report(layer: Layer, totals: Totals, jobs: number): void {
   // Sums the busy time of each worker, without the time that it waits for the last seed of another.
   const speed = wallMs === 0 ? 0 : (virtualMs / wallMs) * jobs;
   console.log(`\n${LAYERS[layer]}: ${whole(seeds)} seeds`);
+  if (isGenerator(layer)) return;
   console.log(`  ${whole(virtualMs / 60_000)} simulated minutes, ${whole(speed)} a wall minute with ${jobs} workers`);
   const refused = layer !== 'core' ? `, ${whole(failed)} refused, ${whole(unknown)} without an answer` : '';
   console.log(`  ${whole(ok)} operations acknowledged${refused}`);

@@ -18,7 +18,7 @@ const IS_WINDOWS = process.platform === 'win32';
 
 /** Needs that CI may lack, each with the reason why `.ci/setup` cannot meet it. */
 const PERMITTED_SKIPS: Readonly<Record<string, string>> = {
-  windows: 'CI runs on Linux, and .ci/nightly runs this test under Wine',
+  windows: 'CI runs on Linux, and .ci/release runs this test under Wine',
   kernel: 'the sandbox of a CI machine decides on mounts, loop devices, namespaces and IPv6',
   history: 'the CI service decides on the depth of its clone',
   corpora: 'these histories are not part of the repository',
@@ -51,12 +51,12 @@ export function program(name: string): Probed {
   return { name: 'program', obstacle: findProgram(name) === null ? `${name} is not installed` : null };
 }
 
-/** Need of something that `npm run test:windows` lacks. */
+/** Need of something that `.ci/release windows` lacks. */
 export function notUnderWine(obstacle: string): Probed {
   return { name: 'wine', obstacle: process.env['IS_WINE'] === undefined ? null : obstacle };
 }
 
-/** CI services set the variable `CI`, and so do `.ci/run` and `.ci/nightly`. */
+/** CI services set the variable `CI`, and so do the scripts in `.ci/`. */
 export function isCi(): boolean {
   return !['', '0', 'false'].includes(process.env['CI'] ?? '');
 }

@@ -1,4 +1,4 @@
-/** A few seeds of `npm run owners -- --only locks`. */
+/** A few seeds of `npm run sim -- --layer owners`. */
 import { expect, test } from 'vitest';
 
 import { playLocks } from './lock-programs.ts';

@@ -3,7 +3,7 @@
  * Both versions get the same seeded requests. Their answers and their OpenAPI documents must have
  * the same bytes, and their nodes must get the same arguments. Otherwise the exit code is 1.
  *
- *     npm run compare:http -- [COMMIT] [--requests 6000] [--seed 1] [--cpu]
+ *     node test/http/compare/compare.ts [COMMIT] [--requests 6000] [--seed 1] [--cpu]
  *
  * COMMIT is HEAD by default. `--cpu` also compares the CPU time of three kinds of requests.
  */

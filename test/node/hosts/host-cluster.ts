@@ -15,7 +15,11 @@ export interface HostOptions extends Omit<SimClusterOptions, 'network'> {
   readonly keepLead?: boolean;
 }
 
-export async function hostCluster({ delayMs = () => 1, writeMs = () => 2, keepLead, ...options }: HostOptions = {}) {
+/** `onEnd` gets the function that closes the cluster. Only a test can use the default. */
+export async function hostCluster(
+  { delayMs = () => 1, writeMs = () => 2, keepLead, ...options }: HostOptions = {},
+  onEnd: (close: () => void) => void = onTestFinished,
+) {
   const hosts = new SickHosts(new Random(options.seed ?? 1));
   // As with TCP, frames wait behind a late one. The simulated network would let the next frame take
   // the late one along, so the phases of the members' timers would make some links faster.
@@ -31,7 +35,7 @@ export async function hostCluster({ delayMs = () => 1, writeMs = () => 2, keepLe
     network: { delayMs: inOrder },
     writeMs: (name) => writeMs(name) + hosts.writeMs(name),
   });
-  onTestFinished(() => cluster.close());
+  onEnd(() => cluster.close());
   const warnings: string[] = [];
   const ignore = (): void => undefined;
   const logger = {

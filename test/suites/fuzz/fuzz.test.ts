@@ -1,4 +1,4 @@
-/** Runs `npm run fuzz` for about a minute. */
+/** A few seeds of `npm run sim -- --layer fuzz`. */
 import { describe, expect, test } from 'vitest';
 import { playEpisode } from './episode.ts';
 import { playHandshakes } from './handshakes.ts';
@@ -6,7 +6,7 @@ import { TEST_SEED } from '../../support/seed.ts';
 
 const FRAMES = 2000;
 const BATCH = 20;
-const KNOWN = [0, 1, 2, 3, 4, 5, 6, 7, 8].map((batch) => batch * BATCH + 1);
+const KNOWN = [0, 1].map((batch) => batch * BATCH + 1);
 
 /**
  * Error codes for a peer's mistake. They are reported only to the transport, which closes the link.
@@ -20,7 +20,7 @@ async function play(from: number): Promise<ReadonlyMap<string, number>> {
       const { outcomes } = await playEpisode(seed, FRAMES);
       for (const [what, count] of outcomes) all.set(what, (all.get(what) ?? 0) + count);
     } catch (cause) {
-      throw new Error(`replay: npm run fuzz -- --seed ${seed}`, { cause });
+      throw new Error(`replay: npm run sim -- --layer fuzz --seed ${seed}`, { cause });
     }
   }
   return all;

@@ -1,5 +1,5 @@
 /**
- * `npm run load -- [options]`: heavy but permitted load on three real members. See
+ * `node test/suites/load/load.ts [options]`: heavy but permitted load on three real members. See
  * docs/internals/how-it-is-tested.md#heavy-load.
  */
 import { parseArgs } from 'node:util';
@@ -12,8 +12,8 @@ import { ALL_KINDS, KINDS } from './steps.ts';
 const list = (entries: readonly (readonly [string, string])[]): string =>
   entries.map(([name, about]) => `  ${name.padEnd(19)}${about}`).join('\n');
 
-const USAGE = `npm run load -- [options]
-npm run load -- pauses [CASE...] [--budget SIZE]
+const USAGE = `node test/suites/load/load.ts [options]
+node test/suites/load/load.ts pauses [CASE...] [--budget SIZE]
 
   --seed N           chooses the steps (default: a new one, printed)
   --minutes N        duration; each kind has at least one turn (default: 10)

@@ -1,5 +1,5 @@
 /**
- * The load of `npm run load` at a small scale, on simulated members. The simulator has no sockets,
+ * The load of load.ts at a small scale, on simulated members. The simulator has no sockets,
  * so the steps call the nodes, and a reader holds its answer as the HTTP server would.
  */
 import { expect, test } from 'vitest';

@@ -1,6 +1,6 @@
 /**
- * Shows that a million deleted keys come back: `npm run test:undo -- [history] [snapshot]`, with
- * `--keys N` for another number. Needs Linux.
+ * Shows that a million deleted keys come back: `node test/suites/load/undo.ts [history]
+ * [snapshot]`, with `--keys N` for another number. Needs Linux.
  *
  * Three members with the default limits hold binary keys and values. One key is written after the
  * deletion, and one during the undo. The command is killed after a third, and repeated.

@@ -4,6 +4,7 @@
  * See docs/internals/mutation-testing.md.
  */
 import { Command, Option, InvalidArgumentError } from 'commander';
+import { execFileSync } from 'node:child_process';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { testFileIn } from './catchers.ts';
 import { readCatchingTests, writeCatchingTests } from './catching-tests.ts';
@@ -12,7 +13,7 @@ import { killAll } from './process.ts';
 import { markdownTable, summary, textTable } from './report.ts';
 import { cleanUpOnSignals, removeTrees, Tree } from './tree.ts';
 import { tryDefect, type Plan, type Verdict } from './trial.ts';
-import type { Defect } from './types.ts';
+import { editsOf, type Defect } from './types.ts';
 
 interface Flags {
   readonly only?: readonly string[];
@@ -23,6 +24,8 @@ interface Flags {
   readonly coreSeeds: number;
   readonly clusterSeeds: number;
   readonly jobs: number;
+  readonly minutes?: number;
+  readonly rotate?: number;
   readonly committed: boolean;
   readonly resume?: string;
   readonly record: boolean;
@@ -49,6 +52,12 @@ const program = new Command('npm run mutants --')
   .option('--core-seeds <n>', 'seeds of the core simulator a defect', count, 300)
   .option('--cluster-seeds <n>', 'seeds of the simulator of whole nodes a defect', count, 30)
   .option('--jobs <n>', 'defects at a time', count, 2)
+  .option('--minutes <n>', 'begin no further defect after this time', count)
+  .option(
+    '--rotate <n>',
+    'first the defects of files changed in the last day, then from a place that <n> chooses',
+    count,
+  )
   .option('--committed', 'copy the last commit instead of the working tree', false)
   .option('--resume <file>', 'write each verdict into this file, and leave out those that it has')
   .option('--record', 'note the test that has caught each defect, so that later runs begin with it', false)
@@ -72,6 +81,17 @@ function chosen(): Defect[] {
   );
 }
 
+/**
+ * Steps of the golden ratio spread consecutive numbers evenly over the list, whatever its length.
+ */
+function rotated(defects: readonly Defect[], by: number): Defect[] {
+  const at = Math.floor((((by * (Math.sqrt(5) - 1)) / 2) % 1) * defects.length);
+  const log = execFileSync('git', ['log', '--since=1.day', '--name-only', '--format='], { encoding: 'utf8' });
+  const changed = new Set(log.split('\n'));
+  const isChanged = (defect: Defect): number => Number(editsOf(defect).some(({ file }) => changed.has(file)));
+  return [...defects.slice(at), ...defects.slice(0, at)].toSorted((a, b) => isChanged(b) - isChanged(a));
+}
+
 /** Verdicts of an earlier run that was stopped. After a change of the source, use a new file. */
 function known(): Verdict[] {
   if (flags.resume === undefined || !existsSync(flags.resume)) return [];
@@ -84,7 +104,7 @@ function say(line: string): void {
 }
 
 async function main(): Promise<number> {
-  const defects = chosen();
+  const defects = flags.rotate === undefined ? chosen() : rotated(chosen(), flags.rotate);
   if (defects.length === 0) program.error('There is no such defect; --list names them.');
   if (flags.list) {
     for (const { name, area, about } of defects) console.log(`${name} (${area}): ${about}`);
@@ -96,13 +116,14 @@ async function main(): Promise<number> {
     catchingTests: readCatchingTests(),
   };
   const startedMs = performance.now();
+  const endMs = startedMs + (flags.minutes ?? Infinity) * 60_000;
   const verdicts = new Map<string, Verdict>(known().map((verdict) => [verdict.name, verdict]));
   const waiting = defects.filter(({ name }) => !verdicts.has(name));
   const copies = Math.min(Math.max(1, flags.jobs), waiting.length);
   const trees = Array.from({ length: copies }, () => Tree.copy(flags.committed));
   await Promise.all(
     trees.map(async (tree) => {
-      for (let defect = waiting.shift(); defect !== undefined; defect = waiting.shift()) {
+      for (let defect = waiting.shift(); defect !== undefined && performance.now() < endMs; defect = waiting.shift()) {
         const verdict = await tryDefect(tree, defect, plan);
         verdicts.set(defect.name, verdict);
         if (flags.resume !== undefined) appendFileSync(flags.resume, `${JSON.stringify(verdict)}\n`);
@@ -110,7 +131,7 @@ async function main(): Promise<number> {
       }
     }),
   );
-  const all = defects.map(({ name }) => verdicts.get(name) as Verdict);
+  const all = defects.flatMap(({ name }) => verdicts.get(name) ?? []);
   if (flags.record) {
     const found = all.map(({ name, detail }) => [name, testFileIn(detail) ?? plan.catchingTests.get(name)] as const);
     writeCatchingTests(new Map([...plan.catchingTests, ...found]));

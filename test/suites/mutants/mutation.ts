@@ -1,7 +1,8 @@
 /**
- * `npm run mutants:stryker`: runs Stryker over src/raft with the unit tests of the Raft core. It
- * stops after `--minutes` and keeps its results in coverage/mutation/. The next run continues from
- * there, and repeats only the tests of changed code. Exits with 0 if every mutant was tested.
+ * `node test/suites/mutants/mutation.ts`: runs Stryker over src/raft with the unit tests of the
+ * Raft core. It stops after `--minutes` and keeps its results in coverage/mutation/. The next run
+ * continues from there, and repeats only the tests of changed code. Exits with 0 if every mutant
+ * was tested.
  */
 import { Command, InvalidArgumentError } from 'commander';
 import { spawn } from 'node:child_process';
@@ -31,7 +32,7 @@ function positive(text: string): number {
   return value;
 }
 
-const flags = new Command('npm run mutants:stryker --')
+const flags = new Command('node test/suites/mutants/mutation.ts')
   .description('Mutation score of src/raft under its unit tests.')
   .option('--minutes <n>', 'stop after this time; the next run goes on', positive, 40)
   .option('--concurrency <n>', 'mutants at a time', positive, 2)

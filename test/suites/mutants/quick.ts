@@ -1,4 +1,7 @@
-/** `npm run mutants:quick`: shows that `npm test` finds a defect in each part of the product. */
+/**
+ * `node test/suites/mutants/quick.ts`: shows that `npm test` finds a defect in each part of the
+ * product.
+ */
 import { testFileIn, vitest } from './catchers.ts';
 import { QUICK_DEFECTS } from './defects/quick.ts';
 import { cleanUpOnSignals, removeTrees, Tree } from './tree.ts';

@@ -1,9 +1,9 @@
 /**
- * `npm run mutants:shop`: shows that the consistency check of the example shop notices a missing
- * protection of the kit: the shard token, the key `o`, the table kit_done or the hold of changed
- * code. Each defect is tried in the scenario in which it matters, and the same scenario must pass
- * without the defect. Exits with 0 only if both is the case for all of them.
- * `npm run mutants:shop -- kit_done` plays the trials whose names contain this text.
+ * `node test/suites/mutants/shop.ts`: shows that the consistency check of the example shop notices
+ * a missing protection of the kit: the shard token, the key `o`, the table kit_done or the hold of
+ * changed code. Each defect is tried in the scenario in which it matters, and the same scenario
+ * must pass without the defect. Exits with 0 only if both is the case for all of them. `node
+ * test/suites/mutants/shop.ts kit_done` plays the trials whose names contain this text.
  */
 import { DEFECTS } from './defects/index.ts';
 import { DEAF_RUNS } from './defects/kit.ts';

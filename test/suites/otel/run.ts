@@ -1,5 +1,5 @@
 /**
- * `npm run test:otel`: installs the SDK of OpenTelemetry into this folder, checks types and lint
+ * `.ci/release otel`: installs the SDK of OpenTelemetry into this folder, checks types and lint
  * rules, and runs one-trace.ts. It needs no host but the npm registry.
  */
 import { spawnSync } from 'node:child_process';

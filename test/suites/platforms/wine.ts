@@ -1,5 +1,5 @@
 /**
- * `npm run test:windows`: runs the command line and the quick tests on Node.js for Windows, under
+ * `.ci/release windows`: runs the command line and the quick tests on Node.js for Windows, under
  * Wine. Arguments go to Vitest, so `-- test/suites/platforms` runs only the command line.
  *
  * Wine is not Windows: a run says nothing about durability, access rights or Ctrl-C.

@@ -1,5 +1,5 @@
 /**
- *   npm run lab -- dht [--seed N] [--out DIR] [--grid small|full]
+ *   node test/suites/papers/papers.ts dht [--seed N] [--out DIR] [--grid small|full]
  *       [--only hops,dead,growth,churn,liars]
  *
  * Look-ups of the DHT core in networks on virtual time, compared with the figures of a baseline:
@@ -18,7 +18,7 @@ import { growth } from './growth.ts';
 import { hops } from './hops.ts';
 import { liars } from './liars.ts';
 
-const USAGE = `Usage: npm run lab -- dht [options]
+const USAGE = `Usage: node test/suites/papers/papers.ts dht [options]
 
   --seed N      every figure follows from it; default 1
   --out DIR     where the pictures go; default docs/internals/figures

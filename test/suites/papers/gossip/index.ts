@@ -1,4 +1,4 @@
-/** `npm run lab -- gossip`: see docs/internals/gossip.md. */
+/** `node test/suites/papers/papers.ts gossip`: see docs/internals/gossip.md. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -8,7 +8,7 @@ import { detectionFigure, disseminationFigure, falsePositivesFigure, loadFigure,
 import { rowsOf, tableOf } from './lifeguard.ts';
 import { runAll } from './pool.ts';
 
-const USAGE = `Usage: npm run lab -- gossip [options]
+const USAGE = `Usage: node test/suites/papers/papers.ts gossip [options]
 
   --grid small|full     of the Lifeguard experiment: a seeded sample (default), or the paper's whole grid, which takes a day
   --seed N              default 1

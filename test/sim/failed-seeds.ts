@@ -1,0 +1,10 @@
+/**
+ * Seeds that have found a defect. `npm run sim -- --layer all` begins with them, since a seed that
+ * has reached a rare state once is likely to reach it again. Seeds that a test names are not here.
+ */
+import type { Layer } from './batch.ts';
+
+export const FAILED_SEEDS: Readonly<Partial<Record<Layer, readonly number[]>>> = {
+  reactions: [5, 8, 13, 2003],
+  flows: [48, 102],
+};
