@@ -149,7 +149,7 @@ export class ClientContext {
     const { caller } = this;
     caller.stop();
     await within(caller.environment, caller.options.closeTimeoutMs, this.#closeHandles(closeAll));
-    this.holds.claims.close();
+    this.holds.claims?.close();
     await caller.close();
     if (errors.length > 0) throw errors[0];
   }

@@ -14,7 +14,7 @@ import { isTransient, withErrorOutcome } from '../calls/retry.ts';
 import { runOptions } from '../calls/run-options.ts';
 import type { ClientContext } from '../client-context.ts';
 import type { AcquireOptions } from './acquire-options.ts';
-import type { GrantClaim } from './grant-claims.ts';
+import { GrantClaims, type GrantClaim } from './grant-claims.ts';
 import type { Drainable, Holds, LockLease } from './holds.ts';
 import { EXPIRY_DELAY_MS } from './keep-alive.ts';
 import { LeaseHandle, releaseOrExpire } from './lease.ts';
@@ -184,7 +184,8 @@ export class Tenancy {
     this.#home.refuseIfClosing();
   }
 
-  #take(source: string, { claims } = this.#home): GrantClaim | null {
+  #take(source: string, holds = this.#home): GrantClaim | null {
+    const claims = (holds.claims ??= new GrantClaims());
     const { caller, scope } = this.#context;
     return claims.take(caller.environment, `${source} ${scope}${this.calls.name}`);
   }
