@@ -15,9 +15,12 @@
  * }
  */
 import './base/node-version.ts';
+import { performance } from 'node:perf_hooks';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { checkedNode } from './checked-node.ts';
 import { createClient, createContext, type Client } from './client/client.ts';
 import { text } from './client/codec.ts';
+import { EMBEDDED_ENVIRONMENT } from './client/transport/embedded-environment.ts';
 import { EmbeddedTransport } from './client/transport/embedded-transport.ts';
 import { HostHealth } from './client/transport/host-health.ts';
 import { CLIENT_OPTIONS, type ConnectOptions } from './client/options.ts';
@@ -207,7 +210,7 @@ function etcdApi({ timing }: Options): GuestOptions {
  * They run beside no node that could do it.
  */
 function withAnnouncer(node: KvorumNode): KvorumNode {
-  const context = createContext([new EmbeddedTransport(node)]);
+  const context = createContext([new EmbeddedTransport(node)], { environment: EMBEDDED_ENVIRONMENT });
   context.track(new DhtAnnouncer(context, () => node.cluster().leader === node.name));
   const closeNode = node.close.bind(node);
   return Object.assign(node, {
@@ -240,11 +243,11 @@ function withClients(node: KvorumNode): EmbeddedNode {
   return Object.assign(node, {
     client: (given: EmbeddedClientOptions = {}): Client => {
       checkNames('node.client', given, { ...CLIENT_OPTIONS, as: 1 });
-      const { as: principal, ...options } = given;
+      const { as: principal, environment = EMBEDDED_ENVIRONMENT, ...options } = given;
       if (closing !== null) throw new KvorumError('ERR_CLOSED', 'the node is closed');
       const called = principal === undefined ? node : restrictNode(node, principal);
       const transport = new EmbeddedTransport(called, () => clients.delete(client));
-      const client: Client = createClient([transport], text, options, { host });
+      const client: Client = createClient([transport], text, { ...options, environment }, { host });
       clients.add(client);
       return client;
     },

@@ -3,6 +3,7 @@
  * it. A long answer is encoded in steps, each when the socket has taken the step before.
  */
 import type { ServerResponse } from 'node:http';
+import { clearTimeout, setTimeout } from 'node:timers';
 
 import { SMALL_ANSWER_BYTES, type Budget, type Hold } from './budget.ts';
 import type { KeyEntry, KvEntry } from '../kv/types.ts';

@@ -607,7 +607,7 @@ export function createContext(
   options: TransportOptions = {},
   { discovery = null, host = null }: Surroundings = {},
 ): ClientContext {
-  const { environment = REAL_ENVIRONMENT, sessionWindow = 512 } = options;
+  const { environment = REAL_ENVIRONMENT, sessionWindow = 512, owner = environment.owner } = options;
   if (!Number.isSafeInteger(sessionWindow) || sessionWindow < 1 || sessionWindow > 1000) {
     throw invalidOption('sessionWindow', 'must be from 1 to 1000');
   }
@@ -629,7 +629,7 @@ export function createContext(
     preferLeader: options.preferLeader ?? false,
     sessionTtlMs: ms('sessionTtl', '60s', 1000),
     sessionWindow,
-    owner: options.owner,
+    owner,
     closeTimeoutMs: ms('closeTimeout', '5s', 1),
   });
   const [own] = transports;

@@ -10,6 +10,10 @@ export interface ClientEnvironment {
   leaseNow?(): number;
   /** Returns milliseconds since 1970. Absent: service instances are registered without a time. */
   wallNow?(): number;
+  /** @internal Like `now`, but fake timers do not move it. Default: `now`. */
+  realNow?(): number;
+  /** @internal Default of the option `owner`. */
+  readonly owner?: unknown;
   /** Returns a uniform random number in [0, 1). */
   random(): number;
   /**
@@ -20,7 +24,7 @@ export interface ClientEnvironment {
 }
 
 /** Longest delay of setTimeout, which treats a longer one as 1 ms. */
-const MAX_DELAY_MS = 2 ** 31 - 1;
+export const MAX_DELAY_MS = 2 ** 31 - 1;
 
 /**
  * Interval at which the lease clock is read while a task waits. Timers stand still while the
@@ -48,7 +52,26 @@ export function sleepAwareClock(monotonic: () => number, wall: () => number): ()
   };
 }
 
+/** Returns host and process id, or undefined if the runtime has none or does not tell them. */
+function processOwner(): unknown {
+  try {
+    const { process, Deno } = globalThis as OwnerGlobals;
+    // Deno would ask its user for the permission.
+    if (Deno?.permissions.querySync({ name: 'sys', kind: 'hostname' }).state === 'prompt') return undefined;
+    return process && { host: process.getBuiltinModule('node:os').hostname(), pid: process.pid };
+  } catch {
+    return undefined;
+  }
+}
+
+interface OwnerGlobals {
+  readonly process?: { readonly pid: number; getBuiltinModule(name: 'node:os'): { hostname(): string } };
+  readonly Deno?: { readonly permissions: { querySync(permission: object): { readonly state: string } } };
+}
+
 export const REAL_ENVIRONMENT: ClientEnvironment = {
+  owner: processOwner(),
+  realNow: performance.now.bind(performance),
   now: () => performance.now(),
   leaseNow: sleepAwareClock(
     () => performance.now(),

@@ -52,8 +52,8 @@ export interface ConnectOptions {
    */
   readonly discover?: boolean | undefined;
   /**
-   * Description of this client, shown with its leases and locks: any JSON up to 4 KiB. Default:
-   * none.
+   * Description of this client, shown with its leases and locks: any JSON up to 4 KiB, or null
+   * for none. Default: `{ host, pid }` of the process, if the runtime tells them.
    */
   readonly owner?: unknown;
   /** Delays between the attempts of a call. */

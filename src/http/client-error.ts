@@ -2,6 +2,7 @@
  * Answers requests that Node.js could not parse: invalid HTTP, heads that are too large, time-outs.
  */
 import type { Socket } from 'node:net';
+import { setTimeout } from 'node:timers';
 
 import { KvorumError } from '../errors.ts';
 import { connectionOf } from './connection.ts';

@@ -1,6 +1,7 @@
 /** State of a client connection. */
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { clearTimeout, setTimeout } from 'node:timers';
 
 import type { CallerShare } from '../node/api/access/caller-shares.ts';
 import type { Caller } from '../api/access.ts';

@@ -57,6 +57,6 @@ export function closeServer(server: Server): Promise<void> {
 function listen(server: Server, host: string, port: number): Promise<NodeJS.ErrnoException | null> {
   return new Promise((resolve) => {
     server.on('error', resolve);
-    server.listen({ host, port }, () => resolve(null));
+    server.listen({ host, port, exclusive: true }, () => resolve(null));
   });
 }

@@ -1,6 +1,7 @@
 /** Starts and stops the HTTP server. */
 import type { AddressInfo } from 'node:net';
 import { isIPv6 } from 'node:net';
+import { clearTimeout, setTimeout } from 'node:timers';
 
 import type { FastifyInstance } from 'fastify';
 
@@ -47,7 +48,8 @@ export async function startHttp(node: KvorumNode, options: ServeOptions = {}): P
   try {
     if (plain) {
       const [first = host, ...others] = await addressesOf(host);
-      await app.listen({ host: first, port });
+      // Workers of `node:cluster` would share the port otherwise.
+      await app.listen({ host: first, port, exclusive: true });
       for (const server of await listenFurther(app.server, others, logger)) {
         further.push({ close: () => closeServer(server) });
       }

@@ -1,4 +1,6 @@
 /** Leases for keys that are put with a TTL: each principal shares its own between its puts. */
+import { performance } from 'node:perf_hooks';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { DEFAULT_TIMEOUT_MS } from '../api/limits.ts';
 import { withErrorOutcome } from '../client/calls/retry.ts';
 import { REAL_ENVIRONMENT, leaseNow } from '../client/environment.ts';

@@ -3,6 +3,7 @@
  * application that blocks its event loop delays only its own calls. Heartbeats, elections, lease
  * expiry, peers and the HTTP API run in the worker thread.
  */
+import { clearTimeout, setTimeout } from 'node:timers';
 import { Worker } from 'node:worker_threads';
 import { DIRECT_CALLS, GROUPS, type CallGroups, type DirectCalls } from '../api/call-table.ts';
 import { KvorumError, messageOf } from '../errors.ts';
@@ -50,9 +51,10 @@ export async function startIsolated({
   signal?.throwIfAborted();
   const workerData: WorkerData = { options, log: logger !== undefined };
   const auditLogger = logger && withInfo(logger);
+  const entry = workerEntry();
   let worker: Worker;
   try {
-    worker = new Worker(workerEntry(), { workerData, name: `kvorum ${options.name ?? 'n1'}` });
+    worker = new Worker(entry, { workerData, name: `kvorum ${options.name ?? 'n1'}` });
   } catch (cause) {
     throw new KvorumError('ERR_CONFIG', `cannot start the worker thread of the node: ${String(cause)}`, { cause });
   }
@@ -242,7 +244,13 @@ class IsolatedNode implements KvorumNode {
  * `--input-type` Node.js refuses a file as the first module. An inline module then imports it.
  */
 function workerEntry(): URL {
-  const file = new URL(import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js', import.meta.url);
+  // A bundle in the format CommonJS has no URL.
+  const { url = '' } = import.meta as { readonly url?: string };
+  const file = URL.parse(url.endsWith('.ts') ? './worker.ts' : './worker.js', url);
+  if (file === null || !/\/isolated-node\.[jt]s\b/u.test(url)) {
+    const message = 'isolate needs the files of the package kvorum: mark it as external in your bundler';
+    throw new KvorumError('ERR_CONFIG', message);
+  }
   const flags = `${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`;
   if (!/--input[-_]type/.test(flags)) return file;
   return new URL(`data:text/javascript,${encodeURIComponent(`import ${JSON.stringify(file.href)};`)}`);

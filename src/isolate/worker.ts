@@ -1,4 +1,5 @@
 /** Worker thread of a node, started by `startNode({ isolate: true })`. */
+import { clearInterval, setImmediate, setInterval } from 'node:timers';
 import { parentPort, workerData, type MessagePort } from 'node:worker_threads';
 import { uncheckedNode } from '../checked-node.ts';
 import { startNode } from '../index.ts';

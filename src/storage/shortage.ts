@@ -3,6 +3,7 @@
  * node. It says nothing about the data: it is never ERR_CORRUPT, and the store outlasts it.
  */
 import { closeSync, openSync } from 'node:fs';
+import { setTimeout } from 'node:timers';
 import { KvorumError, messageOf } from '../errors.ts';
 import { corrupt } from './record.ts';
 

@@ -1,9 +1,10 @@
 /** Tests the client with a node in the same process, and the requests of its transport. */
 import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 
+import { REAL_ENVIRONMENT } from '../../src/client/environment.ts';
 import { EmbeddedTransport } from '../../src/client/transport/embedded-transport.ts';
 import { bytes, connect, delRange, json, put, range as rangeOf, value } from '../../src/client/index.ts';
 import type { Attempt } from '../../src/client/transport/api.ts';
@@ -138,4 +139,24 @@ test('clients end with the node, and release their locks and leases', async () =
   expect((await again.locks.get('held')).holders).toEqual([]);
   await again.close();
   await rm(dir, { recursive: true, force: true });
+});
+
+test('the default owner names the process, unless another process may repeat the request', async () => {
+  const own = { host: hostname(), pid: process.pid };
+  const other = connect(node.url!, { environment: { ...REAL_ENVIRONMENT, owner: { host: 'other', pid: 1 } } });
+  const [client, anonymous] = [connect(node.url!), connect(node.url!, { owner: null })];
+  onTestFinished(async () => void (await Promise.all([other.close(), client.close(), anonymous.close()])));
+  await client.lock('owned');
+  await anonymous.lock('anonymous');
+  expect((await client.locks.get('owned')).holders).toMatchObject([{ owner: own }]);
+  expect((await client.locks.get('anonymous')).holders).toMatchObject([{ owner: null }]);
+  expect(await client.leaseInfo((await client.lease()).id)).toMatchObject({ owner: own });
+
+  const repeatable = async (caller: typeof client): Promise<unknown[]> => [
+    (await caller.lock('repeated', { once: { key: 'lock' } })).token,
+    (await caller.lease({ once: { key: 'lease' } })).id,
+    await caller.put('repeated', 'x', { ttl: '1m', once: { key: 'put' } }),
+  ];
+  const first = await repeatable(client);
+  expect(await repeatable(other)).toEqual(first);
 });

@@ -96,6 +96,7 @@ test('outside of src/client only the call table, limits and seven small modules 
 const OPTIONAL_GLOBALS: Readonly<Record<string, string>> = {
   'src/client/warning.ts': 'process',
   'src/client/runtime-check.ts': 'process',
+  'src/client/environment.ts': 'process',
   'src/client/from-environment.ts': 'process',
 };
 

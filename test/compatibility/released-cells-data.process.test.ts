@@ -3,13 +3,14 @@ import { execFileSync } from 'node:child_process';
 import { globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 
 import { connectCells, type Cells } from '../../src/client/index.ts';
 import * as index from '../../src/index.ts';
 import * as kit from '../../src/kit/index.ts';
 import { ALICE, BEFORE_MOVES, CUSTOMERS, LEASE, LEASED_KEY, OPEN_RUNS, ROOT_USER } from './cells-contents.ts';
 import { etcdCaller, openOrders, openReturns, startClusters } from './cells-contents.ts';
+import { fakeWallClock } from '../support/fake-timers.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/cells');
 const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
@@ -23,16 +24,17 @@ describe.each(COMMITS)('the data of version %s', (commit) => {
   let clusters: Awaited<ReturnType<typeof startClusters>>;
   let cells: Cells;
 
+  let restoreClock: () => void;
   beforeAll(async () => {
     execFileSync('tar', ['-xzf', path.join(FIXTURES, `${commit}.tar.gz`), '-C', home]);
     // Waits and records of runs expire by the wall clock.
-    vi.useFakeTimers({ toFake: ['Date'], now: recordedMs, shouldAdvanceTime: true });
+    restoreClock = fakeWallClock({ now: recordedMs, shouldAdvanceTime: true });
     clusters = await startClusters(index, home);
     // Each cell knows its index, so the order does not matter.
     cells = await connectCells(clusters.cellUrls.toReversed().map((url) => [url]));
   });
   afterAll(async () => {
-    vi.useRealTimers();
+    restoreClock();
     await cells?.close();
     await clusters?.close();
     rmSync(home, { recursive: true, force: true });

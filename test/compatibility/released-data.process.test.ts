@@ -2,11 +2,12 @@
 import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 
 import { startNode } from '../../src/index.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { addOnce, read } from './contents.ts';
+import { fakeWallClock } from '../support/fake-timers.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures');
 const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
@@ -21,8 +22,7 @@ test.each(COMMITS.flatMap((commit) => [[commit, 'stopped'] as const, [commit, 'k
       contents: object;
     };
     // History and idempotency keys expire by the wall clock.
-    vi.useFakeTimers({ toFake: ['Date'], now: recordedMs });
-    onTestFinished(() => void vi.useRealTimers());
+    onTestFinished(fakeWallClock({ now: recordedMs }));
 
     const node = await startNode({ dataDir: path.join(home, copy), http: { port: 0 } });
     onTestFinished(async () => await node.close());

@@ -2,13 +2,14 @@
 import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 
 import type { Client } from '../../src/client/index.ts';
 import { startNode } from '../../src/index.ts';
 import * as kit from '../../src/kit/index.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { BEFORE_BANK, BEFORE_PAYROLL, OPEN_WAGES, openBank, openPayroll, openShop } from './kit-contents.ts';
+import { fakeWallClock } from '../support/fake-timers.ts';
 
 const FIXTURES = path.join(import.meta.dirname, 'fixtures/kit');
 const COMMITS = globSync('*.tar.gz', { cwd: FIXTURES }).map((file) => file.replace('.tar.gz', ''));
@@ -20,8 +21,7 @@ async function startRecorded(commit: string): Promise<{ cluster: Client; home: s
     recordedMs: number;
   };
   // Waits, results and rows of the outbox expire by the wall clock.
-  vi.useFakeTimers({ toFake: ['Date'], now: recordedMs, shouldAdvanceTime: true });
-  onTestFinished(() => void vi.useRealTimers());
+  onTestFinished(fakeWallClock({ now: recordedMs, shouldAdvanceTime: true }));
 
   const node = await startNode({ dataDir: path.join(home, 'node') });
   onTestFinished(async () => await node.close());

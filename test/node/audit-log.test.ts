@@ -3,13 +3,14 @@ import { chmodSync, mkdirSync, readFileSync, renameSync, rmdirSync, statSync, wr
 import path from 'node:path';
 
 import { pino } from 'pino';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, test, vi } from 'vitest';
 
 import { AuditLog } from '../../src/node/platform/audit/audit-log.ts';
 import { resolveOptions } from '../../src/node/platform/options.ts';
 import type { Logger } from '../../src/api/kvorum-node.ts';
 import { needs } from '../support/needs.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
+import { fakeNodeTimers } from '../support/fake-timers.ts';
 
 type Logged = readonly [level: string, fields: object, message: string];
 
@@ -101,8 +102,7 @@ test('a flood of refusals neither fills the disk with long keys nor hides a chan
 const caller = { principal: 'anonymous', tokenId: null, address: '10.0.0.7' } as const;
 
 test('repeated refusals become one line a minute', async () => {
-  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
-  onTestFinished(() => void vi.useRealTimers());
+  fakeNodeTimers('setTimeout', 'clearTimeout');
   const { log, lines } = open();
   const refused = { call: 'put', outcome: 'ERR_FORBIDDEN', ...caller } as const;
   for (let i = 0; i < 1000; i++) log.record({ ...refused, reason: `no ${i}`, requestId: `r${i}`, key: `k${i}` });

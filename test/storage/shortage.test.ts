@@ -1,11 +1,10 @@
-import { afterEach, expect, test, vi } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { KvorumError } from '../../src/errors.ts';
 import { KIND } from '../../src/storage/keys.ts';
 import { MemoryDisk, openMemoryStore } from '../../src/storage/memory/memory-store.ts';
 import { isShortage, MAX_SHORTAGE_MS, readErrorOf, ShortageGuard } from '../../src/storage/shortage.ts';
 import { bytes, commit, entry, settled } from './harness.ts';
-
-afterEach(() => void vi.useRealTimers());
+import { fakeNodeTimers } from '../support/fake-timers.ts';
 
 const systemError = (code: string): Error => Object.assign(new Error(code), { code });
 
@@ -33,7 +32,7 @@ test('a store that a shortage has poisoned is no passing shortage', () => {
 });
 
 test('a write gives up a shortage that lasts, after one log line and a bounded number of attempts', async () => {
-  vi.useFakeTimers();
+  fakeNodeTimers('setTimeout');
   const log = vi.fn<(line: string) => void>();
   const open = vi.fn<() => Promise<void>>().mockRejectedValue(systemError('EMFILE'));
   let failure: unknown = null;

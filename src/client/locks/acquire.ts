@@ -17,6 +17,7 @@ import { runOptions } from '../calls/run-options.ts';
 import type { LockLease } from './holds.ts';
 import type { CallOptions } from '../options.ts';
 import { isTransient } from '../calls/retry.ts';
+import { ownerOf } from './owner.ts';
 import { Tenancy } from './tenancy.ts';
 import type { GrantCalls, HoldCalls } from './tenancy.ts';
 
@@ -174,7 +175,8 @@ async function waitForGrant(
   tenancy?: Tenancy,
 ): Promise<WaitResult> {
   const { caller } = context;
-  const { owner = caller.options.owner, signal } = options;
+  const { signal } = options;
+  const owner = ownerOf(caller, options);
   const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL_MS);
   const waitMs = durationMs('wait', options.wait ?? 0, { endless: true });
   const until = context.now() + waitMs;

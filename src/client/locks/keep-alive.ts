@@ -63,6 +63,8 @@ export class KeepAlive {
   #sentAt = -Infinity;
   /** Deadline after which it counts as lost (`leaseNow`). */
   #deadline = 0;
+  /** `#clockLead` at the last renewal. */
+  #leadMs = 0;
   #error: KvorumError | null = null;
   #isGone = false;
   #cancelRenewal: () => void = () => undefined;
@@ -143,9 +145,16 @@ export class KeepAlive {
   }
 
   #checkDeadline(): void {
-    if (this.#error === null && this.#now() >= this.#deadline) {
-      this.end(this.lostError(`it could not be renewed within ${this.#ttlMs} ms`));
-    }
+    if (this.#error !== null || this.#now() < this.#deadline) return;
+    const jumpMs = Math.round(this.#clockLead() - this.#leadMs);
+    const jump = `, because the clock jumped ${jumpMs} ms ahead: the machine slept, its time was set, or a test fakes timers`;
+    this.end(this.lostError(`it could not be renewed within ${this.#ttlMs} ms${jumpMs > this.#ttlMs / 3 ? jump : ''}`));
+  }
+
+  /** Returns how far the lease clock is ahead of the time for which the process has really run. */
+  #clockLead(): number {
+    const { environment } = this.#options;
+    return this.#now() - (environment.realNow?.() ?? environment.now());
   }
 
   #setRenewed({ ttlMs, sentAt }: Renewal): void {
@@ -153,6 +162,7 @@ export class KeepAlive {
     if (sentAt < this.#sentAt) return;
     this.#ttlMs = ttlMs;
     this.#sentAt = sentAt;
+    this.#leadMs = this.#clockLead();
     this.#deadline = sentAt + safePart(ttlMs);
     this.#cancelDeadline();
     this.#cancelDeadline = runAt(this.#options.environment, this.#deadline, () => this.#checkDeadline());

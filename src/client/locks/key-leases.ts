@@ -7,6 +7,7 @@ import { invalidOption } from '../../errors.ts';
 import type { Calls, RunOptions } from '../calls/caller.ts';
 import { leaseNow } from '../environment.ts';
 import { withErrorOutcome } from '../calls/retry.ts';
+import { ownerOf } from './owner.ts';
 import { SharedLeases } from './shared-leases.ts';
 
 const BY_CLIENT = new WeakMap<Calls, KeyLeases>();
@@ -63,7 +64,7 @@ export class KeyLeases {
   }
 
   async #grant(ttlMs: number, run: RunOptions): Promise<string> {
-    const { owner } = this.#caller.options;
+    const owner = ownerOf(this.#caller, run);
     const lease = await this.#caller.run('write', run, (transport, attempt) =>
       transport.call('leases', 'grant', [{ ttlMs, owner }], attempt),
     );

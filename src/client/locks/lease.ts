@@ -9,6 +9,7 @@ import type { Duration } from '../duration.ts';
 import { within } from '../environment.ts';
 import { drainAll } from './holds.ts';
 import { EXPIRY_DELAY_MS, KeepAlive } from './keep-alive.ts';
+import { ownerOf } from './owner.ts';
 import type { CallOptions } from '../options.ts';
 import { runOptions } from '../calls/run-options.ts';
 import { isTransient } from '../calls/retry.ts';
@@ -223,7 +224,7 @@ export function undoUnanswered<T>(
 export function openLease(context: ClientContext, options: LeaseOptions): Promise<LeaseHandle> {
   return context.runWithCleanup(async (addCleanup) => {
     const ttlMs = durationMs('ttl', options.ttl ?? DEFAULT_TTL_MS);
-    const { owner = context.caller.options.owner } = options;
+    const owner = ownerOf(context.caller, options);
     let sentAt = Infinity;
     const ask: Send<LeaseAnswer> = (transport, attempt) =>
       transport.call('leases', 'grant', [{ ttlMs, owner }], attempt);

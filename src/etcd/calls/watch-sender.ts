@@ -6,6 +6,8 @@
  *
  * A stream that was idle sends a few small events at once. All further work waits for the budget.
  */
+import { performance } from 'node:perf_hooks';
+import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import type { ApiGate } from '../../api/api-gate.ts';
 import type { Watch, WatchEvent } from '../../api/coordination.ts';
 import { budgetOf, SMALL_ANSWER_BYTES, type Budget } from '../../base/budget.ts';

@@ -4,6 +4,7 @@ import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream, Server
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
+import { setImmediate } from 'node:timers';
 
 import { headerBytesOf } from '../../api/api-gate.ts';
 import { SMALL_ANSWER_BYTES, type Hold } from '../../base/budget.ts';

@@ -10,6 +10,7 @@ import { Buffer } from 'node:buffer';
 import { getPackedSettings } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
+import { clearTimeout, setTimeout } from 'node:timers';
 
 import { ReceivedBytes } from '../serving/received-bytes.ts';
 import { AuthorityFilter, HEAD_BYTES, HEADERS, PREFACE_BYTES, repairAuthority } from './authority.ts';

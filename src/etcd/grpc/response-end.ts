@@ -6,6 +6,7 @@
  * takes a shortcut through the native stream, and leaves in one write (ADR 0032).
  */
 import type { ServerHttp2Stream } from 'node:http2';
+import { setImmediate } from 'node:timers';
 
 import type { Runtime } from '../../base/supported-node.ts';
 import type { EtcdError } from '../errors.ts';

@@ -3,6 +3,7 @@
  * place, for memory, and for the turn to decode a large request, and slows the client meanwhile.
  */
 import { performance } from 'node:perf_hooks';
+import { setImmediate } from 'node:timers';
 
 import { PAUSED_BYTES, READ_BYTES, type Applicant, type GatePass } from '../../api/api-gate.ts';
 import type { Budget } from '../../base/budget.ts';

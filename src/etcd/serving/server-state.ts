@@ -1,5 +1,6 @@
 /** State that all calls of one server share: handlers, routes, and the calls in progress. */
 import { performance } from 'node:perf_hooks';
+import { clearInterval, setInterval } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { ApiGate, GateRoute } from '../../api/api-gate.ts';

@@ -2,6 +2,7 @@
  * Asks the nodes of all cells whether they are ready, for dashboards. The addresses come only from
  * the option `cells` of this node, never from stored data. No request carries a token.
  */
+import { performance } from 'node:perf_hooks';
 import type { CellState } from '../../api/inspect.ts';
 import type { CellRecord } from '../../client/cells/cell-record.ts';
 

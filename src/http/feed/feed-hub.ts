@@ -1,4 +1,6 @@
 /** Topics of the feeds of one node, and how each of them gets its state. */
+import { performance } from 'node:perf_hooks';
+import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import { SERVICES_PREFIX } from '../../client/services/instance.ts';
 import type { KvEntry } from '../../kv/types.ts';
 import { withoutOwners } from '../../node/inspect/lock-summaries.ts';

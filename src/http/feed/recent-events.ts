@@ -1,4 +1,5 @@
 /** Recent events of the node, read once for all streams. Each stream has a position in them. */
+import { clearInterval, setInterval } from 'node:timers';
 import type { ClusterEvent, KvorumNode } from '../../api/kvorum-node.ts';
 
 const POLL_MS = 250;

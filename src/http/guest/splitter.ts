@@ -1,6 +1,7 @@
 /** Tells HTTP/2 from HTTP/1.1 by the first bytes of a connection. */
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
+import { clearTimeout, setTimeout } from 'node:timers';
 
 /** Start of the preface of HTTP/2. Three bytes are needed: `PUT` and `PROPFIND` begin alike. */
 const PREFACE = Buffer.from('PRI');

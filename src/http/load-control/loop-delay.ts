@@ -1,5 +1,6 @@
 /** LoopDelay measures the delay of the event loop by the delay of a timer. */
 import { performance } from 'node:perf_hooks';
+import { clearTimeout, setTimeout } from 'node:timers';
 
 const SAMPLE_MS = 50;
 /** Interval of the samples while no requests arrive: each sample wakes the process. */

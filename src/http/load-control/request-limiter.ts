@@ -7,6 +7,7 @@
  * need no token, and wait long for the check of their passwords.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 
 import type { KvorumError } from '../../errors.ts';
 import type { ShedReason } from '../metrics.ts';

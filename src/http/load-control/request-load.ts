@@ -7,6 +7,7 @@
  * never wait for each other in a circle.
  */
 import type { IncomingHttpHeaders } from 'node:http';
+import { clearTimeout, setTimeout } from 'node:timers';
 
 import { headerBytesOf, type Applicant } from '../../api/api-gate.ts';
 import type { Connection } from '../connection.ts';

@@ -1,8 +1,10 @@
 /** Sends a long answer in parts, each when the client has taken the previous ones. */
 import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
+import { performance } from 'node:perf_hooks';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { clearTimeout, setTimeout } from 'node:timers';
 
 import type { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';

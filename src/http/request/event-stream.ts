@@ -7,6 +7,7 @@
 import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
 import { performance } from 'node:perf_hooks';
+import { clearInterval, setImmediate, setInterval, setTimeout } from 'node:timers';
 
 import type { Budget } from '../../base/budget.ts';
 import { KvorumError } from '../../errors.ts';

@@ -7,6 +7,7 @@
  */
 import type { Server as HttpServer } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
+import { clearInterval, setInterval } from 'node:timers';
 import { createServer, type Server } from 'node:tls';
 
 import { stageOf, type CredentialEnd } from '../../base/credential-ends.ts';
@@ -132,7 +133,7 @@ export class TlsListener {
     const { host = '127.0.0.1', port } = this.#options;
     await new Promise<void>((resolve, reject) => {
       this.#server.once('error', reject);
-      this.#server.listen({ host, port }, resolve);
+      this.#server.listen({ host, port, exclusive: true }, resolve);
     });
   }
 

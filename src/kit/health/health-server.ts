@@ -70,7 +70,7 @@ export class HealthServer {
       const [first = host, ...others] = await addressesOf(host);
       await new Promise<void>((resolve, reject) => {
         this.#server.once('error', reject);
-        this.#server.listen({ host: first, port }, () => {
+        this.#server.listen({ host: first, port, exclusive: true }, () => {
           this.#server.off('error', reject);
           resolve();
         });

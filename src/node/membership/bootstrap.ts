@@ -15,6 +15,7 @@
  *
  * Keep the handlers afterwards: a first member that starts later asks this node.
  */
+import { clearTimeout, setTimeout } from 'node:timers';
 import { KvorumError } from '../../errors.ts';
 import type { ErrorCode } from '../../errors.ts';
 import { FIRST_FEATURE_LEVEL, parseFeatureLevel } from '../../machine/feature-level.ts';

@@ -2,6 +2,9 @@
  * Time, randomness and event loop of a node. The simulator replaces them, and so decides everything
  * that happens.
  */
+import { performance } from 'node:perf_hooks';
+import { nextTick } from 'node:process';
+import { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from 'node:timers';
 
 export interface Environment {
   /** Monotonic clock, in milliseconds. */
@@ -27,17 +30,23 @@ export interface Environment {
   after(delayMs: number, task: () => void): () => void;
 }
 
-/** Clock, randomness and event loop of the machine. */
+/** Fake timers replace `Date`, and no module of Node.js exports the real one. */
+const { now: wallTime } = Date;
+
+/**
+ * Clock, randomness and event loop of the machine. A user's test may replace the global timers and
+ * clocks, so all code of a node imports them from the modules of Node.js. The linter checks that.
+ */
 export const realEnvironment: Environment = {
   now: () => performance.now(),
-  wallTime: () => Date.now(),
+  wallTime,
   cpuMs: () => {
     const { user, system } = process.cpuUsage();
     return (user + system) / 1000;
   },
   random: () => Math.random(),
   soon: (task) => {
-    process.nextTick(task);
+    nextTick(task);
   },
   // The check phase follows the poll phase, in which all readable sockets are read.
   endOfTurn: (task) => {

@@ -3,6 +3,8 @@
  * Its identity is a key made at the start, and its Hello says `client`. The credential is the
  * cluster secret or an access token.
  */
+import { performance } from 'node:perf_hooks';
+import { clearInterval, setInterval } from 'node:timers';
 import { generateKeyPair } from '@libp2p/crypto/keys';
 import { peerIdFromPrivateKey } from '@libp2p/peer-id';
 import { ERRORS, KvorumError, type ErrorCode } from '../../errors.ts';

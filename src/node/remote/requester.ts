@@ -2,6 +2,7 @@
  * Caller's end of one connection: numbers calls, sends those of a turn together, and passes the
  * answers on.
  */
+import { nextTick } from 'node:process';
 import { KvorumError, messageOf } from '../../errors.ts';
 import { pack } from '../../base/msgpack.ts';
 import { TransientMap } from '../../base/transient-map.ts';
@@ -215,7 +216,7 @@ export class Requester {
     this.#scheduled = true;
     // process.nextTick runs after all microtasks, so callers that one frame has answered share the
     // next frame.
-    if (this.#options.soon === undefined) process.nextTick(this.#flush);
+    if (this.#options.soon === undefined) nextTick(this.#flush);
     else this.#options.soon(this.#flush);
   }
 

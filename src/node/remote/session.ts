@@ -2,6 +2,7 @@
  * Node's end of one connection: takes requests, makes the calls, and sends the answers of a turn
  * together.
  */
+import { nextTick } from 'node:process';
 import { needingLeader } from '../../api/needs-leader.ts';
 import { budgetOf, type Budget } from '../../base/budget.ts';
 import { invalid, KvorumError, messageOf } from '../../errors.ts';
@@ -414,7 +415,7 @@ export class Session implements Outlet {
       this.#options.answering?.();
       // process.nextTick runs after all microtasks, so the answers that one batch of entries
       // settles share a frame.
-      if (this.#options.soon === undefined) process.nextTick(this.#flush);
+      if (this.#options.soon === undefined) nextTick(this.#flush);
       else this.#options.soon(this.#flush);
     }
     return this.#out.push(answer);

@@ -1,7 +1,8 @@
 /** LevelDB as the engine of the store. */
-import { ClassicLevel } from 'classic-level';
+import type { ClassicLevel } from 'classic-level';
 import { randomInt } from 'node:crypto';
-import { messageOf } from '../../errors.ts';
+import { performance } from 'node:perf_hooks';
+import { KvorumError, messageOf } from '../../errors.ts';
 import type {
   Engine,
   EngineBatch,
@@ -15,6 +16,9 @@ import type { KeyBounds } from '../keys.ts';
 import { corrupt } from '../record.ts';
 import { readErrorOf, ShortageGuard } from '../shortage.ts';
 import { scanTables } from './table-scan.ts';
+
+/** The real function, even while a test fakes the global one. */
+const { queueMicrotask } = globalThis;
 
 /**
  * Options of LevelDB:
@@ -49,8 +53,22 @@ type Bytes = Uint8Array;
 type Database = ClassicLevel<Bytes, Bytes>;
 type Snapshot = ReturnType<Database['snapshot']>;
 
+/** Loads LevelDB. Rejects with ERR_CONFIG if its native addon is missing, as in a bundle. */
+export async function loadLevel(): Promise<typeof ClassicLevel> {
+  try {
+    return (await import('classic-level')).ClassicLevel;
+  } catch (cause) {
+    const message =
+      `cannot load the native addon of LevelDB (classic-level): ${messageOf(cause).split('\n')[0]}. If this program ` +
+      "is bundled, mark the package kvorum as external: serverExternalPackages: ['kvorum'] in Next.js, " +
+      '--external:kvorum in esbuild, externals in webpack. Otherwise install the packages again on this machine';
+    throw new KvorumError('ERR_CONFIG', message, { cause });
+  }
+}
+
 export async function openLevelEngine(directory: string, guard = new ShortageGuard()): Promise<Engine> {
-  const database: Database = new ClassicLevel<Bytes, Bytes>(directory, OPTIONS);
+  const Level = await loadLevel();
+  const database: Database = new Level<Bytes, Bytes>(directory, OPTIONS);
   await database.open();
   return new LevelEngine(directory, database, guard);
 }

@@ -5,6 +5,7 @@
  */
 import { randomInt } from 'node:crypto';
 import { statfs } from 'node:fs/promises';
+import { performance } from 'node:perf_hooks';
 import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises';
 import { KvorumError, messageOf } from '../../errors.ts';
 import type { ChainLink } from '../chain.ts';
@@ -25,7 +26,7 @@ import type { LogEngine } from '../log-files/log-engine.ts';
 import { LOG_FILES, VALUE_FILES } from '../log-files/log-files.ts';
 import { openLogEngine } from '../log-files/log-scan.ts';
 import { deleteMovedLog, moveLog } from '../log-files/move-log.ts';
-import { openLevelEngine } from './level-engine.ts';
+import { loadLevel, openLevelEngine } from './level-engine.ts';
 import { corrupt } from '../record.ts';
 import { isShortage, ShortageGuard } from '../shortage.ts';
 import type { SpareFiles } from '../state-database.ts';
@@ -50,9 +51,11 @@ import type { ScanResult } from './wal-scanner.ts';
  * - ERR_DATA_DIR_FOREIGN: it contains other files
  * - ERR_DATA_VERSION: a newer version wrote it
  * - ERR_CORRUPT: data that was on disk is damaged or missing
- * - ERR_CONFIG: it cannot be created, read or written
+ * - ERR_CONFIG: it cannot be created, read or written, or LevelDB cannot be loaded
  */
 export async function openLevelStore(options: OpenOptions): Promise<Store> {
+  // First, so that a program without the addon does not touch the directory.
+  await loadLevel();
   try {
     return await open(options);
   } catch (error) {

@@ -3,6 +3,8 @@
  * `scrypt`. Writes of the log would wait for that work.
  */
 import { fstat } from 'node:fs';
+import { performance } from 'node:perf_hooks';
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 
 /** Duration of a write after which the pool is checked. Most disks need less. */
 const SLOW_WRITE_MS = 20;

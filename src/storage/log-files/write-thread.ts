@@ -1,6 +1,9 @@
 /** A thread that writes log files, for a process that keeps the thread pool of libuv busy. */
 import { Worker } from 'node:worker_threads';
 
+/** The real function, even while a test fakes the global one. */
+const { queueMicrotask } = globalThis;
+
 interface WriteRequest {
   readonly descriptor: number;
   readonly position: number;

@@ -47,10 +47,11 @@ const SOCKET_OPTIONS = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 
 const DIAL_OPTIONS = { ...SOCKET_OPTIONS, lookup: NAMES.lookup };
 
 /**
- * `::` includes IPv4, as for HTTP and most programs. libp2p passes on this option, which its type
- * lacks.
+ * `::` includes IPv4, as for HTTP and most programs. Without `exclusive`, workers of `node:cluster`
+ * would share a port, even port 0, and get each other's connections. libp2p passes on these
+ * options, which its type lacks.
  */
-const LISTEN_OPTIONS = { ...SOCKET_OPTIONS, ipv6Only: false };
+const LISTEN_OPTIONS = { ...SOCKET_OPTIONS, ipv6Only: false, exclusive: true };
 
 /**
  * Maximum number of streams per connection and direction: one per channel, one for admission, and

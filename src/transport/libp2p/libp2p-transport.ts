@@ -7,6 +7,8 @@
  *     transport.connect('10.0.0.6:7101');   // dials until `disconnect`; handlers.peer reports `up`
  *     transport.send(id, 'raft', [bytes]);
  */
+import { performance } from 'node:perf_hooks';
+import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import type { Connection, Libp2p, PrivateKey } from '@libp2p/interface';
 import { parseAddress, toMultiaddr } from '../address.ts';
 import type { Handshake } from '../handshake/handshake.ts';

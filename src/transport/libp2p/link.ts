@@ -3,6 +3,7 @@
  * control stream. Then each channel gets a stream per direction, and the control stream carries
  * keep-alives and the reason of a dismissal.
  */
+import { clearTimeout, setTimeout } from 'node:timers';
 import type { Connection, Stream } from '@libp2p/interface';
 import type { NodeId } from '../../raft/types.ts';
 import { decodeControl, encodeControl } from '../handshake/handshake.ts';

@@ -19,6 +19,7 @@ import {
   until,
   type HandlerStream,
 } from './handler-client.ts';
+import { fakeNodeTimers } from '../../support/fake-timers.ts';
 
 type Stream = HandlerStream<'Watch'>;
 
@@ -140,8 +141,7 @@ test('a watch beyond the limit of streams is refused, and a cancellation makes r
 test('progress_notify reports only for watches without events in the last interval', async () => {
   const cluster = await startCluster();
   const client = new HandlerClient(cluster);
-  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
-  onTestFinished(() => void vi.useRealTimers());
+  fakeNodeTimers('setInterval', 'clearInterval');
   const [a, b, progressNotify] = [bytes('a'), bytes('b'), true];
   const stream = await watch(
     cluster,
@@ -276,8 +276,7 @@ describe('with an access policy', () => {
 
 test('the progress of many watches is sent in steps, and is not queued for a client that does not read', async () => {
   const cluster = await startCluster();
-  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
-  onTestFinished(() => void vi.useRealTimers());
+  fakeNodeTimers('setInterval', 'clearInterval');
   const requests = Array.from({ length: 300 }, () => ({ key: bytes('a'), progressNotify: true }));
   const stream = await watch(cluster, new HandlerClient(cluster), ...requests);
   await cluster.advance(10);

@@ -11,6 +11,7 @@ import { RequestLimiter, type RequestLimits } from '../../../src/http/load-contr
 import { connectionOf } from '../../../src/http/connection.ts';
 import { currentCaller, runAs } from '../../../src/node/platform/caller.ts';
 import * as fc from '../../support/property.ts';
+import { fakeNodeTimers } from '../../support/fake-timers.ts';
 
 const KIB = 1024;
 const LIMITS: RequestLimits = {
@@ -149,8 +150,7 @@ test('a full queue refuses a request, and takes the next one when a client has l
 });
 
 test('while the event loop is late, a few requests start, and the others wait for it', () => {
-  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'setImmediate'] });
-  onTestFinished(() => void vi.useRealTimers());
+  fakeNodeTimers('setTimeout', 'clearTimeout', 'setImmediate');
   let now = 0;
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => now);
   onTestFinished(() => clock.mockRestore());

@@ -4,6 +4,7 @@
  */
 import type { Stats } from 'node:fs';
 import { appendFile, open, stat } from 'node:fs/promises';
+import { clearTimeout, setTimeout } from 'node:timers';
 
 import type { ErrorCode } from '../../../errors.ts';
 import type { AuditEvent, AuditTrail } from '../../../api/audit.ts';

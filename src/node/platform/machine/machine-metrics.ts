@@ -1,6 +1,7 @@
 /** Metrics of the machine that a node runs on: its disk, its clock and its limits. */
 import { statfsSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { Gauge, type Registry } from 'prom-client';
 import { LiveMetrics } from '../../../base/live-metrics.ts';
 import { maxOpenFiles } from './open-files.ts';
