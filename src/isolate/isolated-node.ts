@@ -244,8 +244,8 @@ class IsolatedNode implements KvorumNode {
  * `--input-type` Node.js refuses a file as the first module. An inline module then imports it.
  */
 function workerEntry(): URL {
-  // A bundle in the format CommonJS has no URL.
-  const { url = '' } = import.meta as { readonly url?: string };
+  // A bundle has another name, and in the format CommonJS maybe no URL.
+  const url = (import.meta.url as string | undefined) ?? '';
   const file = URL.parse(url.endsWith('.ts') ? './worker.ts' : './worker.js', url);
   if (file === null || !/\/isolated-node\.[jt]s\b/u.test(url)) {
     const message = 'isolate needs the files of the package kvorum: mark it as external in your bundler';
