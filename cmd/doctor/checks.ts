@@ -40,7 +40,7 @@ export interface NodeReport {
   readonly anonymousRights: string | null;
 }
 
-const TLS = manual('TLS', 'operations.md');
+const TLS = manual('TLS', 'credentials.md');
 
 /** Reasons for which members have sent no report. */
 type Gaps = Partial<Pick<MemberViews, 'clearText' | 'failures'>>;

@@ -59,6 +59,8 @@ export interface LoginOptions extends CallOptions {
 export interface NodeAccess {
   /** Revision of the policy that this node knows; 0 without one. */
   readonly revision: number;
+  /** True while a member with an initial policy knows no policy. It refuses restricted callers. */
+  readonly awaitsPolicy?: boolean;
   /** Limits of the callers of this node; null before it has joined its cluster. */
   readonly limits: CallerLimits | null;
   /** Time by which tokens expire; null before this node has joined its cluster. */

@@ -185,10 +185,15 @@ export interface NodeOptions {
   readonly advertise?: string | undefined;
   /**
    * Shared secret of the cluster, at least 16 bytes. Required with more than one member. A list of
-   * up to 4: the node proves the first one, and accepts any. A function is called again for each
-   * handshake, so that the secret can change while the node runs.
+   * up to 4: the node tries and accepts each, and signs tokens with the first one. A function is
+   * called again for each handshake, so that the secret can change while the node runs.
    */
   readonly secret?: string | readonly string[] | (() => string | readonly string[]) | undefined;
+  /**
+   * Access policy for a cluster that has none, in the form of `kvorum access apply`. Until the
+   * cluster has a policy, this member serves only callers with full access. Default: none.
+   */
+  readonly initialPolicy?: object | undefined;
   /** Options of the HTTP API. Default: no HTTP server, embedded use only. */
   readonly http?: HttpOptions | false | undefined;
   /**

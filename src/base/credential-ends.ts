@@ -9,7 +9,7 @@ const WARNING_SHARE = 1 / 4;
 const MAX_WARNING_MS = 30 * 86_400_000;
 
 /** Idle time after which a credential counts as replaced. Open streams use it every 10 s. */
-const REPLACED_AFTER_MS = 30_000;
+export const REPLACED_AFTER_MS = 30_000;
 
 export interface Lifetime {
   /** When the credential ends, in milliseconds since the epoch. */

@@ -108,6 +108,7 @@ export function createJoinedNode(options: JoinedNodeOptions): JoinedNode {
     clusterId: map.clusterId,
     secrets: () => runtime.credentials.secrets,
     rules: () => keptPolicy.rules(),
+    initialPolicy: runtime.options.initialPolicy,
     reportLoads: (lease, loads) => inspector.shardLoads.report(lease, loads),
   });
   const lastBackup = new LastBackup({

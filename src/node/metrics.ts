@@ -19,7 +19,7 @@ import { registerShardMetrics } from './api/shards/metrics.ts';
 
 export interface MetricsSources {
   readonly remote: RemoteServer;
-  /** Secrets that this node accepts. It proves the first one. */
+  /** Secrets that this node accepts. The first one signs tokens. */
   readonly secrets: () => readonly string[];
   readonly diskChecker: Pick<DiskChecker, 'hasLogDamage'>;
   readonly comparison: ReplicaComparison;
@@ -125,7 +125,7 @@ export function registerMetrics(registry: Registry, sources: MetricsSources): vo
   );
   metrics.gauges(
     'kvorum_secret_fingerprint',
-    'Short number made from each secret. The node proves the secret at position 1.',
+    'Short number made from each secret. The secret at position 1 signs new tokens.',
     ['position'],
     (report) => {
       for (const [at, secret] of sources.secrets().entries()) {

@@ -40,6 +40,7 @@ import type { Members } from '../api/members.ts';
 import type { Inspection } from '../api/inspect.ts';
 import { describeCluster, describeReplica, type MemberSources } from './cluster-info.ts';
 import { registerMetrics } from './metrics.ts';
+import { registerSecretUsers } from './peers/secret-users.ts';
 import { resolveOptions, type ResolvedOptions } from './platform/options.ts';
 import { raftOptions } from './replica/raft-options.ts';
 import { readinessOf } from './readiness.ts';
@@ -58,6 +59,8 @@ import { idsOf, type LastHello } from './peer-dispatcher.ts';
 import { openPeerPort, type PeerPort } from './peer-port.ts';
 import type { NodeAccess } from '../api/access.ts';
 import type { AuditTrail } from '../api/audit.ts';
+import { awaitingPolicy } from './api/access/initial-policy.ts';
+import { currentCaller } from './platform/caller.ts';
 import { pendingAccess } from './api/access/pending-access.ts';
 import { guardNode } from './api/access/guarded-node.ts';
 import { SecretUpdates } from './peers/secret-updates.ts';
@@ -185,6 +188,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     this.access = pendingAccess(
       () => this.#joined?.services.access ?? null,
       (action) => this.#serving(({ services }) => action(services.access)),
+      () => this.#awaitsPolicy,
     );
     this.dht = new DhtApi((action) => this.#serving(({ discovery }) => action(discovery.dht)));
     this.#remote = new RemoteServer({
@@ -338,7 +342,13 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
     // An unusable state must not even decide who may call.
     const { trust } = this.#joined.replica;
     if (!trust.isUsable) throw trust.refusal!;
+    if (this.#awaitsPolicy && currentCaller() !== null) throw awaitingPolicy();
     return action(this.#joined);
+  }
+
+  /** See initial-policy.ts. */
+  get #awaitsPolicy(): boolean {
+    return this.#options.initialPolicy !== null && (this.#joined?.keptPolicy.rules() ?? null) === null;
   }
 
   cluster(): ClusterInfo {
@@ -381,6 +391,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
       clusterId: this.clusterId,
       replica: this.#joined?.replica ?? null,
       stall: this.#joined?.stalls.reason ?? null,
+      awaitsPolicy: this.#awaitsPolicy,
     });
   }
 
@@ -507,6 +518,7 @@ export class Node implements KvorumNode, EtcdCalls, SnapshotSource, DiskCheckSou
   #registerMetrics(joined: JoinedNode): void {
     const { store, transport, links } = this.#runtime;
     const secrets = (): readonly string[] => this.#runtime.credentials.secrets;
+    registerSecretUsers(this.registry, { secrets, transport, tokenUses: () => joined.services.access.tokenUses() });
     registerMetrics(this.registry, { ...joined, store, transport, remote: this.#remote, secrets });
     registerGossipMetrics(this.registry, joined.discovery.gossip, { links, agents: this.#agents });
     joined.discovery.dht.register(this.registry);

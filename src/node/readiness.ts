@@ -14,6 +14,8 @@ export interface NodeState {
   /** Null until the node has joined its cluster. */
   readonly replica: Replica | null;
   readonly stall: StallReason | null;
+  /** The node has an initial policy, and its state has no policy yet. */
+  readonly awaitsPolicy: boolean;
 }
 
 /** The mark itself may name a key, and readiness needs no credentials. */
@@ -24,7 +26,8 @@ const STATES = {
   degraded: 'the state is damaged, and no member can repair it: only verified records are served',
 } as const;
 
-export function readinessOf({ failure, closing, listening, joining, clusterId, replica, stall }: NodeState): Readiness {
+export function readinessOf(state: NodeState): Readiness {
+  const { failure, closing, listening, joining, clusterId, replica, stall } = state;
   const checks: { name: string; ok: boolean; detail: string }[] = [];
   const check = (name: string, ok: boolean, detail: string): void => void checks.push({ name, ok, detail });
   check('running', failure === null, failure?.message ?? 'no failure');
@@ -46,6 +49,7 @@ export function readinessOf({ failure, closing, listening, joining, clusterId, r
     const isStuck = stall !== null && standing !== 'withdrawn';
     check('applying', !isStuck, isStuck ? `stalled: ${STALL_REASONS[stall]}` : 'committed entries can be applied');
     check('same-state', standing !== 'withdrawn', STATES[standing === 'withdrawn' ? mark!.kind : standing]);
+    if (state.awaitsPolicy) check('policy', false, 'waiting for the first access policy');
   }
   return { ready: checks.every(({ ok }) => ok), checks };
 }

@@ -244,6 +244,12 @@ export abstract class BaseTransport<L extends BaseLink> implements Transport {
     return former.length;
   }
 
+  peersWithSecret(secret: string): readonly Peer[] {
+    const keys = acceptedKeys({ secret });
+    const hasSecret = (link: L | null): boolean => link !== null && link.key !== null && keys.has(link.key);
+    return [...this.#peers.values()].filter(({ current }) => hasSecret(current)).map(({ peer }) => peer);
+  }
+
   drop(id: NodeId, code: string, message: string): void {
     const { links = [], current = null } = this.#peers.get(id) ?? {};
     // Closing the active connection closes the duplicates without a reason, so it comes last.

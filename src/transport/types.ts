@@ -263,6 +263,8 @@ export interface Transport {
    * secret that this node no longer accepts. Returns the number of these peers.
    */
   hangUpFormerSecret(isKept: (id: NodeId) => boolean, limit: number): number;
+  /** Returns the connected peers that have proved this secret, or its agent key. */
+  peersWithSecret(secret: string): readonly Peer[];
   /** Closes every connection to a removed or refused peer and sends it the reason. */
   drop(id: NodeId, code: string, message: string): void;
   stats(): TransportStats;

@@ -1,8 +1,9 @@
 /** All calls of one Raft group, built around its replica. */
-import type { AccessRules } from '../../machine/access/policy.ts';
+import type { AccessPolicy, AccessRules } from '../../machine/access/policy.ts';
 import type { Effect } from '../../machine/types.ts';
 import { AccessApi } from './access/access-api.ts';
 import { AccessGate } from './access/access-gate.ts';
+import { InitialPolicy } from './access/initial-policy.ts';
 import { LockAcquirer } from './lock-acquirer.ts';
 import { RequestHandler, checkCount, typed, written, type CallTimer } from './request-handler.ts';
 import type {
@@ -17,7 +18,6 @@ import type {
 import { CounterApi } from './counter-api.ts';
 import { BarrierApi, ElectionApi } from './election-api.ts';
 import type { Environment } from '../platform/env.ts';
-import type { NodeAccess } from '../../api/access.ts';
 import type { CallOptions } from '../../api/calls.ts';
 import { EtcdApi } from './etcd/etcd-api.ts';
 import { HistoryCompactor } from './history-compactor.ts';
@@ -52,10 +52,11 @@ export interface GroupApiOptions {
   readonly secrets: () => readonly string[];
   /** Returns the access policy in force; null without one. */
   readonly rules: () => AccessRules | null;
+  readonly initialPolicy: AccessPolicy | null;
 }
 
 export class GroupApi implements Coordination {
-  readonly access: NodeAccess;
+  readonly access: AccessApi;
   readonly kv: KvApi;
   readonly etcd: EtcdApi;
   readonly leases: LeaseApi;
@@ -118,6 +119,14 @@ export class GroupApi implements Coordination {
     const compactor = new HistoryCompactor(background, options.store.keepVersions, (error) =>
       warn(error, 'proposing a compaction failed, retrying'),
     );
+    const initialPolicy =
+      options.initialPolicy &&
+      new InitialPolicy({
+        policy: options.initialPolicy,
+        access: this.access,
+        now: () => env.now(),
+        failed: (error) => warn(error, 'storing the initial access policy failed, retrying'),
+      });
     this.tick = () => {
       if (this.#closed.signal.aborted) return;
       gate.tick();
@@ -125,6 +134,7 @@ export class GroupApi implements Coordination {
       this.#shardKeeper.tick(leaderTerm());
       settings.tick(leaderTerm());
       compactor.tick(leaderTerm());
+      if (initialPolicy !== null && replica.softState.leader !== null && replica.caughtUp) initialPolicy.tick();
     };
   }
 

@@ -1,6 +1,6 @@
 /** Checks of the credentials of a cluster. */
 import { isReplaced, type CredentialEnd, type LastUse } from '../../base/credential-ends.ts';
-import { each, fail, membersOf, names, secondsOf, warn, type Check, type Problem } from './problems.ts';
+import { each, fail, names, secondsOf, warn, type Check } from './problems.ts';
 import type { MemberVitals, Vital } from './vitals.ts';
 
 /** Warning time for a node of an earlier release, which does not tell the lifetime. */
@@ -8,9 +8,9 @@ const CERTIFICATE_DAYS = 21;
 
 /** Name, remedy and heading in the manual for each kind but the node's own certificate. */
 const KINDS: Readonly<Record<string, readonly [what: string, remedy: string, section: string]>> = {
-  authority: ['the authority', 'replace it, and the certificates that it has signed', 'A new authority'],
-  client_certificate: ['a client certificate of', 'give its holder a new one', 'Renewals'],
-  token: ['a token of', 'write a new one into its file', 'A new token'],
+  authority: ['the authority', 'replace it, and the certificates that it has signed', 'Changing the CA'],
+  client_certificate: ['a client certificate of', 'give its holder a new one', 'Expiry warnings'],
+  token: ['a token of', 'write a new one into its file', 'Renewing a token'],
 } satisfies Record<Exclude<CredentialEnd['kind'], 'certificate'>, readonly [string, string, string]>;
 
 export const checkCertificates: Check = (facts) =>
@@ -44,7 +44,7 @@ export const checkCredentials: Check = (facts) => {
       const [what, remedy, section] = KINDS[end.kind]!;
       const left = end.notAfterMs / 1000 - now;
       const command = end.kind === 'token' ? `, from \`kvorum access token ${end.name}\`` : '';
-      const help = `${remedy}${command}: ${facts.manual(section, 'production.md')}`;
+      const help = `${remedy}${command}: ${facts.manual(section, 'credentials.md')}`;
       const problem = (left <= 0 ? fail : warn)(`${what} ${end.name} ${endOf(left)}`, help, 'KvorumCredentialExpires');
       return [{ ...problem, subjects: [key] }];
     }),
@@ -88,54 +88,4 @@ function endOf(leftSeconds: number): string {
   const hours = leftSeconds / 3600;
   if (hours < 2) return `expires in ${Math.ceil(leftSeconds / 60)} min`;
   return `expires in ${hours < 48 ? `${Math.floor(hours)} hours` : `${Math.floor(hours / 24)} days`}`;
-}
-
-export const checkSecret: Check = ({ cluster, nodes, manual }) => {
-  const members = membersOf(cluster);
-  const steps = manual('Changing the secret', 'operations.md');
-  const all = nodes.flatMap(({ name, metrics }) => {
-    const secrets = metrics?.all('kvorum_secret_fingerprint') ?? [];
-    return secrets.length === 0 ? [] : [{ name, secrets }];
-  });
-  if (all.length === 0) return null;
-  const proved = new Set(all.map(({ secrets }) => secrets[0]!));
-  const refused = [...proved].flatMap((secret): readonly Problem[] => {
-    const lacking = all.filter(({ secrets }) => !secrets.includes(secret));
-    if (lacking.length === 0) return [];
-    const provers = all.filter(({ secrets }) => secrets[0] === secret);
-    const message = `the first secret of ${names(provers)} is not accepted by ${names(lacking)}`;
-    return [fail(message, `add it there, and delete no secret before: ${steps}`, 'KvorumSecretsDiffer')];
-  });
-  if (refused.length > 0) return refused;
-  const sets = namesBy(all, ({ secrets }) => [...new Set(secrets)].toSorted((a, b) => a - b).join(' '));
-  if (sets.length > 1) {
-    const message = `the secrets of ${sets.join(' and of ')} differ`;
-    return [
-      fail(message, `write the same secrets on every node before the next step: ${steps}`, 'KvorumSecretsDiffer'),
-    ];
-  }
-  const count = new Set(all[0]!.secrets).size;
-  const unknown = members.filter(({ name }) => all.every((node) => node.name !== name));
-  if (count === 1) return unknown.length === 0 ? 'one' : `one on ${names(all)}; other nodes were not checked`;
-  if (unknown.length > 0) {
-    const message = `${count} secrets are accepted by ${names(all)}; the secrets of ${names(unknown)} are unknown`;
-    const help = 'delete no secret before all nodes are checked: name their HTTP addresses in --endpoints';
-    return [warn(message, help)];
-  }
-  const message = `all nodes accept the same ${count} secrets`;
-  if (proved.size > 1) {
-    const first = namesBy(all, ({ secrets }) => `${secrets[0]}`).join(' and of ');
-    const help = `put the new secret first in every file, and delete none before: ${steps}`;
-    return [warn(`${message}, but the first ones of ${first} differ`, help)];
-  }
-  const help =
-    'if the new one is first, delete the old one once `kvorum access show` lists no new use of old tokens, ' +
-    `and \`kvorum://\` clients have the new one; else go on: ${steps}`;
-  return [warn(`${message}, and prove the same one`, help)];
-};
-
-/** Returns the names of the nodes with the same key, for each key. */
-function namesBy<T extends { readonly name: string }>(nodes: readonly T[], keyOf: (node: T) => string): string[] {
-  const keys = new Set(nodes.map(keyOf));
-  return Array.from(keys, (key) => names(nodes.filter((node) => keyOf(node) === key)));
 }

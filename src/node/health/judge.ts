@@ -2,10 +2,11 @@
  * The one judgement of health (ADR 0055). It is a function of the members' vitals, so `kvorum
  * doctor`, which fetches them over HTTP, and each member, which gets them from its peers, agree.
  */
-import { checkAnonymous, checkCertificates, checkCredentials, checkSecret } from './credential-checks.ts';
+import { checkAnonymous, checkCertificates, checkCredentials } from './credential-checks.ts';
 import { checkHosts, checkLeader, checkProgress, checkReplicas, checkVersions, checkVoters } from './member-checks.ts';
 import { judgementsOf, limitedTo, type Check, type Facts, type Judgement } from './problems.ts';
 import { checkBackup, checkClocks, checkDisks, checkLimits, checkQuota } from './resource-checks.ts';
+import { checkSecret } from './secret-check.ts';
 import type { Vital } from './vitals.ts';
 
 /** Marks a check of each node, which is made only for the nodes that report `vital`. */

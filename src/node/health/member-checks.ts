@@ -162,7 +162,7 @@ export const checkReplicas: Check = ({ cluster, nodes, manual }) => {
   const repairs = ({ metrics }: MemberVitals): Problem | null => {
     const count = metrics?.max('kvorum_replica_recent_repairs') ?? 0;
     if (count < 2) return null;
-    const help = `its disk or memory is failing, so move it to another machine: ${manual('Replacing a member', 'operations.md')}`;
+    const help = `its disk or memory is failing, so move it to another machine: ${manual('Replacing a member', 'members.md')}`;
     return warn(`has repaired its state ${count} times in a day`, help, 'KvorumRepeatedRepairs');
   };
   return each(nodes, 'the states that were compared are equal', log, state, repairs);
@@ -185,7 +185,7 @@ export const checkVersions: Check = ({ cluster }) => {
 export function adviceToReplace(name: string, isAlone: boolean, manual: Facts['manual']): string {
   return isAlone
     ? `save what can be read: \`kvorum snapshot save rescued.kvorum\`; then restore that, or the last backup: ${manual('Restoring a cluster', 'backup.md')}`
-    : `run \`kvorum member remove ${name}\`, and let it join with an empty data directory: ${manual('Replacing a member', 'operations.md')}`;
+    : `run \`kvorum member remove ${name}\`, and let it join with an empty data directory: ${manual('Replacing a member', 'members.md')}`;
 }
 
 export function isOnlyVoter({ members }: ClusterView): boolean {

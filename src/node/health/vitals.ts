@@ -27,6 +27,7 @@ const VITALS = [
   'kvorum_replica_stalled',
   'kvorum_replica_untrusted',
   'kvorum_secret_fingerprint',
+  'kvorum_secret_idle_seconds',
   'kvorum_store_last_sync_seconds',
   'kvorum_store_pending_write_seconds',
   'kvorum_store_usual_sync_seconds',

@@ -88,7 +88,7 @@ export class SecretUpdates {
   }
 }
 
-function wantsSecret(hello: Hello): boolean {
+export function wantsSecret(hello: Hello): boolean {
   return hello.clusterId !== null && hello.extra['receivesSecret'] === true;
 }
 

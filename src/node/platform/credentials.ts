@@ -76,7 +76,7 @@ export class Credentials {
     return this.#current()?.secret ?? null;
   }
 
-  /** Secrets that this node accepts. It proves the first one. */
+  /** Secrets that this node accepts. The first one signs tokens. */
   get secrets(): readonly string[] {
     this.#current();
     const stored = loadSecret(this.#store);

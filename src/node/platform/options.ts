@@ -1,8 +1,9 @@
 /** Checks the options of `startNode()` and fills in defaults. */
 import { join } from 'node:path';
 import type { Registry } from 'prom-client';
-import { KvorumError } from '../../errors.ts';
+import { KvorumError, messageOf } from '../../errors.ts';
 import { DEFAULT_SETTINGS } from '../../gossip/index.ts';
+import { parsePolicy, type AccessPolicy } from '../../machine/access/policy.ts';
 import { isWildcardHost } from '../../base/hosts.ts';
 import type { Tracer } from '../../base/tracing.ts';
 import { isAddress as isPeerAddress, parseAddress } from '../../transport/address.ts';
@@ -95,6 +96,7 @@ export interface ResolvedOptions {
   readonly advertise: string | null;
   /** Returns the secrets as they are now. Null: none. */
   readonly secret: (() => string | readonly string[]) | null;
+  readonly initialPolicy: AccessPolicy | null;
   readonly http: HttpOptions | null;
   readonly logger: Logger;
   readonly tracer: Tracer | null;
@@ -160,6 +162,7 @@ const KNOWN: readonly (keyof NodeOptions)[] = [
   'joinToken',
   'advertise',
   'secret',
+  'initialPolicy',
   'http',
   'auditLog',
   'audit',
@@ -234,6 +237,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     joinToken: options.joinToken ?? null,
     advertise: options.advertise ?? null,
     secret,
+    initialPolicy: resolvePolicy(options),
     http: http === null ? null : { ...http, ...httpAdvertise },
     logger: options.logger ?? silent,
     tracer: options.tracer ?? null,
@@ -254,6 +258,18 @@ function checkClientCertificates({ corsOrigin }: HttpOptions, { role }: NodeOpti
   if (role === 'agent') throw bad('an agent cannot check client certificates: let their holders call members');
   if (corsOrigin !== '*') return;
   throw bad('with the CORS origin *, any web page could use the client certificate of a browser: name one origin');
+}
+
+function resolvePolicy({ initialPolicy, role, secret, join }: NodeOptions): AccessPolicy | null {
+  if (initialPolicy === undefined) return null;
+  if (role === 'agent') throw bad('an agent has no access policy: give initialPolicy to the members');
+  // A node that joins with a token receives the secret.
+  if (secret === undefined && join === undefined) throw bad('initialPolicy needs a secret, which signs access tokens');
+  try {
+    return parsePolicy(initialPolicy);
+  } catch (error) {
+    throw bad(`initialPolicy: ${messageOf(error)}`);
+  }
 }
 
 function resolveAudit({ auditLog, audit, logger }: NodeOptions): ResolvedOptions['auditLog'] {

@@ -1,6 +1,6 @@
 /**
- * Secrets of a cluster: the one that a node proves, and further ones that it accepts while the
- * secret is changed.
+ * Secrets of a cluster. While the secret is changed, a node has several. It accepts each, and tries
+ * each when it dials, so two nodes connect if they share any. The first one signs tokens.
  */
 import { createHmac } from 'node:crypto';
 
@@ -93,7 +93,7 @@ export function lacksListMark(text: string): boolean {
 }
 
 /**
- * Returns the credential of a node with these secrets. It proves the first one.
+ * Returns the credential of a node with these secrets. It tries the first one first.
  *
  * White space and quotes around a secret do not count. Nodes of version 0.1 prove the secret as it
  * was given, and accept nothing else. So that form stays valid, and a cluster can be upgraded.

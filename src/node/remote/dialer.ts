@@ -18,6 +18,7 @@ import { checkProtocol } from '../peers/protocol-check.ts';
 import { secretCredential } from '../platform/secrets.ts';
 import { ownVersions } from '../types/versions.ts';
 import { malformed } from './protocol.ts';
+import { RenewedSecret } from './renewed-secret.ts';
 import { RenewedToken } from './renewed-token.ts';
 import { Requester } from './requester.ts';
 
@@ -93,6 +94,7 @@ export async function createDialer(options: DialerOptions): Promise<Dialer> {
     },
   });
   if (renewed !== null && typeof token === 'function') dialer.follow(renewed);
+  if (typeof secret === 'function') dialer.follow(new RenewedSecret(secret));
   return dialer;
 }
 
@@ -113,16 +115,16 @@ export class Dialer {
     this.#bearsToken = bearsToken;
   }
 
-  /** Connects again whenever the token is replaced: a link keeps the token of its handshake. */
-  follow(token: RenewedToken): void {
+  /** Connects again whenever the credential is replaced: a link keeps that of its handshake. */
+  follow(credential: Pick<RenewedToken, 'readAgain'>): void {
     this.#timer = setInterval(() => {
-      const isReplaced = token.readAgain();
+      const isReplaced = credential.readAgain();
       for (const endpoint of this.#endpoints.values()) {
         const { address, id } = endpoint;
         endpoint.isOutdated ||= isReplaced;
         if (endpoint.isOutdated && this.linked(address) !== null) {
           endpoint.isOutdated = false;
-          this.transport.drop(id!, 'ERR_CLOSED', 'the client has a new token');
+          this.transport.drop(id!, 'ERR_CLOSED', 'the client has a new credential');
         } else if (isReplaced && endpoint.failed) {
           // The node may have refused the former token, so the back-off ends.
           Object.assign(endpoint, { failed: false, refusal: null, isOutdated: false });

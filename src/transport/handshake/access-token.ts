@@ -26,6 +26,11 @@ const DAY_MS = 86_400_000;
 export const DEFAULT_TOKEN_TTL_MS = 90 * DAY_MS;
 /** A revoked token is remembered for this time, after which it has expired. */
 export const MAX_TOKEN_TTL_MS = 366 * DAY_MS;
+/**
+ * Cluster id in a token that `kvorum init` makes before the cluster and its id exist. A cluster
+ * that began with an initial policy accepts it.
+ */
+export const UNFORMED_CLUSTER_ID = '0';
 /** An id has two hexadecimal digits for each byte. */
 const TOKEN_ID_BYTES = 8;
 /** End of an id that has a lifetime. All digits of the ids of earlier versions are random. */

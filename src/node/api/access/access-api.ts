@@ -22,6 +22,7 @@ import {
   newAccessToken,
   newTokenId,
   parseAccessToken,
+  UNFORMED_CLUSTER_ID,
   verifyAccessToken,
 } from '../../../transport/handshake/access-token.ts';
 import { currentCaller, runAs } from '../../platform/caller.ts';
@@ -40,7 +41,7 @@ import { CallerLimiter } from './caller-limiter.ts';
 import { CredentialUses } from './credential-uses.ts';
 import { checkMs, type RequestHandler } from '../request-handler.ts';
 import { PasswordHasher } from './password-hasher.ts';
-import { TokenUses } from './token-uses.ts';
+import { TokenUses, type TokenUse } from './token-uses.ts';
 
 /**
  * Time for which a verified token is accepted without a look at the secrets, which may be in a
@@ -249,7 +250,7 @@ export class AccessApi implements NodeAccess {
       return this.#use(known, now);
     }
     const verified = verifyAccessToken(token, accepted);
-    if (verified === null || verified.claims.clusterId !== clusterId) return null;
+    if (verified === null || ![clusterId, UNFORMED_CLUSTER_ID].includes(verified.claims.clusterId)) return null;
     const { name, id, expiresMs } = verified.claims;
     const found = { caller: { name, tokenId: id, expiresMs }, secret: accepted[verified.secret]!, checkAtMs };
     if (this.#verified.size >= MAX_VERIFIED) this.#verified.clear();
@@ -286,6 +287,13 @@ export class AccessApi implements NodeAccess {
       gate.now(),
       (name, tokenId) => rulesOf(rules.record.policy, name) === null || rules.isRevoked({ name, tokenId }),
     );
+  }
+
+  /** Returns the uses of tokens by the principals of the policy. */
+  tokenUses(): readonly TokenUse[] {
+    const { gate, secrets } = this.#options;
+    const policy = this.policy() ?? OPEN_POLICY;
+    return this.#uses.all(secrets(), gate.now()).filter(({ principal }) => rulesOf(policy, principal) !== null);
   }
 
   /** Remembers the use of a genuine token. Returns null for an expired one. */

@@ -1,13 +1,19 @@
 /** Access calls of a node that may not have joined its cluster yet. */
 import type { NodeAccess } from '../../../api/access.ts';
+import { currentCaller } from '../../platform/caller.ts';
+import { awaitingPolicy } from './initial-policy.ts';
 
 export function pendingAccess(
   current: () => NodeAccess | null,
   serving: <T>(action: (access: NodeAccess) => Promise<T>) => Promise<T>,
+  awaitsPolicy: () => boolean,
 ): NodeAccess {
   return {
     get revision() {
       return current()?.revision ?? 0;
+    },
+    get awaitsPolicy() {
+      return awaitsPolicy();
     },
     get limits() {
       return current()?.limits ?? null;
@@ -31,6 +37,9 @@ export function pendingAccess(
     explain: (principal, needs) => current()?.explain(principal, needs) ?? null,
     allows: (caller, needs) => current()?.allows(caller, needs) ?? false,
     permits: (needs) => current()?.permits(needs) ?? true,
-    check: (needs) => current()?.check(needs),
+    check: (needs) => {
+      if (needs.length > 0 && awaitsPolicy() && currentCaller() !== null) throw awaitingPolicy();
+      current()?.check(needs);
+    },
   };
 }

@@ -20,7 +20,7 @@ export class Permission {
     this.#caller = caller;
     this.#needs = needs;
     // A token proves that there is a policy, even if this node does not know it yet.
-    this.#revision = caller.tokenId === null ? 0 : -1;
+    this.#revision = caller.tokenId === null && access.awaitsPolicy !== true ? 0 : -1;
   }
 
   /**

@@ -9,6 +9,12 @@ const KEEP_MS = 8 * 86_400_000;
 /** Limit on the principals of each secret. The least recent use is forgotten first. */
 const MAX_PRINCIPALS = 10_000;
 
+export interface TokenUse {
+  readonly secret: string;
+  readonly principal: string;
+  readonly idleMs: number;
+}
+
 export class TokenUses {
   /** Secret → principal → time of the last use, ms since the epoch; the least recent one first. */
   readonly #uses = new Map<string, Map<string, number>>();
@@ -19,6 +25,17 @@ export class TokenUses {
     uses.delete(principal);
     uses.set(principal, nowMs);
     if (uses.size > MAX_PRINCIPALS) uses.delete(uses.keys().next().value!);
+  }
+
+  /** Returns the last use of each accepted secret by each principal. */
+  all(accepted: readonly string[], nowMs: number): readonly TokenUse[] {
+    return accepted.flatMap((secret) =>
+      Array.from(this.#uses.get(secret) ?? [], ([principal, atMs]) => ({
+        secret,
+        principal,
+        idleMs: nowMs - atMs,
+      })).filter(({ idleMs }) => idleMs < KEEP_MS),
+    );
   }
 
   /**
