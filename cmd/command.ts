@@ -4,7 +4,7 @@
 import { Command, Option as CommanderOption } from 'commander';
 
 import { readVariable } from '../src/base/outside-text.ts';
-import { reportError, exitCodeOf, UsageError, type ExitCode } from './exit.ts';
+import { reportError, exitCodeOf, exitCodeOfNode, UsageError, type ExitCode } from './exit.ts';
 import { environmentName, option, resolveOptions, type Options, type Resolved, type Values } from './options.ts';
 import { text } from './parse.ts';
 import { explainNoResource } from './unreachable.ts';
@@ -14,6 +14,7 @@ export interface Invocation<O extends Options> {
   readonly values: Values<O>;
   /** Source and text of each option that was given by flag, environment or file, by key. */
   readonly given: ReadonlyMap<string, string>;
+  readonly overridden: Resolved<O>['overridden'];
   /** Command line after `--`, if the command takes one. */
   readonly command: readonly string[];
   readonly saveCodeCache?: Context['saveCodeCache'];
@@ -151,6 +152,7 @@ export function buildCommand<O extends Options>(
         args: args.filter((arg) => arg !== undefined),
         values: resolved.values,
         given: resolved.given,
+        overridden: resolved.overridden,
         command: words,
         saveCodeCache: context.saveCodeCache,
       });
@@ -163,7 +165,7 @@ export function buildCommand<O extends Options>(
       if (error instanceof UsageError && (output !== 'json' || isNode)) {
         console.error(`Run \`kvorum ${fullName} --help\` for its options.`);
       }
-      process.exitCode = exitCodeOf(error);
+      process.exitCode = isNode ? exitCodeOfNode(error, 'start') : exitCodeOf(error);
     }
     // An open handle, such as standard input, must not keep the process alive after the node has
     // stopped or the client has given up.

@@ -12,6 +12,7 @@ import { dht } from './commands/dht.ts';
 import { doctor } from './commands/doctor.ts';
 import { elect } from './commands/elect.ts';
 import { get } from './commands/get.ts';
+import { init } from './commands/init.ts';
 import { kit } from './commands/kit.ts';
 import { lease } from './commands/lease.ts';
 import { local } from './commands/local.ts';
@@ -34,7 +35,7 @@ import { usage } from './commands/usage.ts';
 import { watch } from './commands/watch.ts';
 
 export const COMMANDS: readonly CommandSection[] = [
-  { heading: 'Nodes:', commands: [local, start] },
+  { heading: 'Nodes:', commands: [local, init, start] },
   { heading: 'Data:', commands: [put, get, del, undo, ls, watch, txn, compact] },
   { heading: 'Coordination:', commands: [lock, sem, elect, barrier, counter, lease] },
   { heading: 'Services:', commands: [service, shards, kit] },

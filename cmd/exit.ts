@@ -15,6 +15,11 @@ export const EXIT = {
    * sysexits.h, a code that commands rarely use.
    */
   lost: 70,
+  /**
+   * A node has stopped with an error that no restart cures, so its supervisor must not restart it.
+   * EX_CONFIG of sysexits.h.
+   */
+  final: 78,
 } as const;
 
 /** A code of EXIT, or the exit code of a command that was run. */
@@ -69,6 +74,24 @@ export function exitCodeOf(error: unknown): ExitCode {
     default:
       return error.outcome === 'unknown' ? EXIT.unavailable : EXIT.failure;
   }
+}
+
+/** Errors that a node meets again at each start, until a person changes its data or its options. */
+const FINAL: ReadonlySet<KvorumError['code']> = new Set([
+  'ERR_MEMBER_REMOVED',
+  'ERR_MEMBER_REPLACED',
+  'ERR_BAD_TOKEN',
+  'ERR_WRONG_PROTOCOL',
+  'ERR_DATA_VERSION',
+  'ERR_DATA_DIR_FOREIGN',
+]);
+
+/** Returns the exit code of a node that could not start, or has failed while it ran. */
+export function exitCodeOfNode(error: unknown, stage: 'start' | 'running'): ExitCode {
+  if (KvorumError.is(error) && FINAL.has(error.code)) return EXIT.final;
+  if (stage === 'running') return EXIT.failure;
+  // The next start may repair the damage that a running member has found.
+  return KvorumError.is(error, 'ERR_CORRUPT') ? EXIT.final : exitCodeOf(error);
 }
 
 /** Advice for operators after a node has failed or did not start. */

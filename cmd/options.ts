@@ -5,6 +5,7 @@
  */
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 
 import { KvorumError } from '../src/errors.ts';
 import { cleanText, readVariable } from '../src/base/outside-text.ts';
@@ -81,6 +82,18 @@ export interface Resolved<O extends Options> {
    * `KVORUM_TIMEOUT: "2s"`, by key.
    */
   readonly given: ReadonlyMap<string, string>;
+  readonly overridden: readonly Overridden[];
+}
+
+/** Value of an option that is ignored, because an earlier source has another one. */
+export interface Overridden {
+  readonly key: string;
+  /** Source and text, as in `Resolved.given`. */
+  readonly shown: string;
+  /** Undefined if the text is invalid. */
+  readonly value: unknown;
+  /** The earlier source is a variable. It may come from a unit or an image that nobody reads. */
+  readonly isByVariable: boolean;
 }
 
 /** @throws KvorumError ERR_CONFIG, which names the option, the variable, or the file and key. */
@@ -91,25 +104,47 @@ export function resolveOptions<O extends Options>(options: O, sources: Sources):
   );
   const values: Record<string, unknown> = {};
   const given = new Map<string, string>();
+  const overridden: Overridden[] = [];
+  const parse = (declared: Option<unknown>, { text, inFile }: Found): unknown =>
+    declared.parse(isVerbatim(declared) ? text : cleanText(text).text, {
+      base: inFile ? fileDirectory : sources.workingDirectory,
+    });
   for (const [key, declared] of Object.entries(options)) {
     const found = findText(key, declared, sources, file);
     if (found === null) {
       values[key] = declared.fallback;
       continue;
     }
-    const shown = `${found.source}: "${found.text}"`;
+    const shown = show(found);
     given.set(key, shown);
-    const base = found.inFile ? fileDirectory : sources.workingDirectory;
     try {
-      values[key] = declared.parse(isVerbatim(declared) ? found.text : cleanText(found.text).text, { base });
+      values[key] = parse(declared, found);
     } catch (error) {
       throw new KvorumError('ERR_CONFIG', `${shown} ${(error as Error).message}`, {
         cause: error,
         details: { source: found.source },
       });
     }
+    for (const other of storedTexts(key, declared, sources, file)) {
+      if (other.source === found.source) continue;
+      const value = orUndefined(() => parse(declared, other));
+      if (isDeepStrictEqual(value, values[key])) continue;
+      overridden.push({ key, shown: show(other), value, isByVariable: found.source === environmentName(key) });
+    }
   }
-  return { values: values as Values<O>, given };
+  return { values: values as Values<O>, given, overridden };
+}
+
+function show({ source, text }: Found): string {
+  return `${source}: "${text}"`;
+}
+
+function orUndefined(parse: () => unknown): unknown {
+  try {
+    return parse();
+  } catch {
+    return undefined; // an ignored text need not be valid
+  }
 }
 
 /**
@@ -139,20 +174,31 @@ function findText(
     return { text: next?.text ?? '', source: flagName(key), inFile: next?.inFile ?? false };
   }
   if (fromFlag !== undefined) return { text: String(fromFlag), source: flagName(key), inFile: false };
-  if (declared.callOnly) return null;
-  const variable = environmentName(key);
-  const fromEnvironment = readVariable(sources.environment, variable);
-  if (fromEnvironment !== undefined) return { text: fromEnvironment, source: variable, inFile: false };
-  if (Object.hasOwn(file, key)) {
-    return { text: file[key] ?? '', source: `${sources.configFile}: "${key}"`, inFile: true };
-  }
-  if (sources.configFile === undefined) return null;
+  const [stored] = storedTexts(key, declared, sources, file);
+  if (stored !== undefined) return stored;
+  if (declared.callOnly || sources.configFile === undefined) return null;
   const derived = declared.derive?.((other) => {
     const text = sources.flags[other]?.toString() ?? readVariable(sources.environment, environmentName(other));
     return text ?? (Object.hasOwn(file, other) ? file[other] : undefined);
   });
   if (derived === undefined) return null;
   return { text: derived, source: `${sources.configFile}: "${key}", as derived from the node's options`, inFile: true };
+}
+
+/** Returns the texts of an option in the environment and in the config file, in this order. */
+function storedTexts(
+  key: string,
+  { callOnly }: Option<unknown>,
+  { environment, configFile }: Sources,
+  file: Readonly<Record<string, string>>,
+): Found[] {
+  if (callOnly) return [];
+  const variable = environmentName(key);
+  const fromEnvironment = readVariable(environment, variable);
+  return [
+    ...(fromEnvironment === undefined ? [] : [{ text: fromEnvironment, source: variable, inFile: false }]),
+    ...(Object.hasOwn(file, key) ? [{ text: file[key] ?? '', source: `${configFile}: "${key}"`, inFile: true }] : []),
+  ];
 }
 
 function readConfigFile(name: string, sources: Sources): Record<string, string> {
@@ -187,7 +233,7 @@ function configPath(name: string, { workingDirectory }: Sources): string {
 }
 
 /** Returns a value of the config file as command line text, so that one parser serves both. */
-function configText(value: unknown): string | null {
+export function configText(value: unknown): string | null {
   if (typeof value === 'string') return value;
   if (typeof value === 'number' || typeof value === 'boolean') return String(value);
   if (Array.isArray(value) && value.every((part) => typeof part === 'string')) return value.join(',');

@@ -15,7 +15,7 @@ Quick start:
 
 \`kvorum help COMMAND\` explains a command, with examples.
 Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 condition failed, held or in conflict, 5 unavailable or
-outcome unknown, 70 lock, leadership, registration or shard lost.`;
+outcome unknown, 70 lock, leadership, registration or shard lost, 78 the node needs a person, not a restart.`;
 
 /** With the name of a command, builds this command alone: the others would only delay it. */
 export function buildProgram(context: Context, named?: string): Command {

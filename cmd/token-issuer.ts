@@ -3,12 +3,16 @@ import { KvorumError } from '../src/errors.ts';
 import { parsePolicy, PRINCIPAL_NAME } from '../src/machine/access/policy.ts';
 import { checkSecrets, secretsIn } from '../src/node/platform/secrets.ts';
 import { DEFAULT_TOKEN_TTL_MS, newAccessToken, type NewAccessToken } from '../src/transport/handshake/access-token.ts';
-import { call, jsonOf, type Connection } from './client.ts';
+import { call, jsonOf, type Answer } from './client.ts';
 import { readSecret } from './commands/secret.ts';
+import { connectionOf, type CLIENT_OPTIONS } from './connection.ts';
 import { UsageError } from './exit.ts';
+import type { Values } from './options.ts';
 
 /** Lifetime of a token for one request. It covers the attempts at all endpoints. */
 const REQUEST_TOKEN_TTL_MS = 300_000;
+
+type ClientValues = Values<typeof CLIENT_OPTIONS>;
 
 interface Cluster {
   readonly id: string;
@@ -28,7 +32,7 @@ export class TokenIssuer {
   }
 
   /** `cluster`: id of the cluster, or the nodes to ask for it. */
-  static async open(file: string, cluster: string | Connection): Promise<TokenIssuer> {
+  static async open(file: string, cluster: string | ClientValues): Promise<TokenIssuer> {
     const text = readSecret(file, {});
     checkSecrets(text);
     const [secret = ''] = [text].flat().flatMap(secretsIn);
@@ -73,14 +77,29 @@ export class TokenIssuer {
 }
 
 /** Asks a node for the id and the time of its cluster. It answers without a leader, too. */
-async function readCluster(connection: Connection): Promise<Cluster> {
+async function readCluster(values: ClientValues): Promise<Cluster> {
   try {
-    const answer = await call(connection, { method: 'GET', path: '/v1/cluster' });
+    const answer = await askForCluster(values);
     const { clusterId } = jsonOf(answer) as { readonly clusterId: string };
     return { id: clusterId, nowMs: Date.parse(answer.headers.date ?? '') || Date.now() };
   } catch (error) {
     if (!KvorumError.is(error)) throw error;
     const advice = 'the token needs the id of the cluster: pass it as --cluster';
     throw new KvorumError(error.code, `${error.message}; ${advice}`, { cause: error });
+  }
+}
+
+/**
+ * Asks without a token first. The operator's token may be the one that is to be replaced: expired,
+ * or in a file that the shell has just emptied for the new one.
+ */
+async function askForCluster(values: ClientValues): Promise<Answer> {
+  const request = { method: 'GET', path: '/v1/cluster' } as const;
+  try {
+    return await call({ ...connectionOf({ ...values, httpTokenFile: undefined }), token: undefined }, request);
+  } catch (error) {
+    // A node with an HTTP token answers no request without a token.
+    if (!KvorumError.is(error, 'ERR_UNAUTHENTICATED')) throw error;
+    return await call(connectionOf(values), request);
   }
 }

@@ -100,7 +100,7 @@ async function issuerOf(values: ClientValues & Values<ReturnType<typeof secretOp
     return null;
   }
   const { TokenIssuer } = await import('../token-issuer.ts');
-  return await TokenIssuer.open(secretFile, cluster ?? connectionOf(values));
+  return await TokenIssuer.open(secretFile, cluster ?? values);
 }
 
 const APPLY_OPTIONS = {
@@ -138,9 +138,9 @@ const apply: CommandDeclaration<typeof APPLY_OPTIONS> = {
       throw new UsageError(`${file === '-' ? 'standard input' : file}: ${(error as Error).message}`);
     }
     const request = { method: 'PUT', path: '/v1/access', json: policy, ifRevision: values.ifRevision } as const;
-    const connection = connectionOf(values);
-    const send = (token: string | undefined): Promise<AccessAnswer> => ask({ ...connection, token }, request);
     const issuer = await issuerOf(values);
+    const connection = connectionOf(issuer === null ? values : { ...values, httpTokenFile: undefined });
+    const send = (token: string | undefined): Promise<AccessAnswer> => ask({ ...connection, token }, request);
     return await show(values, await (issuer === null ? send(connection.token) : issuer.asAdmin(policy, send)));
   },
 };

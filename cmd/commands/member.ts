@@ -1,4 +1,4 @@
-/** `kvorum member list | add | promote | demote | replace | remove` */
+/** `kvorum member list | add | promote | demote | replace | remove | lead` */
 import type { Connection, Request } from '../client.ts';
 import type { CommandDeclaration, CommandGroup } from '../command.ts';
 import { CLIENT_OPTIONS, connectionOf } from '../connection.ts';
@@ -225,6 +225,25 @@ const remove: CommandDeclaration<typeof CLIENT_OPTIONS> = {
   },
 };
 
+const lead: CommandDeclaration<typeof CLIENT_OPTIONS> = {
+  name: 'lead',
+  summary: 'make a voter the leader',
+  description:
+    'Transfer leadership to a voter. It is not an error if it leads already.\n' +
+    'It stays the leader until the next election, or until it gets slow.',
+  args: [MEMBER],
+  options: CLIENT_OPTIONS,
+  examples: [['kvorum member lead n2', '']],
+  run: async ({ args: [to = ''], values }) => {
+    // The API takes a request without a name for "any other voter".
+    encodeName(to);
+    const request = { method: 'POST', path: '/v1/cluster/transfer-leadership', json: { to } } as const;
+    const answer = (await change(values, request)) as { readonly leader: string | null };
+    await printAnswer(values, answer, `${printable(answer.leader ?? to)} is the leader\n`);
+    return EXIT.ok;
+  },
+};
+
 function memberIn<M extends Pick<MemberInfo, 'id' | 'name'> & { readonly role: string }>(
   members: readonly M[],
   written: string,
@@ -246,11 +265,11 @@ async function removeUnknown(connection: Connection, name: string): Promise<bool
 
 export const member: CommandGroup = {
   name: 'member',
-  summary: 'members of the cluster: list, add, promote, demote, replace, remove',
+  summary: 'members of the cluster: list, add, promote, demote, replace, remove, lead',
   description:
     'Members of the cluster. A change needs a majority, does not interrupt reads and writes, and may be repeated.\n' +
     'A new node usually adds itself: see `kvorum help start`, --join.',
-  commands: [list, add, promote, demote, replace, remove],
+  commands: [list, add, promote, demote, replace, remove, lead],
 };
 
 function post(member: string, what: string): Pick<Request, 'method' | 'path'> {

@@ -1,12 +1,14 @@
 /** `kvorum start`: one node in the foreground. */
+import { readFileSync } from 'node:fs';
 import module from 'node:module';
 
 import type { HttpOptions, KvorumNode, Limits, NodeOptions, StoreOptions, Timing } from '../../src/api/kvorum-node.ts';
-import { KvorumError } from '../../src/errors.ts';
+import { KvorumError, messageOf } from '../../src/errors.ts';
 import { cellList } from '../cells-option.ts';
-import { CONFIG_OPTION, type CommandDeclaration } from '../command.ts';
-import { EXIT, reportError, UsageError, type ExitCode } from '../exit.ts';
+import { CONFIG_OPTION, type CommandDeclaration, type Invocation } from '../command.ts';
+import { EXIT, exitCodeOfNode, reportError, UsageError, type ExitCode } from '../exit.ts';
 import { JOIN_OPTIONS, joinOptions } from '../join-options.ts';
+import { parseJsonFile } from '../json-reader.ts';
 import { flagName, option, type Options, type Values } from '../options.ts';
 import {
   bytes,
@@ -153,6 +155,13 @@ const OPTIONS = {
     description: 'file with the secret that the members share (16 bytes or more); the secret may be in KVORUM_SECRET',
     parse: filePath,
     fallback: undefined,
+  }),
+  initialPolicy: option({
+    flags: '--initial-policy <file>',
+    description: 'access policy for a cluster that has none; until it has one, callers without full access are refused',
+    parse: filePath,
+    fallback: undefined,
+    shown: 'none',
   }),
   httpTokenFile: option({
     flags: '--http-token-file <file>',
@@ -349,7 +358,8 @@ export const start: CommandDeclaration<typeof OPTIONS> = {
   summary: 'run one node in the foreground',
   description:
     'Run one node in the foreground. Without --initial-cluster and --join it is a cluster of one.\n' +
-    'SIGTERM, SIGINT or the end of its terminal stops it: it hands over leadership, drains and exits with 0; a second signal forces the exit.',
+    'SIGTERM, SIGINT or the end of its terminal stops it: it hands over leadership, drains and exits with 0; a second signal forces the exit.\n' +
+    'Exit code 78: no restart helps, as after the removal of this member.',
   args: [],
   isNode: true,
   options: OPTIONS,
@@ -357,7 +367,9 @@ export const start: CommandDeclaration<typeof OPTIONS> = {
     ['kvorum start', 'a cluster of one, data in .kvorum/n1'],
     ['kvorum start --config /etc/kvorum.json', 'options from a file'],
   ],
-  notes: `A cluster of three, on three machines with the same secret file:
+  notes: `\`kvorum init\` writes all files of a production cluster.
+
+A cluster of three by hand, on three machines with the same secret file:
   kvorum start --name n1 --data-dir /var/lib/kvorum --secret-file /etc/kvorum.secret \\
     --initial-cluster n1=10.0.0.1:7201,n2=10.0.0.2:7201,n3=10.0.0.3:7201
 
@@ -369,27 +381,28 @@ While they run, a fourth machine joins, and a fifth replaces n2:
 
 Every option is also an environment variable, and a key of the config file in camel case:
   {"name": "n1", "dataDir": "/var/lib/kvorum", "electionTimeout": "2s"}
-Flags take precedence over the environment, and the environment over the file.`,
-  run: async ({ args, values, given, saveCodeCache }) => {
-    if (args.length > 0) throw new UsageError(`unexpected argument "${args[0]}"`);
-    return await runNode(values, given, saveCodeCache);
+Flags take precedence over the environment, and the environment over the file. The log names each overridden value.`,
+  run: async (invocation) => {
+    const [argument] = invocation.args;
+    if (argument !== undefined) throw new UsageError(`unexpected argument "${argument}"`);
+    return await runNode(invocation);
   },
 };
 
-async function runNode(
-  values: StartValues,
-  given: ReadonlyMap<string, string>,
-  saveCodeCache?: () => void,
-): Promise<ExitCode> {
+async function runNode({ values, given, overridden, saveCodeCache }: Invocation<typeof OPTIONS>): Promise<ExitCode> {
   const options = nodeOptions(values);
   limitYoungGeneration();
-  const { refuseNestedDirectory } = await import('../process/nested-directory.ts');
-  if (values.dataDir !== undefined) refuseNestedDirectory(values.dataDir);
+  const { refuseHiddenDirectory, refuseNestedDirectory } = await import('../process/nested-directory.ts');
+  if (values.dataDir !== undefined) {
+    refuseNestedDirectory(values.dataDir);
+    refuseHiddenDirectory(values.dataDir, given.get('dataDir')!, overridden);
+  }
   const { createLogger } = await import('./log.ts');
   const { askWhenStdinEnds, listenForStop } = await import('../process/shutdown.ts');
   const format = values.logFormat ?? (process.stderr.isTTY ? 'text' : 'json');
   const nodeLogger = createLogger({ level: values.logLevel, format });
   const logger = nodeLogger.child({ node: values.name });
+  for (const { key, shown } of overridden) logger.warn({}, `option ignored: ${given.get(key)} overrides ${shown}`);
   for (const file of [values.secretFile, values.httpTokenFile, values.joinTokenFile, values.tlsKey]) {
     const warning = file === undefined ? null : openToOthers(file);
     if (warning !== null) logger.warn({}, warning);
@@ -439,7 +452,7 @@ async function runNode(
   if (typeof end !== 'string') {
     logger.error({ err: end }, 'node failed');
     reportError(end, { stack: values.logLevel === 'debug', advice: true });
-    return EXIT.failure;
+    return exitCodeOfNode(end, 'running');
   }
   await node.close({ drainTimeoutMs: values.drainTimeout });
   logger.info({}, 'stopped');
@@ -487,6 +500,7 @@ function nodeOptions(values: StartValues): NodeOptions {
       listen: values.listen === undefined ? undefined : showHostPort(values.listen),
       initialCluster,
       secret,
+      initialPolicy: values.initialPolicy === undefined ? undefined : readPolicy(values.initialPolicy),
       metadata: values.metadata,
       auditLog: values.auditLog,
       audit: values.audit,
@@ -529,6 +543,15 @@ function changing<T>(
 ): T | (() => T) | undefined {
   // A given file always has a value.
   return file === undefined ? read(undefined) : readChanging(file, () => read(file) as T, everyMs);
+}
+
+/** The node checks the content. */
+function readPolicy(file: string): object {
+  try {
+    return parseJsonFile(readFileSync(file)) as object;
+  } catch (error) {
+    throw new KvorumError('ERR_CONFIG', `--initial-policy: ${file}: ${messageOf(error)}`, { cause: error });
+  }
 }
 
 function tlsOptions({ https, tlsCert, tlsKey, tlsClientCa }: StartValues): HttpOptions['tls'] {

@@ -1,9 +1,10 @@
-/** Refuses a new data directory inside the data directory of a node. */
+/** Refuses a start without data if the node's data is most likely in another directory. */
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { KvorumError } from '../../src/errors.ts';
 import { DATABASE, MARKER } from '../../src/storage/directory/directory-marker.ts';
+import type { Overridden } from '../options.ts';
 
 /**
  * Throws ERR_CONFIG if the option has moved from the root of a volume to a folder in it, and the
@@ -16,6 +17,22 @@ export function refuseNestedDirectory(dataDir: string): void {
   throw new KvorumError(
     'ERR_CONFIG',
     `cannot start without data in ${dataDir}: ${parent} has a node's data; ${advice}`,
+  );
+}
+
+/**
+ * Throws ERR_CONFIG if a variable hides the data directory of the config file, as that of the
+ * systemd unit does after a start by hand. `given`: source and text of `dataDir`.
+ */
+export function refuseHiddenDirectory(dataDir: string, given: string, overridden: readonly Overridden[]): void {
+  const hidden = overridden.find(({ key, isByVariable }) => key === 'dataDir' && isByVariable);
+  if (typeof hidden?.value !== 'string' || existsSync(path.join(dataDir, MARKER))) return;
+  if (!isDataDirectory(hidden.value)) return;
+  throw new KvorumError(
+    'ERR_CONFIG',
+    `cannot start without data: ${given} overrides ${hidden.shown}, which has a node's data. Move the data, or ` +
+      `make both the same; \`systemctl edit kvorum\` takes Environment=KVORUM_DATA_DIR=${hidden.value} and ` +
+      `ReadWritePaths=${hidden.value}`,
   );
 }
 

@@ -205,7 +205,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'A credential expires soon: {{ $labels.subject }}'
-          description: '`kvorum doctor` says when. Follow "Renewals" in docs/production.md; no restart is needed.'
+          description: '`kvorum doctor` says when. Follow docs/credentials.md; no restart is needed.'
 
       - alert: KvorumOpenToAnonymous
         expr: max by (job, cell) (kvorum_finding{alert="KvorumOpenToAnonymous"})
@@ -221,7 +221,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The members{{ with $labels.cell }} in cell {{ . }}{{ end }} have different secrets'
-          description: A member may be refused after its next start. `kvorum doctor` names the members. Write the same secrets on all.
+          description: A change of the secret is unfinished. `kvorum doctor` names the members, and the step that is due.
 
       - alert: KvorumRefusedPeers
         # increase() misses the events before the first scrape of a series. So a new series counts with

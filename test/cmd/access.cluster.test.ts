@@ -5,7 +5,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { accessOf } from '../../src/api/access.ts';
-import { parseAccessToken, verifyAccessToken } from '../../src/transport/handshake/access-token.ts';
+import { createAccessToken, parseAccessToken, verifyAccessToken } from '../../src/transport/handshake/access-token.ts';
 import { startNode } from '../../src/index.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 import { FakeNode } from './fake-node.ts';
@@ -103,6 +103,18 @@ test('the cluster secret applies the first policy, and replaces it', async () =>
   expect((await apply({ ann: ADMIN }, '--secret-file', secret)).stderr).toContain('keep one of its admins');
   expect(await apply({ ann: ADMIN, root: ADMIN }, '--secret-file', secret)).toMatchObject({ code: 0, stderr: '' });
   expect(policy()).toEqual({ enforce: true, principals: { ann: ADMIN, root: ADMIN } });
+});
+
+test.each([
+  ['a refused token', createAccessToken('the secret before', { clusterId: '1', name: 'root', id: '1', expiresMs: 1 })],
+  ['nothing, as the shell has emptied it', ''],
+])('the secret makes a token and applies a policy while the token file has %s', async (_, text) => {
+  const { secret, apply, run } = await startWithSecret();
+  await apply({ root: ADMIN }, '--secret-file', secret);
+  const files = ['--secret-file', secret, '--http-token-file', secretFile(text)];
+  const { stdout } = await run('access', 'token', 'root', ...files);
+  expect(verifyAccessToken(stdout.trim(), [SECRET])?.claims.name).toBe('root');
+  expect(await apply({ root: ADMIN, ann: ADMIN }, ...files)).toMatchObject({ code: 0, stderr: '' });
 });
 
 test('a token begins at the time of the cluster, even if the clock of the asked machine differs', async () => {

@@ -2,9 +2,10 @@
  * Tests `kvorum member` and `kvorum token` with a fake node: the requests, and the output for
  * people and programs.
  */
+import { readFileSync } from 'node:fs';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
-import { exitCodeOf } from '../../cmd/exit.ts';
+import { exitCodeOf, exitCodeOfNode } from '../../cmd/exit.ts';
 import { joinOptions } from '../../cmd/join-options.ts';
 import { joinCommand } from '../../cmd/commands/token.ts';
 import { KvorumError } from '../../src/errors.ts';
@@ -384,6 +385,34 @@ test('exit codes of a node’s errors', () => {
   for (const [code, exitCode] of Object.entries(codes)) {
     expect([code, exitCodeOf(new KvorumError(code as keyof typeof codes, ''))]).toEqual([code, exitCode]);
   }
+});
+
+test.each(['kvorum', 'kvorum@'])(
+  '%s.service does not restart a removed member, but one whose disk was full',
+  (name) => {
+    const unit = readFileSync(new URL(`../../ops/systemd/${name}.service`, import.meta.url), 'utf8');
+    const isRestarted = (code: KvorumError['code'], stage: 'start' | 'running'): boolean =>
+      !unit.includes(`\nRestartPreventExitStatus=${exitCodeOfNode(new KvorumError(code, ''), stage)}\n`);
+    for (const stage of ['start', 'running'] as const) {
+      expect(isRestarted('ERR_MEMBER_REMOVED', stage)).toBe(false);
+      // At boot, the address of a machine may be missing or in use for a moment.
+      for (const code of ['ERR_STORE_POISONED', 'ERR_ADDRESS_IN_USE', 'ERR_CONFIG'] as const) {
+        expect(isRestarted(code, stage), code).toBe(true);
+      }
+    }
+    expect([isRestarted('ERR_CORRUPT', 'running'), isRestarted('ERR_CORRUPT', 'start')]).toEqual([true, false]);
+  },
+);
+
+test('member lead names the new leader, and never leaves the choice to the cluster', async () => {
+  node.failure = ({ path }, response) => {
+    if (path !== '/v1/cluster/transfer-leadership') return false;
+    response.end(JSON.stringify({ leader: 'n2' }));
+    return true;
+  };
+  expect(await run('member', 'lead', '102')).toEqual({ code: 0, stdout: 'n2 is the leader\n', stderr: '' });
+  expect(sent()).toEqual(['POST', '/v1/cluster/transfer-leadership', { to: '102' }]);
+  expect([(await run('member', 'lead', '')).code, node.seen.length]).toEqual([2, 1]);
 });
 
 test('no node answers: exit code 5', async () => {

@@ -21,7 +21,9 @@ import {
   peerId,
   reachableAddress,
 } from '../../cmd/parse.ts';
+import { refuseHiddenDirectory } from '../../cmd/process/nested-directory.ts';
 import { KvorumError } from '../../src/errors.ts';
+import { DATABASE, MARKER } from '../../src/storage/directory/directory-marker.ts';
 import { needs } from '../support/needs.ts';
 import { suiteDirectory } from '../support/temporary-directory.ts';
 
@@ -128,6 +130,41 @@ describe('precedence', () => {
       'KVORUM_HTTP_TOKEN_FILE',
       '--http-token-file',
     ]);
+  });
+});
+
+describe('sources that disagree', () => {
+  function overriddenOf(file: object, environment: Record<string, string>, flags: Record<string, string> = {}) {
+    const configFile = path.join(directory, 'kvorum.json');
+    writeFileSync(configFile, JSON.stringify(file));
+    const knownKeys = new Set(['httpPort', 'dataDir']);
+    return resolveOptions(OPTIONS, { flags, environment, configFile, knownKeys, workingDirectory: '/' }).overridden;
+  }
+
+  test('each ignored value is reported, but not another spelling of the same one', () => {
+    const ignored = overriddenOf({ httpPort: 'none' }, { KVORUM_HTTP_PORT: '2' }, { httpPort: '1' });
+    expect(ignored.map(({ shown }) => shown)).toEqual([
+      'KVORUM_HTTP_PORT: "2"',
+      expect.stringMatching(/kvorum.json: "httpPort": "none"$/u),
+    ]);
+    expect(overriddenOf({ dataDir: 'data/' }, { KVORUM_DATA_DIR: path.join(directory, 'data') })).toEqual([]);
+  });
+
+  test('a node does not begin without data while a variable hides the directory that has its data', () => {
+    const [ofFile, ofUnit] = ['of-file', 'of-unit'].map((name) => path.join(directory, name)) as [string, string];
+    const fill = (dataDir: string): void => {
+      mkdirSync(path.join(dataDir, DATABASE), { recursive: true });
+      writeFileSync(path.join(dataDir, MARKER), '');
+    };
+    const start = (environment: Record<string, string>, flags?: Record<string, string>) => () =>
+      refuseHiddenDirectory(ofUnit, 'the variable', overriddenOf({ dataDir: ofFile }, environment, flags));
+    expect(start({ KVORUM_DATA_DIR: ofUnit })).not.toThrow();
+    fill(ofFile);
+    expect(messageOf(start({ KVORUM_DATA_DIR: ofUnit }))).toContain(`"${ofFile}", which has a node's data`);
+    // A second node with the same file, and a member whose data is where its unit says.
+    expect(start({}, { dataDir: ofUnit })).not.toThrow();
+    fill(ofUnit);
+    expect(start({ KVORUM_DATA_DIR: ofUnit })).not.toThrow();
   });
 });
 

@@ -232,12 +232,12 @@ describe('a node that must not start', () => {
     flipByte(file, Math.trunc(statSync(file).size / 4));
     node.start();
     const { code, line } = await refusedStart(node);
-    expect([code, line]).toEqual([1, expect.stringMatching(/^kvorum: ERR_CORRUPT: /)]);
+    expect([code, line]).toEqual([78, expect.stringMatching(/^kvorum: ERR_CORRUPT: /)]);
     expect(line).toContain(path.basename(file));
     // The evidence of the damage stays, so a second start must not find a directory that looks
     // healthy.
     node.start();
-    expect((await node.exited).code).toBe(1);
+    expect((await node.exited).code).toBe(78);
     flipByte(file, Math.trunc(statSync(file).size / 4));
     await node.restart();
     expect((await node.api.get('key 299')).status).toBe(200);
@@ -250,7 +250,7 @@ describe('a node that must not start', () => {
     rmSync(wiped.dataDir, { recursive: true });
     wiped.start();
     const { code, line } = await refusedStart(wiped);
-    expect([code, line]).toEqual([1, expect.stringMatching(/^kvorum: ERR_MEMBER_REPLACED: /)]);
+    expect([code, line]).toEqual([78, expect.stringMatching(/^kvorum: ERR_MEMBER_REPLACED: /)]);
     expect((await cluster.node('n1').api.put('a', 'x')).status).toBe(200);
   });
 });

@@ -126,7 +126,7 @@ test('one, three, five, three, one under load: nothing acknowledged is lost', { 
     const { code, stdout } = await cluster.kvorum('member', 'remove', name, '--timeout', '30s');
     expect([code, stdout]).toEqual([0, expect.stringContaining(`removed ${name}`)]);
     const { code: end } = await gone.exited;
-    expect(end).toBe(1);
+    expect(end).toBe(78);
     expect(gone.logs()).toContain('ERR_MEMBER_REMOVED');
     await more();
   }

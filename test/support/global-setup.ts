@@ -23,7 +23,7 @@ export function setup({ config }: TestProject): (() => void) | undefined {
  */
 function bundleCommand(): () => void {
   const folder = mkdtempSync(join(tmpdir(), 'kvorum-command-'));
-  for (const name of ['node_modules', 'dist', 'docs', 'package.json'])
+  for (const name of ['node_modules', 'dist', 'docs', 'ops', 'package.json'])
     symlinkSync(join(ROOT, name), join(folder, name));
   execFileSync(process.execPath, [join(ROOT, 'scripts/bundle-command.ts'), join(folder, 'cmd')]);
   process.env['BUNDLED_KVORUM'] = join(folder, 'cmd/kvorum.js');

@@ -40,7 +40,7 @@ async function removeLeader(stage: Stage): Promise<void> {
   stage.must(answer === 'done', `the leader ${leader.name} is removed by a call to ${other.name}: ${answer}`);
   const next = await stage.leaderOtherThan(leader, NEW_LEADER_MS);
   stage.must(await endsByItself(leader, STOP_TIMEOUT_MS), `${leader.name} stops by itself`);
-  stage.must(leader.lastExit?.code === 1, `${leader.name} ends with exit code 1`);
+  stage.must(leader.lastExit?.code === 78, `${leader.name} ends with exit code 78`);
   await stage.acknowledgedMore(50);
   const again = await startAndSee(leader, STOP_TIMEOUT_MS);
   stage.must(

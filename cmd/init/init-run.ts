@@ -1,0 +1,151 @@
+/** One run of `kvorum init`: updates all files of a cluster's folder, and says what is next. */
+import { readFileSync } from 'node:fs';
+import { findPackageJSON } from 'node:module';
+import path from 'node:path';
+
+import { parsePolicy } from '../../src/machine/access/policy.ts';
+import { UsageError } from '../exit.ts';
+import { parseJsonText } from '../json-reader.ts';
+import { ClusterFolder, FILES } from './cluster-folder.ts';
+import { stageCertificates, type Step } from './folder-certificates.ts';
+import { stageAdminToken, stageSecrets } from './folder-secrets.ts';
+import { parseMembers, peerAddressOf } from './member-addresses.ts';
+import { parseKeys, stageConfigs, withKeys, type MemberConfig } from './member-configs.ts';
+
+const FIRST_POLICY = `// Who may do what. Callers without a token can neither read nor write.
+// After a change: kvorum access apply access.json
+{
+  "enforce": true,
+  "principals": {
+    "root": { "roles": ["admin"] },
+    "prometheus": { "roles": ["monitor"] },
+    // "orders": { "write": ["orders/"] },
+  }
+}
+`;
+
+/** Files of ops/ in the package, by their names in the folder of a member. */
+const SHIPPED = {
+  'install.sh': 'systemd/install.sh',
+  'kvorum.service': 'systemd/kvorum.service',
+  'kvorum.sysusers': 'systemd/kvorum.sysusers',
+  'kvorum.logrotate': 'logrotate/kvorum',
+};
+
+export interface InitOptions {
+  readonly members: readonly string[];
+  readonly dir: string | undefined;
+  readonly set: readonly string[];
+  readonly new: 'secret' | 'ca' | undefined;
+  readonly dropOld: 'secret' | 'ca' | undefined;
+}
+
+export interface InitResult {
+  readonly dir: string;
+  readonly members: readonly { readonly name: string; readonly address: string; readonly url: string }[];
+  /** What was done, and what was left as it is. */
+  readonly notes: readonly string[];
+  readonly text: string;
+}
+
+/** Rejects with ERR_INVALID_ARGUMENT or ERR_CONFIG, and has changed nothing then. */
+export async function runInit(options: InitOptions): Promise<InitResult> {
+  const nowMs = Date.now();
+  const given = parseMembers(options.members);
+  const folder = new ClusterFolder(options.dir);
+  const isFirstRun = folder.memberNames().length === 0;
+  if (isFirstRun && (options.new ?? options.dropOld) !== undefined) {
+    throw new UsageError(`${folder.path} has no cluster to change: name its folder with --dir`);
+  }
+  const stepOf = (what: 'secret' | 'ca'): Step =>
+    options.new === what ? 'new' : options.dropOld === what ? 'drop-old' : null;
+
+  // These two files mark the folder, so a run that is interrupted after them can be repeated.
+  const secrets = stageSecrets(folder, stepOf('secret'));
+  const client =
+    folder.parse(FILES.clientConfig, (text) => (parseKeys(text), text)) ??
+    withKeys('{}\n', { endpoints: '', caFile: FILES.caCertificates, httpTokenFile: FILES.adminToken });
+  folder.stage(FILES.clientConfig, client);
+
+  const members = stageConfigs(folder, given, options.set);
+  folder.stage(FILES.clientConfig, withKeys(client, { endpoints: members.map(({ endpoint }) => endpoint).join(',') }));
+  const policyText = folder.read(FILES.policy) ?? FIRST_POLICY;
+  const policyOf = (text: string) => parsePolicy(parseJsonText(text));
+  const policy = folder.parse(FILES.policy, policyOf) ?? policyOf(FIRST_POLICY);
+  folder.stage(FILES.policy, policyText);
+  const notes = [
+    describeMembers(members, isFirstRun),
+    ...secrets.notes,
+    ...(await stageCertificates(folder, members, stepOf('ca'), nowMs)),
+    stageAdminToken(folder, secrets, policy, nowMs),
+    ...(policy.enforce ? [] : [`warning: ${FILES.policy} is not enforced, so the cluster is open to every caller`]),
+    ...warningsOfCount(members.length),
+  ];
+  stageCopies(folder, members, { 'kvorum.secret': secrets.text, 'kvorum.access.json': policyText });
+  folder.commit();
+
+  const lines = [
+    `wrote ${folder.path}`,
+    ...notes.map((note) => `  ${note}`),
+    '',
+    ...nextSteps(folder, members, options),
+  ];
+  return {
+    dir: folder.path,
+    members: members.map(({ address, endpoint }) => ({
+      name: address.name,
+      address: peerAddressOf(address),
+      url: endpoint,
+    })),
+    notes,
+    text: `${lines.join('\n')}\n`,
+  };
+}
+
+/** Stages the files that are the same for all members. */
+function stageCopies(folder: ClusterFolder, members: readonly MemberConfig[], own: Record<string, string>): void {
+  // A bundle and its sources are in different folders of the package.
+  const ops = path.join(path.dirname(findPackageJSON(import.meta.url) ?? ''), 'ops');
+  const environment = folder.read(FILES.environment);
+  const files = [
+    ...Object.entries(own),
+    ...Object.entries(SHIPPED).map(([file, source]) => [file, readFileSync(path.join(ops, source), 'utf8')] as const),
+    ...(environment === null ? [] : [[FILES.environment, environment] as const]),
+  ];
+  for (const { address } of members) for (const [file, text] of files) folder.stage(`${address.name}/${file}`, text);
+}
+
+function describeMembers(members: readonly MemberConfig[], isFirstRun: boolean): string {
+  const listed = (some: readonly MemberConfig[]): string => some.map(({ address }) => address.name).join(', ');
+  const added = isFirstRun ? [] : members.filter(({ isNew }) => isNew);
+  return `members: ${listed(members)}${added.length > 0 ? ` (new: ${listed(added)})` : ''}`;
+}
+
+function warningsOfCount(count: number): readonly string[] {
+  if (count < 3) return [`warning: with ${count === 1 ? 'one member' : 'two members'}, any failure stops the cluster`];
+  return count % 2 === 0 ? [`warning: ${count} voters survive no more failures than ${count - 1}`] : [];
+}
+
+function nextSteps(folder: ClusterFolder, members: readonly MemberConfig[], options: InitOptions): readonly string[] {
+  const at = (file: string): string => quoted(path.join(folder.path, file));
+  const trust = `Next, copy ${at(FILES.caCertificates)} to all services and to Prometheus.`;
+  if (options.new === 'ca') return [`${trust} Then run kvorum init again, which signs with the new CA.`];
+  if (options.dropOld === 'ca') return [trust];
+  const install = members.map(({ address: { name, host } }) => {
+    const copy = `scp -r ${at(name)} ${quoted(`root@${host.includes(':') ? `[${host}]` : host}:`)}`;
+    return `  ${copy} && ssh root@${host} 'sh ${name}/install.sh && rm -r ${name}'`;
+  });
+  return [
+    "Next, copy each member's folder to its machine, which has the command kvorum, and run its install.sh:",
+    ...install,
+    '',
+    options.new === 'secret' ? 'Then doctor names those who still need the old secret:' : 'Then check the cluster:',
+    `  export KVORUM_CONFIG=${at(FILES.clientConfig)}`,
+    '  kvorum doctor',
+  ];
+}
+
+/** Returns the text as one word of a shell. */
+function quoted(text: string): string {
+  return /^[\w@%+=:,./-]+$/u.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
+}
