@@ -1,26 +1,16 @@
-/** Runs commands of docs/operations.md. */
+/** Runs commands of docs/members.md. */
 import { spawnSync } from 'node:child_process';
-import {
-  chownSync,
-  lstatSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { lstatSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { expect, test } from 'vitest';
 
-import { secretsIn } from '../../src/node/platform/secrets.ts';
-import { codeIn, readPage, tableRows } from '../docs/pages.ts';
+import { readPage } from '../docs/pages.ts';
 import { testDirectory } from '../support/temporary-directory.ts';
 
 /** Text of a section, up to the next heading. */
 function sectionOf(heading: string): string {
-  const [, rest = ''] = readPage('docs/operations.md').split(`## ${heading}\n`);
+  const [, rest = ''] = readPage('docs/members.md').split(`## ${heading}\n`);
   return rest.split(/^#{2,3} /mu)[0]!;
 }
 
@@ -32,41 +22,10 @@ function firstBlock(section: string): string {
   return blocks(section)[0] ?? '';
 }
 
-function runShell(script: string, input = ''): void {
-  const { status, stderr } = spawnSync('bash', ['-c', script], { input, encoding: 'utf8' });
+function runShell(script: string): void {
+  const { status, stderr } = spawnSync('bash', ['-c', script], { encoding: 'utf8' });
   expect({ status, stderr }).toEqual({ status: 0, stderr: '' });
 }
-
-test('two changes of the secret, each with the commands of the runbook', () => {
-  const section = sectionOf('Changing the secret');
-  const steps = tableRows(section, 3).map(([, command = '']) => codeIn(command)[0]!);
-  const file = path.join(testDirectory(), 'secret');
-  const secrets = (): readonly string[] => secretsIn(readFileSync(file, 'utf8'));
-  /** Runs steps in a new shell. */
-  const run = (secret: string, ...commands: readonly string[]): void => {
-    runShell([firstBlock(section).replace('/etc/kvorum.secret', file), ...commands].join('\n'), `${secret}\n`);
-  };
-  const [one, two, three] = ['the first secret', 'the second secret', 'the third secret'] as const;
-  writeFileSync(file, `${one}\n`, { mode: 0o600 });
-  // The service runs as another user than the operator.
-  const owner = process.getuid?.() === 0 ? 1000 : statSync(file).uid;
-  chownSync(file, owner, owner === 1000 ? 1000 : statSync(file).gid);
-
-  expect(steps).toHaveLength(3);
-  const [add, swap, end] = steps as [string, string, string];
-  run(two, add);
-  expect(secrets()).toEqual([one, two]);
-  run(two, add, swap);
-  expect([...new Set(secrets())]).toEqual([two, one]);
-  run(two, end);
-  expect(secrets()).toEqual([two]);
-
-  run(three, add);
-  expect(secrets()).toEqual([two, three]);
-  run(three, add, swap, end);
-  expect(secrets()).toEqual([three]);
-  expect(statSync(file)).toMatchObject({ uid: owner, mode: 0o100600 });
-});
 
 test.each(['a directory', 'a link, as with DynamicUser= of systemd'])('the data of %s is moved or deleted', (what) => {
   const section = sectionOf('Emptying a data directory');

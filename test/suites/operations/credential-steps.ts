@@ -14,9 +14,8 @@ export const secret: Step = {
   run: async (week) => {
     const { site, accessTokens } = week;
     const [old, next] = [site.secret, newSecret()];
-    await writeSecrets(week, [old, next]);
-    await site.everywhere('two secrets', async (machine) => (await site.metric(machine, 'kvorum_secrets')) === 2);
     await writeSecrets(week, [next, old]);
+    await site.everywhere('two secrets', async (machine) => (await site.metric(machine, 'kvorum_secrets')) === 2);
     site.secret = next;
     // Access tokens are made with the first secret, and end with it.
     for (const name of accessTokens.keys()) accessTokens.set(name, await newToken(week, name));

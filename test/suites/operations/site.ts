@@ -6,12 +6,12 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
+import { ProcessCluster } from '../../../src/lab/processes/process-cluster.ts';
 import { ENTRY, kvorum } from '../../cmd/cli.ts';
 import { until } from '../../integration/until.ts';
 import { callNode } from '../jepsen/http-client.ts';
-import { dieWithParent } from '../../support/processes/bound-child.ts';
 import { joinArguments, NodeProcess, startArguments } from '../../support/processes/node-process.ts';
-import { freePorts } from '../../support/processes/ports.ts';
+import { PORTS } from '../../support/processes/ports.ts';
 import type { Authority } from './authority.ts';
 
 const CALL_DEADLINE_MS = 4000;
@@ -41,7 +41,7 @@ export class Machine {
   readonly #newOptions: readonly string[];
   #options: readonly string[];
 
-  constructor(directory: string, name: string, ports: Ports) {
+  constructor(cluster: ProcessCluster, directory: string, name: string, ports: Ports) {
     mkdirSync(directory);
     const file = (part: string): string => path.join(directory, part);
     this.name = name;
@@ -67,7 +67,7 @@ export class Machine {
       file('audit.log'),
     ];
     const logFile = file('log');
-    this.process = new NodeProcess({ name, dataDir: this.dataDir, logFile, http, args: [], wrap: dieWithParent() });
+    this.process = cluster.add({ name, dataDir: this.dataDir, logFile, http, args: [] });
   }
 
   /** The first start forms a cluster of these members. */
@@ -113,6 +113,17 @@ export function newSecret(): string {
   return randomBytes(24).toString('base64url');
 }
 
+/** Errors that no operation excuses, from the logs of these nodes. */
+export function brokenPromisesOf(nodes: readonly NodeProcess[]): string[] {
+  return nodes.flatMap((node) =>
+    node
+      .logs()
+      .split('\n')
+      .filter((line) => /ERR_INVARIANT|ERR_INTERNAL|uncaught error|unhandled/i.test(line))
+      .map((line) => `${node.name} logged: ${line.slice(0, 500)}`),
+  );
+}
+
 export class Site {
   readonly directory: string;
   readonly authority: Authority;
@@ -121,25 +132,27 @@ export class Site {
   secret = newSecret();
   /** HTTP token with full access. */
   token = newSecret();
-  readonly #all: Machine[] = [];
+  /** Has the processes. Their files are in `directory`, which the caller may keep. */
+  readonly #cluster: ProcessCluster;
 
   constructor(directory: string, authority: Authority) {
     this.directory = directory;
     this.authority = authority;
+    const prefix = path.join(directory, 'processes-');
+    this.#cluster = new ProcessCluster({ makeNode: (spec) => new NodeProcess(spec), prefix, ports: PORTS });
   }
 
   /** Machines with the present secret, token and a certificate, whose nodes are not started. */
   async prepare(names: readonly string[]): Promise<Machine[]> {
-    const ports = await freePorts(3 * names.length);
+    const ports = await this.#cluster.ports.take(3 * names.length);
     return names.map((name, index) => {
       const [http = 0, https = 0, peer = 0] = ports.slice(3 * index, 3 * index + 3);
-      const machine = new Machine(path.join(this.directory, name), name, { http, https, peer });
+      const machine = new Machine(this.#cluster, path.join(this.directory, name), name, { http, https, peer });
       replaceFile(machine.secretFile, `${this.secret}\n`);
       replaceFile(machine.tokenFile, `${this.token}\n`);
       const { certificate, key } = this.authority.issue(name);
       replaceFile(machine.certFile, certificate);
       replaceFile(machine.keyFile, key);
-      this.#all.push(machine);
       return machine;
     });
   }
@@ -197,18 +210,11 @@ export class Site {
     }
   }
 
-  /** Errors that no operation excuses, from the logs of all nodes. */
   brokenPromises(): string[] {
-    return this.#all.flatMap(({ name, process }) =>
-      process
-        .logs()
-        .split('\n')
-        .filter((line) => /ERR_INVARIANT|ERR_INTERNAL|uncaught error|unhandled/i.test(line))
-        .map((line) => `${name} logged: ${line.slice(0, 500)}`),
-    );
+    return brokenPromisesOf(this.#cluster.nodes);
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.#all.map(async ({ process }) => await process.destroy()));
+    await this.#cluster.destroy();
   }
 }

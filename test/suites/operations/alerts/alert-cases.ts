@@ -6,7 +6,6 @@ import { newAccessToken } from '../../../../src/transport/handshake/access-token
 import { readPage } from '../../../docs/pages.ts';
 import { until } from '../../../integration/until.ts';
 import { blocksOf } from '../production-site.ts';
-import { newSecret, replaceFile } from '../site.ts';
 import { STATE_DAMAGE } from '../state-damage.ts';
 import { DELAY_FILE, NAMES, QUOTA_BYTES, type WatchedSite } from './watched-site.ts';
 
@@ -138,7 +137,7 @@ export const CASES: readonly AlertCase[] = [
   {
     name: 'expiring-authority',
     alert: 'KvorumCredentialExpires',
-    says: /authority.*kvorum-authority/u,
+    says: /authority.*kvorum-ca/u,
     cause: async (watched) => {
       await ageAuthority(watched);
       await renewCertificates(watched);
@@ -174,68 +173,60 @@ async function leaderOf({ site }: WatchedSite): Promise<string> {
   return (JSON.parse(await site.run('kvorum member list -o json')) as { leader: string }).leader;
 }
 
-/** Follows "Replacing a member" of docs/operations.md. The two options stay in the file. */
-async function replace(watched: WatchedSite, name: string): Promise<void> {
-  const { site } = watched;
-  await watched.restart(name, async () => {
-    await site.runOn(name, 'find /var/lib/kvorum/ -mindepth 1 -delete');
-    const file = site.fileOf(name, '/etc/kvorum.json');
-    const others = NAMES.flatMap((other, at) => (other === name ? [] : [`10.0.0.${at + 1}:7201`]));
-    const config = JSON.parse(readFileSync(file, 'utf8')) as object;
-    writeFileSync(file, JSON.stringify({ ...config, join: site.localize(others.join(',')), replace: name }));
-  });
+/** Follows "Replacing a member" of docs/members.md. */
+async function replace({ site }: WatchedSite, name: string): Promise<void> {
+  const [removal = '', restart = ''] = blocksOf('members.md', 'Replacing a member');
+  await site.run(removal.replace('n3', name));
+  await site.runOn(name, restart);
+  await site.ready();
+}
+
+/** Runs a block of docs/credentials.md. */
+function follow({ site }: WatchedSite, heading: string, block = 0): Promise<string> {
+  return site.run(blocksOf('credentials.md', heading)[block]!);
 }
 
 async function renewTokens(watched: WatchedSite): Promise<void> {
-  const { site } = watched;
-  for (const commands of [...blocksOf('A new token').toReversed(), blocksOf('Prometheus')[0]!])
-    await site.run(commands);
+  await follow(watched, 'Lost admin access');
+  await follow(watched, 'Renewing a token');
+  await watched.site.run(blocksOf('install.md', 'Prometheus')[0]!);
   await distribute(watched);
   await watched.logIn();
 }
 
-/** Follows "A new secret" of the page. Each step ends when all members have read their files. */
+/** Each step ends when Prometheus has seen that all members have read their files. */
 async function renewSecret(watched: WatchedSite): Promise<void> {
-  const { site, prometheus } = watched;
-  const file = path.join(site.home, 'kvorum.secret');
-  const [old, next] = [readFileSync(file, 'utf8').trim(), newSecret()];
-  const write = async (...secrets: readonly string[]): Promise<void> => {
-    const fingerprints = async (): Promise<string> =>
-      JSON.stringify(await prometheus.query('kvorum_secret_fingerprint'));
-    for (const name of NAMES) {
-      const before = await fingerprints();
-      replaceFile(site.fileOf(name, '/etc/kvorum.secret'), ['# kvorum secrets', ...secrets, ''].join('\n'));
-      await until(async () => (await fingerprints()) !== before, { what: `${name} reads its secrets`, pollMs: 500 });
-    }
+  const step = async (block: number, secrets: number): Promise<void> => {
+    await watched.site.install(await follow(watched, 'Changing the secret', block));
+    const isDone = async (): Promise<boolean> =>
+      (await watched.prometheus.query(`kvorum_secrets == ${secrets}`)).length === NAMES.length;
+    await until(isDone, { what: `all members have ${secrets} secrets`, pollMs: 500 });
   };
-  await write(old, next);
-  await write(next, old);
-  replaceFile(file, next);
+  await step(0, 2);
   await renewTokens(watched);
-  await write(next);
+  await step(1, 1);
 }
 
 async function renewAuthority(watched: WatchedSite): Promise<void> {
-  const [makeNew = '', removeOld = ''] = blocksOf('A new authority');
-  await watched.site.run(makeNew);
+  await follow(watched, 'Changing the CA');
   await distribute(watched);
   await renewCertificates(watched);
-  await watched.site.run(removeOld);
+  await follow(watched, 'Changing the CA', 1);
   await distribute(watched);
 }
 
 /** Copies the tokens and ca.crt to the service and to Prometheus. */
 async function distribute({ site }: WatchedSite): Promise<void> {
   site.deployService();
-  await site.runOn('prometheus', blocksOf('Prometheus')[1]!.split('\n').slice(0, 2).join('\n'));
+  const copies = blocksOf('install.md', 'Prometheus')[1]!.split('\n').slice(0, 2);
+  await site.runOn('prometheus', copies.join('\n'), site.home);
 }
 
-async function renewCertificates({ site, prometheus }: WatchedSite): Promise<void> {
+async function renewCertificates(watched: WatchedSite): Promise<void> {
   const sinceSeconds = Math.floor(Date.now() / 1000);
-  await site.run(blocksOf('Certificates')[0]!);
-  for (const name of NAMES) await site.runOn(name, blocksOf('New certificates')[0]!);
+  await watched.site.install(await follow(watched, 'Renewing certificates'));
   const renewed = `kvorum_tls_not_after_seconds >= ${sinceSeconds + (365 * DAY_MS) / 1000}`;
-  await until(async () => (await prometheus.query(renewed)).length === NAMES.length, {
+  await until(async () => (await watched.prometheus.query(renewed)).length === NAMES.length, {
     what: 'all members serve their new certificates',
     pollMs: 1000,
   });
