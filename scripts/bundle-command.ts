@@ -28,6 +28,9 @@ const LIBRARY = '../../src/index.ts';
 const CLIENT_BASE =
   /src[\\/](?:client[\\/][\w-]+|api[\\/]call-table[\\/]client-limits|base[\\/](?:name-addresses|duration-text|hosts|count))\.ts$/u;
 
+/** Modules that every command loads, and that later parts such as `kvorum init` import, too. */
+const COMMAND_BASE = /[\\/]cmd[\\/](?:connection|commands[\\/]start)\.ts$/u;
+
 const common = {
   platform: 'node',
   external: NATIVE,
@@ -69,6 +72,7 @@ async function bundleCommands(): Promise<RolldownOutput['output']> {
           { name: 'client-base', test: CLIENT_BASE, minShareCount: 2, maxModuleSize: 4096 },
           { name: 'feature-level', test: /src[\\/]machine[\\/]feature-level\.ts$/u },
           { name: 'state-machine', test: /[\\/]src[\\/](?:kv|machine)[\\/].+\.ts$/u, minShareCount: 2 },
+          { name: 'command-base', test: COMMAND_BASE },
         ],
       },
     },
