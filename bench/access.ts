@@ -14,7 +14,8 @@ import { join } from 'node:path';
 import type { AccessNodesOptions } from './access-nodes.ts';
 import { askBytes } from './cluster.ts';
 import { HttpConnection, requestBytes } from './http-connection.ts';
-import { freeAddresses, until, type ProcessSandbox, type ServerProcess } from './process-sandbox.ts';
+import { freeAddresses, until, type ProcessSandbox } from './process-sandbox.ts';
+import type { Program } from './program.ts';
 
 const PROGRAM = join(import.meta.dirname, 'access-nodes.ts');
 const START_TIMEOUT_MS = 60_000;
@@ -120,7 +121,7 @@ async function restrict(address: string): Promise<string> {
 async function startNodes(
   sandbox: ProcessSandbox,
   name: string,
-): Promise<{ readonly server: ServerProcess; readonly addresses: readonly string[] }> {
+): Promise<{ readonly server: Program; readonly addresses: readonly string[] }> {
   const folder = join(sandbox.folder, name);
   mkdirSync(folder);
   const [listen1 = '', http1 = '', listen2 = '', http2 = ''] = await freeAddresses(4);
@@ -132,7 +133,7 @@ async function startNodes(
   const server = sandbox.start(process.execPath, [PROGRAM, JSON.stringify(options)]);
   for (const { http } of nodes) {
     await until(`${name} is ready`, START_TIMEOUT_MS, async () => {
-      if (!server.alive) throw new Error(`${name} has ended: ${server.lastWords()}`);
+      if (!server.alive) throw new Error(`${name} has ended: ${server.logTail()}`);
       return await askBytes(`http://${http}/readyz`);
     });
   }

@@ -10,7 +10,8 @@ import { askBytes, NODES } from './cluster.ts';
 import type { KvorumCluster } from './kvorum-cluster.ts';
 import { cpuPercent, residentMiB } from './machine.ts';
 import type { Figures } from './result.ts';
-import { freeAddresses, until, type ServerProcess, type ProcessSandbox } from './process-sandbox.ts';
+import { freeAddresses, until, type ProcessSandbox } from './process-sandbox.ts';
+import type { Program } from './program.ts';
 
 const FULL_PROCESSES = 9;
 const KNOW_TIMEOUT_MS = 600_000;
@@ -22,7 +23,7 @@ const TURN_MS = 1000;
 interface AgentProcess {
   readonly agents: number;
   readonly control: string;
-  readonly server: ServerProcess;
+  readonly server: Program;
 }
 
 export interface AgentCaseOptions {
@@ -87,7 +88,7 @@ async function waitUntilKnown(crowds: readonly AgentProcess[], cluster: KvorumCl
   const ofAgents = crowds.map(async ({ control, server }): Promise<Known> => {
     const body = JSON.stringify(wait);
     return await until(`agents know ${wait.count} ${wait.state}`, KNOW_TIMEOUT_MS, async () => {
-      if (!server.alive) throw new Error(`agents ended: ${server.lastWords()}`);
+      if (!server.alive) throw new Error(`agents ended: ${server.logTail()}`);
       try {
         const response = await fetch(`http://${control}`, { method: 'POST', body });
         return (await response.json()) as Known;

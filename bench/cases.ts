@@ -5,7 +5,7 @@ import { measureAccess } from './access.ts';
 import { measureAgents } from './agents.ts';
 import { measureCells, type RunService } from './cells.ts';
 import { measureConsole } from './console.ts';
-import type { Cluster, Messages, Via } from './cluster.ts';
+import { NODES, type Cluster, type Messages, type Via } from './cluster.ts';
 import type { BenchHandler } from './event-load.ts';
 import type { Writes } from './machine.ts';
 import { EtcdCluster } from './etcd-cluster.ts';
@@ -480,7 +480,7 @@ async function loadAndRestart(cluster: Cluster, { options, say }: Bench): Promis
 async function killAndStart(cluster: Cluster, keys: number): Promise<{ restartFirstMs: number; restartAllMs: number }> {
   await cluster.killAll();
   const began = performance.now();
-  for (const node of cluster.pids().keys()) cluster.startNode(node);
+  for (let node = 0; node < NODES; node++) cluster.startNode(node);
   const spawnedMs = performance.now() - began;
   const { firstMs, allMs } = await cluster.healthy(cluster.bulkKey(keys - 1));
   return { restartFirstMs: spawnedMs + firstMs, restartAllMs: spawnedMs + allMs };

@@ -1,9 +1,9 @@
 /** Cluster of three servers under test. Kvorum and etcd are measured by the same methods. */
-import { rmSync } from 'node:fs';
-import { join } from 'node:path';
+import type { ProcessCluster } from '../src/lab/processes/process-cluster.ts';
 import { cpuSeconds, diskMiB, residentMiB, writesOf, type Writes } from './machine.ts';
+import { loopback, membersAt, type Member } from './members.ts';
 import type { LoadResult } from './result.ts';
-import { until, type ServerProcess, type ProcessSandbox } from './process-sandbox.ts';
+import { until } from './process-sandbox.ts';
 import type { Shape, ShapeResult } from './shape-table.ts';
 
 export const NODES = 3;
@@ -40,17 +40,27 @@ export interface LockRequest {
 
 export abstract class Cluster {
   abstract readonly kind: 'kvorum' | 'etcd';
-  protected readonly sandbox: ProcessSandbox;
-  protected readonly folder: string;
-  readonly #servers: ServerProcess[] = [];
+  protected readonly processes: ProcessCluster;
+  protected readonly members: readonly Member[];
 
-  protected constructor(sandbox: ProcessSandbox, name: string) {
-    this.sandbox = sandbox;
-    this.folder = join(sandbox.folder, name);
+  protected constructor(processes: ProcessCluster, members: readonly Member[]) {
+    this.processes = processes;
+    this.members = members;
   }
 
-  /** Starts the process of a node. */
-  protected abstract spawn(node: number): ServerProcess;
+  /** Returns the members of a new cluster, with free ports. */
+  protected static async membersFor({ directory, ports }: ProcessCluster): Promise<Member[]> {
+    return membersAt(directory, loopback(await ports.take(2 * NODES)));
+  }
+
+  /** Adds a process for each member. `commandOf` returns its whole command line. */
+  protected addMembers(commandOf: (member: Member, node: number) => readonly string[]): void {
+    for (const [node, member] of this.members.entries()) {
+      const program = { command: commandOf(member, node), isReady: () => this.read(node, null), hasOwnGroup: true };
+      this.processes.add({ ...member, args: [], program });
+    }
+  }
+
   /**
    * Sends a linearizable read to a node. True if it answers, and returns the value of a given key.
    */
@@ -78,12 +88,11 @@ export abstract class Cluster {
   }
 
   async start(): Promise<void> {
-    for (let node = 0; node < NODES; node++) this.startNode(node);
-    await this.healthy();
+    await this.processes.startAll();
   }
 
   startNode(node: number): void {
-    this.#servers[node] = this.spawn(node);
+    this.processes.nodes[node]?.start();
   }
 
   /**
@@ -94,9 +103,9 @@ export abstract class Cluster {
     const began = performance.now();
     let firstMs = Number.POSITIVE_INFINITY;
     await Promise.all(
-      this.#servers.map(async (server, node) => {
+      this.processes.nodes.map(async (server, node) => {
         await until(`${this.kind} node ${node + 1} healthy`, START_TIMEOUT_MS, async () => {
-          if (!server.alive) throw new Error(`${this.kind} node ${node + 1} ended: ${server.lastWords()}`);
+          if (!server.alive) throw new Error(`${this.kind} node ${node + 1} ended: ${server.logTail()}`);
           return (await this.read(node, key)) ? true : null;
         });
         firstMs = Math.min(firstMs, performance.now() - began);
@@ -106,21 +115,20 @@ export abstract class Cluster {
   }
 
   pids(): number[] {
-    return this.#servers.map(({ pid }) => pid);
+    return this.processes.nodes.map(({ pid }) => pid);
   }
 
   async killAll(): Promise<void> {
-    await Promise.all(this.#servers.map(async (server) => await server.kill()));
+    await this.processes.killAll();
   }
 
   async killNode(node: number): Promise<void> {
-    await this.#servers[node]?.kill();
+    await this.processes.nodes[node]?.kill();
   }
 
   /** Ends the servers and removes their data. */
   async remove(): Promise<void> {
-    await this.killAll();
-    rmSync(this.folder, { recursive: true, force: true });
+    await this.processes.destroy();
   }
 
   cpuSeconds(): number | null {
@@ -158,11 +166,7 @@ export abstract class Cluster {
 
   /** Returns the disk space of each node. */
   diskMiB(): number[] {
-    return Array.from({ length: NODES }, (_, node) => diskMiB(this.dataFolder(node)));
-  }
-
-  dataFolder(node: number): string {
-    return join(this.folder, `n${node + 1}`);
+    return this.members.map(({ dataDir }) => diskMiB(dataDir));
   }
 }
 

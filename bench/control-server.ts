@@ -4,8 +4,9 @@
  */
 import { createServer } from 'node:http';
 import { text } from 'node:stream/consumers';
+import type { LabProcess } from '../src/lab/processes/lab-process.ts';
 import { askJson } from './cluster.ts';
-import { until, type ServerProcess } from './process-sandbox.ts';
+import { until } from './process-sandbox.ts';
 
 type Run = (request: unknown, measuring: () => void) => Promise<object>;
 
@@ -36,7 +37,7 @@ export interface ControlRequest {
 }
 
 /** Waits until `program` listens at `address`, starts a run there, and returns the result. */
-export async function requestRun<R>(program: ServerProcess, address: string, request: ControlRequest): Promise<R> {
+export async function requestRun<R>(program: LabProcess, address: string, request: ControlRequest): Promise<R> {
   const { path, body, measuring, signal = null } = request;
   try {
     await until('start of the load program', START_TIMEOUT_MS, async () => {
@@ -54,6 +55,6 @@ export async function requestRun<R>(program: ServerProcess, address: string, req
     }
     return JSON.parse(lines) as R;
   } catch (error) {
-    throw new Error(`the load program gave no result (${String(error)}): ${program.lastWords()}`, { cause: error });
+    throw new Error(`the load program gave no result (${String(error)}): ${program.logTail()}`, { cause: error });
   }
 }

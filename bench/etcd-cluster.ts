@@ -1,10 +1,11 @@
 /** etcd cluster with defaults. */
-import { mkdirSync } from 'node:fs';
+import type { ProcessCluster } from '../src/lab/processes/process-cluster.ts';
 import { askJson, Cluster, NODES, type LoadRequest, type LockRequest } from './cluster.ts';
 import { EtcdLoad } from './etcd-load.ts';
 import type { EtcdTools } from './etcd-tools.ts';
+import { etcdArguments, type Member } from './members.ts';
 import type { LoadResult } from './result.ts';
-import { freeAddresses, type ServerProcess, type ProcessSandbox } from './process-sandbox.ts';
+import type { ProcessSandbox } from './process-sandbox.ts';
 import type { Shape, ShapeResult } from './shape-table.ts';
 
 const BULK = 100;
@@ -13,44 +14,19 @@ const base64 = (text: string): string => Buffer.from(text).toString('base64');
 
 export class EtcdCluster extends Cluster {
   readonly kind = 'etcd';
-  readonly #server: string;
   readonly #load: EtcdLoad;
   readonly #clientAddresses: readonly string[];
-  readonly #peerAddresses: readonly string[];
 
-  private constructor(sandbox: ProcessSandbox, name: string, tools: EtcdTools, addresses: readonly string[]) {
-    super(sandbox, name);
-    this.#server = tools.server;
-    this.#load = new EtcdLoad(sandbox, tools.programs, addresses.slice(0, NODES));
-    this.#clientAddresses = addresses.slice(0, NODES);
-    this.#peerAddresses = addresses.slice(NODES);
+  private constructor(sandbox: ProcessSandbox, processes: ProcessCluster, members: Member[], tools: EtcdTools) {
+    super(processes, members);
+    this.#clientAddresses = members.map(({ http }) => http);
+    this.#load = new EtcdLoad(sandbox, tools.programs, this.#clientAddresses);
+    this.addMembers((member) => [tools.server, ...etcdArguments(member, members)]);
   }
 
   static async create(sandbox: ProcessSandbox, name: string, tools: EtcdTools): Promise<EtcdCluster> {
-    const cluster = new EtcdCluster(sandbox, name, tools, await freeAddresses(2 * NODES));
-    mkdirSync(cluster.folder);
-    return cluster;
-  }
-
-  protected spawn(node: number): ServerProcess {
-    const client = `http://${this.#clientAddresses[node]}`;
-    const peer = `http://${this.#peerAddresses[node]}`;
-    return this.sandbox.start(this.#server, [
-      '--name',
-      `n${node + 1}`,
-      '--data-dir',
-      this.dataFolder(node),
-      '--listen-client-urls',
-      client,
-      '--advertise-client-urls',
-      client,
-      '--listen-peer-urls',
-      peer,
-      '--initial-advertise-peer-urls',
-      peer,
-      '--initial-cluster',
-      this.#peerAddresses.map((address, i) => `n${i + 1}=http://${address}`).join(','),
-    ]);
+    const processes = sandbox.cluster(name);
+    return new EtcdCluster(sandbox, processes, await Cluster.membersFor(processes), tools);
   }
 
   async read(node: number, key: string | null): Promise<boolean> {

@@ -1,7 +1,7 @@
 /** Kvorum cluster as users start it: one process of `kvorum start` per node, with defaults. */
-import { randomBytes } from 'node:crypto';
-import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { LabProcess } from '../src/lab/processes/lab-process.ts';
+import type { ProcessCluster } from '../src/lab/processes/process-cluster.ts';
 import {
   askBytes,
   askJson,
@@ -24,8 +24,9 @@ import type { GeneratorOptions } from './generator.ts';
 import type { LockLoadOptions } from './lock-load.ts';
 import type { WatchLoadOptions } from './watch-load.ts';
 import { HttpConnection, requestBytes, type Answer } from './http-connection.ts';
+import { kvorumArguments, loopback, type Member } from './members.ts';
 import type { LoadResult } from './result.ts';
-import { freeAddresses, type ServerProcess, type ProcessSandbox } from './process-sandbox.ts';
+import type { ProcessSandbox } from './process-sandbox.ts';
 import type { ShapeLoadOptions } from './shape-load.ts';
 import type { Shape, ShapeResult } from './shape-table.ts';
 
@@ -50,32 +51,52 @@ const FAILOVER_TIMEOUT_MS = 60_000;
 /** Time for one run of a shape, the same as in the program for etcd. */
 const SHAPE_TIMEOUT_MS = 240_000;
 
+interface Setup {
+  readonly sandbox: ProcessSandbox;
+  readonly via: Via;
+  /** Folder of the load programs for etcd's API. */
+  readonly programs: string | null;
+  /** Default: the secret of the new cluster. */
+  readonly secrets?: Pick<ProcessCluster, 'secret' | 'secretFile'>;
+}
+
 export class KvorumCluster extends Cluster {
   readonly kind = 'kvorum';
+  readonly #sandbox: ProcessSandbox;
   readonly #httpAddresses: readonly string[];
   readonly #peerAddresses: readonly string[];
   /** Control address of `#loadProgram`. */
   readonly #control: string;
   /** Load program that lasts for several runs: the first embedded node, or the client of shapes. */
-  #loadProgram: ServerProcess | null = null;
+  #loadProgram: LabProcess | null = null;
   readonly #via: Via;
   /** Null unless the load uses etcd's API. */
   readonly #etcdLoad: EtcdLoad | null;
-  #secret = randomBytes(32).toString('hex');
+  readonly #secret: string;
 
-  private constructor(
-    sandbox: ProcessSandbox,
-    name: string,
-    via: Via,
-    addresses: readonly string[],
-    programs: string | null,
-  ) {
-    super(sandbox, name);
+  private constructor(processes: ProcessCluster, members: readonly Member[], control: string, setup: Setup) {
+    super(processes, members);
+    const { sandbox, via, programs, secrets = processes } = setup;
+    this.#sandbox = sandbox;
     this.#via = via;
-    this.#httpAddresses = addresses.slice(0, NODES);
-    this.#peerAddresses = addresses.slice(NODES, 2 * NODES);
-    this.#control = String(addresses[2 * NODES]);
+    this.#httpAddresses = members.map(({ http }) => http);
+    this.#peerAddresses = members.map(({ peerAddress }) => peerAddress);
+    this.#control = control;
+    this.#secret = secrets.secret;
     this.#etcdLoad = via === 'etcd' && programs !== null ? new EtcdLoad(sandbox, programs, this.#httpAddresses) : null;
+    this.addMembers((member, node) =>
+      via === 'embedded'
+        ? [process.execPath, EMBEDDED_LOAD, JSON.stringify(this.#embeddedOptions(member, node))]
+        : [
+            process.execPath,
+            COMMAND,
+            'start',
+            ...kvorumArguments(member, members),
+            '--secret-file',
+            secrets.secretFile,
+          ],
+    );
+    if (via === 'embedded') this.#loadProgram = processes.node('n1');
   }
 
   /** `programs`: folder of the load programs for etcd's API. */
@@ -85,63 +106,37 @@ export class KvorumCluster extends Cluster {
     via: Via,
     programs: string | null = null,
   ): Promise<KvorumCluster> {
-    const cluster = new KvorumCluster(sandbox, name, via, await freeAddresses(2 * NODES + 1), programs);
-    mkdirSync(cluster.folder);
-    writeFileSync(cluster.#secretFile(), cluster.#secret, { mode: 0o600 });
-    return cluster;
+    return await KvorumCluster.#create(name, { sandbox, via, programs });
+  }
+
+  static async #create(name: string, setup: Setup): Promise<KvorumCluster> {
+    const processes = setup.sandbox.cluster(name);
+    const [control = ''] = loopback(await processes.ports.take(1));
+    return new KvorumCluster(processes, await Cluster.membersFor(processes), control, setup);
   }
 
   /** Returns another cluster with the same secret, as the cells of a set have. */
   async createSibling(name: string): Promise<KvorumCluster> {
-    const sibling = await KvorumCluster.create(this.sandbox, name, this.#via);
-    sibling.#secret = this.#secret;
-    writeFileSync(sibling.#secretFile(), this.#secret);
-    return sibling;
+    const setup = { sandbox: this.#sandbox, via: this.#via, programs: null, secrets: this.processes };
+    return await KvorumCluster.#create(name, setup);
   }
 
   /** Runs `kvorum` with these arguments. */
   async command(...args: readonly string[]): Promise<void> {
-    await this.sandbox.run(process.execPath, [COMMAND, ...args], () => undefined);
-  }
-
-  #secretFile(): string {
-    return join(this.folder, 'secret');
-  }
-
-  protected spawn(node: number): ServerProcess {
-    if (this.#via === 'embedded') return this.#spawnEmbedded(node);
-    return this.sandbox.start(process.execPath, [
-      COMMAND,
-      'start',
-      '--name',
-      `n${node + 1}`,
-      '--data-dir',
-      this.dataFolder(node),
-      '--listen',
-      String(this.#peerAddresses[node]),
-      '--http',
-      String(this.#httpAddresses[node]),
-      '--initial-cluster',
-      this.#peerAddresses.map((address, i) => `n${i + 1}=${address}`).join(','),
-      '--secret-file',
-      this.#secretFile(),
-    ]);
+    await this.#sandbox.run(process.execPath, [COMMAND, ...args]);
   }
 
   /** All nodes are embedded, and the first node runs the load. */
-  #spawnEmbedded(node: number): ServerProcess {
-    const options: EmbeddedLoadOptions = {
-      name: `n${node + 1}`,
-      dataDir: this.dataFolder(node),
-      listen: String(this.#peerAddresses[node]),
-      initialCluster: Object.fromEntries(this.#peerAddresses.map((address, i) => [`n${i + 1}`, address])),
+  #embeddedOptions({ name, dataDir, http, peerAddress }: Member, node: number): EmbeddedLoadOptions {
+    return {
+      name,
+      dataDir,
+      listen: peerAddress,
+      initialCluster: Object.fromEntries(this.members.map((each) => [each.name, each.peerAddress])),
       secret: this.#secret,
-      http: String(this.#httpAddresses[node]),
+      http,
       control: node === 0 ? this.#control : null,
     };
-    const server = this.sandbox.start(process.execPath, [EMBEDDED_LOAD, JSON.stringify(options)]);
-    if (node === 0) this.#loadProgram = server;
-    return server;
   }
 
   override async remove(): Promise<void> {
@@ -217,7 +212,7 @@ export class KvorumCluster extends Cluster {
   async runShape(shape: Shape): Promise<ShapeResult> {
     if (this.#etcdLoad !== null) return await this.#etcdLoad.runShape(shape);
     const options: ShapeLoadOptions = { ...this.#access(), control: this.#control };
-    this.#loadProgram ??= this.sandbox.start(process.execPath, [SHAPE_LOAD, JSON.stringify(options)]);
+    this.#loadProgram ??= this.#sandbox.start(process.execPath, [SHAPE_LOAD, JSON.stringify(options)]);
     const signal = AbortSignal.timeout(SHAPE_TIMEOUT_MS);
     return await requestRun(this.#loadProgram, this.#control, { path: '/shape', body: shape, signal });
   }
@@ -283,7 +278,7 @@ export class KvorumCluster extends Cluster {
 
   async #runLoad<R extends LoadResult>(program: string, options: object, measuring: () => void): Promise<R> {
     let result: R | null = null;
-    await this.sandbox.run(process.execPath, [program, JSON.stringify(options)], (text) => {
+    await this.#sandbox.run(process.execPath, [program, JSON.stringify(options)], (text) => {
       const line = JSON.parse(text) as R | { event: string };
       if ('event' in line) measuring();
       else result = line;

@@ -9,7 +9,8 @@ import type { BullmqLoadOptions } from './bullmq-load.ts';
 import type { DbosLoadOptions } from './dbos-load.ts';
 import { cpuSeconds } from './machine.ts';
 import { installPackages } from './peer-packages.ts';
-import { freeAddresses, until, type ProcessSandbox, type ServerProcess } from './process-sandbox.ts';
+import { freeAddresses, until, type ProcessSandbox } from './process-sandbox.ts';
+import type { Program } from './program.ts';
 import type { Figures, LoadResult } from './result.ts';
 
 export type PeerName = 'dbos' | 'bullmq';
@@ -24,7 +25,7 @@ export interface PeerLoad {
 export type MeasurePeer = (load: PeerLoad) => Promise<Figures>;
 
 interface PeerServer {
-  readonly process: ServerProcess;
+  readonly process: Program;
   readonly port: number;
 }
 
@@ -126,9 +127,9 @@ async function freePort(): Promise<number> {
   return Number(address.split(':')[1]);
 }
 
-async function listening(process: ServerProcess, port: number): Promise<PeerServer> {
+async function listening(process: Program, port: number): Promise<PeerServer> {
   await until(`server on port ${port}`, START_TIMEOUT_MS, async () => {
-    if (!process.alive) throw new Error(`the server has ended: ${process.lastWords()}`);
+    if (!process.alive) throw new Error(`the server has ended: ${process.logTail()}`);
     return await new Promise<true | null>((resolve) => {
       const socket = connect(port, '127.0.0.1', () => {
         socket.destroy();

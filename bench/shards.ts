@@ -10,7 +10,8 @@ import type { KvorumCluster } from './kvorum-cluster.ts';
 import { cpuPercent } from './machine.ts';
 import type { Figures } from './result.ts';
 import type { Owned, ShardLoadOptions } from './shard-load.ts';
-import { freeAddresses, until, type ServerProcess, type ProcessSandbox } from './process-sandbox.ts';
+import { freeAddresses, until, type ProcessSandbox } from './process-sandbox.ts';
+import type { Program } from './program.ts';
 
 const COMMAND = join(import.meta.dirname, '..', 'cmd', 'kvorum.ts');
 const LOAD = join(import.meta.dirname, 'shard-load.ts');
@@ -38,7 +39,7 @@ export interface ShardCaseOptions {
 
 interface InstanceProcess {
   readonly control: string;
-  readonly server: ServerProcess;
+  readonly server: Program;
 }
 
 export async function measureShards(
@@ -169,7 +170,7 @@ async function allOwned(crowds: readonly InstanceProcess[], shards: number): Pro
 
 async function ask({ control, server }: InstanceProcess, path = '/'): Promise<Owned> {
   return await until(`${control} answers`, TIMEOUT_MS, async () => {
-    if (!server.alive) throw new Error(`instances ended: ${server.lastWords()}`);
+    if (!server.alive) throw new Error(`instances ended: ${server.logTail()}`);
     try {
       const response = await fetch(`http://${control}${path}`, { method: 'POST' });
       return (await response.json()) as Owned;

@@ -99,7 +99,7 @@ async function run(
   const command = sandbox.start(process.execPath, [COMMAND, 'snapshot', ...args]);
   const peak = watchMemory(command.pid);
   await until(`snapshot ${args[0]}`, COMMAND_TIMEOUT_MS, () => Promise.resolve(command.alive ? null : true), LOOK_MS);
-  if (!command.lastWords().includes(expected)) throw new Error(`snapshot ${args[0]}: ${command.lastWords()}`);
+  if (!command.logs().includes(expected)) throw new Error(`snapshot ${args[0]}: ${command.logTail()}`);
   return { peakMiB: peak(), seconds: (performance.now() - began) / 1000 };
 }
 

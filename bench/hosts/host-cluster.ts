@@ -1,9 +1,11 @@
 /** Three members of Kvorum or etcd with defaults, each on a host of its own, and their load. */
-import { randomBytes } from 'node:crypto';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { until, type Dialogue, type ProcessSandbox, type ServerProcess } from '../process-sandbox.ts';
+import type { ProcessCluster } from '../../src/lab/processes/process-cluster.ts';
+import { etcdArguments, kvorumArguments, membersAt } from '../members.ts';
+import { until, type ProcessSandbox } from '../process-sandbox.ts';
+import type { Program } from '../program.ts';
 import type { ShapeResult } from '../shape-table.ts';
 import type { Call } from './calls.ts';
 import { addressOf, CALLER, MEMBERS, Network, OBSERVER } from './network.ts';
@@ -63,18 +65,15 @@ export class HostCluster {
   readonly #sandbox: ProcessSandbox;
   readonly #programs: Programs;
   readonly #kind: 'kvorum' | 'etcd';
-  readonly #folder: string;
-  readonly #secret = randomBytes(32).toString('hex');
-  readonly #observer: Dialogue;
-  readonly #servers = new Map<number, ServerProcess>();
-  #hasSlowDisks = false;
+  readonly #processes: ProcessCluster;
+  readonly #observer: Program;
 
   private constructor(sandbox: ProcessSandbox, programs: Programs, kind: 'kvorum' | 'etcd', network: Network) {
     this.network = network;
     this.#sandbox = sandbox;
     this.#programs = programs;
     this.#kind = kind;
-    this.#folder = mkdtempSync(join(sandbox.folder, `${kind}-`));
+    this.#processes = sandbox.cluster(kind);
     this.#observer = sandbox.converse(
       ...network.on(OBSERVER, [process.execPath, join(import.meta.dirname, 'observer.ts')]),
     );
@@ -94,51 +93,42 @@ export class HostCluster {
       cluster.#checkAlive();
       return result;
     } finally {
-      await sandbox.killAll();
-      if (cluster !== null) rmSync(cluster.#folder, { recursive: true, force: true });
+      await sandbox.killPrograms();
+      if (cluster !== null) await cluster.#processes.destroy();
     }
   }
 
   /** Starts the members, and warms them up. */
   async start({ roundTripMs, diskMs }: Setup): Promise<Roles> {
     this.network.setLinksBetweenMembers({ roundTripMs });
-    this.#hasSlowDisks = diskMs !== undefined;
-    for (const member of MEMBERS) {
-      this.setDiskDelay(member, diskMs ?? 0);
-      this.startMember(member);
-    }
-    for (const member of MEMBERS) await this.untilReads(member);
+    for (const member of MEMBERS) this.setDiskDelay(member, diskMs ?? 0);
+    this.#addMembers(diskMs !== undefined);
+    await this.#processes.startAll();
     await this.runLoad({ op: 'put', perSecond: 200, at: MEMBERS }, WARM_UP_MS);
     return await this.roles();
   }
 
+  #addMembers(hasSlowDisks: boolean): void {
+    const { directory, secret } = this.#processes;
+    const all = membersAt(directory, [...MEMBERS.map(clientAddress), ...MEMBERS.map(peerAddress)]);
+    for (const [at, member] of all.entries()) {
+      const disk = hasSlowDisks ? [this.#programs.slowDisk, this.#diskFile(at)] : [];
+      const server =
+        this.#kind === 'etcd'
+          ? [this.#programs.etcd, ...etcdArguments(member, all)]
+          : [process.execPath, this.#programs.kvorum, 'start', ...kvorumArguments(member, all)];
+      const command = this.network.on(at, [...disk, ...server]).flat();
+      const program = { command, isReady: async () => (await this.#read(at)) !== null, hasOwnGroup: true };
+      this.#processes.add({ ...member, args: [], env: { KVORUM_SECRET: secret }, program });
+    }
+  }
+
   startMember(member: number): void {
-    const disk = this.#hasSlowDisks ? [this.#programs.slowDisk, this.#diskFile(member)] : [];
-    const scheme = this.#kind === 'etcd' ? 'http://' : '';
-    const [client, peer] = [scheme + clientAddress(member), scheme + peerAddress(member)];
-    const server =
-      this.#kind === 'etcd'
-        ? [
-            this.#programs.etcd,
-            `--listen-client-urls=${client}`,
-            `--advertise-client-urls=${client}`,
-            `--listen-peer-urls=${peer}`,
-            `--initial-advertise-peer-urls=${peer}`,
-          ]
-        : [process.execPath, this.#programs.kvorum, 'start', `--http=${client}`, `--listen=${peer}`];
-    const command = this.network.on(member, [
-      ...disk,
-      ...server,
-      `--name=n${member + 1}`,
-      `--data-dir=${join(this.#folder, `n${member + 1}`)}`,
-      `--initial-cluster=${MEMBERS.map((other) => `n${other + 1}=${scheme}${peerAddress(other)}`).join(',')}`,
-    ]);
-    this.#servers.set(member, this.#sandbox.start(...command, { ...process.env, KVORUM_SECRET: this.#secret }));
+    this.#processes.nodes[member]?.start();
   }
 
   async killMember(member: number): Promise<void> {
-    await this.#servers.get(member)?.kill();
-    this.#servers.delete(member);
+    await this.#processes.nodes[member]?.kill();
   }
 
   setDiskDelay(member: number, ms: number): void {
@@ -147,7 +137,7 @@ export class HostCluster {
 
   /** Stops a member for `pauseMs` after each turn, for as long as it lives. */
   starve(member: number, pauseMs: number): void {
-    const server = this.#servers.get(member);
+    const server = this.#processes.nodes[member];
     const send = (signal: 'SIGSTOP' | 'SIGCONT'): void => {
       if (server?.alive !== true) return;
       process.kill(server.pid, signal);
@@ -181,8 +171,7 @@ export class HostCluster {
   /** Returns the milliseconds until a member answers a linearizable read. */
   async untilReads(member: number): Promise<number> {
     const began = performance.now();
-    const read = async (): Promise<unknown> => (await this.#ask([member], 'kv/range', { key: btoa('x') }))[0];
-    await until(`a read at n${member + 1}`, READ_TIMEOUT_MS, read, POLL_MS);
+    await until(`a read at n${member + 1}`, READ_TIMEOUT_MS, () => this.#read(member), POLL_MS);
     return performance.now() - began;
   }
 
@@ -209,7 +198,11 @@ export class HostCluster {
     const options: ServiceLoadOptions =
       via === 'http'
         ? { name: via, endpoints: MEMBERS.map((member) => `http://${clientAddress(member)}`) }
-        : { name: via, endpoints: MEMBERS.map((member) => `kvorum://${peerAddress(member)}`), secret: this.#secret };
+        : {
+            name: via,
+            endpoints: MEMBERS.map((member) => `kvorum://${peerAddress(member)}`),
+            secret: this.#processes.secret,
+          };
     const program = join(import.meta.dirname, 'service-load.ts');
     return await this.#startCaller([process.execPath, program, JSON.stringify(options)]);
   }
@@ -224,11 +217,16 @@ export class HostCluster {
 
   async #startCaller<Result>(words: readonly string[]): Promise<Finish<Result>> {
     const caller = this.#sandbox.converse(...this.network.on(CALLER, words));
-    await caller.readLine();
+    await caller.ready();
     return async () => {
       caller.endInput();
       return JSON.parse(await caller.readLine()) as Result;
     };
+  }
+
+  /** Returns null if the member does not answer a linearizable read. */
+  async #read(member: number): Promise<unknown> {
+    return (await this.#ask([member], 'kv/range', { key: btoa('x') }))[0];
   }
 
   /** Both systems serve the JSON gateway of etcd's API. */
@@ -240,12 +238,11 @@ export class HostCluster {
   }
 
   #checkAlive(): void {
-    for (const [member, server] of this.#servers) {
-      if (!server.alive) throw new Error(`n${member + 1} of ${this.#kind} has ended: ${server.lastWords()}`);
-    }
+    const ended = this.#processes.nodes.find((node) => node.lastExit !== null && !node.wasAskedToEnd);
+    if (ended !== undefined) throw new Error(`${ended.name} of ${this.#kind} has ended: ${ended.logTail()}`);
   }
 
   #diskFile(member: number): string {
-    return join(this.#folder, `disk-${member + 1}`);
+    return join(this.#processes.directory, `disk-${member + 1}`);
   }
 }

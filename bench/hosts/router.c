@@ -2,12 +2,14 @@
  * Creates a network namespace for each host, and routes IPv4 packets between them with a delay, a
  * loss and a bandwidth for each direction of each link. It needs no netem, which some kernels lack.
  *
- *   router HOSTS
+ *   router HOSTS [DEVICE]
  *
- * Host i has the device tun0, and needs an address that ends in i + 1. The first line of the output
- * has a path to each namespace. The namespaces have no names, so they end with their last process.
+ * Host i has the device tun0, and needs an address that ends in i + 1. With DEVICE, the namespace of
+ * the caller is one more host, with a device of this name. The first line of the output has a path
+ * to each namespace. Namespaces and devices have no owner but their processes, and end with them.
  *
- * A line "FROM TO DELAY_MS LOSS MBIT" on standard input changes one direction; MBIT 0 is unlimited.
+ * A line "FROM TO DELAY_MS JITTER_MS LOSS MBIT QUEUE_MS" on standard input changes one direction;
+ * MBIT 0 is unlimited. The router echoes an empty line, which shows that earlier lines are in force.
  * The end of the input ends the router.
  */
 #define _GNU_SOURCE
@@ -23,8 +25,7 @@
 #include <time.h>
 #include <unistd.h>
 
-/* A link drops packets that would wait longer than QUEUE_MS for its bandwidth, as a switch does. */
-enum { MAX_HOSTS = 16, QUEUE_MS = 50, IP_HEADER_BYTES = 20, MAX_WAIT_MS = 999 };
+enum { MAX_HOSTS = 16, IP_HEADER_BYTES = 20, MAX_WAIT_MS = 999 };
 
 struct packet {
   struct packet *next;
@@ -33,14 +34,16 @@ struct packet {
   unsigned char bytes[];
 };
 
+/* A link drops packets that would wait longer than queue_ms for its bandwidth, as a switch does. */
 struct link {
-  double delay_ms, loss, mbit, busy_until_ms;
+  double delay_ms, jitter_ms, loss, mbit, queue_ms, busy_until_ms;
   struct packet *first, *last;
 };
 
 static struct link links[MAX_HOSTS][MAX_HOSTS];
 /* The device of each host, then standard input. */
 static struct pollfd inputs[MAX_HOSTS + 1];
+static int namespaces[MAX_HOSTS];
 static int hosts;
 
 static void fail(const char *what) {
@@ -54,25 +57,26 @@ static double now_ms(void) {
   return time.tv_sec * 1e3 + time.tv_nsec / 1e6;
 }
 
-static void create_host(int host) {
-  if (unshare(CLONE_NEWNET)) fail("cannot create a network namespace");
-  int namespace = open("/proc/self/ns/net", O_RDONLY);
-  if (namespace < 0) fail("/proc/self/ns/net");
+/* Makes the present namespace a host. */
+static void add_host(int host, const char *name) {
+  namespaces[host] = open("/proc/self/ns/net", O_RDONLY);
+  if (namespaces[host] < 0) fail("/proc/self/ns/net");
   int tun = open("/dev/net/tun", O_RDWR | O_NONBLOCK);
-  struct ifreq device = {.ifr_name = "tun0", .ifr_flags = IFF_TUN | IFF_NO_PI};
+  struct ifreq device = {.ifr_flags = IFF_TUN | IFF_NO_PI};
+  snprintf(device.ifr_name, sizeof device.ifr_name, "%s", name);
   if (tun < 0 || ioctl(tun, TUNSETIFF, &device)) fail("/dev/net/tun");
   inputs[host] = (struct pollfd){.fd = tun, .events = POLLIN};
-  printf("/proc/%d/fd/%d%c", getpid(), namespace, host == hosts - 1 ? '\n' : ' ');
 }
 
 static void enqueue(struct link *link, const unsigned char *bytes, size_t size) {
   double now = now_ms();
   if (link->busy_until_ms < now) link->busy_until_ms = now;
-  if (drand48() < link->loss || link->busy_until_ms > now + QUEUE_MS) return;
+  if (drand48() < link->loss || link->busy_until_ms > now + link->queue_ms) return;
   if (link->mbit > 0) link->busy_until_ms += size * 8 / (link->mbit * 1e3);
   struct packet *packet = malloc(sizeof *packet + size);
   if (!packet) fail("malloc");
-  *packet = (struct packet){.due_ms = link->busy_until_ms + link->delay_ms, .size = size};
+  double delay_ms = link->delay_ms + (2 * drand48() - 1) * link->jitter_ms;
+  *packet = (struct packet){.due_ms = link->busy_until_ms + delay_ms, .size = size};
   memcpy(packet->bytes, bytes, size);
   if (link->first) link->last->next = packet;
   else link->first = packet;
@@ -103,26 +107,36 @@ static double deliver(struct link *link, int to) {
 static void change_link(void) {
   char line[128];
   if (!fgets(line, sizeof line, stdin)) exit(0);
-  int from, to;
-  double delay_ms, loss, mbit;
-  int fields = sscanf(line, "%d %d %lf %lf %lf", &from, &to, &delay_ms, &loss, &mbit);
-  if (fields != 5 || from < 0 || from >= hosts || to < 0 || to >= hosts) {
-    fprintf(stderr, "not a link: %s", line);
-    exit(1);
+  if (line[0] == '\n') {
+    putchar('\n');
+    fflush(stdout);
+    return;
   }
-  links[from][to].delay_ms = delay_ms;
-  links[from][to].loss = loss;
-  links[from][to].mbit = mbit;
+  int from, to, at;
+  if (sscanf(line, "%d %d%n", &from, &to, &at) == 2 && from >= 0 && from < hosts && to >= 0 && to < hosts) {
+    struct link *l = &links[from][to];
+    if (sscanf(line + at, "%lf %lf %lf %lf %lf", &l->delay_ms, &l->jitter_ms, &l->loss, &l->mbit, &l->queue_ms) == 5) return;
+  }
+  fprintf(stderr, "not a link: %s", line);
+  exit(1);
 }
 
 int main(int argc, char **argv) {
-  hosts = argc == 2 ? atoi(argv[1]) : 0;
-  if (hosts < 1 || hosts > MAX_HOSTS) {
-    fprintf(stderr, "usage: router HOSTS, from 1 to %d\n", MAX_HOSTS);
+  int created = argc == 2 || argc == 3 ? atoi(argv[1]) : 0;
+  if (created < 1 || created >= MAX_HOSTS) {
+    fprintf(stderr, "usage: router HOSTS [DEVICE], with 1 to %d hosts\n", MAX_HOSTS - 1);
     return 2;
   }
   srand48(getpid());
-  for (int host = 0; host < hosts; host++) create_host(host);
+  hosts = created;
+  if (argc == 3) add_host(hosts++, argv[2]);
+  for (int host = 0; host < created; host++) {
+    if (unshare(CLONE_NEWNET)) fail("cannot create a network namespace");
+    add_host(host, "tun0");
+  }
+  for (int host = 0; host < hosts; host++) {
+    printf("/proc/%d/fd/%d%c", getpid(), namespaces[host], host == hosts - 1 ? '\n' : ' ');
+  }
   fflush(stdout);
   /* poll() cannot see lines that wait in a buffer. */
   setbuf(stdin, NULL);

@@ -5,6 +5,8 @@
  *   slow-disk FILE COMMAND…
  *
  * It uses seccomp, because programs in Go bypass libc, and with it the shim of the fault tests.
+ * It cannot replace that shim: seccomp delays a write before it begins, whereas a test of power loss
+ * needs the time between a write and its sync.
  */
 #define _GNU_SOURCE
 #include <errno.h>

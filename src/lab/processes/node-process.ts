@@ -22,6 +22,8 @@ export interface NodeProgram {
   readonly command: readonly string[];
   /** Returns whether the server is ready. An error counts as false. */
   isReady(): Promise<boolean>;
+  /** Runs it in a session of its own, to which Linux gives its own share of the processor. */
+  readonly hasOwnGroup?: boolean;
 }
 
 export interface NodeSpec {
@@ -108,7 +110,7 @@ export class NodeProcess extends LabProcess {
     const program = this.#program;
     const words = program?.command ?? [process.execPath, this.entry, 'start'];
     const command = [...this.wrap, ...words, ...this.args, ...moreArgs];
-    const child = this.launch({ command, hasPipes: program === undefined, hasOwnGroup: false });
+    const child = this.launch({ command, hasPipes: program === undefined, hasOwnGroup: program?.hasOwnGroup ?? false });
     this.#child = child;
     this.#ready = new Promise((resolve, reject) => {
       let text = '';
