@@ -1,19 +1,14 @@
-/**
- * EtcdServers runs a real etcd cluster on free ports of loopback, with its data in a temporary
- * directory. The processes and the directory never outlive this process.
- */
-import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
-import os from 'node:os';
+/** Finds a real etcd, and starts clusters of it on free ports of loopback. */
+import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 
+import { etcdArguments, loopback, membersAt } from '../../bench/members.ts';
 import { SERVER_VERSION } from '../../src/etcd/version.ts';
+import { NodeProcess } from '../../src/lab/processes/node-process.ts';
+import { ProcessCluster } from '../../src/lab/processes/process-cluster.ts';
 import { findProgram } from '../support/installed.ts';
-import { until } from '../integration/until.ts';
 import type { Probed } from '../support/needs.ts';
-import { dieWithParent } from '../support/processes/bound-child.ts';
-import { removeAfterDeath } from '../support/processes/leftovers.ts';
-import { freePorts } from '../support/processes/ports.ts';
+import { PORTS } from '../support/processes/ports.ts';
 
 const INSTALLED_REFERENCE = path.join(import.meta.dirname, '../../node_modules/.cache/etcd/etcd');
 
@@ -56,72 +51,26 @@ export interface EtcdOptions {
   readonly dataDir?: string;
 }
 
-export class EtcdServers implements Servers {
-  readonly urls: readonly string[];
-  readonly #directory = mkdtempSync(path.join(os.tmpdir(), 'kvorum-etcd-'));
-  readonly #members: { readonly child: ChildProcess; readonly ended: Promise<unknown> }[] = [];
-
-  private constructor(urls: readonly string[]) {
-    this.urls = urls;
-    removeAfterDeath(this.#directory);
+/** Resolves when each member answers a linearizable read. They are `n1`, `n2` and so on. */
+export async function startEtcdServers(options: EtcdOptions = {}): Promise<Servers> {
+  const { program = 'etcd', members = 1, args = [], dataDir } = options;
+  if (program === 'etcd' && findProgram(program) === null) throw new Error('etcd-server is not installed');
+  const cluster = new ProcessCluster({ ports: PORTS, makeNode: (spec) => new NodeProcess(spec) });
+  const all = membersAt(cluster.directory, loopback(await PORTS.take(2 * members)));
+  for (const member of all.map((each) => ({ ...each, dataDir: dataDir ?? each.dataDir }))) {
+    cluster.add({
+      ...member,
+      // etcd reads its options from ETCD_* variables too.
+      wrap: ['env', '-i', `PATH=${process.env['PATH']}`],
+      program: { command: [program], isReady: () => isHealthy(`http://${member.http}`) },
+      args: [...etcdArguments(member, all), ...args],
+    });
   }
-
-  /** Resolves when each member answers a linearizable read. They are `n1`, `n2` and so on. */
-  static async start({ program = 'etcd', members = 1, args = [], dataDir }: EtcdOptions = {}): Promise<EtcdServers> {
-    if (program === 'etcd' && findProgram(program) === null) throw new Error('etcd-server is not installed');
-    const urls = (await freePorts(2 * members)).map((port) => `http://127.0.0.1:${port}`);
-    const peers = urls.slice(members);
-    const servers = new EtcdServers(urls.slice(0, members));
-    for (const [at, url] of servers.urls.entries()) {
-      servers.#spawn([
-        program,
-        '--name',
-        `n${at + 1}`,
-        '--data-dir',
-        dataDir ?? path.join(servers.#directory, `n${at + 1}`),
-        '--listen-client-urls',
-        url,
-        '--advertise-client-urls',
-        url,
-        '--listen-peer-urls',
-        peers[at]!,
-        '--initial-advertise-peer-urls',
-        peers[at]!,
-        '--initial-cluster',
-        peers.map((peer, index) => `n${index + 1}=${peer}`).join(','),
-        ...args,
-      ]);
-    }
-    try {
-      const explain = (): string => servers.logTail();
-      for (const url of servers.urls) await until(() => isHealthy(url), { what: `etcd at ${url}`, explain });
-    } catch (error) {
-      await servers.stop();
-      throw error;
-    }
-    return servers;
-  }
-
-  #spawn(command: readonly string[]): void {
-    const [program = '', ...words] = [...dieWithParent(), ...command];
-    const log = openSync(path.join(this.#directory, 'log'), 'a');
-    // etcd reads its options from ETCD_* variables too.
-    const child = spawn(program, words, { stdio: ['ignore', log, log], env: { PATH: process.env['PATH'] } });
-    closeSync(log);
-    const ended = new Promise((resolve) => child.once('exit', resolve).once('error', resolve));
-    this.#members.push({ child, ended });
-  }
-
-  /** End of the log that all members share. */
-  logTail(): string {
-    return readFileSync(path.join(this.#directory, 'log'), 'utf8').slice(-4000);
-  }
-
-  async stop(): Promise<void> {
-    for (const { child } of this.#members) child.kill('SIGKILL');
-    await Promise.all(this.#members.map(({ ended }) => ended));
-    rmSync(this.#directory, { recursive: true, force: true });
-  }
+  await cluster.startAll().catch(async (error: unknown) => {
+    await cluster.destroy();
+    throw error;
+  });
+  return { urls: cluster.urls, stop: () => cluster.destroy() };
 }
 
 async function isHealthy(url: string): Promise<boolean> {

@@ -5,7 +5,6 @@
 import { Cluster } from '../integration/cluster.ts';
 import { until } from '../integration/until.ts';
 import { canRun } from '../support/needs.ts';
-import { removeAfterDeath } from '../support/processes/leftovers.ts';
 import { ClientProcess } from './clients/client-process.ts';
 import { buildGoProgram, goClient } from './clients/go-program.ts';
 
@@ -48,7 +47,6 @@ async function run(cluster: Cluster): Promise<void> {
 
 if (canRun(goClient())) {
   const cluster = await Cluster.create();
-  removeAfterDeath(cluster.directory);
   try {
     await run(cluster);
   } catch (error) {

@@ -3,7 +3,6 @@
  * nodes. It restarts each member, and then the whole cluster. The clients share 20 users by
  * default. Exit code 1: a watch has ended, or missed an event.
  */
-import { dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Cluster } from '../integration/cluster.ts';
@@ -18,8 +17,8 @@ const TIME_LIMIT_MS = 1_800_000;
 /** A member runs alone for longer than a stream with `hasleader` lasts, and than a login waits. */
 const ALONE_MS = 8000;
 
-async function run({ nodes, urls, secretFile }: Cluster): Promise<void> {
-  const program = buildGoProgram('watchers', dirname(secretFile));
+async function run({ nodes, urls, directory }: Cluster): Promise<void> {
+  const program = buildGoProgram('watchers', directory);
   let token = '';
   const post = async (path: string, body: object): Promise<Record<string, string>> => {
     const headers = { authorization: token };
@@ -78,7 +77,7 @@ if (!Number.isInteger(USERS) || USERS < 1) {
   try {
     await run(servers);
   } catch (error) {
-    console.log(`${servers.nodes.map((node) => node.logTail()).join('\n')}\nFAILED: ${(error as Error).message}`);
+    console.log(`${servers.logTails()}\nFAILED: ${(error as Error).message}`);
     process.exitCode = 1;
   }
   await servers.destroy();

@@ -2,7 +2,6 @@
 import { parseArgs } from 'node:util';
 
 import { Cluster } from '../integration/cluster.ts';
-import { removeAfterDeath } from '../support/processes/leftovers.ts';
 import { DEFECTS, isDefect } from './soak/defects.ts';
 import { runSoak, type SoakOptions } from './soak/soak-run.ts';
 
@@ -54,7 +53,6 @@ function readOptions(): SoakOptions | null {
 
 async function main(options: SoakOptions): Promise<number> {
   const cluster = await Cluster.create();
-  removeAfterDeath(cluster.directory);
   try {
     await cluster.startAll();
     await runSoak(cluster, options, console.log);

@@ -5,7 +5,7 @@ import { Etcd3, EtcdLockFailedError } from 'etcd3';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 
 import { ClientProcess, PYTHON, whyMissing } from '../etcd/clients/client-process.ts';
-import { EtcdServers } from '../etcd/etcd-server.ts';
+import { startEtcdServers } from '../etcd/etcd-server.ts';
 import { needs, program } from '../support/needs.ts';
 import { Cluster, STABLE } from './cluster.ts';
 import { until } from './until.ts';
@@ -117,7 +117,7 @@ test(
   'etcdctl: make-mirror copies keys and later changes, from etcd and back',
   needs(program('etcdctl'), program('etcd')),
   async () => {
-    const etcd = await EtcdServers.start();
+    const etcd = await startEtcdServers();
     onTestFinished(async () => await etcd.stop());
     for (const [prefix, source, target] of [
       ['from/', etcd.urls, urls()],

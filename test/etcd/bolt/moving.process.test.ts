@@ -10,7 +10,7 @@ import { needs, program } from '../../support/needs.ts';
 import { testDirectory } from '../../support/temporary-directory.ts';
 import { enableAuth, logIn, must, SECRET, serveNode } from '../auth/served-node.ts';
 import { GrpcClient, type Message } from '../compare/grpc-client.ts';
-import { EtcdServers, type EtcdOptions } from '../etcd-server.ts';
+import { startEtcdServers, type EtcdOptions } from '../etcd-server.ts';
 
 const ENVIRONMENT = { PATH: process.env['PATH'], ETCDCTL_API: '3' };
 
@@ -24,7 +24,7 @@ async function etcdctl(...args: readonly string[]): Promise<string> {
 }
 
 async function startEtcd(options: EtcdOptions = {}): Promise<{ readonly url: string; readonly client: GrpcClient }> {
-  const servers = await EtcdServers.start({
+  const servers = await startEtcdServers({
     ...options,
     args: ['--bcrypt-cost', '4', '--max-request-bytes', '2000000'],
   });

@@ -1,8 +1,8 @@
 /** ClientProcess runs a program made for etcd with a time limit, because some wait for ever. */
-import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
+import { spawnSync, type ChildProcess } from 'node:child_process';
 
 import { until } from '../../integration/until.ts';
-import { dieWithParent } from '../../support/processes/bound-child.ts';
+import { spawnBound } from '../../support/processes/bound-child.ts';
 
 const TIME_LIMIT_MS = 100_000;
 /** Debian's Python, which has Debian's packages. */
@@ -23,14 +23,13 @@ export class ClientProcess {
 
   constructor(command: readonly string[], timeLimitMs = TIME_LIMIT_MS) {
     this.#command = command.join(' ');
-    const [program = '', ...args] = [...dieWithParent(), ...command];
     // Variables such as ETCDCTL_ENDPOINTS or HTTP_PROXY would send the program elsewhere.
     const env = { PATH: process.env['PATH'], ETCDCTL_API: '3' };
-    const child = spawn(program, args, { env, timeout: timeLimitMs, killSignal: 'SIGKILL' });
+    const child = spawnBound(command, { env, timeout: timeLimitMs, killSignal: 'SIGKILL' });
     this.#child = child;
-    child.stdin.on('error', () => undefined); // the program need not read its input
-    child.stdout.on('data', (chunk: Buffer) => (this.stdout += chunk.toString()));
-    child.stderr.on('data', (chunk: Buffer) => (this.stderr += chunk.toString()));
+    child.stdin?.on('error', () => undefined); // the program need not read its input
+    child.stdout?.on('data', (chunk: Buffer) => (this.stdout += chunk.toString()));
+    child.stderr?.on('data', (chunk: Buffer) => (this.stderr += chunk.toString()));
     this.#closed = new Promise((resolve) => {
       child.once('close', (code, signal) => resolve(code ?? signal));
       child.once('error', (error) => resolve(error.message));

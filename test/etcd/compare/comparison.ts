@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 
 import { Cluster } from '../../integration/cluster.ts';
-import { EtcdServers, type Servers } from '../etcd-server.ts';
+import { startEtcdServers, type Servers } from '../etcd-server.ts';
 import { DIFFERENCES, type Difference } from './differences.ts';
 import { GrpcClient, type CallOptions, type Message } from './grpc-client.ts';
 import { Side, type Case, type Step } from './side.ts';
@@ -44,7 +44,7 @@ export class Comparison {
   /** `program`: the reference etcd. */
   static async start(program: string, { hasSlowCases }: { readonly hasSlowCases: boolean }): Promise<Comparison> {
     const started = await Promise.allSettled([
-      EtcdServers.start({ program, members: MEMBERS, args: hasSlowCases ? [] : PATIENT_ETCD }),
+      startEtcdServers({ program, members: MEMBERS, args: hasSlowCases ? [] : PATIENT_ETCD }),
       Cluster.launch({ nodes: MEMBERS, args: KVORUM_ARGS }).then((own) => ({
         urls: own.urls,
         stop: () => own.destroy(),

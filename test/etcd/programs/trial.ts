@@ -3,7 +3,6 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 import type { Cluster } from '../../integration/cluster.ts';
-import { until } from '../../integration/until.ts';
 import type { Authority } from '../../suites/operations/authority.ts';
 import { ClientProcess } from '../clients/client-process.ts';
 
@@ -47,12 +46,7 @@ export class Trial {
 
   /** Kills the leader, runs `check` without it, and starts it again. */
   async withoutLeader(check: () => Promise<unknown>): Promise<void> {
-    const { nodes, urls } = this.servers;
-    const findLeader = async () => {
-      const { leader } = (await (await fetch(`${urls[0]}/v1/cluster`)).json()) as { leader: string | null };
-      return nodes.find(({ name }) => name === leader);
-    };
-    const leader = await until(findLeader, { what: 'a leader' });
+    const leader = await this.servers.leader();
     await leader.kill('SIGKILL');
     try {
       await check();

@@ -6,7 +6,6 @@
  * The first parent ends by itself. The second is cancelled while all its children wait. In each
  * phase, one worker is killed, and later both.
  */
-import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
@@ -16,6 +15,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../../src/client/index.ts';
 import { CancelledError, service } from '../../../src/kit/index.ts';
 import type { Flow, Run } from '../../../src/kit/index.ts';
+import { spawnBound } from '../../support/processes/bound-child.ts';
 
 interface Payroll {
   readonly count: number;
@@ -58,7 +58,7 @@ async function prove(count: number): Promise<boolean> {
 
   const startWorker = (): void => {
     const args = [`--max-old-space-size=${HEAP_MIB}`, import.meta.filename, 'worker', url, file];
-    const worker = spawn(process.execPath, args, { stdio: 'inherit' });
+    const worker = spawnBound([process.execPath, ...args], { stdio: 'inherit' });
     worker.once('exit', () => (hasWorkerFailed ||= !worker.killed));
     workers.push(worker);
   };

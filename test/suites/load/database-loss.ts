@@ -5,7 +5,6 @@
  *
  * With the argument `silent`, a cut relay passes nothing on, instead of ending its connections.
  */
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -18,6 +17,7 @@ import type { ShardState } from '../../../src/client/shards/messages.ts';
 import { postgres, service } from '../../../src/kit/index.ts';
 import type { Flow } from '../../../src/kit/index.ts';
 import { until } from '../../integration/until.ts';
+import { spawnBound } from '../../support/processes/bound-child.ts';
 
 const CHECKOUT: Flow<null, void> = { name: 'checkout' };
 const CONTINUE_WITHIN_MS = 30_000;
@@ -32,7 +32,6 @@ async function work(cluster: string, connectionString: string, address: string):
     await run.tx('book', async (tx) => void (await tx.query('insert into booked values ($1)', [run.id])));
   });
   await orders.start({ address });
-  process.stdin.on('end', () => process.exit()).resume();
 }
 
 class Relay {
@@ -109,7 +108,7 @@ async function prove(isSilent: boolean): Promise<boolean> {
   const relays = [0, 1, 2].map(() => new Relay(Number(new URL(server.url).port), isSilent));
   for (const [at, relay] of relays.entries()) {
     const args = [import.meta.filename, 'work', url, await relay.listen(), `instance-${at}:80`];
-    const child = spawn(process.execPath, args, { stdio: ['pipe', 'inherit', 'inherit'] });
+    const child = spawnBound([process.execPath, ...args], { stdio: 'inherit' });
     const exited = once(child, 'exit');
     stack.defer(async () => {
       child.kill('SIGKILL');

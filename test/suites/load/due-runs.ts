@@ -9,7 +9,6 @@
  */
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
@@ -23,6 +22,7 @@ import { joined, ServiceKeys } from '../../../src/kit/keys.ts';
 import { Cluster, STABLE } from '../../integration/cluster.ts';
 import { until } from '../../integration/until.ts';
 import { startBoundChild } from '../../support/processes/bound-child.ts';
+import { builtProgram } from './built-program.ts';
 
 interface WorkerReport {
   /** Largest resident memory. */
@@ -34,7 +34,6 @@ interface WorkerReport {
   readonly errors: readonly string[];
 }
 
-const PROGRAM = path.join(import.meta.dirname, '../../../dist/cmd/kvorum.js');
 const KEYS = new ServiceKeys('billing');
 const MAX_GROWTH = 1.5;
 const CONCURRENCY = 1000;
@@ -51,7 +50,7 @@ const outageMs = 1000 * Number(values.outage);
 if (!sizes.every((runs) => Number.isInteger(runs) && runs > 0) || !(outageMs >= 0)) {
   throw new Error('each argument must be a number of runs, and --outage a number of seconds');
 }
-if (!existsSync(PROGRAM)) throw new Error('dist/ is missing: run `npm run build`');
+const PROGRAM = builtProgram();
 
 function sleepingRun(id: string, due: number): PutOperation[] {
   const key = KEYS.run('renewal', id);

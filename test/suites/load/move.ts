@@ -3,7 +3,6 @@
  * worker, and the memory of the command. `node test/suites/load/move.ts 10000 100000` takes the
  * numbers of open runs. One run is real, and the others are copies of its keys under other ids.
  */
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
@@ -17,6 +16,7 @@ import { inParallel } from '../../../src/kit/in-parallel.ts';
 import { service } from '../../../src/kit/index.ts';
 import { ServiceKeys, shardOf } from '../../../src/kit/keys.ts';
 import { Cluster, STABLE } from '../../integration/cluster.ts';
+import { spawnBound } from '../../support/processes/bound-child.ts';
 
 const COMMAND = path.join(import.meta.dirname, '../../../cmd/kvorum.ts');
 /** Heap in which the command has to finish, whatever the number of runs. */
@@ -54,7 +54,7 @@ async function copyFirstRun(client: Client, runs: number): Promise<void> {
 /** Resolves with the largest resident memory of the command, in MiB. */
 async function runMove(args: readonly string[], onStop: () => Promise<void>): Promise<number> {
   const flags = [`--max-old-space-size=${HEAP_MIB}`, `--max-semi-space-size=${SEMI_SPACE_MIB}`];
-  const child = spawn(process.execPath, [...flags, COMMAND, 'cells', 'move', ...args]);
+  const child = spawnBound([process.execPath, ...flags, COMMAND, 'cells', 'move', ...args], {});
   const closed = once(child, 'close');
   const began = performance.now();
   let kib = 0;
@@ -62,7 +62,7 @@ async function runMove(args: readonly string[], onStop: () => Promise<void>): Pr
     kib = Number(/VmHWM:\s*(\d+)/u.exec(readFileSync(`/proc/${child.pid}/status`, 'utf8'))?.[1] ?? kib);
   }, 100);
   child.once('exit', () => clearInterval(timer));
-  for await (const line of createInterface({ input: child.stderr })) {
+  for await (const line of createInterface({ input: child.stderr! })) {
     console.log(`${((performance.now() - began) / 1000).toFixed(1).padStart(7)} s  ${line}`);
     if (line.startsWith('stop now')) await onStop();
   }

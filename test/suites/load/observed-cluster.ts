@@ -1,13 +1,13 @@
 /** ObservedCluster is three members of the built program, with pause probes and an observer. */
 import type { ChildProcess } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 
 import { Cluster, type NodeProcess } from '../../integration/cluster.ts';
 import { until } from '../../integration/until.ts';
-import { dieWithParent, startBoundChild } from '../../support/processes/bound-child.ts';
-import { removeAfterDeath } from '../../support/processes/leftovers.ts';
+import { startBoundChild } from '../../support/processes/bound-child.ts';
+import { builtProgram } from './built-program.ts';
 import type { Memory, Observation, ObserverOrder, ObserverSpec } from './observer.ts';
 import { STOPPED_MEMBER, type MemberIndex } from './steps.ts';
 
@@ -15,7 +15,6 @@ import { STOPPED_MEMBER, type MemberIndex } from './steps.ts';
 export const PATIENCE_MS = 120_000;
 export const LOCK_TTL_MS = 5000;
 const KILL_BYTES = 3 * 2 ** 30;
-const PROGRAM = path.join(import.meta.dirname, '../../../dist/cmd/kvorum.js');
 
 export interface ClusterSpec {
   readonly budgetBytes: number;
@@ -71,14 +70,10 @@ export class ObservedCluster {
 
   static async start({ budgetBytes, args = [] }: ClusterSpec): Promise<ObservedCluster> {
     if (process.platform !== 'linux') throw new RangeError('the load reads /proc, so it needs Linux');
-    if (!existsSync(PROGRAM)) throw new RangeError('dist/ is missing: run `npm run build`');
-    const cluster = await Cluster.create({
-      args: ['--memory-budget', String(budgetBytes), ...args],
-      wrap: dieWithParent,
-    });
-    removeAfterDeath(cluster.directory);
+    const entry = builtProgram();
+    const cluster = await Cluster.create({ args: ['--memory-budget', String(budgetBytes), ...args] });
     for (const node of cluster.nodes) {
-      node.entry = PROGRAM;
+      node.entry = entry;
       node.env['NODE_OPTIONS'] = `--import ${pathToFileURL(path.join(import.meta.dirname, 'pause-probe.mjs')).href}`;
       node.env['PAUSE_PROBE_FILE'] = `${node.dataDir}.pauses`;
       // The container and the units of ops/ set this too.

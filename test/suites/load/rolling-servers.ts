@@ -6,13 +6,13 @@
  *
  * Further arguments go to `kvorum service register`, such as `--drain-delay 0`.
  */
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import path from 'node:path';
 
 import { connect } from '../../../src/client/index.ts';
 import { Cluster, freePorts, STABLE } from '../../integration/cluster.ts';
 import { until } from '../../integration/until.ts';
+import { spawnBound } from '../../support/processes/bound-child.ts';
 
 const SERVERS = 3;
 const REPLACEMENTS = 12;
@@ -36,7 +36,7 @@ async function startServer(): Promise<() => Promise<void>> {
   const options = ['--endpoints', url, '--address', address, '--check-tcp', '--check-interval', '200ms'];
   const command = ['--', process.execPath, '-e', SERVER];
   const args = [KVORUM, 'service', 'register', 'payments', ...options, ...process.argv.slice(2), ...command];
-  const child = spawn(process.execPath, args, { stdio: ['ignore', 'inherit', 'inherit'] });
+  const child = spawnBound([process.execPath, ...args], { stdio: ['ignore', 'inherit', 'inherit'], detached: true });
   const exited = once(child, 'exit');
   const stop = async (): Promise<void> => {
     child.kill('SIGTERM');

@@ -5,9 +5,8 @@
  * Three members with the default limits hold binary keys and values. One key is written after the
  * deletion, and one during the undo. The command is killed after a third, and repeated.
  */
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -17,11 +16,10 @@ import { MAX_PAGE, MAX_TXN_OPERATIONS } from '../../../src/api/limits.ts';
 import { bytes, connect, put } from '../../../src/client/index.ts';
 import { Cluster } from '../../integration/cluster.ts';
 import { until } from '../../integration/until.ts';
-import { dieWithParent } from '../../support/processes/bound-child.ts';
-import { removeAfterDeath } from '../../support/processes/leftovers.ts';
+import { spawnBound } from '../../support/processes/bound-child.ts';
+import { builtProgram } from './built-program.ts';
 import { mebibytes, printTable, seconds } from './table.ts';
 
-const PROGRAM = path.join(import.meta.dirname, '../../../dist/cmd/kvorum.js');
 const SOURCES = ['history', 'snapshot'];
 const PREFIX = 'data/';
 const LATER = Buffer.from('written later');
@@ -41,7 +39,7 @@ if (!Number.isSafeInteger(keys) || keys < 10 || positionals.some((source) => !SO
   throw new RangeError('usage: node test/suites/load/undo.ts [history] [snapshot] [--keys N], with at least 10 keys');
 }
 if (process.platform !== 'linux') throw new RangeError('the drill reads /proc, so it needs Linux');
-if (!existsSync(PROGRAM)) throw new RangeError('dist/ is missing: run `npm run build`');
+const PROGRAM = builtProgram();
 
 /** Keys sort by their number, and are not UTF-8. */
 function keyOf(number: number): Buffer {
@@ -63,18 +61,17 @@ interface Ended {
 
 /** Runs a command, and kills it when `interruption` resolves. Rejects if the command fails. */
 async function kvorum(cluster: Cluster, args: readonly string[], interruption?: Promise<void>): Promise<Ended> {
-  const [program = '', ...words] = [...dieWithParent(), process.execPath, PROGRAM, ...args];
   const env = {
     PATH: process.env['PATH'],
-    KVORUM_ENDPOINTS: cluster.nodes.map(({ url }) => url).join(),
+    KVORUM_ENDPOINTS: cluster.urls.join(),
     KVORUM_TIMEOUT: '60s',
     XDG_CACHE_HOME: cluster.directory,
   };
-  const child = spawn(program, words, { env, stdio: ['ignore', 'pipe', 'pipe'] });
+  const child = spawnBound([process.execPath, PROGRAM, ...args], { env, stdio: ['ignore', 'pipe', 'pipe'] });
   const [fromMs, lines] = [Date.now(), [] as string[]];
   let [stdout, peakBytes] = ['', 0];
-  child.stdout.on('data', (chunk: Buffer) => (stdout += chunk.toString()));
-  createInterface(child.stderr).on('line', (line) => {
+  child.stdout!.on('data', (chunk: Buffer) => (stdout += chunk.toString()));
+  createInterface(child.stderr!).on('line', (line) => {
     lines.push(line);
     if (!line.startsWith(' ')) console.log(`  ${line}`);
   });
@@ -95,9 +92,8 @@ async function kvorum(cluster: Cluster, args: readonly string[], interruption?: 
 async function drill(source: string, failures: string[]): Promise<string[]> {
   await using stack = new AsyncDisposableStack();
   // Other work on the machine must not cause an election.
-  const spec = { args: ['--election-timeout', '10s'], wrap: dieWithParent };
+  const spec = { args: ['--election-timeout', '10s'] };
   const cluster = stack.adopt(await Cluster.create(spec), (each) => each.destroy());
-  removeAfterDeath(cluster.directory);
   for (const node of cluster.nodes) node.entry = PROGRAM;
   await cluster.startAll();
   const client = stack.use(connect((await cluster.leader()).url, { timeout: '60s' })).with(bytes);

@@ -1,14 +1,19 @@
 /**
- * Child processes that run a file of the tests, and never outlive the process that started them. At
- * its exit they are killed. If it is killed itself, the kernel kills them, paused or not (setpriv).
+ * Child processes that never outlive the process that started them. They are for programs that need
+ * IPC or the terminal; a server with a log is a `LabProcess`.
  */
-import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
+import { spawn, spawnSync, type ChildProcess, type SpawnOptions } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 
-const running = new Set<ChildProcess>();
-process.on('exit', () => {
-  for (const child of running) child.kill('SIGKILL');
-});
+import { killAfterDeath } from '../../../src/lab/processes/after-death.ts';
+
+/** As `spawn`. With `detached`, the whole process group of the child is killed. */
+export function spawnBound([program = '', ...args]: readonly string[], options: SpawnOptions): ChildProcess {
+  const child = spawn(program, args, options);
+  const { pid } = child;
+  if (pid !== undefined) child.once('exit', killAfterDeath(options.detached === true ? -pid : pid));
+  return child;
+}
 
 let wrapper: readonly string[] | null = null;
 
@@ -34,11 +39,11 @@ export function startBoundChild(
   args: readonly string[],
   { logFile, env }: ChildOptions = {},
 ): ChildProcess {
-  const [program = '', ...words] = [...dieWithParent(), process.execPath, file, ...args];
   const output = logFile === undefined ? 'inherit' : openSync(logFile, 'a');
-  const child = spawn(program, words, { stdio: ['ignore', output, output, 'ipc'], env: { ...process.env, ...env } });
+  const child = spawnBound([process.execPath, file, ...args], {
+    stdio: ['ignore', output, output, 'ipc'],
+    env: { ...process.env, ...env },
+  });
   if (typeof output === 'number') closeSync(output);
-  running.add(child);
-  child.once('exit', () => running.delete(child));
   return child;
 }

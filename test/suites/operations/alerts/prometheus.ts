@@ -1,9 +1,10 @@
 /** A real Prometheus with the files of the production page, whose durations are shortened. */
-import { spawn, type ChildProcess } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { until } from '../../../integration/until.ts';
+import { spawnBound } from '../../../support/processes/bound-child.ts';
 import { freePorts } from '../../../support/processes/ports.ts';
 
 const UNIT_MS: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000 };
@@ -24,7 +25,6 @@ export interface Sample {
 export class Prometheus {
   readonly #child: ChildProcess;
   readonly #url: string;
-  readonly #kill = (): void => void this.#child.kill('SIGKILL');
 
   /** `directory` has prometheus.yml and alerts.yml, and gets the data and the log. */
   static async start(directory: string, factor: number): Promise<Prometheus> {
@@ -35,7 +35,9 @@ export class Prometheus {
     const address = `127.0.0.1:${(await freePorts(1))[0]}`;
     const log = openSync(at('log'), 'a');
     const args = [`--config.file=${at('prometheus.yml')}`, `--storage.tsdb.path=${at('data')}`];
-    const child = spawn('prometheus', [...args, `--web.listen-address=${address}`], { stdio: ['ignore', log, log] });
+    const child = spawnBound(['prometheus', ...args, `--web.listen-address=${address}`], {
+      stdio: ['ignore', log, log],
+    });
     closeSync(log);
     const prometheus = new Prometheus(child, `http://${address}`);
     await until(async () => (await prometheus.query('up == 1')).length === 3, {
@@ -49,7 +51,6 @@ export class Prometheus {
   private constructor(child: ChildProcess, url: string) {
     this.#child = child;
     this.#url = url;
-    process.on('exit', this.#kill);
   }
 
   async query(query: string): Promise<readonly Sample[]> {
@@ -80,7 +81,6 @@ export class Prometheus {
   }
 
   close(): void {
-    process.off('exit', this.#kill);
-    this.#kill();
+    this.#child.kill('SIGKILL');
   }
 }
